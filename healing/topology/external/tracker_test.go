@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// node is db1, which starts as a primary with a running external source.
-type node struct {
+// fakeNode is db1, which starts as a primary with a running external source.
+type fakeNode struct {
 	*Tracker
 	obs         state.Observation
 	consensus   model.ConsensusState
@@ -22,8 +22,8 @@ type node struct {
 	observeOnly bool
 }
 
-func newNode(t *testing.T) *node {
-	n := &node{Tracker: &Tracker{}, view: state.View{Nodes: map[string]state.NodeView{}}}
+func newFakeNode(t *testing.T) *fakeNode {
+	n := &fakeNode{Tracker: &Tracker{}, view: state.View{Nodes: map[string]state.NodeView{}}}
 	n.consensus.Primary = &state.PrimaryRecord{Node: "db1"}
 	n.obs = state.Observation{
 		Reachable: true,
@@ -46,33 +46,36 @@ func newNode(t *testing.T) *node {
 	return n
 }
 
-func (n *node) Primary() *state.PrimaryRecord       { return n.consensus.Primary }
-func (n *node) State() model.ConsensusState         { return n.consensus }
-func (n *node) ReadBarrier(context.Context) error   { return n.quorumErr }
-func (n *node) StartExternal(context.Context) error { n.setThreads(state.ThreadRunning); return nil }
-func (n *node) StopReplica(context.Context) error   { n.setThreads(state.ThreadStopped); return nil }
-func (n *node) ResetSource(context.Context) error   { n.obs.Sources = nil; return nil }
+func (n *fakeNode) Primary() *state.PrimaryRecord     { return n.consensus.Primary }
+func (n *fakeNode) State() model.ConsensusState       { return n.consensus }
+func (n *fakeNode) ReadBarrier(context.Context) error { return n.quorumErr }
+func (n *fakeNode) StartExternal(context.Context) error {
+	n.setThreads(state.ThreadRunning)
+	return nil
+}
+func (n *fakeNode) StopReplica(context.Context) error { n.setThreads(state.ThreadStopped); return nil }
+func (n *fakeNode) ResetSource(context.Context) error { n.obs.Sources = nil; return nil }
 
-func (n *node) Observe(context.Context) state.Observation {
+func (n *fakeNode) Observe(context.Context) state.Observation {
 	obs := n.obs
 	obs.At = time.Now()
 	obs.Sources = slices.Clone(obs.Sources)
 	return obs
 }
 
-func (n *node) setThreads(running state.Thread) {
+func (n *fakeNode) setThreads(running state.Thread) {
 	n.obs.Sources[0].Receiver.Running = running
 	n.obs.Sources[0].Applier.Running = running
 }
 
-func (n *node) restartSidecar() {
+func (n *fakeNode) restartSidecar() {
 	opts := n.opts
 	n.Tracker = &Tracker{}
 	n.Init(opts)
 }
 
-// settlesOn runs two passes, and requires this condition. Errors show in the condition.
-func (n *node) settlesOn(t *testing.T, want state.ID) state.Condition {
+// expectCondition runs two passes, and requires this condition. Errors show in the condition.
+func (n *fakeNode) expectCondition(t *testing.T, want state.ID) state.Condition {
 	t.Helper()
 	for range 2 {
 		_ = n.handle(t.Context(), new(n.Observe(t.Context())))
@@ -84,18 +87,18 @@ func (n *node) settlesOn(t *testing.T, want state.ID) state.Condition {
 }
 
 func TestLeftoverChannelIsNotExternal(t *testing.T) {
-	for name, change := range map[string]func(*node){
-		"never seen running": func(n *node) { n.setThreads(state.ThreadStopped) },
-		"a former primary":   func(n *node) { n.consensus.FormerPrimaries = []string{"old"} },
-		"on a replica":       func(n *node) { n.consensus.Primary.Node = "db2" },
-		"a cluster node": func(n *node) {
+	for name, change := range map[string]func(*fakeNode){
+		"never seen running": func(n *fakeNode) { n.setThreads(state.ThreadStopped) },
+		"a former primary":   func(n *fakeNode) { n.consensus.FormerPrimaries = []string{"old"} },
+		"on a replica":       func(n *fakeNode) { n.consensus.Primary.Node = "db2" },
+		"a cluster node": func(n *fakeNode) {
 			n.view.Nodes["db2"] = state.NodeView{HasReport: true, Report: state.Report{Node: "db2", ServerUUID: "old"}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newNode(t)
+			n := newFakeNode(t)
 			change(n)
-			n.settlesOn(t, "")
+			n.expectCondition(t, "")
 		})
 	}
 }
@@ -106,37 +109,37 @@ func TestChannelThatNeverConnectedIsExternal(t *testing.T) {
 		"the source rejects the GTIDs": {Running: state.ThreadStopped, Errno: 1236, Message: "purged"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newNode(t)
+			n := newFakeNode(t)
 			src := &n.obs.Sources[0]
 			src.UUID = ""
 			src.Receiver = receiver
 
-			shown := n.settlesOn(t, state.ExternalSourceStopped)
+			shown := n.expectCondition(t, state.ExternalSourceStopped)
 			if shown.Quoted != receiver.Message || !n.FeedsPrimary(src) {
 				t.Errorf("the probe takes it for a replica's channel, or status omits the error: %+v", shown)
 			}
 
 			n.consensus.Primary.Node = "db2"
-			n.settlesOn(t, state.ExternalSourceRemoved)
+			n.expectCondition(t, state.ExternalSourceRemoved)
 		})
 	}
 }
 
 func TestChannelIsForgottenIfItsSourceBelongsToTheCluster(t *testing.T) {
-	joins := func(n *node) {
+	joins := func(n *fakeNode) {
 		n.view.Nodes["db2"] = state.NodeView{HasReport: true, Report: state.Report{Node: "db2", ServerUUID: "old"}}
 	}
-	for name, change := range map[string]func(*node){
+	for name, change := range map[string]func(*fakeNode){
 		"as a node":           joins,
-		"as a former primary": func(n *node) { n.consensus.FormerPrimaries = []string{"old"} },
-		"as the new primary":  func(n *node) { joins(n); n.consensus.Primary.Node = "db2" },
+		"as a former primary": func(n *fakeNode) { n.consensus.FormerPrimaries = []string{"old"} },
+		"as the new primary":  func(n *fakeNode) { joins(n); n.consensus.Primary.Node = "db2" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newNode(t)
-			n.settlesOn(t, state.ExternalSource)
+			n := newFakeNode(t)
+			n.expectCondition(t, state.ExternalSource)
 			change(n)
 
-			n.settlesOn(t, "")
+			n.expectCondition(t, "")
 			if src := n.obs.Source(); src == nil || n.FeedsPrimary(src) {
 				t.Error("the channel was removed, or is hidden from the probe")
 			}
@@ -144,9 +147,9 @@ func TestChannelIsForgottenIfItsSourceBelongsToTheCluster(t *testing.T) {
 	}
 }
 
-func TestRestartWhileTheSourceIsDown(t *testing.T) {
-	n := newNode(t)
-	n.settlesOn(t, state.ExternalSource)
+func TestChannelSurvivesARestartWhileTheSourceIsDown(t *testing.T) {
+	n := newFakeNode(t)
+	n.expectCondition(t, state.ExternalSource)
 
 	n.obs.StartedAt = n.obs.StartedAt.Add(time.Minute)
 	src := &n.obs.Sources[0]
@@ -156,43 +159,43 @@ func TestRestartWhileTheSourceIsDown(t *testing.T) {
 	if !n.FeedsPrimary(src) {
 		t.Error("the channel would be stopped as a leftover")
 	}
-	n.settlesOn(t, state.ExternalSourceStopped)
+	n.expectCondition(t, state.ExternalSourceStopped)
 
 	src.Receiver.Running = state.ThreadRunning
-	n.settlesOn(t, state.ExternalSource)
+	n.expectCondition(t, state.ExternalSource)
 }
 
 func TestRestartKeepsTheChannelAsItWas(t *testing.T) {
-	n := newNode(t)
+	n := newFakeNode(t)
 	reboot := func(threads state.Thread) {
 		n.obs.StartedAt = n.obs.StartedAt.Add(time.Minute)
 		n.setThreads(threads)
 		n.restartSidecar()
 	}
-	n.settlesOn(t, state.ExternalSource)
+	n.expectCondition(t, state.ExternalSource)
 	reboot(state.ThreadStopped)
-	n.settlesOn(t, state.ExternalSource)
+	n.expectCondition(t, state.ExternalSource)
 
 	n.setThreads(state.ThreadStopped) // by an operator
-	n.settlesOn(t, state.ExternalSourceStopped)
+	n.expectCondition(t, state.ExternalSourceStopped)
 	reboot(state.ThreadRunning)
-	n.settlesOn(t, state.ExternalSourceStopped)
+	n.expectCondition(t, state.ExternalSourceStopped)
 }
 
 func TestChannelStaysUnlessItsRemovalIsSafe(t *testing.T) {
-	for name, change := range map[string]func(*node){
-		"the position cannot be saved": func(n *node) { n.opts.StateDir = n.path() },
-		"the record may be outdated":   func(n *node) { n.quorumErr = model.ErrNoQuorum },
-		"observe mode":                 func(n *node) { n.observeOnly = true },
-		"a pause":                      func(n *node) { n.consensus.Pauses = []model.Pause{{}} },
+	for name, change := range map[string]func(*fakeNode){
+		"the position cannot be saved": func(n *fakeNode) { n.opts.StateDir = n.path() },
+		"the record may be outdated":   func(n *fakeNode) { n.quorumErr = model.ErrNoQuorum },
+		"observe mode":                 func(n *fakeNode) { n.observeOnly = true },
+		"a pause":                      func(n *fakeNode) { n.consensus.Pauses = []model.Pause{{}} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newNode(t)
-			n.settlesOn(t, state.ExternalSource)
+			n := newFakeNode(t)
+			n.expectCondition(t, state.ExternalSource)
 			n.consensus.Primary.Node = "db2"
 			change(n)
 
-			n.settlesOn(t, state.ExternalSourceLeft)
+			n.expectCondition(t, state.ExternalSourceLeft)
 			if src := n.obs.Source(); src == nil || n.FeedsPrimary(src) {
 				t.Error("the channel was removed, or is hidden from the probe")
 			}
@@ -201,13 +204,13 @@ func TestChannelStaysUnlessItsRemovalIsSafe(t *testing.T) {
 }
 
 func TestPositionIsShownUntilTheFileIsDeleted(t *testing.T) {
-	n := newNode(t)
-	n.settlesOn(t, state.ExternalSource)
+	n := newFakeNode(t)
+	n.expectCondition(t, state.ExternalSource)
 	n.consensus.Primary.Node = "db2"
-	n.settlesOn(t, state.ExternalSourceRemoved)
+	n.expectCondition(t, state.ExternalSourceRemoved)
 
 	n.restartSidecar()
-	shown := n.settlesOn(t, state.ExternalSourceRemoved)
+	shown := n.expectCondition(t, state.ExternalSourceRemoved)
 	if shown.Source != "old:3306" || shown.Object != "binlog.000007:42" {
 		t.Errorf("status says: %s", shown.Message())
 	}
@@ -215,12 +218,12 @@ func TestPositionIsShownUntilTheFileIsDeleted(t *testing.T) {
 	if err := os.Remove(shown.Path); err != nil {
 		t.Fatal(err)
 	}
-	n.settlesOn(t, "")
+	n.expectCondition(t, "")
 }
 
 func TestSecondChannelDoesNotEraseTheFirst(t *testing.T) {
-	n := newNode(t)
-	n.settlesOn(t, state.ExternalSource)
+	n := newFakeNode(t)
+	n.expectCondition(t, state.ExternalSource)
 	n.obs.Sources = append(n.obs.Sources, state.SourceStatus{Channel: "other"})
-	n.settlesOn(t, state.ExternalSource)
+	n.expectCondition(t, state.ExternalSource)
 }

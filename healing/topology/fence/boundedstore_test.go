@@ -89,7 +89,7 @@ func (p *stuckPrimary) Kill(proc.Identity) error               { p.killed.Store(
 
 var threeNodeLease = LeaseConfig{Node: "db1", TTL: 7 * time.Second, Members: []Member{{Name: "db1"}, {Name: "db2"}, {Name: "db3"}}}
 
-func boundedHolder(disk *hangingDisk, node Node, standby bool) *LeaseHolder {
+func newBoundedHolder(disk *hangingDisk, node Node, standby bool) *LeaseHolder {
 	store := NewBoundedStore(disk)
 	return NewLeaseHolder(Options{
 		Standby: standby, Node: node, Store: store, DrainMark: store, OnFenced: func() {}, Logger: slog.New(slog.DiscardHandler),
@@ -108,11 +108,11 @@ func TestLeaseIsRenewedAndEnforcedWhileTheDiskHangs(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := &hangingDisk{FileStore: FileStore{Dir: t.TempDir()}, readsHang: c.readsHang}
 				primary := &stuckPrimary{}
-				sidecar := boundedHolder(disk, primary, false)
+				sidecar := newBoundedHolder(disk, primary, false)
 				if err := sidecar.Arm(t.Context(), threeNodeLease); err != nil {
 					t.Fatal(err)
 				}
-				standby := boundedHolder(disk, primary, true)
+				standby := newBoundedHolder(disk, primary, true)
 
 				var holders sync.WaitGroup
 				ctx, stop := context.WithCancel(t.Context())
@@ -144,7 +144,7 @@ func TestLeaseIsRenewedAndEnforcedWhileTheDiskHangs(t *testing.T) {
 func TestSetWritableRefusesWhileTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &hangingDisk{FileStore: FileStore{Dir: t.TempDir()}}
-		holder := boundedHolder(disk, &stuckPrimary{}, false)
+		holder := newBoundedHolder(disk, &stuckPrimary{}, false)
 		if err := holder.Arm(t.Context(), threeNodeLease); err != nil {
 			t.Fatal(err)
 		}
@@ -166,7 +166,7 @@ func TestSetWritableRefusesWhileTheDiskHangs(t *testing.T) {
 func TestLeaseThatWasNotSavedInTimeIsUndone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &hangingDisk{FileStore: FileStore{Dir: t.TempDir()}}
-		holder := boundedHolder(disk, &stuckPrimary{}, false)
+		holder := newBoundedHolder(disk, &stuckPrimary{}, false)
 
 		thaw := disk.hang()
 		if err := holder.Arm(t.Context(), threeNodeLease); !errors.Is(err, statedir.ErrTimeout) {

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestSights: what waits for a replica is not named as what one must have, and is known to be stuck.
-func TestSights(t *testing.T) {
+// TestReportOmitsUnacknowledgedCommits: what waits for a replica is not named as what one must have, and is known to be stuck.
+func TestReportOmitsUnacknowledgedCommits(t *testing.T) {
 	var s observationHistory
 	for _, c := range []struct {
 		at               int

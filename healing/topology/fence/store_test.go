@@ -11,7 +11,7 @@ import (
 
 // The holders and the witness are tested beside modelled servers, in package healing/topology/role.
 
-func TestSlots(t *testing.T) {
+func TestSlotsAreIndependentAndIgnoreCorruption(t *testing.T) {
 	f := FileStore{Dir: t.TempDir()}
 	sidecar, standby := HolderState{ExpiresAt: time.Hour, WritablePending: true, SetWritableAt: 1}, HolderState{ObservedAt: 5, NotWritable: true, FencedAt: 7}
 	if f.Read(false) != (HolderState{}) || errors.Join(f.Write(true, standby), f.Write(false, sidecar)) != nil || f.Read(false) != sidecar || f.Read(true) != standby {
@@ -25,7 +25,7 @@ func TestSlots(t *testing.T) {
 	}
 }
 
-func TestOrders(t *testing.T) {
+func TestLeaseConfigIsSavedAndRemoved(t *testing.T) {
 	f, given := FileStore{Dir: t.TempDir(), StandbyConfig: StandbyConfig{Socket: "/run/mysqld.sock"}}, &LeaseConfig{Node: "db1", TTL: time.Second, Members: []Member{{Name: "db1"}}}
 	for _, want := range []*LeaseConfig{given, nil} {
 		err := f.SaveLeaseConfig(want)
@@ -36,7 +36,7 @@ func TestOrders(t *testing.T) {
 	}
 }
 
-func TestOneStandsBy(t *testing.T) {
+func TestOnlyOneStandbyHoldsTheLock(t *testing.T) {
 	f := FileStore{Dir: t.TempDir()}
 	release, err := f.AcquireStandbyLock()
 	if err != nil {

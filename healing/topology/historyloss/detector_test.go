@@ -26,40 +26,42 @@ type fakeServer struct {
 
 func (s *fakeServer) Executed(context.Context) (string, error) { return s.executed, s.err }
 
-// scene is db2's witness, in a cluster of which the test says what db1 and db3 are.
-type scene struct {
+// fixture is db2's witness, in a cluster of which the test says what db1 and db3 are.
+type fixture struct {
 	*Detector
-	own     *fakeServer
-	view    state.View
-	state   model.PeerState
-	leases  model.ConsensusState
-	datadir string
-	relayed string // received, and not executed yet
-	paths   map[string]string
-	made    func(gtid string) (model.TransactionOrigin, error) // what the primary says; nil: nobody is asked
+	server        *fakeServer
+	view          state.View
+	primaryState  model.PeerState
+	consensus     model.ConsensusState
+	datadir       string
+	relayLogGTIDs string // received, and not executed yet
+	paths         map[string]string
+	primaryOrigin func(gtid string) (model.TransactionOrigin, error) // what the primary says; nil: nobody is asked
 }
 
-func (s *scene) View() state.View { return s.view }
+func (s *fixture) View() state.View { return s.view }
 
-func (s *scene) Publish(state.Report) {}
+func (s *fixture) Publish(state.Report) {}
 
-func (s *scene) State() model.ConsensusState { return s.leases }
+func (s *fixture) State() model.ConsensusState { return s.consensus }
 
-func (s *scene) LastSeen() (mysqld.LastSeen, error) {
-	obs := state.Observation{ServerUUID: modeltest.UUID("u2"), Executed: s.own.executed, Sources: []state.SourceStatus{{Retrieved: s.relayed}}}
+func (s *fixture) LastSeen() (mysqld.LastSeen, error) {
+	obs := state.Observation{ServerUUID: modeltest.UUID("u2"), Executed: s.server.executed, Sources: []state.SourceStatus{{Retrieved: s.relayLogGTIDs}}}
 	return mysqld.LastSeen{Datadir: s.datadir, Paths: s.paths, Observation: obs}, nil
 }
 
-type peerOf struct {
+type fakePeers struct {
 	model.Peers
-	s *scene
+	fixture *fixture
 }
 
-func (p peerOf) State(context.Context, string) (model.PeerState, error) { return p.s.state, nil }
+func (p fakePeers) State(context.Context, string) (model.PeerState, error) {
+	return p.fixture.primaryState, nil
+}
 
-func newScene(t *testing.T) *scene {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	s := &scene{own: &fakeServer{executed: modeltest.GTIDs("a:1-3")}, datadir: t.TempDir()}
+	s := &fixture{server: &fakeServer{executed: modeltest.GTIDs("a:1-3")}, datadir: t.TempDir()}
 	if err := os.WriteFile(filepath.Join(s.datadir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -69,19 +71,19 @@ func newScene(t *testing.T) *scene {
 		n.Report = state.Report{Node: name, Reachable: true, ServerUUID: modeltest.UUID(fmt.Sprint("u", i+1)), Channels: 1, SourceUUID: modeltest.UUID("u1")}
 		s.view.Nodes[name] = n
 	}
-	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
+	s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
 	w, err := New(Options{StateDir: t.TempDir(), Node: "db2", Interval: time.Second, MaxReportAge: time.Minute, Policy: func() policy.Policy { return policy.Policy{} },
-		LastSeen: s, Server: s.own, Cluster: s, Leases: s, Peers: peerOf{s: s}, Origin: func(_ context.Context, _, gtid string) (model.TransactionOrigin, error) { return s.made(gtid) }, Logger: slog.New(slog.DiscardHandler)})
+		LastSeen: s, Server: s.server, Cluster: s, Leases: s, Peers: fakePeers{fixture: s}, Origin: func(_ context.Context, _, gtid string) (model.TransactionOrigin, error) { return s.primaryOrigin(gtid) }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Detector = w
-	s.looks(t)
+	s.checkNow(t)
 	return s
 }
 
-// primary makes a node the one that the others follow.
-func (s *scene) primary(node, server, executed, purged, log string) {
+// setPrimary makes a node the one that the others follow.
+func (s *fixture) setPrimary(node, server, executed, purged, log string) {
 	for name, n := range s.view.Nodes {
 		n.Channels, n.SourceUUID, n.Writable = 1, server, false
 		if name == node {
@@ -90,10 +92,10 @@ func (s *scene) primary(node, server, executed, purged, log string) {
 		}
 		s.view.Nodes[name] = n
 	}
-	s.state = model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
+	s.primaryState = model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
 }
 
-func (s *scene) looks(t *testing.T) *state.Condition {
+func (s *fixture) checkNow(t *testing.T) *state.Condition {
 	t.Helper()
 	s.comparedAt = time.Time{}
 	if err := s.check(t.Context()); err != nil {
@@ -102,51 +104,57 @@ func (s *scene) looks(t *testing.T) *state.Condition {
 	return s.DataCondition()
 }
 
-func TestWitnessNoticesLostHistory(t *testing.T) {
+func TestReplicaDetectsLostHistory(t *testing.T) {
 	cases := []struct {
 		name   string
 		own    string // what db2 has executed then
-		change func(*scene)
+		change func(*fixture)
 		want   string // empty: nothing is lost
 	}{
-		{"more transactions", modeltest.GTIDs("a:1-3"), func(s *scene) {
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
+		{"more transactions", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
 		}, ""},
-		{"logs reset", modeltest.GTIDs("a:1-3"), func(s *scene) { s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb") }, "logs were reset"},
-		{"logs reset, and all numbers given again", modeltest.GTIDs("a:1-3"), func(s *scene) {
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000001@bb")
+		{"logs reset", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb")
 		}, "logs were reset"},
-		{"logs reset here as well", modeltest.GTIDs("a:1"), func(s *scene) { s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb") }, ""},
-		{"rebuilt while it was a replica", modeltest.GTIDs("a:1-3"), func(s *scene) {
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), modeltest.GTIDs("a:1-3"), "binlog.000001@bb")
+		{"logs reset, and all numbers given again", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000001@bb")
+		}, "logs were reset"},
+		{"logs reset here as well", modeltest.GTIDs("a:1"), func(s *fixture) {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb")
 		}, ""},
-		{"its last second", modeltest.GTIDs("a:1-3"), func(s *scene) {
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
+		{"rebuilt while it was a replica", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), modeltest.GTIDs("a:1-3"), "binlog.000001@bb")
+		}, ""},
+		{"its last second", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
 		}, "lost transactions that it had executed"},
-		{"its last second, which never came here", modeltest.GTIDs("a:1-2"), func(s *scene) {
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
+		{"its last second, which never came here", modeltest.GTIDs("a:1-2"), func(s *fixture) {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
 		}, ""},
-		{"its last second, received and not executed yet", modeltest.GTIDs("a:1-2"), func(s *scene) {
-			s.relayed = modeltest.GTIDs("a:3")
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
+		{"its last second, received and not executed yet", modeltest.GTIDs("a:1-2"), func(s *fixture) {
+			s.relayLogGTIDs = modeltest.GTIDs("a:3")
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
 		}, "lost transactions that it had executed"},
-		{"restored as another server", modeltest.GTIDs("a:1-3"), func(s *scene) { s.primary("db1", modeltest.UUID("u9"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb") }, "a different server instance"},
-		{"a failover", modeltest.GTIDs("a:1-3"), func(s *scene) {
-			s.primary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
+		{"restored as another server", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+			s.setPrimary("db1", modeltest.UUID("u9"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb")
+		}, "a different server instance"},
+		{"a failover", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+			s.setPrimary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
 		}, ""},
-		{"a failover to a replica that lagged", modeltest.GTIDs("a:1-3"), func(s *scene) {
-			s.primary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1,c:1"), "", "binlog.000002@cc")
+		{"a failover to a replica that lagged", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+			s.setPrimary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1,c:1"), "", "binlog.000002@cc")
 		}, "db3 replaced db1 as primary"},
-		{"a stray write here", modeltest.GTIDs("a:1-3,b:1"), func(s *scene) {
-			s.primary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
+		{"a stray write here", modeltest.GTIDs("a:1-3,b:1"), func(s *fixture) {
+			s.setPrimary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
 		}, ""},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			s := newScene(t)
+			s := newFixture(t)
 			c.change(s)
-			s.own.executed = c.own
-			d := s.looks(t)
+			s.server.executed = c.own
+			d := s.checkNow(t)
 			if (d == nil) != (c.want == "") || d != nil && !strings.Contains(d.Detail(), c.want) {
 				t.Fatalf("%+v, want %q", d, c.want)
 			}
@@ -154,23 +162,23 @@ func TestWitnessNoticesLostHistory(t *testing.T) {
 				return
 			}
 			// Later the primary has more than ever: that mends nothing.
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5"), "", "binlog.000009@dd")
-			if s.looks(t) == nil {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5"), "", "binlog.000009@dd")
+			if s.checkNow(t) == nil {
 				t.Error("forgotten")
 			}
 		})
 	}
 }
 
-func TestOperatorAcceptsAHistory(t *testing.T) {
-	lose := func(s *scene) {
-		s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000001@bb")
+func TestAcceptDecidesWhichHistoryIsDiscarded(t *testing.T) {
+	lose := func(s *fixture) {
+		s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000001@bb")
 	}
-	s := newScene(t)
+	s := newFixture(t)
 	lose(s)
-	s.leases.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
+	s.consensus.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
 	// Decided before it was noticed here: noticed all the same.
-	if d := s.looks(t); d == nil || d.ID != state.DiscardedHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
+	if d := s.checkNow(t); d == nil || d.ID != state.DiscardedHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
 		t.Fatalf("%+v", d)
 	}
 	again, err := New(s.opts)
@@ -185,29 +193,29 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	if err := os.WriteFile(old, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if d := s.looks(t); d != nil {
+	if d := s.checkNow(t); d != nil {
 		t.Errorf("rebuilt, and %+v", d)
 	}
 	if err := os.Rename(old+".old", old); err != nil {
 		t.Fatal(err)
 	}
-	if d := s.looks(t); d == nil {
+	if d := s.checkNow(t); d == nil {
 		t.Error("a rollback makes these data good")
 	}
 
-	s = newScene(t)
+	s = newFixture(t)
 	lose(s)
-	s.looks(t)
-	s.leases.Accepted = &model.Acceptance{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
-	if d := s.looks(t); d != nil {
+	s.checkNow(t)
+	s.consensus.Accepted = &model.Acceptance{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
+	if d := s.checkNow(t); d != nil {
 		t.Errorf("accepted, and %+v", d)
 	}
 }
 
 // What this node lost as the primary, the others tell: in doubt once another one
 // takes its place, and forgotten where nobody has it.
-func TestPrimaryIsToldWhatItLost(t *testing.T) {
-	s := newScene(t)
+func TestPrimaryLearnsOfItsLossFromReplicas(t *testing.T) {
+	s := newFixture(t)
 	says := func(reason state.ID) {
 		for _, name := range []string{"db1", "db3"} {
 			n := s.view.Nodes[name]
@@ -215,76 +223,76 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 			s.view.Nodes[name] = n
 		}
 	}
-	s.primary("db2", modeltest.UUID("u2"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
-	if d := s.looks(t); d != nil {
+	s.setPrimary("db2", modeltest.UUID("u2"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
+	if d := s.checkNow(t); d != nil {
 		t.Fatalf("%+v", d)
 	}
 	says(state.HistoryLost)
-	if d := s.looks(t); d == nil || !strings.Contains(d.Hint(), "`resilver accept db2`") {
+	if d := s.checkNow(t); d == nil || !strings.Contains(d.Hint(), "`resilver accept db2`") {
 		t.Fatalf("%+v", d)
 	}
 	says("")
-	if s.looks(t) == nil {
+	if s.checkNow(t) == nil {
 		t.Error("forgotten at once")
 	}
 	s.noHoldersSince = time.Now().Add(-unrecoverableAfter - time.Second)
-	if d := s.looks(t); d != nil {
+	if d := s.checkNow(t); d != nil {
 		t.Errorf("nobody has it, and %+v", d)
 	}
 
 	says(state.HistoryLost)
-	s.looks(t)
-	s.primary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-4"), "", "binlog.000002@cc")
-	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Hint(), "`resilver accept db3`") {
+	s.checkNow(t)
+	s.setPrimary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-4"), "", "binlog.000002@cc")
+	if d := s.checkNow(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Hint(), "`resilver accept db3`") {
 		t.Errorf("another primary: %+v", d)
 	}
-	s.leases.Accepted = &model.Acceptance{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
-	if d := s.looks(t); d == nil || d.ID != state.DiscardedHistory {
+	s.consensus.Accepted = &model.Acceptance{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
+	if d := s.checkNow(t); d == nil || d.ID != state.DiscardedHistory {
 		t.Errorf("the other one is accepted: %+v", d)
 	}
 }
 
 // A replica that is reset by hand after its primary has nothing more to lose,
 // though it soon has more transactions than before.
-func TestResetHereToo(t *testing.T) {
-	s := newScene(t)
+func TestResettingTheReplicaClearsTheLoss(t *testing.T) {
+	s := newFixture(t)
 	self := s.view.Nodes["db2"]
 	self.Log = "binlog.000004@aa"
 	s.view.Nodes["db2"] = self
-	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
-	s.looks(t)
-	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb")
-	if s.looks(t) == nil {
+	s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
+	s.checkNow(t)
+	s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb")
+	if s.checkNow(t) == nil {
 		t.Fatal("not noticed")
 	}
 	self = s.view.Nodes["db2"]
-	self.Log, s.own.executed = "binlog.000001@bc", modeltest.GTIDs("a:1-5")
+	self.Log, s.server.executed = "binlog.000001@bc", modeltest.GTIDs("a:1-5")
 	s.view.Nodes["db2"] = self
-	if s.looks(t); s.looks(t) != nil {
+	if s.checkNow(t); s.checkNow(t) != nil {
 		t.Error("still in doubt")
 	}
 }
 
-// TestPrimaryOnceMore: it was replaced, rebuilt and promoted again while this node did not look. On MariaDB it
+// TestRebuiltAndRepromotedPrimaryIsNoLoss: it was replaced, rebuilt and promoted again while this node did not look. On MariaDB it
 // is the same server by its id, with logs that have begun anew.
-func TestPrimaryOnceMore(t *testing.T) {
+func TestRebuiltAndRepromotedPrimaryIsNoLoss(t *testing.T) {
 	for between, lost := range map[time.Duration]bool{0: true, time.Minute: false} {
-		s, since := newScene(t), time.Now()
-		s.leases.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("u1"), Since: state.StampOf(since)}
-		s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
-		s.looks(t)
-		s.leases.Primary.Since = state.StampOf(since.Add(between))
-		s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5,b:1"), modeltest.GTIDs("b:1"), "binlog.000001@bb")
-		if doubt := s.looks(t); (doubt != nil) != lost {
+		s, since := newFixture(t), time.Now()
+		s.consensus.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("u1"), Since: state.StampOf(since)}
+		s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
+		s.checkNow(t)
+		s.consensus.Primary.Since = state.StampOf(since.Add(between))
+		s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5,b:1"), modeltest.GTIDs("b:1"), "binlog.000001@bb")
+		if doubt := s.checkNow(t); (doubt != nil) != lost {
 			t.Errorf("recorded again after %s: %+v", between, doubt)
 		}
 	}
 }
 
-// TestAcceptedInTheMiddleOfARepair: a primary is in doubt until an operator says that its
+// TestAcceptingThePrimaryClearsItsRepairMarker: a primary is in doubt until an operator says that its
 // data count, and only if that is said of this node.
-func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
-	s := newScene(t)
+func TestAcceptingThePrimaryClearsItsRepairMarker(t *testing.T) {
+	s := newFixture(t)
 	if err := datadir.WriteRepairMarker(s.datadir, []byte("{}")); err != nil {
 		t.Fatal(err)
 	}
@@ -293,9 +301,9 @@ func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
 		primary, accepted string
 		ends              bool
 	}{{"db1", "db1", false}, {"db1", "db2", false}, {"db2", "db1", false}, {"db2", "db2", true}} {
-		s.primary(c.primary, modeltest.UUID("u"+c.primary[2:]), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
-		s.leases.Accepted = &model.Acceptance{Node: c.accepted, By: "ann", At: later}
-		s.looks(t)
+		s.setPrimary(c.primary, modeltest.UUID("u"+c.primary[2:]), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
+		s.consensus.Accepted = &model.Acceptance{Node: c.accepted, By: "ann", At: later}
+		s.checkNow(t)
 		if note, err := datadir.ReadRepairMarker(s.datadir); err != nil || (note == nil) != c.ends {
 			t.Errorf("the primary is %s, accepted is %s: left %q, %v", c.primary, c.accepted, note, err)
 		}

@@ -12,34 +12,34 @@ import (
 	"resilver/watchdog/state"
 )
 
-// restoredScene is db2, which has u1:2 and never saw that on the primary. It was committed at the given time.
-func restoredScene(t *testing.T, committed time.Time) *scene {
-	s := newScene(t)
-	s.own.executed = modeltest.GTIDs("u1:1-2")
-	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1"), "", "binlog.000007@aa")
+// newRestoredFixture is db2, which has u1:2 and never saw that on the primary. It was committed at the given time.
+func newRestoredFixture(t *testing.T, committed time.Time) *fixture {
+	s := newFixture(t)
+	s.server.executed = modeltest.GTIDs("u1:1-2")
+	s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1"), "", "binlog.000007@aa")
 	s.Detector.state.Primary = primaryObservation{}
-	s.leases.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("u1")}
+	s.consensus.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("u1")}
 	s.committedAt = func(context.Context, mysqld.LastSeen, string) (int64, error) { return committed.UnixMicro(), nil }
-	s.made = func(gtid string) (model.TransactionOrigin, error) {
+	s.primaryOrigin = func(gtid string) (model.TransactionOrigin, error) {
 		return model.TransactionOrigin{GTID: gtid, At: time.Now().UnixMicro()}, nil
 	}
 	return s
 }
 
-func (s *scene) accept(entries ...model.Divergence) {
+func (s *fixture) accept(entries ...model.Divergence) {
 	at := state.StampOf(time.Now().Add(-time.Minute))
 	position := model.AcceptedPosition{At: at, ServerUUID: modeltest.UUID("u1"), StartedAt: at, Executed: modeltest.GTIDs("u1:1")}
-	s.leases.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: at, Position: position, Divergences: entries}
+	s.consensus.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: at, Position: position, Divergences: entries}
 }
 
 // acceptAgain replaces the decision. askErr is nil if db2 responds.
-func (s *scene) acceptAgain(t *testing.T, askErr error) {
+func (s *fixture) acceptAgain(t *testing.T, askErr error) {
 	t.Helper()
-	s.state.Observation.At = time.Now()
-	db2 := model.PeerState{History: s.Status(), Observation: state.Observation{Reachable: true, Executed: s.own.executed}}
+	s.primaryState.Observation.At = time.Now()
+	db2 := model.PeerState{History: s.Status(), Observation: state.Observation{Reachable: true, Executed: s.server.executed}}
 	survey := Survey{
-		Previous: s.leases.Accepted,
-		Observe:  func(context.Context) (model.PeerState, error) { return s.state, nil },
+		Previous: s.consensus.Accepted,
+		Observe:  func(context.Context) (model.PeerState, error) { return s.primaryState, nil },
 		Ask: func(context.Context, string) (model.FailoverStatus, error) {
 			return model.FailoverStatus{PeerState: db2}, askErr
 		},
@@ -50,38 +50,38 @@ func (s *scene) acceptAgain(t *testing.T, askErr error) {
 		t.Fatal(err)
 	}
 	accepted.At = accepted.Position.At
-	s.leases.Accepted = &accepted
+	s.consensus.Accepted = &accepted
 }
 
 func TestComparisonWaitsForTheRelayLog(t *testing.T) {
-	s := restoredScene(t, time.UnixMicro(0))
-	s.own.executed, s.relayed = modeltest.GTIDs("u1:1"), modeltest.GTIDs("u1:2")
-	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1-2"), "", "binlog.000007@aa")
+	s := newRestoredFixture(t, time.UnixMicro(0))
+	s.server.executed, s.relayLogGTIDs = modeltest.GTIDs("u1:1"), modeltest.GTIDs("u1:2")
+	s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1-2"), "", "binlog.000007@aa")
 	s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
 	if err := s.check(t.Context()); err == nil || s.Status().CompareError == "" || s.DataCondition() != nil {
 		t.Fatalf("%+v, %v", s.Status(), err)
 	}
 
-	s.own.executed, s.relayed = modeltest.GTIDs("u1:1-2"), ""
+	s.server.executed, s.relayLogGTIDs = modeltest.GTIDs("u1:1-2"), ""
 	s.committedAt = func(context.Context, mysqld.LastSeen, string) (int64, error) { return time.Now().UnixMicro(), nil }
-	if s.looks(t) != nil || s.Status().CompareError != "" || s.Status().Applied.IsZero() {
+	if s.checkNow(t) != nil || s.Status().CompareError != "" || s.Status().Applied.IsZero() {
 		t.Errorf("%+v", s.Status())
 	}
 }
 
-func TestWhatAnAcceptanceDiscards(t *testing.T) {
+func TestAcceptDiscardsOnlyEarlierDivergence(t *testing.T) {
 	before, after := time.Now().Add(-time.Hour), time.Now()
 	down := model.Divergence{Node: "db2", UnknownReason: "down"}
-	reuse := func(s *scene) {
-		s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1-2"), "", "binlog.000007@aa")
+	reuse := func(s *fixture) {
+		s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1-2"), "", "binlog.000007@aa")
 	}
 	undated := time.UnixMicro(0)
-	purge := func(s *scene) {
+	purge := func(s *fixture) {
 		reuse(s)
-		s.made = func(string) (model.TransactionOrigin, error) { return model.TransactionOrigin{}, nil }
+		s.primaryOrigin = func(string) (model.TransactionOrigin, error) { return model.TransactionOrigin{}, nil }
 	}
-	writeLater := func(s *scene) {
-		s.own.executed += "," + modeltest.GTIDs("u2:1")
+	writeLater := func(s *fixture) {
+		s.server.executed += "," + modeltest.GTIDs("u2:1")
 		s.committedAt = func(_ context.Context, _ mysqld.LastSeen, gtid string) (int64, error) {
 			if gtid == modeltest.GTIDs("u2:1") {
 				return after.UnixMicro(), nil
@@ -92,77 +92,77 @@ func TestWhatAnAcceptanceDiscards(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		committed time.Time
-		change    func(*scene)
+		change    func(*fixture)
 		want      state.ID
 	}{
-		"listed, without a recorded loss": {before, func(s *scene) { s.accept(model.Divergence{Node: "db2", DataID: s.DataID()}) }, state.DiscardedHistory},
-		"listed, but rebuilt since":       {before, func(s *scene) { s.accept(model.Divergence{Node: "db2", DataID: "old"}) }, ""},
-		"listed, and written to since": {before, func(s *scene) {
+		"listed, without a recorded loss": {before, func(s *fixture) { s.accept(model.Divergence{Node: "db2", DataID: s.DataID()}) }, state.DiscardedHistory},
+		"listed, but rebuilt since":       {before, func(s *fixture) { s.accept(model.Divergence{Node: "db2", DataID: "old"}) }, ""},
+		"listed, and written to since": {before, func(s *fixture) {
 			s.accept(model.Divergence{Node: "db2", DataID: s.DataID()})
-			s.own.executed += "," + modeltest.GTIDs("u2:1")
+			s.server.executed += "," + modeltest.GTIDs("u2:1")
 		}, state.HistoryLost},
-		"only the role was accepted":       {before, func(s *scene) { s.leases.Primary.By = "ann" }, ""},
-		"diverged afterwards":              {after, func(s *scene) { s.accept() }, ""},
-		"down":                             {before, func(s *scene) { s.accept(down) }, state.DiscardedHistory},
-		"down, and the GTID is reused":     {before, func(s *scene) { s.accept(down); reuse(s) }, state.DiscardedHistory},
-		"down, and diverged afterwards":    {after, func(s *scene) { s.accept(down) }, ""},
-		"down, with an errant write":       {before, func(s *scene) { s.accept(down); s.own.executed = modeltest.GTIDs("u1:1,u2:1") }, ""},
-		"down, and the primary has purged": {before, func(s *scene) { s.accept(down); purge(s) }, state.DiscardedHistory},
-		"down, and undated":                {undated, func(s *scene) { s.accept(down); reuse(s) }, state.HistoryLost},
-		"down, and written to since":       {before, func(s *scene) { s.accept(down); writeLater(s) }, state.HistoryLost},
-		"down with a recorded loss, and written to since": {before, func(s *scene) {
+		"only the role was accepted":       {before, func(s *fixture) { s.consensus.Primary.By = "ann" }, ""},
+		"diverged afterwards":              {after, func(s *fixture) { s.accept() }, ""},
+		"down":                             {before, func(s *fixture) { s.accept(down) }, state.DiscardedHistory},
+		"down, and the GTID is reused":     {before, func(s *fixture) { s.accept(down); reuse(s) }, state.DiscardedHistory},
+		"down, and diverged afterwards":    {after, func(s *fixture) { s.accept(down) }, ""},
+		"down, with an errant write":       {before, func(s *fixture) { s.accept(down); s.server.executed = modeltest.GTIDs("u1:1,u2:1") }, ""},
+		"down, and the primary has purged": {before, func(s *fixture) { s.accept(down); purge(s) }, state.DiscardedHistory},
+		"down, and undated":                {undated, func(s *fixture) { s.accept(down); reuse(s) }, state.HistoryLost},
+		"down, and written to since":       {before, func(s *fixture) { s.accept(down); writeLater(s) }, state.HistoryLost},
+		"down with a recorded loss, and written to since": {before, func(s *fixture) {
 			s.Detector.state.Losses[s.DataID()] = model.HistoryLoss{Primary: "db1"}
 			s.Detector.state.LocalExecuted = ""
-			s.own.executed = modeltest.GTIDs("u1:1")
+			s.server.executed = modeltest.GTIDs("u1:1")
 			s.accept(down)
 			writeLater(s)
 		}, state.HistoryLost},
-		"down, and rebuilt since": {undated, func(s *scene) {
+		"down, and rebuilt since": {undated, func(s *fixture) {
 			s.accept(down)
 			reuse(s)
-			s.leases.History = []model.Record{{Node: "db2", Trigger: state.TriggerAuto, Outcome: model.Healed, Started: state.StampOf(after)}}
+			s.consensus.History = []model.Record{{Node: "db2", Trigger: state.TriggerAuto, Outcome: model.Healed, Started: state.StampOf(after)}}
 		}, ""},
-		"down, and replayed on the primary": {before, func(s *scene) {
+		"down, and replayed on the primary": {before, func(s *fixture) {
 			s.accept(down)
 			reuse(s)
-			s.made = func(gtid string) (model.TransactionOrigin, error) {
+			s.primaryOrigin = func(gtid string) (model.TransactionOrigin, error) {
 				return model.TransactionOrigin{GTID: gtid, At: before.UnixMicro()}, nil
 			}
 		}, ""},
-		"down during three decisions": {before, func(s *scene) {
+		"down during three decisions": {before, func(s *fixture) {
 			s.accept(down)
 			reuse(s)
 			s.acceptAgain(t, errors.New("down"))
 			s.acceptAgain(t, errors.New("down"))
 		}, state.DiscardedHistory},
-		"back just before the second decision": {before, func(s *scene) { s.accept(down); reuse(s); s.acceptAgain(t, nil) }, state.DiscardedHistory},
-		"cleared between two decisions": {undated, func(s *scene) {
+		"back just before the second decision": {before, func(s *fixture) { s.accept(down); reuse(s); s.acceptAgain(t, nil) }, state.DiscardedHistory},
+		"cleared between two decisions": {undated, func(s *fixture) {
 			s.accept(down)
-			s.Detector.state.DiscardsApplied = s.leases.Accepted.At
+			s.Detector.state.DiscardsApplied = s.consensus.Accepted.At
 			reuse(s)
 			s.acceptAgain(t, errors.New("down"))
 		}, ""},
-		"reused and purged before any decision": {before, func(s *scene) { s.Detector.state.Contested = modeltest.GTIDs("u1:2"); purge(s) }, state.HistoryLost},
-		"a loss in a later restart": {after, func(s *scene) {
+		"reused and purged before any decision": {before, func(s *fixture) { s.Detector.state.Contested = modeltest.GTIDs("u1:2"); purge(s) }, state.HistoryLost},
+		"a loss in a later restart": {after, func(s *fixture) {
 			reuse(s)
-			s.looks(t)
+			s.checkNow(t)
 			s.accept()
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1"), "", "binlog.000008@ab")
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1"), "", "binlog.000008@ab")
 		}, state.HistoryLost},
-		"reused before any decision": {before, func(s *scene) {
+		"reused before any decision": {before, func(s *fixture) {
 			db1 := s.view.Nodes["db1"]
 			db1.Writable, db1.Conditions = false, []state.Condition{{ID: state.PrimaryBehind}}
 			s.view.Nodes["db1"] = db1
-			s.looks(t)
+			s.checkNow(t)
 			reuse(s)
 		}, state.HistoryLost},
 	} {
-		s := restoredScene(t, c.committed)
+		s := newRestoredFixture(t, c.committed)
 		c.change(s)
-		s.looks(t)
+		s.checkNow(t)
 
 		var got state.ID
-		if condition := s.looks(t); condition != nil {
+		if condition := s.checkNow(t); condition != nil {
 			got = condition.ID
 		}
 		if got != c.want {
@@ -172,7 +172,7 @@ func TestWhatAnAcceptanceDiscards(t *testing.T) {
 }
 
 // db2 was the primary, and was down at the decision. Only it has u2:2.
-func TestWhatAFailoverLeftOnTheFormerPrimaryIsNotDiscarded(t *testing.T) {
+func TestTransactionsLeftByAFailoverAreNotDiscarded(t *testing.T) {
 	committed := time.Now().Add(-time.Hour)
 	for name, c := range map[string]struct {
 		promotedWith string
@@ -183,27 +183,27 @@ func TestWhatAFailoverLeftOnTheFormerPrimaryIsNotDiscarded(t *testing.T) {
 		"lost by a restore since":       {modeltest.GTIDs("u1:1,u2:2"), committed.Add(time.Minute), true},
 		"written after a new promotion": {modeltest.GTIDs("u1:1"), committed.Add(-time.Minute), true},
 	} {
-		s := restoredScene(t, committed)
-		s.own.executed = modeltest.GTIDs("u1:1,u2:2")
-		s.leases.FormerPrimaries = []string{modeltest.UUID("u2")}
+		s := newRestoredFixture(t, committed)
+		s.server.executed = modeltest.GTIDs("u1:1,u2:2")
+		s.consensus.FormerPrimaries = []string{modeltest.UUID("u2")}
 		failover := &state.Failover{PromotedGTIDs: c.promotedWith, WritableAt: state.StampOf(c.failedOver)}
-		s.leases.Failovers = []state.RoleChange{{From: "db2", FromServer: modeltest.UUID("u2"), Failover: failover}}
+		s.consensus.Failovers = []state.RoleChange{{From: "db2", FromServer: modeltest.UUID("u2"), Failover: failover}}
 		s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
 
-		if got := s.looks(t); s.Status().Discarded != c.discarded || (got != nil) != c.discarded {
+		if got := s.checkNow(t); s.Status().Discarded != c.discarded || (got != nil) != c.discarded {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
 }
 
 func TestHistoryFromBeforeThePrimaryWasClonedIsNoDivergence(t *testing.T) {
-	s := restoredScene(t, time.UnixMicro(0))
-	s.own.executed = "0-9-5,0-1-100"
-	s.primary("db1", modeltest.UUID("u1"), "0-1-100", "", "binlog.000007@aa")
-	s.state.Observation.Replicated = "0-1-50"
+	s := newRestoredFixture(t, time.UnixMicro(0))
+	s.server.executed = "0-9-5,0-1-100"
+	s.setPrimary("db1", modeltest.UUID("u1"), "0-1-100", "", "binlog.000007@aa")
+	s.primaryState.Observation.Replicated = "0-1-50"
 	s.acceptAgain(t, errors.New("down"))
 
-	if got := s.looks(t); got != nil {
+	if got := s.checkNow(t); got != nil {
 		t.Errorf("%+v", got)
 	}
 }
@@ -216,20 +216,20 @@ func TestNodeThatJoinsLaterIsNotDiscarded(t *testing.T) {
 		"joined later":                   {-time.Hour, state.HistoryLost},
 		"compared, but GTIDs are reused": {time.Second, state.DiscardedHistory},
 	} {
-		s := restoredScene(t, time.Now())
+		s := newRestoredFixture(t, time.Now())
 		s.accept()
-		s.leases.Accepted.At = state.StampOf(time.Now().Add(c.acceptedIn))
-		s.state.Observation.StartedAt = s.leases.Accepted.Position.StartedAt.Time
+		s.consensus.Accepted.At = state.StampOf(time.Now().Add(c.acceptedIn))
+		s.primaryState.Observation.StartedAt = s.consensus.Accepted.Position.StartedAt.Time
 		s.Detector.state.LocalExecuted = ""
 		s.Detector.state.Losses[s.DataID()] = model.HistoryLoss{Primary: "db1", Since: state.StampOf(time.Now().Add(time.Minute))}
 
-		if got := s.looks(t); got == nil || got.ID != c.want {
+		if got := s.checkNow(t); got == nil || got.ID != c.want {
 			t.Errorf("%s: got %+v, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestSurvey(t *testing.T) {
+func TestSurveyListsDivergedAndUnreachableNodes(t *testing.T) {
 	nodes := map[string]model.PeerState{
 		"equal":    {Observation: state.Observation{Reachable: true, Executed: modeltest.GTIDs("a:1")}},
 		"dataless": {Observation: state.Observation{Reachable: true, Executed: modeltest.GTIDs("a:1,b:1")}, Dataless: model.DatalessGTIDs{GTIDs: modeltest.GTIDs("b:1")}},
@@ -252,10 +252,10 @@ func TestSurvey(t *testing.T) {
 }
 
 func TestLastWritableSurvivesARestart(t *testing.T) {
-	s := restoredScene(t, time.Now())
-	s.looks(t)
+	s := newRestoredFixture(t, time.Now())
+	s.checkNow(t)
 	s.view.Nodes["db1"] = state.NodeView{}
-	s.looks(t)
+	s.checkNow(t)
 
 	again, err := New(s.opts)
 	if err != nil || again.Status().LastWritable.Executed != modeltest.GTIDs("u1:1") {
@@ -265,19 +265,19 @@ func TestLastWritableSurvivesARestart(t *testing.T) {
 
 // The last observation of a server that is down may lack transactions.
 func TestNothingIsConcludedWhileTheServerIsDown(t *testing.T) {
-	s := restoredScene(t, time.Now())
+	s := newRestoredFixture(t, time.Now())
 	s.Detector.state.Contested = modeltest.GTIDs("u1:1")
-	s.made = func(gtid string) (model.TransactionOrigin, error) {
+	s.primaryOrigin = func(gtid string) (model.TransactionOrigin, error) {
 		at, err := s.committedAt(t.Context(), mysqld.LastSeen{}, gtid)
 		return model.TransactionOrigin{GTID: gtid, At: at}, err
 	}
-	s.own.err = errors.New("mysqld is down")
+	s.server.err = errors.New("mysqld is down")
 	s.comparedAt = time.Time{}
 
 	err := s.check(t.Context())
 
 	saved := s.Detector.state
-	if !errors.Is(err, s.own.err) || saved.Contested == "" || saved.Primary.Executed != "" {
+	if !errors.Is(err, s.server.err) || saved.Contested == "" || saved.Primary.Executed != "" {
 		t.Errorf("%+v, %v", saved, err)
 	}
 }

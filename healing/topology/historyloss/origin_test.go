@@ -13,9 +13,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestNumbersGivenAgainUnseen: the primary's logs were reset before this sidecar first
+// TestGTIDsReusedBeforeTheFirstCheckAreDetected: the primary's logs were reset before this sidecar first
 // looked at it, and it has more transactions than ever.
-func TestNumbersGivenAgainUnseen(t *testing.T) {
+func TestGTIDsReusedBeforeTheFirstCheckAreDetected(t *testing.T) {
 	dir := t.TempDir()
 	log, err := os.ReadFile("../../../watchdog/mysql/rowlog/testdata/mariadb.000001")
 	if err == nil {
@@ -43,34 +43,34 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		"it does not answer":        {model.TransactionOrigin{}, errors.New("no answer"), false, true},
 		"its sidecar does not know": {model.TransactionOrigin{}, model.ErrOlderRelease, false, true},
 	} {
-		s := newScene(t)
+		s := newFixture(t)
 		s.paths, s.originScope = paths, historyScope{}
 		asked := 0
-		s.made = func(gtid string) (model.TransactionOrigin, error) {
+		s.primaryOrigin = func(gtid string) (model.TransactionOrigin, error) {
 			if asked++; gtid != own.GTID {
 				t.Errorf("%s: asked for %s", name, gtid)
 			}
 			return c.says, c.err
 		}
-		s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-4"), "", "binlog.000007@aa")
-		d := s.looks(t)
+		s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-4"), "", "binlog.000007@aa")
+		d := s.checkNow(t)
 		if lost := d != nil && d.ID == state.HistoryLost; lost != c.lost || asked != 1 {
 			t.Errorf("%s: %+v after %d questions", name, d, asked)
 		}
 		s.originRetryAt = time.Time{}
-		if s.looks(t); asked > 1 != c.again {
+		if s.checkNow(t); asked > 1 != c.again {
 			t.Errorf("%s: asked %d times", name, asked)
 		}
 		if c.lost || c.again {
 			continue
 		}
 		s.originRetryAt = time.Time{}
-		s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-5"), "", "binlog.000008@ab")
-		if s.looks(t); asked != 1 {
+		s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-5"), "", "binlog.000008@ab")
+		if s.checkNow(t); asked != 1 {
 			t.Errorf("%s: asked again for a new log", name)
 		}
-		s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-5"), "", "binlog.000001@ac")
-		if s.looks(t); asked != 2 {
+		s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-5"), "", "binlog.000001@ac")
+		if s.checkNow(t); asked != 2 {
 			t.Errorf("%s: not asked again for logs that were reset", name)
 		}
 	}

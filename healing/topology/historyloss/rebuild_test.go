@@ -13,7 +13,7 @@ import (
 )
 
 // rebuild gives db2 a new data directory and new binary logs.
-func (s *scene) rebuild(t *testing.T) {
+func (s *fixture) rebuild(t *testing.T) {
 	t.Helper()
 	file := filepath.Join(s.datadir, "ibdata1")
 	if err := os.Rename(file, file+".old"); err != nil {
@@ -27,18 +27,18 @@ func (s *scene) rebuild(t *testing.T) {
 	s.view.Nodes["db2"] = self
 }
 
-func TestResetAfterRebuild(t *testing.T) {
+func TestResetIsDetectedAfterARebuild(t *testing.T) {
 	for name, executed := range map[string]string{"idle primary": modeltest.GTIDs("a:1-3"), "before the next regular comparison": modeltest.GTIDs("a:1-4")} {
 		t.Run(name, func(t *testing.T) {
-			s := newScene(t)
+			s := newFixture(t)
 			s.rebuild(t)
-			s.primary("db1", modeltest.UUID("u1"), executed, "", "binlog.000007@aa")
+			s.setPrimary("db1", modeltest.UUID("u1"), executed, "", "binlog.000007@aa")
 			s.comparedAt = time.Now()
 			if err := s.check(t.Context()); err != nil || s.DataCondition() != nil {
 				t.Fatal(err, s.DataCondition())
 			}
-			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5"), "", "binlog.000001@bb")
-			if s.looks(t) == nil {
+			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5"), "", "binlog.000001@bb")
+			if s.checkNow(t) == nil {
 				t.Error("the reset was not noticed")
 			}
 		})
@@ -75,36 +75,36 @@ func writeLog(t *testing.T, dir string, row []byte) map[string]string {
 	return map[string]string{"log_bin_basename": base, "log_bin_index": base + ".index"}
 }
 
-func TestEmptyLogProvesNothing(t *testing.T) {
-	s, dir := newScene(t), t.TempDir()
+func TestComparisonWaitsForANonEmptyBinlog(t *testing.T) {
+	s, dir := newFixture(t), t.TempDir()
 	s.paths, s.originScope = writeLog(t, dir, nil), historyScope{}
-	s.made = func(gtid string) (model.TransactionOrigin, error) {
+	s.primaryOrigin = func(gtid string) (model.TransactionOrigin, error) {
 		return model.TransactionOrigin{GTID: gtid, At: 1}, nil
 	}
-	s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
-	if d := s.looks(t); d != nil {
+	s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
+	if d := s.checkNow(t); d != nil {
 		t.Fatalf("%+v", d)
 	}
 	writeLog(t, dir, []byte("old"))
-	if s.originRetryAt = (time.Time{}); s.looks(t) == nil {
+	if s.originRetryAt = (time.Time{}); s.checkNow(t) == nil {
 		t.Error("the histories were not compared once the log had a transaction")
 	}
 }
 
-func TestResetWithinOneSecond(t *testing.T) {
+func TestResetWithinOneSecondIsDetectedByDigest(t *testing.T) {
 	for row, lost := range map[string]bool{"old": false, "new": true, "other layout": false} {
-		s, dir := newScene(t), t.TempDir()
+		s, dir := newFixture(t), t.TempDir()
 		s.paths, s.originScope = writeLog(t, t.TempDir(), []byte("old")), historyScope{}
 		primary := binlog.LogsOf(dir, writeLog(t, dir, []byte(row)), "log_bin", false)
 		if !primary.BeganAt(loggedAt*1e6) || primary.BeganAt((loggedAt+1)*1e6) {
 			t.Fatal("wrong creation time of the log")
 		}
-		s.made = func(gtid string) (model.TransactionOrigin, error) {
+		s.primaryOrigin = func(gtid string) (model.TransactionOrigin, error) {
 			digest, err := primary.Digest(t.Context(), gtid)
 			return model.TransactionOrigin{GTID: gtid, At: loggedAt * 1e6, Digest: digest}, err
 		}
-		s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-3"), "", "binlog.000001@bb")
-		if d := s.looks(t); (d != nil) != lost {
+		s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-3"), "", "binlog.000001@bb")
+		if d := s.checkNow(t); (d != nil) != lost {
 			t.Errorf("the primary inserted %q: %+v", row, d)
 		}
 	}

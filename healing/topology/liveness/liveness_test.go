@@ -28,7 +28,7 @@ type fakeHost struct {
 	committing bool          // the GTIDs advance
 	waiting    int
 	replica    bool
-	ended      <-chan struct{}
+	testDone   <-chan struct{}
 }
 
 func (h *fakeHost) Device(string) (uint64, bool) { return 1, true }
@@ -36,7 +36,7 @@ func (h *fakeHost) Device(string) (uint64, bool) { return 1, true }
 func (h *fakeHost) WriteAndSync(string) {
 	select {
 	case <-time.After(h.syncTime):
-	case <-h.ended:
+	case <-h.testDone:
 	}
 }
 
@@ -49,7 +49,7 @@ func changesIf(changing bool) string {
 	return "constant"
 }
 
-func TestCommitMonitor(t *testing.T) {
+func TestCommitMonitorDetectsHungDisksAndStalledCommits(t *testing.T) {
 	const forever = time.Hour
 	for name, c := range map[string]struct {
 		host fakeHost
@@ -71,7 +71,7 @@ func TestCommitMonitor(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute+time.Second/2)
 			defer cancel()
 			host := c.host
-			host.ended = ctx.Done()
+			host.testDone = ctx.Done()
 
 			monitor := &CommitMonitor{
 				Disk:           &host,
@@ -118,7 +118,7 @@ func (f *fakePrimary) set(err error, receiver state.Thread) {
 	f.receiver = receiver
 }
 
-func (f *fakePrimary) probe() *PrimaryProbe {
+func (f *fakePrimary) newProbe() *PrimaryProbe {
 	primary := state.NodeView{Alive: true, Report: state.Report{Node: "db1", Reachable: true, SQLAddress: "db1:3306"}}
 	return &PrimaryProbe{
 		View: func() state.View {
@@ -150,7 +150,7 @@ var (
 	errFull   = &driver.MySQLError{Number: 1040}
 )
 
-func TestSQLPort(t *testing.T) {
+func TestOnlyFailedConnectsMakeTheSQLPortUnreachable(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, after error
 		receiver      state.Thread
@@ -166,7 +166,7 @@ func TestSQLPort(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			primary := &fakePrimary{}
-			probe := primary.probe()
+			probe := primary.newProbe()
 			go func() { _ = probe.Run(t.Context()) }()
 
 			for _, err := range []error{c.before, c.after} {
@@ -184,7 +184,7 @@ func TestSQLPort(t *testing.T) {
 func TestPartitionIsNoBlockedPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := &fakePrimary{err: errDial, receiver: state.ThreadConnecting}
-		probe := primary.probe()
+		probe := primary.newProbe()
 		for _, overdue := range []bool{true, false, true} {
 			probe.LeaseOverdue = func() bool { return overdue }
 			time.Sleep(quietInterval)
@@ -199,7 +199,7 @@ func TestPartitionIsNoBlockedPort(t *testing.T) {
 func TestRejectedLoginIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := &fakePrimary{err: errDenied, receiver: state.ThreadRunning}
-		probe := primary.probe()
+		probe := primary.newProbe()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		_ = probe.Run(ctx)
@@ -221,7 +221,7 @@ func TestGossipedAddressGetsNoPassword(t *testing.T) {
 		"sidecar unreachable": {"", errDial, model.ReplyWithoutLogin},
 	} {
 		primary := &fakePrimary{receiver: state.ThreadRunning}
-		probe := primary.probe()
+		probe := primary.newProbe()
 		probe.Address = func(context.Context, string) (string, error) { return c.reported, c.err }
 		probe.Source = func(context.Context) (mysql.SourceConfig, error) {
 			return mysql.SourceConfig{Host: "alias", Port: 3306, User: "repl", Password: secret.New("password")}, nil
@@ -237,7 +237,7 @@ func TestGossipedAddressGetsNoPassword(t *testing.T) {
 
 func TestUnconfirmedPrimaryIsProbedAtTheSourceAddress(t *testing.T) {
 	primary := &fakePrimary{receiver: state.ThreadRunning, readOnly: true}
-	probe := primary.probe()
+	probe := primary.newProbe()
 	probe.Source = func(context.Context) (mysql.SourceConfig, error) {
 		return mysql.SourceConfig{Host: "alias", Port: 3306, User: "repl", Password: secret.New("password")}, nil
 	}
@@ -253,8 +253,8 @@ func TestUnconfirmedPrimaryIsProbedAtTheSourceAddress(t *testing.T) {
 	}
 }
 
-// TestProbe checks that only a successful query is evidence of fencing.
-func TestProbe(t *testing.T) {
+// TestOnlyASuccessfulQueryProvesFencing checks that only a successful query is evidence of fencing.
+func TestOnlyASuccessfulQueryProvesFencing(t *testing.T) {
 	for _, c := range []struct {
 		readOnly bool
 		err      error
@@ -268,7 +268,7 @@ func TestProbe(t *testing.T) {
 		{true, errDial, model.NoReply},
 	} {
 		primary := &fakePrimary{readOnly: c.readOnly, err: c.err}
-		if got := primary.probe().Probe(t.Context(), "db1"); got != c.want {
+		if got := primary.newProbe().Probe(t.Context(), "db1"); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}

@@ -24,7 +24,7 @@ func mustRank(cluster Cluster) Ranking {
 
 const primaryGTIDs = "0-1-100"
 
-func healthy(id int) Node {
+func healthyNode(id int) Node {
 	running := state.ThreadStatus{Running: state.ThreadRunning}
 	n := Node{Name: fmt.Sprint("db", id), WillRepoint: true, PrimarySettings: model.PrimarySettings{HasSemiSyncSource: true, HasSemiSyncReplica: true, SemiSyncReplicaEnabled: true, Scheduler: true}}
 	n.Diagnosis.Class, n.Report.Class, n.Report.Reachable = state.ClassHealthy, state.ClassHealthy, true
@@ -36,23 +36,23 @@ func healthy(id int) Node {
 	return n
 }
 
-// rank ranks db2 and db3, of which db2 is first if both are healthy.
-func rank(purpose Purpose, change func(db2, db3 *Node)) Ranking {
-	db2, db3 := healthy(2), healthy(3)
+// rankPair ranks db2 and db3, of which db2 is first if both are healthy.
+func rankPair(purpose Purpose, change func(db2, db3 *Node)) Ranking {
+	db2, db3 := healthyNode(2), healthyNode(3)
 	cluster := Cluster{Purpose: purpose, MaxLag: 10 * time.Second, Primary: Primary{
 		Name: "db1", ServerUUID: "server-id:1", LastSeen: &state.Observation{Executed: primaryGTIDs}, RequiredAcks: 1, Events: 1, Scheduler: true,
 	}}
 	if purpose == Switchover {
-		cluster.Primary.Node = new(healthy(1))
+		cluster.Primary.Node = new(healthyNode(1))
 	}
 	change(&db2, &db3)
 	cluster.Replicas = []Node{db2, db3}
 	return mustRank(cluster)
 }
 
-func source(n *Node) *state.SourceStatus { return n.Observation.Source() }
+func sourceOf(n *Node) *state.SourceStatus { return n.Observation.Source() }
 
-func condition(id state.ID) func(db2, _ *Node) {
+func withCondition(id state.ID) func(db2, _ *Node) {
 	return func(db2, _ *Node) { db2.Report.Conditions = []state.Condition{{ID: id, Quoted: "secret"}} }
 }
 
@@ -70,20 +70,20 @@ var defects = map[string]struct {
 	"none":              {func(_, _ *Node) {}, [3]string{first, first, first}},
 	"no answer":         {func(db2, _ *Node) { *db2 = Node{Name: "db2", UnreachableReason: "down"} }, [3]string{refused, refused, refused}},
 	"writable":          {func(db2, _ *Node) { db2.Observation.ReadOnly = false }, [3]string{refused, refused, refused}},
-	"a stopped applier": {func(db2, _ *Node) { source(db2).Applier.Running = state.ThreadStopped }, [3]string{refused, refused, refused}},
-	"a lost source":     {func(db2, _ *Node) { source(db2).Receiver.Running = state.ThreadConnecting }, [3]string{refused, first, first}},
+	"a stopped applier": {func(db2, _ *Node) { sourceOf(db2).Applier.Running = state.ThreadStopped }, [3]string{refused, refused, refused}},
+	"a lost source":     {func(db2, _ *Node) { sourceOf(db2).Receiver.Running = state.ThreadConnecting }, [3]string{refused, first, first}},
 	"a refused login": {func(db2, _ *Node) {
-		source(db2).Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 1045}
+		sourceOf(db2).Receiver = state.ThreadStatus{Running: state.ThreadConnecting, Errno: 1045}
 	}, [3]string{refused, first, first}},
 	"a read lock":      {func(db2, _ *Node) { db2.Lock.Kind = model.GlobalReadLock }, [3]string{refused, refused, refused}},
 	"a backup lock":    {func(db2, _ *Node) { db2.Lock.Kind = model.BackupLock }, [3]string{refused, refused, refused}},
 	"no binary log":    {func(db2, _ *Node) { db2.Observation.LogBin = false }, [3]string{refused, refused, refused}},
-	"filters":          {func(db2, _ *Node) { source(db2).Filters = "Replicate_Do_DB=shop" }, [3]string{refused, refused, refused}},
-	"a delay":          {func(db2, _ *Node) { source(db2).Delay = time.Hour }, [3]string{refused, refused, refused}},
-	"candidate: never": {condition(state.NotCandidate), [3]string{refused, refused, refused}},
-	"rows that differ": {condition(state.RowsDiffer), [3]string{refused, refused, refused}},
-	"extra rows":       {condition(state.RowsExtra), [3]string{refused, first, first}},
-	"a crash":          {condition(state.CrashUnverified), [3]string{refused, second, first}},
+	"filters":          {func(db2, _ *Node) { sourceOf(db2).Filters = "Replicate_Do_DB=shop" }, [3]string{refused, refused, refused}},
+	"a delay":          {func(db2, _ *Node) { sourceOf(db2).Delay = time.Hour }, [3]string{refused, refused, refused}},
+	"candidate: never": {withCondition(state.NotCandidate), [3]string{refused, refused, refused}},
+	"rows that differ": {withCondition(state.RowsDiffer), [3]string{refused, refused, refused}},
+	"extra rows":       {withCondition(state.RowsExtra), [3]string{refused, first, first}},
+	"a crash":          {withCondition(state.CrashUnverified), [3]string{refused, second, first}},
 	"a rebuild": {func(db2, _ *Node) {
 		db2.Report.Progress = &state.Progress{Trigger: state.TriggerAuto, Step: state.StepStage}
 	}, [3]string{refused, refused, refused}},
@@ -103,7 +103,7 @@ var defects = map[string]struct {
 	"a newer series": {func(db2, _ *Node) { db2.Observation.VersionNumber = 110803 }, [3]string{refused, second, first}},
 	"purged logs": {func(db2, db3 *Node) {
 		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
-		source(db3).Retrieved = primaryGTIDs
+		sourceOf(db3).Retrieved = primaryGTIDs
 	}, [3]string{refused, second, refused}},
 	"purged logs that only a broken replica needs": {func(db2, db3 *Node) {
 		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
@@ -114,7 +114,7 @@ var defects = map[string]struct {
 	}, [3]string{first, refused, first}},
 	"purged logs that only a stopped replica needs": {func(db2, db3 *Node) {
 		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
-		source(db3).Applier.Running = state.ThreadStopped
+		sourceOf(db3).Applier.Running = state.ThreadStopped
 	}, [3]string{first, first, refused}},
 	"nobody but itself acknowledges": {func(_, db3 *Node) { db3.PrimarySettings.SemiSyncReplicaEnabled = false }, [3]string{first, second, first}},
 	"no semi-sync plugin":            {func(db2, _ *Node) { db2.PrimarySettings.HasSemiSyncSource = false }, [3]string{refused, refused, first}},
@@ -123,20 +123,20 @@ var defects = map[string]struct {
 		db2.PrimarySettings.Scheduler, db2.PrimarySettings.SchedulerFix = false, "restart it"
 	}, [3]string{refused, second, first}},
 	"no progress":      {func(db2, _ *Node) { db2.Stalled = true }, [3]string{first, second, first}},
-	"lag":              {func(db2, _ *Node) { source(db2).Lag.Behind = time.Minute }, [3]string{refused, second, second}},
+	"lag":              {func(db2, _ *Node) { sourceOf(db2).Lag.Behind = time.Minute }, [3]string{refused, second, second}},
 	"less received":    {func(db2, _ *Node) { db2.Observation.Executed = "0-1-99" }, [3]string{first, second, first}},
 	"another zone":     {func(db2, _ *Node) { db2.Report.Zone = "b" }, [3]string{second, second, second}},
 	"a lower priority": {func(_, db3 *Node) { db3.Priority, db3.Report.Zone, db3.Observation.Executed = 1, "b", "0-1-99" }, [3]string{second, second, second}},
 	"a crash, and a higher priority": {func(db2, db3 *Node) {
-		condition(state.CrashUnverified)(db2, db3)
+		withCondition(state.CrashUnverified)(db2, db3)
 		db2.Priority = 100
 	}, [3]string{refused, second, first}},
 }
 
-func TestWhatEachDefectWeighs(t *testing.T) {
+func TestEachDefectRanksOrRefusesAReplica(t *testing.T) {
 	for name, c := range defects {
 		for purpose, want := range c.want {
-			ranking := rank(Purpose(purpose), c.change)
+			ranking := rankPair(Purpose(purpose), c.change)
 			db2, got := ranking.ByName("db2"), second
 			switch {
 			case !db2.Eligible():
@@ -155,16 +155,16 @@ func TestWhatEachDefectWeighs(t *testing.T) {
 	}
 }
 
-// TestAdviceAmongFlawedReplicas: two replicas that left it to each other would end all writes.
-func TestAdviceAmongFlawedReplicas(t *testing.T) {
+// TestFlawedReplicasDoNotDeferToEachOther: two replicas that left it to each other would end all writes.
+func TestFlawedReplicasDoNotDeferToEachOther(t *testing.T) {
 	for flaw, want := range map[state.ID]struct{ primaryAlive, primaryDead bool }{
 		state.RowsDiffer: {false, true}, state.ObjectsMissing: {false, true}, state.RowsUnverified: {true, true},
 		state.HistoryLost: {false, false}, state.DiscardedHistory: {false, false}, state.RepairUnfinished: {false, false},
 	} {
 		for receiver, eligible := range map[state.Thread]bool{state.ThreadRunning: want.primaryAlive, state.ThreadConnecting: want.primaryDead} {
-			for _, c := range rank(Advice, func(db2, db3 *Node) {
+			for _, c := range rankPair(Advice, func(db2, db3 *Node) {
 				for _, n := range []*Node{db2, db3} {
-					n.Report.Conditions, source(n).Receiver.Running = []state.Condition{{ID: flaw}}, receiver
+					n.Report.Conditions, sourceOf(n).Receiver.Running = []state.Condition{{ID: flaw}}, receiver
 				}
 			}) {
 				if c.Eligible() != eligible {
@@ -178,9 +178,9 @@ func TestAdviceAmongFlawedReplicas(t *testing.T) {
 // TestAdviceDefersOnlyToAnEligibleReplica, whatever keeps the other one from being that.
 func TestAdviceDefersOnlyToAnEligibleReplica(t *testing.T) {
 	for name, c := range defects {
-		ranking := rank(Advice, func(db2, db3 *Node) {
+		ranking := rankPair(Advice, func(db2, db3 *Node) {
 			c.change(db2, db3)
-			source(db3).Filters = "Replicate_Do_DB=shop"
+			sourceOf(db3).Filters = "Replicate_Do_DB=shop"
 		})
 		if db3 := ranking.ByName("db3"); !ranking[0].Eligible() && db3.FirstRefusal().Value == string(state.Filtered) {
 			t.Errorf("%s: no replica is eligible: %+v", name, ranking.Refused())
@@ -190,8 +190,8 @@ func TestAdviceDefersOnlyToAnEligibleReplica(t *testing.T) {
 
 // TestAdviceNamesTheLagOfTheBetterReplica, which its own /candidate may refuse for that.
 func TestAdviceNamesTheLagOfTheBetterReplica(t *testing.T) {
-	db2 := rank(Advice, func(db2, db3 *Node) {
-		source(db2).Filters, source(db3).Lag.Behind = "Replicate_Do_DB=shop", time.Hour
+	db2 := rankPair(Advice, func(db2, db3 *Node) {
+		sourceOf(db2).Filters, sourceOf(db3).Lag.Behind = "Replicate_Do_DB=shop", time.Hour
 	}).ByName("db2")
 	if db2.Eligible() || db2.BetterLag != time.Hour {
 		t.Errorf("%+v, %s", db2.FirstRefusal(), db2.BetterLag)
@@ -201,7 +201,7 @@ func TestAdviceNamesTheLagOfTheBetterReplica(t *testing.T) {
 // TestDatalessGTIDHidesNoEarlierWrite: db2 was the primary up to 0-2-50, and has run a FLUSH since. db3
 // lacks the end of what db2 wrote, and must not count as having everything.
 func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
-	db2, db3 := healthy(2), healthy(3)
+	db2, db3 := healthyNode(2), healthyNode(3)
 	db2.Observation.Executed, db2.Dataless = "0-2-51", model.DatalessGTIDs{GTIDs: "0-2-51", Shared: "0-2-50"}
 	db3.Observation.Executed = "0-2-40"
 	primary := Primary{Name: "db1", ServerUUID: "server-id:1", LastSeen: &state.Observation{Executed: "0-2-50"}}
@@ -215,8 +215,8 @@ func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
 // transactions, and what db2 did apply must not be forgotten.
 func TestSkippedPositionCountsOnlyWhatWasApplied(t *testing.T) {
 	for _, applied := range []string{"0-1-90", "0-1-110"} {
-		ranking := rank(Failover, func(db2, _ *Node) {
-			db2.Observation.Executed, source(db2).Retrieved = "0-1-999999", "0-1-999999"
+		ranking := rankPair(Failover, func(db2, _ *Node) {
+			db2.Observation.Executed, sourceOf(db2).Retrieved = "0-1-999999", "0-1-999999"
 			db2.Skipped.Applied = applied
 		})
 		if db2 := ranking.ByName("db2"); db2.Eligible() || db2.Complete || db2.Received.String() != applied {
@@ -233,8 +233,8 @@ func TestSkippedPositionFixNamesTheConnection(t *testing.T) {
 		"":     "run `STOP REPLICA; SET GLOBAL gtid_slave_pos = '0-1-90'; START REPLICA` on db2",
 		"main": "run `STOP REPLICA 'main'; SET GLOBAL gtid_slave_pos = '0-1-90'; START REPLICA 'main'` on db2",
 	} {
-		ranking := rank(Failover, func(db2, _ *Node) {
-			source(db2).Channel = connection
+		ranking := rankPair(Failover, func(db2, _ *Node) {
+			sourceOf(db2).Channel = connection
 			db2.Skipped = model.SkippedPosition{Applied: "0-1-90", Correct: "0-1-90"}
 		})
 		if got := ranking.ByName("db2").FirstRefusal().Fix; got != want {
@@ -245,7 +245,7 @@ func TestSkippedPositionFixNamesTheConnection(t *testing.T) {
 
 // TestUncheckedPositionStillCounts: db2 may really have those transactions, so db3 must fetch them first.
 func TestUncheckedPositionStillCounts(t *testing.T) {
-	ranking := rank(Failover, func(db2, _ *Node) {
+	ranking := rankPair(Failover, func(db2, _ *Node) {
 		db2.Observation.Executed, db2.Skipped.CheckError = "0-1-110", "timeout"
 	})
 	if db2, db3 := ranking.ByName("db2"), ranking.ByName("db3"); db2.Eligible() || !db2.Complete || db3.Complete {
@@ -260,7 +260,7 @@ func TestRankDoesNotDependOnTheOrder(t *testing.T) {
 	for range 200 {
 		var replicas []Node
 		for id := 2; id <= 5; id++ {
-			n, other := healthy(id), healthy(9)
+			n, other := healthyNode(id), healthyNode(9)
 			defects[names[random.IntN(len(names))]].change(&n, &other)
 			n.Name = fmt.Sprint("db", id)
 			replicas = append(replicas, n)
@@ -276,7 +276,7 @@ func TestRankDoesNotDependOnTheOrder(t *testing.T) {
 
 func TestFormerPrimaryCannotFetchItsOwnTransactions(t *testing.T) {
 	for executed, eligible := range map[string]bool{"0-2-50": true, "0-2-49": false} {
-		db2, db3 := healthy(2), healthy(3)
+		db2, db3 := healthyNode(2), healthyNode(3)
 		db2.Observation.Sources = nil
 		db2.Observation.Executed = executed
 		db3.Observation.Executed += ",0-2-50"
@@ -293,14 +293,14 @@ func TestUnreadableGTIDsPreventARanking(t *testing.T) {
 	for name, field := range map[string]func(*Node) *string{
 		"executed":  func(n *Node) *string { return &n.Observation.Executed },
 		"purged":    func(n *Node) *string { return &n.Observation.Purged },
-		"retrieved": func(n *Node) *string { return &source(n).Retrieved },
+		"retrieved": func(n *Node) *string { return &sourceOf(n).Retrieved },
 		"dataless":  func(n *Node) *string { return &n.Dataless.GTIDs },
 	} {
 		for _, text := range []string{"0-1-", modeltest.GTIDs("db1:1-5")} {
-			db2 := healthy(2)
+			db2 := healthyNode(2)
 			*field(&db2) = text
 
-			if _, err := Rank(Cluster{Purpose: Failover, Replicas: []Node{db2, healthy(3)}}); err == nil {
+			if _, err := Rank(Cluster{Purpose: Failover, Replicas: []Node{db2, healthyNode(3)}}); err == nil {
 				t.Errorf("%s %q was accepted", name, text)
 			}
 		}

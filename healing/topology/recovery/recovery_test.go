@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	now     = time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
-	crashed = mysqld.Crash{DataID: "1:1", DetectedAt: state.StampOf(now.Add(-time.Minute)), Setting: "sync_binlog=0"}
+	now         = time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
+	recentCrash = mysqld.Crash{DataID: "1:1", DetectedAt: state.StampOf(now.Add(-time.Minute)), Setting: "sync_binlog=0"}
 )
 
 // factsAt describes a cluster with db1 as its primary, in which these nodes report a crash.
@@ -41,15 +41,15 @@ func (f Facts) withScan(c Comparison) Facts {
 	return f
 }
 
-// comparedAgo has a node report a comparison by a clock that is an hour fast.
-func comparedAgo(d time.Duration) func(*state.NodeView) {
+// verifiedAgo has a node report a comparison by a clock that is an hour fast.
+func verifiedAgo(d time.Duration) func(*state.NodeView) {
 	return func(n *state.NodeView) {
 		n.Time = state.StampOf(now.Add(time.Hour))
 		n.RowsVerifiedAt = state.StampOf(n.Time.Add(-d))
 	}
 }
 
-func TestAfterACrash(t *testing.T) {
+func TestCrashConditionsLastUntilRowsAreVerified(t *testing.T) {
 	accepted := factsAt("db1")
 	accepted.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(now)}
 	unverified, warned := []state.ID{state.CrashUnverified}, []state.ID{state.CrashUnverified, state.CrashPossibleLoss}
@@ -64,23 +64,23 @@ func TestAfterACrash(t *testing.T) {
 		"compared with a primary that crashed":   {factsAt("db2", "db1").withScan(Comparison{EqualSince: now}), unverified},
 		"beyond a repair":                        {factsAt("db2").withScan(Comparison{Differs: true, Unrepairable: true}), []state.ID{state.CrashUnverified, state.CrashDamaged}},
 		"a primary with sound replicas":          {factsAt("db1"), warned},
-		"one of which compared before the crash": {factsAt("db1").withNode("db2", comparedAgo(2*time.Minute)), warned},
-		"one of which compared since":            {factsAt("db1").withNode("db2", comparedAgo(time.Second)), nil},
-		"one that crashed too compared since":    {factsAt("db1", "db2").withNode("db2", comparedAgo(time.Second)), warned},
+		"one of which compared before the crash": {factsAt("db1").withNode("db2", verifiedAgo(2*time.Minute)), warned},
+		"one of which compared since":            {factsAt("db1").withNode("db2", verifiedAgo(time.Second)), nil},
+		"one that crashed too compared since":    {factsAt("db1", "db2").withNode("db2", verifiedAgo(time.Second)), warned},
 		"all crashed":                            {factsAt("db1", "db2", "db3"), []state.ID{state.CrashPossibleLoss}},
 		"all crashed but one that is down":       {factsAt("db1", "db2").withNode("db3", func(n *state.NodeView) { n.Alive = false }), warned},
 		"an operator has accepted its data":      {accepted, nil},
 	} {
-		if got := ids(Conditions(UpdateCrash(crashed, c.facts), c.facts)); !slices.Equal(got, c.want) {
+		if got := conditionIDs(Conditions(UpdateCrash(recentCrash, c.facts), c.facts)); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
 }
 
-func TestSoundReplicaIsNotRepairedFromACrashedPrimary(t *testing.T) {
+func TestIntactReplicaIsNotRepairedFromACrashedPrimary(t *testing.T) {
 	differs := Comparison{Differs: true}
 	conditions := Conditions(mysqld.Crash{}, factsAt("db2", "db1").withScan(differs))
-	if !slices.Equal(ids(conditions), []state.ID{state.CrashDispute}) {
+	if !slices.Equal(conditionIDs(conditions), []state.ID{state.CrashDispute}) {
 		t.Errorf("beside a crashed primary: %v", conditions)
 	}
 	if conditions := Conditions(mysqld.Crash{}, factsAt("db2").withScan(differs)); len(conditions) > 0 {
@@ -93,7 +93,7 @@ func TestSoundReplicaIsNotRepairedFromACrashedPrimary(t *testing.T) {
 	}
 }
 
-func ids(conditions []state.Condition) (out []state.ID) {
+func conditionIDs(conditions []state.Condition) (out []state.ID) {
 	for _, c := range conditions {
 		out = append(out, c.ID)
 	}

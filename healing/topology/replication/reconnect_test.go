@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestReconnect(t *testing.T) {
+func TestReceiverReconnectsOnlyIfSafe(t *testing.T) {
 	type world struct {
 		*fakeServer
 		primary state.Observation
@@ -28,7 +28,7 @@ func TestReconnect(t *testing.T) {
 		"errant transactions":                  {func(w *world) { w.primary.Executed = modeltest.GTIDs("p:1-9") }, 3},
 		"another source":                       {func(w *world) { w.obs.Sources[0].UUID = "x" }, 0},
 		"the receiver was stopped":             {func(w *world) { w.obs.Sources[0].Receiver.Running = state.ThreadStopped }, 0},
-		"the login is refused":                 {func(w *world) { w.login = mysql.ErrLoginRefused }, 0},
+		"the login is refused":                 {func(w *world) { w.loginErr = mysql.ErrLoginRefused }, 0},
 		"the receiver's login was refused":     {func(w *world) { w.obs.Sources[0].Receiver.Errno = 1045 }, 0},
 		"the TLS handshake was cut short":      {func(w *world) { w.obs.Sources[0].Receiver.Errno = 2026 }, 3},
 		"the key exchange was cut short":       {func(w *world) { w.obs.Sources[0].Receiver.Errno = 2061 }, 3},
@@ -49,7 +49,7 @@ func TestReconnect(t *testing.T) {
 		c.change(w)
 		got := 0
 		r := &Reconnector{
-			Remediator: &Remediator{Server: w.fakeServer, Peers: peers{state: model.PeerState{Observation: w.primary}},
+			Remediator: &Remediator{Server: w.fakeServer, Peers: fixedPeers{state: model.PeerState{Observation: w.primary}},
 				WithCredentials: func(c mysql.SourceConfig) mysql.SourceConfig { return c }},
 			LastObservation: func() state.Observation { return w.obs }, Primary: func() *state.PrimaryRecord { return w.record },
 			Reconnect: func(context.Context) error { got++; return nil }, Logger: slog.New(slog.DiscardHandler),

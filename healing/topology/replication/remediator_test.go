@@ -19,32 +19,32 @@ type fakeServer struct {
 	executedAtStop string // if set, what the applier reaches before Repoint has stopped it
 
 	threadstest.Unused
-	obs    state.Observation
-	login  error
-	unread error  // why its source configuration cannot be read
-	hidden string // what the primary's numbers hide
-	did    string
-	fails  error // what comes of Follow
+	obs             state.Observation
+	loginErr        error
+	sourceConfigErr error  // why its source configuration cannot be read
+	hiddenErrant    string // what the primary's numbers hide
+	actions         string
+	changeSourceErr error // what comes of Follow
 }
 
 func (s *fakeServer) Observe(context.Context) state.Observation { return s.obs }
 func (s *fakeServer) SourceConfig(context.Context) (mysql.SourceConfig, error) {
-	return mysql.SourceConfig{}, s.unread
+	return mysql.SourceConfig{}, s.sourceConfigErr
 }
-func (s *fakeServer) TryLogin(context.Context, mysql.SourceConfig) error { return s.login }
-func (s *fakeServer) StartReplica(context.Context) error                 { s.did += "start"; return nil }
-func (s *fakeServer) RestartReplica(context.Context) error               { s.did += "restart"; return nil }
+func (s *fakeServer) TryLogin(context.Context, mysql.SourceConfig) error { return s.loginErr }
+func (s *fakeServer) StartReplica(context.Context) error                 { s.actions += "start"; return nil }
+func (s *fakeServer) RestartReplica(context.Context) error               { s.actions += "restart"; return nil }
 func (s *fakeServer) Refetch(ctx context.Context, _ string, covered func(context.Context) error) error {
 	if err := covered(ctx); err != nil {
 		return err
 	}
-	s.did += "refetch"
+	s.actions += "refetch"
 	return nil
 }
 
 func (s *fakeServer) ReplicateFrom(context.Context, mysql.SourceConfig) error {
-	s.did += "follow"
-	return s.fails
+	s.actions += "follow"
+	return s.changeSourceErr
 }
 
 func (s *fakeServer) Repoint(ctx context.Context, _ mysql.SourceConfig, o mysql.RepointOptions) error {
@@ -53,29 +53,29 @@ func (s *fakeServer) Repoint(ctx context.Context, _ mysql.SourceConfig, o mysql.
 		if err := o.CheckApplied(ctx); err != nil {
 			return err
 		}
-		s.did += "discard, "
+		s.actions += "discard, "
 	}
-	s.did += fmt.Sprintf("repoint{LeaveApplierStopped:%t HasErrant:%t}", o.LeaveApplierStopped, o.HasErrant)
-	return s.fails
+	s.actions += fmt.Sprintf("repoint{LeaveApplierStopped:%t HasErrant:%t}", o.LeaveApplierStopped, o.HasErrant)
+	return s.changeSourceErr
 }
 
 func (s *fakeServer) InjectEmptyTransactions(_ context.Context, set string) error {
 	if set != "" {
-		s.did += "cover " + set + ", "
+		s.actions += "cover " + set + ", "
 	}
 	return nil
 }
 
-type peers struct {
+type fixedPeers struct {
 	model.Peers
 	state model.PeerState
 }
 
-func (p peers) State(context.Context, string) (model.PeerState, error) { return p.state, nil }
+func (p fixedPeers) State(context.Context, string) (model.PeerState, error) { return p.state, nil }
 
-// TestCure: nothing is done while the cause is there, nor against another fault than
+// TestRemedyIsAppliedOnlyIfSafe: nothing is done while the cause is there, nor against another fault than
 // that diagnosed; relay logs are thrown away only where the source has what is in them.
-func TestCure(t *testing.T) {
+func TestRemedyIsAppliedOnlyIfSafe(t *testing.T) {
 	away, damaged := state.SourceUnreachable, state.RelayLog
 	thread := func(running state.Thread, errno int) state.ThreadStatus {
 		return state.ThreadStatus{Running: running, Errno: errno}
@@ -92,11 +92,11 @@ func TestCure(t *testing.T) {
 		{"the source is back", away, state.RemedyRestart, 0, nil, "start", false},
 		{"a start did not help", away, state.RemedyRestart, 1, nil, "restart", false},
 		{"still away", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) {
-			s.login = &net.OpError{Op: "dial", Err: errors.New("refused")}
+			s.loginErr = &net.OpError{Op: "dial", Err: errors.New("refused")}
 		}, "", true},
-		{"still refused", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.login = mysql.ErrLoginRefused }, "", true},
-		{"not to be told from here", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.login = errors.New("TLS options of its own") }, "start", false},
-		{"its source is in a file", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.unread = mysql.ErrSourceInFile }, "start", false},
+		{"still refused", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.loginErr = mysql.ErrLoginRefused }, "", true},
+		{"not to be told from here", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.loginErr = errors.New("TLS options of its own") }, "start", false},
+		{"its source is in a file", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.sourceConfigErr = mysql.ErrSourceInFile }, "start", false},
 		{"an operator has stopped it meanwhile", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) {
 			s.obs.Sources[0].Receiver, s.obs.Sources[0].Applier = thread("no", 0), thread("no", 0)
 		}, "", true},
@@ -124,10 +124,10 @@ func TestCure(t *testing.T) {
 		if c.change != nil {
 			c.change(s, &answer)
 		}
-		m := &Remediator{Server: s, Threads: threadstest.Owner(s, t.TempDir()), Peers: peers{state: answer}, WithCredentials: func(c mysql.SourceConfig) mysql.SourceConfig { return c }}
+		m := &Remediator{Server: s, Threads: threadstest.Owner(s, t.TempDir()), Peers: fixedPeers{state: answer}, WithCredentials: func(c mysql.SourceConfig) mysql.SourceConfig { return c }}
 		err := m.ApplyRemedy(t.Context(), state.State{Escalation: state.Escalation{Remedy: c.rung, Attempts: state.Attempts{Restart: c.tries}}}.With(state.Condition{ID: c.reason}), "db1")
-		if s.did != c.did || errors.Is(err, model.ErrCausePersists) != c.notYet || (err == nil) != (c.did != "") {
-			t.Errorf("%s: did %q, %v", c.name, s.did, err)
+		if s.actions != c.did || errors.Is(err, model.ErrCausePersists) != c.notYet || (err == nil) != (c.did != "") {
+			t.Errorf("%s: did %q, %v", c.name, s.actions, err)
 		}
 	}
 }

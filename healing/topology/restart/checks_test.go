@@ -38,7 +38,7 @@ func onlyAcknowledger(mode state.SemiSyncMode) func(*facts) {
 	}
 }
 
-func TestSafetyChecks(t *testing.T) {
+func TestSafetyChecksFailOrWarn(t *testing.T) {
 	stopApplier := func(f *facts) { f.self.Sources[0].Applier.Running = state.ThreadStopped }
 	overrideAll := model.RestartRequest{Override: OverridableGuards()}
 

@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// TestASilentPrimaryIsAsked: a server that refuses whoever asks lives, also one that is full; one
+// TestPrimaryThatRefusesConnectionsCountsAsAlive: a server that refuses whoever asks lives, also one that is full; one
 // that does not listen is dead.
-func TestASilentPrimaryIsAsked(t *testing.T) {
+func TestPrimaryThatRefusesConnectionsCountsAsAlive(t *testing.T) {
 	for _, refusal := range []string{"\xff\x6a\x04Host is not allowed to connect", "\xff\x10\x04Too many connections"} {
 		l, err := net.Listen("tcp", testport.Address(t))
 		if err != nil {

@@ -19,9 +19,9 @@ func (s shortLogServer) SkippedPosition(context.Context) (model.SkippedPosition,
 	return model.SkippedPosition{Applied: "0-1-90"}, s.err
 }
 
-// TestShortLogIsNotAlwaysASkip: a replica that really is ahead of a restarted primary is refused with the
+// TestShortBinlogIsNotAlwaysASkippedPosition: a replica that really is ahead of a restarted primary is refused with the
 // same error, and all its transactions must count.
-func TestShortLogIsNotAlwaysASkip(t *testing.T) {
+func TestShortBinlogIsNotAlwaysASkippedPosition(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*state.Observation)
 		crash  state.ID

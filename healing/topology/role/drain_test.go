@@ -14,7 +14,7 @@ import (
 const drainTimeout = 2 * time.Second
 
 func (s *sidecar) ClientTransactions(context.Context) (open []model.Transaction, err error) {
-	err = s.sql("lists transactions", func() error {
+	err = s.sqlStep("lists transactions", func() error {
 		if s.transactions != nil {
 			open = s.transactions()
 		}
@@ -40,8 +40,8 @@ func TestDrainDelaysTheDemotion(t *testing.T) {
 		return func(n *node) {
 			coordinator, b := &n.sidecar.drain, drain.Balancer{Kind: kind, Name: "lb"}
 			coordinator.Report(b, false)
-			n.w.after(doneAfter/2, func() { coordinator.Report(b, false) })
-			n.w.after(doneAfter, func() { coordinator.Report(b, true) })
+			n.w.schedule(doneAfter/2, func() { coordinator.Report(b, false) })
+			n.w.schedule(doneAfter, func() { coordinator.Report(b, true) })
 		}
 	}
 
@@ -65,11 +65,11 @@ func TestDrainDelaysTheDemotion(t *testing.T) {
 		}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, true, true, func(t *testing.T, w *world) {
+			withSwitchoverWorld(t, true, true, func(t *testing.T, w *world) {
 				db1 := w.nodes[0]
 				var lastStepBefore, demotedAt time.Time
-				w.with(func() {
-					w.trouble = func(n *node) injectedFault {
+				w.withLock(func() {
+					w.faultAtStep = func(n *node) injectedFault {
 						switch {
 						case n != db1 || !demotedAt.IsZero():
 						case w.currentStep == "closes":
@@ -83,11 +83,11 @@ func TestDrainDelaysTheDemotion(t *testing.T) {
 					}
 				})
 
-				if _, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil {
+				if _, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err != nil {
 					t.Fatal(err)
 				}
-				w.settles()
-				w.with(func() {
+				w.awaitHealthy()
+				w.withLock(func() {
 					if took := demotedAt.Sub(lastStepBefore); took < test.want-50*time.Millisecond || took > test.want+200*time.Millisecond {
 						t.Errorf("db1 was set read-only after %s, want %s", took, test.want)
 					}
@@ -104,16 +104,16 @@ func TestSwitchoverWithALeaseDisconnectsOnce(t *testing.T) {
 	// The lease holder probes once a second, so try each phase of that.
 	for delay := time.Duration(0); delay < time.Second; delay += 100 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, setting{semiSync: true, failsOver: 10 * time.Second})
+			w := newWorld(t, worldOptions{semiSync: true, failoverAfter: 10 * time.Second})
 			time.Sleep(delay)
-			if _, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil {
+			if _, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := w.keeperOf("db1").Reconcile(t.Context()); err != nil {
+			if _, err := w.reconcilerOf("db1").Reconcile(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			w.settles()
-			w.with(func() {
+			w.awaitHealthy()
+			w.withLock(func() {
 				if disconnects := w.nodes[0].disconnects; disconnects != 1 || !w.nodes[1].hasVirtualIP() {
 					t.Errorf("db1 disconnected its clients %d times; db2 has the virtual IP: %v", disconnects, w.nodes[1].hasVirtualIP())
 				}
@@ -123,11 +123,11 @@ func TestSwitchoverWithALeaseDisconnectsOnce(t *testing.T) {
 }
 
 func TestAbortedSwitchoverWithdrawsTheDrainAndKeepsSessions(t *testing.T) {
-	inWorld(t, true, true, func(t *testing.T, w *world) {
+	withSwitchoverWorld(t, true, true, func(t *testing.T, w *world) {
 		db1 := w.nodes[0]
 		announced := false
-		w.with(func() {
-			w.trouble = func(n *node) injectedFault {
+		w.withLock(func() {
+			w.faultAtStep = func(n *node) injectedFault {
 				if n == db1 && w.currentStep == "closes" {
 					announced = db1.sidecar.drain.Announced()
 					return injectedFault{name: "is lost", lost: true}
@@ -136,15 +136,15 @@ func TestAbortedSwitchoverWithdrawsTheDrainAndKeepsSessions(t *testing.T) {
 			}
 		})
 
-		if _, err := w.switches(model.SwitchoverRequest{To: "db2"}); err == nil {
+		if _, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err == nil {
 			t.Fatal("the switchover was not aborted")
 		}
-		w.with(func() {
+		w.withLock(func() {
 			if !announced || db1.sidecar.drain.Announced() || db1.disconnects != 0 {
 				t.Errorf("announced: %v, still announced: %v, disconnects: %d", announced, db1.sidecar.drain.Announced(), db1.disconnects)
 			}
 		})
-		if primary := w.settles(); primary != "db1" {
+		if primary := w.awaitHealthy(); primary != "db1" {
 			t.Errorf("the primary is %s", primary)
 		}
 	})

@@ -13,22 +13,22 @@ import (
 
 // failSteps makes every step fail whose name begins with the prefix.
 func (w *world) failSteps(prefix string) {
-	w.with(func() {
-		w.trouble = func(*node) injectedFault { return injectedFault{lost: strings.HasPrefix(w.currentStep, prefix)} }
+	w.withLock(func() {
+		w.faultAtStep = func(*node) injectedFault { return injectedFault{lost: strings.HasPrefix(w.currentStep, prefix)} }
 	})
 }
 
 func TestFailingFailoverIsReportedAndRetried(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		w.failSteps("proposes")
-		w.with(func() { w.nodes[0].dies(time.Hour) })
-		time.Sleep(2*after + suspectInterval/2)
-		if c := w.refusal("db2"); !strings.Contains(c.Detail(), errLost.Error()) || c.Hint() == "" {
+		w.withLock(func() { w.nodes[0].killHost(time.Hour) })
+		time.Sleep(2*testFailoverAfter + suspectInterval/2)
+		if c := w.failoverBlocker("db2"); !strings.Contains(c.Detail(), errLost.Error()) || c.Hint() == "" {
 			t.Errorf("the error is not shown: %+v", c)
 		}
 
-		w.with(func() { w.trouble = nil })
-		if w.commitsResume(after) == "" {
+		w.withLock(func() { w.faultAtStep = nil })
+		if w.awaitNewPrimaryCommit(testFailoverAfter) == "" {
 			t.Error("the failover is not retried")
 		}
 	})
@@ -48,42 +48,42 @@ func (p truncatingPeer) FailoverStatus(ctx context.Context) (model.FailoverStatu
 }
 
 func TestFailedForecastIsNotReady(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
-		opts := w.keeperOf("db1").opts
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
+		opts := w.reconcilerOf("db1").opts
 		opts.Peers = truncatingPeers{opts.Peers}
 
-		if r, err := New(opts).Readiness(w.life); err == nil || r == nil || r.Ready || r.Fix == "" {
+		if r, err := New(opts).Readiness(w.ctx); err == nil || r == nil || r.Ready || r.Fix == "" {
 			t.Errorf("%+v, %v", r, err)
 		}
 	})
 }
 
 func TestUnreadableSettingsAreNotAMissingPlugin(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		w.failSteps("reads its duties")
 
-		if r, err := w.keeperOf("db1").Readiness(w.life); err != nil || !strings.Contains(r.Reason, "cannot read") {
+		if r, err := w.reconcilerOf("db1").Readiness(w.ctx); err != nil || !strings.Contains(r.Reason, "cannot read") {
 			t.Errorf("%+v, %v", r, err)
 		}
 	})
 }
 
 func TestUnrecordedAbortIsReported(t *testing.T) {
-	inWorld(t, true, true, func(t *testing.T, w *world) {
-		w.with(func() {
-			w.trouble = func(*node) injectedFault {
+	withSwitchoverWorld(t, true, true, func(t *testing.T, w *world) {
+		w.withLock(func() {
+			w.faultAtStep = func(*node) injectedFault {
 				aborts := w.currentStep == "proposes db1 "+string(state.StagePromoting)
 				return injectedFault{lost: aborts || w.currentStep == "reads its last position"}
 			}
 		})
 
-		if _, err := w.switches(model.SwitchoverRequest{To: "db2"}); err == nil || !strings.Contains(err.Error(), "not recorded") {
+		if _, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err == nil || !strings.Contains(err.Error(), "not recorded") {
 			t.Error(err)
 		}
 	})
 }
 
-func TestForecastWithoutReplicas(t *testing.T) {
+func TestForecastWithoutReplicasNamesAFix(t *testing.T) {
 	plan := &failoverPlan{record: &state.PrimaryRecord{Node: "db1"}}
 
 	if found := plan.forecastCandidate(); found.Reason == "" || found.Fix == "" {

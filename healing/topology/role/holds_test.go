@@ -25,42 +25,42 @@ import (
 
 // heldThreads is the part of a node that concerns holds.
 type heldThreads struct {
-	records      threads.Records // in state_dir
+	holdRecords  threads.Records // in state_dir
 	stateDirFull bool
 	stopAt       rows     // the applier's UNTIL condition; nil if it has none
 	repairedBy   *sidecar // the process that has begun a row repair, and not ended it
 }
 
-func (n *node) repairing() bool { return n.repairedBy != nil && n.repairedBy == n.sidecar }
+func (n *node) isRepairing() bool { return n.repairedBy != nil && n.repairedBy == n.sidecar }
 
 // newThreadOwner is called under the world's lock.
 func (s *sidecar) newThreadOwner() *threads.Owner {
 	return threads.New(threads.Options{
 		Server:  s,
 		Store:   s,
-		Primary: group{s}.Primary,
+		Primary: fakeConsensus{s}.Primary,
 		CheckRefetch: func(context.Context) error {
-			return s.sql("asks its source", func() error {
-				if s.source == nil || !s.source.runs() || !s.source.reaches() || !s.source.rows.hold(s.received) {
+			return s.sqlStep("asks its source", func() error {
+				if s.source == nil || !s.source.isResponsive() || !s.source.sidecarReachable() || !s.source.rows.contains(s.received) {
 					return errLost
 				}
 				return nil
 			})
 		},
-		CheckReleased: func(ctx context.Context) error { return s.keeper.CheckRelayLogReleased(ctx) },
+		CheckReleased: func(ctx context.Context) error { return s.reconciler.CheckRelayLogReleased(ctx) },
 		Logger:        slog.New(slog.DiscardHandler),
 	})
 }
 
-func (s *sidecar) Load() (threads.Records, error) { return s.records, nil }
+func (s *sidecar) Load() (threads.Records, error) { return s.holdRecords, nil }
 
 func (s *sidecar) Save(records threads.Records) (err error) {
-	s.w.with(func() {
+	s.w.withLock(func() {
 		if s.stateDirFull || s.node.sidecar != s {
 			err = errLost
 			return
 		}
-		s.records = maps.Clone(records)
+		s.holdRecords = maps.Clone(records)
 	})
 	return err
 }
@@ -73,46 +73,46 @@ func (n *node) apply() {
 	}
 
 	n.rows = n.rows.with(n.received.without(n.received.without(n.stopAt)))
-	if n.rows.hold(n.stopAt) {
-		n.stopAt, n.idle = nil, true
-		n.deaf = n.deaf || n.mariadb
+	if n.rows.contains(n.stopAt) {
+		n.stopAt, n.applierStopped = nil, true
+		n.receiverStopped = n.receiverStopped || n.mariadb
 	}
 }
 
-// offered returns what the source sends. MariaDB's stops at the UNTIL condition.
-func (n *node) offered() rows {
+// rowsFromSource returns what the source sends. MariaDB's stops at the UNTIL condition.
+func (n *node) rowsFromSource() rows {
 	if n.mariadb && n.stopAt != nil {
 		return n.source.rows.without(n.source.rows.without(n.stopAt))
 	}
 	return n.source.rows
 }
 
-// receiverStarts is called when a statement other than a source change starts the receiver.
-func (n *node) receiverStarts() {
-	_, stoppedForFailover := n.records[threads.RoleChange]
-	failingOver := n.known.Stage() == state.StageLeaseExpiring
-	if stoppedForFailover && failingOver && n.source != nil && n.source.name == n.known.Node {
+// startReceiver is called when a statement other than a source change starts the receiver.
+func (n *node) startReceiver() {
+	_, stoppedForFailover := n.holdRecords[threads.RoleChange]
+	failingOver := n.knownRecord.Stage() == state.StageLeaseExpiring
+	if stoppedForFailover && failingOver && n.source != nil && n.source.name == n.knownRecord.Node {
 		n.w.fail("%s starts the receiver that the failover has stopped", n.name)
 	}
-	n.deaf, n.negotiated = false, n.acknowledges
+	n.receiverStopped, n.negotiated = false, n.semiSyncReplica
 }
 
 func (s *sidecar) StopApplier(context.Context) error {
-	return s.set("stops its applier", func() { s.stopAt, s.idle = nil, true })
+	return s.simpleSQLStep("stops its applier", func() { s.stopAt, s.applierStopped = nil, true })
 }
 
 func (s *sidecar) ApplyUntil(ctx context.Context, _, position string, stall time.Duration) error {
-	err := s.set("stops its applier", func() {
-		s.stopAt, s.idle = nil, true
-		s.deaf = s.deaf || s.mariadb
+	err := s.simpleSQLStep("stops its applier", func() {
+		s.stopAt, s.applierStopped = nil, true
+		s.receiverStopped = s.receiverStopped || s.mariadb
 	})
 	if err == nil && ctx.Err() == nil {
-		err = s.set("replicates until a position", func() {
-			if s.deaf {
-				s.startsThread()
-				s.receiverStarts()
+		err = s.simpleSQLStep("replicates until a position", func() {
+			if s.receiverStopped {
+				s.beforeThreadStart()
+				s.startReceiver()
 			}
-			s.stopAt, s.idle = rowsOf(position), false
+			s.stopAt, s.applierStopped = parseRows(position), false
 		})
 	}
 	if err != nil {
@@ -120,7 +120,7 @@ func (s *sidecar) ApplyUntil(ctx context.Context, _, position string, stall time
 	}
 
 	return retry.Until(ctx, stall, time.Second, func() (stopped bool, err error) {
-		if err := s.set("waits for that position", func() { stopped = s.idle }); stopped || err != nil {
+		if err := s.simpleSQLStep("waits for that position", func() { stopped = s.applierStopped }); stopped || err != nil {
 			return true, err
 		}
 		return false, errors.New("no progress")
@@ -131,8 +131,8 @@ func (s *sidecar) ApplyUntil(ctx context.Context, _, position string, stall time
 func (s *sidecar) replaceRows(ctx context.Context, hold *threads.Hold) error {
 	for range 2 {
 		var position string
-		err := s.sql("fetches rows", func() error {
-			if s.source == nil || !s.source.serves() {
+		err := s.sqlStep("fetches rows", func() error {
+			if s.source == nil || !s.source.acceptsWrites() {
 				return errLost
 			}
 			position = s.source.rows.String()
@@ -156,12 +156,12 @@ var holderActions = map[threads.Holder]func(*sidecar, context.Context, *threads.
 	threads.Scan: (*sidecar).replaceRows,
 
 	threads.Repair: func(s *sidecar, ctx context.Context, hold *threads.Hold) error {
-		s.w.with(func() { s.repairedBy = s })
-		defer s.w.with(func() { s.repairedBy = nil })
+		s.w.withLock(func() { s.repairedBy = s })
+		defer s.w.withLock(func() { s.repairedBy = nil })
 
 		err := s.replaceRows(ctx, hold)
 		if hold.Err() != nil {
-			s.w.with(func() { s.w.fail("the repair on %s has lost its hold", s.name) })
+			s.w.withLock(func() { s.w.fail("the repair on %s has lost its hold", s.name) })
 		}
 
 		// The repair ends by starting both threads and verifying replication.
@@ -172,8 +172,8 @@ var holderActions = map[threads.Holder]func(*sidecar, context.Context, *threads.
 		if err := errors.Join(hold.WillStop(threads.Both), hold.StopReceiver(ctx), retry.Wait(ctx, 8*time.Second)); err != nil {
 			return err
 		}
-		return s.set("restarts mysqld", func() {
-			if s.rows.hold(s.received) && s.w.record.Node != s.name && !s.w.record.ChangeInProgress() {
+		return s.simpleSQLStep("restarts mysqld", func() {
+			if s.rows.contains(s.received) && s.w.record.Node != s.name && !s.w.record.ChangeInProgress() {
 				s.killServer(3 * time.Second)
 			}
 		})
@@ -183,50 +183,50 @@ var holderActions = map[threads.Holder]func(*sidecar, context.Context, *threads.
 		if err := hold.WillStop(threads.Set{Applier: true}); err != nil {
 			return err
 		}
-		stopApplier := func() { s.idle = s.idle || hold.Err() == nil } // a pre-empted tool is killed
-		return errors.Join(s.set("runs a backup tool", stopApplier), retry.Wait(ctx, time.Minute))
+		stopApplier := func() { s.applierStopped = s.applierStopped || hold.Err() == nil } // a pre-empted tool is killed
+		return errors.Join(s.simpleSQLStep("runs a backup tool", stopApplier), retry.Wait(ctx, time.Minute))
 	},
 }
 
 // runHolder runs one holder on a replica, and reports whether its hold was pre-empted.
 func (w *world) runHolder(n *node, holder threads.Holder) (preempted bool) {
 	var s *sidecar
-	w.with(func() { s = n.sidecar })
+	w.withLock(func() { s = n.sidecar })
 	if s == nil {
 		return false
 	}
 
 	if holder == threads.Restart || n.mariadb && holder != threads.Donor {
-		rejoin, err := s.keeper.LeaveSemiSync(w.life)
+		rejoin, err := s.reconciler.LeaveSemiSync(w.ctx)
 		if err != nil {
 			return false
 		}
 		defer rejoin()
 	}
 
-	if record := s.keeper.record(); record.Node == n.name {
+	if record := s.reconciler.record(); record.Node == n.name {
 		return false
 	}
 	hold, err := s.threads.Take(holder)
 	if err != nil {
 		return false
 	}
-	defer hold.Close(w.life)
+	defer hold.Close(w.ctx)
 
-	ctx, cancel := hold.Bind(w.life)
+	ctx, cancel := hold.Bind(w.ctx)
 	defer cancel(nil)
 	_ = holderActions[holder](s, ctx, hold)
 	return hold.Err() != nil
 }
 
-// settlesWithoutHolds also requires that every thread runs, and that no hold is left.
-func (w *world) settlesWithoutHolds() {
-	w.settles()
-	time.Sleep(after)
-	w.with(func() {
+// awaitHealthyWithoutHolds also requires that every thread runs, and that no hold is left.
+func (w *world) awaitHealthyWithoutHolds() {
+	w.awaitHealthy()
+	time.Sleep(testFailoverAfter)
+	w.withLock(func() {
 		for _, n := range w.nodes {
-			if len(n.records) > 0 || n.source != nil && (!n.applies() || !n.receives() || n.stopAt != nil) {
-				w.fail("%s is left with %+v and %+v", n.name, n.records, n.look().Sources)
+			if len(n.holdRecords) > 0 || n.source != nil && (!n.isApplying() || !n.isReceiving() || n.stopAt != nil) {
+				w.fail("%s is left with %+v and %+v", n.name, n.holdRecords, n.observation().Sources)
 			}
 		}
 	})
@@ -239,19 +239,19 @@ func simulateHolder(w *world, holder threads.Holder, seed uint64) (preempted boo
 	db1, db2 := w.nodes[0], w.nodes[1]
 	seconds := func(most int) time.Duration { return time.Duration(1+random.IntN(most)) * time.Second }
 	faults := []injectedFault{
-		{name: "db2 loses its sidecar", to: func(*world, *node) { db2.killSidecar(seconds(12)) }},
-		{name: "db2 loses its sidecar", to: func(*world, *node) { db2.killSidecar(time.Second) }},
+		{name: "db2 loses its sidecar", apply: func(*world, *node) { db2.killSidecar(seconds(12)) }},
+		{name: "db2 loses its sidecar", apply: func(*world, *node) { db2.killSidecar(time.Second) }},
 		{name: "is lost", lost: true},
 		{name: "is not answered", unanswered: true},
 	}
 	if random.IntN(4) == 0 { // a lost relay log blocks most failovers
-		faults = append(faults, injectedFault{name: "db2 loses its server", to: func(*world, *node) { db2.killServer(seconds(5)) }})
+		faults = append(faults, injectedFault{name: "db2 loses its server", apply: func(*world, *node) { db2.killServer(seconds(5)) }})
 	}
 
-	w.with(func() {
+	w.withLock(func() {
 		primaryFailsAt, steps := random.IntN(30), 0
 		faultsAt := []int{random.IntN(60), random.IntN(120)}
-		w.trouble = func(n *node) injectedFault {
+		w.faultAtStep = func(n *node) injectedFault {
 			if n != db2 || strings.HasPrefix(w.currentStep, "asks") || strings.HasPrefix(w.currentStep, "hears") {
 				return injectedFault{}
 			}
@@ -259,19 +259,19 @@ func simulateHolder(w *world, holder threads.Holder, seed uint64) (preempted boo
 			steps++
 			switch steps - 1 {
 			case primaryFailsAt:
-				return blows(w, db1, 5*time.Second+seconds(60))[random.IntN(3)]
+				return nodeFaults(w, db1, 5*time.Second+seconds(60))[random.IntN(3)]
 			case faultsAt[0], faultsAt[1]:
 				return faults[random.IntN(len(faults))]
 			}
 			return injectedFault{}
 		}
-		db2.slow = lasting(seconds(3)) // so that its relay log matters
+		db2.applierStalled = activeFor(seconds(3)) // so that its relay log matters
 	})
 
 	time.Sleep(time.Second / 2)
 	preempted = w.runHolder(db2, holder)
-	time.Sleep(3 * after)
-	w.settlesWithoutHolds()
+	time.Sleep(3 * testFailoverAfter)
+	w.awaitHealthyWithoutHolds()
 	return preempted
 }
 
@@ -280,7 +280,7 @@ func simulateHolder(w *world, holder threads.Holder, seed uint64) (preempted boo
 func TestHoldsSimulation(t *testing.T) {
 	first, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
 	holders := []threads.Holder{threads.Repair, threads.Scan, threads.Restart, threads.Donor}
-	settings := []setting{{semiSync: true}, {mode: state.SemiSyncAuto}, {mode: state.SemiSyncAuto, arbiter: true}}
+	settings := []worldOptions{{semiSync: true}, {mode: state.SemiSyncAuto}, {mode: state.SemiSyncAuto, arbiter: true}}
 	var failovers, preemptions int
 
 	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
@@ -289,11 +289,11 @@ func TestHoldsSimulation(t *testing.T) {
 		is.mariadb = seed/len(holders)%2 == 1
 		is.seed = uint64(seed)
 
-		inLeased(t, is, func(w *world) {
+		withFailover(t, is, func(w *world) {
 			if simulateHolder(w, holder, is.seed) {
 				preemptions++
 			}
-			w.with(func() { failovers += w.failovers })
+			w.withLock(func() { failovers += w.failovers })
 			if w.t.Failed() {
 				w.t.Logf("RESILVER_SEED=%d: %s, %+v", seed, holder, is)
 			}
@@ -311,20 +311,20 @@ func TestFailoverPreemptsHolds(t *testing.T) {
 	for _, holder := range []threads.Holder{threads.Scan, threads.Donor, threads.Restart} {
 		for _, mariadb := range []bool{false, true} {
 			t.Run(fmt.Sprint(holder, " ", mariadb), func(t *testing.T) {
-				inLeased(t, setting{arbiter: true, mariadb: mariadb}, func(w *world) {
+				withFailover(t, worldOptions{arbiter: true, mariadb: mariadb}, func(w *world) {
 					db1, db2 := w.nodes[0], w.nodes[1]
 					preempted := make(chan bool, 1)
-					w.running.Go(func() { preempted <- w.runHolder(db2, holder) })
+					w.goroutines.Go(func() { preempted <- w.runHolder(db2, holder) })
 					time.Sleep(time.Second)
-					w.with(func() { db2.stateDirFull = true; db1.dies(time.Minute) })
+					w.withLock(func() { db2.stateDirFull = true; db1.killHost(time.Minute) })
 
-					next, took := w.opened(db1, time.Minute)
-					if !<-preempted || next != "db2" || took > after+time.Second {
-						w.with(func() { w.fail("%q is writable after %s", next, took) })
+					next, took := w.awaitWritable(db1, time.Minute)
+					if !<-preempted || next != "db2" || took > testFailoverAfter+time.Second {
+						w.withLock(func() { w.fail("%q is writable after %s", next, took) })
 					}
 
-					w.with(func() { db2.stateDirFull = false })
-					w.settlesWithoutHolds()
+					w.withLock(func() { db2.stateDirFull = false })
+					w.awaitHealthyWithoutHolds()
 				})
 			})
 		}
@@ -332,18 +332,18 @@ func TestFailoverPreemptsHolds(t *testing.T) {
 }
 
 // An earlier release recorded in role.json that it had stopped the threads.
-func TestHoldsOfAnEarlierRelease(t *testing.T) {
+func TestThreadsStoppedByAnEarlierReleaseAreRestarted(t *testing.T) {
 	for text, halted := range map[string]bool{`{"stopped": true, "applied": true}`: true, `{"reconnecting": true}`: false} {
-		inLeased(t, setting{}, func(w *world) {
+		withFailover(t, worldOptions{}, func(w *world) {
 			db2 := w.nodes[1]
-			w.with(func() {
+			w.withLock(func() {
 				db2.killSidecar(time.Second)
-				db2.deaf, db2.halted = true, halted
-				if err := json.Unmarshal([]byte(text), &db2.note); err != nil {
+				db2.receiverStopped, db2.replicationStopped = true, halted
+				if err := json.Unmarshal([]byte(text), &db2.savedState); err != nil {
 					w.fail("%v", err)
 				}
 			})
-			w.settlesWithoutHolds()
+			w.awaitHealthyWithoutHolds()
 		})
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestProgramIsToldEachChange, once, and again where it has failed, or the primary's server was started anew.
-func TestProgramIsToldEachChange(t *testing.T) {
+// TestHookRunsOncePerRoleChange, once, and again where it has failed, or the primary's server was started anew.
+func TestHookRunsOncePerRoleChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var told []state.Role
@@ -66,7 +66,7 @@ func TestProgramIsToldEachChange(t *testing.T) {
 	})
 }
 
-func TestHookReasons(t *testing.T) {
+func TestHookReceivesTheReasonForEachChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls []string
 		startHook := func() *Hook {

@@ -20,16 +20,16 @@ func TestFailedLoginsRankCandidatesButNeverBlock(t *testing.T) {
 		"both refuse":        {model.LoginRefused, model.LoginRefused, nil, "refused the replication login"},
 		"untested":           {model.LoginOK, model.LoginUntested, []string{"db2", "db3"}, "db2 to db3 is untested"},
 	} {
-		inLeased(t, setting{semiSync: true}, func(w *world) {
-			w.keeperOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": c.toDB2})
-			w.keeperOf("db2").SetLogins(map[string]model.LoginOutcome{"db3": c.toDB3})
-			r, err := w.keeperOf("db1").Readiness(w.life)
+		withFailover(t, worldOptions{semiSync: true}, func(w *world) {
+			w.reconcilerOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": c.toDB2})
+			w.reconcilerOf("db2").SetLogins(map[string]model.LoginOutcome{"db3": c.toDB3})
+			r, err := w.reconcilerOf("db1").Readiness(w.ctx)
 			if err != nil || r.Ready != (c.candidates != nil) || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.says) {
 				t.Fatalf("%s: %+v, %v", name, r, err)
 			}
 
-			w.with(func() { w.nodes[0].dies(time.Hour) })
-			if primary := w.commitsResume(2 * after); primary == "" || r.Ready && !slices.Contains(r.Candidates, primary) {
+			w.withLock(func() { w.nodes[0].killHost(time.Hour) })
+			if primary := w.awaitNewPrimaryCommit(2 * testFailoverAfter); primary == "" || r.Ready && !slices.Contains(r.Candidates, primary) {
 				t.Errorf("%s: %q commits after %+v", name, primary, r)
 			}
 		})
@@ -37,19 +37,19 @@ func TestFailedLoginsRankCandidatesButNeverBlock(t *testing.T) {
 }
 
 func TestUnreachableReplicaWithTheLastCommitsIsPromoted(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
-		db3 := w.named("db3")
-		w.keeperOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": model.LoginUnreachable})
-		w.with(func() {
-			db3.stalled = time.Now().Add(5 * time.Second)
-			w.trouble = func(n *node) injectedFault {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
+		db3 := w.nodeNamed("db3")
+		w.reconcilerOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": model.LoginUnreachable})
+		w.withLock(func() {
+			db3.receiverStalledUntil = time.Now().Add(5 * time.Second)
+			w.faultAtStep = func(n *node) injectedFault {
 				return injectedFault{lost: n == db3 && w.currentStep == "follows db2"}
 			}
 		})
 		time.Sleep(2 * time.Second)
 
-		w.with(func() { w.nodes[0].dies(time.Hour) })
-		if next, _ := w.opened(nil, 2*after); next != "db2" {
+		w.withLock(func() { w.nodes[0].killHost(time.Hour) })
+		if next, _ := w.awaitWritable(nil, 2*testFailoverAfter); next != "db2" {
 			t.Errorf("%q is promoted", next)
 		}
 	})

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// restoredCheck is db1, promoted with db2:11-20 and restarted without them. db2 has them.
-func restoredCheck() (*restartCheck, *model.FailoverStatus) {
+// newRestoredPrimaryCheck is db1, promoted with db2:11-20 and restarted without them. db2 has them.
+func newRestoredPrimaryCheck() (*restartCheck, *model.FailoverStatus) {
 	replica := &model.FailoverStatus{}
 	replica.Observation = state.Observation{Reachable: true, Flavor: "mysql", VersionNumber: 90704, ServerUUID: modeltest.UUID("db2"), Executed: modeltest.GTIDs("db1:1-10,db2:11-20")}
 	replica.History = &model.HistoryStatus{}
@@ -50,7 +50,7 @@ func mustRank(t *testing.T, check *restartCheck) promotion.Ranking {
 	return ranking
 }
 
-func TestWhatARestartedPrimaryHasLost(t *testing.T) {
+func TestRestartCheckFindsLostTransactions(t *testing.T) {
 	type status = model.FailoverStatus
 	for name, tc := range map[string]struct {
 		change func(*restartCheck, *status)
@@ -91,7 +91,7 @@ func TestWhatARestartedPrimaryHasLost(t *testing.T) {
 			s.Observation.Executed += "," + modeltest.GTIDs("db1:21-22")
 		}, modeltest.GTIDs("db1:21-22")},
 	} {
-		check, replica := restoredCheck()
+		check, replica := newRestoredPrimaryCheck()
 		tc.change(check, replica)
 		mustFindAhead(t, check)
 		if check.lostGTIDs != tc.lost {
@@ -106,7 +106,7 @@ func TestWritesAfterABinaryLogResetCountAsLost(t *testing.T) {
 		"written after a reset":            {"0-1-5", "0-1-7"},
 		"discarded by an earlier failover": {"0-1-5,0-2-900", ""},
 	} {
-		check, replica := restoredCheck()
+		check, replica := newRestoredPrimaryCheck()
 		check.record.ServerUUID = "server-id:1"
 		check.record.PromotedGTIDs = "0-1-5,0-2-900"
 		check.primary = &state.Observation{ServerUUID: "server-id:1", Executed: tc.primary}
@@ -121,7 +121,7 @@ func TestWritesAfterABinaryLogResetCountAsLost(t *testing.T) {
 }
 
 func TestRestoredPrimaryWaitsForReplicasThatAreDown(t *testing.T) {
-	check, replica := restoredCheck()
+	check, replica := newRestoredPrimaryCheck()
 	replica.Observation = state.Observation{}
 	mustFindAhead(t, check)
 	if _, blocker := check.decide(time.Hour); blocker.ID == "" {
@@ -130,7 +130,7 @@ func TestRestoredPrimaryWaitsForReplicasThatAreDown(t *testing.T) {
 }
 
 func TestPrimaryWaitsBrieflyForTheFirstReplica(t *testing.T) {
-	check, replica := restoredCheck()
+	check, replica := newRestoredPrimaryCheck()
 	check.coldStart = true
 	check.record.PromotedGTIDs = ""
 	replica.Observation = state.Observation{}
@@ -144,7 +144,7 @@ func TestPrimaryWaitsBrieflyForTheFirstReplica(t *testing.T) {
 }
 
 func TestDowntimeStartsBeforeTheHostDied(t *testing.T) {
-	check, replica := restoredCheck()
+	check, replica := newRestoredPrimaryCheck()
 	replica.History.LastWritable = seenWritable(43*time.Second, "")
 	if got := new(Reconciler).downtimeStart(check); !got.Equal(replica.History.LastWritable.At.Time) {
 		t.Errorf("the downtime is %s", time.Since(got.Time))
@@ -167,7 +167,7 @@ func TestDiscardedTransactionsAreNeitherPromotedNorFetched(t *testing.T) {
 		"not compared yet":     {unknown, &model.HistoryStatus{}, false},
 		"compared later":       {unknown, &model.HistoryStatus{Applied: at}, true},
 	} {
-		check, replica := restoredCheck()
+		check, replica := newRestoredPrimaryCheck()
 		running := state.ThreadStatus{Running: state.ThreadRunning}
 		replica.Observation.Sources = []state.SourceStatus{{UUID: modeltest.UUID("db1"), Receiver: running, Applier: running, AutoPosition: true, Lag: state.Lag{Known: true}}}
 		replica.Observation.LogBin, replica.Observation.LogUpdates, replica.Observation.ReadOnly = true, true, true
@@ -183,8 +183,8 @@ func TestDiscardedTransactionsAreNeitherPromotedNorFetched(t *testing.T) {
 	}
 }
 
-func TestWhatThePrimaryServedWithoutIsNotMissedAgain(t *testing.T) {
-	check, replica := restoredCheck()
+func TestLossBeforeThePrimaryWasLastWritableDoesNotBlockARestart(t *testing.T) {
+	check, replica := newRestoredPrimaryCheck()
 	replica.Observation = state.Observation{}
 	replica.History.LastWritable = seenWritable(time.Minute, check.primary.Executed)
 	mustFindAhead(t, check)
@@ -203,7 +203,7 @@ func TestDiscardedTransactionsAreNoLoss(t *testing.T) {
 		"later ones too":        {modeltest.GTIDs("db1:1-14"), time.Time{}, modeltest.GTIDs("db1:13-14")},
 		"perhaps fetched again": {modeltest.GTIDs("db1:1-12"), time.Now().Add(time.Hour), modeltest.GTIDs("db1:11-12")},
 	} {
-		check, replica := restoredCheck()
+		check, replica := newRestoredPrimaryCheck()
 		replica.Observation.Executed = modeltest.GTIDs("db1:1-10")
 		replica.Observation.StartedAt = tc.started
 		replica.Observation.Sources = []state.SourceStatus{{UUID: modeltest.UUID("db1"), Retrieved: tc.received, Delay: 3600}}
@@ -221,7 +221,7 @@ func TestDiscardedTransactionsAreNoLoss(t *testing.T) {
 }
 
 func TestUnfinishedComparisonIsExplained(t *testing.T) {
-	check, replica := restoredCheck()
+	check, replica := newRestoredPrimaryCheck()
 	replica.Observation.LogBin, replica.Observation.LogUpdates, replica.Observation.ReadOnly = true, true, true
 	replica.Diagnosis.Class, replica.Report.Class = state.ClassHealthy, state.ClassHealthy
 	replica.History.CompareError = "permission denied"

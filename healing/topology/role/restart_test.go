@@ -13,10 +13,10 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// crashAndForget restarts a server without its last transactions, which the replicas have.
-func (n *node) crashAndForget(down time.Duration) {
+// crashLosingRows restarts a server without its last transactions, which the replicas have.
+func (n *node) crashLosingRows(down time.Duration) {
 	n.killServer(down)
-	n.rows = n.rows.without(rows{{n.name, n.w.written - 5, n.w.written}})
+	n.rows = n.rows.without(rows{{n.name, n.w.lastRow - 5, n.w.lastRow}})
 }
 
 // crashUnverified restarts a server that has every GTID and may lack rows.
@@ -29,7 +29,7 @@ func (n *node) crashUnverified(down time.Duration) {
 func withoutFailover(t *testing.T, test func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, setting{opens: true, semiSync: true})
+		w := newWorld(t, worldOptions{autoSetWritable: true, semiSync: true})
 		time.Sleep(5 * time.Second)
 		test(w)
 	})
@@ -38,25 +38,25 @@ func withoutFailover(t *testing.T, test func(w *world)) {
 // The world fails any test in which a server is writable without an acknowledged row.
 func TestRestartedPrimaryThatIsBehindHandsOver(t *testing.T) {
 	for down := time.Second; down <= 12*time.Second; down += 500 * time.Millisecond { // before, during and after a failover
-		inLeased(t, setting{semiSync: true}, func(w *world) {
-			w.with(func() { w.nodes[0].crashAndForget(down) })
-			if next, took := w.opened(w.nodes[0], time.Minute); next == "" || took > after+5*time.Second {
+		withFailover(t, worldOptions{semiSync: true}, func(w *world) {
+			w.withLock(func() { w.nodes[0].crashLosingRows(down) })
+			if next, took := w.awaitWritable(w.nodes[0], time.Minute); next == "" || took > testFailoverAfter+5*time.Second {
 				t.Errorf("down for %s: %q is writable after %s", down, next, took)
 			}
-			w.settles()
+			w.awaitHealthy()
 		})
 	}
 }
 
-// TestHandOverAmidLostMessages: a proposal that is lost, unanswered or late never leaves two servers writable.
-func TestHandOverAmidLostMessages(t *testing.T) {
+// TestHandOverSurvivesLostMessages: a proposal that is lost, unanswered or late never leaves two servers writable.
+func TestHandOverSurvivesLostMessages(t *testing.T) {
 	for _, m := range []injectedFault{{name: "lost", lost: true}, {name: "unanswered", unanswered: true}, {name: "late", late: true}} {
 		for step := range 40 {
-			inLeased(t, setting{semiSync: true}, func(w *world) {
+			withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 				db1, steps := w.nodes[0], 0
-				w.with(func() {
+				w.withLock(func() {
 					db1.crashUnverified(2 * time.Second)
-					w.trouble = func(n *node) injectedFault {
+					w.faultAtStep = func(n *node) injectedFault {
 						if n != db1 || db1.down {
 							return injectedFault{}
 						}
@@ -67,8 +67,8 @@ func TestHandOverAmidLostMessages(t *testing.T) {
 						return m
 					}
 				})
-				time.Sleep(after)
-				w.settles()
+				time.Sleep(testFailoverAfter)
+				w.awaitHealthy()
 			})
 		}
 	}
@@ -76,47 +76,47 @@ func TestHandOverAmidLostMessages(t *testing.T) {
 
 func TestPrimaryThatIsBehindWaitsForAnOperator(t *testing.T) {
 	withoutFailover(t, func(w *world) {
-		w.with(func() { w.nodes[0].crashAndForget(2 * time.Second) })
-		if next, _ := w.opened(nil, 2*time.Minute); next != "" {
+		w.withLock(func() { w.nodes[0].crashLosingRows(2 * time.Second) })
+		if next, _ := w.awaitWritable(nil, 2*time.Minute); next != "" {
 			t.Fatalf("%s is writable", next)
 		}
 
-		keeper := w.keeperOf("db1")
+		keeper := w.reconcilerOf("db1")
 		behind := state.State{Conditions: keeper.Conditions()}.Get(state.PrimaryBehind)
 		if !strings.Contains(behind.Hint(), "`resilver switch db2`") {
 			t.Errorf("db1 says %v", keeper.Conditions())
 		}
-		if keeper.SetWritable(w.life, false) == nil {
+		if keeper.SetWritable(w.ctx, false) == nil {
 			t.Error("resilver open discards transactions")
 		}
 
-		w.with(func() { w.nodes[0].runsEvent = false }) // MySQL runs none while it is read-only
-		if out, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil {
+		w.withLock(func() { w.nodes[0].runsEvent = false }) // MySQL runs none while it is read-only
+		if out, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil {
 			t.Errorf("switch: %+v, %v", out, err)
 		}
-		if next, _ := w.opened(nil, time.Second); next != "db2" {
+		if next, _ := w.awaitWritable(nil, time.Second); next != "db2" {
 			t.Errorf("%q is writable", next)
 		}
 	})
 }
 
 // With policy.open_primary: never nothing checks the primary before the operator asks.
-func TestSwitchFromAPrimaryThatNobodyOpens(t *testing.T) {
+func TestSwitchoverFromAPrimaryThatStaysReadOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, setting{semiSync: true})
+		w := newWorld(t, worldOptions{semiSync: true})
 		time.Sleep(5 * time.Second)
-		w.with(func() {
-			w.nodes[0].startsClosed, w.nodes[0].runsEvent = true, false
-			w.nodes[0].crashAndForget(2 * time.Second)
+		w.withLock(func() {
+			w.nodes[0].startsReadOnly, w.nodes[0].runsEvent = true, false
+			w.nodes[0].crashLosingRows(2 * time.Second)
 		})
 		time.Sleep(10 * time.Second)
-		if out, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil {
+		if out, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil {
 			t.Errorf("switch: %+v, %v", out, err)
 		}
 	})
 }
 
-func TestDoubtAfterACrash(t *testing.T) {
+func TestCrashedPrimaryHandsOverToAReplicaThatHasNotCrashed(t *testing.T) {
 	for name, c := range map[string]struct {
 		happens func(w *world)
 		primary string
@@ -142,43 +142,43 @@ func TestDoubtAfterACrash(t *testing.T) {
 		}, "", 3 * restartWait},
 		"a pause": {func(w *world) { w.pauses = []model.Pause{{By: "ann"}} }, "db1", 5 * time.Second},
 	} {
-		inLeased(t, setting{}, func(w *world) {
-			w.with(func() { w.nodes[0].crashUnverified(2 * time.Second); c.happens(w) })
-			if next, _ := w.opened(nil, c.within); next != c.primary {
+		withFailover(t, worldOptions{}, func(w *world) {
+			w.withLock(func() { w.nodes[0].crashUnverified(2 * time.Second); c.happens(w) })
+			if next, _ := w.awaitWritable(nil, c.within); next != c.primary {
 				t.Errorf("%s: %q is writable", name, next)
 			}
 		})
 	}
 }
 
-func TestDoubtWithoutFailoverKeepsThePrimary(t *testing.T) {
+func TestCrashedPrimaryKeepsItsRoleWithoutFailover(t *testing.T) {
 	withoutFailover(t, func(w *world) {
-		w.with(func() { w.nodes[0].crashUnverified(2 * time.Second) })
-		if next, _ := w.opened(nil, 5*time.Second); next != "db1" {
+		w.withLock(func() { w.nodes[0].crashUnverified(2 * time.Second) })
+		if next, _ := w.awaitWritable(nil, 5*time.Second); next != "db1" {
 			t.Errorf("%q is writable", next)
 		}
 	})
 }
 
-func TestErrantReplicaDoesNotHoldARestartBack(t *testing.T) {
+func TestErrantReplicaDoesNotDelayARestartedPrimary(t *testing.T) {
 	withoutFailover(t, func(w *world) {
-		w.with(func() {
+		w.withLock(func() {
 			w.nodes[2].rows = w.nodes[2].rows.with(rows{{"db3", 1 << 20, 1 << 20}})
 			w.nodes[0].killServer(2 * time.Second)
 		})
-		if next, _ := w.opened(nil, 5*time.Second); next != "db1" {
+		if next, _ := w.awaitWritable(nil, 5*time.Second); next != "db1" {
 			t.Errorf("%q is writable", next)
 		}
 	})
 }
 
 func TestFailoverPrefersAReplicaThatHasNotCrashed(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
-		w.with(func() {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
+		w.withLock(func() {
 			w.nodes[1].conditions = []state.Condition{{ID: state.CrashUnverified}}
-			w.nodes[0].dies(time.Hour)
+			w.nodes[0].killHost(time.Hour)
 		})
-		if next, _ := w.opened(nil, time.Minute); next != "db3" {
+		if next, _ := w.awaitWritable(nil, time.Minute); next != "db3" {
 			t.Errorf("%q is writable", next)
 		}
 	})
@@ -186,19 +186,19 @@ func TestFailoverPrefersAReplicaThatHasNotCrashed(t *testing.T) {
 
 func TestStaleReplicasNeedAnOperator(t *testing.T) {
 	for stale, waits := range map[time.Duration]bool{3 * time.Second: false, 20 * time.Second: true} {
-		inLeased(t, setting{}, func(w *world) {
+		withFailover(t, worldOptions{}, func(w *world) {
 			time.Sleep(staleAfter)
-			w.with(func() { w.nodes[1].deaf, w.nodes[2].deaf = true, true })
+			w.withLock(func() { w.nodes[1].receiverStopped, w.nodes[2].receiverStopped = true, true })
 			time.Sleep(stale)
-			w.with(func() { w.nodes[0].dies(time.Hour) })
+			w.withLock(func() { w.nodes[0].killHost(time.Hour) })
 
-			if next, _ := w.opened(nil, time.Minute); (next == "") != waits {
+			if next, _ := w.awaitWritable(nil, time.Minute); (next == "") != waits {
 				t.Fatalf("stale for %s: %q is writable", stale, next)
 			}
 			if !waits {
 				return
 			}
-			out, err := w.keeperOf("db2").FailOver(w.life, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
+			out, err := w.reconcilerOf("db2").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
 			if err != nil || out.WriteDowntimeSeconds == nil || out.Failover.MissingGTIDs == "" {
 				t.Errorf("switch --lose: %+v, %v", out, err)
 			}

@@ -19,34 +19,34 @@ import (
 
 // unfitReplica is the part of a node that keeps it from applying.
 type unfitReplica struct {
-	lockWait until
+	lockWait faultPeriod
 	// relayDiskFull blocks the receiver, which keeps its connection and cannot be stopped. MariaDB's probes hang.
 	relayDiskFull    bool
 	dumpThreadKilled bool // while the disk was full
 }
 
 func (n *node) hasDumpThread() bool {
-	return n.receives() || n.relayDiskFull && !n.dumpThreadKilled && !n.down && !n.deaf
+	return n.isReceiving() || n.relayDiskFull && !n.dumpThreadKilled && !n.down && !n.receiverStopped
 }
 
 // checkMayDiscard fails if a change of semi-sync discards acknowledged commits that no other replica has received.
 func (n *node) checkMayDiscard() {
 	record := n.w.record
-	_, changesSemiSync := n.records[threads.SemiSync]
+	_, changesSemiSync := n.holdRecords[threads.SemiSync]
 	if !changesSemiSync || !record.SemiSync.Protected() {
 		return
 	}
 
-	unapplied := rowsOf(state.WrittenOn(n.received.without(n.rows).String(), record.ServerUUID))
-	last := min(unapplied.last(), n.w.named(record.Node).lastCommit)
-	others := n.w.which(func(other *node) bool { return other != n && other.lastReceived[record.Node] >= last })
+	unapplied := parseRows(state.WrittenOn(n.received.without(n.rows).String(), record.ServerUUID))
+	last := min(unapplied.last(), n.w.nodeNamed(record.Node).lastCommit)
+	others := n.w.namesWhere(func(other *node) bool { return other != n && other.lastReceived[record.Node] >= last })
 	if len(unapplied) > 0 && last >= unapplied[0].from && len(others) == 0 {
 		n.w.fail("%s discards the only other copy of row %d", n.name, last)
 	}
 }
 
 func (s *sidecar) ApplierWaitsForLock(context.Context) (waits bool, err error) {
-	s.w.with(func() { waits = s.lockWait.lasts() })
+	s.w.withLock(func() { waits = s.lockWait.active() })
 	return waits, nil
 }
 
@@ -55,26 +55,26 @@ func (s *sidecar) DisableSemiSyncReplica(ctx context.Context) error {
 }
 
 func (s *sidecar) DisconnectReplica(_ context.Context, address string) error {
-	return s.set("disconnects "+address, func() {
-		replica := s.w.named(address)
+	return s.simpleSQLStep("disconnects "+address, func() {
+		replica := s.w.nodeNamed(address)
 		if replica.dumpThreadKilled = replica.relayDiskFull; !replica.relayDiskFull {
-			replica.negotiated = replica.acknowledges
+			replica.negotiated = replica.semiSyncReplica
 		}
 	})
 }
 
 // applierFaults each keep a replica from applying for a while.
 var applierFaults = map[string]func(*node, time.Duration){
-	"blocked": func(n *node, d time.Duration) { n.lockWait = lasting(d) },
+	"blocked": func(n *node, d time.Duration) { n.lockWait = activeFor(d) },
 	"stopped": func(n *node, d time.Duration) {
-		n.idle = true
-		n.w.after(d, func() { n.idle = false })
+		n.applierStopped = true
+		n.w.schedule(d, func() { n.applierStopped = false })
 	},
 	"disk full": func(n *node, d time.Duration) {
 		n.relayDiskFull = true
-		n.w.after(d, func() {
+		n.w.schedule(d, func() {
 			if n.dumpThreadKilled {
-				n.negotiated = n.acknowledges
+				n.negotiated = n.semiSyncReplica
 			}
 			n.relayDiskFull, n.dumpThreadKilled = false, false
 		})
@@ -83,13 +83,13 @@ var applierFaults = map[string]func(*node, time.Duration){
 
 // withUnfitReplica runs a test on both engines and in both modes, once db2 has left because of a fault.
 func withUnfitReplica(t *testing.T, fault string, test func(w *world)) {
-	for _, is := range managedSettings() {
+	for _, is := range managedWorlds() {
 		if is.nodes != 3 || is.arbiter {
 			continue
 		}
 		t.Run(fmt.Sprint(fault, " ", is.mode, " ", is.mariadb), func(t *testing.T) {
-			inLeased(t, is, func(w *world) {
-				w.with(func() { applierFaults[fault](w.nodes[1], 3*time.Minute) })
+			withFailover(t, is, func(w *world) {
+				w.withLock(func() { applierFaults[fault](w.nodes[1], 3*time.Minute) })
 				w.expectRecord(applierGrace+12*time.Second, "db3", 1, 1)
 				test(w)
 			})
@@ -100,25 +100,25 @@ func withUnfitReplica(t *testing.T, fault string, test func(w *world)) {
 func TestUnfitReplicaDoesNotBlockFailover(t *testing.T) {
 	for fault := range applierFaults {
 		withUnfitReplica(t, fault, func(w *world) {
-			w.with(func() { w.cutLink(w.nodes[0], w.nodes[2], 3*time.Second) })
+			w.withLock(func() { w.cutLink(w.nodes[0], w.nodes[2], 3*time.Second) })
 			time.Sleep(2 * time.Second)
 			w.expectFailover(true)
 
 			if fault != "disk full" {
-				w.expectRecord(after, "db2", 1, 1)
+				w.expectRecord(testFailoverAfter, "db2", 1, 1)
 				w.expectCommits(true)
 			}
 		})
 	}
 }
 
-func TestUnfitReplicaReturnsWhenItIsWell(t *testing.T) {
+func TestUnfitReplicaReturnsAfterRecovery(t *testing.T) {
 	for fault := range applierFaults {
 		withUnfitReplica(t, fault, func(w *world) {
-			w.with(func() { w.nodes[1].killSidecar(time.Second) })
-			w.expectRecord(after, "db3", 1, 1)
+			w.withLock(func() { w.nodes[1].killSidecar(time.Second) })
+			w.expectRecord(testFailoverAfter, "db3", 1, 1)
 			w.expectRecord(3*time.Minute, "db2 db3", 2, 1)
-			w.settlesWithoutHolds()
+			w.awaitHealthyWithoutHolds()
 		})
 	}
 }
@@ -127,18 +127,18 @@ func TestUnfitReplicaIsTheLastResort(t *testing.T) {
 	for _, fault := range []string{"blocked", "stopped"} {
 		withUnfitReplica(t, fault, func(w *world) {
 			db3 := w.nodes[2]
-			w.with(func() { db3.killServer(after) })
+			w.withLock(func() { db3.killServer(testFailoverAfter) })
 			w.expectRecord(4*time.Second, "db2", 1, 1)
 			w.expectCommits(true)
-			w.expectRecord(2*after, "db3", 1, 1)
+			w.expectRecord(2*testFailoverAfter, "db3", 1, 1)
 
-			w.with(func() { db3.dies(2 * after) })
-			w.expectRecord(after-2*time.Second, "db2 db3", 2, 1)
+			w.withLock(func() { db3.killHost(2 * testFailoverAfter) })
+			w.expectRecord(testFailoverAfter-2*time.Second, "db2 db3", 2, 1)
 			w.expectCommits(true)
 			w.expectRecord(time.Minute, "db3", 1, 1)
 
-			w.with(func() {
-				if w.degraded > 0 || w.nodes[1].applies() {
+			w.withLock(func() {
+				if w.degraded > 0 || w.nodes[1].isApplying() {
 					w.fail("writes were unprotected %d times, or db2 applies again", w.degraded)
 				}
 			})
@@ -147,19 +147,19 @@ func TestUnfitReplicaIsTheLastResort(t *testing.T) {
 }
 
 func TestOnlyALastingLockWaitMakesAReplicaLeave(t *testing.T) {
-	inLeased(t, autoMode, func(w *world) {
-		w.with(func() { w.nodes[1].slow = lasting(2 * time.Minute) }) // like a long DDL statement
+	withFailover(t, autoMode, func(w *world) {
+		w.withLock(func() { w.nodes[1].applierStalled = activeFor(2 * time.Minute) }) // like a long DDL statement
 		w.expectRecord(2*time.Minute-time.Second, "db2 db3", 2, 1)
 
-		w.with(func() { w.nodes[1].lockWait = lasting(applierGrace - time.Second) })
+		w.withLock(func() { w.nodes[1].lockWait = activeFor(applierGrace - time.Second) })
 		time.Sleep(applierGrace / 2)
-		readiness, err := w.keeperOf("db1").Readiness(w.life)
+		readiness, err := w.reconcilerOf("db1").Readiness(w.ctx)
 		if err != nil || !strings.Contains(readiness.Reason, "had reached only db2") {
 			t.Errorf("the forecast is %+v, %v", readiness, err)
 		}
 
 		time.Sleep(time.Minute)
-		w.with(func() {
+		w.withLock(func() {
 			if w.removals > 0 {
 				w.fail("a replica was removed")
 			}
@@ -169,12 +169,12 @@ func TestOnlyALastingLockWaitMakesAReplicaLeave(t *testing.T) {
 
 // db3 falls behind just as db2 is told to leave, so that only db2 has the last acknowledged commits.
 func TestLeavingKeepsTheOnlyCopy(t *testing.T) {
-	inLeased(t, setting{mode: state.SemiSyncStrict, mariadb: true}, func(w *world) {
+	withFailover(t, worldOptions{mode: state.SemiSyncStrict, mariadb: true}, func(w *world) {
 		db2, db3 := w.nodes[1], w.nodes[2]
-		w.with(func() {
-			db2.idle = true
+		w.withLock(func() {
+			db2.applierStopped = true
 			w.beforeProposal = func(_, _ *state.PrimaryRecord) {
-				db3.stalled = time.Now().Add(time.Minute)
+				db3.receiverStalledUntil = time.Now().Add(time.Minute)
 				w.beforeProposal = nil
 			}
 		})
@@ -184,22 +184,22 @@ func TestLeavingKeepsTheOnlyCopy(t *testing.T) {
 			t.Errorf("healing: %v", err)
 		}
 		var owner *threads.Owner
-		w.with(func() { owner = db2.sidecar.threads })
-		if err := owner.Adopt(threads.Repair, threads.Set{Receiver: true}).Release(w.life); !errors.Is(err, threads.ErrRelayLog) {
+		w.withLock(func() { owner = db2.sidecar.threads })
+		if err := owner.Adopt(threads.Repair, threads.Set{Receiver: true}).Release(w.ctx); !errors.Is(err, threads.ErrRelayLog) {
 			t.Errorf("another holder starts a thread: %v", err)
 		}
 
-		w.with(func() {
-			if !db2.deaf || !db2.received.hold(w.acknowledged) || db3.received.hold(w.acknowledged) {
+		w.withLock(func() {
+			if !db2.receiverStopped || !db2.received.contains(w.acknowledged) || db3.received.contains(w.acknowledged) {
 				w.fail("db2 should have stopped its receiver, and hold the only other copy")
 			}
 			db2.killSidecar(time.Second)
 		})
 
 		w.expectRecord(2*time.Minute, "db3", 1, 1)
-		w.with(func() {
-			if !db2.receives() || db2.negotiated || !db2.idle {
-				w.fail("db2 is left with %+v", db2.look())
+		w.withLock(func() {
+			if !db2.isReceiving() || db2.negotiated || !db2.applierStopped {
+				w.fail("db2 is left with %+v", db2.observation())
 			}
 		})
 	})
@@ -212,39 +212,39 @@ func simulateUnfitReplica(w *world, seed uint64) {
 	upTo := func(seconds int) time.Duration { return time.Duration(1+pace.IntN(1000*seconds)) * time.Millisecond }
 	fault := slices.Sorted(maps.Keys(applierFaults))[pace.IntN(len(applierFaults))]
 
-	w.with(func() { applierFaults[fault](w.nodes[1], applierGrace+upTo(70)) })
+	w.withLock(func() { applierFaults[fault](w.nodes[1], applierGrace+upTo(70)) })
 	if fault != "disk full" {
 		time.Sleep(applierGrace)
 	}
-	w.with(func() { w.trouble = randomFaults(w, random) })
+	w.withLock(func() { w.faultAtStep = randomFaults(w, random) })
 	time.Sleep(upTo(15))
 
-	w.with(func() {
+	w.withLock(func() {
 		for _, n := range w.nodes[2:] {
-			all := blows(w, n, upTo(20))
-			all[pace.IntN(len(all))].to(w, nil)
+			all := nodeFaults(w, n, upTo(20))
+			all[pace.IntN(len(all))].apply(w, nil)
 		}
 	})
 	time.Sleep(upTo(20))
 
-	w.with(func() { primaryFailure(w, random).to(w, nil) })
-	time.Sleep(2 * after)
-	w.settlesWithoutHolds()
+	w.withLock(func() { primaryFailure(w, random).apply(w, nil) })
+	time.Sleep(2 * testFailoverAfter)
+	w.awaitHealthyWithoutHolds()
 }
 
 // TestUnfitReplicaSimulation checks that no acknowledged write is lost, that no relay log with the only other copy is
 // discarded, and that full protection returns. `make model` runs thousands of seeds.
 func TestUnfitReplicaSimulation(t *testing.T) {
 	first, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
-	settings := managedSettings()
+	settings := managedWorlds()
 	var failovers, removals int
 
 	for seed := first; seed < first+*seeds/2 && !t.Failed(); seed++ {
 		is := settings[seed%len(settings)]
 		is.seed = uint64(seed)
-		inLeased(t, is, func(w *world) {
+		withFailover(t, is, func(w *world) {
 			simulateUnfitReplica(w, is.seed)
-			w.with(func() {
+			w.withLock(func() {
 				failovers += w.failovers
 				removals += w.removals
 			})

@@ -13,22 +13,22 @@ import (
 	"resilver/watchdog/state"
 )
 
-// managedSettings are both modes on three and five nodes of both engines, and auto with one of the nodes an arbiter.
-func managedSettings() (all []setting) {
+// managedWorlds are both modes on three and five nodes of both engines, and auto with one of the nodes an arbiter.
+func managedWorlds() (all []worldOptions) {
 	for _, mariadb := range []bool{false, true} {
 		for _, nodes := range []int{3, 5} {
 			for _, mode := range []state.SemiSyncMode{state.SemiSyncAuto, state.SemiSyncStrict} {
-				all = append(all, setting{mode: mode, nodes: nodes, mariadb: mariadb})
+				all = append(all, worldOptions{mode: mode, nodes: nodes, mariadb: mariadb})
 			}
-			all = append(all, setting{mode: state.SemiSyncAuto, nodes: nodes, mariadb: mariadb, arbiter: true})
+			all = append(all, worldOptions{mode: state.SemiSyncAuto, nodes: nodes, mariadb: mariadb, arbiter: true})
 		}
 	}
 	return all
 }
 
-// randomFaults returns a world.trouble that strikes before any statement, proposal or message of any sidecar.
+// randomFaults returns a world.faultAtStep that strikes before any statement, proposal or message of any sidecar.
 func randomFaults(w *world, random *rand.Rand) func(*node) injectedFault {
-	anyNode := func() *node { return w.all()[random.IntN(len(w.all()))] }
+	anyNode := func() *node { return w.allNodes()[random.IntN(len(w.allNodes()))] }
 	anyDuration := func() time.Duration { return time.Duration(1+random.IntN(30)) * time.Second }
 
 	var epoch uint64
@@ -50,22 +50,22 @@ func randomFaults(w *world, random *rand.Rand) func(*node) injectedFault {
 
 		switch dice := random.IntN(odds); {
 		case dice < 4:
-			return mishaps()[dice]
+			return switchoverFaults()[dice]
 		case dice == 4:
 			return primaryFailure(w, random)
 		case dice < 7:
-			all := blows(w, anyNode(), anyDuration())
+			all := nodeFaults(w, anyNode(), anyDuration())
 			return all[random.IntN(len(all))]
 		case dice == 7 && w.arbiter != nil:
 			a, b, duration := anyNode(), anyNode(), anyDuration()
-			return injectedFault{name: "link " + a.name + "-" + b.name + " is cut", to: func(*world, *node) { w.cutLink(a, b, duration) }}
+			return injectedFault{name: "link " + a.name + "-" + b.name + " is cut", apply: func(*world, *node) { w.cutLink(a, b, duration) }}
 		}
 		return injectedFault{}
 	}
 }
 
 func primaryFailure(w *world, random *rand.Rand) injectedFault {
-	return blows(w, w.named(w.record.Node), 25*time.Second)[random.IntN(7)]
+	return nodeFaults(w, w.nodeNamed(w.record.Node), 25*time.Second)[random.IntN(7)]
 }
 
 // simulateManaged runs one seed. Replicas fail or are repaired, so that the record keeps changing, and then the primary
@@ -76,26 +76,26 @@ func simulateManaged(w *world, seed uint64) {
 	pace := rand.New(rand.NewPCG(seed, 4))
 	anyDuration := func() time.Duration { return time.Duration(1+random.IntN(30)) * time.Second }
 	strike := func(fault injectedFault) {
-		w.story = append(w.story, strings.ToUpper(fault.name))
-		fault.to(w, nil)
+		w.trace = append(w.trace, strings.ToUpper(fault.name))
+		fault.apply(w, nil)
 	}
 	trouble := randomFaults(w, random)
 
 	for range 2 {
-		w.with(func() { w.trouble = trouble })
+		w.withLock(func() { w.faultAtStep = trouble })
 
 		for _, n := range w.nodes {
-			w.with(func() {
+			w.withLock(func() {
 				duration := anyDuration()
-				all := blows(w, n, duration)
+				all := nodeFaults(w, n, duration)
 				switch dice := random.IntN(8); {
 				case n.name == w.record.Node && dice < 2:
-					w.running.Go(func() { _, _ = w.switches(model.SwitchoverRequest{}) })
+					w.goroutines.Go(func() { _, _ = w.switchover(model.SwitchoverRequest{}) })
 				case n.name == w.record.Node:
 				case dice < 3:
 					strike(all[0]) // its mysqld dies
 				case dice < 5:
-					w.running.Go(func() { _ = w.heal(n, duration) })
+					w.goroutines.Go(func() { _ = w.heal(n, duration) })
 				case dice < 7:
 					strike(all[random.IntN(len(all))])
 				}
@@ -104,9 +104,9 @@ func simulateManaged(w *world, seed uint64) {
 		}
 
 		time.Sleep(time.Duration(pace.IntN(25000)) * time.Millisecond)
-		w.with(func() { strike(primaryFailure(w, random)) })
-		time.Sleep(2 * after)
-		w.settles()
+		w.withLock(func() { strike(primaryFailure(w, random)) })
+		time.Sleep(2 * testFailoverAfter)
+		w.awaitHealthy()
 	}
 }
 
@@ -114,15 +114,15 @@ func simulateManaged(w *world, seed uint64) {
 // `make model` runs thousands of seeds.
 func TestManagedSemiSyncSimulation(t *testing.T) {
 	first, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
-	settings := managedSettings()
+	settings := managedWorlds()
 	var failovers, degraded, removals int
 
 	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
 		is := settings[seed%len(settings)]
 		is.seed = uint64(seed)
-		inLeased(t, is, func(w *world) {
+		withFailover(t, is, func(w *world) {
 			simulateManaged(w, is.seed)
-			w.with(func() {
+			w.withLock(func() {
 				failovers += w.failovers
 				degraded += w.degraded
 				removals += w.removals
@@ -144,7 +144,7 @@ func TestManagedSemiSyncSimulation(t *testing.T) {
 var swappedOrders = map[string]func(w *world, current, next *state.ManagedSemiSync){
 	"the server lowers its count before the record": func(w *world, current, next *state.ManagedSemiSync) {
 		if next.WaitFor < current.WaitFor {
-			w.named(w.record.Node).setWaitCount(next.WaitFor)
+			w.nodeNamed(w.record.Node).setWaitCount(next.WaitFor)
 		}
 	},
 	"the record raises the guarantee before the server": func(_ *world, current, next *state.ManagedSemiSync) {
@@ -155,8 +155,8 @@ var swappedOrders = map[string]func(w *world, current, next *state.ManagedSemiSy
 	"a replica acknowledges before it is recorded": func(w *world, current, next *state.ManagedSemiSync) {
 		for _, name := range next.Active() {
 			if current.Find(name) == nil {
-				w.named(name).acknowledges = true
-				w.named(name).negotiated = true
+				w.nodeNamed(name).semiSyncReplica = true
+				w.nodeNamed(name).negotiated = true
 			}
 		}
 	},
@@ -170,8 +170,8 @@ func TestSimulationDetectsSwappedOrder(t *testing.T) {
 	for name, swap := range swappedOrders {
 		violation := ""
 		for seed := uint64(0); seed < 50 && violation == ""; seed++ {
-			inLeased(t, setting{mode: state.SemiSyncAuto, seed: seed}, func(w *world) {
-				w.with(func() {
+			withFailover(t, worldOptions{mode: state.SemiSyncAuto, seed: seed}, func(w *world) {
+				w.withLock(func() {
 					w.violation = &violation
 					w.beforeProposal = func(current, next *state.PrimaryRecord) {
 						if !current.ChangeInProgress() && !next.ChangeInProgress() && next.SemiSync != current.SemiSync {
@@ -194,14 +194,14 @@ func TestSimulationDetectsSwappedOrder(t *testing.T) {
 // failover is lossless. In the wrong order it promotes a replica without the acknowledged rows.
 func TestSwappedOrderLosesWrites(t *testing.T) {
 	for _, swapped := range []bool{false, true} {
-		inLeased(t, setting{mode: state.SemiSyncAuto}, func(w *world) {
+		withFailover(t, worldOptions{mode: state.SemiSyncAuto}, func(w *world) {
 			violation := ""
 			db1 := w.nodes[0]
-			w.with(func() {
+			w.withLock(func() {
 				w.violation = &violation
 				w.onlyClientView = true
 				for _, n := range w.nodes[1:] {
-					n.stalled = time.Now().Add(15 * time.Second)
+					n.receiverStalledUntil = time.Now().Add(15 * time.Second)
 				}
 				w.beforeProposal = func(current, next *state.PrimaryRecord) {
 					if current.ChangeInProgress() || next.SemiSync.WaitFor > 0 {
@@ -210,12 +210,12 @@ func TestSwappedOrderLosesWrites(t *testing.T) {
 					if swapped {
 						db1.setWaitCount(0)
 					}
-					db1.dies(time.Hour)
+					db1.killHost(time.Hour)
 				}
 			})
 
-			promoted, _ := w.opened(db1, time.Minute)
-			w.with(func() {
+			promoted, _ := w.awaitWritable(db1, time.Minute)
+			w.withLock(func() {
 				if promoted == "" || strings.Contains(violation, "lacks acknowledged rows") != swapped {
 					t.Errorf("swapped %t: %q was promoted, and the violation is %q", swapped, promoted, violation)
 				}

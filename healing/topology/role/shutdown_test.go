@@ -14,11 +14,11 @@ import (
 
 // prepareShutdown does what the service manager does before it stops a server.
 func (w *world) prepareShutdown(n *node) (result model.ShutdownResult, took time.Duration) {
-	ctx, cancel := context.WithTimeout(w.life, ShutdownTimeout)
+	ctx, cancel := context.WithTimeout(w.ctx, ShutdownTimeout)
 	defer cancel()
 
 	began := time.Now()
-	if keeper := w.keeperOf(n.name); keeper != nil {
+	if keeper := w.reconcilerOf(n.name); keeper != nil {
 		result = keeper.PrepareShutdown(ctx, true)
 	}
 	return result, time.Since(began)
@@ -27,23 +27,23 @@ func (w *world) prepareShutdown(n *node) (result model.ShutdownResult, took time
 // shutDown stops a host in order, and boots it after a while.
 func (w *world) shutDown(n *node, back time.Duration) model.ShutdownResult {
 	result, _ := w.prepareShutdown(n)
-	w.with(func() { n.dies(back) })
+	w.withLock(func() { n.killHost(back) })
 	return result
 }
 
 func TestShutdownKeepsWritesRunning(t *testing.T) {
-	for _, is := range managedSettings() {
+	for _, is := range managedWorlds() {
 		for index := range 2 { // the primary, then a replica
-			inLeased(t, is, func(w *world) {
+			withFailover(t, is, func(w *world) {
 				var result model.ShutdownResult
 				var stop sync.WaitGroup
 				stop.Go(func() { result = w.shutDown(w.nodes[index], time.Minute) })
 				downtime := w.longestWriteDowntime(2 * time.Minute)
 				stop.Wait()
-				w.settles()
+				w.awaitHealthy()
 
 				switchedOver := result.Switchover != nil
-				w.with(func() {
+				w.withLock(func() {
 					if downtime > 2*time.Second || w.failovers > 0 || switchedOver != (index == 0) {
 						w.fail("%+v, db%d: %+v, with a downtime of %s and %d failovers", is, index+1, result, downtime, w.failovers)
 					}
@@ -54,8 +54,8 @@ func TestShutdownKeepsWritesRunning(t *testing.T) {
 }
 
 func TestShutdownOfAPausedReplicaKeepsWritesRunning(t *testing.T) {
-	inLeased(t, setting{mode: state.SemiSyncAuto, arbiter: true}, func(w *world) {
-		w.with(func() { w.pauses = []model.Pause{{Node: "db2", By: "ann"}} })
+	withFailover(t, worldOptions{mode: state.SemiSyncAuto, arbiter: true}, func(w *world) {
+		w.withLock(func() { w.pauses = []model.Pause{{Node: "db2", By: "ann"}} })
 
 		var stop sync.WaitGroup
 		stop.Go(func() { w.shutDown(w.nodes[1], time.Minute) })
@@ -67,14 +67,14 @@ func TestShutdownOfAPausedReplicaKeepsWritesRunning(t *testing.T) {
 	})
 }
 
-func TestShutdownChoosesAFitReplica(t *testing.T) {
+func TestShutdownChoosesAnEligibleReplica(t *testing.T) {
 	for name, unfit := range map[string]func(*world, *node){
-		"paused":   func(w *world, n *node) { w.with(func() { w.pauses = []model.Pause{{Node: n.name, By: "ann"}} }) },
+		"paused":   func(w *world, n *node) { w.withLock(func() { w.pauses = []model.Pause{{Node: n.name, By: "ann"}} }) },
 		"stopping": func(w *world, n *node) { w.prepareShutdown(n) },
-		"dead":     func(w *world, n *node) { w.with(func() { n.dies(time.Hour) }) },
-		"frozen":   func(w *world, n *node) { w.with(func() { n.hung = lasting(time.Hour) }) },
+		"dead":     func(w *world, n *node) { w.withLock(func() { n.killHost(time.Hour) }) },
+		"frozen":   func(w *world, n *node) { w.withLock(func() { n.hung = activeFor(time.Hour) }) },
 	} {
-		inLeased(t, autoMode, func(w *world) {
+		withFailover(t, autoMode, func(w *world) {
 			unfit(w, w.nodes[1])
 			if result, _ := w.prepareShutdown(w.nodes[0]); result.Switchover == nil || result.Switchover.To != "db3" {
 				t.Errorf("db2 is %s: %+v", name, result)
@@ -97,12 +97,12 @@ func TestShutdownWithoutSwitchover(t *testing.T) {
 		"paused by bob": func(w *world) { w.pauses = []model.Pause{{Node: "db1", By: "bob"}} },
 		"quorum":        replicas(func(n *node) { n.killSidecar(time.Minute) }),
 		"db3":           replicas(func(n *node) { n.killServer(time.Minute) }),
-		"rebuild lease": func(w *world) { w.lease = &model.LeaseInfo{Holder: "db3"} },
+		"rebuild lease": func(w *world) { w.rebuildLease = &model.LeaseInfo{Holder: "db3"} },
 	} {
-		inLeased(t, autoMode, func(w *world) {
-			w.with(func() { prevent(w) })
+		withFailover(t, autoMode, func(w *world) {
+			w.withLock(func() { prevent(w) })
 			result, took := w.prepareShutdown(w.nodes[0])
-			w.with(func() {
+			w.withLock(func() {
 				if !strings.Contains(result.Reason, reason) || took > shutdownStatusTimeout || w.record.Node != "db1" {
 					w.fail("%+v after %s, want the reason %q", result, took, reason)
 				}
@@ -112,12 +112,12 @@ func TestShutdownWithoutSwitchover(t *testing.T) {
 }
 
 func TestShutdownDuringABackup(t *testing.T) {
-	inLeased(t, setting{mode: state.SemiSyncAuto, arbiter: true}, func(w *world) {
-		w.with(func() {
-			w.lease = &model.LeaseInfo{Holder: "db2", Trigger: state.TriggerBackup}
+	withFailover(t, worldOptions{mode: state.SemiSyncAuto, arbiter: true}, func(w *world) {
+		w.withLock(func() {
+			w.rebuildLease = &model.LeaseInfo{Holder: "db2", Trigger: state.TriggerBackup}
 			w.nodes[1].conditions = []state.Condition{{ID: state.Drilling}}
 		})
-		if result, _ := w.switches(model.SwitchoverRequest{}); len(model.Failing(result.Guards)) == 0 {
+		if result, _ := w.switchover(model.SwitchoverRequest{}); len(model.Failing(result.Guards)) == 0 {
 			t.Errorf("an operator's switchover does not wait for the backup: %+v", result)
 		}
 		if result, _ := w.prepareShutdown(w.nodes[0]); result.Switchover == nil {
@@ -127,11 +127,11 @@ func TestShutdownDuringABackup(t *testing.T) {
 }
 
 func TestCancelledStopLeavesNoTrace(t *testing.T) {
-	inLeased(t, autoMode, func(w *world) {
+	withFailover(t, autoMode, func(w *world) {
 		w.prepareShutdown(w.nodes[1])
 		w.expectRecord(time.Second, "db3", 1, 1)
 		w.expectRecord(3*ShutdownTimeout, "db2 db3", 2, 1)
-		if result, err := w.switches(model.SwitchoverRequest{To: "db2"}); result.WriteDowntimeSeconds == nil {
+		if result, err := w.switchover(model.SwitchoverRequest{To: "db2"}); result.WriteDowntimeSeconds == nil {
 			t.Errorf("%+v, %v", result, err)
 		}
 	})
@@ -140,17 +140,17 @@ func TestCancelledStopLeavesNoTrace(t *testing.T) {
 // TestShutdownOfAllNodes: in whatever order the stops and starts overlap, one server ends up writable with every
 // acknowledged row.
 func TestShutdownOfAllNodes(t *testing.T) {
-	all := managedSettings()
+	all := managedWorlds()
 	for seed := range uint64(2 * *seeds) { //nolint:gosec // a small count
 		is := all[seed%uint64(len(all))]
-		is.seed, is.opens = seed, true
+		is.seed, is.autoSetWritable = seed, true
 		random := rand.New(rand.NewPCG(seed, 1))
 		spread := []time.Duration{time.Millisecond, 200 * time.Millisecond, 2 * time.Second, 20 * time.Second}[random.IntN(4)]
 		within := func(limit time.Duration) time.Duration { return time.Duration(random.Int64N(int64(limit))) }
 
-		inLeased(t, is, func(w *world) {
+		withFailover(t, is, func(w *world) {
 			var stops sync.WaitGroup
-			for _, n := range w.all() {
+			for _, n := range w.allNodes() {
 				delay, back := within(spread), time.Minute+within(spread)
 				stops.Go(func() {
 					time.Sleep(delay)
@@ -159,7 +159,7 @@ func TestShutdownOfAllNodes(t *testing.T) {
 			}
 			stops.Wait()
 			time.Sleep(time.Minute)
-			w.settles()
+			w.awaitHealthy()
 			w.expectCommits(true)
 		})
 		if t.Failed() {

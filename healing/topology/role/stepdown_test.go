@@ -16,11 +16,11 @@ import (
 // stallAfter is policy.failover_after_stall.
 const stallAfter = 30 * time.Second
 
-// impairable is the part of a node that fails while its server runs.
-type impairable struct {
-	diskHung    until
-	portBlocked until
-	idleClients until
+// impairmentState is the part of a node that fails while its server runs.
+type impairmentState struct {
+	diskHung    faultPeriod
+	portBlocked faultPeriod
+	idleClients faultPeriod
 	impairedAt  time.Time
 	crashes     int
 	noLogin     bool // the other sidecars cannot log in
@@ -28,14 +28,14 @@ type impairable struct {
 
 // hangDisk stops all commits. The server answers, but cannot be set read-only.
 func (n *node) hangDisk(d time.Duration) {
-	n.diskHung = lasting(d)
-	n.stuck = lasting(d)
+	n.diskHung = activeFor(d)
+	n.readOnlyBlocked = activeFor(d)
 	n.impairedAt = time.Now()
 }
 
 // blockSQLPort cuts the replicas off. Clients keep writing, as local ones would.
 func (n *node) blockSQLPort(d time.Duration) {
-	n.portBlocked = lasting(d)
+	n.portBlocked = activeFor(d)
 	n.impairedAt = time.Now()
 }
 
@@ -47,10 +47,10 @@ func (n *node) impairments() (found []state.Condition) {
 			found = append(found, state.Condition{ID: state.ProbeTimedOut})
 		}
 	}
-	if n.diskHung.lasts() {
+	if n.diskHung.active() {
 		found = append(found, state.Condition{ID: state.DiskHung, Since: state.StampOf(n.impairedAt)})
 	}
-	if n.portBlocked.lasts() {
+	if n.portBlocked.active() {
 		found = append(found, state.Condition{ID: state.SQLPortUnreachable, Since: state.StampOf(n.impairedAt)})
 	}
 	if n.crashes >= 3 {
@@ -63,21 +63,21 @@ func (n *node) impairments() (found []state.Condition) {
 }
 
 func (s *sidecar) crashLoop() (c state.Condition) {
-	s.w.with(func() { c = state.State{Conditions: s.impairments()}.Get(state.CrashLoop) })
+	s.w.withLock(func() { c = state.State{Conditions: s.impairments()}.Get(state.CrashLoop) })
 	return c
 }
 
 // probeSQLPort is what a login at another node's server shows.
 func (s *sidecar) probeSQLPort(ctx context.Context, name string) (reply model.ProbeReply) {
-	if (process{s.node, ctx, false}).ProbeTCP(ctx, name) != nil {
+	if (holderProcess{s.node, ctx, false}).ProbeTCP(ctx, name) != nil {
 		return model.NoReply
 	}
-	s.w.with(func() {
-		switch n := s.w.named(name); {
-		case n.portBlocked.lasts():
+	s.w.withLock(func() {
+		switch n := s.w.nodeNamed(name); {
+		case n.portBlocked.active():
 		case n.noLogin:
 			reply = model.ReplyWithoutLogin
-		case n.open:
+		case n.writable:
 			reply = model.ReplyWritable
 		default:
 			reply = model.ReplyReadOnly
@@ -95,20 +95,20 @@ func (s *sidecar) ReadOnlyAtStart(context.Context, state.Observation) ([]string,
 }
 
 func (s *sidecar) diskHangs() (hangs bool) {
-	s.w.with(func() { hangs = s.diskHung.lasts() })
+	s.w.withLock(func() { hangs = s.diskHung.active() })
 	return hangs
 }
 
 func (s *sidecar) BinlogEnd() (end string, _ error) {
-	s.w.with(func() { end = s.rows.String() })
+	s.w.withLock(func() { end = s.rows.String() })
 	return end, nil
 }
 
 func (s *sidecar) BinlogWriteFailed(context.Context) bool { return false }
 
 func (s *sidecar) WaitingCommits(context.Context) (waiting int, err error) {
-	err = s.set("lists its sessions", func() {
-		if s.diskHung.lasts() {
+	err = s.simpleSQLStep("lists its sessions", func() {
+		if s.diskHung.active() {
 			waiting = 1
 		}
 	})
@@ -116,14 +116,14 @@ func (s *sidecar) WaitingCommits(context.Context) (waiting int, err error) {
 }
 
 func (s *sidecar) CommittedPosition(context.Context) (position string, err error) {
-	err = s.set("reads its completed commits", func() { position = s.rows.without(s.unanswered).String() })
+	err = s.simpleSQLStep("reads its completed commits", func() { position = s.rows.without(s.unanswered).String() })
 	return position, err
 }
 
 // FinalPosition is known only for a read-only server, the worst case.
 func (s *sidecar) FinalPosition(context.Context) (position string, err error) {
-	err = s.sql("reads its final position", func() error {
-		if position = s.rows.String(); s.open {
+	err = s.sqlStep("reads its final position", func() error {
+		if position = s.rows.String(); s.writable {
 			return errors.New("it is writable")
 		}
 		return nil
@@ -136,19 +136,19 @@ func TestImpairedPrimaryStepsDown(t *testing.T) {
 		state.DiskHung:           (*node).hangDisk,
 		state.SQLPortUnreachable: (*node).blockSQLPort,
 	} {
-		for _, is := range []setting{{semiSync: true}, {semiSync: true, nodes: 5, wants: 2}} {
-			inLeased(t, is, func(w *world) {
+		for _, is := range []worldOptions{{semiSync: true}, {semiSync: true, nodes: 5, requiredAcks: 2}} {
+			withFailover(t, is, func(w *world) {
 				db1 := w.nodes[0]
-				w.with(func() { impair(db1, time.Minute) })
-				next, took := w.opened(db1, time.Minute)
+				w.withLock(func() { impair(db1, time.Minute) })
+				next, took := w.awaitWritable(db1, time.Minute)
 				time.Sleep(time.Second)
-				w.with(func() {
+				w.withLock(func() {
 					f := w.record.LastFailover()
-					if took < stallAfter-time.Second || took > stallAfter+after || f == nil || f.Cause != cause || !f.Lossless {
+					if took < stallAfter-time.Second || took > stallAfter+testFailoverAfter || f == nil || f.Cause != cause || !f.Lossless {
 						w.fail("%s, %+v: %q is writable after %s: %+v", cause, is, next, took, f)
 					}
 				})
-				w.settles()
+				w.awaitHealthy()
 			})
 		}
 	}
@@ -157,15 +157,15 @@ func TestImpairedPrimaryStepsDown(t *testing.T) {
 // The replicas also get there first if a step-down takes longer than the lease.
 func TestFailoverOfAnImpairedPrimaryCountsTheWholeOutage(t *testing.T) {
 	const hungFor = stallAfter - 10*time.Second
-	inLeased(t, setting{semiSync: true}, func(w *world) {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		db1 := w.nodes[0]
-		w.with(func() { db1.hangDisk(time.Hour) })
+		w.withLock(func() { db1.hangDisk(time.Hour) })
 		time.Sleep(hungFor)
-		w.with(func() { db1.killServer(time.Hour) })
+		w.withLock(func() { db1.killServer(time.Hour) })
 
-		_, took := w.opened(db1, time.Minute)
+		_, took := w.awaitWritable(db1, time.Minute)
 		time.Sleep(time.Second)
-		w.with(func() {
+		w.withLock(func() {
 			f := w.record.LastFailover()
 			if f == nil || f.Cause != state.DiskHung || (f.WriteDowntime()-hungFor-took).Abs() > 3*time.Second {
 				w.fail("clients waited for %s, but the record is %+v", hungFor+took, f)
@@ -189,14 +189,14 @@ func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 		}},
 		"the replicas' disks return first": {reason: "completes no writes", happens: func(w *world, db1 *node) {
 			for _, n := range w.nodes {
-				n.hangDisk(lasts - after)
+				n.hangDisk(lasts - testFailoverAfter)
 			}
 			db1.hangDisk(lasts)
 		}},
 		"every port is blocked": {reason: "no other node can connect", happens: func(w *world, _ *node) {
 			for _, n := range w.nodes {
 				n.blockSQLPort(lasts)
-				n.stays = errLost
+				n.prepareRepointErr = errLost
 			}
 		}},
 		"a pause": {reason: "paused", happens: func(w *world, db1 *node) {
@@ -206,49 +206,51 @@ func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 		"commits reach no replica": {reason: "fallen behind", happens: func(_ *world, db1 *node) { db1.blockSQLPort(lasts) }},
 		"its sidecar has forgotten their age": {reason: "fallen behind", happens: func(w *world, db1 *node) {
 			db1.blockSQLPort(lasts)
-			w.after(stallAfter/2, func() {
-				db1.idleClients = lasting(lasts - stallAfter/2)
+			w.schedule(stallAfter/2, func() {
+				db1.idleClients = activeFor(lasts - stallAfter/2)
 				db1.killSidecar(time.Second)
 			})
 		}},
 		"both replicas have failed as the primary": {reason: "does not get the role back", happens: func(w *world, db1 *node) {
 			for _, n := range w.nodes[1:] {
-				w.history = append(w.history, state.RoleChange{From: n.name, Failover: &state.Failover{WritableAt: state.StampOf(time.Now())}})
+				w.failoverHistory = append(w.failoverHistory, state.RoleChange{From: n.name, Failover: &state.Failover{WritableAt: state.StampOf(time.Now())}})
 			}
 			db1.hangDisk(lasts)
 		}},
 	} {
-		inLeased(t, setting{}, func(w *world) {
+		withFailover(t, worldOptions{}, func(w *world) {
 			db1 := w.nodes[0]
-			w.with(func() { c.happens(w, db1) })
+			w.withLock(func() { c.happens(w, db1) })
 			time.Sleep(2 * stallAfter)
-			blocked := state.State{Conditions: w.keeperOf("db1").Conditions()}.Get(state.FailoverBlocked)
+			blocked := state.State{Conditions: w.reconcilerOf("db1").Conditions()}.Get(state.FailoverBlocked)
 			time.Sleep(stallAfter)
 
-			primary := w.settles()
-			w.with(func() {
-				if primary != "db1" || db1.shut || db1.kills > 0 || !strings.Contains(blocked.Object, c.reason) {
-					w.fail("%s: the primary is %s; db1 was fenced: %t; it reports %q", name, primary, db1.shut, blocked.Object)
+			primary := w.awaitHealthy()
+			w.withLock(func() {
+				if primary != "db1" || db1.readOnlyChanged || db1.kills > 0 || !strings.Contains(blocked.Object, c.reason) {
+					w.fail("%s: the primary is %s; db1 was fenced: %t; it reports %q", name, primary, db1.readOnlyChanged, blocked.Object)
 				}
 			})
 		})
 	}
 }
 
-// TestStepDownAmidFaults injects a fault at many steps. The world fails if two servers are writable, or if an
+// TestStepDownSurvivesFaults injects a fault at many steps. The world fails if two servers are writable, or if an
 // acknowledged row is lost.
-func TestStepDownAmidFaults(t *testing.T) {
-	faults := append(mishaps(),
-		injectedFault{name: "recovers", to: func(w *world, _ *node) { w.nodes[0].impairable, w.nodes[0].stuck = impairable{}, until{} }},
-		injectedFault{name: "loses db2", to: func(w *world, _ *node) { w.nodes[1].dies(20 * time.Second) }},
+func TestStepDownSurvivesFaults(t *testing.T) {
+	faults := append(switchoverFaults(),
+		injectedFault{name: "recovers", apply: func(w *world, _ *node) {
+			w.nodes[0].impairmentState, w.nodes[0].readOnlyBlocked = impairmentState{}, faultPeriod{}
+		}},
+		injectedFault{name: "loses db2", apply: func(w *world, _ *node) { w.nodes[1].killHost(20 * time.Second) }},
 	)
 	for i, fault := range faults {
 		for step := 1 + i%7; step < 150; step += 7 {
-			inLeased(t, setting{semiSync: true}, func(w *world) {
+			withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 				db1, steps := w.nodes[0], 0
-				w.with(func() {
+				w.withLock(func() {
 					[]func(time.Duration){db1.hangDisk, db1.blockSQLPort}[step%2](2 * stallAfter)
-					w.trouble = func(*node) injectedFault {
+					w.faultAtStep = func(*node) injectedFault {
 						if steps > 0 || w.currentStep == "reads its completed commits" {
 							steps++
 						}
@@ -259,62 +261,62 @@ func TestStepDownAmidFaults(t *testing.T) {
 					}
 				})
 				time.Sleep(2 * stallAfter)
-				w.settles()
+				w.awaitHealthy()
 			})
 		}
 	}
 }
 
 func TestSelfFencedPrimaryIsReplaced(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		db1 := w.nodes[0]
-		w.with(func() { db1.cut = time.Now().Add(time.Minute) })
-		next, took := w.opened(db1, time.Minute)
+		w.withLock(func() { db1.peersCutUntil = time.Now().Add(time.Minute) })
+		next, took := w.awaitWritable(db1, time.Minute)
 		time.Sleep(time.Second)
-		w.with(func() {
-			if f := w.record.LastFailover(); next == "" || took > 2*after || f.Cause != state.Fenced || !f.Lossless {
+		w.withLock(func() {
+			if f := w.record.LastFailover(); next == "" || took > 2*testFailoverAfter || f.Cause != state.Fenced || !f.Lossless {
 				w.fail("%q is writable after %s: %+v", next, took, f)
 			}
 		})
-		w.settles()
+		w.awaitHealthy()
 	})
 }
 
 // TestFencingWithoutEvidenceNeedsAnOverride has replicas whose sidecars cannot read the primary's read_only.
 func TestFencingWithoutEvidenceNeedsAnOverride(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		db1 := w.nodes[0]
-		w.with(func() {
+		w.withLock(func() {
 			db1.noLogin = true
-			db1.cut = time.Now().Add(2 * time.Minute)
+			db1.peersCutUntil = time.Now().Add(2 * time.Minute)
 		})
-		if next, _ := w.opened(db1, 3*after); next != "" {
+		if next, _ := w.awaitWritable(db1, 3*testFailoverAfter); next != "" {
 			t.Errorf("%s was promoted without evidence of the fencing", next)
 		}
 
-		result, err := w.keeperOf("db2").FailOver(w.life, model.SwitchoverRequest{By: "ann", Override: []string{guardFenced}})
+		result, err := w.reconcilerOf("db2").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", Override: []string{guardFenced}})
 		if err != nil || result.WriteDowntimeSeconds == nil {
 			t.Errorf("the override has promoted no replica: %+v, %v", result, err)
 		}
-		w.settles()
+		w.awaitHealthy()
 	})
 }
 
 func TestUnfencedPrimaryIsNotReplaced(t *testing.T) {
-	inLeased(t, setting{}, func(w *world) {
+	withFailover(t, worldOptions{}, func(w *world) {
 		db1 := w.nodes[0]
-		w.with(func() {
-			db1.cut = time.Now().Add(time.Minute)
+		w.withLock(func() {
+			db1.peersCutUntil = time.Now().Add(time.Minute)
 			db1.killSidecar(time.Minute)
 			db1.killStandby(time.Minute)
 		})
-		time.Sleep(2 * after)
+		time.Sleep(2 * testFailoverAfter)
 
-		result, err := w.keeperOf("db2").FailOver(w.life, model.SwitchoverRequest{By: "ann", Override: []string{guardFenced}})
+		result, err := w.reconcilerOf("db2").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", Override: []string{guardFenced}})
 		if err != nil || len(model.Failing(result.Guards)) == 0 {
 			t.Errorf("the override replaced a primary that is evidently writable: %+v, %v", result, err)
 		}
-		if primary := w.settles(); primary != "db1" {
+		if primary := w.awaitHealthy(); primary != "db1" {
 			t.Errorf("the primary is %s", primary)
 		}
 	})
@@ -322,20 +324,20 @@ func TestUnfencedPrimaryIsNotReplaced(t *testing.T) {
 
 // TestCrashLoopMovesTheRoleOncePerNode has a crash that follows the role.
 func TestCrashLoopMovesTheRoleOncePerNode(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		var primaries []string
 		for range 15 {
-			w.with(func() {
-				n := w.named(w.record.Node)
+			w.withLock(func() {
+				n := w.nodeNamed(w.record.Node)
 				primaries = append(primaries, n.name)
 				n.killServer(2 * time.Second)
-				w.after(time.Second, func() { n.crashes++ })
+				w.schedule(time.Second, func() { n.crashes++ })
 			})
 			time.Sleep(45 * time.Second)
-			w.with(func() {
+			w.withLock(func() {
 				if change := w.record.RoleChange; change != nil && change.Failover != nil {
-					w.history = append(w.history, *change)
-					w.named(change.From).crashes = 0
+					w.failoverHistory = append(w.failoverHistory, *change)
+					w.nodeNamed(change.From).crashes = 0
 				}
 			})
 		}
@@ -343,12 +345,12 @@ func TestCrashLoopMovesTheRoleOncePerNode(t *testing.T) {
 		if got, want := fmt.Sprint(primaries), "[db1 db1 db1 db2 db2 db2"+strings.Repeat(" db3", 9)+"]"; got != want {
 			t.Errorf("the primaries were %s, want %s", got, want)
 		}
-		w.settles()
+		w.awaitHealthy()
 	})
 }
 
-// TestForce runs without semi-sync and without a lease, so only the final position can show that nothing is lost.
-func TestForce(t *testing.T) {
+// TestForcedSwitchoverLosesNothingWithoutLose runs without semi-sync and without a lease, so only the final position can show that nothing is lost.
+func TestForcedSwitchoverLosesNothingWithoutLose(t *testing.T) {
 	for name, c := range map[string]struct {
 		before   func(db1 *node)
 		lose     bool
@@ -358,27 +360,27 @@ func TestForce(t *testing.T) {
 		"unreplicated commits":                        {before: func(n *node) { n.blockSQLPort(time.Minute) }},
 		"unreplicated commits, --lose":                {before: func(n *node) { n.blockSQLPort(time.Minute) }, lose: true, promoted: true},
 		"a hung disk":                                 {before: func(n *node) { n.hangDisk(time.Minute) }, promoted: true},
-		"a hung disk that returns during the fencing": {before: func(n *node) { n.hangDisk(5 * time.Second); n.stuck = lasting(time.Minute) }},
-		"unknown final position":                      {before: func(n *node) { n.stuck = lasting(time.Minute) }},
-		"unknown final position, --lose":              {before: func(n *node) { n.stuck = lasting(time.Minute) }, lose: true, promoted: true},
+		"a hung disk that returns during the fencing": {before: func(n *node) { n.hangDisk(5 * time.Second); n.readOnlyBlocked = activeFor(time.Minute) }},
+		"unknown final position":                      {before: func(n *node) { n.readOnlyBlocked = activeFor(time.Minute) }},
+		"unknown final position, --lose":              {before: func(n *node) { n.readOnlyBlocked = activeFor(time.Minute) }, lose: true, promoted: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, setting{})
-			w.running.Go(w.goesOn)
-			w.with(func() {
-				w.overruled = c.lose
+			w := newWorld(t, worldOptions{})
+			w.goroutines.Go(w.runBackground)
+			w.withLock(func() {
+				w.skipInvariants = c.lose
 				c.before(w.nodes[0])
 			})
 			time.Sleep(2 * time.Second)
 
-			result, err := w.switches(model.SwitchoverRequest{Force: true, AllowDataLoss: c.lose})
+			result, err := w.switchover(model.SwitchoverRequest{Force: true, AllowDataLoss: c.lose})
 			if promoted := err == nil && result.WriteDowntimeSeconds != nil; promoted != c.promoted {
 				t.Errorf("%s: %+v, %v", name, result, err)
 			}
-			if primary := w.settles(); (primary != "db1") != c.promoted {
+			if primary := w.awaitHealthy(); (primary != "db1") != c.promoted {
 				t.Errorf("%s: the primary is %s", name, primary)
 			}
-			w.with(func() {
+			w.withLock(func() {
 				if w.record.Lease != nil {
 					w.fail("%s: the temporary lease is still recorded", name)
 				}
@@ -389,31 +391,31 @@ func TestForce(t *testing.T) {
 
 // TestForceOnADeadPrimaryNeedsLose has no semi-sync, so the last commits are unknown.
 func TestForceOnADeadPrimaryNeedsLose(t *testing.T) {
-	inLeased(t, setting{}, func(w *world) {
-		w.with(func() {
+	withFailover(t, worldOptions{}, func(w *world) {
+		w.withLock(func() {
 			w.pauses = []model.Pause{{By: "ann"}}
-			w.nodes[0].dies(time.Minute)
+			w.nodes[0].killHost(time.Minute)
 		})
-		time.Sleep(after)
+		time.Sleep(testFailoverAfter)
 
-		result, err := w.keeperOf("db2").FailOver(w.life, model.SwitchoverRequest{By: "ann", Force: true})
+		result, err := w.reconcilerOf("db2").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", Force: true})
 		if failing := model.Failing(result.Guards); err != nil || len(failing) != 1 || failing[0].ID != "acknowledged" {
 			t.Errorf("%+v, %v", result, err)
 		}
-		w.settles()
+		w.awaitHealthy()
 	})
 }
 
 // TestForceAfterAnotherFailover stalls the old primary's sidecar until the replicas have replaced it.
 func TestForceAfterAnotherFailover(t *testing.T) {
-	inLeased(t, setting{semiSync: true}, func(w *world) {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		db1 := w.nodes[0]
-		w.with(func() {
-			w.trouble = func(n *node) injectedFault {
+		w.withLock(func() {
+			w.faultAtStep = func(n *node) injectedFault {
 				if n != db1 || w.record.Stage() != state.StageDemoting || w.currentStep != "reads its completed commits" {
 					return injectedFault{}
 				}
-				return injectedFault{name: "stalls", pause: 2 * after, to: func(*world, *node) { db1.hung = lasting(3 * after) }}
+				return injectedFault{name: "stalls", pause: 2 * testFailoverAfter, apply: func(*world, *node) { db1.hung = activeFor(3 * testFailoverAfter) }}
 			}
 			w.beforeProposal = func(_, next *state.PrimaryRecord) {
 				if next.StepDown() != nil && next.Node != "db1" {
@@ -422,9 +424,9 @@ func TestForceAfterAnotherFailover(t *testing.T) {
 			}
 		})
 
-		if _, err := w.switches(model.SwitchoverRequest{Force: true}); err == nil {
+		if _, err := w.switchover(model.SwitchoverRequest{Force: true}); err == nil {
 			t.Error("the switchover has succeeded")
 		}
-		w.settles()
+		w.awaitHealthy()
 	})
 }

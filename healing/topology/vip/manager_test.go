@@ -21,8 +21,8 @@ type fakeNode struct {
 	leaseEnd time.Time // zero: no lease
 }
 
-func (n *fakeNode) has() bool              { return time.Now().Before(n.expires) }
-func (n *fakeNode) Present() (bool, error) { return n.has(), n.err }
+func (n *fakeNode) hasAddress() bool       { return time.Now().Before(n.expires) }
+func (n *fakeNode) Present() (bool, error) { return n.hasAddress(), n.err }
 func (n *fakeNode) Announce() error        { n.announcements++; return nil }
 func (n *fakeNode) Remove() error          { n.expires = time.Time{}; return nil }
 
@@ -63,8 +63,8 @@ func TestAddressFollowsTheRole(t *testing.T) {
 			n.observe(step.role)
 			m.Sync()
 			time.Sleep(time.Hour) // without a lease nothing expires
-			if n.has() != step.want || m.Held() != step.want {
-				t.Errorf("step %d: the host has the address: %v, want %v", i, n.has(), step.want)
+			if n.hasAddress() != step.want || m.Held() != step.want {
+				t.Errorf("step %d: the host has the address: %v, want %v", i, n.hasAddress(), step.want)
 			}
 		}
 	})
@@ -76,7 +76,7 @@ func TestAddressNeverOutlivesTheLease(t *testing.T) {
 			n.observe(state.Yes)
 			n.leaseEnd = time.Now().Add(remaining)
 			m.Sync()
-			if n.expires.After(n.leaseEnd) || remaining >= 2*time.Second && !n.has() {
+			if n.expires.After(n.leaseEnd) || remaining >= 2*time.Second && !n.hasAddress() {
 				t.Errorf("with %s of the lease left, the address lasts for %s", remaining, time.Until(n.expires))
 			}
 		})
@@ -89,20 +89,20 @@ func TestAddressIsRemovedWhenTheLeaseEnds(t *testing.T) {
 		m.Sync()
 		n.leaseEnd = time.Now()
 		m.Sync()
-		if n.has() {
+		if n.hasAddress() {
 			t.Error("the address has stayed")
 		}
 	})
 }
 
-func TestProcessThatWasFrozenTakesTheAddressBackOff(t *testing.T) {
+func TestFrozenProcessRemovesTheAddressAgain(t *testing.T) {
 	withManager(t, func(t *testing.T, n *fakeNode, m *Manager) {
 		n.observe(state.Yes)
 		n.leaseEnd = time.Now().Add(7 * time.Second)
 		n.beforeHold = func() { time.Sleep(time.Minute) }
 		m.Sync()
-		if n.has() || n.announcements > 0 {
-			t.Errorf("the host has the address: %v, and announced it %d times", n.has(), n.announcements)
+		if n.hasAddress() || n.announcements > 0 {
+			t.Errorf("the host has the address: %v, and announced it %d times", n.hasAddress(), n.announcements)
 		}
 	})
 }
@@ -113,19 +113,19 @@ func TestOnlyALaterProbeUndoesRelease(t *testing.T) {
 		m.Sync()
 		m.Release()
 		m.Sync()
-		if n.has() {
+		if n.hasAddress() {
 			t.Error("an outdated probe has brought the address back")
 		}
 
 		n.observe(state.Yes)
 		m.Sync()
-		if !n.has() {
+		if !n.hasAddress() {
 			t.Error("the address is not back after an aborted switchover")
 		}
 	})
 }
 
-func TestAnnouncements(t *testing.T) {
+func TestAddressIsAnnouncedInABurstAndThenPeriodically(t *testing.T) {
 	withManager(t, func(t *testing.T, n *fakeNode, m *Manager) {
 		announcementsIn := func(d time.Duration) int {
 			n.announcements = 0
@@ -141,8 +141,8 @@ func TestAnnouncements(t *testing.T) {
 			t.Errorf("%d announcements at first, and %d in the next minute", first, later)
 		}
 		_ = n.Remove() // by a network manager
-		if again := announcementsIn(announceBurst); !n.has() || again != 4 {
-			t.Errorf("the address is back: %v, with %d announcements", n.has(), again)
+		if again := announcementsIn(announceBurst); !n.hasAddress() || again != 4 {
+			t.Errorf("the address is back: %v, with %d announcements", n.hasAddress(), again)
 		}
 		n.observe(state.NotKnown)
 		if unsure := announcementsIn(time.Minute); unsure != 0 {

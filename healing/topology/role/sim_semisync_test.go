@@ -67,14 +67,14 @@ func (a rows) last() int {
 	return a[len(a)-1].to
 }
 
-// replicateManaged is world.goOn with managed semi-sync. Replicas receive at different times, so the latest commits are
+// advanceManaged is world.advance with managed semi-sync. Replicas receive at different times, so the latest commits are
 // often on no more replicas than the primary waits for.
-func (w *world) replicateManaged() {
+func (w *world) advanceManaged() {
 	for _, n := range w.nodes {
-		if n.applies() {
+		if n.isApplying() {
 			n.apply()
 		}
-		if n.receives() && (w.network.IntN(3) > 0 || time.Since(n.receivedAt) >= maxDeliveryDelay) {
+		if n.isReceiving() && (w.network.IntN(3) > 0 || time.Since(n.receivedAt) >= maxDeliveryDelay) {
 			n.receivedAt = time.Now()
 			n.receive()
 		}
@@ -82,9 +82,9 @@ func (w *world) replicateManaged() {
 
 	for _, n := range w.nodes {
 		switch {
-		case !n.open:
+		case !n.writable:
 			n.unanswered = nil
-		case n.runs():
+		case n.isResponsive():
 			n.answerClients()
 			if n.unanswered.count() < modelClients {
 				n.write()
@@ -95,9 +95,9 @@ func (w *world) replicateManaged() {
 }
 
 func (n *node) receive() {
-	fresh := n.offered().without(n.rows.with(n.received))
-	n.received = n.received.with(n.offered())
-	n.lastReceived[n.source.name] = n.offered().last()
+	fresh := n.rowsFromSource().without(n.rows.with(n.received))
+	n.received = n.received.with(n.rowsFromSource())
+	n.lastReceived[n.source.name] = n.rowsFromSource().last()
 
 	if len(fresh) > 0 && n.negotiated && !n.acksLost {
 		n.source.acks[n.name] = fresh.last()
@@ -105,27 +105,27 @@ func (n *node) receive() {
 }
 
 func (n *node) write() {
-	n.w.written++
-	row := rows{{n.name, n.w.written, n.w.written}}
+	n.w.lastRow++
+	row := rows{{n.name, n.w.lastRow, n.w.lastRow}}
 	n.rows = n.rows.with(row)
 	n.unanswered = n.unanswered.with(row)
 }
 
 // answerClients completes the commits that have enough acknowledgements.
 func (n *node) answerClients() {
-	if !n.awaits {
-		n.complete(n.unanswered)
+	if !n.semiSyncSource {
+		n.completeCommits(n.unanswered)
 		return
 	}
 
 	acks := slices.Sorted(maps.Values(n.acks))
 	if len(acks) >= n.waitCount {
-		n.complete(n.unanswered.without(rows{{from: acks[len(acks)-n.waitCount] + 1, to: n.w.written + 1}}))
+		n.completeCommits(n.unanswered.without(rows{{from: acks[len(acks)-n.waitCount] + 1, to: n.w.lastRow + 1}}))
 	}
 }
 
-func (n *node) complete(commits rows) {
-	if n.awaits {
+func (n *node) completeCommits(commits rows) {
+	if n.semiSyncSource {
 		n.completed += commits.count()
 	}
 	if len(commits) > 0 {
@@ -137,34 +137,34 @@ func (n *node) complete(commits rows) {
 }
 
 func (n *node) observeSemiSync() state.SemiSync {
-	clients := n.w.which(func(r *node) bool { return r.source == n && r.negotiated && r.hasDumpThread() })
+	clients := n.w.namesWhere(func(r *node) bool { return r.source == n && r.negotiated && r.hasDumpThread() })
 	return state.SemiSync{
-		On:              n.awaits,
+		On:              n.semiSyncSource,
 		RequiredAcks:    n.waitCount,
 		Clients:         len(clients) + n.foreignClients,
 		Waiting:         n.unanswered.count(),
 		Acknowledged:    n.completed,
-		Replica:         n.negotiated && n.source != nil && !n.halted && !n.deaf,
-		ReplicaEnabled:  n.acknowledges,
+		Replica:         n.negotiated && n.source != nil && !n.replicationStopped && !n.receiverStopped,
+		ReplicaEnabled:  n.semiSyncReplica,
 		SourceVariable:  "rpl_semi_sync_source_enabled",
 		ReplicaVariable: "rpl_semi_sync_replica_enabled",
 	}
 }
 
-// checkManaged checks the invariants of package semisync. world.check verifies what they are for: no writable server
+// checkManagedInvariants checks the invariants of package semisync. world.checkInvariants verifies what they are for: no writable server
 // lacks an acknowledged row.
-func (w *world) checkManaged() {
+func (w *world) checkManagedInvariants() {
 	record := w.record.ManagedSemiSync()
 	w.protected = w.protected || record.Protected()
 	if record == nil || w.onlyClientView {
 		return
 	}
-	primary := w.named(w.record.Node)
+	primary := w.nodeNamed(w.record.Node)
 
 	copies := 0
 	for _, n := range w.nodes {
 		recorded := record.Find(n.name) != nil
-		if !recorded && n.negotiated && n.source == primary && n.receives() {
+		if !recorded && n.negotiated && n.source == primary && n.isReceiving() {
 			w.fail("%s acknowledges, and is not in %+v", n.name, record)
 		}
 		if recorded && n.lastReceived[primary.name] >= primary.lastCommit {
@@ -175,20 +175,20 @@ func (w *world) checkManaged() {
 	if primary.lastCommit > 0 && copies < record.Guaranteed {
 		w.fail("row %d was acknowledged, and has reached %d of %+v", primary.lastCommit, copies, record)
 	}
-	if primary.open && primary.effectiveCount() < record.Guaranteed {
-		w.fail("%s waits for %d replicas, despite %+v", primary.name, primary.effectiveCount(), record)
+	if primary.writable && primary.effectiveWaitCount() < record.Guaranteed {
+		w.fail("%s waits for %d replicas, despite %+v", primary.name, primary.effectiveWaitCount(), record)
 	}
-	if w.protected && w.mode == state.SemiSyncStrict && primary.open && !primary.awaits {
+	if w.protected && w.mode == state.SemiSyncStrict && primary.writable && !primary.semiSyncSource {
 		w.fail("%s commits without a replica in strict mode", primary.name)
 	}
 }
 
-// noteRecord is called just before next becomes the record.
-func (w *world) noteRecord(next *state.PrimaryRecord) {
+// countRecordChange is called just before next becomes the record.
+func (w *world) countRecordChange(next *state.PrimaryRecord) {
 	before := w.record.SemiSync
 	switch {
 	case next.Node != w.record.Node:
-		w.named(next.Node).lastCommit = 0
+		w.nodeNamed(next.Node).lastCommit = 0
 	case before == nil || next.SemiSync == nil || w.record.ChangeInProgress():
 	case before.Protected() && !next.SemiSync.Protected():
 		w.degraded++
@@ -197,17 +197,17 @@ func (w *world) noteRecord(next *state.PrimaryRecord) {
 	}
 }
 
-// managedAmiss says why a cluster is not fully protected; empty if it is.
-func (w *world) managedAmiss() string {
+// findManagedProblem says why a cluster is not fully protected; empty if it is.
+func (w *world) findManagedProblem() string {
 	record := w.record.SemiSync
 	want := max(1, (len(w.nodes)-1)/2)
 	if w.nodes[0].mariadb {
 		want = 1
 	}
 
-	acknowledging := w.which(func(n *node) bool { return n.negotiated && n.receives() })
+	acknowledging := w.namesWhere(func(n *node) bool { return n.negotiated && n.isReceiving() })
 	complete := len(acknowledging) == len(w.nodes)-1 && record != nil && slices.Equal(record.Active(), acknowledging)
-	switch primary := w.named(w.record.Node); {
+	switch primary := w.nodeNamed(w.record.Node); {
 	case !complete || len(record.Acknowledgers) != len(acknowledging) || record.Guaranteed != want:
 		return fmt.Sprintf("%v acknowledge, and the record is %+v", acknowledging, record)
 	case time.Since(primary.lastCommitAt) > 5*time.Second:
@@ -216,30 +216,30 @@ func (w *world) managedAmiss() string {
 	return ""
 }
 
-func (n *node) effectiveCount() int {
-	if !n.awaits {
+func (n *node) effectiveWaitCount() int {
+	if !n.semiSyncSource {
 		return 0
 	}
 	return n.waitCount
 }
 
 func (n *node) setWaitCount(count int) {
-	n.awaits = count > 0
+	n.semiSyncSource = count > 0
 	n.waitCount = max(1, count)
-	if n.open {
+	if n.writable {
 		n.answerClients()
 	}
 }
 
 func (s *sidecar) semiSyncPolicy() (policy semisync.Policy) {
-	s.w.with(func() {
-		policy = semisync.Policy{Mode: *cmp.Or(s.ownMode, &s.w.mode), ClusterWide: s.ownMode == nil, DegradeAfter: after}
+	s.w.withLock(func() {
+		policy = semisync.Policy{Mode: *cmp.Or(s.ownMode, &s.w.mode), ClusterWide: s.ownMode == nil, DegradeAfter: testFailoverAfter}
 	})
 	return policy
 }
 
 func (s *sidecar) semiSyncObstacles(context.Context, state.Observation) (found []model.SemiSyncObstacle) {
-	s.w.with(func() { found = s.obstacles })
+	s.w.withLock(func() { found = s.obstacles })
 	return found
 }
 
@@ -248,79 +248,79 @@ func (s *sidecar) LoggedPosition(ctx context.Context) (string, error) { return s
 func (s *sidecar) LoadSemiSyncPlugins(context.Context, bool) error { return nil }
 
 func (s *sidecar) Exited(context.Context) (exited bool) {
-	s.w.with(func() { exited = s.down })
+	s.w.withLock(func() { exited = s.down })
 	return exited
 }
 
 func (s *sidecar) SemiSyncWaitCount(context.Context) (count int, err error) {
-	err = s.sql("reads its wait count", func() error {
-		if !s.open {
+	err = s.sqlStep("reads its wait count", func() error {
+		if !s.writable {
 			return errors.New("it is read-only")
 		}
-		count = s.effectiveCount()
+		count = s.effectiveWaitCount()
 		return nil
 	})
 	return count, err
 }
 
 func (s *sidecar) SetSemiSyncSource(_ context.Context, count int) error {
-	return s.set(fmt.Sprint("sets its wait count to ", count), func() {
-		s.acknowledges = false
+	return s.simpleSQLStep(fmt.Sprint("sets its wait count to ", count), func() {
+		s.semiSyncReplica = false
 		s.setWaitCount(count)
 	})
 }
 
 func (s *sidecar) SetSemiSyncReplica(_ context.Context, on bool) error {
-	return s.set(fmt.Sprint("sets its replica side to ", on), func() {
-		s.acknowledges = on
-		s.awaits = s.awaits && s.open
+	return s.simpleSQLStep(fmt.Sprint("sets its replica side to ", on), func() {
+		s.semiSyncReplica = on
+		s.semiSyncSource = s.semiSyncSource && s.writable
 	})
 }
 
 func (s *sidecar) ReleaseCommits(ctx context.Context, confirm func(context.Context) error) error {
 	var waiting rows
-	if err := s.set("lists waiting commits", func() { waiting = s.unanswered }); err != nil {
+	if err := s.simpleSQLStep("lists waiting commits", func() { waiting = s.unanswered }); err != nil {
 		return err
 	}
 	if err := confirm(ctx); err != nil {
 		return err
 	}
 
-	return s.set("releases commits", func() {
+	return s.simpleSQLStep("releases commits", func() {
 		if s.mariadb {
-			s.complete(s.unanswered.without(s.unanswered.without(waiting)))
-		} else if s.open {
+			s.completeCommits(s.unanswered.without(s.unanswered.without(waiting)))
+		} else if s.writable {
 			s.write()
 		}
 	})
 }
 
-func (p party) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
-	return call(p, "its semi-sync status", func(r *Reconciler) (model.SemiSyncStatus, error) {
+func (p fakePeer) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
+	return callDataNode(p, "its semi-sync status", func(r *Reconciler) (model.SemiSyncStatus, error) {
 		return r.SemiSyncStatus(ctx, req)
 	})
 }
 
 // heal simulates a repair that discards the relay log without restarting mysqld.
 func (w *world) heal(n *node, duration time.Duration) error {
-	reconciler := w.keeperOf(n.name)
+	reconciler := w.reconcilerOf(n.name)
 	if reconciler == nil {
 		return errLost
 	}
-	rejoin, err := reconciler.LeaveSemiSync(w.life)
+	rejoin, err := reconciler.LeaveSemiSync(w.ctx)
 	if err != nil {
 		return err
 	}
 	defer rejoin()
 
-	w.with(func() {
-		sameSidecar := n.sidecar != nil && n.sidecar.keeper == reconciler
+	w.withLock(func() {
+		sameSidecar := n.sidecar != nil && n.sidecar.reconciler == reconciler
 		if sameSidecar && n.name != w.record.Node && !w.record.ChangeInProgress() {
-			w.story = append(w.story, n.name+" DISCARDS ITS RELAY LOG")
+			w.trace = append(w.trace, n.name+" DISCARDS ITS RELAY LOG")
 			n.received = nil
-			n.negotiated = n.acknowledges
-			n.stalled = time.Now().Add(duration)
+			n.negotiated = n.semiSyncReplica
+			n.receiverStalledUntil = time.Now().Add(duration)
 		}
 	})
-	return retry.Wait(w.life, duration)
+	return retry.Wait(w.ctx, duration)
 }
