@@ -74,7 +74,8 @@ func (n *fakeNode) restartSidecar() {
 	n.Init(opts)
 }
 
-// expectCondition runs two passes, and requires this condition. Errors show in the condition.
+// expectCondition lets the tracker handle two observations, and requires this condition. It ignores the tracker's
+// errors, because the condition shows them.
 func (n *fakeNode) expectCondition(t *testing.T, want state.ID) state.Condition {
 	t.Helper()
 	for range 2 {

@@ -56,7 +56,7 @@ func TestUnprotectedCommitsAreRemembered(t *testing.T) {
 	}
 }
 
-// observedNode is a server of which only the probe is used.
+// observedNode is a Node that implements only Observe.
 type observedNode struct {
 	Node
 	observe func() state.Observation
@@ -78,21 +78,21 @@ func TestDrainedServerKeepsItsLastReport(t *testing.T) {
 	holder.setLease(lease)
 
 	for _, step := range []struct {
-		executed     string
-		offline      bool
-		age          time.Duration // of the observation, which the sidecar may share with its loop
-		drainedAmid  bool          // the mark appears during the probe
-		wantReported string
-		wantDrained  bool
+		executed      string
+		offline       bool
+		age           time.Duration // of the observation, which the sidecar may share with its loop
+		drainedDuring bool          // the mark appears during the probe
+		wantReported  string
+		wantDrained   bool
 	}{
 		{executed: "serving", wantReported: "serving"},
-		{executed: "being drained", drainedAmid: true, wantReported: "serving", wantDrained: true},
+		{executed: "being drained", drainedDuring: true, wantReported: "serving", wantDrained: true},
 		{executed: "outdated", age: time.Second, wantReported: "serving", wantDrained: true},
 		{executed: "drained", offline: true, wantReported: "serving", wantDrained: true},
 		{executed: "called off", wantReported: "called off"},
 	} {
 		node.observe = func() state.Observation {
-			if step.drainedAmid && store.MarkDrained(lease.Process) != nil {
+			if step.drainedDuring && store.MarkDrained(lease.Process) != nil {
 				t.Error("cannot write the mark")
 			}
 			return state.Observation{At: time.Now().Add(-step.age), Reachable: true, Executed: step.executed, OfflineMode: step.offline}

@@ -40,15 +40,15 @@ func TestShutdownCountsAsFenced(t *testing.T) {
 }
 
 func TestDrainedMarkNamesOneProcess(t *testing.T) {
-	f, p := FileStore{Dir: t.TempDir()}, proc.Identity{PID: 7, StartTicks: 1}
+	store, p := FileStore{Dir: t.TempDir()}, proc.Identity{PID: 7, StartTicks: 1}
 	slot := HolderState{ExpiresAt: time.Second}
-	if err := f.Write(true, slot); err != nil || f.Drained(p) {
+	if err := store.Write(true, slot); err != nil || store.Drained(p) {
 		t.Fatalf("drained without a mark: %v", err)
 	}
-	if err := f.MarkDrained(p); err != nil || !f.Drained(p) || f.Drained(proc.Identity{PID: 7, StartTicks: 2}) || f.Read(true) != slot {
+	if err := store.MarkDrained(p); err != nil || !store.Drained(p) || store.Drained(proc.Identity{PID: 7, StartTicks: 2}) || store.Read(true) != slot {
 		t.Errorf("the mark is wrong, or has changed a slot: %v", err)
 	}
-	if err := f.ClearDrained(); err != nil || f.Drained(p) {
+	if err := store.ClearDrained(); err != nil || store.Drained(p) {
 		t.Errorf("the mark was not cleared: %v", err)
 	}
 }

@@ -9,44 +9,44 @@ import (
 	"time"
 )
 
-// The holders and the witness are tested beside modelled servers, in package healing/topology/role.
+// The lease holders and the voter are tested with simulated servers, in package healing/topology/role.
 
 func TestSlotsAreIndependentAndIgnoreCorruption(t *testing.T) {
-	f := FileStore{Dir: t.TempDir()}
+	store := FileStore{Dir: t.TempDir()}
 	sidecar, standby := HolderState{ExpiresAt: time.Hour, WritablePending: true, SetWritableAt: 1}, HolderState{ObservedAt: 5, NotWritable: true, FencedAt: 7}
-	if f.Read(false) != (HolderState{}) || errors.Join(f.Write(true, standby), f.Write(false, sidecar)) != nil || f.Read(false) != sidecar || f.Read(true) != standby {
-		t.Fatalf("read %+v and %+v", f.Read(false), f.Read(true))
+	if store.Read(false) != (HolderState{}) || errors.Join(store.Write(true, standby), store.Write(false, sidecar)) != nil || store.Read(false) != sidecar || store.Read(true) != standby {
+		t.Fatalf("read %+v and %+v", store.Read(false), store.Read(true))
 	}
-	path := filepath.Join(f.Dir, slotsFile)
+	path := filepath.Join(store.Dir, slotsFile)
 	b, _ := os.ReadFile(path)
-	b[6]++ // as one that is torn, or of another start of the machine
-	if err := os.WriteFile(path, b, 0o600); err != nil || f.Read(false) != (HolderState{}) || f.Read(true) != standby {
-		t.Errorf("read %+v and %+v, %v", f.Read(false), f.Read(true), err)
+	b[6]++ // Simulate a torn write, or a slot from before a reboot.
+	if err := os.WriteFile(path, b, 0o600); err != nil || store.Read(false) != (HolderState{}) || store.Read(true) != standby {
+		t.Errorf("read %+v and %+v, %v", store.Read(false), store.Read(true), err)
 	}
 }
 
 func TestLeaseConfigIsSavedAndRemoved(t *testing.T) {
-	f, given := FileStore{Dir: t.TempDir(), StandbyConfig: StandbyConfig{Socket: "/run/mysqld.sock"}}, &LeaseConfig{Node: "db1", TTL: time.Second, Members: []Member{{Name: "db1"}}}
-	for _, want := range []*LeaseConfig{given, nil} {
-		err := f.SaveLeaseConfig(want)
-		got, failed := f.LoadLeaseConfig()
-		if access, there := (FileStore{Dir: f.Dir}).LoadStandbyConfig(); err != nil || failed != nil || !reflect.DeepEqual(got, want) || there != (want != nil) || there && access != f.StandbyConfig {
-			t.Errorf("%+v, %+v, %v, %v", got, access, err, failed)
+	store, lease := FileStore{Dir: t.TempDir(), StandbyConfig: StandbyConfig{Socket: "/run/mysqld.sock"}}, &LeaseConfig{Node: "db1", TTL: time.Second, Members: []Member{{Name: "db1"}}}
+	for _, want := range []*LeaseConfig{lease, nil} {
+		err := store.SaveLeaseConfig(want)
+		got, loadErr := store.LoadLeaseConfig()
+		if standbyConfig, found := (FileStore{Dir: store.Dir}).LoadStandbyConfig(); err != nil || loadErr != nil || !reflect.DeepEqual(got, want) || found != (want != nil) || found && standbyConfig != store.StandbyConfig {
+			t.Errorf("%+v, %+v, %v, %v", got, standbyConfig, err, loadErr)
 		}
 	}
 }
 
 func TestOnlyOneStandbyHoldsTheLock(t *testing.T) {
-	f := FileStore{Dir: t.TempDir()}
-	release, err := f.AcquireStandbyLock()
+	store := FileStore{Dir: t.TempDir()}
+	release, err := store.AcquireStandbyLock()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.AcquireStandbyLock(); f.Write(true, HolderState{}) != nil || !f.StandbyRunning() || !errors.Is(err, ErrStandbyRunning) {
-		t.Errorf("stands by: %t; a second one: %v", f.StandbyRunning(), err)
+	if _, err := store.AcquireStandbyLock(); store.Write(true, HolderState{}) != nil || !store.StandbyRunning() || !errors.Is(err, ErrStandbyRunning) {
+		t.Errorf("the standby is running: %t; a second standby gets: %v", store.StandbyRunning(), err)
 	}
-	if release() != nil || f.StandbyRunning() {
-		t.Error("it still stands by")
+	if release() != nil || store.StandbyRunning() {
+		t.Error("the standby still counts as running")
 	}
 }
 

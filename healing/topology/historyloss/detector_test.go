@@ -26,17 +26,22 @@ type fakeServer struct {
 
 func (s *fakeServer) Executed(context.Context) (string, error) { return s.executed, s.err }
 
-// fixture is db2's witness, in a cluster of which the test says what db1 and db3 are.
+// fixture is the Detector of db2, with fakes for everything that it reads about db1, db2 and db3.
 type fixture struct {
 	*Detector
+
+	// The local node.
 	server        *fakeServer
-	view          state.View
-	primaryState  model.PeerState
-	consensus     model.ConsensusState
 	datadir       string
-	relayLogGTIDs string // received, and not executed yet
-	paths         map[string]string
-	primaryOrigin func(gtid string) (model.TransactionOrigin, error) // what the primary says; nil: nobody is asked
+	paths         map[string]string // mysqld's path variables
+	relayLogGTIDs string            // received, and not executed yet
+
+	// The rest of the cluster.
+	view         state.View
+	consensus    model.ConsensusState
+	primaryState model.PeerState
+	// primaryOrigin is the primary's reply about the origin of a transaction. It is nil in tests that never ask.
+	primaryOrigin func(gtid string) (model.TransactionOrigin, error)
 }
 
 func (s *fixture) View() state.View { return s.view }
@@ -46,10 +51,15 @@ func (s *fixture) Publish(state.Report) {}
 func (s *fixture) State() model.ConsensusState { return s.consensus }
 
 func (s *fixture) LastSeen() (mysqld.LastSeen, error) {
-	obs := state.Observation{ServerUUID: modeltest.UUID("u2"), Executed: s.server.executed, Sources: []state.SourceStatus{{Retrieved: s.relayLogGTIDs}}}
+	obs := state.Observation{
+		ServerUUID: modeltest.UUID("u2"),
+		Executed:   s.server.executed,
+		Sources:    []state.SourceStatus{{Retrieved: s.relayLogGTIDs}},
+	}
 	return mysqld.LastSeen{Datadir: s.datadir, Paths: s.paths, Observation: obs}, nil
 }
 
+// fakePeers replies with the fixture's primaryState for every node.
 type fakePeers struct {
 	model.Peers
 	fixture *fixture
@@ -59,42 +69,74 @@ func (p fakePeers) State(context.Context, string) (model.PeerState, error) {
 	return p.fixture.primaryState, nil
 }
 
+// newFixture returns a fixture in which db1 is the primary, db1 and db2 have a:1-3, and the detector has checked once.
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	s := &fixture{server: &fakeServer{executed: modeltest.GTIDs("a:1-3")}, datadir: t.TempDir()}
 	if err := os.WriteFile(filepath.Join(s.datadir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	s.view = state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for i, name := range []string{"db1", "db2", "db3"} {
-		n := state.NodeView{Alive: true, HasReport: true}
-		n.Report = state.Report{Node: name, Reachable: true, ServerUUID: modeltest.UUID(fmt.Sprint("u", i+1)), Channels: 1, SourceUUID: modeltest.UUID("u1")}
-		s.view.Nodes[name] = n
+		s.view.Nodes[name] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{
+			Node:       name,
+			Reachable:  true,
+			ServerUUID: modeltest.UUID(fmt.Sprint("u", i+1)),
+			Channels:   1,
+			SourceUUID: modeltest.UUID("u1"),
+		}}
 	}
 	s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
-	w, err := New(Options{StateDir: t.TempDir(), Node: "db2", Interval: time.Second, MaxReportAge: time.Minute, Policy: func() policy.Policy { return policy.Policy{} },
-		LastSeen: s, Server: s.server, Cluster: s, Leases: s, Peers: fakePeers{fixture: s}, Origin: func(_ context.Context, _, gtid string) (model.TransactionOrigin, error) { return s.primaryOrigin(gtid) }, Logger: slog.New(slog.DiscardHandler)})
+
+	detector, err := New(Options{
+		StateDir:     t.TempDir(),
+		Node:         "db2",
+		Interval:     time.Second,
+		MaxReportAge: time.Minute,
+		Policy:       func() policy.Policy { return policy.Policy{} },
+		LastSeen:     s,
+		Server:       s.server,
+		Cluster:      s,
+		Leases:       s,
+		Peers:        fakePeers{fixture: s},
+		Origin: func(_ context.Context, _, gtid string) (model.TransactionOrigin, error) {
+			return s.primaryOrigin(gtid)
+		},
+		Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Detector = w
+
+	s.Detector = detector
 	s.checkNow(t)
 	return s
 }
 
-// setPrimary makes a node the one that the others follow.
-func (s *fixture) setPrimary(node, server, executed, purged, log string) {
+// setPrimary makes a node the writable primary with these GTID sets and this newest binary log, and the other nodes
+// its replicas.
+func (s *fixture) setPrimary(node, serverUUID, executed, purged, newestLog string) {
 	for name, n := range s.view.Nodes {
-		n.Channels, n.SourceUUID, n.Writable = 1, server, false
-		if name == node {
-			n.Channels, n.SourceUUID, n.Writable = 0, "", true
-			n.ServerUUID, n.Executed, n.Log = server, executed, log
+		n.Writable = name == node
+		if n.Writable {
+			n.Channels = 0
+			n.SourceUUID = ""
+			n.ServerUUID = serverUUID
+			n.Executed = executed
+			n.Log = newestLog
+		} else {
+			n.Channels = 1
+			n.SourceUUID = serverUUID
 		}
 		s.view.Nodes[name] = n
 	}
-	s.primaryState = model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: server, Executed: executed, Purged: purged}}
+
+	obs := state.Observation{Reachable: true, ServerUUID: serverUUID, Executed: executed, Purged: purged}
+	s.primaryState = model.PeerState{Observation: obs}
 }
 
+// checkNow runs one check without waiting for the comparison interval, and returns the resulting condition.
 func (s *fixture) checkNow(t *testing.T) *state.Condition {
 	t.Helper()
 	s.comparedAt = time.Time{}
@@ -117,7 +159,7 @@ func TestReplicaDetectsLostHistory(t *testing.T) {
 		{"logs reset", modeltest.GTIDs("a:1-3"), func(s *fixture) {
 			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb")
 		}, "logs were reset"},
-		{"logs reset, and all numbers given again", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+		{"logs reset, and all GTIDs reused", modeltest.GTIDs("a:1-3"), func(s *fixture) {
 			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000001@bb")
 		}, "logs were reset"},
 		{"logs reset here as well", modeltest.GTIDs("a:1"), func(s *fixture) {
@@ -126,13 +168,13 @@ func TestReplicaDetectsLostHistory(t *testing.T) {
 		{"rebuilt while it was a replica", modeltest.GTIDs("a:1-3"), func(s *fixture) {
 			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), modeltest.GTIDs("a:1-3"), "binlog.000001@bb")
 		}, ""},
-		{"its last second", modeltest.GTIDs("a:1-3"), func(s *fixture) {
+		{"last commits lost", modeltest.GTIDs("a:1-3"), func(s *fixture) {
 			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
 		}, "lost transactions that it had executed"},
-		{"its last second, which never came here", modeltest.GTIDs("a:1-2"), func(s *fixture) {
+		{"last commits lost, and never received here", modeltest.GTIDs("a:1-2"), func(s *fixture) {
 			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
 		}, ""},
-		{"its last second, received and not executed yet", modeltest.GTIDs("a:1-2"), func(s *fixture) {
+		{"last commits lost, and only in the relay log here", modeltest.GTIDs("a:1-2"), func(s *fixture) {
 			s.relayLogGTIDs = modeltest.GTIDs("a:3")
 			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
 		}, "lost transactions that it had executed"},
@@ -145,7 +187,7 @@ func TestReplicaDetectsLostHistory(t *testing.T) {
 		{"a failover to a replica that lagged", modeltest.GTIDs("a:1-3"), func(s *fixture) {
 			s.setPrimary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1,c:1"), "", "binlog.000002@cc")
 		}, "db3 replaced db1 as primary"},
-		{"a stray write here", modeltest.GTIDs("a:1-3,b:1"), func(s *fixture) {
+		{"an errant write here", modeltest.GTIDs("a:1-3,b:1"), func(s *fixture) {
 			s.setPrimary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
 		}, ""},
 	}
@@ -154,17 +196,17 @@ func TestReplicaDetectsLostHistory(t *testing.T) {
 			s := newFixture(t)
 			c.change(s)
 			s.server.executed = c.own
-			d := s.checkNow(t)
-			if (d == nil) != (c.want == "") || d != nil && !strings.Contains(d.Detail(), c.want) {
-				t.Fatalf("%+v, want %q", d, c.want)
+			condition := s.checkNow(t)
+			if (condition == nil) != (c.want == "") || condition != nil && !strings.Contains(condition.Detail(), c.want) {
+				t.Fatalf("%+v, want %q", condition, c.want)
 			}
-			if d == nil {
+			if condition == nil {
 				return
 			}
-			// Later the primary has more than ever: that mends nothing.
+			// The loss remains even when the primary later has more transactions than before.
 			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5"), "", "binlog.000009@dd")
 			if s.checkNow(t) == nil {
-				t.Error("forgotten")
+				t.Error("the loss was forgotten")
 			}
 		})
 	}
@@ -177,15 +219,15 @@ func TestAcceptDecidesWhichHistoryIsDiscarded(t *testing.T) {
 	s := newFixture(t)
 	lose(s)
 	s.consensus.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
-	// Decided before it was noticed here: noticed all the same.
-	if d := s.checkNow(t); d == nil || d.ID != state.DiscardedHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
-		t.Fatalf("%+v", d)
+	// The operator decided before this node noticed the loss. It must be noticed all the same.
+	if condition := s.checkNow(t); condition == nil || condition.ID != state.DiscardedHistory || !strings.Contains(condition.Detail(), "ann declared db1 the source of truth") {
+		t.Fatalf("%+v", condition)
 	}
 	again, err := New(s.opts)
 	if err != nil || again.DataCondition() == nil {
 		t.Fatalf("after a restart: %v, %v", again, err)
 	}
-	// The rebuild brings other data, and a rollback the old ones.
+	// A rebuild replaces the data directory, and a rollback restores the old one.
 	old := filepath.Join(s.datadir, "ibdata1")
 	if err := os.Rename(old, old+".old"); err != nil {
 		t.Fatal(err)
@@ -193,30 +235,30 @@ func TestAcceptDecidesWhichHistoryIsDiscarded(t *testing.T) {
 	if err := os.WriteFile(old, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if d := s.checkNow(t); d != nil {
-		t.Errorf("rebuilt, and %+v", d)
+	if condition := s.checkNow(t); condition != nil {
+		t.Errorf("rebuilt, and %+v", condition)
 	}
 	if err := os.Rename(old+".old", old); err != nil {
 		t.Fatal(err)
 	}
-	if d := s.checkNow(t); d == nil {
-		t.Error("a rollback makes these data good")
+	if condition := s.checkNow(t); condition == nil {
+		t.Error("the discarded data count as valid after a rollback")
 	}
 
 	s = newFixture(t)
 	lose(s)
 	s.checkNow(t)
 	s.consensus.Accepted = &model.Acceptance{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
-	if d := s.checkNow(t); d != nil {
-		t.Errorf("accepted, and %+v", d)
+	if condition := s.checkNow(t); condition != nil {
+		t.Errorf("accepted, and %+v", condition)
 	}
 }
 
-// What this node lost as the primary, the others tell: in doubt once another one
-// takes its place, and forgotten where nobody has it.
+// TestPrimaryLearnsOfItsLossFromReplicas also checks that the loss is forgotten if no node has the transactions, and
+// still reported if another node becomes the primary.
 func TestPrimaryLearnsOfItsLossFromReplicas(t *testing.T) {
 	s := newFixture(t)
-	says := func(reason state.ID) {
+	replicasReport := func(reason state.ID) {
 		for _, name := range []string{"db1", "db3"} {
 			n := s.view.Nodes[name]
 			n.Reason, n.Since = reason, state.StampOf(time.Now())
@@ -224,36 +266,36 @@ func TestPrimaryLearnsOfItsLossFromReplicas(t *testing.T) {
 		}
 	}
 	s.setPrimary("db2", modeltest.UUID("u2"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
-	if d := s.checkNow(t); d != nil {
-		t.Fatalf("%+v", d)
+	if condition := s.checkNow(t); condition != nil {
+		t.Fatalf("%+v", condition)
 	}
-	says(state.HistoryLost)
-	if d := s.checkNow(t); d == nil || !strings.Contains(d.Hint(), "`resilver accept db2`") {
-		t.Fatalf("%+v", d)
+	replicasReport(state.HistoryLost)
+	if condition := s.checkNow(t); condition == nil || !strings.Contains(condition.Hint(), "`resilver accept db2`") {
+		t.Fatalf("%+v", condition)
 	}
-	says("")
+	replicasReport("")
 	if s.checkNow(t) == nil {
-		t.Error("forgotten at once")
+		t.Error("the loss was forgotten at once")
 	}
 	s.noHoldersSince = time.Now().Add(-unrecoverableAfter - time.Second)
-	if d := s.checkNow(t); d != nil {
-		t.Errorf("nobody has it, and %+v", d)
+	if condition := s.checkNow(t); condition != nil {
+		t.Errorf("no node has the lost transactions, but the condition is %+v", condition)
 	}
 
-	says(state.HistoryLost)
+	replicasReport(state.HistoryLost)
 	s.checkNow(t)
 	s.setPrimary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-4"), "", "binlog.000002@cc")
-	if d := s.checkNow(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Hint(), "`resilver accept db3`") {
-		t.Errorf("another primary: %+v", d)
+	if condition := s.checkNow(t); condition == nil || condition.ID != state.HistoryLost || !strings.Contains(condition.Hint(), "`resilver accept db3`") {
+		t.Errorf("another primary: %+v", condition)
 	}
 	s.consensus.Accepted = &model.Acceptance{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
-	if d := s.checkNow(t); d == nil || d.ID != state.DiscardedHistory {
-		t.Errorf("the other one is accepted: %+v", d)
+	if condition := s.checkNow(t); condition == nil || condition.ID != state.DiscardedHistory {
+		t.Errorf("the other one is accepted: %+v", condition)
 	}
 }
 
-// A replica that is reset by hand after its primary has nothing more to lose,
-// though it soon has more transactions than before.
+// TestResettingTheReplicaClearsTheLoss resets a replica manually after its primary was reset. The replica has nothing
+// left to lose, although it soon has more transactions than before.
 func TestResettingTheReplicaClearsTheLoss(t *testing.T) {
 	s := newFixture(t)
 	self := s.view.Nodes["db2"]
@@ -263,18 +305,19 @@ func TestResettingTheReplicaClearsTheLoss(t *testing.T) {
 	s.checkNow(t)
 	s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb")
 	if s.checkNow(t) == nil {
-		t.Fatal("not noticed")
+		t.Fatal("the reset was not noticed")
 	}
 	self = s.view.Nodes["db2"]
 	self.Log, s.server.executed = "binlog.000001@bc", modeltest.GTIDs("a:1-5")
 	s.view.Nodes["db2"] = self
-	if s.checkNow(t); s.checkNow(t) != nil {
-		t.Error("still in doubt")
+	s.checkNow(t)
+	if s.checkNow(t) != nil {
+		t.Error("the loss is still reported")
 	}
 }
 
-// TestRebuiltAndRepromotedPrimaryIsNoLoss: it was replaced, rebuilt and promoted again while this node did not look. On MariaDB it
-// is the same server by its id, with logs that have begun anew.
+// TestRebuiltAndRepromotedPrimaryIsNoLoss has a primary that was replaced, rebuilt and promoted again between two
+// checks. On MariaDB it has the same server id, and binary logs that start from scratch.
 func TestRebuiltAndRepromotedPrimaryIsNoLoss(t *testing.T) {
 	for between, lost := range map[time.Duration]bool{0: true, time.Minute: false} {
 		s, since := newFixture(t), time.Now()
@@ -283,14 +326,14 @@ func TestRebuiltAndRepromotedPrimaryIsNoLoss(t *testing.T) {
 		s.checkNow(t)
 		s.consensus.Primary.Since = state.StampOf(since.Add(between))
 		s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5,b:1"), modeltest.GTIDs("b:1"), "binlog.000001@bb")
-		if doubt := s.checkNow(t); (doubt != nil) != lost {
-			t.Errorf("recorded again after %s: %+v", between, doubt)
+		if loss := s.checkNow(t); (loss != nil) != lost {
+			t.Errorf("recorded again after %s: %+v", between, loss)
 		}
 	}
 }
 
-// TestAcceptingThePrimaryClearsItsRepairMarker: a primary is in doubt until an operator says that its
-// data count, and only if that is said of this node.
+// TestAcceptingThePrimaryClearsItsRepairMarker checks that the marker of an unfinished repair is removed only if this
+// node is the primary and an operator declares it the source of truth.
 func TestAcceptingThePrimaryClearsItsRepairMarker(t *testing.T) {
 	s := newFixture(t)
 	if err := datadir.WriteRepairMarker(s.datadir, []byte("{}")); err != nil {
@@ -299,13 +342,13 @@ func TestAcceptingThePrimaryClearsItsRepairMarker(t *testing.T) {
 	later := state.StampOf(time.Now().Add(time.Minute))
 	for _, c := range []struct {
 		primary, accepted string
-		ends              bool
+		cleared           bool
 	}{{"db1", "db1", false}, {"db1", "db2", false}, {"db2", "db1", false}, {"db2", "db2", true}} {
 		s.setPrimary(c.primary, modeltest.UUID("u"+c.primary[2:]), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
 		s.consensus.Accepted = &model.Acceptance{Node: c.accepted, By: "ann", At: later}
 		s.checkNow(t)
-		if note, err := datadir.ReadRepairMarker(s.datadir); err != nil || (note == nil) != c.ends {
-			t.Errorf("the primary is %s, accepted is %s: left %q, %v", c.primary, c.accepted, note, err)
+		if marker, err := datadir.ReadRepairMarker(s.datadir); err != nil || (marker == nil) != c.cleared {
+			t.Errorf("the primary is %s, accepted is %s: left %q, %v", c.primary, c.accepted, marker, err)
 		}
 	}
 }

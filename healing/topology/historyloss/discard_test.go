@@ -12,7 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// newRestoredFixture is db2, which has u1:2 and never saw that on the primary. It was committed at the given time.
+// newRestoredFixture returns a fixture in which db2 has u1:2, committed at the given time, and has never seen that
+// transaction on the primary.
 func newRestoredFixture(t *testing.T, committed time.Time) *fixture {
 	s := newFixture(t)
 	s.server.executed = modeltest.GTIDs("u1:1-2")
@@ -26,13 +27,14 @@ func newRestoredFixture(t *testing.T, committed time.Time) *fixture {
 	return s
 }
 
+// accept records that an operator accepted db1 at u1:1 a minute ago, with these diverged nodes.
 func (s *fixture) accept(entries ...model.Divergence) {
 	at := state.StampOf(time.Now().Add(-time.Minute))
 	position := model.AcceptedPosition{At: at, ServerUUID: modeltest.UUID("u1"), StartedAt: at, Executed: modeltest.GTIDs("u1:1")}
 	s.consensus.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: at, Position: position, Divergences: entries}
 }
 
-// acceptAgain replaces the decision. askErr is nil if db2 responds.
+// acceptAgain surveys db2 and replaces the operator's decision. askErr is nil if db2 responds.
 func (s *fixture) acceptAgain(t *testing.T, askErr error) {
 	t.Helper()
 	s.primaryState.Observation.At = time.Now()

@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestGTIDsReusedBeforeTheFirstCheckAreDetected: the primary's logs were reset before this sidecar first
-// looked at it, and it has more transactions than ever.
+// TestGTIDsReusedBeforeTheFirstCheckAreDetected has a primary whose logs were reset before this sidecar first checked
+// it, and which now has more transactions than before.
 func TestGTIDsReusedBeforeTheFirstCheckAreDetected(t *testing.T) {
 	dir := t.TempDir()
 	log, err := os.ReadFile("../../../watchdog/mysql/rowlog/testdata/mariadb.000001")
@@ -31,46 +31,50 @@ func TestGTIDsReusedBeforeTheFirstCheckAreDetected(t *testing.T) {
 		t.Fatal(own, err)
 	}
 	for name, c := range map[string]struct {
-		says  model.TransactionOrigin
-		err   error
-		lost  bool
-		again bool // it is asked for again
+		origin  model.TransactionOrigin
+		err     error
+		lost    bool
+		retries bool // the detector asks the primary again
 	}{
-		"the same":                  {model.TransactionOrigin{GTID: own.GTID, At: own.At}, nil, false, false},
-		"another of that name":      {model.TransactionOrigin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
-		"it goes back less far":     {model.TransactionOrigin{GTID: "0-1-999999", At: 1}, nil, false, false},
-		"it has none yet":           {model.TransactionOrigin{}, nil, false, true},
-		"it does not answer":        {model.TransactionOrigin{}, errors.New("no answer"), false, true},
-		"its sidecar does not know": {model.TransactionOrigin{}, model.ErrOlderRelease, false, true},
+		"the same transaction":                      {model.TransactionOrigin{GTID: own.GTID, At: own.At}, nil, false, false},
+		"another transaction with that GTID":        {model.TransactionOrigin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
+		"the primary's logs start later":            {model.TransactionOrigin{GTID: "0-1-999999", At: 1}, nil, false, false},
+		"the primary has no transaction yet":        {model.TransactionOrigin{}, nil, false, true},
+		"the primary does not respond":              {model.TransactionOrigin{}, errors.New("no answer"), false, true},
+		"the primary's sidecar is an older release": {model.TransactionOrigin{}, model.ErrOlderRelease, false, true},
 	} {
 		s := newFixture(t)
 		s.paths, s.originScope = paths, historyScope{}
 		asked := 0
 		s.primaryOrigin = func(gtid string) (model.TransactionOrigin, error) {
-			if asked++; gtid != own.GTID {
+			asked++
+			if gtid != own.GTID {
 				t.Errorf("%s: asked for %s", name, gtid)
 			}
-			return c.says, c.err
+			return c.origin, c.err
 		}
 		s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-4"), "", "binlog.000007@aa")
-		d := s.checkNow(t)
-		if lost := d != nil && d.ID == state.HistoryLost; lost != c.lost || asked != 1 {
-			t.Errorf("%s: %+v after %d questions", name, d, asked)
+		condition := s.checkNow(t)
+		if lost := condition != nil && condition.ID == state.HistoryLost; lost != c.lost || asked != 1 {
+			t.Errorf("%s: %+v after %d questions", name, condition, asked)
 		}
 		s.originRetryAt = time.Time{}
-		if s.checkNow(t); asked > 1 != c.again {
+		s.checkNow(t)
+		if asked > 1 != c.retries {
 			t.Errorf("%s: asked %d times", name, asked)
 		}
-		if c.lost || c.again {
+		if c.lost || c.retries {
 			continue
 		}
 		s.originRetryAt = time.Time{}
 		s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-5"), "", "binlog.000008@ab")
-		if s.checkNow(t); asked != 1 {
+		s.checkNow(t)
+		if asked != 1 {
 			t.Errorf("%s: asked again for a new log", name)
 		}
 		s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-5"), "", "binlog.000001@ac")
-		if s.checkNow(t); asked != 2 {
+		s.checkNow(t)
+		if asked != 2 {
 			t.Errorf("%s: not asked again for logs that were reset", name)
 		}
 	}

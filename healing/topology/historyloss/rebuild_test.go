@@ -82,11 +82,12 @@ func TestComparisonWaitsForANonEmptyBinlog(t *testing.T) {
 		return model.TransactionOrigin{GTID: gtid, At: 1}, nil
 	}
 	s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
-	if d := s.checkNow(t); d != nil {
-		t.Fatalf("%+v", d)
+	if condition := s.checkNow(t); condition != nil {
+		t.Fatalf("%+v", condition)
 	}
 	writeLog(t, dir, []byte("old"))
-	if s.originRetryAt = (time.Time{}); s.checkNow(t) == nil {
+	s.originRetryAt = time.Time{}
+	if s.checkNow(t) == nil {
 		t.Error("the histories were not compared once the log had a transaction")
 	}
 }
@@ -104,8 +105,8 @@ func TestResetWithinOneSecondIsDetectedByDigest(t *testing.T) {
 			return model.TransactionOrigin{GTID: gtid, At: loggedAt * 1e6, Digest: digest}, err
 		}
 		s.setPrimary("db1", "server-id:1", modeltest.GTIDs("a:1-3"), "", "binlog.000001@bb")
-		if d := s.checkNow(t); (d != nil) != lost {
-			t.Errorf("the primary inserted %q: %+v", row, d)
+		if condition := s.checkNow(t); (condition != nil) != lost {
+			t.Errorf("the primary inserted %q: %+v", row, condition)
 		}
 	}
 }

@@ -42,6 +42,7 @@ func (h *fakeHost) WriteAndSync(string) {
 
 func (h *fakeHost) SectorsWritten(uint64) string { return changesIf(h.diskWorks) }
 
+// changesIf returns a value that differs at each point in time if changing is set, and a constant otherwise.
 func changesIf(changing bool) string {
 	if changing {
 		return time.Now().String()
@@ -159,10 +160,10 @@ func TestOnlyFailedConnectsMakeTheSQLPortUnreachable(t *testing.T) {
 		"blocked":                       {nil, errDial, state.ThreadRunning, true},
 		"unblocked":                     {errDial, nil, state.ThreadConnecting, false},
 		"never reached by this sidecar": {errDial, errDial, state.ThreadRunning, false},
-		"nor by the I/O thread":         {errDial, errDial, state.ThreadConnecting, true},
-		"too many connections":          {nil, errFull, state.ThreadRunning, false},
-		"slow greeting":                 {nil, context.DeadlineExceeded, state.ThreadRunning, false},
-		"DNS failure":                   {nil, &net.OpError{Op: "dial", Err: &net.DNSError{}}, state.ThreadRunning, false},
+		"never reached by this sidecar or the I/O thread": {errDial, errDial, state.ThreadConnecting, true},
+		"too many connections":                            {nil, errFull, state.ThreadRunning, false},
+		"slow greeting":                                   {nil, context.DeadlineExceeded, state.ThreadRunning, false},
+		"DNS failure":                                     {nil, &net.OpError{Op: "dial", Err: &net.DNSError{}}, state.ThreadRunning, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			primary := &fakePrimary{}
@@ -253,7 +254,6 @@ func TestUnconfirmedPrimaryIsProbedAtTheSourceAddress(t *testing.T) {
 	}
 }
 
-// TestOnlyASuccessfulQueryProvesFencing checks that only a successful query is evidence of fencing.
 func TestOnlyASuccessfulQueryProvesFencing(t *testing.T) {
 	for _, c := range []struct {
 		readOnly bool

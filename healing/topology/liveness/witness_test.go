@@ -13,14 +13,14 @@ import (
 
 func TestPortWitnessConnectsOnlyWhileAReplicaCannot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var replicaSays string
+		var cannotConnectTo string
 		var connectErr error
 		connects := 0
 		witness := PortWitness{
 			View: func() state.View {
 				return state.View{Primary: &state.PrimaryRecord{Node: "db1"}, Nodes: map[string]state.NodeView{
 					"db1": {Alive: true, Report: state.Report{Node: "db1", SQLAddress: "db1:3306"}},
-					"db2": {Alive: true, Report: state.Report{Node: "db2", CannotConnectTo: replicaSays}},
+					"db2": {Alive: true, Report: state.Report{Node: "db2", CannotConnectTo: cannotConnectTo}},
 				}}
 			},
 			Connect: func(context.Context, string) error { connects++; return connectErr },
@@ -35,11 +35,11 @@ func TestPortWitnessConnectsOnlyWhileAReplicaCannot(t *testing.T) {
 		}
 
 		expect("all is well", "", 0)
-		replicaSays = "db1"
+		cannotConnectTo = "db1"
 		expect("only the replica cannot connect", "db1", 1)
 		connectErr = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 		expect("neither can connect", "", 2)
-		replicaSays = ""
+		cannotConnectTo = ""
 		expect("the replica connects again", "", 2)
 	})
 }

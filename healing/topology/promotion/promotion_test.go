@@ -24,19 +24,41 @@ func mustRank(cluster Cluster) Ranking {
 
 const primaryGTIDs = "0-1-100"
 
+// healthyNode returns a healthy MariaDB replica of db1 with this server id, which has all of the primary's GTIDs.
 func healthyNode(id int) Node {
+	n := Node{Name: fmt.Sprint("db", id), WillRepoint: true}
+	n.PrimarySettings = model.PrimarySettings{
+		HasSemiSyncSource:      true,
+		HasSemiSyncReplica:     true,
+		SemiSyncReplicaEnabled: true,
+		Scheduler:              true,
+	}
+	n.Diagnosis.Class = state.ClassHealthy
+	n.Report.Class = state.ClassHealthy
+	n.Report.Reachable = true
+
 	running := state.ThreadStatus{Running: state.ThreadRunning}
-	n := Node{Name: fmt.Sprint("db", id), WillRepoint: true, PrimarySettings: model.PrimarySettings{HasSemiSyncSource: true, HasSemiSyncReplica: true, SemiSyncReplicaEnabled: true, Scheduler: true}}
-	n.Diagnosis.Class, n.Report.Class, n.Report.Reachable = state.ClassHealthy, state.ClassHealthy, true
 	n.Observation = state.Observation{
-		Reachable: true, Flavor: "mariadb", VersionNumber: 101118, ServerUUID: fmt.Sprint("server-id:", id), ReadOnly: true,
-		LogBin: true, LogUpdates: true, Executed: primaryGTIDs,
-		Sources: []state.SourceStatus{{UUID: "server-id:1", Receiver: running, Applier: running, AutoPosition: true, Lag: state.Lag{Known: true}}},
+		Reachable:     true,
+		Flavor:        "mariadb",
+		VersionNumber: 101118,
+		ServerUUID:    fmt.Sprint("server-id:", id),
+		ReadOnly:      true,
+		LogBin:        true,
+		LogUpdates:    true,
+		Executed:      primaryGTIDs,
+		Sources: []state.SourceStatus{{
+			UUID:         "server-id:1",
+			Receiver:     running,
+			Applier:      running,
+			AutoPosition: true,
+			Lag:          state.Lag{Known: true},
+		}},
 	}
 	return n
 }
 
-// rankPair ranks db2 and db3, of which db2 is first if both are healthy.
+// rankPair applies change to two healthy replicas, db2 and db3, and ranks them. Without a change db2 is first.
 func rankPair(purpose Purpose, change func(db2, db3 *Node)) Ranking {
 	db2, db3 := healthyNode(2), healthyNode(3)
 	cluster := Cluster{Purpose: purpose, MaxLag: 10 * time.Second, Primary: Primary{
@@ -52,17 +74,20 @@ func rankPair(purpose Purpose, change func(db2, db3 *Node)) Ranking {
 
 func sourceOf(n *Node) *state.SourceStatus { return n.Observation.Source() }
 
+// withCondition returns a change that makes db2 report a condition. The condition quotes text that no refusal may
+// repeat.
 func withCondition(id state.ID) func(db2, _ *Node) {
 	return func(db2, _ *Node) { db2.Report.Conditions = []state.Condition{{ID: id, Quoted: "secret"}} }
 }
 
-// What becomes of db2.
+// The possible outcomes of a ranking for db2.
 const (
 	first   = "first"
 	second  = "second"
 	refused = "refused"
 )
 
+// defects lists what can be wrong with db2, and the outcome for db2 under each Purpose.
 var defects = map[string]struct {
 	change func(db2, db3 *Node)
 	want   [3]string // by Purpose: switchover, failover, advice
@@ -97,10 +122,10 @@ var defects = map[string]struct {
 	"errant GTIDs without data": {func(db2, _ *Node) {
 		db2.Observation.Executed, db2.Dataless.GTIDs = primaryGTIDs+",0-2-101", "0-2-101"
 	}, [3]string{first, first, first}},
-	"errant data after those": {func(db2, _ *Node) {
+	"errant data after dataless GTIDs": {func(db2, _ *Node) {
 		db2.Observation.Executed, db2.Dataless.GTIDs = primaryGTIDs+",0-2-102", "0-2-101"
 	}, [3]string{refused, refused, first}},
-	"a newer series": {func(db2, _ *Node) { db2.Observation.VersionNumber = 110803 }, [3]string{refused, second, first}},
+	"a newer release series": {func(db2, _ *Node) { db2.Observation.VersionNumber = 110803 }, [3]string{refused, second, first}},
 	"purged logs": {func(db2, db3 *Node) {
 		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
 		sourceOf(db3).Retrieved = primaryGTIDs
@@ -116,9 +141,9 @@ var defects = map[string]struct {
 		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
 		sourceOf(db3).Applier.Running = state.ThreadStopped
 	}, [3]string{first, first, refused}},
-	"nobody but itself acknowledges": {func(_, db3 *Node) { db3.PrimarySettings.SemiSyncReplicaEnabled = false }, [3]string{first, second, first}},
-	"no semi-sync plugin":            {func(db2, _ *Node) { db2.PrimarySettings.HasSemiSyncSource = false }, [3]string{refused, refused, first}},
-	"a scheduler that is off":        {func(db2, _ *Node) { db2.PrimarySettings.Scheduler = false }, [3]string{refused, first, first}},
+	"nobody else acknowledges": {func(_, db3 *Node) { db3.PrimarySettings.SemiSyncReplicaEnabled = false }, [3]string{first, second, first}},
+	"no semi-sync plugin":      {func(db2, _ *Node) { db2.PrimarySettings.HasSemiSyncSource = false }, [3]string{refused, refused, first}},
+	"a scheduler that is off":  {func(db2, _ *Node) { db2.PrimarySettings.Scheduler = false }, [3]string{refused, first, first}},
 	"a scheduler that is disabled": {func(db2, _ *Node) {
 		db2.PrimarySettings.Scheduler, db2.PrimarySettings.SchedulerFix = false, "restart it"
 	}, [3]string{refused, second, first}},
@@ -155,7 +180,8 @@ func TestEachDefectRanksOrRefusesAReplica(t *testing.T) {
 	}
 }
 
-// TestFlawedReplicasDoNotDeferToEachOther: two replicas that left it to each other would end all writes.
+// TestFlawedReplicasDoNotDeferToEachOther gives both replicas the same flaw. If each deferred to the other, no node
+// would accept writes.
 func TestFlawedReplicasDoNotDeferToEachOther(t *testing.T) {
 	for flaw, want := range map[state.ID]struct{ primaryAlive, primaryDead bool }{
 		state.RowsDiffer: {false, true}, state.ObjectsMissing: {false, true}, state.RowsUnverified: {true, true},
@@ -175,7 +201,8 @@ func TestFlawedReplicasDoNotDeferToEachOther(t *testing.T) {
 	}
 }
 
-// TestAdviceDefersOnlyToAnEligibleReplica, whatever keeps the other one from being that.
+// TestAdviceDefersOnlyToAnEligibleReplica gives db3 replication filters, and db2 each defect in turn. db3 must not
+// defer to a db2 that is refused too.
 func TestAdviceDefersOnlyToAnEligibleReplica(t *testing.T) {
 	for name, c := range defects {
 		ranking := rankPair(Advice, func(db2, db3 *Node) {
@@ -188,7 +215,8 @@ func TestAdviceDefersOnlyToAnEligibleReplica(t *testing.T) {
 	}
 }
 
-// TestAdviceNamesTheLagOfTheBetterReplica, which its own /candidate may refuse for that.
+// TestAdviceNamesTheLagOfTheBetterReplica checks that the lag is reported, because the better replica's own /candidate
+// endpoint may refuse it for that lag.
 func TestAdviceNamesTheLagOfTheBetterReplica(t *testing.T) {
 	db2 := rankPair(Advice, func(db2, db3 *Node) {
 		sourceOf(db2).Filters, sourceOf(db3).Lag.Behind = "Replicate_Do_DB=shop", time.Hour
@@ -198,8 +226,8 @@ func TestAdviceNamesTheLagOfTheBetterReplica(t *testing.T) {
 	}
 }
 
-// TestDatalessGTIDHidesNoEarlierWrite: db2 was the primary up to 0-2-50, and has run a FLUSH since. db3
-// lacks the end of what db2 wrote, and must not count as having everything.
+// TestDatalessGTIDHidesNoEarlierWrite has db2 as the former primary up to 0-2-50, with a FLUSH since. db3 lacks the
+// last writes of db2, and must not count as complete.
 func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
 	db2, db3 := healthyNode(2), healthyNode(3)
 	db2.Observation.Executed, db2.Dataless = "0-2-51", model.DatalessGTIDs{GTIDs: "0-2-51", Shared: "0-2-50"}
@@ -211,8 +239,8 @@ func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
 	}
 }
 
-// TestSkippedPositionCountsOnlyWhatWasApplied: db2's position must not pass for the primary's last
-// transactions, and what db2 did apply must not be forgotten.
+// TestSkippedPositionCountsOnlyWhatWasApplied checks that db2's position is not mistaken for the primary's last
+// transactions, and that the transactions which db2 did apply still count.
 func TestSkippedPositionCountsOnlyWhatWasApplied(t *testing.T) {
 	for _, applied := range []string{"0-1-90", "0-1-110"} {
 		ranking := rankPair(Failover, func(db2, _ *Node) {
@@ -243,7 +271,8 @@ func TestSkippedPositionFixNamesTheConnection(t *testing.T) {
 	}
 }
 
-// TestUncheckedPositionStillCounts: db2 may really have those transactions, so db3 must fetch them first.
+// TestUncheckedPositionStillCounts covers a position that could not be checked. db2 may really have those transactions,
+// so db3 must fetch them first.
 func TestUncheckedPositionStillCounts(t *testing.T) {
 	ranking := rankPair(Failover, func(db2, _ *Node) {
 		db2.Observation.Executed, db2.Skipped.CheckError = "0-1-110", "timeout"
@@ -253,7 +282,7 @@ func TestUncheckedPositionStillCounts(t *testing.T) {
 	}
 }
 
-// TestRankDoesNotDependOnTheOrder: every sidecar must come to the same choice.
+// TestRankDoesNotDependOnTheOrder shuffles the replicas, because every sidecar must make the same choice.
 func TestRankDoesNotDependOnTheOrder(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	names := slices.Sorted(maps.Keys(defects))

@@ -15,7 +15,8 @@ var (
 	recentCrash = mysqld.Crash{DataID: "1:1", DetectedAt: state.StampOf(now.Add(-time.Minute)), Setting: "sync_binlog=0"}
 )
 
-// factsAt describes a cluster with db1 as its primary, in which these nodes report a crash.
+// factsAt returns the facts that the node self sees in a cluster whose primary is db1. The unverified nodes report a
+// crash.
 func factsAt(self string, unverified ...string) Facts {
 	f := Facts{Now: now, MaxReportAge: 5 * time.Second, Local: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: self != "db1"}}
 	f.View = state.View{Self: self, Primary: &state.PrimaryRecord{Node: "db1"}, Nodes: map[string]state.NodeView{}}
@@ -41,7 +42,7 @@ func (f Facts) withScan(c Comparison) Facts {
 	return f
 }
 
-// verifiedAgo has a node report a comparison by a clock that is an hour fast.
+// verifiedAgo makes a node report that its rows were verified d ago. The node's clock is an hour fast.
 func verifiedAgo(d time.Duration) func(*state.NodeView) {
 	return func(n *state.NodeView) {
 		n.Time = state.StampOf(now.Add(time.Hour))
@@ -58,18 +59,18 @@ func TestCrashConditionsLastUntilRowsAreVerified(t *testing.T) {
 		facts Facts
 		want  []state.ID
 	}{
-		"a replica not compared yet":             {factsAt("db2"), unverified},
-		"compared before the crash":              {factsAt("db2").withScan(Comparison{EqualSince: now.Add(-time.Hour)}), unverified},
-		"compared since":                         {factsAt("db2").withScan(Comparison{EqualSince: now}), nil},
-		"compared with a primary that crashed":   {factsAt("db2", "db1").withScan(Comparison{EqualSince: now}), unverified},
-		"beyond a repair":                        {factsAt("db2").withScan(Comparison{Differs: true, Unrepairable: true}), []state.ID{state.CrashUnverified, state.CrashDamaged}},
-		"a primary with sound replicas":          {factsAt("db1"), warned},
-		"one of which compared before the crash": {factsAt("db1").withNode("db2", verifiedAgo(2*time.Minute)), warned},
-		"one of which compared since":            {factsAt("db1").withNode("db2", verifiedAgo(time.Second)), nil},
-		"one that crashed too compared since":    {factsAt("db1", "db2").withNode("db2", verifiedAgo(time.Second)), warned},
-		"all crashed":                            {factsAt("db1", "db2", "db3"), []state.ID{state.CrashPossibleLoss}},
-		"all crashed but one that is down":       {factsAt("db1", "db2").withNode("db3", func(n *state.NodeView) { n.Alive = false }), warned},
-		"an operator has accepted its data":      {accepted, nil},
+		"a replica not compared yet":                               {factsAt("db2"), unverified},
+		"compared before the crash":                                {factsAt("db2").withScan(Comparison{EqualSince: now.Add(-time.Hour)}), unverified},
+		"compared since the crash":                                 {factsAt("db2").withScan(Comparison{EqualSince: now}), nil},
+		"compared with a primary that crashed":                     {factsAt("db2", "db1").withScan(Comparison{EqualSince: now}), unverified},
+		"differences that cannot be repaired":                      {factsAt("db2").withScan(Comparison{Differs: true, Unrepairable: true}), []state.ID{state.CrashUnverified, state.CrashDamaged}},
+		"a primary with intact replicas":                           {factsAt("db1"), warned},
+		"a primary whose replica compared before the crash":        {factsAt("db1").withNode("db2", verifiedAgo(2*time.Minute)), warned},
+		"a primary whose replica compared since the crash":         {factsAt("db1").withNode("db2", verifiedAgo(time.Second)), nil},
+		"a primary whose crashed replica compared since the crash": {factsAt("db1", "db2").withNode("db2", verifiedAgo(time.Second)), warned},
+		"all crashed":                       {factsAt("db1", "db2", "db3"), []state.ID{state.CrashPossibleLoss}},
+		"all crashed but one that is down":  {factsAt("db1", "db2").withNode("db3", func(n *state.NodeView) { n.Alive = false }), warned},
+		"an operator has accepted its data": {accepted, nil},
 	} {
 		if got := conditionIDs(Conditions(UpdateCrash(recentCrash, c.facts), c.facts)); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
@@ -84,7 +85,7 @@ func TestIntactReplicaIsNotRepairedFromACrashedPrimary(t *testing.T) {
 		t.Errorf("beside a crashed primary: %v", conditions)
 	}
 	if conditions := Conditions(mysqld.Crash{}, factsAt("db2").withScan(differs)); len(conditions) > 0 {
-		t.Errorf("beside a sound primary: %v", conditions)
+		t.Errorf("beside an intact primary: %v", conditions)
 	}
 
 	primary := state.State{Role: state.RolePrimary, Direct: true}.With(state.Condition{ID: state.CrashUnverified})

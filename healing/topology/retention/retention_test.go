@@ -11,148 +11,176 @@ import (
 	"resilver/watchdog/state"
 )
 
-// fakeCluster is what gossip would know.
+// fakeCluster holds the nodes as gossip reports them.
 type fakeCluster struct{ nodes map[string]state.NodeView }
 
 func (c *fakeCluster) View() state.View {
 	return state.View{Self: "db1", Nodes: c.nodes}
 }
+
 func (c *fakeCluster) Publish(state.Report) {}
 
-func (c *fakeCluster) editNode(name string, f func(*state.NodeView)) {
-	n := c.nodes[name]
+func (cluster *fakeCluster) editNode(name string, f func(*state.NodeView)) {
+	n := cluster.nodes[name]
 	f(&n)
-	c.nodes[name] = n
+	cluster.nodes[name] = n
 }
 
-// fakeServer purges what every replica needs at a time.
+// fakeServer reports the same purge time for every GTID set, and records the sets that it was asked about.
 type fakeServer struct {
 	purgeAt      time.Time
 	queriedGTIDs []string
 }
 
-func (s *fakeServer) BinlogPurgeTime(_ context.Context, executed string) (time.Time, time.Duration, error) {
-	s.queriedGTIDs = append(s.queriedGTIDs, executed)
-	return s.purgeAt, 7 * 24 * time.Hour, nil
+func (server *fakeServer) BinlogPurgeTime(_ context.Context, executed string) (time.Time, time.Duration, error) {
+	server.queriedGTIDs = append(server.queriedGTIDs, executed)
+	return server.purgeAt, 7 * 24 * time.Hour, nil
 }
 
+// healthyNode returns the gossip entry of a healthy replica of source, or of the primary if source is empty.
 func healthyNode(name, source string) state.NodeView {
-	n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: name, Class: state.ClassHealthy, Reachable: true,
-		SQLAddress: name + ":3306", ServerUUID: name, Executed: "set of " + name, LagSeconds: new(0.0)}}
+	n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{
+		Node:       name,
+		Class:      state.ClassHealthy,
+		Reachable:  true,
+		SQLAddress: name + ":3306",
+		ServerUUID: name,
+		Executed:   "set of " + name,
+	}}
 	if source == "" {
-		n.Writable, n.LagSeconds = true, nil
-	} else {
-		n.Channels, n.SourceAddress, n.SourceUUID = 1, source+":3306", source
+		n.Writable = true
+		return n
 	}
+
+	n.LagSeconds = new(0.0)
+	n.Channels = 1
+	n.SourceAddress = source + ":3306"
+	n.SourceUUID = source
 	return n
 }
 
+// newTestMonitor returns the monitor of db1, the primary of the chain db1 -> db2 -> db3, and the fakes that it reads.
 func newTestMonitor(t *testing.T) (*Monitor, *fakeCluster, *fakeServer, *state.Observation) {
 	t.Helper()
-	c := &fakeCluster{map[string]state.NodeView{"db1": healthyNode("db1", ""), "db2": healthyNode("db2", "db1"), "db3": healthyNode("db3", "db2")}}
-	s, seen := &fakeServer{purgeAt: time.Now().Add(5 * time.Hour)}, &state.Observation{Reachable: true}
-	r, err := New(Options{Node: "db1", Interval: time.Second, MaxReportAge: 5 * time.Second, Server: s, Cluster: c,
-		LastObservation: func() state.Observation { return *seen }, Logger: slog.New(slog.DiscardHandler)})
+	cluster := &fakeCluster{map[string]state.NodeView{
+		"db1": healthyNode("db1", ""),
+		"db2": healthyNode("db2", "db1"),
+		"db3": healthyNode("db3", "db2"),
+	}}
+	server := &fakeServer{purgeAt: time.Now().Add(5 * time.Hour)}
+	obs := &state.Observation{Reachable: true}
+
+	monitor, err := New(Options{
+		Node:            "db1",
+		Interval:        time.Second,
+		MaxReportAge:    5 * time.Second,
+		Server:          server,
+		Cluster:         cluster,
+		LastObservation: func() state.Observation { return *obs },
+		Logger:          slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r, c, s, seen
+	return monitor, cluster, server, obs
 }
 
-// TestStoppedReplicaIsReportedAtOnce: and asked about once a minute; one that is well
-// not at all, nor one that follows another node.
+// TestStoppedReplicaIsReportedAtOnce also checks that the purge time is queried once a minute, and never for a healthy
+// replica or for a replica of another node.
 func TestStoppedReplicaIsReportedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, c, s, _ := newTestMonitor(t)
-		r.check(t.Context())
-		if len(s.queriedGTIDs) > 0 || r.UpcomingPurges() != nil {
-			t.Fatalf("all are well, but asked for %v: %v", s.queriedGTIDs, r.UpcomingPurges())
+		monitor, cluster, server, _ := newTestMonitor(t)
+		monitor.check(t.Context())
+		if len(server.queriedGTIDs) > 0 || monitor.UpcomingPurges() != nil {
+			t.Fatalf("all replicas are healthy, but the monitor queried %v: %v", server.queriedGTIDs, monitor.UpcomingPurges())
 		}
 		stop := func(n *state.NodeView) { n.Class, n.LagSeconds, n.Executed = state.ClassStopped, nil, "" }
-		c.editNode("db2", stop)
-		c.editNode("db3", stop)
+		cluster.editNode("db2", stop)
+		cluster.editNode("db3", stop)
 		for range 60 {
-			r.check(t.Context())
+			monitor.check(t.Context())
 			time.Sleep(time.Second)
 		}
-		if len(s.queriedGTIDs) != 1 || s.queriedGTIDs[0] != "set of db2" || !r.UpcomingPurges()["db2"].Equal(s.purgeAt) || len(r.UpcomingPurges()) != 1 {
-			t.Errorf("asked for %v: %v", s.queriedGTIDs, r.UpcomingPurges())
+		if len(server.queriedGTIDs) != 1 || server.queriedGTIDs[0] != "set of db2" || !monitor.UpcomingPurges()["db2"].Equal(server.purgeAt) || len(monitor.UpcomingPurges()) != 1 {
+			t.Errorf("asked for %v: %v", server.queriedGTIDs, monitor.UpcomingPurges())
 		}
-		r.check(t.Context())
-		if len(s.queriedGTIDs) != 2 {
-			t.Errorf("a minute later asked %d times", len(s.queriedGTIDs))
+		monitor.check(t.Context())
+		if len(server.queriedGTIDs) != 2 {
+			t.Errorf("a minute later asked %d times", len(server.queriedGTIDs))
 		}
-		c.editNode("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassHealthy, new(0.0) })
-		if r.check(t.Context()); r.UpcomingPurges() != nil {
-			t.Errorf("it is well again: %v", r.UpcomingPurges())
+		cluster.editNode("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassHealthy, new(0.0) })
+		monitor.check(t.Context())
+		if monitor.UpcomingPurges() != nil {
+			t.Errorf("db2 is healthy again: %v", monitor.UpcomingPurges())
 		}
 	})
 }
 
-// TestLaggingReplicaIsReportedWhileItFallsBehind: it is told once it is known to fall behind, and no
-// longer once it catches up for a while.
+// TestLaggingReplicaIsReportedWhileItFallsBehind checks that the report starts once the lag is known to grow, and ends
+// once it has shrunk for a while.
 func TestLaggingReplicaIsReportedWhileItFallsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, c, s, _ := newTestMonitor(t)
-		behind := 0.0
-		minutes := func(n int, gains float64) {
+		monitor, cluster, server, _ := newTestMonitor(t)
+		lagSeconds := 0.0
+		runMinutes := func(n int, lagPerMinute float64) {
 			for range n {
-				behind += gains
-				c.editNode("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassLagging, new(behind) })
-				r.check(t.Context())
+				lagSeconds += lagPerMinute
+				cluster.editNode("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassLagging, new(lagSeconds) })
+				monitor.check(t.Context())
 				time.Sleep(time.Minute)
 			}
 		}
-		minutes(1, 3600)
-		if r.UpcomingPurges() != nil {
-			t.Errorf("after one look: %v", r.UpcomingPurges())
+		runMinutes(1, 3600)
+		if monitor.UpcomingPurges() != nil {
+			t.Errorf("after one check: %v", monitor.UpcomingPurges())
 		}
-		minutes(40, 30)
-		if got := r.UpcomingPurges()["db2"]; got.Before(s.purgeAt.Add(time.Hour)) {
-			t.Errorf("half as fast as the primary, it loses its logs at %s; they are purged at %s", got, s.purgeAt)
+		runMinutes(40, 30)
+		if got := monitor.UpcomingPurges()["db2"]; got.Before(server.purgeAt.Add(time.Hour)) {
+			t.Errorf("half as fast as the primary, it loses its logs at %s; they are purged at %s", got, server.purgeAt)
 		}
-		minutes(40, -60)
-		if r.UpcomingPurges() != nil {
-			t.Errorf("it catches up: %v", r.UpcomingPurges())
+		runMinutes(40, -60)
+		if monitor.UpcomingPurges() != nil {
+			t.Errorf("db2 catches up: %v", monitor.UpcomingPurges())
 		}
 	})
 }
 
-// TestConnectedReplicaWithUnreachableSidecarIsNotReported is no stopped replica while its server is connected.
 func TestConnectedReplicaWithUnreachableSidecarIsNotReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, c, _, seen := newTestMonitor(t)
-		seen.Attached = []string{"db2"}
-		r.check(t.Context())
-		c.editNode("db2", func(n *state.NodeView) { n.Age = time.Hour })
-		if r.check(t.Context()); r.UpcomingPurges() != nil {
-			t.Errorf("it is connected: %v", r.UpcomingPurges())
+		monitor, cluster, _, obs := newTestMonitor(t)
+		obs.Attached = []string{"db2"}
+		monitor.check(t.Context())
+		cluster.editNode("db2", func(n *state.NodeView) { n.Age = time.Hour })
+		monitor.check(t.Context())
+		if monitor.UpcomingPurges() != nil {
+			t.Errorf("db2 is connected: %v", monitor.UpcomingPurges())
 		}
-		seen.Attached = nil
-		if r.check(t.Context()); len(r.UpcomingPurges()) != 1 {
-			t.Errorf("it is not: %v", r.UpcomingPurges())
+		obs.Attached = nil
+		monitor.check(t.Context())
+		if len(monitor.UpcomingPurges()) != 1 {
+			t.Errorf("db2 is disconnected: %v", monitor.UpcomingPurges())
 		}
-		c.editNode("db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db3" })
-		c.editNode("db3", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" })
-		if r.check(t.Context()); r.UpcomingPurges() != nil {
-			t.Errorf("this is the primary no more: %v", r.UpcomingPurges())
+		cluster.editNode("db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db3" })
+		cluster.editNode("db3", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" })
+		monitor.check(t.Context())
+		if monitor.UpcomingPurges() != nil {
+			t.Errorf("db1 is no longer the primary: %v", monitor.UpcomingPurges())
 		}
 	})
 }
 
-// TestPastPurgeIsLoggedOnceWithoutATime: and it is said once.
 func TestPastPurgeIsLoggedOnceWithoutATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, c, s, _ := newTestMonitor(t)
+		monitor, cluster, server, _ := newTestMonitor(t)
 		var log strings.Builder
-		r.opts.Logger, s.purgeAt = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
-		c.editNode("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassStopped, nil })
+		monitor.opts.Logger, server.purgeAt = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
+		cluster.editNode("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassStopped, nil })
 		for range 2 {
-			r.check(t.Context())
+			monitor.check(t.Context())
 			time.Sleep(queryInterval)
 		}
-		if said := log.String(); strings.Count(said, "have been purged") != 1 || strings.Contains(said, "1970") {
-			t.Errorf("it said %q", said)
+		if logged := log.String(); strings.Count(logged, "have been purged") != 1 || strings.Contains(logged, "1970") {
+			t.Errorf("the log is %q", logged)
 		}
 	})
 }

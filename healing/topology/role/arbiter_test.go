@@ -1,52 +1,14 @@
 package role
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"resilver/healing/topology/fence"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
-
-// allNodes returns the data nodes and the arbiter, in a new slice.
-func (w *world) allNodes() []*node {
-	if w.arbiter == nil {
-		return slices.Clone(w.nodes)
-	}
-	return append(slices.Clone(w.nodes), w.arbiter)
-}
-
-// cutLink partitions two nodes from each other, but not from the rest.
-func (w *world) cutLink(a, b *node, duration time.Duration) {
-	if a != b {
-		w.cutLinks[[2]*node{a, b}] = activeFor(duration)
-		w.cutLinks[[2]*node{b, a}] = activeFor(duration)
-	}
-}
-
-func (n *node) isLinkedTo(other *node) bool { return !n.w.cutLinks[[2]*node{n, other}].active() }
-
-// runArbiter is startSidecar for the arbiter.
-func (s *sidecar) runArbiter(ctx context.Context) {
-	s.leaseVoter = fence.NewLeaseVoter(fakeConsensus{s}.Primary)
-	arbiter := &Arbiter{Consensus: fakeConsensus{s}, LeaseVoter: s.leaseVoter}
-	s.node.sidecar, s.voter = s, arbiter
-
-	s.w.goroutines.Go(func() { _ = arbiter.Run(ctx) })
-	s.w.goroutines.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(time.Second) {
-			s.w.withLock(func() {
-				if s.hasQuorum() {
-					s.knownRecord = s.w.record
-				}
-			})
-		}
-	})
-}
 
 // withTwoServers runs a test on two data nodes and an arbiter, once writes are protected.
 func withTwoServers(t *testing.T, test func(w *world, db1, db2 *node)) {
@@ -59,23 +21,9 @@ func withTwoServers(t *testing.T, test func(w *world, db1, db2 *node)) {
 	}
 }
 
-// longestWriteDowntime watches the clients for a while.
-func (w *world) longestWriteDowntime(watch time.Duration) (longest time.Duration) {
-	acknowledged, lastCommit := 0, time.Now()
-	for end := time.Now().Add(watch); time.Now().Before(end); time.Sleep(250 * time.Millisecond) {
-		w.withLock(func() {
-			if count := w.acknowledged.count(); count != acknowledged {
-				acknowledged, lastCommit = count, time.Now()
-			}
-		})
-		longest = max(longest, time.Since(lastCommit))
-	}
-	return longest
-}
-
 func TestArbiterKeepsWritesRunning(t *testing.T) {
 	const (
-		away      = 50 * time.Second
+		outage    = 50 * time.Second
 		unnoticed = 3 * time.Second
 		oneDelay  = testFailoverAfter + 5*time.Second
 	)
@@ -84,21 +32,21 @@ func TestArbiterKeepsWritesRunning(t *testing.T) {
 		primary     string
 		maxDowntime time.Duration
 	}{
-		"the primary dies":        {func(_ *world, db1, _ *node) { db1.killHost(away) }, "db2", oneDelay},
-		"the primary is isolated": {func(_ *world, db1, _ *node) { db1.partitioned = activeFor(away) }, "db2", oneDelay},
-		"the replica dies":        {func(_ *world, _, db2 *node) { db2.killHost(away) }, "db1", oneDelay},
-		"the arbiter dies":        {func(w *world, _, _ *node) { w.arbiter.killHost(away) }, "db1", unnoticed},
-		"primary-replica link":    {func(w *world, db1, db2 *node) { w.cutLink(db1, db2, away) }, "db1", oneDelay},
-		"primary-arbiter link":    {func(w *world, db1, _ *node) { w.cutLink(db1, w.arbiter, away) }, "db1", unnoticed},
-		"replica-arbiter link":    {func(w *world, _, db2 *node) { w.cutLink(db2, w.arbiter, away) }, "db1", unnoticed},
+		"the primary dies":        {func(_ *world, db1, _ *node) { db1.killHost(outage) }, "db2", oneDelay},
+		"the primary is isolated": {func(_ *world, db1, _ *node) { db1.partitioned = activeFor(outage) }, "db2", oneDelay},
+		"the replica dies":        {func(_ *world, _, db2 *node) { db2.killHost(outage) }, "db1", oneDelay},
+		"the arbiter dies":        {func(w *world, _, _ *node) { w.arbiter.killHost(outage) }, "db1", unnoticed},
+		"primary-replica link":    {func(w *world, db1, db2 *node) { w.cutLink(db1, db2, outage) }, "db1", oneDelay},
+		"primary-arbiter link":    {func(w *world, db1, _ *node) { w.cutLink(db1, w.arbiter, outage) }, "db1", unnoticed},
+		"replica-arbiter link":    {func(w *world, _, db2 *node) { w.cutLink(db2, w.arbiter, outage) }, "db1", unnoticed},
 		"both other sidecars stop": {
-			func(w *world, _, db2 *node) { db2.killSidecar(away); w.arbiter.killSidecar(away) }, "db1", unnoticed,
+			func(w *world, _, db2 *node) { db2.killSidecar(outage); w.arbiter.killSidecar(outage) }, "db1", unnoticed,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTwoServers(t, func(w *world, db1, db2 *node) {
 				w.withLock(func() { c.fault(w, db1, db2) })
-				downtime := w.longestWriteDowntime(away)
+				downtime := w.longestWriteDowntime(outage)
 				if primary := w.awaitHealthy(); primary != c.primary || downtime > c.maxDowntime {
 					w.t.Errorf("the primary is %s, after a write downtime of %s", primary, downtime)
 				}
@@ -187,11 +135,6 @@ func TestFailoverIsNotReadyUntilTheArbiterVotes(t *testing.T) {
 		}
 	})
 }
-
-// voterRefusal is a voter's answer, as package peer returns it.
-type voterRefusal struct{ error }
-
-func (r voterRefusal) Answer() string { return r.Error() }
 
 // A stopped sidecar on the replica does not outweigh an arbiter that knows of another primary.
 func TestArbitersRefusalFencesThePrimary(t *testing.T) {

@@ -32,7 +32,7 @@ func TestBlockedFailoverSaysToStartOnlyWhatIsDown(t *testing.T) {
 		report := state.Report{Conditions: []state.Condition{{ID: reported}}}
 		return &model.FailoverStatus{PeerState: model.PeerState{Observation: obs, Report: report}}
 	}
-	for says, c := range map[string]struct {
+	for wantReason, c := range map[string]struct {
 		db2 *model.FailoverStatus
 		fix string
 	}{
@@ -52,8 +52,8 @@ func TestBlockedFailoverSaysToStartOnlyWhatIsDown(t *testing.T) {
 		}
 
 		_, reason, hint := plan.checkAcknowledged()
-		if !strings.Contains(reason, says) || hint != "start db1; or "+c.fix+plan.loseHint() {
-			t.Errorf("%s: %s -> %s", says, reason, hint)
+		if !strings.Contains(reason, wantReason) || hint != "start db1; or "+c.fix+plan.loseHint() {
+			t.Errorf("%s: %s -> %s", wantReason, reason, hint)
 		}
 	}
 }

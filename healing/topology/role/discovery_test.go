@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// TestPrimaryThatRefusesConnectionsCountsAsAlive: a server that refuses whoever asks lives, also one that is full; one
-// that does not listen is dead.
+// TestPrimaryThatRefusesConnectionsCountsAsAlive covers a server that rejects the host or has too many connections.
+// Only a server that does not listen counts as dead.
 func TestPrimaryThatRefusesConnectionsCountsAsAlive(t *testing.T) {
 	for _, refusal := range []string{"\xff\x6a\x04Host is not allowed to connect", "\xff\x10\x04Too many connections"} {
 		l, err := net.Listen("tcp", testport.Address(t))
@@ -27,16 +27,17 @@ func TestPrimaryThatRefusesConnectionsCountsAsAlive(t *testing.T) {
 				_ = conn.Close()
 			}
 		}()
-		var p Discovery
-		if !p.responds(l.Addr().String()) {
-			t.Errorf("it lives, and is taken for dead: %q", refusal)
+		var discovery Discovery
+		if !discovery.responds(l.Addr().String()) {
+			t.Errorf("a live server counts as dead: %q", refusal)
 		}
 		_ = l.Close()
-		if !p.responds(l.Addr().String()) {
-			t.Error("it is asked again at once")
+		if !discovery.responds(l.Addr().String()) {
+			t.Error("the server was probed again at once")
 		}
-		if p = (Discovery{}); p.responds(l.Addr().String()) {
-			t.Error("it is dead, and is taken for alive")
+		discovery = Discovery{}
+		if discovery.responds(l.Addr().String()) {
+			t.Error("a dead server counts as alive")
 		}
 	}
 }

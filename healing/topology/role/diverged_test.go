@@ -19,8 +19,8 @@ func (s shortLogServer) SkippedPosition(context.Context) (model.SkippedPosition,
 	return model.SkippedPosition{Applied: "0-1-90"}, s.err
 }
 
-// TestShortBinlogIsNotAlwaysASkippedPosition: a replica that really is ahead of a restarted primary is refused with the
-// same error, and all its transactions must count.
+// TestShortBinlogIsNotAlwaysASkippedPosition covers a replica that really is ahead of a restarted primary. It is
+// refused with the same error as one with a skipped position, and all its transactions must count.
 func TestShortBinlogIsNotAlwaysASkippedPosition(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*state.Observation)
@@ -48,14 +48,14 @@ func TestShortBinlogIsNotAlwaysASkippedPosition(t *testing.T) {
 		if c.change != nil {
 			c.change(&obs)
 		}
-		k := New(Options{
+		reconciler := New(Options{
 			Server: shortLogServer{err: c.err},
 			CrashUnverified: func(context.Context, state.Observation) (state.Condition, error) {
 				return state.Condition{ID: c.crash}, nil
 			},
 		})
 
-		if got := k.skippedPosition(t.Context(), &obs); got != c.want {
+		if got := reconciler.skippedPosition(t.Context(), &obs); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}

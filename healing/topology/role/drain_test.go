@@ -49,15 +49,15 @@ func TestDrainDelaysTheDemotion(t *testing.T) {
 		atAnnouncement func(*node)
 		want           time.Duration
 	}{
-		"an idle server":              {func(*node) {}, 0},
-		"a write that finishes":       {openFor(time.Second, model.Transaction{HasWritten: true, Age: time.Hour}), time.Second},
-		"a write that does not":       {openFor(time.Hour, model.Transaction{HasWritten: true}), drainTimeout},
-		"a recent read":               {openFor(time.Second, model.Transaction{}), time.Second},
-		"a backup":                    {openFor(time.Hour, model.Transaction{Age: time.Minute}), 0},
-		"ProxySQL":                    {balancer(drain.TransactionAware, time.Second), time.Second},
-		"ProxySQL that is not done":   {balancer(drain.TransactionAware, 3*time.Second), drainTimeout},
-		"HAProxy":                     {balancer(drain.ConnectionBased, 250*time.Millisecond), 250 * time.Millisecond},
-		"HAProxy that does not react": {balancer(drain.ConnectionBased, 3*time.Second), markDownTimeout},
+		"an idle server":               {func(*node) {}, 0},
+		"a write that finishes":        {openFor(time.Second, model.Transaction{HasWritten: true, Age: time.Hour}), time.Second},
+		"a write that does not finish": {openFor(time.Hour, model.Transaction{HasWritten: true}), drainTimeout},
+		"a recent read":                {openFor(time.Second, model.Transaction{}), time.Second},
+		"a backup":                     {openFor(time.Hour, model.Transaction{Age: time.Minute}), 0},
+		"ProxySQL":                     {balancer(drain.TransactionAware, time.Second), time.Second},
+		"ProxySQL that is not done":    {balancer(drain.TransactionAware, 3*time.Second), drainTimeout},
+		"HAProxy":                      {balancer(drain.ConnectionBased, 250*time.Millisecond), 250 * time.Millisecond},
+		"HAProxy that does not react":  {balancer(drain.ConnectionBased, 3*time.Second), markDownTimeout},
 		"one transaction after another": {func(n *node) {
 			n.transactions = func() []model.Transaction {
 				return []model.Transaction{{ID: time.Now().String(), HasWritten: true}}
@@ -72,9 +72,9 @@ func TestDrainDelaysTheDemotion(t *testing.T) {
 					w.faultAtStep = func(n *node) injectedFault {
 						switch {
 						case n != db1 || !demotedAt.IsZero():
-						case w.currentStep == "closes":
+						case w.currentStep == "sets read_only":
 							demotedAt = time.Now()
-						case w.currentStep == "reads its duties" && w.record.Stage() == state.StageDemoting:
+						case w.currentStep == "reads its primary settings" && w.record.Stage() == state.StageDemoting:
 							// This verifies that the events are disabled, and the announcement follows.
 							lastStepBefore = time.Now()
 							test.atAnnouncement(db1)
@@ -128,7 +128,7 @@ func TestAbortedSwitchoverWithdrawsTheDrainAndKeepsSessions(t *testing.T) {
 		announced := false
 		w.withLock(func() {
 			w.faultAtStep = func(n *node) injectedFault {
-				if n == db1 && w.currentStep == "closes" {
+				if n == db1 && w.currentStep == "sets read_only" {
 					announced = db1.sidecar.drain.Announced()
 					return injectedFault{name: "is lost", lost: true}
 				}

@@ -60,7 +60,7 @@ func TestFailedForecastIsNotReady(t *testing.T) {
 
 func TestUnreadableSettingsAreNotAMissingPlugin(t *testing.T) {
 	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
-		w.failSteps("reads its duties")
+		w.failSteps("reads its primary settings")
 
 		if r, err := w.reconcilerOf("db1").Readiness(w.ctx); err != nil || !strings.Contains(r.Reason, "cannot read") {
 			t.Errorf("%+v, %v", r, err)

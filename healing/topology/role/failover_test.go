@@ -1,76 +1,46 @@
 package role
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-const testFailoverAfter = 10 * time.Second
-
-// withFailover runs a test in a world whose primary is failed over.
-func withFailover(t *testing.T, is worldOptions, test func(w *world)) {
-	t.Helper()
-	is.failoverAfter = testFailoverAfter
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, is)
-		w.withLock(func() {
-			if w.record.Lease == nil {
-				w.fail("no lease was taken")
-			}
-		})
-		test(w)
-	})
-}
-
-// awaitWritable waits for another server to be, and says how long that has taken; 0: none was.
-func (w *world) awaitWritable(but *node, patience time.Duration) (name string, took time.Duration) {
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(100 * time.Millisecond) {
-		var open []string
-		w.withLock(func() { open = w.namesWhere(func(n *node) bool { return n.writable && n != but }) })
-		if len(open) > 0 {
-			return open[0], time.Since(began)
-		}
-	}
-	return "", 0
-}
-
-// TestFailedPrimaryIsReplacedInTime: each is failed over in time, named, and the old primary comes home.
+// TestFailedPrimaryIsReplacedInTime also checks that the cause is recorded, and that the old primary rejoins as a
+// replica.
 func TestFailedPrimaryIsReplacedInTime(t *testing.T) {
-	const away = 40 * time.Second
+	const outage = 40 * time.Second
 	for name, c := range map[string]struct {
-		dies  func(*node)
-		cause state.ID
+		inject func(*node)
+		cause  state.ID
 	}{
-		"its server":                    {func(n *node) { n.killServer(away) }, state.ServerDown},
-		"its machine":                   {func(n *node) { n.killHost(away) }, state.SidecarUnreachable},
-		"it is cut off":                 {func(n *node) { n.partitioned = activeFor(away) }, state.SidecarUnreachable},
-		"it sleeps":                     {func(n *node) { n.suspended = activeFor(away) }, state.SidecarUnreachable},
-		"its server hangs":              {func(n *node) { n.hung = activeFor(away) }, state.ProbeTimedOut},
-		"server and sidecar":            {func(n *node) { n.killServer(2 * time.Second); n.killSidecar(away) }, state.SidecarUnreachable},
-		"cut off, without its sidecar":  {func(n *node) { n.partitioned = activeFor(away); n.killSidecar(away) }, state.SidecarUnreachable},
-		"cut off, its sidecar frozen":   {func(n *node) { n.partitioned, n.frozen[0] = activeFor(away), activeFor(away) }, state.SidecarUnreachable},
-		"cut off, its standby frozen":   {func(n *node) { n.partitioned, n.frozen[1] = activeFor(away), activeFor(away) }, state.SidecarUnreachable},
-		"cut off, and cannot be closed": {func(n *node) { n.partitioned, n.readOnlyBlocked = activeFor(away), activeFor(away) }, state.SidecarUnreachable},
+		"mysqld crashes":                         {func(n *node) { n.killServer(outage) }, state.ServerDown},
+		"the host dies":                          {func(n *node) { n.killHost(outage) }, state.SidecarUnreachable},
+		"the host is partitioned":                {func(n *node) { n.partitioned = activeFor(outage) }, state.SidecarUnreachable},
+		"the host is suspended":                  {func(n *node) { n.suspended = activeFor(outage) }, state.SidecarUnreachable},
+		"mysqld hangs":                           {func(n *node) { n.hung = activeFor(outage) }, state.ProbeTimedOut},
+		"mysqld and the sidecar crash":           {func(n *node) { n.killServer(2 * time.Second); n.killSidecar(outage) }, state.SidecarUnreachable},
+		"partitioned, and the sidecar is dead":   {func(n *node) { n.partitioned = activeFor(outage); n.killSidecar(outage) }, state.SidecarUnreachable},
+		"partitioned, and the sidecar is frozen": {func(n *node) { n.partitioned, n.frozen[sidecarHolder] = activeFor(outage), activeFor(outage) }, state.SidecarUnreachable},
+		"partitioned, and the standby is frozen": {func(n *node) { n.partitioned, n.frozen[standbyHolder] = activeFor(outage), activeFor(outage) }, state.SidecarUnreachable},
+		"partitioned, and read_only is blocked":  {func(n *node) { n.partitioned, n.readOnlyBlocked = activeFor(outage), activeFor(outage) }, state.SidecarUnreachable},
 	} {
-		for _, is := range []worldOptions{{}, {semiSync: true}, {semiSync: true, nodes: 5, requiredAcks: 2}} {
-			withFailover(t, is, func(w *world) {
+		for _, opts := range []worldOptions{{}, {semiSync: true}, {semiSync: true, nodes: 5, requiredAcks: 2}} {
+			withFailover(t, opts, func(w *world) {
 				db1 := w.nodes[0]
-				w.withLock(func() { c.dies(db1) })
-				next, took := w.awaitWritable(db1, away)
+				w.withLock(func() { c.inject(db1) })
+				next, took := w.awaitWritable(db1, outage)
 				time.Sleep(time.Second)
 				w.withLock(func() {
 					f := w.record.LastFailover()
-					if took < testFailoverAfter-1500*time.Millisecond || took > testFailoverAfter+2*time.Second || f == nil || f.Cause != c.cause || f.Lossless != is.semiSync {
-						w.fail("%s, %+v: %q is open after %s: %+v", name, is, next, took, f)
+					if took < testFailoverAfter-1500*time.Millisecond || took > testFailoverAfter+2*time.Second || f == nil || f.Cause != c.cause || f.Lossless != opts.semiSync {
+						w.fail("%s, %+v: %q is writable after %s: %+v", name, opts, next, took, f)
 					}
 				})
 				if primary := w.awaitHealthy(); primary != next {
@@ -81,45 +51,47 @@ func TestFailedPrimaryIsReplacedInTime(t *testing.T) {
 	}
 }
 
-// TestSurvivableFaultsCauseNoFailover: the primary stays, and is not closed for a moment where it is well.
+// TestSurvivableFaultsCauseNoFailover also checks that the primary is never read-only while it is healthy and can renew
+// its lease.
 func TestSurvivableFaultsCauseNoFailover(t *testing.T) {
-	const away = 40 * time.Second
+	const outage = 40 * time.Second
 	for name, c := range map[string]struct {
-		happens func(w *world, db1 *node)
-		closes  bool
+		inject       func(w *world, db1 *node)
+		wantReadOnly bool
 	}{
-		"its sidecar is dead":      {func(_ *world, n *node) { n.killSidecar(away) }, false},
-		"its sidecar is frozen":    {func(_ *world, n *node) { n.frozen[0] = activeFor(away) }, false},
-		"its standby is dead":      {func(_ *world, n *node) { n.killStandby(away) }, false},
-		"both are":                 {func(_ *world, n *node) { n.killSidecar(away); n.killStandby(away) }, false},
-		"a replica dies":           {func(w *world, _ *node) { w.nodes[1].killHost(away) }, false},
-		"the group has no leader":  {func(_ *world, n *node) { n.leaderless = activeFor(away) }, false},
-		"both other sidecars stop": {func(w *world, _ *node) { w.nodes[1].killSidecar(away); w.nodes[2].killSidecar(away) }, false},
-		"it is restarted in time":  {func(_ *world, n *node) { n.killServer(4 * time.Second) }, true},
-		"at the last moment":       {func(_ *world, n *node) { n.killServer(8 * time.Second) }, true},
-		"both replicas die":        {func(w *world, _ *node) { w.nodes[1].killHost(away); w.nodes[2].killHost(away) }, true},
-		"it hears no answers":      {func(_ *world, n *node) { n.repliesLost = activeFor(away) }, true},
+		"its sidecar is dead":                {func(_ *world, n *node) { n.killSidecar(outage) }, false},
+		"its sidecar is frozen":              {func(_ *world, n *node) { n.frozen[sidecarHolder] = activeFor(outage) }, false},
+		"its standby is dead":                {func(_ *world, n *node) { n.killStandby(outage) }, false},
+		"its sidecar and standby are dead":   {func(_ *world, n *node) { n.killSidecar(outage); n.killStandby(outage) }, false},
+		"a replica dies":                     {func(w *world, _ *node) { w.nodes[1].killHost(outage) }, false},
+		"Raft has no leader":                 {func(_ *world, n *node) { n.leaderless = activeFor(outage) }, false},
+		"both other sidecars stop":           {func(w *world, _ *node) { w.nodes[1].killSidecar(outage); w.nodes[2].killSidecar(outage) }, false},
+		"mysqld restarts in time":            {func(_ *world, n *node) { n.killServer(4 * time.Second) }, true},
+		"mysqld restarts at the last moment": {func(_ *world, n *node) { n.killServer(8 * time.Second) }, true},
+		"both replicas die":                  {func(w *world, _ *node) { w.nodes[1].killHost(outage); w.nodes[2].killHost(outage) }, true},
+		"replies to its renewals are lost":   {func(_ *world, n *node) { n.repliesLost = activeFor(outage) }, true},
 	} {
 		withFailover(t, worldOptions{semiSync: true}, func(w *world) {
-			db1, closed := w.nodes[0], false
-			w.withLock(func() { c.happens(w, db1) })
+			db1, wasReadOnly := w.nodes[0], false
+			w.withLock(func() { c.inject(w, db1) })
 			for range 600 {
 				time.Sleep(100 * time.Millisecond)
-				w.withLock(func() { closed = closed || !db1.writable })
+				w.withLock(func() { wasReadOnly = wasReadOnly || !db1.writable })
 			}
 			primary := w.awaitHealthy()
 			w.withLock(func() {
-				if primary != "db1" || closed != c.closes || db1.kills > 0 {
-					w.fail("%s: the primary is %s; db1 was closed: %t, and killed %d times", name, primary, closed, db1.kills)
+				if primary != "db1" || wasReadOnly != c.wantReadOnly || db1.kills > 0 {
+					w.fail("%s: the primary is %s; db1 was read-only: %t, and killed %d times", name, primary, wasReadOnly, db1.kills)
 				}
 			})
 		})
 	}
 }
 
-// TestBlockedFailoverChangesNothingAndNamesTheFix: nothing is changed, a replica says why, and an operator's word goes on where one can.
+// TestBlockedFailoverChangesNothingAndNamesTheFix also checks that an operator's request completes the failover, in the
+// cases that allow one.
 func TestBlockedFailoverChangesNothingAndNamesTheFix(t *testing.T) {
-	is := func(id state.ID, nodes ...int) func(*world) {
+	withCondition := func(id state.ID, nodes ...int) func(*world) {
 		return func(w *world) {
 			for _, i := range nodes {
 				w.nodes[i].conditions = []state.Condition{{ID: id}}
@@ -127,23 +99,26 @@ func TestBlockedFailoverChangesNothingAndNamesTheFix(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		before func(*world)
-		cure   string
-		order  *model.SwitchoverRequest
+		before   func(*world)
+		wantHint string
+		request  *model.SwitchoverRequest
 	}{
 		"a pause":           {func(w *world) { w.pauses = []model.Pause{{By: "ann"}} }, "resilver resume", &model.SwitchoverRequest{}},
-		"no candidate":      {is(state.NotCandidate, 1, 2), "promote a replica manually", nil},
-		"rows that differ":  {is(state.RowsDiffer, 1, 2), "promote a replica manually", nil},
+		"no candidate":      {withCondition(state.NotCandidate, 1, 2), "promote a replica manually", nil},
+		"rows that differ":  {withCondition(state.RowsDiffer, 1, 2), "promote a replica manually", nil},
 		"a replica is down": {func(w *world) { w.nodes[2].killServer(time.Hour) }, "--lose", &model.SwitchoverRequest{AllowDataLoss: true}},
-		"only filters have it": {func(w *world) {
-			w.nodes[2].filters, w.nodes[1].receiverStalledUntil = "Replicate_Do_DB=shop", time.Now().Add(20*time.Second)
+		"only a filtered replica is up to date": {func(w *world) {
+			w.nodes[2].filters = "Replicate_Do_DB=shop"
+			w.nodes[1].receiverStalledUntil = time.Now().Add(20 * time.Second)
 		}, "--lose", &model.SwitchoverRequest{AllowDataLoss: true}},
-		"it was unguarded": {func(w *world) { w.nodes[0].killSidecar(time.Hour); w.nodes[0].killStandby(time.Hour) },
+		"no process enforced the lease": {func(w *world) { w.nodes[0].killSidecar(time.Hour); w.nodes[0].killStandby(time.Hour) },
 			"--override fenced", &model.SwitchoverRequest{Override: []string{"fenced"}}},
-		"a second one": {func(w *world) {
-			next := *w.record // the sidecars read the one that they have without a lock
-			next.Epoch, next.Lease = next.Epoch+1, new(*next.Lease)
-			next.Lease.DegradedSince, w.nodes[2].receiverStalledUntil = state.StampOf(time.Now()), time.Now().Add(20*time.Second)
+		"a second failover during the cooldown": {func(w *world) {
+			next := *w.record // Copy the record, because the sidecars read theirs without a lock.
+			next.Epoch = next.Epoch + 1
+			next.Lease = new(*next.Lease)
+			next.Lease.DegradedSince = state.StampOf(time.Now())
+			w.nodes[2].receiverStalledUntil = time.Now().Add(20 * time.Second)
 			w.record = &next
 			for _, n := range w.nodes {
 				n.knownRecord = &next
@@ -155,44 +130,52 @@ func TestBlockedFailoverChangesNothingAndNamesTheFix(t *testing.T) {
 			time.Sleep(testFailoverAfter)
 			w.withLock(func() { w.nodes[0].killHost(time.Hour) })
 			next, _ := w.awaitWritable(nil, time.Minute)
-			says := state.State{Conditions: w.reconcilerOf("db2").Conditions()}.Get(state.FailoverBlocked)
+			blocker := w.failoverBlocker("db2")
 			w.withLock(func() {
-				if next != "" || w.record.ChangeInProgress() || w.nodes[1].receiverStopped || !strings.Contains(says.Hint(), c.cure) {
-					w.fail("%s: %q is open, the stage is %q, and db2 says: %s -> %s", name, next, w.record.Stage(), says.Message(), says.Hint())
+				if next != "" || w.record.ChangeInProgress() || w.nodes[1].receiverStopped || !strings.Contains(blocker.Hint(), c.wantHint) {
+					w.fail("%s: %q is writable, the stage is %q, and db2 says: %s -> %s", name, next, w.record.Stage(), blocker.Message(), blocker.Hint())
 				}
-				w.skipInvariants = c.order != nil && c.order.AllowDataLoss
+				w.skipInvariants = c.request != nil && c.request.AllowDataLoss
 			})
-			if c.order == nil {
+			if c.request == nil {
 				return
 			}
-			c.order.By = "ann"
-			if out, err := w.reconcilerOf("db2").FailOver(w.ctx, *c.order); err != nil || out.WriteDowntimeSeconds == nil || out.Failover.Lossless == c.order.AllowDataLoss {
-				t.Errorf("%s, by an operator: %+v, %v", name, out, err)
+			c.request.By = "ann"
+			if result, err := w.reconcilerOf("db2").FailOver(w.ctx, *c.request); err != nil || result.WriteDowntimeSeconds == nil || result.Failover.Lossless == c.request.AllowDataLoss {
+				t.Errorf("%s, by an operator: %+v, %v", name, result, err)
 			}
 		})
 	}
 }
 
-// TestRestartedReplicaBlocksLosslessFailover: what it has acknowledged may have gone with its relay logs.
+// TestRestartedReplicaBlocksLosslessFailover restarts the only acknowledging replica. The commits that it acknowledged
+// may have been lost with its relay logs.
 func TestRestartedReplicaBlocksLosslessFailover(t *testing.T) {
 	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		w.withLock(func() {
-			w.nodes[2].receiverStalledUntil, w.nodes[1].applierStalled = time.Now().Add(time.Minute), activeFor(time.Minute)
+			w.nodes[2].receiverStalledUntil = time.Now().Add(time.Minute)
+			w.nodes[1].applierStalled = activeFor(time.Minute)
 		})
 		time.Sleep(300 * time.Millisecond)
-		w.withLock(func() { w.nodes[0].killHost(time.Minute); w.nodes[1].killServer(time.Second) })
+		w.withLock(func() {
+			w.nodes[0].killHost(time.Minute)
+			w.nodes[1].killServer(time.Second)
+		})
 		if primary := w.awaitHealthy(); primary != "db1" {
 			t.Errorf("the primary is %s", primary)
 		}
 	})
 }
 
-// TestCandidateCatchesUpFromAnIneligibleReplica from the fullest, which is not to take over, and has much to apply.
+// TestCandidateCatchesUpFromAnIneligibleReplica gives the most transactions to db2, which must not be promoted and has
+// a large backlog to apply.
 func TestCandidateCatchesUpFromAnIneligibleReplica(t *testing.T) {
 	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		db2, db3 := w.nodes[1], w.nodes[2]
 		w.withLock(func() {
-			db2.conditions, db2.applierStalled, db3.receiverStalledUntil = []state.Condition{{ID: state.NotCandidate}}, activeFor(30*time.Second), time.Now().Add(testFailoverAfter)
+			db2.conditions = []state.Condition{{ID: state.NotCandidate}}
+			db2.applierStalled = activeFor(30 * time.Second)
+			db3.receiverStalledUntil = time.Now().Add(testFailoverAfter)
 		})
 		time.Sleep(5 * time.Second)
 		w.withLock(func() { w.nodes[0].killHost(time.Minute) })
@@ -202,25 +185,35 @@ func TestCandidateCatchesUpFromAnIneligibleReplica(t *testing.T) {
 	})
 }
 
-// TestReadOnlyPrimaryWithoutSidecarIsFailedOver answers again while the replicas have much to apply: nobody would open it.
+// TestReadOnlyPrimaryWithoutSidecarIsFailedOver restarts the primary's mysqld while the replicas apply a large backlog.
+// It responds again, but no sidecar would make it writable.
 func TestReadOnlyPrimaryWithoutSidecarIsFailedOver(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		w.withLock(func() {
-			w.nodes[1].applierStalled, w.nodes[2].applierStalled = activeFor(40*time.Second), activeFor(40*time.Second)
+			w.nodes[1].applierStalled = activeFor(40 * time.Second)
+			w.nodes[2].applierStalled = activeFor(40 * time.Second)
 		})
 		time.Sleep(2 * time.Second)
-		w.withLock(func() { w.nodes[0].killSidecar(time.Hour); w.nodes[0].killServer(2 * time.Second) })
+		w.withLock(func() {
+			w.nodes[0].killSidecar(time.Hour)
+			w.nodes[0].killServer(2 * time.Second)
+		})
 		if next, _ := w.awaitWritable(w.nodes[0], time.Minute); next == "" {
-			w.withLock(func() { w.fail("it is not failed over") })
+			w.withLock(func() { w.fail("the primary was not failed over") })
 		}
 	})
 }
 
-// TestWritableReplicaResumesReceivingAfterFailover: it was opened by mistake, and is no rival.
+// TestWritableReplicaResumesReceivingAfterFailover has a replica that was made writable by mistake. It must not be
+// taken for a second primary.
 func TestWritableReplicaResumesReceivingAfterFailover(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		db3 := w.nodes[2]
-		w.withLock(func() { w.skipInvariants, db3.writable = true, true; w.nodes[0].killHost(time.Hour) })
+		w.withLock(func() {
+			w.skipInvariants = true
+			db3.writable = true
+			w.nodes[0].killHost(time.Hour)
+		})
 		time.Sleep(30 * time.Second)
 		w.withLock(func() {
 			if w.record.Node != "db2" || db3.receiverStopped {
@@ -230,11 +223,15 @@ func TestWritableReplicaResumesReceivingAfterFailover(t *testing.T) {
 	})
 }
 
-// TestReplicaWithAFullDiskRestartsItsThreads: threads that it has stopped itself are not taken for an operator's.
+// TestReplicaWithAFullDiskRestartsItsThreads checks that threads which a failed repoint has stopped are not mistaken
+// for threads that an operator has stopped.
 func TestReplicaWithAFullDiskRestartsItsThreads(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		db3 := w.nodes[2]
-		w.withLock(func() { db3.repointDiskFull = activeFor(20 * time.Second); w.nodes[0].killHost(time.Hour) })
+		w.withLock(func() {
+			db3.repointDiskFull = activeFor(20 * time.Second)
+			w.nodes[0].killHost(time.Hour)
+		})
 		time.Sleep(25 * time.Second)
 		w.withLock(func() {
 			if db3.replicationStopped || db3.receiverStopped {
@@ -244,17 +241,18 @@ func TestReplicaWithAFullDiskRestartsItsThreads(t *testing.T) {
 	})
 }
 
-// TestCandidatePartitionedDuringPromotionRejoins: it has stopped replicating by then, and goes on once it is failed over.
+// TestCandidatePartitionedDuringPromotionRejoins partitions the new primary after it has stopped replication. It must
+// replicate again once it has been failed over.
 func TestCandidatePartitionedDuringPromotionRejoins(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		db2 := w.nodes[1]
 		w.withLock(func() {
-			w.nodes[2].conditions = []state.Condition{{ID: state.NotCandidate}} // so that its source is the primary again
+			w.nodes[2].conditions = []state.Condition{{ID: state.NotCandidate}} // so that db1 is promoted again
 			w.faultAtStep = func(n *node) injectedFault {
 				if n != db2 || !n.replicationStopped || !n.partitioned.IsZero() {
 					return injectedFault{}
 				}
-				return injectedFault{name: "is severed", apply: func(*world, *node) { db2.partitioned = activeFor(time.Minute) }, lost: true}
+				return injectedFault{name: "is partitioned", apply: func(*world, *node) { db2.partitioned = activeFor(time.Minute) }, lost: true}
 			}
 		})
 		w.goroutines.Go(func() { _, _ = w.switchover(model.SwitchoverRequest{To: "db2"}) })
@@ -265,7 +263,7 @@ func TestCandidatePartitionedDuringPromotionRejoins(t *testing.T) {
 	})
 }
 
-// TestPrimaryWithALeaseRestoresItsReadOnlyStart, whoever has ended that meanwhile.
+// TestPrimaryWithALeaseRestoresItsReadOnlyStart removes the read-only start behind the sidecar's back.
 func TestPrimaryWithALeaseRestoresItsReadOnlyStart(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		w.withLock(func() { w.nodes[0].startsReadOnly = false })
@@ -275,7 +273,7 @@ func TestPrimaryWithALeaseRestoresItsReadOnlyStart(t *testing.T) {
 	})
 }
 
-// TestLeaseIsReleasedWhenFailoverIsDisabled with the policy: a lack of majority closes nothing then.
+// TestLeaseIsReleasedWhenFailoverIsDisabled checks that the primary then stays writable without a quorum.
 func TestLeaseIsReleasedWhenFailoverIsDisabled(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		w.withLock(func() { w.failoverAfter = 0 })
@@ -284,65 +282,69 @@ func TestLeaseIsReleasedWhenFailoverIsDisabled(t *testing.T) {
 		time.Sleep(time.Minute)
 		w.withLock(func() {
 			if db1 := w.nodes[0]; !db1.writable || db1.startsReadOnly || w.record.Lease != nil {
-				w.fail("open %t, starts closed %t, lease %v", db1.writable, db1.startsReadOnly, w.record.Lease)
+				w.fail("writable %t, starts read-only %t, lease %v", db1.writable, db1.startsReadOnly, w.record.Lease)
 			}
 		})
 	})
 }
 
-// TestOperatorMakesPrimaryWritableWithoutQuorum: an operator's word holds against the lease, until a majority is back.
+// TestOperatorMakesPrimaryWritableWithoutQuorum checks that the operator's command overrides the lease until a quorum
+// returns.
 func TestOperatorMakesPrimaryWritableWithoutQuorum(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		db1 := w.nodes[0]
-		w.withLock(func() { w.nodes[1].killHost(time.Minute); w.nodes[2].killHost(time.Minute) })
+		w.withLock(func() {
+			w.nodes[1].killHost(time.Minute)
+			w.nodes[2].killHost(time.Minute)
+		})
 		time.Sleep(testFailoverAfter)
-		if k := w.reconcilerOf("db1"); !(state.State{Conditions: k.Conditions()}).Has(state.Fenced) || k.SetWritable(w.ctx, false) == nil || k.SetWritable(w.ctx, true) != nil {
-			t.Fatalf("it says %v", k.Conditions())
+		if reconciler := w.reconcilerOf("db1"); !(state.State{Conditions: reconciler.Conditions()}).Has(state.Fenced) || reconciler.SetWritable(w.ctx, false) == nil || reconciler.SetWritable(w.ctx, true) != nil {
+			t.Fatalf("db1 reports %v", reconciler.Conditions())
 		}
 		for range 70 {
 			time.Sleep(time.Second)
 			w.withLock(func() {
 				if !db1.writable {
-					w.fail("it is closed")
+					w.fail("db1 is read-only")
 				}
 			})
 		}
 		w.withLock(func() { db1.partitioned = activeFor(time.Minute) })
 		if next, _ := w.awaitWritable(db1, time.Minute); next == "" {
-			t.Error("it is not failed over")
+			t.Error("the primary was not failed over")
 		}
 	})
 }
 
-// TestFailoverAfterRemovingALostMajority: once an operator has removed them, one that is left takes over, though
-// no majority of the lease's members will ever answer; and not before.
+// TestFailoverAfterRemovingALostMajority checks that a surviving node is promoted only after an operator has removed
+// the lost nodes, although a majority of the lease's members will never respond.
 func TestFailoverAfterRemovingALostMajority(t *testing.T) {
 	for _, nodes := range []int{3, 5, 7} {
 		withFailover(t, worldOptions{nodes: nodes}, func(w *world) {
-			lost, left := w.nodes[:nodes/2+1], w.nodes[nodes-1].name
+			lost, survivor := w.nodes[:nodes/2+1], w.nodes[nodes-1].name
 			w.withLock(func() {
 				for _, n := range lost {
 					n.killHost(time.Hour)
 				}
 			})
-			order := model.SwitchoverRequest{By: "ann"}
+			request := model.SwitchoverRequest{By: "ann"}
 			if next, _ := w.awaitWritable(nil, time.Minute); next != "" {
-				t.Fatalf("of %d, %s is opened without a majority", nodes, next)
+				t.Fatalf("%d nodes: %s is writable without a quorum", nodes, next)
 			}
-			if _, err := w.reconcilerOf(left).FailOver(w.ctx, order); err == nil {
-				t.Fatalf("of %d, a minority is let take over", nodes)
+			if _, err := w.reconcilerOf(survivor).FailOver(w.ctx, request); err == nil {
+				t.Fatalf("%d nodes: a minority has failed over", nodes)
 			}
 			w.withLock(func() {
 				for _, n := range lost {
 					n.removed = true
 				}
 			})
-			if _, err := w.reconcilerOf(left).FailOver(w.ctx, order); err != nil {
-				t.Errorf("of %d: %v", nodes, err)
+			if _, err := w.reconcilerOf(survivor).FailOver(w.ctx, request); err != nil {
+				t.Errorf("%d nodes: %v", nodes, err)
 			}
 			time.Sleep(time.Minute)
 			if next, _ := w.awaitWritable(nil, time.Second); next == "" {
-				t.Errorf("of %d, none stays open", nodes)
+				t.Errorf("%d nodes: no server stays writable", nodes)
 			}
 			w.withLock(func() {
 				if leased := w.record.Lease != nil; leased != (len(w.members()) >= minLeaseMembers) {
@@ -353,87 +355,77 @@ func TestFailoverAfterRemovingALostMajority(t *testing.T) {
 	}
 }
 
-// nodeFaults are what befalls a node for a while.
-func nodeFaults(w *world, n *node, d time.Duration) []injectedFault {
-	of := func(what string, do func()) injectedFault {
-		return injectedFault{name: fmt.Sprint(n.name, " ", what, " for ", d), apply: func(*world, *node) { do() }}
-	}
-	// A node whose two holders are both out is not fenced: the others see that only after a while.
-	spare := func(i int, do func()) func() {
-		return func() {
-			if n.sidecar != nil && (holderProcess{node: n}).StandbyRunning() && !n.frozen[i].active() {
-				do()
-			}
-		}
-	}
-	return []injectedFault{
-		of("loses its server", func() { n.killServer(d) }), of("dies", func() { n.killHost(d) }),
-		of("is severed", func() { n.partitioned = activeFor(d) }), of("is mute", func() { n.repliesLost = activeFor(d) }),
-		of("loses its peers", func() { n.peersCutUntil = time.Now().Add(d) }), of("sleeps", func() { n.suspended = activeFor(d) }),
-		of("hangs", func() { n.hung = activeFor(d) }), of("cannot be closed", func() { n.readOnlyBlocked = activeFor(d) }),
-		of("applies nothing", func() { n.applierStalled = activeFor(d) }), of("receives nothing", func() { n.receiverStalledUntil = time.Now().Add(d) }),
-		of("loses its sidecar", spare(1, func() { n.killSidecar(d) })), of("has its sidecar frozen", spare(1, func() { n.frozen[0] = activeFor(d) })),
-		of("loses its standby", spare(0, func() { n.killStandby(d) })), of("has its standby frozen", spare(0, func() { n.frozen[1] = activeFor(d) })),
-		of("sees an election", func() { w.nodes[0].leaderless = activeFor(d) }),
-	}
-}
-
-// TestFailoversSurviveRandomFaults: whatever comes at whichever step, and with switches in between, never are two
-// servers open, or with semi-sync one that lacks an acknowledged row; and the cluster is whole afterwards.
+// TestFailoversSurviveRandomFaults injects random faults during failovers and switchovers. Two servers must never be
+// writable at once, with semi-sync no writable server may lack an acknowledged row, and the cluster must recover.
 func TestFailoversSurviveRandomFaults(t *testing.T) {
 	first, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
+	worlds := []worldOptions{{}, {semiSync: true}, {nodes: 5}, {semiSync: true, nodes: 5, requiredAcks: 2}}
 	failovers := 0
+
 	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
-		// One is for the steps of the sidecars, which have the world's lock, and one for the test's own.
-		random, pace := rand.New(rand.NewPCG(uint64(seed), 1)), rand.New(rand.NewPCG(uint64(seed), 2))
-		is := []worldOptions{{}, {semiSync: true}, {nodes: 5}, {semiSync: true, nodes: 5, requiredAcks: 2}}[seed%4]
-		withFailover(t, is, func(w *world) {
-			blow := func(n *node) injectedFault {
-				all := nodeFaults(w, n, time.Duration(1+random.IntN(30))*time.Second)
-				return all[random.IntN(len(all))]
-			}
-			strike := func(m injectedFault) { w.trace = append(w.trace, strings.ToUpper(m.name)); m.apply(w, nil) }
+		random := rand.New(rand.NewPCG(uint64(seed), 1))
+		pace := rand.New(rand.NewPCG(uint64(seed), 2))
+		withFailover(t, worlds[seed%4], func(w *world) {
 			for range 4 {
-				w.withLock(func() {
-					w.faultAtStep = func(*node) injectedFault {
-						switch dice := random.IntN(300); {
-						case !w.record.ChangeInProgress() || dice > 5:
-							return injectedFault{}
-						case dice < 4:
-							return switchoverFaults()[dice]
-						}
-						return blow(w.nodes[random.IntN(len(w.nodes))])
-					}
-				})
-				if pace.IntN(4) == 0 {
-					w.goroutines.Go(func() { _, _ = w.switchover(model.SwitchoverRequest{}) })
-					time.Sleep(time.Duration(pace.IntN(1200)) * time.Millisecond)
-				}
-				for i := range 3 {
-					w.withLock(func() {
-						n := w.nodeNamed(w.record.Node)
-						if i == 0 {
-							strike(nodeFaults(w, n, 25*time.Second)[random.IntN(7)])
-						} else if n = []*node{n, w.nodes[random.IntN(len(w.nodes))]}[random.IntN(2)]; random.IntN(2) == 0 {
-							strike(blow(n))
-						}
-					})
-					time.Sleep(time.Duration(pace.IntN(9000)) * time.Millisecond)
-				}
-				time.Sleep(testFailoverAfter)
-				w.awaitHealthy()
+				simulateFailoverRound(w, random, pace)
 			}
-			if w.withLock(func() { failovers += w.failovers }); t.Failed() {
+			w.withLock(func() { failovers += w.failovers })
+			if t.Failed() {
 				t.Logf("RESILVER_SEED=%d", seed)
 			}
 		})
 	}
-	if t.Logf("%d failovers in %d rounds", failovers, 4**seeds); failovers < *seeds/2 {
-		t.Error("too few")
+
+	t.Logf("%d failovers in %d rounds", failovers, 4**seeds)
+	if failovers < *seeds/2 {
+		t.Error("too few failovers")
 	}
 }
 
-// TestFencedWhileReleasingTheLease must not pass for an operator's read_only=ON.
+// simulateFailoverRound makes the primary fail, sometimes during a switchover, adds random faults, and waits for the
+// cluster to recover. It uses random under the world's lock, and pace only in the calling goroutine.
+func simulateFailoverRound(w *world, random, pace *rand.Rand) {
+	anyNode := func() *node { return w.nodes[random.IntN(len(w.nodes))] }
+	anyFault := func(n *node) injectedFault {
+		all := nodeFaults(w, n, time.Duration(1+random.IntN(30))*time.Second)
+		return all[random.IntN(len(all))]
+	}
+
+	w.withLock(func() {
+		w.faultAtStep = func(*node) injectedFault {
+			switch dice := random.IntN(300); {
+			case !w.record.ChangeInProgress() || dice > 5:
+				return injectedFault{}
+			case dice < 4:
+				return switchoverFaults()[dice]
+			}
+			return anyFault(anyNode())
+		}
+	})
+	if pace.IntN(4) == 0 {
+		w.goroutines.Go(func() { _, _ = w.switchover(model.SwitchoverRequest{}) })
+		time.Sleep(time.Duration(pace.IntN(1200)) * time.Millisecond)
+	}
+
+	w.withLock(func() { w.applyFault(primaryFailure(w, random)) })
+	time.Sleep(time.Duration(pace.IntN(9000)) * time.Millisecond)
+
+	for range 2 {
+		w.withLock(func() {
+			targets := []*node{w.nodeNamed(w.record.Node), anyNode()}
+			target := targets[random.IntN(2)]
+			if random.IntN(2) == 0 {
+				w.applyFault(anyFault(target))
+			}
+		})
+		time.Sleep(time.Duration(pace.IntN(9000)) * time.Millisecond)
+	}
+
+	time.Sleep(testFailoverAfter)
+	w.awaitHealthy()
+}
+
+// TestFencedWhileReleasingTheLease checks that the fencing is not mistaken for an operator's read_only=ON.
 func TestFencedWhileReleasingTheLease(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		db1 := w.nodes[0]

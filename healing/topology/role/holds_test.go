@@ -33,7 +33,7 @@ type heldThreads struct {
 
 func (n *node) isRepairing() bool { return n.repairedBy != nil && n.repairedBy == n.sidecar }
 
-// newThreadOwner is called under the world's lock.
+// newThreadOwner returns the real owner of the replication threads. The caller holds the world's lock.
 func (s *sidecar) newThreadOwner() *threads.Owner {
 	return threads.New(threads.Options{
 		Server:  s,
@@ -56,7 +56,7 @@ func (s *sidecar) Load() (threads.Records, error) { return s.holdRecords, nil }
 
 func (s *sidecar) Save(records threads.Records) (err error) {
 	s.w.withLock(func() {
-		if s.stateDirFull || s.node.sidecar != s {
+		if s.stateDirFull || s.wasKilled() {
 			err = errLost
 			return
 		}
@@ -74,12 +74,13 @@ func (n *node) apply() {
 
 	n.rows = n.rows.with(n.received.without(n.received.without(n.stopAt)))
 	if n.rows.contains(n.stopAt) {
-		n.stopAt, n.applierStopped = nil, true
+		n.stopAt = nil
+		n.applierStopped = true
 		n.receiverStopped = n.receiverStopped || n.mariadb
 	}
 }
 
-// rowsFromSource returns what the source sends. MariaDB's stops at the UNTIL condition.
+// rowsFromSource returns the rows that the source sends. A MariaDB source stops at the replica's UNTIL condition.
 func (n *node) rowsFromSource() rows {
 	if n.mariadb && n.stopAt != nil {
 		return n.source.rows.without(n.source.rows.without(n.stopAt))
@@ -87,14 +88,16 @@ func (n *node) rowsFromSource() rows {
 	return n.source.rows
 }
 
-// startReceiver is called when a statement other than a source change starts the receiver.
+// startReceiver starts the receiver for any statement other than a source change. It fails the test if a failover needs
+// the receiver to stay stopped.
 func (n *node) startReceiver() {
 	_, stoppedForFailover := n.holdRecords[threads.RoleChange]
 	failingOver := n.knownRecord.Stage() == state.StageLeaseExpiring
 	if stoppedForFailover && failingOver && n.source != nil && n.source.name == n.knownRecord.Node {
 		n.w.fail("%s starts the receiver that the failover has stopped", n.name)
 	}
-	n.receiverStopped, n.negotiated = false, n.semiSyncReplica
+	n.receiverStopped = false
+	n.negotiated = n.semiSyncReplica
 }
 
 func (s *sidecar) StopApplier(context.Context) error {
@@ -103,7 +106,8 @@ func (s *sidecar) StopApplier(context.Context) error {
 
 func (s *sidecar) ApplyUntil(ctx context.Context, _, position string, stall time.Duration) error {
 	err := s.simpleSQLStep("stops its applier", func() {
-		s.stopAt, s.applierStopped = nil, true
+		s.stopAt = nil
+		s.applierStopped = true
 		s.receiverStopped = s.receiverStopped || s.mariadb
 	})
 	if err == nil && ctx.Err() == nil {
@@ -112,7 +116,8 @@ func (s *sidecar) ApplyUntil(ctx context.Context, _, position string, stall time
 				s.beforeThreadStart()
 				s.startReceiver()
 			}
-			s.stopAt, s.applierStopped = parseRows(position), false
+			s.stopAt = parseRows(position)
+			s.applierStopped = false
 		})
 	}
 	if err != nil {
@@ -219,7 +224,8 @@ func (w *world) runHolder(n *node, holder threads.Holder) (preempted bool) {
 	return hold.Err() != nil
 }
 
-// awaitHealthyWithoutHolds also requires that every thread runs, and that no hold is left.
+// awaitHealthyWithoutHolds is awaitHealthy, and also requires that every replication thread runs and that no hold is
+// left.
 func (w *world) awaitHealthyWithoutHolds() {
 	w.awaitHealthy()
 	time.Sleep(testFailoverAfter)
@@ -252,7 +258,7 @@ func simulateHolder(w *world, holder threads.Holder, seed uint64) (preempted boo
 		primaryFailsAt, steps := random.IntN(30), 0
 		faultsAt := []int{random.IntN(60), random.IntN(120)}
 		w.faultAtStep = func(n *node) injectedFault {
-			if n != db2 || strings.HasPrefix(w.currentStep, "asks") || strings.HasPrefix(w.currentStep, "hears") {
+			if n != db2 || strings.HasPrefix(w.currentStep, "asks") || strings.HasPrefix(w.currentStep, "receives the reply") {
 				return injectedFault{}
 			}
 
@@ -285,17 +291,17 @@ func TestHoldsSimulation(t *testing.T) {
 
 	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
 		holder := holders[seed%len(holders)]
-		is := settings[seed%len(settings)]
-		is.mariadb = seed/len(holders)%2 == 1
-		is.seed = uint64(seed)
+		opts := settings[seed%len(settings)]
+		opts.mariadb = seed/len(holders)%2 == 1
+		opts.seed = uint64(seed)
 
-		withFailover(t, is, func(w *world) {
-			if simulateHolder(w, holder, is.seed) {
+		withFailover(t, opts, func(w *world) {
+			if simulateHolder(w, holder, opts.seed) {
 				preemptions++
 			}
 			w.withLock(func() { failovers += w.failovers })
 			if w.t.Failed() {
-				w.t.Logf("RESILVER_SEED=%d: %s, %+v", seed, holder, is)
+				w.t.Logf("RESILVER_SEED=%d: %s, %+v", seed, holder, opts)
 			}
 		})
 	}
@@ -316,7 +322,10 @@ func TestFailoverPreemptsHolds(t *testing.T) {
 					preempted := make(chan bool, 1)
 					w.goroutines.Go(func() { preempted <- w.runHolder(db2, holder) })
 					time.Sleep(time.Second)
-					w.withLock(func() { db2.stateDirFull = true; db1.killHost(time.Minute) })
+					w.withLock(func() {
+						db2.stateDirFull = true
+						db1.killHost(time.Minute)
+					})
 
 					next, took := w.awaitWritable(db1, time.Minute)
 					if !<-preempted || next != "db2" || took > testFailoverAfter+time.Second {
@@ -333,12 +342,13 @@ func TestFailoverPreemptsHolds(t *testing.T) {
 
 // An earlier release recorded in role.json that it had stopped the threads.
 func TestThreadsStoppedByAnEarlierReleaseAreRestarted(t *testing.T) {
-	for text, halted := range map[string]bool{`{"stopped": true, "applied": true}`: true, `{"reconnecting": true}`: false} {
+	for text, bothStopped := range map[string]bool{`{"stopped": true, "applied": true}`: true, `{"reconnecting": true}`: false} {
 		withFailover(t, worldOptions{}, func(w *world) {
 			db2 := w.nodes[1]
 			w.withLock(func() {
 				db2.killSidecar(time.Second)
-				db2.receiverStopped, db2.replicationStopped = true, halted
+				db2.receiverStopped = true
+				db2.replicationStopped = bothStopped
 				if err := json.Unmarshal([]byte(text), &db2.savedState); err != nil {
 					w.fail("%v", err)
 				}
@@ -349,8 +359,8 @@ func TestThreadsStoppedByAnEarlierReleaseAreRestarted(t *testing.T) {
 }
 
 // Repoint takes the hold that package replication takes.
-func (s *sidecar) Repoint(ctx context.Context, primary string, how model.RepointOptions) error {
-	err := s.threads.Force(ctx, threads.Repoint, func(context.Context) error { return s.changeSource(primary, how) })
+func (s *sidecar) Repoint(ctx context.Context, primary string, opts model.RepointOptions) error {
+	err := s.threads.Force(ctx, threads.Repoint, func(context.Context) error { return s.changeSource(primary, opts) })
 	if errors.Is(err, threads.ErrHeld) {
 		return errors.Join(model.ErrCausePersists, err)
 	}

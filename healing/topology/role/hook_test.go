@@ -15,39 +15,42 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestHookRunsOncePerRoleChange, once, and again where it has failed, or the primary's server was started anew.
+// TestHookRunsOncePerRoleChange also checks that the hook runs again after it has failed, and after the primary's
+// mysqld has restarted.
 func TestHookRunsOncePerRoleChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		var told []state.Role
+		var roles []state.Role
 		var fails error
-		p := &Hook{SaveState: func(HookState) {}, TriggerProbe: func() {}, Logger: slog.New(slog.DiscardHandler), Exec: func(_ context.Context, is HookState) error {
+		hook := &Hook{SaveState: func(HookState) {}, TriggerProbe: func() {}, Logger: slog.New(slog.DiscardHandler), Exec: func(_ context.Context, hookState HookState) error {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, is.Role)
+			roles = append(roles, hookState.Role)
 			return fails
 		}}
-		go func() { _ = p.Run(t.Context()) }()
+		go func() { _ = hook.Run(t.Context()) }()
 		started := time.Now()
 		for i, c := range []struct {
-			primary      string
-			leads, fails bool
-			restarted    bool
-			told         []state.Role
-			says         state.ID
+			primary         string
+			writable, fails bool
+			restarted       bool
+			roles           []state.Role
+			reported        state.ID
 		}{
-			{primary: "db2"}, // it never was the primary
-			{primary: "db1"}, // nor is it open yet
-			{primary: "db1", leads: true, told: []state.Role{state.RolePrimary}, says: state.OnRoleRan},
-			{primary: "db1", says: state.OnRoleRan}, // a switch that is given up
-			{primary: "db1", leads: true, says: state.OnRoleRan},
-			{primary: "db1", leads: true, restarted: true, told: []state.Role{state.RolePrimary}, says: state.OnRoleRan},
-			{primary: "db2", fails: true, told: []state.Role{state.RoleReplica, state.RoleReplica}, says: state.OnRoleFailed},
-			{primary: "db2", told: []state.Role{state.RoleReplica}, says: state.OnRoleRan},
-			{primary: "db3", says: state.OnRoleRan},
+			{primary: "db2"}, // db1 has never been the primary
+			{primary: "db1"}, // db1 is not writable yet
+			{primary: "db1", writable: true, roles: []state.Role{state.RolePrimary}, reported: state.OnRoleRan},
+			{primary: "db1", reported: state.OnRoleRan}, // a switchover that is later aborted
+			{primary: "db1", writable: true, reported: state.OnRoleRan},
+			{primary: "db1", writable: true, restarted: true, roles: []state.Role{state.RolePrimary}, reported: state.OnRoleRan},
+			{primary: "db2", fails: true, roles: []state.Role{state.RoleReplica, state.RoleReplica}, reported: state.OnRoleFailed},
+			{primary: "db2", roles: []state.Role{state.RoleReplica}, reported: state.OnRoleRan},
+			{primary: "db3", reported: state.OnRoleRan},
 		} {
 			mu.Lock()
-			if told, fails = nil, nil; c.fails {
+			roles = nil
+			fails = nil
+			if c.fails {
 				fails = errors.New("no DNS")
 			}
 			mu.Unlock()
@@ -55,12 +58,12 @@ func TestHookRunsOncePerRoleChange(t *testing.T) {
 				started = time.Now()
 			}
 			for range 10 {
-				p.Notify(HookInput{Node: "db1", Record: &state.PrimaryRecord{Node: c.primary}, WritablePrimary: c.leads, Started: started})
+				hook.Notify(HookInput{Node: "db1", Record: &state.PrimaryRecord{Node: c.primary}, WritablePrimary: c.writable, Started: started})
 				time.Sleep(time.Second)
 			}
 			synctest.Wait()
-			if says := (state.State{Conditions: p.Conditions()}); !slices.Equal(told, c.told) || says.Has(c.says) != (c.says != "") {
-				t.Errorf("%d: told %v, says %+v", i, told, says.Conditions)
+			if reported := (state.State{Conditions: hook.Conditions()}); !slices.Equal(roles, c.roles) || reported.Has(c.reported) != (c.reported != "") {
+				t.Errorf("%d: the hook ran for %v, and reports %+v", i, roles, reported.Conditions)
 			}
 		}
 	})

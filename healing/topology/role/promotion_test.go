@@ -10,23 +10,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// awaitNewPrimaryCommit waits until a client's commit is acknowledged by another primary than db1.
-func (w *world) awaitNewPrimaryCommit(within time.Duration) (primary string) {
-	for began := time.Now(); time.Since(began) < within && primary == ""; time.Sleep(100 * time.Millisecond) {
-		w.withLock(func() {
-			if n := len(w.acknowledged); n > 0 && w.acknowledged[n-1].writer != "db1" {
-				primary = w.acknowledged[n-1].writer
-			}
-		})
-	}
-	return primary
-}
-
-// failoverBlocker is what a node says of a failover that waits.
-func (w *world) failoverBlocker(name string) state.Condition {
-	return state.State{Conditions: w.reconcilerOf(name).Conditions()}.Get(state.FailoverBlocked)
-}
-
+// forBothEngines runs a test on MySQL and on MariaDB, with semi-sync and automatic failover.
 func forBothEngines(t *testing.T, test func(w *world)) {
 	t.Helper()
 	for _, mariadb := range []bool{false, true} {
@@ -41,8 +25,8 @@ func forBothEngines(t *testing.T, test func(w *world)) {
 	}
 }
 
-// TestIneligibleReplicaAcknowledgesAfterFailover: db2 would be promoted if it were well. Its receiver is repointed, and
-// what was wrong with its applier stays as it is.
+// TestIneligibleReplicaAcknowledgesAfterFailover has a fault that keeps db2 from being promoted. Its receiver must be
+// repointed, and its applier left as it is.
 func TestIneligibleReplicaAcknowledgesAfterFailover(t *testing.T) {
 	for name, fault := range map[string]func(*node){
 		"a stopped applier":  func(n *node) { n.applierStopped = true },
@@ -53,7 +37,10 @@ func TestIneligibleReplicaAcknowledgesAfterFailover(t *testing.T) {
 	} {
 		forBothEngines(t, func(w *world) {
 			db2, stopped := w.nodes[1], false
-			w.withLock(func() { fault(db2); stopped = db2.applierStopped })
+			w.withLock(func() {
+				fault(db2)
+				stopped = db2.applierStopped
+			})
 			time.Sleep(3 * time.Second)
 			w.withLock(func() { w.nodes[0].killHost(time.Hour) })
 
@@ -67,14 +54,17 @@ func TestIneligibleReplicaAcknowledgesAfterFailover(t *testing.T) {
 	}
 }
 
-// TestFailoverPreservesARelayLogWithTheOnlyCopy of acknowledged rows: the failover waits, names a command, and nothing that
-// it has done meanwhile makes that command discard them. The world checks every open server for them.
+// TestFailoverPreservesARelayLogWithTheOnlyCopy checks that the failover waits and names a command, and that it has
+// done nothing that makes this command discard acknowledged rows. The simulation checks every writable server for those
+// rows.
 func TestFailoverPreservesARelayLogWithTheOnlyCopy(t *testing.T) {
 	for _, stopsAt := range []time.Duration{-5 * time.Second, testFailoverAfter - 2500*time.Millisecond} {
 		forBothEngines(t, func(w *world) {
 			db2, db3 := w.nodes[1], w.nodes[2]
 			w.withLock(func() {
-				db2.applierStalled, db2.applierStopped, db3.receiverStalledUntil = activeFor(20*time.Second), stopsAt < 0, time.Now().Add(testFailoverAfter)
+				db2.applierStalled = activeFor(20 * time.Second)
+				db2.applierStopped = stopsAt < 0
+				db3.receiverStalledUntil = time.Now().Add(testFailoverAfter)
 			})
 			time.Sleep(5 * time.Second)
 			w.withLock(func() { w.nodes[0].killHost(time.Hour) })
@@ -95,7 +85,10 @@ func TestFailoverPreservesARelayLogWithTheOnlyCopy(t *testing.T) {
 			if discards {
 				return
 			}
-			w.withLock(func() { db2.beforeThreadStart(); db2.applierStopped = false })
+			w.withLock(func() {
+				db2.beforeThreadStart()
+				db2.applierStopped = false
+			})
 			if w.awaitNewPrimaryCommit(testFailoverAfter) == "" {
 				w.withLock(func() { w.fail("the command does not help") })
 			}
@@ -103,11 +96,13 @@ func TestFailoverPreservesARelayLogWithTheOnlyCopy(t *testing.T) {
 	}
 }
 
-// TestFailoverWaitsForAStalledReplicaWithTheOnlyCopy: the failover says whom it waits for, and --lose goes on without.
+// TestFailoverWaitsForAStalledReplicaWithTheOnlyCopy checks that the failover names that replica, and that --lose
+// continues without it.
 func TestFailoverWaitsForAStalledReplicaWithTheOnlyCopy(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		w.withLock(func() {
-			w.nodes[1].applierStalled, w.nodes[2].receiverStalledUntil = activeFor(time.Hour), time.Now().Add(testFailoverAfter)
+			w.nodes[1].applierStalled = activeFor(time.Hour)
+			w.nodes[2].receiverStalledUntil = time.Now().Add(testFailoverAfter)
 		})
 		time.Sleep(3 * time.Second)
 		w.withLock(func() { w.nodes[0].killHost(time.Hour) })
@@ -115,18 +110,19 @@ func TestFailoverWaitsForAStalledReplicaWithTheOnlyCopy(t *testing.T) {
 		if c := w.failoverBlocker("db3"); !strings.HasPrefix(c.Object, "db2") || !strings.Contains(c.CustomHint, "--lose") {
 			t.Fatalf("db3 says %+v", c)
 		}
-		out, err := w.reconcilerOf("db3").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
-		if err != nil || out.To != "db3" || out.Failover.MissingGTIDs == "" {
-			t.Errorf("%+v, %v", out, err)
+		result, err := w.reconcilerOf("db3").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
+		if err != nil || result.To != "db3" || result.Failover.MissingGTIDs == "" {
+			t.Errorf("%+v, %v", result, err)
 		}
 	})
 }
 
-// TestLoseWaitsForTheOnlyCandidate: a long transaction on every replica is no reason to refuse them all.
+// TestLoseWaitsForTheOnlyCandidate checks that a long transaction on every replica does not make them all ineligible.
 func TestLoseWaitsForTheOnlyCandidate(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		w.withLock(func() {
-			w.nodes[1].applierStalled, w.nodes[2].applierStalled = activeFor(5*testFailoverAfter), activeFor(5*testFailoverAfter)
+			w.nodes[1].applierStalled = activeFor(5 * testFailoverAfter)
+			w.nodes[2].applierStalled = activeFor(5 * testFailoverAfter)
 		})
 		time.Sleep(3 * time.Second)
 		w.withLock(func() { w.nodes[0].killHost(time.Hour) })
@@ -134,22 +130,23 @@ func TestLoseWaitsForTheOnlyCandidate(t *testing.T) {
 		if c := w.failoverBlocker("db3"); c.ID == "" || strings.Contains(c.CustomHint, "--lose") {
 			t.Errorf("db3 says %+v", c)
 		}
-		out, err := w.reconcilerOf("db3").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
-		if err != nil || out.WriteDowntimeSeconds == nil || out.Failover.MissingGTIDs != "" {
-			t.Errorf("%+v, %v", out, err)
+		result, err := w.reconcilerOf("db3").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
+		if err != nil || result.WriteDowntimeSeconds == nil || result.Failover.MissingGTIDs != "" {
+			t.Errorf("%+v, %v", result, err)
 		}
 	})
 }
 
-// TestForeignGTIDFromThePrimaryIsNotErrant, as when a binary log is replayed on the primary. It is not errant on
-// the one replica that has received it.
+// TestForeignGTIDFromThePrimaryIsNotErrant replays a foreign GTID on the primary, as from a binary log. Only one
+// replica receives it before the primary dies.
 func TestForeignGTIDFromThePrimaryIsNotErrant(t *testing.T) {
 	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		w.withLock(func() {
 			db1, db2, db3 := w.nodes[0], w.nodes[1], w.nodes[2]
 			replayed := rows{{"elsewhere", 800000, 800000}}
 			db3.received = db3.received.with(db1.rows)
-			db1.rows, w.acknowledged = db1.rows.with(replayed), w.acknowledged.with(replayed)
+			db1.rows = db1.rows.with(replayed)
+			w.acknowledged = w.acknowledged.with(replayed)
 			db2.received = db2.received.with(db1.rows)
 			db1.killHost(time.Hour)
 		})
@@ -165,7 +162,7 @@ func TestErrantDataOnAllReplicasNeedsAnOverride(t *testing.T) {
 			for i, n := range w.nodes[1:] {
 				n.rows = n.rows.with(rows{{n.name, 900000 + 10*i, 900001 + 10*i}})
 			}
-			w.nodes[1].receiverStalledUntil = time.Now().Add(5 * time.Second) // so that it has to fetch from db3, which it must not
+			w.nodes[1].receiverStalledUntil = time.Now().Add(5 * time.Second) // db2 would have to fetch from db3, which is not allowed
 		})
 		time.Sleep(2 * time.Second)
 		w.withLock(func() { w.nodes[0].killHost(time.Hour) })
@@ -174,13 +171,13 @@ func TestErrantDataOnAllReplicasNeedsAnOverride(t *testing.T) {
 			t.Fatalf("the fix is: %s", fix)
 		}
 
-		order := model.SwitchoverRequest{By: "ann", To: "db2", Override: []string{"own-transactions"}}
-		if out, err := w.reconcilerOf("db2").FailOver(w.ctx, order); err != nil || len(model.Failing(out.Guards)) == 0 {
-			t.Fatalf("db2 is promoted without acknowledged rows: %+v, %v", out, err)
+		request := model.SwitchoverRequest{By: "ann", To: "db2", Override: []string{"own-transactions"}}
+		if result, err := w.reconcilerOf("db2").FailOver(w.ctx, request); err != nil || len(model.Failing(result.Guards)) == 0 {
+			t.Fatalf("db2 is promoted without acknowledged rows: %+v, %v", result, err)
 		}
-		order.To = "db3"
-		if out, err := w.reconcilerOf("db2").FailOver(w.ctx, order); err != nil || w.awaitNewPrimaryCommit(testFailoverAfter) != "db3" {
-			t.Errorf("%+v, %v", out, err)
+		request.To = "db3"
+		if result, err := w.reconcilerOf("db2").FailOver(w.ctx, request); err != nil || w.awaitNewPrimaryCommit(testFailoverAfter) != "db3" {
+			t.Errorf("%+v, %v", result, err)
 		}
 	})
 }
@@ -188,7 +185,8 @@ func TestErrantDataOnAllReplicasNeedsAnOverride(t *testing.T) {
 func TestEventSchedulerStartsAfterAFailover(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		w.withLock(func() {
-			w.nodes[1].schedulerOn, w.nodes[2].schedulerOn = false, false
+			w.nodes[1].schedulerOn = false
+			w.nodes[2].schedulerOn = false
 			w.nodes[0].killHost(time.Minute)
 		})
 		primary := w.awaitHealthy()
@@ -204,7 +202,8 @@ func TestStoppedEventsAreReported(t *testing.T) {
 	withFailover(t, worldOptions{}, func(w *world) {
 		w.withLock(func() {
 			for _, n := range w.nodes[1:] {
-				n.schedulerOn, n.lacksSuper = false, true
+				n.schedulerOn = false
+				n.lacksSuper = true
 			}
 			w.nodes[0].killHost(time.Minute)
 		})
@@ -223,7 +222,8 @@ func TestStoppedEventsAreReported(t *testing.T) {
 	})
 }
 
-// TestBackupLockAbortsASwitchover: at whichever step before the record a backup begins, db1 stays the primary.
+// TestBackupLockAbortsASwitchover starts a backup on the candidate after db1 was set read-only. db1 must stay the
+// primary.
 func TestBackupLockAbortsASwitchover(t *testing.T) {
 	withSwitchoverWorld(t, true, true, func(t *testing.T, w *world) {
 		db1, db2 := w.nodes[0], w.nodes[1]
@@ -242,13 +242,13 @@ func TestBackupLockAbortsASwitchover(t *testing.T) {
 	})
 }
 
-// TestReadinessPredictsTheFailover: commits resume automatically if and only if it said so, and on a
-// node that it named.
+// TestReadinessPredictsTheFailover checks that commits resume automatically if and only if the forecast was "ready",
+// and on a node that it named.
 func TestReadinessPredictsTheFailover(t *testing.T) {
 	for name, c := range map[string]struct {
 		before     func(w *world, db2, db3 *node)
 		candidates []string
-		says       string
+		wantReason string
 	}{
 		"healthy":           {func(*world, *node, *node) {}, []string{"db2", "db3"}, ""},
 		"a priority":        {func(_ *world, _, db3 *node) { db3.priority = 1; db3.killSidecar(time.Second) }, []string{"db3"}, ""},
@@ -256,7 +256,8 @@ func TestReadinessPredictsTheFailover(t *testing.T) {
 		"a lock":            {func(_ *world, db2, _ *node) { db2.lock = model.BackupLock }, []string{"db3"}, ""},
 		"two locks":         {func(_ *world, db2, db3 *node) { db2.lock, db3.lock = model.BackupLock, model.BackupLock }, nil, "holds a lock"},
 		"errant data on both": {func(_ *world, db2, db3 *node) {
-			db2.rows, db3.rows = db2.rows.with(rows{{"db2", 900000, 900000}}), db3.rows.with(rows{{"db3", 900009, 900009}})
+			db2.rows = db2.rows.with(rows{{"db2", 900000, 900000}})
+			db3.rows = db3.rows.with(rows{{"db3", 900009, 900009}})
 		}, nil, "errant"},
 		"a pause":                             {func(w *world, _, _ *node) { w.pauses = []model.Pause{{By: "ann"}} }, nil, "paused"},
 		"a dead sidecar":                      {func(_ *world, db2, _ *node) { db2.killSidecar(time.Hour) }, nil, "quorum"},
@@ -268,7 +269,7 @@ func TestReadinessPredictsTheFailover(t *testing.T) {
 			w.withLock(func() { c.before(w, w.nodes[1], w.nodes[2]) })
 			time.Sleep(5 * time.Second)
 			r, err := w.reconcilerOf("db1").Readiness(w.ctx)
-			if err != nil || r.Ready != (c.candidates != nil) || r.Lossless != r.Ready || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.says) || strings.Contains(r.Fix, "resilver switch") {
+			if err != nil || r.Ready != (c.candidates != nil) || r.Lossless != r.Ready || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.wantReason) || strings.Contains(r.Fix, "resilver switch") {
 				t.Fatalf("%s: %+v, %v", name, r, err)
 			}
 

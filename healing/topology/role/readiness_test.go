@@ -14,7 +14,7 @@ func TestFailedLoginsRankCandidatesButNeverBlock(t *testing.T) {
 	for name, c := range map[string]struct {
 		toDB2, toDB3 model.LoginOutcome
 		candidates   []string
-		says         string
+		wantReason   string
 	}{
 		"one is unreachable": {model.LoginUnreachable, model.LoginOK, []string{"db3"}, "db3 cannot connect to db2"},
 		"both refuse":        {model.LoginRefused, model.LoginRefused, nil, "refused the replication login"},
@@ -24,7 +24,7 @@ func TestFailedLoginsRankCandidatesButNeverBlock(t *testing.T) {
 			w.reconcilerOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": c.toDB2})
 			w.reconcilerOf("db2").SetLogins(map[string]model.LoginOutcome{"db3": c.toDB3})
 			r, err := w.reconcilerOf("db1").Readiness(w.ctx)
-			if err != nil || r.Ready != (c.candidates != nil) || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.says) {
+			if err != nil || r.Ready != (c.candidates != nil) || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.wantReason) {
 				t.Fatalf("%s: %+v, %v", name, r, err)
 			}
 
@@ -43,7 +43,7 @@ func TestUnreachableReplicaWithTheLastCommitsIsPromoted(t *testing.T) {
 		w.withLock(func() {
 			db3.receiverStalledUntil = time.Now().Add(5 * time.Second)
 			w.faultAtStep = func(n *node) injectedFault {
-				return injectedFault{lost: n == db3 && w.currentStep == "follows db2"}
+				return injectedFault{lost: n == db3 && w.currentStep == "repoints to db2"}
 			}
 		})
 		time.Sleep(2 * time.Second)

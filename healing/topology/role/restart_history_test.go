@@ -11,7 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// newRestoredPrimaryCheck is db1, promoted with db2:11-20 and restarted without them. db2 has them.
+// newRestoredPrimaryCheck returns the restart check of db1, which was promoted with db2:11-20 and has restarted without
+// those transactions. It also returns the status of db2, which has them.
 func newRestoredPrimaryCheck() (*restartCheck, *model.FailoverStatus) {
 	replica := &model.FailoverStatus{}
 	replica.Observation = state.Observation{Reachable: true, Flavor: "mysql", VersionNumber: 90704, ServerUUID: modeltest.UUID("db2"), Executed: modeltest.GTIDs("db1:1-10,db2:11-20")}
@@ -30,6 +31,7 @@ func newRestoredPrimaryCheck() (*restartCheck, *model.FailoverStatus) {
 	}, replica
 }
 
+// seenWritable returns a replica's report of when it last saw db1 writable, and with which GTIDs.
 func seenWritable(ago time.Duration, executed string) model.LastWritable {
 	return model.LastWritable{ServerUUID: modeltest.UUID("db1"), At: state.StampOf(time.Now().Add(-ago)), Executed: executed}
 }
@@ -56,10 +58,10 @@ func TestRestartCheckFindsLostTransactions(t *testing.T) {
 		change func(*restartCheck, *status)
 		lost   string
 	}{
-		"what it had when promoted": {func(*restartCheck, *status) {}, modeltest.GTIDs("db2:11-20")},
-		"what it wrote since":       {func(_ *restartCheck, s *status) { s.Observation.Executed += "," + modeltest.GTIDs("db1:21-22") }, modeltest.GTIDs("db1:21-22,db2:11-20")},
-		"only what a replica has":   {func(_ *restartCheck, s *status) { s.Observation.Executed = modeltest.GTIDs("db1:1-10,db2:11-12") }, modeltest.GTIDs("db2:11-12")},
-		"what it applied from outside": {func(_ *restartCheck, s *status) {
+		"transactions from before its promotion": {func(*restartCheck, *status) {}, modeltest.GTIDs("db2:11-20")},
+		"transactions from after its promotion":  {func(_ *restartCheck, s *status) { s.Observation.Executed += "," + modeltest.GTIDs("db1:21-22") }, modeltest.GTIDs("db1:21-22,db2:11-20")},
+		"only transactions that a replica has":   {func(_ *restartCheck, s *status) { s.Observation.Executed = modeltest.GTIDs("db1:1-10,db2:11-12") }, modeltest.GTIDs("db2:11-12")},
+		"transactions from an external source": {func(_ *restartCheck, s *status) {
 			s.Observation.Executed = modeltest.GTIDs("db1:1-10,feed:21-30")
 			s.History.LastWritable = seenWritable(time.Minute, s.Observation.Executed)
 		}, modeltest.GTIDs("feed:21-30")},
@@ -72,11 +74,11 @@ func TestRestartCheckFindsLostTransactions(t *testing.T) {
 			c.record.PromotedGTIDs = ""
 			s.History = nil
 		}, modeltest.GTIDs("db2:11-20")},
-		"not errant ones": {func(c *restartCheck, s *status) {
+		"not errant transactions": {func(c *restartCheck, s *status) {
 			c.primary.Executed = c.record.PromotedGTIDs
 			s.Observation.Executed = modeltest.GTIDs("db1:1-10,db2:11-21")
 		}, ""},
-		"not dataless ones": {func(_ *restartCheck, s *status) { s.Dataless.GTIDs = modeltest.GTIDs("db2:11-20") }, ""},
+		"not dataless transactions": {func(_ *restartCheck, s *status) { s.Dataless.GTIDs = modeltest.GTIDs("db2:11-20") }, ""},
 		"not those that a failover discarded": {func(c *restartCheck, s *status) {
 			c.record.PromotedGTIDs = modeltest.GTIDs("db1:1-10")
 			s.Observation.Executed = modeltest.GTIDs("db1:1-10,db3:11-20")
@@ -85,7 +87,7 @@ func TestRestartCheckFindsLostTransactions(t *testing.T) {
 		"not those that an operator discarded": {func(c *restartCheck, _ *status) {
 			c.consensus.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2"}}}
 		}, ""},
-		"what it wrote after it was accepted": {func(c *restartCheck, s *status) {
+		"transactions from after an accept": {func(c *restartCheck, s *status) {
 			at := state.StampOf(time.Now().Add(-time.Minute))
 			c.consensus.Accepted = &model.Acceptance{Node: "db1", At: at, Position: model.AcceptedPosition{At: at, ServerUUID: modeltest.UUID("db1"), Executed: modeltest.GTIDs("db1:1-10")}}
 			s.Observation.Executed += "," + modeltest.GTIDs("db1:21-22")
@@ -160,18 +162,21 @@ func TestDiscardedTransactionsAreNeitherPromotedNorFetched(t *testing.T) {
 		history  *model.HistoryStatus
 		eligible bool
 	}{
-		"before it knows":      {listed, &model.HistoryStatus{DataID: "old"}, false},
-		"before it reports":    {listed, &model.HistoryStatus{DataID: "old", Applied: at, Discarded: true}, false},
-		"the previous release": {listed, nil, false},
-		"rebuilt":              {listed, &model.HistoryStatus{DataID: "new"}, true},
-		"not compared yet":     {unknown, &model.HistoryStatus{}, false},
-		"compared later":       {unknown, &model.HistoryStatus{Applied: at}, true},
+		"the replica has not seen the accept":      {listed, &model.HistoryStatus{DataID: "old"}, false},
+		"the replica has not reported the discard": {listed, &model.HistoryStatus{DataID: "old", Applied: at, Discarded: true}, false},
+		"the previous release":                     {listed, nil, false},
+		"rebuilt":                                  {listed, &model.HistoryStatus{DataID: "new"}, true},
+		"not compared yet":                         {unknown, &model.HistoryStatus{}, false},
+		"compared later":                           {unknown, &model.HistoryStatus{Applied: at}, true},
 	} {
 		check, replica := newRestoredPrimaryCheck()
 		running := state.ThreadStatus{Running: state.ThreadRunning}
 		replica.Observation.Sources = []state.SourceStatus{{UUID: modeltest.UUID("db1"), Receiver: running, Applier: running, AutoPosition: true, Lag: state.Lag{Known: true}}}
-		replica.Observation.LogBin, replica.Observation.LogUpdates, replica.Observation.ReadOnly = true, true, true
-		replica.Diagnosis.Class, replica.Report.Class = state.ClassHealthy, state.ClassHealthy
+		replica.Observation.LogBin = true
+		replica.Observation.LogUpdates = true
+		replica.Observation.ReadOnly = true
+		replica.Diagnosis.Class = state.ClassHealthy
+		replica.Report.Class = state.ClassHealthy
 		replica.History = tc.history
 		check.attempt = newAttempt()
 		check.consensus.Accepted = &model.Acceptance{Node: "db1", At: at, Divergences: []model.Divergence{tc.entry}}
@@ -199,9 +204,9 @@ func TestDiscardedTransactionsAreNoLoss(t *testing.T) {
 		started  time.Time
 		lost     string
 	}{
-		"only those":            {modeltest.GTIDs("db1:1-12"), time.Time{}, ""},
-		"later ones too":        {modeltest.GTIDs("db1:1-14"), time.Time{}, modeltest.GTIDs("db1:13-14")},
-		"perhaps fetched again": {modeltest.GTIDs("db1:1-12"), time.Now().Add(time.Hour), modeltest.GTIDs("db1:11-12")},
+		"only discarded transactions": {modeltest.GTIDs("db1:1-12"), time.Time{}, ""},
+		"later transactions too":      {modeltest.GTIDs("db1:1-14"), time.Time{}, modeltest.GTIDs("db1:13-14")},
+		"perhaps fetched again":       {modeltest.GTIDs("db1:1-12"), time.Now().Add(time.Hour), modeltest.GTIDs("db1:11-12")},
 	} {
 		check, replica := newRestoredPrimaryCheck()
 		replica.Observation.Executed = modeltest.GTIDs("db1:1-10")
@@ -222,8 +227,11 @@ func TestDiscardedTransactionsAreNoLoss(t *testing.T) {
 
 func TestUnfinishedComparisonIsExplained(t *testing.T) {
 	check, replica := newRestoredPrimaryCheck()
-	replica.Observation.LogBin, replica.Observation.LogUpdates, replica.Observation.ReadOnly = true, true, true
-	replica.Diagnosis.Class, replica.Report.Class = state.ClassHealthy, state.ClassHealthy
+	replica.Observation.LogBin = true
+	replica.Observation.LogUpdates = true
+	replica.Observation.ReadOnly = true
+	replica.Diagnosis.Class = state.ClassHealthy
+	replica.Report.Class = state.ClassHealthy
 	replica.History.CompareError = "permission denied"
 	check.attempt = newAttempt()
 	check.consensus.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2", UnknownReason: "down"}}}

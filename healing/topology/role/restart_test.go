@@ -48,9 +48,9 @@ func TestRestartedPrimaryThatIsBehindHandsOver(t *testing.T) {
 	}
 }
 
-// TestHandOverSurvivesLostMessages: a proposal that is lost, unanswered or late never leaves two servers writable.
+// TestHandOverSurvivesLostMessages checks that a lost, unanswered or late proposal never leaves two servers writable.
 func TestHandOverSurvivesLostMessages(t *testing.T) {
-	for _, m := range []injectedFault{{name: "lost", lost: true}, {name: "unanswered", unanswered: true}, {name: "late", late: true}} {
+	for _, fault := range []injectedFault{{name: "lost", lost: true}, {name: "unanswered", unanswered: true}, {name: "late", late: true}} {
 		for step := range 40 {
 			withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 				db1, steps := w.nodes[0], 0
@@ -60,11 +60,12 @@ func TestHandOverSurvivesLostMessages(t *testing.T) {
 						if n != db1 || db1.down {
 							return injectedFault{}
 						}
-						if steps++; steps != step {
+						steps++
+						if steps != step {
 							return injectedFault{}
 						}
-						db1.conditions = nil // so that it would rather open itself next
-						return m
+						db1.conditions = nil // so that db1 would next make itself writable
+						return fault
 					}
 				})
 				time.Sleep(testFailoverAfter)
@@ -81,18 +82,18 @@ func TestPrimaryThatIsBehindWaitsForAnOperator(t *testing.T) {
 			t.Fatalf("%s is writable", next)
 		}
 
-		keeper := w.reconcilerOf("db1")
-		behind := state.State{Conditions: keeper.Conditions()}.Get(state.PrimaryBehind)
+		reconciler := w.reconcilerOf("db1")
+		behind := state.State{Conditions: reconciler.Conditions()}.Get(state.PrimaryBehind)
 		if !strings.Contains(behind.Hint(), "`resilver switch db2`") {
-			t.Errorf("db1 says %v", keeper.Conditions())
+			t.Errorf("db1 says %v", reconciler.Conditions())
 		}
-		if keeper.SetWritable(w.ctx, false) == nil {
+		if reconciler.SetWritable(w.ctx, false) == nil {
 			t.Error("resilver open discards transactions")
 		}
 
 		w.withLock(func() { w.nodes[0].runsEvent = false }) // MySQL runs none while it is read-only
-		if out, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil {
-			t.Errorf("switch: %+v, %v", out, err)
+		if result, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err != nil || result.WriteDowntimeSeconds == nil {
+			t.Errorf("switch: %+v, %v", result, err)
 		}
 		if next, _ := w.awaitWritable(nil, time.Second); next != "db2" {
 			t.Errorf("%q is writable", next)
@@ -106,33 +107,34 @@ func TestSwitchoverFromAPrimaryThatStaysReadOnly(t *testing.T) {
 		w := newWorld(t, worldOptions{semiSync: true})
 		time.Sleep(5 * time.Second)
 		w.withLock(func() {
-			w.nodes[0].startsReadOnly, w.nodes[0].runsEvent = true, false
+			w.nodes[0].startsReadOnly = true
+			w.nodes[0].runsEvent = false
 			w.nodes[0].crashLosingRows(2 * time.Second)
 		})
 		time.Sleep(10 * time.Second)
-		if out, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil {
-			t.Errorf("switch: %+v, %v", out, err)
+		if result, err := w.switchover(model.SwitchoverRequest{To: "db2"}); err != nil || result.WriteDowntimeSeconds == nil {
+			t.Errorf("switch: %+v, %v", result, err)
 		}
 	})
 }
 
 func TestCrashedPrimaryHandsOverToAReplicaThatHasNotCrashed(t *testing.T) {
 	for name, c := range map[string]struct {
-		happens func(w *world)
+		inject  func(w *world)
 		primary string
 		within  time.Duration
 	}{
-		"a sound replica takes over": {func(*world) {}, "db2", 5 * time.Second},
-		"not one that crashed too":   {func(w *world) { w.nodes[1].crashUnverified(time.Second) }, "db3", 5 * time.Second},
+		"no replica has crashed":      {func(*world) {}, "db2", 5 * time.Second},
+		"one replica has crashed too": {func(w *world) { w.nodes[1].crashUnverified(time.Second) }, "db3", 5 * time.Second},
 		"all crashed": {func(w *world) {
 			w.nodes[1].crashUnverified(time.Second)
 			w.nodes[2].crashUnverified(time.Second)
 		}, "db1", 5 * time.Second},
-		"a sound one comes late": {func(w *world) {
+		"the intact replica starts late": {func(w *world) {
 			w.nodes[1].crashUnverified(time.Second)
 			w.nodes[2].killServer(15 * time.Second)
 		}, "db3", 20 * time.Second},
-		"one never comes": {func(w *world) {
+		"one replica stays down": {func(w *world) {
 			w.nodes[1].crashUnverified(time.Second)
 			w.nodes[2].killServer(time.Hour)
 		}, "db1", restartWait + 5*time.Second},
@@ -143,7 +145,10 @@ func TestCrashedPrimaryHandsOverToAReplicaThatHasNotCrashed(t *testing.T) {
 		"a pause": {func(w *world) { w.pauses = []model.Pause{{By: "ann"}} }, "db1", 5 * time.Second},
 	} {
 		withFailover(t, worldOptions{}, func(w *world) {
-			w.withLock(func() { w.nodes[0].crashUnverified(2 * time.Second); c.happens(w) })
+			w.withLock(func() {
+				w.nodes[0].crashUnverified(2 * time.Second)
+				c.inject(w)
+			})
 			if next, _ := w.awaitWritable(nil, c.within); next != c.primary {
 				t.Errorf("%s: %q is writable", name, next)
 			}
@@ -188,7 +193,10 @@ func TestStaleReplicasNeedAnOperator(t *testing.T) {
 	for stale, waits := range map[time.Duration]bool{3 * time.Second: false, 20 * time.Second: true} {
 		withFailover(t, worldOptions{}, func(w *world) {
 			time.Sleep(staleAfter)
-			w.withLock(func() { w.nodes[1].receiverStopped, w.nodes[2].receiverStopped = true, true })
+			w.withLock(func() {
+				w.nodes[1].receiverStopped = true
+				w.nodes[2].receiverStopped = true
+			})
 			time.Sleep(stale)
 			w.withLock(func() { w.nodes[0].killHost(time.Hour) })
 
@@ -198,9 +206,9 @@ func TestStaleReplicasNeedAnOperator(t *testing.T) {
 			if !waits {
 				return
 			}
-			out, err := w.reconcilerOf("db2").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
-			if err != nil || out.WriteDowntimeSeconds == nil || out.Failover.MissingGTIDs == "" {
-				t.Errorf("switch --lose: %+v, %v", out, err)
+			result, err := w.reconcilerOf("db2").FailOver(w.ctx, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
+			if err != nil || result.WriteDowntimeSeconds == nil || result.Failover.MissingGTIDs == "" {
+				t.Errorf("switch --lose: %+v, %v", result, err)
 			}
 		})
 	}

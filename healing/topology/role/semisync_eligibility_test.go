@@ -17,7 +17,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// unfitReplica is the part of a node that keeps it from applying.
+// unfitReplica holds the faults that keep a replica from applying.
 type unfitReplica struct {
 	lockWait faultPeriod
 	// relayDiskFull blocks the receiver, which keeps its connection and cannot be stopped. MariaDB's probes hang.
@@ -57,7 +57,8 @@ func (s *sidecar) DisableSemiSyncReplica(ctx context.Context) error {
 func (s *sidecar) DisconnectReplica(_ context.Context, address string) error {
 	return s.simpleSQLStep("disconnects "+address, func() {
 		replica := s.w.nodeNamed(address)
-		if replica.dumpThreadKilled = replica.relayDiskFull; !replica.relayDiskFull {
+		replica.dumpThreadKilled = replica.relayDiskFull
+		if !replica.relayDiskFull {
 			replica.negotiated = replica.semiSyncReplica
 		}
 	})
@@ -76,19 +77,20 @@ var applierFaults = map[string]func(*node, time.Duration){
 			if n.dumpThreadKilled {
 				n.negotiated = n.semiSyncReplica
 			}
-			n.relayDiskFull, n.dumpThreadKilled = false, false
+			n.relayDiskFull = false
+			n.dumpThreadKilled = false
 		})
 	},
 }
 
 // withUnfitReplica runs a test on both engines and in both modes, once db2 has left because of a fault.
 func withUnfitReplica(t *testing.T, fault string, test func(w *world)) {
-	for _, is := range managedWorlds() {
-		if is.nodes != 3 || is.arbiter {
+	for _, opts := range managedWorlds() {
+		if opts.nodes != 3 || opts.arbiter {
 			continue
 		}
-		t.Run(fmt.Sprint(fault, " ", is.mode, " ", is.mariadb), func(t *testing.T) {
-			withFailover(t, is, func(w *world) {
+		t.Run(fmt.Sprint(fault, " ", opts.mode, " ", opts.mariadb), func(t *testing.T) {
+			withFailover(t, opts, func(w *world) {
 				w.withLock(func() { applierFaults[fault](w.nodes[1], 3*time.Minute) })
 				w.expectRecord(applierGrace+12*time.Second, "db3", 1, 1)
 				test(w)
@@ -240,16 +242,16 @@ func TestUnfitReplicaSimulation(t *testing.T) {
 	var failovers, removals int
 
 	for seed := first; seed < first+*seeds/2 && !t.Failed(); seed++ {
-		is := settings[seed%len(settings)]
-		is.seed = uint64(seed)
-		withFailover(t, is, func(w *world) {
-			simulateUnfitReplica(w, is.seed)
+		opts := settings[seed%len(settings)]
+		opts.seed = uint64(seed)
+		withFailover(t, opts, func(w *world) {
+			simulateUnfitReplica(w, opts.seed)
 			w.withLock(func() {
 				failovers += w.failovers
 				removals += w.removals
 			})
 			if w.t.Failed() {
-				w.t.Logf("RESILVER_SEED=%d: %+v", seed, is)
+				w.t.Logf("RESILVER_SEED=%d: %+v", seed, opts)
 			}
 		})
 	}

@@ -13,7 +13,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// managedWorlds are both modes on three and five nodes of both engines, and auto with one of the nodes an arbiter.
+// managedWorlds returns the options for both modes on three and five nodes of both engines, and for auto mode with an
+// arbiter as one of the nodes.
 func managedWorlds() (all []worldOptions) {
 	for _, mariadb := range []bool{false, true} {
 		for _, nodes := range []int{3, 5} {
@@ -64,6 +65,7 @@ func randomFaults(w *world, random *rand.Rand) func(*node) injectedFault {
 	}
 }
 
+// primaryFailure returns a random fault that makes the recorded primary unavailable for 25 s.
 func primaryFailure(w *world, random *rand.Rand) injectedFault {
 	return nodeFaults(w, w.nodeNamed(w.record.Node), 25*time.Second)[random.IntN(7)]
 }
@@ -75,14 +77,10 @@ func simulateManaged(w *world, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 3))
 	pace := rand.New(rand.NewPCG(seed, 4))
 	anyDuration := func() time.Duration { return time.Duration(1+random.IntN(30)) * time.Second }
-	strike := func(fault injectedFault) {
-		w.trace = append(w.trace, strings.ToUpper(fault.name))
-		fault.apply(w, nil)
-	}
-	trouble := randomFaults(w, random)
+	chooseFault := randomFaults(w, random)
 
 	for range 2 {
-		w.withLock(func() { w.faultAtStep = trouble })
+		w.withLock(func() { w.faultAtStep = chooseFault })
 
 		for _, n := range w.nodes {
 			w.withLock(func() {
@@ -93,18 +91,18 @@ func simulateManaged(w *world, seed uint64) {
 					w.goroutines.Go(func() { _, _ = w.switchover(model.SwitchoverRequest{}) })
 				case n.name == w.record.Node:
 				case dice < 3:
-					strike(all[0]) // its mysqld dies
+					w.applyFault(all[0]) // its mysqld dies
 				case dice < 5:
 					w.goroutines.Go(func() { _ = w.heal(n, duration) })
 				case dice < 7:
-					strike(all[random.IntN(len(all))])
+					w.applyFault(all[random.IntN(len(all))])
 				}
 			})
 			time.Sleep(time.Duration(pace.IntN(1500)) * time.Millisecond)
 		}
 
 		time.Sleep(time.Duration(pace.IntN(25000)) * time.Millisecond)
-		w.withLock(func() { strike(primaryFailure(w, random)) })
+		w.withLock(func() { w.applyFault(primaryFailure(w, random)) })
 		time.Sleep(2 * testFailoverAfter)
 		w.awaitHealthy()
 	}
@@ -118,17 +116,17 @@ func TestManagedSemiSyncSimulation(t *testing.T) {
 	var failovers, degraded, removals int
 
 	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
-		is := settings[seed%len(settings)]
-		is.seed = uint64(seed)
-		withFailover(t, is, func(w *world) {
-			simulateManaged(w, is.seed)
+		opts := settings[seed%len(settings)]
+		opts.seed = uint64(seed)
+		withFailover(t, opts, func(w *world) {
+			simulateManaged(w, opts.seed)
 			w.withLock(func() {
 				failovers += w.failovers
 				degraded += w.degraded
 				removals += w.removals
 			})
 			if w.t.Failed() {
-				w.t.Logf("RESILVER_SEED=%d: %+v", seed, is)
+				w.t.Logf("RESILVER_SEED=%d: %+v", seed, opts)
 			}
 		})
 	}

@@ -47,12 +47,12 @@ func (w *world) expectFailover(want bool) {
 }
 
 func TestRemovedReplicaDoesNotBlockFailover(t *testing.T) {
-	for _, is := range []worldOptions{autoMode, strictMode} {
-		withFailover(t, is, func(w *world) {
+	for _, opts := range []worldOptions{autoMode, strictMode} {
+		withFailover(t, opts, func(w *world) {
 			w.withLock(func() { w.nodes[1].killServer(time.Hour) })
 			w.expectRecord(3*time.Second, "db3", 1, 1)
 			w.expectFailover(true)
-			w.expectCommits(is == autoMode)
+			w.expectCommits(opts == autoMode)
 		})
 	}
 }
@@ -73,8 +73,8 @@ func TestUnconfirmedReplicaBlocksFailover(t *testing.T) {
 }
 
 func TestOnlyAutoModeCommitsWithoutReplicas(t *testing.T) {
-	for _, is := range managedWorlds() {
-		withFailover(t, is, func(w *world) {
+	for _, opts := range managedWorlds() {
+		withFailover(t, opts, func(w *world) {
 			w.withLock(func() {
 				for _, n := range w.nodes[1:] {
 					n.killServer(time.Minute)
@@ -83,10 +83,10 @@ func TestOnlyAutoModeCommitsWithoutReplicas(t *testing.T) {
 			time.Sleep(testFailoverAfter / 2)
 			w.expectCommits(false)
 			time.Sleep(testFailoverAfter)
-			w.expectCommits(is.mode == state.SemiSyncAuto)
+			w.expectCommits(opts.mode == state.SemiSyncAuto)
 
 			if primary := w.awaitHealthy(); primary != "db1" {
-				t.Errorf("%+v: the primary is %s", is, primary)
+				t.Errorf("%+v: the primary is %s", opts, primary)
 			}
 		})
 	}
@@ -143,8 +143,8 @@ func TestNothingIsLoweredWithoutQuorum(t *testing.T) {
 }
 
 func TestLastAcknowledgerIsHealedOnlyInAutoMode(t *testing.T) {
-	for _, is := range []worldOptions{autoMode, strictMode} {
-		withFailover(t, is, func(w *world) {
+	for _, opts := range []worldOptions{autoMode, strictMode} {
+		withFailover(t, opts, func(w *world) {
 			w.withLock(func() { w.nodes[2].killServer(time.Hour) })
 			w.expectRecord(3*time.Second, "db2", 1, 1)
 
@@ -154,8 +154,8 @@ func TestLastAcknowledgerIsHealedOnlyInAutoMode(t *testing.T) {
 				w.expectCommits(true)
 			}
 
-			if err := <-healed; (err == nil) != (is == autoMode) || err != nil && !errors.Is(err, model.ErrLastAcknowledger) {
-				t.Errorf("%s: %v", is.mode, err)
+			if err := <-healed; (err == nil) != (opts == autoMode) || err != nil && !errors.Is(err, model.ErrLastAcknowledger) {
+				t.Errorf("%s: %v", opts.mode, err)
 			}
 			w.expectRecord(3*time.Second, "db2", 1, 1)
 		})

@@ -18,23 +18,23 @@ func (w *world) prepareShutdown(n *node) (result model.ShutdownResult, took time
 	defer cancel()
 
 	began := time.Now()
-	if keeper := w.reconcilerOf(n.name); keeper != nil {
-		result = keeper.PrepareShutdown(ctx, true)
+	if reconciler := w.reconcilerOf(n.name); reconciler != nil {
+		result = reconciler.PrepareShutdown(ctx, true)
 	}
 	return result, time.Since(began)
 }
 
-// shutDown stops a host in order, and boots it after a while.
-func (w *world) shutDown(n *node, back time.Duration) model.ShutdownResult {
+// shutDown shuts a host down cleanly, and boots it after the downtime.
+func (w *world) shutDown(n *node, downtime time.Duration) model.ShutdownResult {
 	result, _ := w.prepareShutdown(n)
-	w.withLock(func() { n.killHost(back) })
+	w.withLock(func() { n.killHost(downtime) })
 	return result
 }
 
 func TestShutdownKeepsWritesRunning(t *testing.T) {
-	for _, is := range managedWorlds() {
+	for _, opts := range managedWorlds() {
 		for index := range 2 { // the primary, then a replica
-			withFailover(t, is, func(w *world) {
+			withFailover(t, opts, func(w *world) {
 				var result model.ShutdownResult
 				var stop sync.WaitGroup
 				stop.Go(func() { result = w.shutDown(w.nodes[index], time.Minute) })
@@ -45,7 +45,7 @@ func TestShutdownKeepsWritesRunning(t *testing.T) {
 				switchedOver := result.Switchover != nil
 				w.withLock(func() {
 					if downtime > 2*time.Second || w.failovers > 0 || switchedOver != (index == 0) {
-						w.fail("%+v, db%d: %+v, with a downtime of %s and %d failovers", is, index+1, result, downtime, w.failovers)
+						w.fail("%+v, db%d: %+v, with a downtime of %s and %d failovers", opts, index+1, result, downtime, w.failovers)
 					}
 				})
 			})
@@ -137,24 +137,25 @@ func TestCancelledStopLeavesNoTrace(t *testing.T) {
 	})
 }
 
-// TestShutdownOfAllNodes: in whatever order the stops and starts overlap, one server ends up writable with every
-// acknowledged row.
+// TestShutdownOfAllNodes checks that one server ends up writable with every acknowledged row, however the stops and
+// starts overlap.
 func TestShutdownOfAllNodes(t *testing.T) {
 	all := managedWorlds()
 	for seed := range uint64(2 * *seeds) { //nolint:gosec // a small count
-		is := all[seed%uint64(len(all))]
-		is.seed, is.autoSetWritable = seed, true
+		opts := all[seed%uint64(len(all))]
+		opts.seed = seed
+		opts.autoSetWritable = true
 		random := rand.New(rand.NewPCG(seed, 1))
 		spread := []time.Duration{time.Millisecond, 200 * time.Millisecond, 2 * time.Second, 20 * time.Second}[random.IntN(4)]
 		within := func(limit time.Duration) time.Duration { return time.Duration(random.Int64N(int64(limit))) }
 
-		withFailover(t, is, func(w *world) {
+		withFailover(t, opts, func(w *world) {
 			var stops sync.WaitGroup
 			for _, n := range w.allNodes() {
-				delay, back := within(spread), time.Minute+within(spread)
+				delay, downtime := within(spread), time.Minute+within(spread)
 				stops.Go(func() {
 					time.Sleep(delay)
-					w.shutDown(n, back)
+					w.shutDown(n, downtime)
 				})
 			}
 			stops.Wait()
@@ -163,7 +164,7 @@ func TestShutdownOfAllNodes(t *testing.T) {
 			w.expectCommits(true)
 		})
 		if t.Failed() {
-			t.Fatalf("seed %d, %+v", seed, is)
+			t.Fatalf("seed %d, %+v", seed, opts)
 		}
 	}
 }

@@ -54,17 +54,10 @@ type semiSyncServer struct {
 	lastReceived   map[string]int // by source, even if the relay log was lost since
 	receivedAt     time.Time
 	foreignClients int
-	ownMode        *state.SemiSyncMode // from its file; nil: the world's, which is cluster-wide
+	ownMode        *state.SemiSyncMode // from the node's config file; if nil, the world's cluster-wide mode applies
 	acksLost       bool                // its acknowledgements do not arrive
 	zone           string
 	obstacles      []model.SemiSyncObstacle
-}
-
-func (a rows) last() int {
-	if len(a) == 0 {
-		return 0
-	}
-	return a[len(a)-1].to
 }
 
 // advanceManaged is world.advance with managed semi-sync. Replicas receive at different times, so the latest commits are
@@ -94,6 +87,7 @@ func (w *world) advanceManaged() {
 	}
 }
 
+// receive fetches the source's new rows into the relay log, and acknowledges them if the connection uses semi-sync.
 func (n *node) receive() {
 	fresh := n.rowsFromSource().without(n.rows.with(n.received))
 	n.received = n.received.with(n.rowsFromSource())
@@ -104,6 +98,7 @@ func (n *node) receive() {
 	}
 }
 
+// write commits one row, whose client then waits for an answer.
 func (n *node) write() {
 	n.w.lastRow++
 	row := rows{{n.name, n.w.lastRow, n.w.lastRow}}
@@ -124,6 +119,7 @@ func (n *node) answerClients() {
 	}
 }
 
+// completeCommits sends an OK to the clients of these commits.
 func (n *node) completeCommits(commits rows) {
 	if n.semiSyncSource {
 		n.completed += commits.count()
@@ -151,8 +147,8 @@ func (n *node) observeSemiSync() state.SemiSync {
 	}
 }
 
-// checkManagedInvariants checks the invariants of package semisync. world.checkInvariants verifies what they are for: no writable server
-// lacks an acknowledged row.
+// checkManagedInvariants checks the invariants of package semisync. world.checkInvariants verifies their purpose, which
+// is that no writable server lacks an acknowledged row.
 func (w *world) checkManagedInvariants() {
 	record := w.record.ManagedSemiSync()
 	w.protected = w.protected || record.Protected()
@@ -183,7 +179,7 @@ func (w *world) checkManagedInvariants() {
 	}
 }
 
-// countRecordChange is called just before next becomes the record.
+// countRecordChange updates the simulation's counters just before next becomes the record.
 func (w *world) countRecordChange(next *state.PrimaryRecord) {
 	before := w.record.SemiSync
 	switch {
@@ -197,7 +193,7 @@ func (w *world) countRecordChange(next *state.PrimaryRecord) {
 	}
 }
 
-// findManagedProblem says why a cluster is not fully protected; empty if it is.
+// findManagedProblem describes why the cluster is not fully protected, or returns "" if it is.
 func (w *world) findManagedProblem() string {
 	record := w.record.SemiSync
 	want := max(1, (len(w.nodes)-1)/2)

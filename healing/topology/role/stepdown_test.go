@@ -16,11 +16,11 @@ import (
 // stallAfter is policy.failover_after_stall.
 const stallAfter = 30 * time.Second
 
-// impairmentState is the part of a node that fails while its server runs.
+// impairmentState holds the faults with which a node's mysqld keeps running.
 type impairmentState struct {
-	diskHung    faultPeriod
-	portBlocked faultPeriod
-	idleClients faultPeriod
+	diskHung    faultPeriod // no commit completes
+	portBlocked faultPeriod // other hosts cannot connect to mysqld
+	idleClients faultPeriod // the clients write nothing
 	impairedAt  time.Time
 	crashes     int
 	noLogin     bool // the other sidecars cannot log in
@@ -67,7 +67,7 @@ func (s *sidecar) crashLoop() (c state.Condition) {
 	return c
 }
 
-// probeSQLPort is what a login at another node's server shows.
+// probeSQLPort simulates a login at another node's server.
 func (s *sidecar) probeSQLPort(ctx context.Context, name string) (reply model.ProbeReply) {
 	if (holderProcess{s.node, ctx, false}).ProbeTCP(ctx, name) != nil {
 		return model.NoReply
@@ -75,6 +75,7 @@ func (s *sidecar) probeSQLPort(ctx context.Context, name string) (reply model.Pr
 	s.w.withLock(func() {
 		switch n := s.w.nodeNamed(name); {
 		case n.portBlocked.active():
+			reply = model.NoReply
 		case n.noLogin:
 			reply = model.ReplyWithoutLogin
 		case n.writable:
@@ -120,10 +121,11 @@ func (s *sidecar) CommittedPosition(context.Context) (position string, err error
 	return position, err
 }
 
-// FinalPosition is known only for a read-only server, the worst case.
+// FinalPosition succeeds only on a read-only server, which is the worst case.
 func (s *sidecar) FinalPosition(context.Context) (position string, err error) {
 	err = s.sqlStep("reads its final position", func() error {
-		if position = s.rows.String(); s.writable {
+		position = s.rows.String()
+		if s.writable {
 			return errors.New("it is writable")
 		}
 		return nil
@@ -136,8 +138,8 @@ func TestImpairedPrimaryStepsDown(t *testing.T) {
 		state.DiskHung:           (*node).hangDisk,
 		state.SQLPortUnreachable: (*node).blockSQLPort,
 	} {
-		for _, is := range []worldOptions{{semiSync: true}, {semiSync: true, nodes: 5, requiredAcks: 2}} {
-			withFailover(t, is, func(w *world) {
+		for _, opts := range []worldOptions{{semiSync: true}, {semiSync: true, nodes: 5, requiredAcks: 2}} {
+			withFailover(t, opts, func(w *world) {
 				db1 := w.nodes[0]
 				w.withLock(func() { impair(db1, time.Minute) })
 				next, took := w.awaitWritable(db1, time.Minute)
@@ -145,7 +147,7 @@ func TestImpairedPrimaryStepsDown(t *testing.T) {
 				w.withLock(func() {
 					f := w.record.LastFailover()
 					if took < stallAfter-time.Second || took > stallAfter+testFailoverAfter || f == nil || f.Cause != cause || !f.Lossless {
-						w.fail("%s, %+v: %q is writable after %s: %+v", cause, is, next, took, f)
+						w.fail("%s, %+v: %q is writable after %s: %+v", cause, opts, next, took, f)
 					}
 				})
 				w.awaitHealthy()
@@ -174,44 +176,45 @@ func TestFailoverOfAnImpairedPrimaryCountsTheWholeOutage(t *testing.T) {
 	})
 }
 
-// TestImpairedPrimaryKeepsItsRole checks that it is not even fenced, and that it reports why.
+// TestImpairedPrimaryKeepsItsRole checks that the primary is not even fenced, and that it reports why it does not step
+// down.
 func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 	const lasts = 3 * stallAfter
 	for name, c := range map[string]struct {
-		happens func(w *world, db1 *node)
-		reason  string
+		inject func(w *world, db1 *node)
+		reason string
 	}{
-		"it recovers in time": {happens: func(_ *world, db1 *node) { db1.hangDisk(stallAfter - 2*time.Second) }},
-		"every disk hangs": {reason: "completes no writes", happens: func(w *world, _ *node) {
+		"it recovers in time": {inject: func(_ *world, db1 *node) { db1.hangDisk(stallAfter - 2*time.Second) }},
+		"every disk hangs": {reason: "completes no writes", inject: func(w *world, _ *node) {
 			for _, n := range w.nodes {
 				n.hangDisk(lasts)
 			}
 		}},
-		"the replicas' disks return first": {reason: "completes no writes", happens: func(w *world, db1 *node) {
+		"the replicas' disks return first": {reason: "completes no writes", inject: func(w *world, db1 *node) {
 			for _, n := range w.nodes {
 				n.hangDisk(lasts - testFailoverAfter)
 			}
 			db1.hangDisk(lasts)
 		}},
-		"every port is blocked": {reason: "no other node can connect", happens: func(w *world, _ *node) {
+		"every port is blocked": {reason: "no other node can connect", inject: func(w *world, _ *node) {
 			for _, n := range w.nodes {
 				n.blockSQLPort(lasts)
 				n.prepareRepointErr = errLost
 			}
 		}},
-		"a pause": {reason: "paused", happens: func(w *world, db1 *node) {
+		"a pause": {reason: "paused", inject: func(w *world, db1 *node) {
 			w.pauses = []model.Pause{{By: "ann"}}
 			db1.hangDisk(lasts)
 		}},
-		"commits reach no replica": {reason: "fallen behind", happens: func(_ *world, db1 *node) { db1.blockSQLPort(lasts) }},
-		"its sidecar has forgotten their age": {reason: "fallen behind", happens: func(w *world, db1 *node) {
+		"commits reach no replica": {reason: "fallen behind", inject: func(_ *world, db1 *node) { db1.blockSQLPort(lasts) }},
+		"its sidecar has forgotten their age": {reason: "fallen behind", inject: func(w *world, db1 *node) {
 			db1.blockSQLPort(lasts)
 			w.schedule(stallAfter/2, func() {
 				db1.idleClients = activeFor(lasts - stallAfter/2)
 				db1.killSidecar(time.Second)
 			})
 		}},
-		"both replicas have failed as the primary": {reason: "does not get the role back", happens: func(w *world, db1 *node) {
+		"both replicas have failed as the primary": {reason: "does not get the role back", inject: func(w *world, db1 *node) {
 			for _, n := range w.nodes[1:] {
 				w.failoverHistory = append(w.failoverHistory, state.RoleChange{From: n.name, Failover: &state.Failover{WritableAt: state.StampOf(time.Now())}})
 			}
@@ -220,7 +223,7 @@ func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 	} {
 		withFailover(t, worldOptions{}, func(w *world) {
 			db1 := w.nodes[0]
-			w.withLock(func() { c.happens(w, db1) })
+			w.withLock(func() { c.inject(w, db1) })
 			time.Sleep(2 * stallAfter)
 			blocked := state.State{Conditions: w.reconcilerOf("db1").Conditions()}.Get(state.FailoverBlocked)
 			time.Sleep(stallAfter)
@@ -240,7 +243,8 @@ func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 func TestStepDownSurvivesFaults(t *testing.T) {
 	faults := append(switchoverFaults(),
 		injectedFault{name: "recovers", apply: func(w *world, _ *node) {
-			w.nodes[0].impairmentState, w.nodes[0].readOnlyBlocked = impairmentState{}, faultPeriod{}
+			w.nodes[0].impairmentState = impairmentState{}
+			w.nodes[0].readOnlyBlocked = faultPeriod{}
 		}},
 		injectedFault{name: "loses db2", apply: func(w *world, _ *node) { w.nodes[1].killHost(20 * time.Second) }},
 	)
@@ -322,7 +326,7 @@ func TestUnfencedPrimaryIsNotReplaced(t *testing.T) {
 	})
 }
 
-// TestCrashLoopMovesTheRoleOncePerNode has a crash that follows the role.
+// TestCrashLoopMovesTheRoleOncePerNode keeps crashing whichever server is the primary.
 func TestCrashLoopMovesTheRoleOncePerNode(t *testing.T) {
 	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
 		var primaries []string

@@ -1,5 +1,0 @@
-package role
-
-import "context"
-
-func (s *sidecar) ResetPersistedWritable(context.Context) ([]string, error) { return nil, nil }
