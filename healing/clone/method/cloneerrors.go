@@ -159,7 +159,8 @@ func (r *cloneRun) adoptDonorSetting(err error) bool {
 	return true
 }
 
-// explainError adds advice to the error of a failed CLONE, as a *RefusedError. It returns other errors unchanged.
+// explainError adds advice to a known error of a failed CLONE, as a *RefusedError, and wraps a failure of the relay in
+// transfer.ErrConnectionLost. It returns other errors unchanged.
 func (r *cloneRun) explainError(err error) error {
 	number, text := parseCloneError(err)
 	if number == erNetRead {

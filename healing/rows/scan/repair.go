@@ -81,8 +81,8 @@ func (s *Scanner) recordRepair(d *difference, a *diffAnalysis, file string) {
 	}
 }
 
-// recordRepairError sets the reason and the advice for a failed repair. Only errors that will not clear without an
-// operator count as a try.
+// recordRepairError sets the reason and the advice for a failed repair. Errors that are known to be transient do not
+// count as a try.
 func (d *difference) recordRepairError(a *diffAnalysis, err error) {
 	const waitForRetry = "wait for resilver to retry"
 
