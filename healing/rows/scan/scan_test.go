@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -240,5 +241,23 @@ func TestTableNameCaseFollowsServer(t *testing.T) {
 		if err := s.Begin(t.Context(), asked, false, "ana"); err != nil {
 			t.Errorf("where it does not: %v", err)
 		}
+	})
+}
+
+// TestProgressAndRequestsSaveConcurrently relies on the race detector. The scan saves its progress while the admin
+// socket's goroutine saves an operator's request.
+func TestProgressAndRequestsSaveConcurrently(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, _ *fakeCluster, s *Scanner) {
+		var savers sync.WaitGroup
+		for _, save := range []func() error{s.save, func() error { return s.saveProgress(nil, nil, model.Checksums{}) }} {
+			savers.Go(func() {
+				for range 20 {
+					if err := save(); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		savers.Wait()
 	})
 }

@@ -154,7 +154,11 @@ const maxStall = 30 * time.Second
 // saveProgress records a batch, and writes the state to disk at most once per saveInterval.
 func (s *Scanner) saveProgress(tables []*tableState, remaining []model.TableRange, batch model.Checksums) error {
 	s.recordProgress(tables, remaining, batch)
-	if time.Since(s.savedAt) < saveInterval {
+
+	s.saveMu.Lock()
+	due := time.Since(s.savedAt) >= saveInterval
+	s.saveMu.Unlock()
+	if !due {
 		return nil
 	}
 	return s.save()
