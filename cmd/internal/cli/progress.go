@@ -27,7 +27,7 @@ func progressText(progress state.Progress) string {
 }
 
 // copyProgressText formats a progress bar with the bytes copied, the rate and the remaining time. While the copy is
-// waiting, it returns only the bar, so that the reason fits on a narrow terminal.
+// waiting, it omits the rate and the time, so that the reason fits on a narrow terminal.
 func copyProgressText(progress state.Progress) string {
 	var b strings.Builder
 	if progress.BytesTotal > 0 {

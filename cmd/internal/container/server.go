@@ -117,7 +117,8 @@ func lookupUserIDs(name string) (uid, gid uint32, err error) {
 }
 
 // addMissingOptions reads the server's paths from its configured options, and adds the options that a cluster node
-// needs. It overrides only two settings that packages make for an ordinary host: a loopback bind_address, which is
+// needs. It makes a relative socket path absolute, and overrides two settings that
+// packages make for an ordinary host: a loopback bind_address, which is
 // unreachable from outside the container, and log_error, which would hide the log in a file.
 func (s *server) addMissingOptions(configured map[string]string, node string) {
 	s.relayLog = configured["relay_log"]
