@@ -22,10 +22,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// TestBeginBesideAnother: a rebuild that runs is named as what it is; only one
-// that an earlier process left is to be looked for in its journal, and refusing
-// it claims nothing.
-func TestBeginBesideAnother(t *testing.T) {
+// TestBeginIsRefusedWhileAnotherRebuildExists checks that the refusal names a running rebuild, and refers to the
+// journal only for one that an earlier process left. A refused rebuild does not count as running.
+func TestBeginIsRefusedWhileAnotherRebuildExists(t *testing.T) {
 	h := &Healer{opts: rebuild.Options{Options: preflight.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, lifetime: context.Background()}
 	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Node: "db2"}}}
 	if err := j.Save(h.opts.StateDir, time.Now()); err != nil {
@@ -50,9 +49,9 @@ func TestBeginBesideAnother(t *testing.T) {
 	refused("rebuild r1 of db2 is in progress")
 }
 
-// TestRetireOrBegin: of a rebuild that begins and the end of an idle sidecar one
-// wins, whole: the rebuild goes on, or has begun nothing.
-func TestRetireOrBegin(t *testing.T) {
+// TestBeginAndStopIfIdleExcludeEachOther races the two. Either the rebuild continues, or the sidecar stops and the
+// rebuild has not begun.
+func TestBeginAndStopIfIdleExcludeEachOther(t *testing.T) {
 	o := rebuild.Options{Options: preflight.Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}}}
 	for range 1000 {
 		h := &Healer{jobEnded: make(chan struct{}, 1)}
@@ -75,17 +74,15 @@ func TestRetireOrBegin(t *testing.T) {
 	}
 }
 
-// lost is a lease that has ended.
-type lost struct{ model.Leases }
+// noopLeases is a lease service with no lease, which accepts every release.
+type noopLeases struct{ model.Leases }
 
-func (lost) ReleaseByToken(context.Context, uint64, model.Record) error { return nil }
+func (noopLeases) ReleaseByToken(context.Context, uint64, model.Record) error { return nil }
 
-// TestEndedRebuildIsOver: it is told with its outcome, and not shown as under way
-// any more.
-func TestEndedRebuildIsOver(t *testing.T) {
+func TestEndedRebuildIsReportedAndNoLongerInProgress(t *testing.T) {
 	var told model.Record
 	h := &Healer{jobEnded: make(chan struct{}, 1), lifetime: t.Context(), opts: rebuild.Options{
-		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
+		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: noopLeases{},
 		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(rec model.Record) { told = rec },
 	}}
 	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}
@@ -104,7 +101,7 @@ func TestEndedRebuildIsOver(t *testing.T) {
 	}
 }
 
-func (lost) State() model.ConsensusState { return model.ConsensusState{} }
+func (noopLeases) State() model.ConsensusState { return model.ConsensusState{} }
 
 func TestCancelOfAPendingCloneAfterAWipe(t *testing.T) {
 	check := func(err error) {
@@ -114,7 +111,7 @@ func TestCancelOfAPendingCloneAfterAWipe(t *testing.T) {
 		}
 	}
 	h := &Healer{jobEnded: make(chan struct{}, 1), lifetime: t.Context(), pendingID: "r1", opts: rebuild.Options{
-		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
+		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: noopLeases{},
 		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(model.Record) {},
 	}}
 

@@ -14,9 +14,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestPruneWhereNothingWasRebuilt: a node without a staging area has nothing
-// to prune, and nothing to complain of.
-func TestPruneWhereNothingWasRebuilt(t *testing.T) {
+func TestPruneSucceedsWithoutAStagingArea(t *testing.T) {
 	f := journaltest.New(t, state.StepStage, false)
 	f.Must(t, os.RemoveAll(filepath.Dir(f.Journal.Staged.Path)))
 	place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
@@ -24,16 +22,17 @@ func TestPruneWhereNothingWasRebuilt(t *testing.T) {
 	f.Must(t, prune(place, &rebuild.Options{KeepFree: func(int64) int64 { return 1 }}))
 }
 
-// observed is a server that is as it says.
-type observed struct {
+// fixedServer is a server that always returns the same observation.
+type fixedServer struct {
 	mysqld.Server
 	obs state.Observation
 }
 
-func (o observed) Observe(context.Context) state.Observation { return o.obs }
+func (o fixedServer) Observe(context.Context) state.Observation { return o.obs }
 
-// A clone that a failed rebuild has left starts read-only until someone makes it writable.
-func TestWritableServerEndsTheHoldOfARebuild(t *testing.T) {
+// TestWritableServerClearsTheReadOnlyStartOfARebuild checks that a clone that a failed rebuild has left starts
+// read-only only until an operator makes it writable.
+func TestWritableServerClearsTheReadOnlyStartOfARebuild(t *testing.T) {
 	h := &Healer{}
 	h.opts.StateDir = t.TempDir()
 	if err := errors.Join(h.opts.HoldReadOnlyStart(mysqld.ForRebuild), h.opts.HoldReadOnlyStart(mysqld.ForRole)); err != nil {
@@ -41,7 +40,7 @@ func TestWritableServerEndsTheHoldOfARebuild(t *testing.T) {
 	}
 
 	for _, obs := range []state.Observation{{}, {Reachable: true, ReadOnly: true}, {Reachable: true}} {
-		h.opts.Server = observed{obs: obs}
+		h.opts.Server = fixedServer{obs: obs}
 		h.clearReadOnlyStartIfWritable(t.Context())
 
 		if held := h.opts.HoldsReadOnlyStart(mysqld.ForRebuild); held == obs.Writable() {

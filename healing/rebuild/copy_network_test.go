@@ -16,8 +16,8 @@ import (
 
 func TestUnreachableDonorGetsOneLeaseTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cluster := &trio{}
-		r := copied(t, cluster)
+		cluster := &fakeCluster{}
+		r := newRebuildWithLease(t, cluster)
 		r.opts.LeaseTTL = 2 * time.Minute
 
 		var link donorLink
@@ -27,7 +27,7 @@ func TestUnreachableDonorGetsOneLeaseTTL(t *testing.T) {
 
 		after := func(d time.Duration, unreachable, excused bool) {
 			t.Helper()
-			cluster.parted.Store(unreachable)
+			cluster.peersUnreachable.Store(unreachable)
 			time.Sleep(d)
 			if link.explainsSilence() != excused || ctx.Err() != nil {
 				t.Fatalf("after %s with the donor unreachable (%t): silence excused %t, cancelled by %v",
@@ -62,7 +62,7 @@ func TestWhichClonesCountAsInterrupted(t *testing.T) {
 		"cancelled and cut off": {outcomef(errCancelled, "%w", transfer.ErrConnectionLost), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := copied(t, &trio{})
+			r := newRebuildWithLease(t, &fakeCluster{})
 			r.journal.Step = state.StepStage
 			r.recordOutcome(r.attributeToDonor(t.Context(), c.err))
 
@@ -75,19 +75,21 @@ func TestWhichClonesCountAsInterrupted(t *testing.T) {
 	}
 }
 
-// withHistory adds past rebuilds to a cluster.
-type withHistory struct {
+// leasesWithHistory adds past rebuilds to a cluster.
+type leasesWithHistory struct {
 	model.Leases
 	history []model.Record
 }
 
-func (l withHistory) State() model.ConsensusState { return model.ConsensusState{History: l.history} }
+func (l leasesWithHistory) State() model.ConsensusState {
+	return model.ConsensusState{History: l.history}
+}
 
 func TestRepeatedInterruptionIsAFailure(t *testing.T) {
 	interrupted := model.Record{Node: "db2", Outcome: model.Cancelled, NotAttempted: true, Bytes: 1, Ended: state.StampOf(time.Now())}
-	r := copied(t, &trio{})
+	r := newRebuildWithLease(t, &fakeCluster{})
 	for earlier := range maxInterruptions + 1 {
-		r.opts.Leases = withHistory{history: slices.Repeat([]model.Record{interrupted}, earlier)}
+		r.opts.Leases = leasesWithHistory{history: slices.Repeat([]model.Record{interrupted}, earlier)}
 		if got := r.wasInterrupted(transfer.ErrConnectionLost, nil); got != (earlier < maxInterruptions) {
 			t.Errorf("after %d interruptions, the next one counts as such: %t", earlier, got)
 		}

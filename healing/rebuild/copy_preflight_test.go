@@ -19,9 +19,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestKnownToServer: MySQL uses tablespaces in directories that it was told of
-// alone, and so does what comes by replication.
-func TestKnownToServer(t *testing.T) {
+// TestTablespaceMustBeInADirectoryKnownToMySQL checks that external tablespaces are accepted only in the directories
+// that MySQL is configured with. MySQL uses no others, even for a tablespace that is created by replication.
+func TestTablespaceMustBeInADirectoryKnownToMySQL(t *testing.T) {
 	paths := map[string]string{"innodb_directories": "/ext;/other/", "innodb_undo_directory": "./", "innodb_data_home_dir": ""}
 	for path, known := range map[string]bool{
 		"/ext/lab/t.ibd": true, "/ext/g.ibd": true, "/other/lab/t.ibd": true,
@@ -38,9 +38,9 @@ func TestKnownToServer(t *testing.T) {
 	}
 }
 
-// newFar is a half of which the copy has one tablespace at a path of its own, as
-// a backup of MariaDB's has it, and a link to that path.
-func newFar(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
+// newRebuildWithExternalTablespace returns an interrupted rebuild whose clone has one external tablespace, stored as in
+// a MariaDB backup: inside the datadir, with a link file that names its real path. ext is the directory of that path.
+func newRebuildWithExternalTablespace(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
 	t.Helper()
 	h = journaltest.New(t, state.StepTestStart, false)
 	ext = filepath.Join(filepath.Dir(h.Journal.Live.Path), "ext", "lab")
@@ -60,10 +60,10 @@ func newFar(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
 	return h, &Rebuild{opts: o, journal: *h.Journal, log: slog.New(slog.DiscardHandler), staging: p}, ext
 }
 
-// TestPlaceScattered: a backup's tablespace goes to where its link says, and
-// one whose directory nobody has looked at is refused.
-func TestPlaceScattered(t *testing.T) {
-	h, r, ext := newFar(t)
+// TestExternalTablespaceIsPlacedAtItsLinkTarget also checks that a tablespace is refused if its directory was not
+// inspected when the rebuild began.
+func TestExternalTablespaceIsPlacedAtItsLinkTarget(t *testing.T) {
+	h, r, ext := newRebuildWithExternalTablespace(t)
 	links, err := swap.HideLinks(h.Journal.Staged)
 	h.Must(t, err, r.stageTablespaces(nil, links))
 	h.Must(t, datadir.MarkNoStart(h.Journal.Live.Path, "r1"), r.updateJournal(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.StateDir, slog.New(slog.DiscardHandler)))
@@ -76,7 +76,7 @@ func TestPlaceScattered(t *testing.T) {
 		t.Errorf("%v, and the %s data are live", err, h.Live(t))
 	}
 
-	h, r, _ = newFar(t)
+	h, r, _ = newRebuildWithExternalTablespace(t)
 	h.Must(t, os.WriteFile(filepath.Join(h.Journal.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
 	links, err = swap.HideLinks(h.Journal.Staged)
 	h.Must(t, err)

@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestWhatExistsOnlyInTheOldDatadir: where anything speaks for that, or was not
-// looked for, it is said, and the old datadir is never let go for it.
-func TestWhatExistsOnlyInTheOldDatadir(t *testing.T) {
+// TestUniqueDataIsReportedIfSuspectedOrUnchecked checks when the old datadir is reported to hold data that no other
+// node has. Such a datadir is never removed automatically.
+func TestUniqueDataIsReportedIfSuspectedOrUnchecked(t *testing.T) {
 	asked := policy.CheckResult{Checked: true}
 	for name, c := range map[string]struct {
 		do   func(r *Rebuild)

@@ -17,19 +17,19 @@ import (
 	"resilver/watchdog/state"
 )
 
-// donorSays answers for the donor.
-type donorSays struct {
+// fixedPeer gives the same answer for every peer. The tests use it as the donor.
+type fixedPeer struct {
 	model.Peers
 	state model.PeerState
 	err   error
 }
 
-func (d donorSays) State(context.Context, string) (model.PeerState, error) { return d.state, d.err }
+func (d fixedPeer) State(context.Context, string) (model.PeerState, error) { return d.state, d.err }
 
-// TestWhatPassesAtTheDonor: it costs no budget, is no failure, of a drill neither,
-// and the donor is left alone for a short while only.
-func TestWhatPassesAtTheDonor(t *testing.T) {
-	well := donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true}}}
+// TestTransientDonorFaultIsNotAFailure checks that a transient fault uses no budget and fails neither a rebuild nor a
+// drill. It is recorded as transient, so the donor is avoided only briefly.
+func TestTransientDonorFaultIsNotAFailure(t *testing.T) {
+	well := fixedPeer{state: model.PeerState{Observation: state.Observation{Reachable: true}}}
 	full, down := well, well
 	full.state.Observation.Connections, full.state.Observation.MaxConnections = 151, 151
 	down.state.Observation = state.Observation{Err: "connection refused"}
@@ -41,7 +41,7 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		err    error
-		donor  donorSays
+		donor  fixedPeer
 		passes bool
 		ends   model.Result
 	}{
@@ -54,7 +54,7 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 		{"a tool's complaint at a full donor", tool, full, true, model.Cancelled},
 		{"a tool's complaint while mysqld restarts", tool, down, true, model.Cancelled},
 		{"a tool's own complaint", tool, well, false, model.Cancelled},
-		{"a stream that breaks off as the sidecar restarts", transfer.ErrIncomplete, donorSays{err: errors.New("connection refused")}, true, model.Cancelled},
+		{"a stream that breaks off as the sidecar restarts", transfer.ErrIncomplete, fixedPeer{err: errors.New("connection refused")}, true, model.Cancelled},
 		{"a stream that is damaged", transfer.ErrIncomplete, well, false, model.Failed},
 		{"a lease that is gone", stale, down, false, model.Failed},
 	} {
@@ -77,7 +77,7 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 	}
 }
 
-func TestWhoseFaultACopyIs(t *testing.T) {
+func TestCloneErrorsAreAttributedToTheDonorByCause(t *testing.T) {
 	says := func(text string) error { return fmt.Errorf("stage: %w", &transfer.DonorError{Text: text}) }
 	for _, c := range []struct {
 		err    error
@@ -91,7 +91,7 @@ func TestWhoseFaultACopyIs(t *testing.T) {
 		{errors.New("no space left on device"), false},
 		{nil, false},
 	} {
-		r := &Rebuild{opts: &Options{Leases: &trio{}, Options: preflight.Options{Peers: donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true}}}}}}
+		r := &Rebuild{opts: &Options{Leases: &fakeCluster{}, Options: preflight.Options{Peers: fixedPeer{state: model.PeerState{Observation: state.Observation{Reachable: true}}}}}}
 		if _, got := errors.AsType[*donorError](r.attributeToDonor(t.Context(), c.err)); got != c.donors {
 			t.Errorf("%v: the donor's fault: %t", c.err, got)
 		}

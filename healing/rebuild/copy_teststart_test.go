@@ -11,10 +11,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestTrapR48IdentityWhileCompared: for as long as it replicates the copy is
-// another server than the live one, and afterwards that one again.
-func TestTrapR48IdentityWhileCompared(t *testing.T) {
-	r, file := staged(t, "mysql")
+// TestCloneHasATemporaryIdentityWhileCompared checks that the clone's server_id and server_uuid differ from those of
+// the live server while both replicate, and that the server_uuid is restored afterwards.
+func TestCloneHasATemporaryIdentityWhileCompared(t *testing.T) {
+	r, file := newRebuildWithStagedClone(t, "mysql")
 	r.facts.Self.ServerID = 1<<31 + 7
 	seen := map[uint32]bool{}
 	for range 3 {
@@ -42,9 +42,8 @@ func TestTrapR48IdentityWhileCompared(t *testing.T) {
 	}
 }
 
-// TestTableOfTheFault: the texts are those of errors 1032 and 1062 (9.7.4,
-// 10.11).
-func TestTableOfTheFault(t *testing.T) {
+// TestTableIsRecognizedInTheApplierError uses the wording of errors 1032 and 1062 in MySQL 9.7.4 and MariaDB 10.11.
+func TestTableIsRecognizedInTheApplierError(t *testing.T) {
 	r := Rebuild{}
 	r.facts.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{
 		Message: "Could not execute Update_rows event on table lab.faults; Can't find record in 'faults', Error_code: 1032; handler error HA_ERR_KEY_NOT_FOUND"}}}
@@ -65,7 +64,7 @@ func TestLiveServerServesDuringSlowTestStart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := copied(t, &trio{})
+				r := newRebuildWithLease(t, &fakeCluster{})
 				r.journal.Step = state.StepTestStart
 				drain := r.serveIfSlow()
 				time.Sleep(c.lasts)

@@ -24,7 +24,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestDrillNeverGoesLive: a drill has no way past rehearse.
+// TestDrillNeverGoesLive checks that neither a drill nor a backup can proceed from the test start to the swap.
 func TestDrillNeverGoesLive(t *testing.T) {
 	for _, trigger := range []string{state.TriggerDrill, state.TriggerBackup} {
 		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, ctx: context.Background(), log: slog.New(slog.DiscardHandler)}
@@ -46,17 +46,17 @@ func TestDrillNeverGoesLive(t *testing.T) {
 	}
 }
 
-// seen is a cluster whose view changes.
-type seen struct {
+// viewFuncCluster is a cluster whose view is computed by a function, so that a test can change it.
+type viewFuncCluster struct {
 	model.Cluster
 	view func() state.View
 }
 
-func (s seen) View() state.View { return s.view() }
+func (s viewFuncCluster) View() state.View { return s.view() }
 
-// TestDrillGivesWay: a replica that needs the lease ends a drill; a look that
-// went wrong for a moment does not.
-func TestDrillGivesWay(t *testing.T) {
+// TestDrillYieldsToAReplicaThatNeedsTheLease also checks that a replica that only briefly looks broken does not cancel
+// the drill.
+func TestDrillYieldsToAReplicaThatNeedsTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var class atomic.Value
 		class.Store(state.ClassHealthy)
@@ -66,7 +66,7 @@ func TestDrillGivesWay(t *testing.T) {
 				"db3": {Report: state.Report{Node: "db3", Class: class.Load().(state.Class)}, Alive: true},
 			}}
 		}
-		r := &Rebuild{opts: &Options{Options: preflight.Options{Policy: anyPolicy}, Cluster: seen{view: view}}, log: slog.New(slog.DiscardHandler)}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Policy: testPolicy}, Cluster: viewFuncCluster{view: view}}, log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithCancelCause(t.Context())
 		go r.watchDrillBlockers(ctx, cancel)
 		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
@@ -86,9 +86,9 @@ func TestDrillGivesWay(t *testing.T) {
 	})
 }
 
-// TestUntidyBackupHoldsNothingUp: whatever is wrong with the directory for
-// backups, the node goes on, and is told what is left there.
-func TestUntidyBackupHoldsNothingUp(t *testing.T) {
+// TestBrokenBackupDirDoesNotBlockCleanup checks that cleanup succeeds whatever has happened to the backup directory,
+// and logs what it leaves there.
+func TestBrokenBackupDirDoesNotBlockCleanup(t *testing.T) {
 	for name, spoil := range map[string]func(into string) error{
 		"nothing left": func(into string) error { return os.RemoveAll(filepath.Join(into, ".resilver-r1")) },
 		"a file": func(into string) error {
@@ -132,10 +132,9 @@ func TestUntidyBackupHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// TestBackupIsRefusedInTime: what a backup would lack, or a directory that is
-// this node's own, ends it before anything is made; tablespaces of this node's
-// at paths of their own are not in the copy, and in nobody's way.
-func TestBackupIsRefusedInTime(t *testing.T) {
+// TestImpossibleBackupIsRefusedBeforeStaging covers a backup that would be incomplete, and a target inside this node's
+// own directories. This node's external tablespaces are no obstacle, because they are not part of the clone.
+func TestImpossibleBackupIsRefusedBeforeStaging(t *testing.T) {
 	f := journaltest.New(t, "", false)
 	at, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 	f.Must(t, err)
@@ -173,9 +172,9 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 	}
 }
 
-// TestManifestSaysWhatIsMissing: no backup holds what this node preserves, and
-// its manifest says so, and what must be moved.
-func TestManifestSaysWhatIsMissing(t *testing.T) {
+// TestManifestListsExcludedFilesAndFilesToMove checks that a backup excludes the files that this node preserves, and
+// that its manifest lists them and the files that a restore must move.
+func TestManifestListsExcludedFilesAndFilesToMove(t *testing.T) {
 	for flavor, moved := range map[string][]string{
 		"mysql":   {"innodb_data_home_dir (ibdata*)", "#innodb_redo or ib_logfile*", "undo*"},
 		"mariadb": {"innodb_data_home_dir (ibdata*)", "ib_logfile*", "undo*", "aria_log_dir_path (aria_log*)", "log_bin", ".state"},

@@ -23,32 +23,32 @@ import (
 	"resilver/watchdog/state"
 )
 
-// remembered is all that is known of a server.
-type remembered struct{ is mysqld.LastSeen }
+// fixedLastSeen returns a fixed last known state of the server.
+type fixedLastSeen struct{ lastSeen mysqld.LastSeen }
 
-func (r remembered) LastSeen() (mysqld.LastSeen, error) { return r.is, nil }
+func (r fixedLastSeen) LastSeen() (mysqld.LastSeen, error) { return r.lastSeen, nil }
 
-// lone is the view of a node that sees nobody.
-type lone struct{ model.Cluster }
+// emptyCluster is a cluster in which this node sees no other node.
+type emptyCluster struct{ model.Cluster }
 
-func (lone) View() state.View { return state.View{Self: "db1"} }
+func (emptyCluster) View() state.View { return state.View{Self: "db1"} }
 
-// unasked is a lease machine that knows nothing.
-type unasked struct{ model.Leases }
+// emptyLeases is a lease service with no lease and no history.
+type emptyLeases struct{ model.Leases }
 
-func (unasked) ReadBarrier(context.Context) error { return nil }
+func (emptyLeases) ReadBarrier(context.Context) error { return nil }
 
-func (unasked) State() model.ConsensusState { return model.ConsensusState{} }
+func (emptyLeases) State() model.ConsensusState { return model.ConsensusState{} }
 
-// TestCancelledWhileTheGuardsAreAsked: the record names who cancelled, not a
-// guard that could not be asked any more.
-func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
+// TestCancelDuringGuardsIsReportedAsACancel checks that the error names the user who cancelled, and not a guard that
+// could no longer be evaluated.
+func TestCancelDuringGuardsIsReportedAsACancel(t *testing.T) {
 	server, err := mysql.Open(mysql.Options{Socket: filepath.Join(t.TempDir(), "none.sock"), User: "resilver", Timeout: time.Second, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Disconnect() //nolint:errcheck // it never connected
-	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: mysqld.LiveServer{Server: server}, LastSeenReader: remembered{}}, Policy: anyPolicy}, Cluster: lone{}, Leases: unasked{}}
+	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: mysqld.LiveServer{Server: server}, LastSeenReader: fixedLastSeen{}}, Policy: testPolicy}, Cluster: emptyCluster{}, Leases: emptyLeases{}}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	by := fmt.Errorf("%w by root", errCancelled)
 	cancel(by)
@@ -58,10 +58,9 @@ func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
 	}
 }
 
-// TestWhatIsCharged: a rebuild that was given up before a copy was begun gives
-// its charge back, and so does one whose sidecar was told to end; one whose sidecar
-// died never.
-func TestWhatIsCharged(t *testing.T) {
+// TestWhichOutcomesAreChargedToTheBudget checks that the budget is refunded if a rebuild is cancelled before cloning
+// begins, or if the sidecar is asked to shut down. It is never refunded if the sidecar died.
+func TestWhichOutcomesAreChargedToTheBudget(t *testing.T) {
 	for _, c := range []struct {
 		step      state.Step
 		err       error
@@ -86,13 +85,13 @@ func TestWhatIsCharged(t *testing.T) {
 	}
 }
 
-// TestSettleIsAStep: journal, status and metric show it like any other; what
-// the rebuild ended in stays known, also to a process that settles again.
-func TestSettleIsAStep(t *testing.T) {
+// TestSettleIsReportedLikeAnyOtherStep checks the journal, the status and the metric. The journal also keeps the step
+// in which the rebuild ended, even if settle runs twice.
+func TestSettleIsReportedLikeAnyOtherStep(t *testing.T) {
 	var timed []state.Step
 	var seen []*journal.Journal
 	o := &Options{}
-	r := &Rebuild{opts: o, processCtx: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), journal: journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}}
+	r := &Rebuild{opts: o, processCtx: context.Background(), lease: noopLease, log: slog.New(slog.DiscardHandler), journal: journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}}
 	*o = Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, OnFinished: func(model.Record) {}, OnStep: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
 		if point != "settle.begin" {
 			return
@@ -124,9 +123,8 @@ func TestSettleIsAStep(t *testing.T) {
 	}
 }
 
-// TestSettleRemovesOnlyItsOwnCopy: a directory at new that the journal does
-// not know yet was made by this rebuild where it ended in stage; before that it
-// may be old data, and stays.
+// TestSettleRemovesOnlyItsOwnCopy covers a staging directory "new" that the journal does not record yet. If the rebuild
+// ended in step stage, it created the directory. Before that step the directory may hold old data, and must stay.
 func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 	for step, goes := range map[state.Step]bool{state.StepPreflight: false, state.StepQuarantine: false, state.StepStage: true} {
 		f := journaltest.New(t, step, false)
@@ -134,7 +132,7 @@ func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 		place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 		f.Must(t, err)
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
-		r := &Rebuild{opts: o, processCtx: context.Background(), lease: released, staging: place, log: o.Logger, journal: *f.Journal}
+		r := &Rebuild{opts: o, processCtx: context.Background(), lease: noopLease, staging: place, log: o.Logger, journal: *f.Journal}
 		r.settle()
 		_, err = os.Stat(filepath.Join(place.Root, datadir.NameNew))
 		if gone := errors.Is(err, fs.ErrNotExist); gone != goes {
@@ -143,20 +141,19 @@ func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 	}
 }
 
-// releasing is a lease that looks around when it is released.
-type releasing struct {
+// hookedLease is a lease that calls onRelease when it is released.
+type hookedLease struct {
 	model.Lease
-	look func() error
+	onRelease func() error
 }
 
-func (l releasing) Release(context.Context, model.Record) error { return l.look() }
+func (l hookedLease) Release(context.Context, model.Record) error { return l.onRelease() }
 
-var released = releasing{look: func() error { return nil }}
+var noopLease = hookedLease{onRelease: func() error { return nil }}
 
-// TestDrillReleasesBeforeItTidies: nobody waits for the lease while the copy of
-// a drill is removed; its journal, and with it the node, is held until it is
-// gone, also by a process that takes it up after the release.
-func TestDrillReleasesBeforeItTidies(t *testing.T) {
+// TestDrillReleasesTheLeaseBeforeCleanup checks that other nodes need not wait for the lease while a drill's clone is
+// removed. The journal keeps this node busy until the clone is gone, even if the sidecar restarts after the release.
+func TestDrillReleasesTheLeaseBeforeCleanup(t *testing.T) {
 	for trigger, first := range map[string]bool{state.TriggerDrill: true, state.TriggerBackup: true, state.TriggerAuto: false} {
 		f := journaltest.New(t, state.StepTestStart, true)
 		f.Journal.Record.Trigger, f.Journal.Record.Outcome = trigger, model.Cancelled
@@ -165,7 +162,7 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 		life, die := context.WithCancel(t.Context())
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{opts: o, processCtx: life, staging: place, log: o.Logger, journal: *f.Journal}
-		r.lease = releasing{look: func() error {
+		r.lease = hookedLease{onRelease: func() error {
 			if _, err := os.Stat(f.Journal.Staged.Path); (err == nil) != first {
 				t.Errorf("%s: released with the copy: %v", trigger, err)
 			}
@@ -183,7 +180,7 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 			if left := f.Load(t); left == nil || left.Step != state.StepSettle {
 				t.Fatalf("%s: the journal is %+v", trigger, left)
 			}
-			r = &Rebuild{opts: o, processCtx: t.Context(), lease: released, staging: place, log: o.Logger, journal: *f.Load(t)}
+			r = &Rebuild{opts: o, processCtx: t.Context(), lease: noopLease, staging: place, log: o.Logger, journal: *f.Load(t)}
 			r.settle()
 		}
 		if _, err := os.Stat(f.Journal.Staged.Path); !errors.Is(err, fs.ErrNotExist) || f.Load(t) != nil {
@@ -193,9 +190,9 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 	}
 }
 
-// A copy that an earlier rebuild left closed is opened as the server was
-// before it; what a person has opened since is open.
-func TestOpenAs(t *testing.T) {
+// TestOriginalAccessIgnoresOfflineModeOfAFailedRebuild checks that a clone that an earlier rebuild left offline gets
+// the access state from before that rebuild. If an operator has brought it online since, it stays online.
+func TestOriginalAccessIgnoresOfflineModeOfAFailedRebuild(t *testing.T) {
 	on := "ON"
 	closed := mysql.Persisted{"offline_mode": &on}
 	free := mysql.Persisted{"offline_mode": nil}

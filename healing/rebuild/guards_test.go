@@ -20,9 +20,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// TestWhatAPersonSetMeanwhileCounts: a replica whose source was configured anew
-// during the copy is left as it is; no secret is told.
-func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
+// TestSourceReconfiguredDuringTheCloneIsDetected checks that the change is reported, so that the replica is left alone,
+// and that the report contains no secret.
+func TestSourceReconfiguredDuringTheCloneIsDetected(t *testing.T) {
 	was := mysql.SourceConfig{Host: "db1", Port: 3306, User: "repl", Password: secret.New("hush")}
 	dead := policy.Facts{Down: &policy.DownServer{}}
 	for name, c := range map[string]struct {
@@ -38,21 +38,21 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 		now := was
 		now.Password = secret.Secret{} // as it is kept of a dead server
 		c.change(&now)
-		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: remembered{mysqld.LastSeen{Source: &now}}}}}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: fixedLastSeen{mysqld.LastSeen{Source: &now}}}}}
 		r := &Rebuild{opts: o, jobState: jobState{facts: dead}}
 		r.journal.Record.Trigger, r.journal.OldSource, r.journal.SamePassword = c.trigger, was, true
 		if got, err := r.configChange(t.Context(), policy.BeforeOffline, false); err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
 	}
-	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: remembered{}}}}, jobState: jobState{facts: dead}}
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: fixedLastSeen{}}}}, jobState: jobState{facts: dead}}
 	if _, err := r.configChange(t.Context(), policy.BeforeOffline, false); !errors.Is(err, mysql.ErrNotReplica) {
 		t.Errorf("without a source: %v", err)
 	}
 }
 
-// setOf returns a MariaDB set with one transaction for each letter. It leaves "?" unreadable.
-func setOf(letters string) string {
+// gtidsOf returns a MariaDB set with one transaction for each letter. It leaves "?" unreadable.
+func gtidsOf(letters string) string {
 	if letters == "?" {
 		return letters
 	}
@@ -64,9 +64,9 @@ func setOf(letters string) string {
 	return gtidset.FromMariaDB(list).String()
 }
 
-// TestTrapR6RulesOfStop: each rule refuses by itself, with what
-// it is about, and an answer that cannot be had is no yes.
-func TestTrapR6RulesOfStop(t *testing.T) {
+// TestEachGTIDCheckRefusesTheSwapOnItsOwn checks that each refusal names the transactions concerned, and that an
+// unreadable GTID set also refuses the swap.
+func TestEachGTIDCheckRefusesTheSwapOnItsOwn(t *testing.T) {
 	const (
 		only       = "this node holds transactions that neither the copy nor the primary has: "
 		purged     = "the primary has purged binary logs that the new server would need: "
@@ -83,30 +83,30 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 	}{
 		"nothing is lost":                    {own: "ab", copied: "abc", executed: "abcd", purged: "ab"},
 		"the copy is behind this node":       {own: "abc", copied: "ab", executed: "abc", purged: "a"},
-		"only here":                          {own: "abx", copied: "ab", executed: "abc", purged: "a", want: only + setOf("x")},
+		"only here":                          {own: "abx", copied: "ab", executed: "abc", purged: "a", want: only + gtidsOf("x")},
 		"only here, and archived":            {own: "abx", copied: "ab", archived: "x", executed: "abc", purged: "a"},
-		"only here, one archived":            {own: "abxy", copied: "ab", archived: "x", executed: "abc", purged: "a", want: only + setOf("y")},
+		"only here, one archived":            {own: "abxy", copied: "ab", archived: "x", executed: "abc", purged: "a", want: only + gtidsOf("y")},
 		"only here, and without data":        {own: "abx", copied: "ab", spared: "x", executed: "abc", purged: "a"},
-		"only here, one without data":        {own: "abxy", copied: "ab", spared: "x", executed: "abc", purged: "a", want: only + setOf("y")},
-		"the copy has it, the primary not":   {own: "abx", copied: "abx", executed: "abc", purged: "a", want: beyond + setOf("x")},
-		"purged since the copy":              {own: "ab", copied: "ab", executed: "abcd", purged: "abc", want: purged + setOf("c")},
-		"purged, and this node has it":       {own: "abc", copied: "ab", executed: "abcd", purged: "abc", want: purged + setOf("c")},
-		"the donor was errant":               {own: "ab", copied: "abe", executed: "abcd", purged: "a", want: beyond + setOf("e")},
-		"the donor has it, the copy may":     {own: "ab", copied: "ab", donated: "abcs", executed: "abcd", purged: "a", want: donor + setOf("s")},
+		"only here, one without data":        {own: "abxy", copied: "ab", spared: "x", executed: "abc", purged: "a", want: only + gtidsOf("y")},
+		"the copy has it, the primary not":   {own: "abx", copied: "abx", executed: "abc", purged: "a", want: beyond + gtidsOf("x")},
+		"purged since the copy":              {own: "ab", copied: "ab", executed: "abcd", purged: "abc", want: purged + gtidsOf("c")},
+		"purged, and this node has it":       {own: "abc", copied: "ab", executed: "abcd", purged: "abc", want: purged + gtidsOf("c")},
+		"the donor was errant":               {own: "ab", copied: "abe", executed: "abcd", purged: "a", want: beyond + gtidsOf("e")},
+		"the donor has it, the copy may":     {own: "ab", copied: "ab", donated: "abcs", executed: "abcd", purged: "a", want: donor + gtidsOf("s")},
 		"the donor is ahead of its copy":     {own: "ab", copied: "ab", donated: "abcd", executed: "abcd", purged: "a"},
 		"the donor's cannot be asked":        {own: "ab", copied: "ab", donated: "?", executed: "abcd", purged: "a", want: unreadable},
-		"another primary never had it":       {own: "ab", copied: "abc", executed: "abd", purged: "a", want: beyond + setOf("c")},
+		"another primary never had it":       {own: "ab", copied: "abc", executed: "abd", purged: "a", want: beyond + gtidsOf("c")},
 		"the old server had it before":       {own: "ab", copied: "abe", executed: "abcd", purged: "a", old: "r0"},
-		"the old server lacks what is gone":  {own: "ab", copied: "a", executed: "abcd", purged: "ab", old: "r0", want: "the primary has purged binary logs that the old server would need: " + setOf("b")},
-		"the old server and what this wrote": {own: "abx", copied: "a", executed: "ab", purged: "a", old: "r0", want: only + setOf("x")},
+		"the old server lacks what is gone":  {own: "ab", copied: "a", executed: "abcd", purged: "ab", old: "r0", want: "the primary has purged binary logs that the old server would need: " + gtidsOf("b")},
+		"the old server and what this wrote": {own: "abx", copied: "a", executed: "ab", purged: "a", old: "r0", want: only + gtidsOf("x")},
 		"this node cannot be asked":          {own: "?", copied: "ab", executed: "abc", purged: "a", want: unreadable},
 		"what is purged cannot be asked":     {own: "ab", copied: "ab", executed: "abc", purged: "?", want: unreadable},
 		"the copy cannot be asked":           {own: "ab", copied: "?", executed: "abc", purged: "", want: unreadable},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, primary := &Rebuild{opts: &Options{}}, state.Observation{Executed: setOf(c.executed), Purged: setOf(c.purged)}
-			r.journal.Executed, r.journal.RollbackID, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs, r.journal.DonorPosition = setOf(c.copied), c.old, setOf(c.archived), setOf(c.spared), &journal.DonorPosition{Executed: setOf(c.donated)}
-			got, err := r.lostGTIDs(setOf(c.own), 2, primary)
+			r, primary := &Rebuild{opts: &Options{}}, state.Observation{Executed: gtidsOf(c.executed), Purged: gtidsOf(c.purged)}
+			r.journal.Executed, r.journal.RollbackID, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs, r.journal.DonorPosition = gtidsOf(c.copied), c.old, gtidsOf(c.archived), gtidsOf(c.spared), &journal.DonorPosition{Executed: gtidsOf(c.donated)}
+			got, err := r.lostGTIDs(gtidsOf(c.own), 2, primary)
 			if got != "" {
 				got = only + got
 			} else if err == nil {
@@ -122,78 +122,81 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 	}
 }
 
-// ran is a server whose data lie in a directory.
-type ran string
+// lastSeenDatadir is a last known server state that consists only of the path of the datadir.
+type lastSeenDatadir string
 
-func (r ran) LastSeen() (mysqld.LastSeen, error) { return mysqld.LastSeen{Datadir: string(r)}, nil }
+func (r lastSeenDatadir) LastSeen() (mysqld.LastSeen, error) {
+	return mysqld.LastSeen{Datadir: string(r)}, nil
+}
 
-// TestInvariant9StopKnowsWhatNumbersHide: the primary, and the copy, have written past what was
-// found here before, and have it not. Only once it is archived may the swap go on.
-func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
+// TestInvariant9HiddenErrantTransactionBlocksTheSwap covers an errant transaction that was found earlier. The primary
+// and the clone have since passed its sequence number, but do not contain it. The swap may proceed only once it is
+// archived.
+func TestInvariant9HiddenErrantTransactionBlocksTheSwap(t *testing.T) {
 	stateDir, dir := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	last, _ := ran(dir).LastSeen()
-	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.DataID(): {GTIDs: setOf("x"), Executed: setOf("a")}}); err != nil {
+	last, _ := lastSeenDatadir(dir).LastSeen()
+	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.DataID(): {GTIDs: gtidsOf("x"), Executed: gtidsOf("a")}}); err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, LastSeenReader: ran(dir)}}}, journal: journal.Journal{CopyInfo: journal.CopyInfo{Executed: setOf("abx")}}}
-	primary := state.Observation{Flavor: "mariadb", Executed: setOf("abxy")}
-	if lost, err := r.lostGTIDs(setOf("abx"), 2, primary); err != nil || lost != setOf("x") {
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, LastSeenReader: lastSeenDatadir(dir)}}}, journal: journal.Journal{CopyInfo: journal.CopyInfo{Executed: gtidsOf("abx")}}}
+	primary := state.Observation{Flavor: "mariadb", Executed: gtidsOf("abxy")}
+	if lost, err := r.lostGTIDs(gtidsOf("abx"), 2, primary); err != nil || lost != gtidsOf("x") {
 		t.Errorf("before it is archived: %q, %v", lost, err)
 	}
-	r.journal.Archived.GTIDs = setOf("x")
-	if lost, err := r.lostGTIDs(setOf("abx"), 2, primary); err != nil || lost != "" {
+	r.journal.Archived.GTIDs = gtidsOf("x")
+	if lost, err := r.lostGTIDs(gtidsOf("abx"), 2, primary); err != nil || lost != "" {
 		t.Errorf("afterwards: %q, %v", lost, err)
 	}
 }
 
-// movedReplica is db3, as the view has it and as it answers.
-type movedReplica struct {
+// fakeReplica is node db3, both as gossip reports it and as it answers a direct request.
+type fakeReplica struct {
 	model.Cluster
 	model.Peers
-	answer state.Observation
-	err    error
-	leads  bool // the group has it on record as the primary
+	answer    state.Observation
+	err       error
+	isPrimary bool // the group has it on record as the primary
 }
 
-func (m movedReplica) View() state.View {
+func (m fakeReplica) View() state.View {
 	n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", ServerUUID: "u3", SourceUUID: "u1", Channels: 1, Reachable: true}}
 	view := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db3": n}}
-	if m.leads {
+	if m.isPrimary {
 		view.Primary = &state.PrimaryRecord{Node: "db3", ServerUUID: "u3"}
 	}
 	return view
 }
 
-func (m movedReplica) State(context.Context, string) (model.PeerState, error) {
+func (m fakeReplica) State(context.Context, string) (model.PeerState, error) {
 	return model.PeerState{Observation: m.answer}, m.err
 }
 
-// TestOnlyItsOwnAnswerExcusesAReplica: right before the server is stopped a report is not
-// enough, however fresh.
-func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
+// TestReplicaCountsAsDepartedOnlyByItsDirectAnswer checks that a gossip report, however fresh, is not enough right
+// before the server is stopped.
+func TestReplicaCountsAsDepartedOnlyByItsDirectAnswer(t *testing.T) {
 	at := func(uuid, source string) state.Observation {
 		return state.Observation{Reachable: true, ServerUUID: uuid, Executed: "u1:1", Sources: []state.SourceStatus{{UUID: source, Receiver: state.ThreadStatus{Running: state.ThreadRunning}}}}
 	}
 	alone := state.Observation{Reachable: true, ServerUUID: "u3", Executed: "u1:1"}
 	for name, c := range map[string]struct {
-		there    movedReplica
+		there    fakeReplica
 		attached string
 		left     bool
 	}{
-		"it has left":             {movedReplica{answer: at("u3", "u1")}, "u3", true},
-		"it is back":              {movedReplica{answer: at("u3", "u2")}, "u3", false},
-		"it is the primary now":   {movedReplica{answer: alone, leads: true}, "u3", true},
-		"it only has no source":   {movedReplica{answer: alone}, "u3", false},
-		"the primary follows it":  {movedReplica{answer: at("u3", "u2"), leads: true}, "u3", false},
-		"it does not answer":      {movedReplica{err: errors.New("time-out")}, "u3", false},
-		"another server answers":  {movedReplica{answer: at("u4", "u1")}, "u3", false},
-		"a server of no node":     {movedReplica{answer: at("u3", "u1")}, "u9", false},
-		"its mysqld is not there": {movedReplica{}, "u3", false},
+		"it has left":             {fakeReplica{answer: at("u3", "u1")}, "u3", true},
+		"it is back":              {fakeReplica{answer: at("u3", "u2")}, "u3", false},
+		"it is the primary now":   {fakeReplica{answer: alone, isPrimary: true}, "u3", true},
+		"it only has no source":   {fakeReplica{answer: alone}, "u3", false},
+		"the primary follows it":  {fakeReplica{answer: at("u3", "u2"), isPrimary: true}, "u3", false},
+		"it does not answer":      {fakeReplica{err: errors.New("time-out")}, "u3", false},
+		"another server answers":  {fakeReplica{answer: at("u4", "u1")}, "u3", false},
+		"a server of no node":     {fakeReplica{answer: at("u3", "u1")}, "u9", false},
+		"its mysqld is not there": {fakeReplica{}, "u3", false},
 	} {
-		r := &Rebuild{opts: &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy, Peers: c.there}, Cluster: c.there}}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Node: "db2", Policy: testPolicy, Peers: c.there}, Cluster: c.there}}
 		obs := r.withoutDepartedReplicas(t.Context(), state.Observation{ServerUUID: "u2", Attached: []string{c.attached}})
 		if left := !slices.Contains(obs.Attached, c.attached); left != c.left {
 			t.Errorf("%s: left %t", name, left)

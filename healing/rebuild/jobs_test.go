@@ -25,9 +25,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestClockOfAStepStandsStill: while a copy is compared the deadline of its
-// rehearsal stands still, and what was left of it holds for all that comes after.
-func TestClockOfAStepStandsStill(t *testing.T) {
+// TestStepDeadlineIsPausedDuringComparison checks that the time spent comparing a clone does not count towards the
+// deadline of the test start, and that the remaining time applies afterwards.
+func TestStepDeadlineIsPausedDuringComparison(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Rebuild{log: slog.New(slog.DiscardHandler), opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}}}
 		for _, compared := range []time.Duration{0, 10 * time.Hour} {
@@ -47,8 +47,8 @@ func TestClockOfAStepStandsStill(t *testing.T) {
 	})
 }
 
-// TestAhead: what is left to do after a crash in or after stop.
-func TestAhead(t *testing.T) {
+// TestRemainingStepsAfterACrash covers crashes in or after step stop.
+func TestRemainingStepsAfterACrash(t *testing.T) {
 	for _, c := range []struct {
 		step state.Step
 		done bool
@@ -73,9 +73,9 @@ func TestAhead(t *testing.T) {
 	}
 }
 
-// One statement that hung costs neither copy nor new server; anything else is
-// an answer, and a server that stays away is given up.
-func TestInsist(t *testing.T) {
+// TestRetriesOnlyWhileTheServerIsUnavailable checks that one hung statement does not cost the clone or the new server.
+// Any other error is final, and so is a server that stays unavailable.
+func TestRetriesOnlyWhileTheServerIsUnavailable(t *testing.T) {
 	r := &Rebuild{processCtx: t.Context()}
 	hung := fmt.Errorf("read paths: %w", mysql.ErrStatementTimeout)
 	other := errors.New("access denied")
@@ -101,32 +101,32 @@ func TestInsist(t *testing.T) {
 	}
 }
 
-// manager is one that says only how it is.
-type manager struct {
+// fakeManager is a service manager whose Status returns an error that the test sets.
+type fakeManager struct {
 	service.Service
 	mu  sync.Mutex
 	err error
 }
 
-func (m *manager) Status(context.Context) (service.Status, error) {
+func (m *fakeManager) Status(context.Context) (service.Status, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return service.Status{}, m.err
 }
 
-func (m *manager) says(err error) {
+func (m *fakeManager) setError(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.err = err
 }
 
-// TestOutliving: what goes on after the process was told to end goes on until
-// the machine goes down, or mysqld's manager has gone, and no longer.
-func TestOutliving(t *testing.T) {
+// TestWorkOutlivesTheSidecarUntilHostShutdown checks that work which continues after the sidecar was asked to stop is
+// cancelled when the host shuts down or the service manager is gone, and not earlier.
+func TestWorkOutlivesTheSidecarUntilHostShutdown(t *testing.T) {
 	for name, ends := range map[string]error{"the machine": service.ErrHostShuttingDown, "the manager": errors.New("no answer")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := &manager{err: ends}
+				m := &fakeManager{err: ends}
 				r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{Service: m}}}}
 				var stop context.CancelCauseFunc
 				r.processCtx, stop = context.WithCancelCause(t.Context())
@@ -136,13 +136,13 @@ func TestOutliving(t *testing.T) {
 				if ctx.Err() != nil {
 					t.Error("it ended although the process goes on")
 				}
-				m.says(nil)
+				m.setError(nil)
 				stop(ErrStopping)
 				time.Sleep(time.Minute)
 				if ctx.Err() != nil || r.hostShuttingDown() {
 					t.Error("it ended although the machine does not go down")
 				}
-				m.says(ends)
+				m.setError(ends)
 				time.Sleep(2 * shutdownPollInterval)
 				if !errors.Is(context.Cause(ctx), ErrStopping) {
 					t.Errorf("it goes down, and this ends by %v", context.Cause(ctx))
@@ -152,37 +152,36 @@ func TestOutliving(t *testing.T) {
 	}
 }
 
-// grant is a lease that a test ends, and that keeps the record it was given.
-type grant struct {
+// recordingLease is a lease whose context the test controls. It stores the record that it is released with.
+type recordingLease struct {
 	model.Lease
-	ctx  context.Context
-	with *model.Record
+	ctx      context.Context
+	released *model.Record
 }
 
-func (grant) Token() uint64 { return 7 }
+func (recordingLease) Token() uint64 { return 7 }
 
-func (grant) ClusterID() string { return "c" }
+func (recordingLease) ClusterID() string { return "c" }
 
-func (g grant) Context() context.Context { return g.ctx }
+func (g recordingLease) Context() context.Context { return g.ctx }
 
-func (g grant) Release(_ context.Context, rec model.Record) error {
-	*g.with = rec
+func (g recordingLease) Release(_ context.Context, rec model.Record) error {
+	*g.released = rec
 	return model.ErrLeaseLost
 }
 
-// endless is a method whose copy is never done; begun is called once there is
-// some of it.
-type endless struct {
+// endlessMethod is a clone method that never finishes. It calls onStarted once it has written some data.
+type endlessMethod struct {
 	method.Method
-	name  string
-	begun func()
+	name      string
+	onStarted func()
 }
 
-func (m endless) Name() string { return m.name }
+func (m endlessMethod) Name() string { return m.name }
 
-func (m endless) Eligible(context.Context, method.Facts) (bool, string) { return true, "" }
+func (m endlessMethod) Eligible(context.Context, method.Facts) (bool, string) { return true, "" }
 
-func (m endless) Stage(ctx context.Context, job method.Job, report func(done, total int64)) (method.Copy, error) {
+func (m endlessMethod) Stage(ctx context.Context, job method.Job, report func(done, total int64)) (method.Copy, error) {
 	if err := os.Mkdir(job.Staging, 0o700); err != nil {
 		return method.Copy{}, err
 	}
@@ -190,7 +189,7 @@ func (m endless) Stage(ctx context.Context, job method.Job, report func(done, to
 		return method.Copy{}, err
 	}
 	report(4, 8)
-	m.begun()
+	m.onStarted()
 	select {
 	case <-ctx.Done():
 		return method.Copy{}, ctx.Err()
@@ -199,9 +198,8 @@ func (m endless) Stage(ctx context.Context, job method.Job, report func(done, to
 	}
 }
 
-// TestLostLeaseStopsTheCopy: the end of the lease's context is that of the
-// step, with its cause; no other method is tried, what was copied goes, and the
-// live data are not touched. It is no failure, and nothing is charged.
+// TestLostLeaseStopsTheCopy checks that losing the lease cancels the step with that cause. No other method is tried,
+// the partial clone is removed, and the live data is untouched. The rebuild is not a failure and uses no budget.
 func TestLostLeaseStopsTheCopy(t *testing.T) {
 	place := journaltest.New(t, "", false).StagingArea(t)
 	if err := os.RemoveAll(place.Path(datadir.NameNew)); err != nil {
@@ -210,14 +208,14 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	var recorded model.Record
 	ctx, lose := context.WithCancelCause(t.Context())
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }, Methods: []method.Method{
-		endless{name: "first", begun: func() { lose(model.ErrLeaseLost) }},
-		endless{name: "second", begun: func() { t.Error("another method was tried without a lease") }},
-	}, Policy: anyPolicy}, Cluster: &trio{}, Leases: &trio{}, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnBytesCopied: func(int64) {}}
+		endlessMethod{name: "first", onStarted: func() { lose(model.ErrLeaseLost) }},
+		endlessMethod{name: "second", onStarted: func() { t.Error("another method was tried without a lease") }},
+	}, Policy: testPolicy}, Cluster: &fakeCluster{}, Leases: &fakeCluster{}, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnBytesCopied: func(int64) {}}
 	r := &Rebuild{opts: o, staging: place}
 	r.journal.Record = model.Record{ID: "r1", Node: "db2", Method: "first"}
 	r.journal.Live, r.journal.DatadirInfo = place.Live.Ref, place.Live
 	r.BindContext(t.Context())
-	r.setLease(grant{ctx: ctx, with: &recorded})
+	r.setLease(recordingLease{ctx: ctx, released: &recorded})
 	err := r.runSteps(r.ctx, copyJob.from(state.StepStage))
 	if !errors.Is(err, model.ErrLeaseLost) || !r.journal.At(state.StepStage) || r.journal.Done {
 		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.journal.Step, r.journal.Done, err, model.ErrLeaseLost)

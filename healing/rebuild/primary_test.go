@@ -19,75 +19,75 @@ import (
 	"resilver/watchdog/state"
 )
 
-// trio is a cluster of three: db1 is the primary, db2 this node, db3 the donor.
-type trio struct {
+// fakeCluster is a cluster of three: db1 is the primary, db2 this node, db3 the donor.
+type fakeCluster struct {
 	model.Cluster
 	model.Leases
-	cut, dead atomic.Bool // this node is cut off; db3 has died
-	parted    atomic.Bool // the way between db1 and this node is cut, and no other
-	moved     atomic.Bool // db3 is the primary now, and db1 is dead
-	back      atomic.Bool // and db1 is back, and accepts writes
-	record    atomic.Pointer[state.PrimaryRecord]
-	phase     model.LeasePhase // of the lease in force
-	class     state.Class      // of db3
-	refuses   atomic.Pointer[model.Refusal]
-	written   int // transactions on the primary; 9 by default
-	grants    int
-	released  []model.Record
-	lease     context.CancelCauseFunc
+	isolated, donorDown atomic.Bool // this node is cut off; db3 has died
+	peersUnreachable    atomic.Bool // the way between db1 and this node is cut, and no other
+	failedOver          atomic.Bool // db3 is the primary now, and db1 is dead
+	oldPrimaryBack      atomic.Bool // and db1 is back, and accepts writes
+	record              atomic.Pointer[state.PrimaryRecord]
+	phase               model.LeasePhase // of the lease in force
+	donorClass          state.Class      // of db3
+	refusal             atomic.Pointer[model.Refusal]
+	primaryTransactions int // transactions on the primary; 9 by default
+	grants              int
+	released            []model.Record
+	cancelLease         context.CancelCauseFunc
 }
 
-func (n *trio) View() state.View {
+func (n *fakeCluster) View() state.View {
 	node := func(name string, alive, writable bool, class state.Class) state.NodeView {
 		return state.NodeView{Alive: alive, HasReport: true, Report: state.Report{Node: name, Writable: writable, Class: class}}
 	}
 	return state.View{Self: "db2", Primary: n.record.Load(), Nodes: map[string]state.NodeView{
-		"db1": node("db1", !n.cut.Load() && (!n.moved.Load() || n.back.Load()), true, state.ClassHealthy), "db2": node("db2", true, false, state.ClassDivergent), "db3": node("db3", !n.cut.Load() && !n.dead.Load(), n.moved.Load(), n.class),
+		"db1": node("db1", !n.isolated.Load() && (!n.failedOver.Load() || n.oldPrimaryBack.Load()), true, state.ClassHealthy), "db2": node("db2", true, false, state.ClassDivergent), "db3": node("db3", !n.isolated.Load() && !n.donorDown.Load(), n.failedOver.Load(), n.donorClass),
 	}}
 }
 
-func (n *trio) State() model.ConsensusState {
-	return model.ConsensusState{Quorum: !n.cut.Load(), Lease: &model.LeaseInfo{ID: "r1", Phase: n.phase}}
+func (n *fakeCluster) State() model.ConsensusState {
+	return model.ConsensusState{Quorum: !n.isolated.Load(), Lease: &model.LeaseInfo{ID: "r1", Phase: n.phase}}
 }
 
-// primary is asked by this node.
-type primary struct {
+// fakePeers is asked by this node.
+type fakePeers struct {
 	model.Peers
-	*trio
+	*fakeCluster
 }
 
-func (p primary) State(_ context.Context, node string) (model.PeerState, error) {
-	if p.cut.Load() || p.parted.Load() || node == "db1" && p.moved.Load() && !p.back.Load() {
+func (p fakePeers) State(_ context.Context, node string) (model.PeerState, error) {
+	if p.isolated.Load() || p.peersUnreachable.Load() || node == "db1" && p.failedOver.Load() && !p.oldPrimaryBack.Load() {
 		return model.PeerState{}, errors.New("i/o timeout")
 	}
-	return model.PeerState{Report: state.Report{Node: node}, Observation: state.Observation{Reachable: true, Executed: modeltest.Position(cmp.Or(p.written, 9)), Purged: modeltest.Position(5)}}, nil
+	return model.PeerState{Report: state.Report{Node: node}, Observation: state.Observation{Reachable: true, Executed: modeltest.Position(cmp.Or(p.primaryTransactions, 9)), Purged: modeltest.Position(5)}}, nil
 }
 
-func (n *trio) Acquire(context.Context, model.LeaseRequest) (model.Lease, error) {
-	if n.cut.Load() {
+func (n *fakeCluster) Acquire(context.Context, model.LeaseRequest) (model.Lease, error) {
+	if n.isolated.Load() {
 		return nil, model.ErrNoQuorum
 	}
-	if no := n.refuses.Load(); no != nil {
+	if no := n.refusal.Load(); no != nil {
 		return nil, no
 	}
 	n.grants++
 	ctx, cancel := context.WithCancelCause(context.Background())
-	n.lease = cancel
-	return holding{n, ctx}, nil
+	n.cancelLease = cancel
+	return fakeLease{n, ctx}, nil
 }
 
-type holding struct {
-	*trio
+type fakeLease struct {
+	*fakeCluster
 	ctx context.Context
 }
 
-func (h holding) Token() uint64                       { return uint64(h.grants) }
-func (h holding) ClusterID() string                   { return "c" }
-func (h holding) Context() context.Context            { return h.ctx }
-func (h holding) EndRepair(context.Context) error     { return nil }
-func (h holding) EnterCritical(context.Context) error { return nil }
-func (h holding) Release(ctx context.Context, rec model.Record) error {
-	if h.cut.Load() { // it is tried until the context ends
+func (h fakeLease) Token() uint64                       { return uint64(h.grants) }
+func (h fakeLease) ClusterID() string                   { return "c" }
+func (h fakeLease) Context() context.Context            { return h.ctx }
+func (h fakeLease) EndRepair(context.Context) error     { return nil }
+func (h fakeLease) EnterCritical(context.Context) error { return nil }
+func (h fakeLease) Release(ctx context.Context, rec model.Record) error {
+	if h.isolated.Load() { // it is tried until the context ends
 		<-ctx.Done()
 		return model.ErrNoQuorum
 	}
@@ -95,44 +95,48 @@ func (h holding) Release(ctx context.Context, rec model.Record) error {
 		return nil // idempotent, as the real one
 	}
 	h.released = append(h.released, rec)
-	h.lease(model.ErrLeaseLost)
+	h.cancelLease(model.ErrLeaseLost)
 	return nil
 }
 
-// copied is a rebuild of db2 from db3 whose copy is finished, and that holds the lease.
-func copied(t *testing.T, n *trio) *Rebuild {
+// newRebuildWithLease is a rebuild of db2 from db3 whose copy is finished, and that holds the lease.
+func newRebuildWithLease(t *testing.T, n *fakeCluster) *Rebuild {
 	t.Helper()
-	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, Policy: anyPolicy},
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, Policy: testPolicy},
 		Cluster: n, Leases: n}}
-	r.opts.Peers, r.opts.MinFree, r.staging.Root = primary{trio: n}, func(int64) int64 { return 0 }, t.TempDir()
+	r.opts.Peers, r.opts.MinFree, r.staging.Root = fakePeers{fakeCluster: n}, func(int64) int64 { return 0 }, t.TempDir()
 	r.journal.Record, r.journal.Primary = model.Record{ID: "r1", Donor: "db3", Node: "db2"}, "db1"
 	r.BindContext(t.Context())
 	must(t, r.acquire(t.Context()))
 	return r
 }
 
-func anyPolicy() policy.Policy { return policy.Policy{MaxReportAge: time.Minute} }
+func testPolicy() policy.Policy { return policy.Policy{MaxReportAge: time.Minute} }
 
-func recorded(node string) *state.PrimaryRecord { return &state.PrimaryRecord{Node: node} }
+func primaryRecord(node string) *state.PrimaryRecord { return &state.PrimaryRecord{Node: node} }
 
-// TestWhatEndsWithItsPrimary: a copy, or a repair, ends where another server has become the
-// primary, and goes on while the primary is merely away.
-func TestWhatEndsWithItsPrimary(t *testing.T) {
+// TestPrimaryChangeCancelsButAnUnreachablePrimaryDoesNot checks the context of a clone or repair that depends on the
+// current primary.
+func TestPrimaryChangeCancelsButAnUnreachablePrimaryDoesNot(t *testing.T) {
 	for name, c := range map[string]struct {
-		happens func(*trio)
+		happens func(*fakeCluster)
 		ends    bool
 	}{
-		"nothing":                              {func(*trio) {}, false},
-		"another primary":                      {func(n *trio) { n.moved.Store(true) }, true},
-		"the network is cut":                   {func(n *trio) { n.cut.Store(true) }, false},
-		"the way to the primary is cut":        {func(n *trio) { n.parted.Store(true) }, false},
-		"another primary by the record":        {func(n *trio) { n.record.Store(recorded("db3")) }, true},
-		"another one writes, and is not on it": {func(n *trio) { n.moved.Store(true); n.back.Store(true); n.record.Store(recorded("db1")) }, false},
-		"the one on record dies":               {func(n *trio) { n.moved.Store(true); n.record.Store(recorded("db1")) }, false},
+		"nothing":                       {func(*fakeCluster) {}, false},
+		"another primary":               {func(n *fakeCluster) { n.failedOver.Store(true) }, true},
+		"the network is cut":            {func(n *fakeCluster) { n.isolated.Store(true) }, false},
+		"the way to the primary is cut": {func(n *fakeCluster) { n.peersUnreachable.Store(true) }, false},
+		"another primary by the record": {func(n *fakeCluster) { n.record.Store(primaryRecord("db3")) }, true},
+		"another one writes, and is not on it": {func(n *fakeCluster) {
+			n.failedOver.Store(true)
+			n.oldPrimaryBack.Store(true)
+			n.record.Store(primaryRecord("db1"))
+		}, false},
+		"the one on record dies": {func(n *fakeCluster) { n.failedOver.Store(true); n.record.Store(primaryRecord("db1")) }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n := &trio{}
-			ctx, end := copied(t, n).cancelOnPrimaryChange(t.Context())
+			n := &fakeCluster{}
+			ctx, end := newRebuildWithLease(t, n).cancelOnPrimaryChange(t.Context())
 			defer end()
 			time.Sleep(time.Minute)
 			c.happens(n)
@@ -159,14 +163,14 @@ func TestRoleChangesThatCancel(t *testing.T) {
 		"rollback":             {func(r *Rebuild) { r.journal.Record.Trigger = state.TriggerRollback }, "db3", true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n := &trio{}
-			r := copied(t, n)
+			n := &fakeCluster{}
+			r := newRebuildWithLease(t, n)
 			r.opts.Node = "db2"
 			c.operation(r)
 			ctx, stop := r.cancelOnFatalRoleChange(t.Context())
 			defer stop()
 
-			n.record.Store(recorded(c.promoted))
+			n.record.Store(primaryRecord(c.promoted))
 			time.Sleep(5 * clusterPollInterval)
 			if cause := context.Cause(ctx); errors.Is(cause, errClusterChanged) != c.cancelled {
 				t.Errorf("%s: %v", name, cause)
@@ -175,22 +179,22 @@ func TestRoleChangesThatCancel(t *testing.T) {
 	}
 }
 
-// TestThePrimaryOnRecordIsFollowed: where two nodes accept writes, and while that one is
-// away as well.
-func TestThePrimaryOnRecordIsFollowed(t *testing.T) {
-	n := &trio{}
-	r := copied(t, n)
-	n.moved.Store(true)
-	n.back.Store(true)
+// TestFindPrimaryUsesTheRecordedPrimary checks that the record decides if two nodes are writable, and that no other
+// node is chosen while the recorded primary is down.
+func TestFindPrimaryUsesTheRecordedPrimary(t *testing.T) {
+	n := &fakeCluster{}
+	r := newRebuildWithLease(t, n)
+	n.failedOver.Store(true)
+	n.oldPrimaryBack.Store(true)
 	if state, err := r.findPrimary(t.Context()); err == nil {
 		t.Errorf("of two primaries and no record it takes %s", state.Report.Node)
 	}
-	n.record.Store(recorded("db3"))
+	n.record.Store(primaryRecord("db3"))
 	if state, err := r.findPrimary(t.Context()); err != nil || state.Report.Node != "db3" {
 		t.Errorf("it finds %q, %v", state.Report.Node, err)
 	}
-	n.record.Store(recorded("db1"))
-	n.back.Store(false)
+	n.record.Store(primaryRecord("db1"))
+	n.oldPrimaryBack.Store(false)
 	if state, err := r.findPrimary(t.Context()); err == nil {
 		t.Errorf("in place of the one on record it takes %s", state.Report.Node)
 	}

@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// TestCopiedCountsAsItGoes: the bytes of a copy count while it runs, and those
-// of a second method once, too.
-func TestCopiedCountsAsItGoes(t *testing.T) {
+// TestCopiedBytesAreCountedAsTheyArrive also checks that the bytes of a second clone method are counted exactly once.
+func TestCopiedBytesAreCountedAsTheyArrive(t *testing.T) {
 	var sum int64
 	r := Rebuild{opts: &Options{OnBytesCopied: func(n int64) { sum += n }}}
 	for _, step := range []struct{ done, want int64 }{{10, 10}, {30, 30}, {30, 30}, {0, 30}, {5, 35}, {4, 35}} {
@@ -17,7 +16,7 @@ func TestCopiedCountsAsItGoes(t *testing.T) {
 	}
 }
 
-func TestMeter(t *testing.T) {
+func TestRateMeterMeasuresBytesPerSecond(t *testing.T) {
 	var m rateMeter
 	start := time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 	if r := m.perSecond(start); r != 0 {

@@ -13,15 +13,15 @@ import (
 	"resilver/watchdog/state"
 )
 
-// gossiped is what gossip says; nothing is published.
-type gossiped struct{ view state.View }
+// fixedViewCluster is a cluster with a fixed gossip view. It discards published reports.
+type fixedViewCluster struct{ view state.View }
 
-func (g *gossiped) View() state.View { return g.view }
+func (g *fixedViewCluster) View() state.View { return g.view }
 
-func (g *gossiped) Publish(state.Report) {}
+func (g *fixedViewCluster) Publish(state.Report) {}
 
-// besideEmpty is db2, empty and writable, beside a primary and its replica.
-func besideEmpty() state.View {
+// viewWithEmptyNode returns the view of db2, which is empty and writable. db1 is the primary and db3 its replica.
+func viewWithEmptyNode() state.View {
 	node := func(name, address string, writable bool, source string) state.NodeView {
 		n := state.NodeView{Alive: true, HasReport: true}
 		n.Report = state.Report{Node: name, Reachable: true, Writable: writable, SQLAddress: address, ServerUUID: "uuid-" + name, SourceAddress: source}
@@ -37,9 +37,9 @@ func besideEmpty() state.View {
 	}}
 }
 
-// TestEmptyNodeInStop: what has become of the cluster during the copy is seen
-// right before the server is closed, and again when it is.
-func TestEmptyNodeInStop(t *testing.T) {
+// TestProvisioningDetectsClusterChangesBeforeTheSwap checks that the guards, which run right before and after the
+// server is taken offline, see what changed in the cluster during the clone.
+func TestProvisioningDetectsClusterChangesBeforeTheSwap(t *testing.T) {
 	change := func(v state.View, name string, f func(*state.NodeView)) {
 		n := v.Nodes[name]
 		f(&n)
@@ -63,10 +63,10 @@ func TestEmptyNodeInStop(t *testing.T) {
 		"a source":            {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Channels = 1 }) }, "reports a replication source", false},
 		"the primary, silent": {func(v state.View) { change(v, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "found 0 primaries among the other nodes", false},
 	} {
-		v := besideEmpty()
+		v := viewWithEmptyNode()
 		c.change(v)
-		o := &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy}, Cluster: &gossiped{v}}
-		o.Leases, o.Peers, o.StateDir = unasked{}, donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true, Executed: "a:1"}}}, t.TempDir()
+		o := &Options{Options: preflight.Options{Node: "db2", Policy: testPolicy}, Cluster: &fixedViewCluster{v}}
+		o.Leases, o.Peers, o.StateDir = emptyLeases{}, fixedPeer{state: model.PeerState{Observation: state.Observation{Reachable: true, Executed: "a:1"}}}, t.TempDir()
 		r := &Rebuild{opts: o}
 		r.journal.Request, r.journal.Primary = journal.Request{Manual: true, Provision: true, Override: []string{"no-replicas-attached"}}, "db1"
 		in, none := r.policyInput(nil), policy.CheckResultOf("", nil)
@@ -82,9 +82,7 @@ func TestEmptyNodeInStop(t *testing.T) {
 	}
 }
 
-// TestProvisionIsAPersonsAlone: whatever else begins a rebuild cannot provision,
-// and nobody provisions and wipes.
-func TestProvisionIsAPersonsAlone(t *testing.T) {
+func TestProvisioningIsManualAndExcludesWiping(t *testing.T) {
 	for _, o := range []watchdog.RebuildPlan{
 		{Trigger: state.TriggerAuto, RebuildRequest: policy.RebuildRequest{Provision: true}},
 		{Trigger: state.TriggerDrill, RebuildRequest: policy.RebuildRequest{Provision: true}},
@@ -97,8 +95,9 @@ func TestProvisionIsAPersonsAlone(t *testing.T) {
 	}
 }
 
-// TestEmptyServerHasNothingOfItsOwn: it is not asked for plugins, and gets the donor's.
-func TestEmptyServerHasNothingOfItsOwn(t *testing.T) {
+// TestProvisioningDoesNotReadLocalExtensions checks that an empty server is not asked for its plugins. It gets those of
+// the donor.
+func TestProvisioningDoesNotReadLocalExtensions(t *testing.T) {
 	r := &Rebuild{opts: &Options{}, journal: journal.Journal{CopyInfo: journal.CopyInfo{Record: model.Record{Trigger: state.TriggerManual}, Request: journal.Request{Provision: true}}}}
 	if err := r.readExtensions(t.Context(), false); err != nil || r.extensions != nil {
 		t.Errorf("%v, %v", r.extensions, err)

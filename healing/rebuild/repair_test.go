@@ -11,10 +11,10 @@ import (
 func TestBacklogDoesNotTimeOutTheRepair(t *testing.T) {
 	for backlog, wantCaughtUp := range map[time.Duration]bool{time.Minute: true, time.Hour: false} {
 		synctest.Test(t, func(t *testing.T) {
-			r := copied(t, &trio{written: int(backlog.Seconds())})
-			r.opts.Server = &scripted{
+			r := newRebuildWithLease(t, &fakeCluster{primaryTransactions: int(backlog.Seconds())})
+			r.opts.Server = &scriptedServer{
 				started: time.Now(),
-				at:      func(d time.Duration) (int, int) { return int(d.Seconds()), 0 },
+				stateAt: func(d time.Duration) (int, int) { return int(d.Seconds()), 0 },
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), repairTimeout)
 			defer cancel()

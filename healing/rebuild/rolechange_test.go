@@ -8,13 +8,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// withFailover adds a past failover to a cluster.
-type withFailover struct {
+// leasesWithFailover adds a past failover to a cluster.
+type leasesWithFailover struct {
 	model.Leases
 	change state.RoleChange
 }
 
-func (l withFailover) State() model.ConsensusState {
+func (l leasesWithFailover) State() model.ConsensusState {
 	return model.ConsensusState{Failovers: []state.RoleChange{l.change}}
 }
 
@@ -28,9 +28,9 @@ func TestCloneIsDiscardedIfFailedPrimaryWritesAgain(t *testing.T) {
 		"the failed primary wrote":    {time.Hour, "0-3-95,0-1-200", true},
 		"failover before the rebuild": {-time.Hour, "0-3-95,0-1-200", false},
 	} {
-		r := copied(t, &trio{})
+		r := newRebuildWithLease(t, &fakeCluster{})
 		failover := &state.Failover{PromotedGTIDs: "0-1-90", WritableAt: state.StampOf(time.Now().Add(c.failoverAfterStart))}
-		r.opts.Leases = withFailover{change: state.RoleChange{From: "db1", FromServer: "server-id:1", Failover: failover}}
+		r.opts.Leases = leasesWithFailover{change: state.RoleChange{From: "db1", FromServer: "server-id:1", Failover: failover}}
 
 		problem, err := r.reusedSinceFailover(state.Observation{Flavor: "mariadb", Executed: c.logged})
 		if err != nil || (problem != "") != c.discarded {

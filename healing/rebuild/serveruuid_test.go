@@ -17,8 +17,9 @@ import (
 
 const ownUUID = "3e11fa47-71ca-11e1-9e33-c80aa9429562"
 
-// staged is a rebuild whose copy has the server_uuid of the live datadir.
-func staged(t *testing.T, flavor string) (*Rebuild, string) {
+// newRebuildWithStagedClone returns a rebuild whose clone has the server_uuid of the live datadir, and the path of the
+// clone's auto.cnf.
+func newRebuildWithStagedClone(t *testing.T, flavor string) (*Rebuild, string) {
 	t.Helper()
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
@@ -37,10 +38,10 @@ func staged(t *testing.T, flavor string) (*Rebuild, string) {
 	return r, file
 }
 
-// TestTrapR39NewIdentity: the copy gets another server_uuid once archived
-// transactions are under the one that it would keep, and not before.
-func TestTrapR39NewIdentity(t *testing.T) {
-	r, file := staged(t, "mysql")
+// TestCloneGetsANewUUIDIfArchivedGTIDsUseTheOldOne also checks that the server_uuid is kept otherwise, and changes only
+// once.
+func TestCloneGetsANewUUIDIfArchivedGTIDsUseTheOldOne(t *testing.T) {
+	r, file := newRebuildWithStagedClone(t, "mysql")
 	self := archive.Finder{Self: state.Observation{Flavor: "mysql", ServerUUID: ownUUID}}
 	if err := r.preventGTIDReuse("7583e806-e72e-11f1-8eee-02fc00000001:8", self); err != nil || r.journal.RebuiltUUID() != ownUUID {
 		t.Fatalf("a foreign transaction: server_uuid %s, %v", r.journal.RebuiltUUID(), err)
@@ -69,10 +70,10 @@ func TestTrapR39NewIdentity(t *testing.T) {
 	}
 }
 
-// TestTrapR39MariaDB: what could be numbered twice there is refused, also
-// against the copy once it is known.
-func TestTrapR39MariaDB(t *testing.T) {
-	r, file := staged(t, "mariadb")
+// TestMariaDBRefusesIfAGTIDCouldBeReused checks against the primary's position, and against the clone's once that is
+// known.
+func TestMariaDBRefusesIfAGTIDCouldBeReused(t *testing.T) {
+	r, file := newRebuildWithStagedClone(t, "mariadb")
 	r.facts.Self = state.Observation{Flavor: "mariadb", ServerID: 2}
 	self := archive.Finder{Self: r.facts.Self, Primary: state.Observation{Executed: "0-1-10"}}
 	if err := r.preventGTIDReuse("0-2-10", self); err != nil {

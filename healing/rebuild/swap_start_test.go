@@ -15,9 +15,9 @@ import (
 	"resilver/healing/rebuild/preflight"
 )
 
-// TestMovedLogsAreIndexed: an index of a flat copy names its files by paths relative to the
-// datadir, where they will not be.
-func TestMovedLogsAreIndexed(t *testing.T) {
+// TestBinlogIndexIsRewrittenForMovedLogs covers a clone that has its binary logs in the datadir. Its index lists them
+// by relative paths, which are wrong once the logs have moved.
+func TestBinlogIndexIsRewrittenForMovedLogs(t *testing.T) {
 	flat, err := datadir.RefOf(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -37,9 +37,10 @@ func TestMovedLogsAreIndexed(t *testing.T) {
 	}
 }
 
-// TestWhyAServerDidNotComeUp: one that has ended is told by its last line, be it a
-// warning; one that was still starting by its errors, or by what gives it longer.
-func TestWhyAServerDidNotComeUp(t *testing.T) {
+// TestStartupFailureIsExplainedFromTheErrorLog checks that the error quotes the last log line of a server that died,
+// even a warning. For a server that was still starting, it quotes the logged errors or names the setting that extends
+// the deadline.
+func TestStartupFailureIsExplainedFromTheErrorLog(t *testing.T) {
 	const begin, warning = "2026-01-02 03:05:05 0 [Note] Starting MariaDB 10.11.18 source revision as process 11\n", "[Warning] of no concern"
 	late := fmt.Errorf("the new server does not answer: %w 30s", errTimedOut)
 	for name, c := range map[string]struct {

@@ -16,8 +16,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestVerifyWaitsForTheSource: no time counts in which the source is out of reach.
-func TestVerifyWaitsForTheSource(t *testing.T) {
+func TestVerifyIgnoresTimeWhileTheSourceIsUnreachable(t *testing.T) {
 	begin := time.Now()
 	a := catchUpProgress{stallTimeout: time.Minute, lastApplied: begin, lastProgress: begin}
 	for i := range 600 {
@@ -28,9 +27,9 @@ func TestVerifyWaitsForTheSource(t *testing.T) {
 	}
 }
 
-// TestVerifyEnds: a copy that fetches and applies nothing is given up, and one
-// that applies a long transaction, or gets on however slowly, is not.
-func TestVerifyEnds(t *testing.T) {
+// TestVerifyStallsOnlyWithoutProgress checks that verify gives up on a clone that fetches and applies nothing, but not
+// on one that applies a long transaction or advances slowly.
+func TestVerifyStallsOnlyWithoutProgress(t *testing.T) {
 	const stall, pace = time.Minute, 10 * time.Second
 	always := func(int) bool { return true }
 	never := func(int) bool { return false }
@@ -80,88 +79,88 @@ func holdThreadsOf(t *testing.T, r *Rebuild, server threads.Server) {
 	}
 }
 
-// receives is a new server whose receiver needs so long to log in at its source.
-type receives struct {
+// slowLoginServer is a new server whose receiver needs loginTime to log in to its source.
+type slowLoginServer struct {
 	mysqld.Server
-	login time.Duration
-	began time.Time
-	anew  int
+	loginTime   time.Duration
+	connectedAt time.Time
+	reconnects  int
 }
 
-func (s *receives) Reconnect(context.Context) error {
-	s.began = time.Now()
-	s.anew++
+func (s *slowLoginServer) Reconnect(context.Context) error {
+	s.connectedAt = time.Now()
+	s.reconnects++
 	return nil
 }
 
-func (s *receives) state() state.Observation {
+func (s *slowLoginServer) observation() state.Observation {
 	is := state.ThreadConnecting
-	if time.Since(s.began) >= s.login {
+	if time.Since(s.connectedAt) >= s.loginTime {
 		is = state.ThreadRunning
 	}
 	return state.Observation{Reachable: true, Sources: []state.SourceStatus{{Receiver: state.ThreadStatus{Running: is}}}}
 }
 
-// TestReceiverGetsTimeToLogIn: one that is started again and again never gets through,
-// and a good copy would stay closed. After a cut it is started again at once.
+// TestReceiverGetsTimeToLogIn checks that the receiver is not restarted so often that it never connects, which would
+// leave a good clone offline. After a network partition it is restarted at once.
 func TestReceiverGetsTimeToLogIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &trio{}
-		r := copied(t, n)
-		s := &receives{login: 25 * time.Second, began: time.Now()}
+		n := &fakeCluster{}
+		r := newRebuildWithLease(t, n)
+		s := &slowLoginServer{loginTime: 25 * time.Second, connectedAt: time.Now()}
 		r.opts.Server = s
 		holdThreadsOf(t, r, threadstest.Unused{})
 		way := newSourceConnection(false)
 		for range 120 {
 			time.Sleep(time.Second)
-			r.pollSourceConnection(t.Context(), way, s.state())
+			r.pollSourceConnection(t.Context(), way, s.observation())
 		}
-		if is := s.state().Sources[0].Receiver.Running; is != state.ThreadRunning {
-			t.Errorf("after %d new starts its receiver is %s", s.anew, is)
+		if is := s.observation().Sources[0].Receiver.Running; is != state.ThreadRunning {
+			t.Errorf("after %d new starts its receiver is %s", s.reconnects, is)
 		}
-		before := s.anew
-		n.parted.Store(true)
+		before := s.reconnects
+		n.peersUnreachable.Store(true)
 		time.Sleep(time.Minute)
-		if !r.pollSourceConnection(t.Context(), way, s.state()) {
+		if !r.pollSourceConnection(t.Context(), way, s.observation()) {
 			t.Error("a cut is not seen")
 		}
-		n.parted.Store(false)
+		n.peersUnreachable.Store(false)
 		time.Sleep(2 * time.Second)
-		if r.pollSourceConnection(t.Context(), way, s.state()) || s.anew != before+1 {
-			t.Errorf("after the cut its receiver was started %d times", s.anew-before)
+		if r.pollSourceConnection(t.Context(), way, s.observation()) || s.reconnects != before+1 {
+			t.Errorf("after the cut its receiver was started %d times", s.reconnects-before)
 		}
 	})
 }
 
-// slow is a new server that hangs in a dead connection, and takes so long to be had
-// connect anew; from then on it applies.
-type slow struct {
+// slowReconnectServer is a new server that hangs in a dead connection. Reconnecting takes reconnectTime, and from then
+// on it applies one transaction a second.
+type slowReconnectServer struct {
 	mysqld.Server
-	hangs time.Duration
-	since time.Time
+	reconnectTime time.Duration
+	reconnectedAt time.Time
 }
 
-func (s *slow) Reconnect(context.Context) error {
-	time.Sleep(s.hangs)
-	s.since = time.Now()
+func (s *slowReconnectServer) Reconnect(context.Context) error {
+	time.Sleep(s.reconnectTime)
+	s.reconnectedAt = time.Now()
 	return nil
 }
 
-func (s *slow) Observe(context.Context) state.Observation {
+func (s *slowReconnectServer) Observe(context.Context) state.Observation {
 	executed := 0
-	if !s.since.IsZero() {
-		executed = int(time.Since(s.since).Seconds())
+	if !s.reconnectedAt.IsZero() {
+		executed = int(time.Since(s.reconnectedAt).Seconds())
 	}
 	runs := state.ThreadStatus{Running: state.ThreadRunning}
 	return state.Observation{Reachable: true, ReadOnly: true, Executed: modeltest.Position(executed), Sources: []state.SourceStatus{{Receiver: runs, Applier: runs}}}
 }
 
-// TestConnectingAnewIsNoStall: a receiver that hangs for longer than verify.stall before
-// it connects anew leaves no good copy closed.
-func TestConnectingAnewIsNoStall(t *testing.T) {
+// TestSlowReconnectIsNotAStall checks that a good clone is not left offline because its receiver takes longer than
+// verify.stall to reconnect.
+func TestSlowReconnectIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := copied(t, &trio{written: 1000})
-		r.opts.VerifyStall, r.opts.Server = 10*time.Second, &slow{hangs: 12 * time.Second}
+		r := newRebuildWithLease(t, &fakeCluster{primaryTransactions: 1000})
+		r.opts.VerifyStall, r.opts.Server = 10*time.Second, &slowReconnectServer{reconnectTime: 12 * time.Second}
 		holdThreadsOf(t, r, threadstest.Unused{})
 		r.lastPartition.Store(new(time.Now()))
 		if err := r.awaitReplication(t.Context()); err != nil {
@@ -170,15 +169,15 @@ func TestConnectingAnewIsNoStall(t *testing.T) {
 	})
 }
 
-// scripted is a replica whose state depends on the time since it started.
-type scripted struct {
+// scriptedServer is a replica whose state depends on the time since it started.
+type scriptedServer struct {
 	mysqld.Server
 	started time.Time
-	at      func(elapsed time.Duration) (executed, errno int)
+	stateAt func(elapsed time.Duration) (executed, errno int)
 }
 
-func (s *scripted) Observe(context.Context) state.Observation {
-	executed, errno := s.at(time.Since(s.started))
+func (s *scriptedServer) Observe(context.Context) state.Observation {
+	executed, errno := s.stateAt(time.Since(s.started))
 	running := state.ThreadStatus{Running: state.ThreadRunning}
 	src := state.SourceStatus{Receiver: running, Applier: running}
 	if errno != 0 {
@@ -225,8 +224,8 @@ func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := copied(t, &trio{written: c.target})
-				server := &scripted{started: time.Now(), at: c.at}
+				r := newRebuildWithLease(t, &fakeCluster{primaryTransactions: c.target})
+				server := &scriptedServer{started: time.Now(), stateAt: c.at}
 				r.opts.Server, r.opts.VerifyStall = server, 10*time.Second
 				r.journal.Executed, r.journal.Record.Cause = "0-1-10", state.Cause{Class: c.class, GTID: c.failedGTID}
 
@@ -246,13 +245,13 @@ func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
 
 // failingApplier is a new server whose SQL thread has stopped on an error, and runs once it is started again.
 type failingApplier struct {
-	scripted
+	scriptedServer
 	threadstest.Unused
 	starts int
 }
 
 func (s *failingApplier) Observe(ctx context.Context) state.Observation {
-	obs := s.scripted.Observe(ctx)
+	obs := s.scriptedServer.Observe(ctx)
 	healthy := modeltest.Server("db2", "db1", obs.Executed).Observation
 	if s.starts == 0 {
 		healthy.Sources[0].Applier = obs.Sources[0].Applier
@@ -271,8 +270,8 @@ func (s *failingApplier) StartApplier(context.Context) error {
 func TestVerifyRestartsTheSQLThreadAfterATemporaryError(t *testing.T) {
 	for errno, wantStarts := range map[int]int{13121: 1, 1205: 1, 1032: 0, 1062: 0} {
 		synctest.Test(t, func(t *testing.T) {
-			r := copied(t, &trio{written: 10})
-			server := &failingApplier{scripted: scripted{at: func(time.Duration) (int, int) { return 10, errno }}}
+			r := newRebuildWithLease(t, &fakeCluster{primaryTransactions: 10})
+			server := &failingApplier{scriptedServer: scriptedServer{stateAt: func(time.Duration) (int, int) { return 10, errno }}}
 			r.opts.Server, r.opts.VerifyStall, r.journal.Executed = server, time.Minute, "0-1-10"
 			holdThreadsOf(t, r, server)
 
@@ -285,9 +284,11 @@ func TestVerifyRestartsTheSQLThreadAfterATemporaryError(t *testing.T) {
 	}
 }
 
-func (*slow) ApplierWork(context.Context) (mysql.ApplierWork, error) { return mysql.ApplierWork{}, nil }
+func (*slowReconnectServer) ApplierWork(context.Context) (mysql.ApplierWork, error) {
+	return mysql.ApplierWork{}, nil
+}
 
-func (*scripted) ApplierWork(context.Context) (mysql.ApplierWork, error) {
+func (*scriptedServer) ApplierWork(context.Context) (mysql.ApplierWork, error) {
 	return mysql.ApplierWork{}, nil
 }
 
@@ -304,7 +305,7 @@ func (b bulkApplier) ApplierWork(context.Context) (mysql.ApplierWork, error) {
 
 func TestLongTransactionIsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := copied(t, &trio{})
+		r := newRebuildWithLease(t, &fakeCluster{})
 		r.opts.VerifyStall = 5 * time.Minute
 		r.opts.Server = bulkApplier{began: time.Now(), lasts: time.Hour}
 		advanced, stop := r.watchLongTransaction(t.Context())

@@ -23,14 +23,14 @@ import (
 	"resilver/watchdog/state"
 )
 
-// wipeCase is a journal in the step wipe, on real directories.
-type wipeCase struct {
-	r     *Rebuild
-	state string
-	data  string // a file of the old data
+// wipeFixture is a rebuild in step wipe, on real directories.
+type wipeFixture struct {
+	rebuild  *Rebuild
+	stateDir string
+	dataFile string // a file of the old data
 }
 
-func newWipeCase(t *testing.T) *wipeCase {
+func newWipeFixture(t *testing.T) *wipeFixture {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
@@ -47,180 +47,179 @@ func newWipeCase(t *testing.T) *wipeCase {
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
 	r := &Rebuild{opts: o, processCtx: context.Background(), staging: place, log: o.Logger}
 	r.journal = journal.Journal{Step: state.StepWipe, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Request: journal.Request{WipeFirst: true}, OldServer: journal.OldServer{Live: place.Live.Ref, DatadirInfo: place.Live}}, SwapState: journal.SwapState{OfflineSince: state.StampOf(time.Now())}}
-	return &wipeCase{r, stateDir, "t.ibd"}
+	return &wipeFixture{r, stateDir, "t.ibd"}
 }
 
-// placeholder brings it to where the old data may go.
-func (c *wipeCase) placeholder(t *testing.T) {
+// stagePlaceholder stages the placeholder and writes the wipe marker, which are the preconditions for removing the old
+// data.
+func (c *wipeFixture) stagePlaceholder(t *testing.T) {
 	t.Helper()
-	placeholder, err := swap.Placeholder(c.r.staging, nil, c.r.wipeInfo().Condition().Message(), c.r.opts.Preserve)
+	placeholder, err := swap.Placeholder(c.rebuild.staging, nil, c.rebuild.wipeInfo().Condition().Message(), c.rebuild.opts.Preserve)
 	must(t, err)
-	must(t, c.r.updateJournal(func(j *journal.Journal) { j.Staged = placeholder }))
+	must(t, c.rebuild.updateJournal(func(j *journal.Journal) { j.Staged = placeholder }))
 	last := mysqld.LastSeen{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}
-	must(t, c.r.writeWipeMarker(last))
+	must(t, c.rebuild.writeWipeMarker(last))
 }
 
-// again is what the next process finds.
-func (c *wipeCase) again(t *testing.T) {
+// reload replaces the rebuild with the one that a restarted sidecar would load from the journal.
+func (c *wipeFixture) reload(t *testing.T) {
 	t.Helper()
-	j, err := journal.Load(c.state)
+	j, err := journal.Load(c.stateDir)
 	must(t, err)
 	place, err := j.StagingArea()
 	must(t, err)
-	c.r = &Rebuild{opts: c.r.opts, processCtx: c.r.processCtx, journal: *j, staging: place, log: c.r.log}
+	c.rebuild = &Rebuild{opts: c.rebuild.opts, processCtx: c.rebuild.processCtx, journal: *j, staging: place, log: c.rebuild.log}
 }
 
-// TestWipeGoesBackOrForward: until the placeholder is live the node has data, and the
-// start guard alone keeps its server down; from then on it has none, and no
-// server may start, with or without a journal. Whoever finds the data still
-// going removes them.
-func TestWipeGoesBackOrForward(t *testing.T) {
-	c := newWipeCase(t)
-	must(t, c.r.updateJournal(func(*journal.Journal) {}))
+// TestWipeTakesEffectWhenThePlaceholderIsLive checks both sides of that moment. Before it, the node has data, and only
+// the start guard keeps mysqld down. After it, mysqld may not start, with or without a journal, and any process that
+// finds the old data removes it.
+func TestWipeTakesEffectWhenThePlaceholderIsLive(t *testing.T) {
+	c := newWipeFixture(t)
+	must(t, c.rebuild.updateJournal(func(*journal.Journal) {}))
 	wiped := func(want bool) {
 		t.Helper()
-		c.again(t)
-		if next := c.r.journal.RecoveryAction(); (next == journal.AwaitCopy) != want || (c.r.opts.Wiped() != nil) != want {
-			t.Fatalf("%q is next, and it was wiped by %+v; want it wiped: %t", next, c.r.opts.Wiped(), want)
+		c.reload(t)
+		if next := c.rebuild.journal.RecoveryAction(); (next == journal.AwaitCopy) != want || (c.rebuild.opts.Wiped() != nil) != want {
+			t.Fatalf("%q is next, and it was wiped by %+v; want it wiped: %t", next, c.rebuild.opts.Wiped(), want)
 		}
-		if boot.StartGuard(c.state, "") == nil {
+		if boot.StartGuard(c.stateDir, "") == nil {
 			t.Fatal("mysqld may start in the middle of a wipe")
 		}
 	}
 	wiped(false)
-	c.placeholder(t)
+	c.stagePlaceholder(t)
 	wiped(false)
-	placeholder := c.r.journal.Staged
-	must(t, c.r.journaledSwap().Apply())
+	placeholder := c.rebuild.journal.Staged
+	must(t, c.rebuild.journaledSwap().Apply())
 	wiped(true)
-	if _, err := os.Stat(filepath.Join(placeholder.Path, c.data)); err != nil {
+	if _, err := os.Stat(filepath.Join(placeholder.Path, c.dataFile)); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 { // once more changes nothing
-		must(t, c.r.removeData())
+		must(t, c.rebuild.removeData())
 		if wiped(true); exists(placeholder.Path) {
 			t.Fatal("the old data are left")
 		}
 	}
-	if !c.r.journal.Wiped || !c.r.staging.Live.Same(placeholder) {
-		t.Errorf("bare %t, live %s", c.r.journal.Wiped, c.r.staging.Live.Ref)
+	if !c.rebuild.journal.Wiped || !c.rebuild.staging.Live.Same(placeholder) {
+		t.Errorf("bare %t, live %s", c.rebuild.journal.Wiped, c.rebuild.staging.Live.Ref)
 	}
-	must(t, journal.Remove(c.state))
-	must(t, os.WriteFile(filepath.Join(c.state, "last.json"), []byte(`{"datadir": "`+c.r.journal.Live.Path+`"}`), 0o600))
-	if err := boot.StartGuard(c.state, ""); err == nil || !strings.Contains(err.Error(), "no data since") {
+	must(t, journal.Remove(c.stateDir))
+	must(t, os.WriteFile(filepath.Join(c.stateDir, "last.json"), []byte(`{"datadir": "`+c.rebuild.journal.Live.Path+`"}`), 0o600))
+	if err := boot.StartGuard(c.stateDir, ""); err == nil || !strings.Contains(err.Error(), "no data since") {
 		t.Errorf("without a journal the start guard says %v", err)
 	}
-	if err := boot.StartGuard(t.TempDir(), c.r.journal.Live.Path); err == nil {
+	if err := boot.StartGuard(t.TempDir(), c.rebuild.journal.Live.Path); err == nil {
 		t.Error("mysqld may start where the state directory is lost")
 	}
 }
 
-// TestBootInAWipe: after a reboot the old data, still whole, serve again before
-// there is a sidecar, also where the placeholder was in their place; what is noted to be wiped
-// waits for it.
-func TestBootInAWipe(t *testing.T) {
+// TestRebootRevertsAnUnrecordedWipe checks that a reboot restores the intact old data before the sidecar runs, even if
+// the placeholder was already live. If the journal records the exchange as complete, mysqld stays down for the sidecar
+// to continue.
+func TestRebootRevertsAnUnrecordedWipe(t *testing.T) {
 	for _, placed := range []bool{false, true} {
-		c := newWipeCase(t)
-		c.placeholder(t)
-		must(t, c.r.journaledSwap().Apply())
-		must(t, c.r.updateJournal(func(j *journal.Journal) { j.Renames.Completed = placed }))
-		must(t, boot.Finish(c.state, c.r.log))
-		if err := boot.StartGuard(c.state, ""); (err != nil) != placed || exists(filepath.Join(c.r.journal.Live.Path, c.data)) == placed {
+		c := newWipeFixture(t)
+		c.stagePlaceholder(t)
+		must(t, c.rebuild.journaledSwap().Apply())
+		must(t, c.rebuild.updateJournal(func(j *journal.Journal) { j.Renames.Completed = placed }))
+		must(t, boot.Finish(c.stateDir, c.rebuild.log))
+		if err := boot.StartGuard(c.stateDir, ""); (err != nil) != placed || exists(filepath.Join(c.rebuild.journal.Live.Path, c.dataFile)) == placed {
 			t.Errorf("placed %t: the start guard says %v", placed, err)
 		}
 	}
 }
 
-// TestNothingIsRemovedOnAWordInMemory: where the journal cannot be told that the placeholder is in
-// place, the next process goes back, and must find the data.
-func TestNothingIsRemovedOnAWordInMemory(t *testing.T) {
-	c := newWipeCase(t)
-	c.placeholder(t)
-	must(t, c.r.journaledSwap().Apply())
-	c.r.opts.StateDir = filepath.Join(c.state, "gone")
-	if err := c.r.removeData(); err == nil || !exists(filepath.Join(c.r.journal.Staged.Path, c.data)) {
+// TestWipeRemovesNothingIfTheJournalCannotBeWritten covers a journal that cannot record that the placeholder is live.
+// The next process then reverts the wipe, and must find the data.
+func TestWipeRemovesNothingIfTheJournalCannotBeWritten(t *testing.T) {
+	c := newWipeFixture(t)
+	c.stagePlaceholder(t)
+	must(t, c.rebuild.journaledSwap().Apply())
+	c.rebuild.opts.StateDir = filepath.Join(c.stateDir, "gone")
+	if err := c.rebuild.removeData(); err == nil || !exists(filepath.Join(c.rebuild.journal.Staged.Path, c.dataFile)) {
 		t.Errorf("removed: %v", err)
 	}
 }
 
-// TestRowsOutliveAWipe: the rows that only this replica had are all that is left of it, whatever
-// becomes of the copy.
-func TestRowsOutliveAWipe(t *testing.T) {
-	c := newWipeCase(t)
-	rows, err := c.r.staging.CreateExtraRows("r1")
+// TestSavedExtraRowsSurviveAWipe checks that the saved rows stay even if the clone fails. They are all that is left of
+// the replica's own data.
+func TestSavedExtraRowsSurviveAWipe(t *testing.T) {
+	c := newWipeFixture(t)
+	rows, err := c.rebuild.staging.CreateExtraRows("r1")
 	must(t, err)
 	must(t, rows.Close())
-	c.placeholder(t)
-	must(t, c.r.journaledSwap().Apply())
-	must(t, c.r.removeData())
-	c.r.journal.EndedIn = state.StepStage
-	if must(t, c.r.cleanUp(t.Context())); !exists(rows.Name()) {
+	c.stagePlaceholder(t)
+	must(t, c.rebuild.journaledSwap().Apply())
+	must(t, c.rebuild.removeData())
+	c.rebuild.journal.EndedIn = state.StepStage
+	if must(t, c.rebuild.cleanUp(t.Context())); !exists(rows.Name()) {
 		t.Error("they are gone with a copy that has failed")
 	}
 }
 
-// TestWhatOutlivesAWipe: the note has what the server was, and neither what it
-// had executed nor how resilver had closed it; it counts for nothing once
-// another directory is live, and the password stays as long as it counts.
-func TestWhatOutlivesAWipe(t *testing.T) {
-	c := newWipeCase(t)
-	c.placeholder(t)
-	must(t, os.WriteFile(mysqld.PasswordPath(c.state), []byte("hunter2"), 0o600))
-	if c.r.opts.Wiped() != nil {
+// TestWipeMarkerAndPasswordLastUntilNewDataIsLive checks that the marker describes the old server, without its GTID
+// sets and without the offline_mode that resilver set. The marker stops applying once another directory is live. The
+// password is kept as long as the marker.
+func TestWipeMarkerAndPasswordLastUntilNewDataIsLive(t *testing.T) {
+	c := newWipeFixture(t)
+	c.stagePlaceholder(t)
+	must(t, os.WriteFile(mysqld.PasswordPath(c.stateDir), []byte("hunter2"), 0o600))
+	if c.rebuild.opts.Wiped() != nil {
 		t.Fatal("it is wiped before the exchange")
 	}
-	must(t, c.r.journaledSwap().Apply())
-	w := c.r.opts.Wiped()
+	must(t, c.rebuild.journaledSwap().Apply())
+	w := c.rebuild.opts.Wiped()
 	if w == nil || w.By != "ann (uid 7)" || w.Rebuild != "r1" || w.Since.IsZero() {
 		t.Fatalf("wiped: %+v", w)
 	}
-	last, err := c.r.opts.LastSeen()
+	last, err := c.rebuild.opts.LastSeen()
 	must(t, err)
-	if o := last.Observation; !last.Wiped || o.Executed != "" || o.OfflineMode || o.Sources[0].Retrieved != "" || last.Inode != c.r.journal.Staged.Ino {
+	if o := last.Observation; !last.Wiped || o.Executed != "" || o.OfflineMode || o.Sources[0].Retrieved != "" || last.Inode != c.rebuild.journal.Staged.Ino {
 		t.Errorf("last: %+v", last)
 	}
-	must(t, c.r.removeData())
-	must(t, c.r.retireJournal(t.Context()))
-	if !exists(mysqld.PasswordPath(c.state)) || !exists(mysqld.WipeMarkerPath(c.state)) {
+	must(t, c.rebuild.removeData())
+	must(t, c.rebuild.retireJournal(t.Context()))
+	if !exists(mysqld.PasswordPath(c.stateDir)) || !exists(mysqld.WipeMarkerPath(c.stateDir)) {
 		t.Error("what the next rebuild needs is gone")
 	}
-	b, err := os.ReadFile(mysqld.WipeMarkerPath(c.state))
+	b, err := os.ReadFile(mysqld.WipeMarkerPath(c.stateDir))
 	must(t, err)
 	if strings.Contains(string(b), "hunter2") {
 		t.Error("the password stands in the note")
 	}
 	// A copy comes in its place.
-	must(t, os.Rename(c.r.journal.Live.Path, c.r.journal.Live.Path+".away"))
-	must(t, os.Mkdir(c.r.journal.Live.Path, 0o750))
-	if c.r.opts.Wiped() != nil {
+	must(t, os.Rename(c.rebuild.journal.Live.Path, c.rebuild.journal.Live.Path+".away"))
+	must(t, os.Mkdir(c.rebuild.journal.Live.Path, 0o750))
+	if c.rebuild.opts.Wiped() != nil {
 		t.Error("another directory is taken for the placeholder")
 	}
-	if must(t, c.r.retireJournal(t.Context())); !exists(mysqld.WipeMarkerPath(c.state)) {
+	if must(t, c.rebuild.retireJournal(t.Context())); !exists(mysqld.WipeMarkerPath(c.stateDir)) {
 		t.Error("an empty directory, as where a volume is not mounted, is taken for data")
 	}
-	must(t, os.WriteFile(filepath.Join(c.r.journal.Live.Path, "ibdata1"), nil, 0o640))
-	must(t, c.r.retireJournal(t.Context()))
-	if exists(mysqld.PasswordPath(c.state)) || exists(mysqld.WipeMarkerPath(c.state)) {
+	must(t, os.WriteFile(filepath.Join(c.rebuild.journal.Live.Path, "ibdata1"), nil, 0o640))
+	must(t, c.rebuild.retireJournal(t.Context()))
+	if exists(mysqld.PasswordPath(c.stateDir)) || exists(mysqld.WipeMarkerPath(c.stateDir)) {
 		t.Error("what was kept for the next rebuild is left")
 	}
 }
 
-// TestOnlyAPlaceholderIsDropped: what the copy has replaced is removed only if it is a
-// placeholder by its contents, whatever the journal says of it.
+// TestOnlyAPlaceholderIsDropped checks that the directory that the clone replaced is removed only if its contents are
+// those of a placeholder, regardless of the journal.
 func TestOnlyAPlaceholderIsDropped(t *testing.T) {
-	c := newWipeCase(t)
-	must(t, c.r.updateJournal(func(j *journal.Journal) { j.Wiped, j.Staged.Path = true, c.r.staging.Path(datadir.NameNew) }))
-	old := c.r.staging.Path(datadir.NameNew)
-	must(t, os.Rename(c.r.journal.Live.Path, old))
-	must(t, os.Mkdir(c.r.journal.Live.Path, 0o750))
-	must(t, c.r.journal.Swap().DropPlaceholder(c.r.staging))
-	if _, err := os.Stat(filepath.Join(c.r.staging.Path("old/r1"), c.data)); err != nil {
+	c := newWipeFixture(t)
+	must(t, c.rebuild.updateJournal(func(j *journal.Journal) { j.Wiped, j.Staged.Path = true, c.rebuild.staging.Path(datadir.NameNew) }))
+	old := c.rebuild.staging.Path(datadir.NameNew)
+	must(t, os.Rename(c.rebuild.journal.Live.Path, old))
+	must(t, os.Mkdir(c.rebuild.journal.Live.Path, 0o750))
+	must(t, c.rebuild.journal.Swap().DropPlaceholder(c.rebuild.staging))
+	if _, err := os.Stat(filepath.Join(c.rebuild.staging.Path("old/r1"), c.dataFile)); err != nil {
 		t.Errorf("data were thrown away as a placeholder: %v", err)
 	}
 }
 
-// TestWipeIsAStepOfItsOwn: it stands before stage, and only until it is done.
-func TestWipeIsAStepOfItsOwn(t *testing.T) {
+func TestWipeStepPrecedesStageUntilItIsDone(t *testing.T) {
 	names := func(r *Rebuild) (out []state.Step) {
 		first, _ := r.jobs()
 		for _, s := range first {

@@ -17,9 +17,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// TestFinish: whatever the machine was doing when it went away, finish leaves
-// the old data or the finished new data, and lets mysqld start on it.
-func TestFinish(t *testing.T) {
+// TestFinishLeavesCompleteDataAfterACrashInAnyStep checks that Finish leaves either the old data or the complete new
+// data, and lets mysqld start on it.
+func TestFinishLeavesCompleteDataAfterACrashInAnyStep(t *testing.T) {
 	mark := func(h journaltest.Interrupted) error { return datadir.MarkNoStart(h.Journal.Live.Path, "r1") }
 	exchange := func(h journaltest.Interrupted) error { h.SwapUntil(t, "exchanged"); return nil }
 	swap := func(h journaltest.Interrupted) error {
@@ -80,9 +80,8 @@ func TestFinish(t *testing.T) {
 	})
 }
 
-// TestFinishFollowsTheDevice: after a reboot the device of the file system can
-// have another number.
-func TestFinishFollowsTheDevice(t *testing.T) {
+// TestFinishAcceptsARenumberedDevice covers a file system whose device number changes with the reboot.
+func TestFinishAcceptsARenumberedDevice(t *testing.T) {
 	for _, step := range []state.Step{state.StepStage, state.StepSwap, state.StepVerify} {
 		h := journaltest.New(t, step, false)
 		dev := h.Journal.Live.Dev
@@ -110,8 +109,7 @@ func TestFinishFollowsTheDevice(t *testing.T) {
 	}
 }
 
-// TestFinishLeavesItToTheSidecar: both never act at once.
-func TestFinishLeavesItToTheSidecar(t *testing.T) {
+func TestFinishDoesNotActWhileASidecarRuns(t *testing.T) {
 	h := journaltest.New(t, state.StepSwap, false)
 	h.Save(t)
 	unlock, err := statedir.Lock(h.StateDir, 0)
@@ -134,8 +132,8 @@ func TestFinishLeavesItToTheSidecar(t *testing.T) {
 	}
 }
 
-// TestFinishNeedsBothDatadirsUnused: a server on one of them, past every
-// guard, keeps finish from touching them.
+// TestFinishNeedsBothDatadirsUnused checks that Finish touches neither datadir if a server has bypassed the guards and
+// runs on one of them.
 func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 	for _, which := range []int{0, 1} {
 		h := journaltest.New(t, state.StepStop, true)
@@ -150,9 +148,9 @@ func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 	}
 }
 
-// TestStartGuardHolds: while a rebuild goes back, only the manager's hold
-// keeps mysqld from starting on the data that are being exchanged.
-func TestStartGuardHolds(t *testing.T) {
+// TestStartGuardReadsTheHoldDuringARevert covers a rebuild that is being reverted. Only the service manager's hold then
+// keeps mysqld from starting on the data that is being exchanged.
+func TestStartGuardReadsTheHoldDuringARevert(t *testing.T) {
 	h := journaltest.New(t, state.StepStart, false)
 	h.Journal.Reverting = true
 	h.Save(t)
@@ -165,10 +163,9 @@ func TestStartGuardHolds(t *testing.T) {
 	h.Must(t, journal.Remove(h.StateDir), StartGuard(h.StateDir, ""))
 }
 
-// TestFinishRollback: a rollback that the machine went away from is finished,
-// or undone, where the old datadir lies in quarantine; an older sidecar would
-// not understand its journal.
-func TestFinishRollback(t *testing.T) {
+// TestFinishCompletesOrRevertsAnInterruptedRollback covers a swap whose staged datadir is in quarantine. An older
+// sidecar would not understand this journal.
+func TestFinishCompletesOrRevertsAnInterruptedRollback(t *testing.T) {
 	for _, c := range []struct {
 		step state.Step
 		done bool

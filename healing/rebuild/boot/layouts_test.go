@@ -13,22 +13,24 @@ import (
 	"resilver/healing/rebuild/journal/journaltest"
 )
 
-// layouts make a rebuild that is about to swap; the binary logs lie elsewhere in each.
+// layouts create a rebuild that is about to swap. In each of them the binary logs are outside the datadir.
 var layouts = map[string]func(*testing.T) (journaltest.Interrupted, string){
 	"flat":                           journaltest.WithLogs,
 	"mount point":                    func(t *testing.T) (journaltest.Interrupted, string) { return journaltest.MountPoint(t, false) },
 	"mount point, ibdata1 elsewhere": func(t *testing.T) (journaltest.Interrupted, string) { return journaltest.MountPoint(t, true) },
 }
 
-// dies has the process die at its nth point, and says whether it has come so far.
-func dies(t *testing.T, h journaltest.Interrupted, way func(*swap.Swap) error, n int) bool {
+// crashAtNthFailpoint runs a swap operation and simulates a crash at its nth failpoint. It reports whether the
+// operation got that far.
+func crashAtNthFailpoint(t *testing.T, h journaltest.Interrupted, way func(*swap.Swap) error, n int) bool {
 	t.Helper()
 	h.CrashWhen(t, way, func(string) bool { n--; return n == 0 })
 	return n == 0
 }
 
-// finished wants mysqld kept down until finish has run, and these data then, as often as it runs.
-func finished(t *testing.T, h journaltest.Interrupted, logs, want, where string) {
+// assertFinishLeaves checks that mysqld may not start before Finish has run, and that Finish leaves the wanted data and
+// logs, also when it runs twice.
+func assertFinishLeaves(t *testing.T, h journaltest.Interrupted, logs, want, where string) {
 	t.Helper()
 	if StartGuard(h.StateDir, "") == nil {
 		t.Errorf("%s: mysqld may start", where)
@@ -41,28 +43,28 @@ func finished(t *testing.T, h journaltest.Interrupted, logs, want, where string)
 	}
 }
 
-// TestInvariant5FinishGoesForward: wherever the machine went away in a swap, finish completes it.
-func TestInvariant5FinishGoesForward(t *testing.T) {
+// TestInvariant5FinishCompletesAnInterruptedSwap crashes at every failpoint of the swap.
+func TestInvariant5FinishCompletesAnInterruptedSwap(t *testing.T) {
 	for name, layout := range layouts {
 		for n, more := 1, true; more; n++ {
 			h, logs := layout(t)
-			more = dies(t, h, (*swap.Swap).Apply, n)
-			finished(t, h, logs, "new data, new logs", fmt.Sprint(name, " at ", n))
+			more = crashAtNthFailpoint(t, h, (*swap.Swap).Apply, n)
+			assertFinishLeaves(t, h, logs, "new data, new logs", fmt.Sprint(name, " at ", n))
 		}
 	}
 }
 
-// TestInvariant5FinishGoesBack: the same on the way back, where the new server has run and made
-// files of its own.
-func TestInvariant5FinishGoesBack(t *testing.T) {
+// TestInvariant5FinishCompletesAnInterruptedRevert crashes at every failpoint of the revert, after the new server has
+// run and created files.
+func TestInvariant5FinishCompletesAnInterruptedRevert(t *testing.T) {
 	for name, layout := range layouts {
 		for n, more := 1, true; more; n++ {
 			h, logs := layout(t)
 			h.SwapUntil(t, "")
 			made := []string{filepath.Join(logs, "binlog.000002"), filepath.Join(h.Journal.Live.Path, "ibtmp1")}
 			h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.WriteFile(made[0], nil, 0o600), os.WriteFile(made[1], nil, 0o600))
-			more = dies(t, h, (*swap.Swap).Revert, n)
-			finished(t, h, logs, "old data, old logs", fmt.Sprint(name, " at ", n))
+			more = crashAtNthFailpoint(t, h, (*swap.Swap).Revert, n)
+			assertFinishLeaves(t, h, logs, "old data, old logs", fmt.Sprint(name, " at ", n))
 			for _, path := range made {
 				if _, err := os.Stat(path); err == nil {
 					t.Errorf("%s at %d: %s of the new server lies beside the old data", name, n, path)
@@ -72,9 +74,9 @@ func TestInvariant5FinishGoesBack(t *testing.T) {
 	}
 }
 
-// TestNothingIsToldWhereNothingIsMounted: logs that are not found may be away, and so the old
-// server does not start without them.
-func TestNothingIsToldWhereNothingIsMounted(t *testing.T) {
+// TestRevertFailsWhileTheLogDirIsNotMounted checks that the old server does not start without its binary logs, which
+// may be only temporarily missing.
+func TestRevertFailsWhileTheLogDirIsNotMounted(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
 	h.SwapUntil(t, "moved-out")
 	h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.Rename(logs, logs+".away"), os.Mkdir(logs, 0o700))
@@ -82,12 +84,11 @@ func TestNothingIsToldWhereNothingIsMounted(t *testing.T) {
 		t.Error("it has gone back without the logs")
 	}
 	h.Must(t, os.Remove(logs), os.Rename(logs+".away", logs))
-	finished(t, h, logs, "old data, old logs", "mounted again")
+	assertFinishLeaves(t, h, logs, "old data, old logs", "mounted again")
 }
 
-// TestSwapListsBeforeItMoves: entries that are not in the journal are never
-// moved, and a log that appears meanwhile stops the swap.
-func TestSwapListsBeforeItMoves(t *testing.T) {
+// TestSwapMovesOnlyJournaledEntries also checks that a binary log that appears during the swap stops it.
+func TestSwapMovesOnlyJournaledEntries(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
 	broken := errors.New("the disk is full")
 	if err := h.Journal.JournaledSwap(func(func(*journal.Journal)) error { return broken }, func(string) {}).Apply(); !errors.Is(err, broken) {
@@ -103,16 +104,14 @@ func TestSwapListsBeforeItMoves(t *testing.T) {
 	}
 }
 
-// TestFinishFollowsTheDeviceOutside: the device of a directory elsewhere may have another number, too.
-func TestFinishFollowsTheDeviceOutside(t *testing.T) {
+func TestFinishAcceptsARenumberedDeviceOfAnExternalDir(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
 	h.Journal.ManagedDirs[0].Dir.Dev++
 	h.Save(t)
-	finished(t, h, logs, "new data, new logs", "renumbered")
+	assertFinishLeaves(t, h, logs, "new data, new logs", "renumbered")
 }
 
-// TestJournalOfAMountPoint is not taken up where something else is mounted.
-func TestJournalOfAMountPoint(t *testing.T) {
+func TestJournalIsRefusedIfAnotherVolumeIsMounted(t *testing.T) {
 	h, _ := journaltest.MountPoint(t, false)
 	h.Journal.Live.Ino++
 	if _, err := h.Journal.StagingArea(); err == nil {

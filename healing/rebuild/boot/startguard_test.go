@@ -13,8 +13,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestStartGuardOfAnUnreadableJournal: what is not known is no.
-func TestStartGuardOfAnUnreadableJournal(t *testing.T) {
+func TestStartGuardRefusesIfTheJournalIsUnreadable(t *testing.T) {
 	for _, text := range []string{"{", `{"version": 99}`, `{}`} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "journal.json"), []byte(text), 0o600); err != nil {
@@ -26,9 +25,9 @@ func TestStartGuardOfAnUnreadableJournal(t *testing.T) {
 	}
 }
 
-// TestStartGuard: between stop and start mysqld must not start; before and
-// after it may, and a marker in the datadir forbids it whatever the journal says.
-func TestStartGuard(t *testing.T) {
+// TestStartGuardRefusesBetweenStopAndStart also checks that a marker in the datadir forbids the start regardless of the
+// journal.
+func TestStartGuardRefusesBetweenStopAndStart(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		journal *journal.Journal
@@ -71,14 +70,14 @@ func TestStartGuard(t *testing.T) {
 	}
 }
 
-func TestStartGuardWithoutAStateDirectoryLooksAtNothing(t *testing.T) {
+func TestStartGuardAllowsAStartWithoutAStateDirectory(t *testing.T) {
 	if err := StartGuard(filepath.Join(t.TempDir(), "never made"), ""); err != nil {
 		t.Errorf("a server that resilver never saw may not start: %v", err)
 	}
 }
 
-// TestStartGuardFindsTheMarkerWithoutAState: the state directory is lost in the
-// middle of a swap; mysqld's own command line names the datadir.
+// TestStartGuardFindsTheMarkerWithoutAState covers a state directory that is lost during a swap. The datadir is then
+// known from mysqld's command line.
 func TestStartGuardFindsTheMarkerWithoutAState(t *testing.T) {
 	live := t.TempDir()
 	if err := datadir.MarkNoStart(live, "rebuild r1"); err != nil {

@@ -35,9 +35,9 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestReleased: what a released sidecar left when it was killed is taken up by this one, with
+// TestResumesRebuildsOfReleasedVersions: what a released sidecar left when it was killed is taken up by this one, with
 // and without a reboot in between, and ends on the data that it was heading for.
-func TestReleased(t *testing.T) {
+func TestResumesRebuildsOfReleasedVersions(t *testing.T) {
 	testtier.Integration(t)
 	files, err := filepath.Glob("testdata/*.jsonl")
 	if err != nil || len(files) == 0 {
@@ -45,12 +45,12 @@ func TestReleased(t *testing.T) {
 	}
 	for _, file := range files {
 		commit := strings.TrimSuffix(filepath.Base(file), ".jsonl")
-		for _, r := range recordings(t, file) {
-			for _, by := range []faultKind{killed, rebooted} {
-				c := crashCase{order: r.Order, layout: r.Layout, strike: scheduledFault{by, r.Killed}}
+		for _, r := range readRecordings(t, file) {
+			for _, by := range []faultKind{sidecarKilled, hostRebooted} {
+				c := crashCase{order: r.Order, layout: r.Layout, fault: scheduledFault{by, r.Killed}}
 				t.Run(commit+"/"+c.String(), func(t *testing.T) {
 					t.Parallel()
-					r.takeUp(t, c)
+					r.resumeAndCheck(t, c)
 				})
 			}
 		}
@@ -81,13 +81,13 @@ type recording struct {
 	JSON map[string]json.RawMessage
 }
 
-// recordings reads a file, each line of which is a recording or a part of later lines.
-func recordings(t *testing.T, file string) (out []recording) {
+// readRecordings reads a file, each line of which is a recording or a part of later lines.
+func readRecordings(t *testing.T, file string) (out []recording) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	words := strings.NewReplacer("$UUID", uuid, "$OLD", oldSet, "$ALL", allSet, "$CHANGE", changes1)
+	words := strings.NewReplacer("$UUID", localUUID, "$OLD", oldGTIDs, "$ALL", primaryGTIDs, "$CHANGE", failingGTID)
 	parts := map[string]string{}
 	for line := range strings.Lines(words.Replace(string(text))) {
 		var l struct {
@@ -115,68 +115,68 @@ func recordings(t *testing.T, file string) (out []recording) {
 
 var partName = regexp.MustCompile(`"@[a-z]+-\d+"`)
 
-// takeUp has today's code go on from the recording, and judges what is left.
-func (r recording) takeUp(t *testing.T, c crashCase) {
-	w := newWorld(t, t.TempDir(), r.Layout)
-	t.Cleanup(w.close)
-	w.die()
-	r.layOut(w)
-	w.now, w.doomed, w.began, w.manager.held = r.Now, r.Doomed, r.Began, r.Held
-	w.token, w.orphan, w.history = r.Token, r.Token, r.History
+// resumeAndCheck has today's code go on from the recording, and judges what is left.
+func (r recording) resumeAndCheck(t *testing.T, c crashCase) {
+	h := newHarness(t, t.TempDir(), r.Layout)
+	t.Cleanup(h.close)
+	h.killMysqld()
+	r.restoreFiles(h)
+	h.now, h.newServerFailsUntil, h.initialData, h.manager.held = r.Now, r.Doomed, r.Began, r.Held
+	h.token, h.orphanedToken, h.history = r.Token, r.Token, r.History
 	if r.Lease != nil {
-		w.lease = new(*r.Lease)
+		h.lease = new(*r.Lease)
 	}
-	if c.strike.by == rebooted {
-		w.bootMachine()
+	if c.fault.kind == hostRebooted {
+		h.bootMachine()
 	} else if r.Server != nil { // it ran before the marker was there, so the start guard is not asked
-		server, err := bootOn(w, w.live, w.logs)
-		w.check(err)
-		server.began, server.open = r.Server.Since, r.Server.Open
-		w.server = server
+		server, err := bootMysqld(h, h.liveDir, h.logDir)
+		h.must(err)
+		server.startedAt, server.access = r.Server.Since, r.Server.Open
+		h.server = server
 	}
-	w.pass(3 * time.Second)
-	w.through("", crashCase{})
-	if _, err := os.Stat(filepath.Join(w.state, "wiped.json")); err == nil { // a node without data is rebuilt
-		w.pass(fullFor)
-		w.through("rebuild", crashCase{})
+	h.advanceClock(3 * time.Second)
+	h.runToCompletion("", crashCase{})
+	if _, err := os.Stat(filepath.Join(h.stateDir, "wiped.json")); err == nil { // a node without data is rebuilt
+		h.advanceClock(faultDuration)
+		h.runToCompletion("rebuild", crashCase{})
 	}
-	w.judge(c)
-	if want := r.headsFor(w); want != "" && w.server != nil && w.server.data != want {
-		w.wrong("it ends on the %s data, and was heading for the %s ones", w.server.data, want)
+	h.checkFinalState(c)
+	if want := r.expectedData(h); want != "" && h.server != nil && h.server.data != want {
+		h.violationf("it ends on the %s data, and was heading for the %s ones", h.server.data, want)
 	}
-	for _, f := range w.faults {
+	for _, f := range h.violations {
 		t.Error(f)
 	}
 	if t.Failed() {
-		t.Logf("steps: %s\n%s\n%s", strings.Join(w.path, ", "), w.said.String(), strings.Join(w.tree(), "\n"))
+		t.Logf("steps: %s\n%s\n%s", strings.Join(h.trace, ", "), h.output.String(), strings.Join(h.describeFiles(), "\n"))
 	}
 }
 
-// headsFor is the data that the journal had decided on, empty while that is open. The judge is
+// expectedData is the data that the journal had decided on, empty while that is open. The judge is
 // content with either, and so with a sidecar that gives up whatever it cannot read.
-func (r recording) headsFor(w *harness) string {
+func (r recording) expectedData(h *harness) string {
 	var j struct {
 		Step       string
 		Back, Bare bool
 	}
-	w.check(json.Unmarshal(r.JSON["state/journal.json"], &j))
+	h.must(json.Unmarshal(r.JSON["state/journal.json"], &j))
 	switch {
 	case j.Bare:
-		return anew
+		return newData
 	case j.Back:
 		return r.Began
 	case !slices.Contains([]string{"swap", "start", "attach", "verify", "settle"}, j.Step):
 		return ""
-	case r.Began == old:
-		return anew
+	case r.Began == oldData:
+		return newData
 	}
-	return old
+	return oldData
 }
 
-// layOut puts the recorded files in the place of the world's own.
-func (r recording) layOut(w *harness) {
-	for _, f := range w.files() {
-		w.check(os.Remove(f))
+// restoreFiles puts the recorded files in the place of the world's own.
+func (r recording) restoreFiles(h *harness) {
+	for _, f := range h.listFiles() {
+		h.must(os.Remove(f))
 	}
 	now := renumbering{devices: map[uint64]uint64{}, inodes: map[uint64]uint64{}}
 	texts := map[string]string{}
@@ -186,53 +186,53 @@ func (r recording) layOut(w *harness) {
 		var owner int
 		var device, inode uint64
 		_, err := fmt.Sscanf(line, "%s %s %o %d %d %d", &name, &kind, &mode, &owner, &device, &inode)
-		w.check(err)
-		path := filepath.Join(w.base, name)
+		h.must(err)
+		path := filepath.Join(h.baseDir, name)
 		if kind == "d" {
-			w.check(os.MkdirAll(path, mode))
+			h.must(os.MkdirAll(path, mode))
 		} else {
-			w.check(os.WriteFile(path, nil, mode))
+			h.must(os.WriteFile(path, nil, mode))
 		}
 		if owner != 0 {
-			owner = w.owner
+			owner = h.ownerUID
 		}
 		var st syscall.Stat_t
-		w.check(os.Chown(path, owner, owner), os.Chmod(path, mode), syscall.Stat(path, &st))
+		h.must(os.Chown(path, owner, owner), os.Chmod(path, mode), syscall.Stat(path, &st))
 		now.devices[device], now.inodes[inode] = st.Dev, st.Ino
 		if fields := strings.SplitN(line, " ", 7); len(fields) == 7 {
 			texts[name] = fields[6]
 		}
 	}
 	for name, text := range r.JSON {
-		texts[name] = now.apply(w, string(text))
+		texts[name] = now.apply(h, string(text))
 	}
 	for name, text := range texts { // in place, so that the inodes stay
-		w.check(os.WriteFile(filepath.Join(w.base, name), []byte(strings.ReplaceAll(text, "$BASE", w.base)), 0))
+		h.must(os.WriteFile(filepath.Join(h.baseDir, name), []byte(strings.ReplaceAll(text, "$BASE", h.baseDir)), 0))
 	}
 }
 
 // renumbering has the numbers that recorded devices and inodes have now.
 type renumbering struct{ devices, inodes map[uint64]uint64 }
 
-// numbered are the fields of JSON that name a device, an inode or an owner. Zero is none, or root.
-var numbered = regexp.MustCompile(`(?i)"(dev|ino|inode|uid|gid)":([1-9]\d*)`)
+// numberedField are the fields of JSON that name a device, an inode or an owner. Zero is none, or root.
+var numberedField = regexp.MustCompile(`(?i)"(dev|ino|inode|uid|gid)":([1-9]\d*)`)
 
-// goneInodes is where the numbers of files begin that were removed before the recording: no
+// removedInodeBase is where the numbers of files begin that were removed before the recording: no
 // file of the world may be taken for one of them.
-const goneInodes = 1 << 30
+const removedInodeBase = 1 << 30
 
 // apply puts them into a JSON text, and leaves the rest of it as it is.
-func (n renumbering) apply(w *harness, text string) string {
-	return numbered.ReplaceAllStringFunc(text, func(field string) string {
-		m := numbered.FindStringSubmatch(field)
+func (n renumbering) apply(h *harness, text string) string {
+	return numberedField.ReplaceAllStringFunc(text, func(field string) string {
+		m := numberedField.FindStringSubmatch(field)
 		was, err := strconv.ParseUint(m[2], 10, 64)
-		w.check(err)
-		var is any = w.owner
+		h.must(err)
+		var is any = h.ownerUID
 		switch m[1] {
 		case "dev":
 			is = n.devices[was]
 		case "ino", "inode":
-			is = cmp.Or(n.inodes[was], goneInodes+was)
+			is = cmp.Or(n.inodes[was], removedInodeBase+was)
 		}
 		return fmt.Sprintf("%q:%d", m[1], is)
 	})

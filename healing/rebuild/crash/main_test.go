@@ -39,8 +39,8 @@ func TestMain(m *testing.M) {
 	os.Exit(cmd.ProcessState.ExitCode())
 }
 
-// result is what a run showed, for docs/reliability.md.
-type result struct {
+// runSummary is what a run showed, for docs/reliability.md.
+type runSummary struct {
 	Time     time.Time   `json:"time"`
 	Revision string      `json:"revision"`
 	Seed     uint64      `json:"seed"`
@@ -56,7 +56,7 @@ type result struct {
 }
 
 // write adds it to the file that RESILVER_CRASH names, if any.
-func (r result) write() error {
+func (r runSummary) write() error {
 	file := os.Getenv("RESILVER_CRASH")
 	if file == "" {
 		return nil

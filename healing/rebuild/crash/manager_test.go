@@ -13,111 +13,111 @@ import (
 	"resilver/watchdog/model"
 )
 
-// manager is what starts mysqld, and again where it died, unless it is held or
+// fakeManager is what starts mysqld, and again where it died, unless it is held or
 // the start guard says no.
-type manager struct {
-	held  bool
-	left  bool // the machine is down
-	boots uint64
-	last  time.Time // of the last try
-	said  string
+type fakeManager struct {
+	held        bool
+	hostDown    bool // the machine is down
+	boots       uint64
+	lastAttempt time.Time // of the last try
+	lastError   string
 }
 
-// retryEvery is how often the manager tries to start a server.
-const retryEvery = time.Second
+// restartInterval is how often the manager tries to start a server.
+const restartInterval = time.Second
 
 // tick is what goes on beside the sidecar.
-func (w *harness) Tick() error {
-	if w.full && w.now.After(w.until) {
-		w.room(true)
+func (h *harness) Tick() error {
+	if h.diskIsFull && h.now.After(h.diskFullUntil) {
+		h.setDiskSpace(true)
 	}
-	if w.server == nil && !w.manager.held && !w.manager.left && w.now.Sub(w.manager.last) >= retryEvery {
-		w.start()
+	if h.server == nil && !h.manager.held && !h.manager.hostDown && h.now.Sub(h.manager.lastAttempt) >= restartInterval {
+		h.startMysqld()
 	}
-	return w.repoint()
+	return h.repointAfterFailover()
 }
 
-func (w *harness) start() {
-	w.manager.last = w.now
-	if err := boot.StartGuard(w.state, w.live); err != nil {
-		w.manager.said = err.Error()
+func (h *harness) startMysqld() {
+	h.manager.lastAttempt = h.now
+	if err := boot.StartGuard(h.stateDir, h.liveDir); err != nil {
+		h.manager.lastError = err.Error()
 		return
 	}
-	server, err := bootOn(w, w.live, w.logs)
+	server, err := bootMysqld(h, h.liveDir, h.logDir)
 	if err != nil {
-		w.manager.said = err.Error()
+		h.manager.lastError = err.Error()
 		return
 	}
-	w.server, w.id = server, server.uuid
-	w.manager.boots++
+	h.server, h.lastUUID = server, server.uuid
+	h.manager.boots++
 }
 
-// die is the end of mysqld by itself, or with its machine.
-func (w *harness) die() {
-	if w.server != nil {
-		w.check(w.server.end())
-		w.server = nil
+// killMysqld is the end of mysqld by itself, or with its machine.
+func (h *harness) killMysqld() {
+	if h.server != nil {
+		h.must(h.server.shutDown())
+		h.server = nil
 	}
-	w.manager.last = w.now
+	h.manager.lastAttempt = h.now
 }
 
 // The questions of service.Service and healing.Machine.
 
-func (w *harness) Status() (service.Status, error) {
+func (h *harness) Status() (service.Status, error) {
 	left := false
-	s := service.Status{Managed: "supervise", Running: w.server != nil, StartInhibited: w.manager.held, StoppedByOperator: &left, StartRefusal: w.manager.said}
+	s := service.Status{Managed: "supervise", Running: h.server != nil, StartInhibited: h.manager.held, StoppedByOperator: &left, StartRefusal: h.manager.lastError}
 	if s.Running {
 		s.PID = os.Getpid()
 	}
 	return s, nil
 }
 
-func (w *harness) Hold() error {
-	w.manager.held = true
+func (h *harness) Hold() error {
+	h.manager.held = true
 	return nil
 }
 
-func (w *harness) End(boots uint64) error {
-	w.manager.held = true
-	if w.server == nil {
+func (h *harness) End(boots uint64) error {
+	h.manager.held = true
+	if h.server == nil {
 		return nil
 	}
-	if boots != w.manager.boots {
+	if boots != h.manager.boots {
 		return service.ErrOtherProcess
 	}
-	if w.server.open.ReadOnly == false {
-		w.wrong("a writable server is ended")
+	if h.server.access.ReadOnly == false {
+		h.violationf("a writable server is ended")
 	}
-	if wiping := strings.HasPrefix(w.at, "wipe."); w.server.data == w.began && (w.lease == nil || w.lease.Phase != model.PhaseCritical && !wiping) {
-		w.wrong("the server in service is ended without a lease for that")
+	if wiping := strings.HasPrefix(h.lastFailpoint, "wipe."); h.server.data == h.initialData && (h.lease == nil || h.lease.Phase != model.PhaseCritical && !wiping) {
+		h.violationf("the server in service is ended without a lease for that")
 	}
-	w.die()
+	h.killMysqld()
 	return nil
 }
 
-func (w *harness) Start() error {
-	w.manager.held = false
-	if w.server == nil {
-		if w.start(); w.server == nil {
-			return fmt.Errorf("%w: %s", service.ErrRefused, w.manager.said)
+func (h *harness) Start() error {
+	h.manager.held = false
+	if h.server == nil {
+		if h.startMysqld(); h.server == nil {
+			return fmt.Errorf("%h: %s", service.ErrRefused, h.manager.lastError)
 		}
 	}
 	return nil
 }
 
-func (w *harness) Find() (uint64, error) {
-	if w.server == nil {
+func (h *harness) Find() (uint64, error) {
+	if h.server == nil {
 		return 0, service.ErrNotRunning
 	}
-	return w.manager.boots, nil
+	return h.manager.boots, nil
 }
 
 // Rehearse boots the copy once, and makes it fit to be the live one.
-func (w *harness) Rehearse(dir string) (string, error) {
-	m, err := bootOn(w, dir, dir)
+func (h *harness) Rehearse(dir string) (string, error) {
+	m, err := bootMysqld(h, dir, dir)
 	if err != nil {
 		return "", err
 	}
-	err = errors.Join(os.WriteFile(filepath.Join(dir, "mysqld-auto.cnf"), []byte(`{"offline_mode": {"Value": "ON"}}`), 0o640), m.end())
+	err = errors.Join(os.WriteFile(filepath.Join(dir, "mysqld-auto.cnf"), []byte(`{"offline_mode": {"Value": "ON"}}`), 0o640), m.shutDown())
 	return m.executed, err
 }

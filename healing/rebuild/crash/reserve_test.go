@@ -12,20 +12,20 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestLongListOnAFullDisk: with a thousand logs, and no room from the moment on at which the old
+// TestJournalWithManyBinlogsIsWrittenOnAFullDisk: with a thousand logs, and no room from the moment on at which the old
 // server has ended, the journal still takes each note of the swap and of the way back.
-func TestLongListOnAFullDisk(t *testing.T) {
+func TestJournalWithManyBinlogsIsWrittenOnAFullDisk(t *testing.T) {
 	testtier.Integration(t)
-	w := newWorld(t, t.TempDir(), logsAway)
-	t.Cleanup(w.close)
+	h := newHarness(t, t.TempDir(), externalLogs)
+	t.Cleanup(h.close)
 	for i := range 1000 {
-		log := filepath.Join(w.logs, fmt.Sprintf("binlog.%06d", 2+i))
-		w.check(os.WriteFile(log, nil, 0o640), os.Chown(log, w.owner, w.owner))
+		log := filepath.Join(h.logDir, fmt.Sprintf("binlog.%06d", 2+i))
+		h.must(os.WriteFile(log, nil, 0o640), os.Chown(log, h.ownerUID, h.ownerUID))
 	}
-	w.began, w.strike = old, scheduledFault{diskFull, "stop.end"}
-	w.run("rebuild")
-	path := fmt.Sprint(w.path)
-	if len(w.history) != 1 || w.history[0].Outcome != model.RolledBack || !slices.Contains(w.path, "start.begin") || strings.Contains(w.said.String(), "journal.json") {
-		t.Errorf("history %+v, after %.300s\n%s", w.history, path, w.said.String())
+	h.initialData, h.fault = oldData, scheduledFault{diskFull, "stop.end"}
+	h.runSidecar("rebuild")
+	path := fmt.Sprint(h.trace)
+	if len(h.history) != 1 || h.history[0].Outcome != model.RolledBack || !slices.Contains(h.trace, "start.begin") || strings.Contains(h.output.String(), "journal.json") {
+		t.Errorf("history %+v, after %.300s\n%s", h.history, path, h.output.String())
 	}
 }

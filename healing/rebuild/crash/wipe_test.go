@@ -10,8 +10,8 @@ import (
 func TestCancelSucceedsOnlyBeforeTheWipe(t *testing.T) {
 	testtier.Integration(t)
 	for point, succeeds := range map[string]bool{"wipe.ending": true, "wipe.exchanged": false, "stage.begin": false} {
-		w := runCell(t, crashCase{order: "wipe", layout: flat, strike: scheduledFault{cancelled, point}})
-		if (w.givenUp != "") != succeeds {
+		h := runCase(t, crashCase{order: "wipe", layout: flatLayout, fault: scheduledFault{cancelled, point}})
+		if (h.cancelledID != "") != succeeds {
 			t.Errorf("at %s: cancel succeeds: %t", point, !succeeds)
 		}
 	}
@@ -23,10 +23,10 @@ func TestWipeReportsLostSettings(t *testing.T) {
 		{}:                         {"max_connections"},
 		{cancelled, "stage.begin"}: {"max_connections", "slave_net_timeout"},
 	} {
-		w := runCell(t, crashCase{order: "wipe", layout: flat, strike: strike})
+		h := runCase(t, crashCase{order: "wipe", layout: flatLayout, fault: strike})
 
 		var lost []string
-		for _, record := range w.history {
+		for _, record := range h.history {
 			lost = append(lost, record.LostSettings...)
 		}
 		if !slices.Equal(lost, want) {

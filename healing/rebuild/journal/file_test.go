@@ -16,7 +16,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func TestJournalSurvives(t *testing.T) {
+func TestJournalIsSavedLoadedAndRemoved(t *testing.T) {
 	dir := t.TempDir()
 	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, CopyInfo: CopyInfo{Record: model.Record{ID: "r1"}, OldServer: OldServer{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, SwapState: SwapState{PreviousAccess: &mysql.AccessState{ReadOnly: true}}}
 	if err := j.Save(dir, time.Now()); err != nil {
@@ -37,8 +37,9 @@ func TestJournalSurvives(t *testing.T) {
 	}
 }
 
-// TestOlderSidecarsRefuseIt: they read up to version 7, and would take half a swap for none.
-func TestOlderSidecarsRefuseIt(t *testing.T) {
+// TestJournalVersionIsRefusedByOlderSidecars checks that the version is above 7. Older sidecars read up to that
+// version, and would mistake a partial swap for one that has not begun.
+func TestJournalVersionIsRefusedByOlderSidecars(t *testing.T) {
 	j := Journal{Version: 1, Step: state.StepSwap}
 	if err := j.Save(t.TempDir(), time.Now()); err != nil || j.Version <= 7 {
 		t.Errorf("version %d, %v", j.Version, err)
@@ -76,10 +77,9 @@ func TestDamagedOrNewerJournalIsRefused(t *testing.T) {
 	}
 }
 
-// TestJournalOnAFullDisk: written where room was kept for it, as often as it
-// takes, the journal is the last one that was written, and no block of its room
-// comes free in between.
-func TestJournalOnAFullDisk(t *testing.T) {
+// TestJournalIsSavedInItsReserveOnAFullDisk checks that repeated writes to the reserved space each replace the journal,
+// and never free a block that another process could take.
+func TestJournalIsSavedInItsReserveOnAFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	must := func(err error) {
 		t.Helper()
@@ -118,9 +118,8 @@ func TestJournalOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestJournalOnAFullDiskWithoutReserve: with nothing to write to it is an
-// error, and the journal is as it was.
-func TestJournalOnAFullDiskWithoutReserve(t *testing.T) {
+// TestTooSmallReserveLeavesTheJournalUnchanged checks that the write fails instead of growing the reserve.
+func TestTooSmallReserveLeavesTheJournalUnchanged(t *testing.T) {
 	dir := t.TempDir()
 	if err := (&Journal{Token: 1}).Save(dir, time.Now()); err != nil {
 		t.Fatal(err)

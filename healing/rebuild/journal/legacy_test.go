@@ -7,9 +7,9 @@ import (
 	"resilver/healing/rebuild/journal/journaltest"
 )
 
-// TestReleasedJournal: whatever a released sidecar wrote is read, whole. What becomes of its
-// swap is tried in healing/rebuild/crash, on recorded journals with their files.
-func TestReleasedJournal(t *testing.T) {
+// TestJournalOfAReleasedVersionIsReadCompletely checks only the format. Package healing/rebuild/crash tests resuming
+// its swap, on recorded journals with their files.
+func TestJournalOfAReleasedVersionIsReadCompletely(t *testing.T) {
 	journaltest.AssertRoundTrip(t, "testdata/released.json", new(journal.Journal),
 		".husk", ".going", ".outside.from", ".outside.listed", ".outside.old", ".outside.new")
 }

@@ -8,9 +8,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestNext: every place where a process can die has its answer, and mysqld may
-// start only on data that are whole.
-func TestNext(t *testing.T) {
+// TestRecoveryActionForEveryStep also checks that mysqld may start only on complete data.
+func TestRecoveryActionForEveryStep(t *testing.T) {
 	const (
 		yes = true
 		no  = false

@@ -18,9 +18,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// TestNewUUIDOnAMountPoint: a server_uuid that is chosen in stop replaces a file
-// of the copy; the swap takes it.
-func TestNewUUIDOnAMountPoint(t *testing.T) {
+// TestSwapOnAMountPointIncludesTheNewUUID checks that the swap moves the clone's auto.cnf, although step stop has
+// replaced that file to assign a new server_uuid.
+func TestSwapOnAMountPointIncludesTheNewUUID(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
 	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir, Logger: slog.New(slog.DiscardHandler)}}}, journal: *h.Journal, log: slog.New(slog.DiscardHandler)}
 	name := filepath.Join(h.Journal.Staged.Path, "auto.cnf")
@@ -49,9 +49,9 @@ func inodeOf(t *testing.T, path string) uint64 {
 	return info.Sys().(*syscall.Stat_t).Ino
 }
 
-// TestKeepOldOfAMountPoint: what was moved out is the quarantine, and nothing
-// of the copy's directory is left for the next rebuild to find.
-func TestKeepOldOfAMountPoint(t *testing.T) {
+// TestOldDataOfAMountPointIsQuarantined checks that the files that the swap moved out become the quarantine, and that
+// the clone's directory is not left for the next rebuild to find.
+func TestOldDataOfAMountPointIsQuarantined(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
 	h.SwapUntil(t, "")
 	place, err := h.Journal.StagingArea()
@@ -76,10 +76,10 @@ func TestKeepOldOfAMountPoint(t *testing.T) {
 	}
 }
 
-// TestClosedNoteFollowsItsData: a mount point keeps its inode whichever data are in it. A copy that
-// a failed rebuild has left closed is known for that in quarantine, and the data that have taken
-// its place are not taken for it.
-func TestClosedNoteFollowsItsData(t *testing.T) {
+// TestOfflineMarkerFollowsItsDataOnAMountPoint checks that the marker of a clone that a failed rebuild left offline
+// follows the clone into quarantine, and does not apply to the data that replaces it. A mount point keeps its inode
+// whichever data it holds.
+func TestOfflineMarkerFollowsItsDataOnAMountPoint(t *testing.T) {
 	h, _ := journaltest.MountPoint(t, false)
 	h.SwapUntil(t, "")
 	at, err := h.Journal.StagingArea()
