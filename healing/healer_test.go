@@ -33,14 +33,14 @@ func TestBeginIsRefusedWhileAnotherRebuildExists(t *testing.T) {
 	refused := func(want string) {
 		t.Helper()
 		_, err := h.Begin(t.Context(), watchdog.RebuildPlan{})
-		var no *model.Refusal
-		if !errors.As(err, &no) || no.Guard != "lease" || !strings.Contains(no.Reason, want) {
+		var refusal *model.Refusal
+		if !errors.As(err, &refusal) || refusal.Guard != "lease" || !strings.Contains(refusal.Reason, want) {
 			t.Errorf("refused with %v, want %q", err, want)
 		}
 	}
 	refused("see its journal")
 	if h.running != nil {
-		t.Error("a refused rebuild is under way")
+		t.Error("a refused rebuild counts as running")
 	}
 	var err error
 	if h.running, err = rebuild.LoadInterrupted(&h.opts, nil); err != nil {
@@ -62,14 +62,14 @@ func TestBeginAndStopIfIdleExcludeEachOther(t *testing.T) {
 		}
 		began := make(chan error)
 		go func() { began <- h.claim(r) }()
-		retired := h.StopIfIdle()
+		stopped := h.StopIfIdle()
 		switch err := <-began; {
-		case retired && !errors.Is(err, rebuild.ErrStopping), !retired && (err != nil || h.lifetime.Err() != nil):
-			t.Fatalf("retired %v, and the rebuild: %v", retired, err)
+		case stopped && !errors.Is(err, rebuild.ErrStopping), !stopped && (err != nil || h.lifetime.Err() != nil):
+			t.Fatalf("stopped %v, and the rebuild: %v", stopped, err)
 		}
 		h.unclaim(r)
 		if !h.StopIfIdle() {
-			t.Fatal("busy with nothing")
+			t.Fatal("an idle healer does not stop")
 		}
 	}
 }
@@ -79,11 +79,13 @@ type noopLeases struct{ model.Leases }
 
 func (noopLeases) ReleaseByToken(context.Context, uint64, model.Record) error { return nil }
 
+func (noopLeases) State() model.ConsensusState { return model.ConsensusState{} }
+
 func TestEndedRebuildIsReportedAndNoLongerInProgress(t *testing.T) {
-	var told model.Record
+	var reported model.Record
 	h := &Healer{jobEnded: make(chan struct{}, 1), lifetime: t.Context(), opts: rebuild.Options{
 		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: noopLeases{},
-		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(rec model.Record) { told = rec },
+		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(rec model.Record) { reported = rec },
 	}}
 	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}
 	if err := j.Save(h.opts.StateDir, time.Now()); err != nil {
@@ -93,15 +95,13 @@ func TestEndedRebuildIsReportedAndNoLongerInProgress(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.jobs.Wait()
-	if told.Outcome != model.Failed || h.Last().ID != "r1" || h.Progress() != nil {
-		t.Errorf("told %+v, last %+v, under way %+v", told, h.Last(), h.Progress())
+	if reported.Outcome != model.Failed || h.Last().ID != "r1" || h.Progress() != nil {
+		t.Errorf("reported %+v, last %+v, in progress %+v", reported, h.Last(), h.Progress())
 	}
 	if left, err := journal.Load(h.opts.StateDir); left != nil || err != nil {
 		t.Errorf("the journal is left: %+v, %v", left, err)
 	}
 }
-
-func (noopLeases) State() model.ConsensusState { return model.ConsensusState{} }
 
 func TestCancelOfAPendingCloneAfterAWipe(t *testing.T) {
 	check := func(err error) {

@@ -17,9 +17,9 @@ import (
 func TestPruneSucceedsWithoutAStagingArea(t *testing.T) {
 	f := journaltest.New(t, state.StepStage, false)
 	f.Must(t, os.RemoveAll(filepath.Dir(f.Journal.Staged.Path)))
-	place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
+	staging, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 	f.Must(t, err)
-	f.Must(t, prune(place, &rebuild.Options{KeepFree: func(int64) int64 { return 1 }}))
+	f.Must(t, prune(staging, &rebuild.Options{KeepFree: func(int64) int64 { return 1 }}))
 }
 
 // fixedServer is a server that always returns the same observation.

@@ -25,16 +25,17 @@ import (
 // fakeServer is the live server. A test can take it down, or make it lack transactions that the old datadir has.
 type fakeServer struct {
 	mysqld.Server
-	dir                     string
-	down, lacksTransactions atomic.Bool
+	dir               string
+	down              atomic.Bool
+	lacksTransactions atomic.Bool
 }
 
-func (l *fakeServer) Observe(context.Context) state.Observation {
+func (s *fakeServer) Observe(context.Context) state.Observation {
 	executed := "0-1-9"
-	if l.lacksTransactions.Load() {
-		executed = "0-1-6" // less than the old datadir has
+	if s.lacksTransactions.Load() {
+		executed = "0-1-6" // behind the old datadir
 	}
-	return state.Observation{Reachable: !l.down.Load(), Datadir: l.dir, Executed: executed}
+	return state.Observation{Reachable: !s.down.Load(), Datadir: s.dir, Executed: executed}
 }
 
 // healedNode is a node that has just been rebuilt, with its old datadir in quarantine.
@@ -48,132 +49,147 @@ type healedNode struct {
 	stop       context.CancelFunc
 }
 
-func newHealedNode(t *testing.T, only string) *healedNode {
-	half := journaltest.New(t, state.StepSwap, true)
-	place := half.StagingArea(t)
-	err := place.Prepare()
-	half.Must(t, err)
-	half.SwapUntil(t, "")
-	half.Must(t, journal.Remove(half.StateDir))
-	a := &healedNode{t: t, server: &fakeServer{dir: place.Live.Path}, staging: place}
-	a.healthy.Store(true)
-	a.oldDatadir, err = place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.Journal.Live.At(half.Journal.Staged.Path), ServerState: &datadir.ServerState{Executed: "0-1-7", UniqueDataChecked: true, UniqueData: only}})
-	half.Must(t, err)
-	a.startSidecar(half.StateDir)
-	return a
+// newHealedNode completes a swap, quarantines the old datadir and starts a sidecar. uniqueData describes what only the
+// old datadir has, or is empty.
+func newHealedNode(t *testing.T, uniqueData string) *healedNode {
+	interrupted := journaltest.New(t, state.StepSwap, true)
+	staging := interrupted.StagingArea(t)
+	interrupted.Must(t, staging.Prepare())
+	interrupted.SwapUntil(t, "")
+	interrupted.Must(t, journal.Remove(interrupted.StateDir))
+
+	old, err := staging.Quarantine(datadir.QuarantineRequest{
+		ID:          "r1",
+		Old:         interrupted.Journal.Live.At(interrupted.Journal.Staged.Path),
+		ServerState: &datadir.ServerState{Executed: "0-1-7", UniqueDataChecked: true, UniqueData: uniqueData},
+	})
+	interrupted.Must(t, err)
+
+	node := &healedNode{t: t, server: &fakeServer{dir: staging.Live.Path}, staging: staging, oldDatadir: old}
+	node.healthy.Store(true)
+	node.startSidecar(interrupted.StateDir)
+	return node
 }
 
 // startSidecar starts a healer that runs PruneNewest, after stopping the previous one.
-func (a *healedNode) startSidecar(state string) {
-	if a.stop != nil {
-		a.stop()
+func (node *healedNode) startSidecar(stateDir string) {
+	if node.stop != nil {
+		node.stop()
 	}
-	a.healer = &Healer{jobEnded: make(chan struct{}, 1), opts: rebuild.Options{
-		Options:   preflight.Options{Instance: mysqld.Instance{StateDir: state, Server: a.server, Logger: slog.New(slog.DiscardHandler)}},
-		Retention: time.Hour, KeepFree: func(int64) int64 { return 1 << 62 }, Healthy: func() bool { return a.healthy.Load() },
+
+	instance := mysqld.Instance{StateDir: stateDir, Server: node.server, Logger: slog.New(slog.DiscardHandler)}
+	node.healer = &Healer{jobEnded: make(chan struct{}, 1), opts: rebuild.Options{
+		Options:   preflight.Options{Instance: instance},
+		Retention: time.Hour,
+		KeepFree:  func(int64) int64 { return 1 << 62 },
+		Healthy:   node.healthy.Load,
 	}}
+
 	ctx, cancel := context.WithCancel(context.Background())
-	a.stop = cancel
-	go func() { _ = a.healer.PruneNewest(ctx) }()
+	node.stop = cancel
+	go func() { _ = node.healer.PruneNewest(ctx) }()
 }
 
 // expectOldDataAfter waits for d, and checks whether the old datadir still exists.
-func (a *healedNode) expectOldDataAfter(d time.Duration, there bool) {
-	a.t.Helper()
+func (node *healedNode) expectOldDataAfter(d time.Duration, wantExists bool) {
+	node.t.Helper()
 	time.Sleep(d)
 	synctest.Wait()
-	if _, err := os.Stat(filepath.Join(a.oldDatadir.Path, "ibdata1")); (err == nil) != there {
-		a.t.Errorf("after another %s: the old data are there: %t, want %t", d, err == nil, there)
+	if _, err := os.Stat(filepath.Join(node.oldDatadir.Path, "ibdata1")); (err == nil) != wantExists {
+		node.t.Errorf("after another %s: the old datadir exists: %t, want %t", d, err == nil, wantExists)
 	}
 }
 
 // TestNewestOldDatadirIsRemovedOnlyAfterAHealthyDay tries, in each case, something that could cause an early removal.
 func TestNewestOldDatadirIsRemovedOnlyAfterAHealthyDay(t *testing.T) {
 	const hour = time.Hour
-	ended := func(a *healedNode, trigger string) {
-		r, err := rebuild.New(&a.healer.opts, nil, watchdog.RebuildPlan{Trigger: trigger})
+	endRebuild := func(node *healedNode, trigger string) {
+		r, err := rebuild.New(&node.healer.opts, nil, watchdog.RebuildPlan{Trigger: trigger})
 		if err != nil {
-			a.t.Fatal(err)
+			node.t.Fatal(err)
 		}
-		a.healer.unclaim(r)
+		node.healer.unclaim(r)
 	}
 	for name, c := range map[string]struct {
-		only string
-		do   func(a *healedNode)
+		uniqueData string
+		do         func(node *healedNode)
 	}{
-		"healthy all along": {"", func(a *healedNode) {
-			a.expectOldDataAfter(24*hour-time.Minute, true)
-			a.expectOldDataAfter(2*time.Minute, false)
+		"always healthy": {"", func(node *healedNode) {
+			node.expectOldDataAfter(24*hour-time.Minute, true)
+			node.expectOldDataAfter(2*time.Minute, false)
 		}},
-		"broken for a moment": {"", func(a *healedNode) {
-			a.expectOldDataAfter(12*hour, true)
-			a.healthy.Store(false)
-			a.expectOldDataAfter(20*time.Second, true)
-			a.healthy.Store(true)
-			a.expectOldDataAfter(24*hour-time.Minute, true)
-			a.expectOldDataAfter(2*time.Minute, false)
+		"broken for a moment": {"", func(node *healedNode) {
+			node.expectOldDataAfter(12*hour, true)
+			node.healthy.Store(false)
+			node.expectOldDataAfter(20*time.Second, true)
+			node.healthy.Store(true)
+			node.expectOldDataAfter(24*hour-time.Minute, true)
+			node.expectOldDataAfter(2*time.Minute, false)
 		}},
-		"sidecar restarted": {"", func(a *healedNode) {
-			a.expectOldDataAfter(23*hour, true)
-			a.startSidecar(a.healer.opts.StateDir)
-			a.expectOldDataAfter(23*hour, true)
+		"sidecar restarted": {"", func(node *healedNode) {
+			node.expectOldDataAfter(23*hour, true)
+			node.startSidecar(node.healer.opts.StateDir)
+			node.expectOldDataAfter(23*hour, true)
 		}},
-		"clock put forward": {"", func(a *healedNode) { // the label seems to be old
-			label := a.oldDatadir.Path + ".json"
+		"clock set forward": {"", func(node *healedNode) { // the quarantine's label appears ten years old
+			label := node.oldDatadir.Path + ".json"
 			text, err := os.ReadFile(label)
 			if err == nil {
 				err = os.WriteFile(label, []byte(strings.Replace(string(text), `"since":"2000-`, `"since":"1990-`, 1)), 0o600)
 			}
 			if err != nil || !strings.Contains(string(text), `"since":"2000-`) {
-				a.t.Fatal(string(text), err)
+				node.t.Fatal(string(text), err)
 			}
-			a.expectOldDataAfter(23*hour, true)
-			a.expectOldDataAfter(2*hour, false)
+			node.expectOldDataAfter(23*hour, true)
+			node.expectOldDataAfter(2*hour, false)
 		}},
-		"clock put back": {"", func(a *healedNode) {
-			label := a.oldDatadir.Path + ".json"
+		"clock set back": {"", func(node *healedNode) {
+			label := node.oldDatadir.Path + ".json"
 			text, err := os.ReadFile(label)
 			if err == nil {
 				err = os.WriteFile(label, []byte(strings.Replace(string(text), `"since":"2000-`, `"since":"2010-`, 1)), 0o600)
 			}
 			if err != nil {
-				a.t.Fatal(err)
+				node.t.Fatal(err)
 			}
-			a.expectOldDataAfter(100*hour, true)
+			node.expectOldDataAfter(100*hour, true)
 		}},
-		"rebuild under way": {"", func(a *healedNode) {
-			a.expectOldDataAfter(23*hour, true)
-			a.healer.mu.Lock()
-			a.healer.running = &rebuild.Rebuild{}
-			a.healer.mu.Unlock()
-			a.expectOldDataAfter(10*hour, true)
+		"rebuild in progress": {"", func(node *healedNode) {
+			node.expectOldDataAfter(23*hour, true)
+			node.healer.mu.Lock()
+			node.healer.running = &rebuild.Rebuild{}
+			node.healer.mu.Unlock()
+			node.expectOldDataAfter(10*hour, true)
 		}},
-		"rollback ended": {"", func(a *healedNode) {
-			a.expectOldDataAfter(23*hour, true)
-			ended(a, state.TriggerRollback)
-			a.expectOldDataAfter(23*hour, true)
+		"rollback ended": {"", func(node *healedNode) {
+			node.expectOldDataAfter(23*hour, true)
+			endRebuild(node, state.TriggerRollback)
+			node.expectOldDataAfter(23*hour, true)
 		}},
-		"drill ended": {"", func(a *healedNode) {
-			a.expectOldDataAfter(23*hour, true)
-			ended(a, state.TriggerDrill)
-			a.expectOldDataAfter(2*hour, false)
+		"drill ended": {"", func(node *healedNode) {
+			node.expectOldDataAfter(23*hour, true)
+			endRebuild(node, state.TriggerDrill)
+			node.expectOldDataAfter(2*hour, false)
 		}},
-		"rebuild left to be finished": {"", func(a *healedNode) {
+		"interrupted rebuild not yet resumed": {"", func(node *healedNode) {
 			j := journal.Journal{Step: state.StepSwap, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r2"}}}
-			if err := j.Save(a.healer.opts.StateDir, time.Now()); err != nil {
-				a.t.Fatal(err)
+			if err := j.Save(node.healer.opts.StateDir, time.Now()); err != nil {
+				node.t.Fatal(err)
 			}
-			a.expectOldDataAfter(100*hour, true)
+			node.expectOldDataAfter(100*hour, true)
 		}},
-		"the only place of some data":    {"objects that existed on no other node: a.b", func(a *healedNode) { a.expectOldDataAfter(1000*hour, true) }},
-		"transactions that are not here": {"", func(a *healedNode) { a.server.lacksTransactions.Store(true); a.expectOldDataAfter(100*hour, true) }},
-		"mysqld down":                    {"", func(a *healedNode) { a.server.down.Store(true); a.expectOldDataAfter(100*hour, true) }},
+		"old datadir has unique data": {"objects that existed on no other node: a.b", func(node *healedNode) { node.expectOldDataAfter(1000*hour, true) }},
+		"live server lacks transactions of the old datadir": {"", func(node *healedNode) {
+			node.server.lacksTransactions.Store(true)
+			node.expectOldDataAfter(100*hour, true)
+		}},
+		"mysqld down": {"", func(node *healedNode) { node.server.down.Store(true); node.expectOldDataAfter(100*hour, true) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				a := newHealedNode(t, c.only)
-				c.do(a)
-				a.stop()
+				node := newHealedNode(t, c.uniqueData)
+				c.do(node)
+				node.stop()
 				synctest.Wait()
 			})
 		})

@@ -53,13 +53,13 @@ func TestWhichClonesCountAsInterrupted(t *testing.T) {
 		err         error
 		interrupted bool
 	}{
-		"connection lost":       {fmt.Errorf("%w: %w", transfer.ErrIncomplete, transfer.ErrConnectionLost), true},
-		"lease lost":            {model.ErrLeaseLost, true},
-		"ended by the donor":    {&transfer.DonorError{Text: "it stalled", Blameless: true}, true},
-		"redo log overrun":      {&transfer.DonorError{Text: "Was only able to copy log from 1 to 2, not 3; try increasing innodb_log_file_size"}, true},
-		"other tool failure":    {&transfer.DonorError{Text: "page corruption"}, false},
-		"damaged stream":        {transfer.ErrIncomplete, false},
-		"cancelled and cut off": {outcomef(errCancelled, "%w", transfer.ErrConnectionLost), false},
+		"connection lost":               {fmt.Errorf("%w: %w", transfer.ErrIncomplete, transfer.ErrConnectionLost), true},
+		"lease lost":                    {model.ErrLeaseLost, true},
+		"aborted by the donor":          {&transfer.DonorError{Text: "it stalled", Blameless: true}, true},
+		"redo log overrun":              {&transfer.DonorError{Text: "Was only able to copy log from 1 to 2, not 3; try increasing innodb_log_file_size"}, true},
+		"other tool failure":            {&transfer.DonorError{Text: "page corruption"}, false},
+		"damaged stream":                {transfer.ErrIncomplete, false},
+		"cancelled and connection lost": {outcomef(errCancelled, "%w", transfer.ErrConnectionLost), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRebuildWithLease(t, &fakeCluster{})

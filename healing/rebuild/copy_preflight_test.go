@@ -28,8 +28,8 @@ func TestTablespaceMustBeInADirectoryKnownToMySQL(t *testing.T) {
 		"/external/lab/t.ibd": false, "/lab/t.ibd": false, "/otherwise/t.ibd": false,
 	} {
 		err := layout.CheckTablespaceDirs("mysql", paths, []string{path})
-		var place *datadir.LayoutError
-		if known != (err == nil) || err != nil && (!errors.As(err, &place) || !strings.Contains(err.Error(), path)) {
+		var layoutErr *datadir.LayoutError
+		if known != (err == nil) || err != nil && (!errors.As(err, &layoutErr) || !strings.Contains(err.Error(), path)) {
 			t.Errorf("%s: %v", path, err)
 		}
 		if err := layout.CheckTablespaceDirs("mariadb", nil, []string{path}); err != nil {
@@ -39,25 +39,36 @@ func TestTablespaceMustBeInADirectoryKnownToMySQL(t *testing.T) {
 }
 
 // newRebuildWithExternalTablespace returns an interrupted rebuild whose clone has one external tablespace, stored as in
-// a MariaDB backup: inside the datadir, with a link file that names its real path. ext is the directory of that path.
-func newRebuildWithExternalTablespace(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
+// a MariaDB backup: inside the datadir, with a link file that names its real path in externalDir.
+func newRebuildWithExternalTablespace(t *testing.T) (h journaltest.Interrupted, r *Rebuild, externalDir string) {
 	t.Helper()
 	h = journaltest.New(t, state.StepTestStart, false)
-	ext = filepath.Join(filepath.Dir(h.Journal.Live.Path), "ext", "lab")
-	flat := filepath.Join(h.Journal.Staged.Path, "lab")
-	h.Must(t, os.MkdirAll(ext, 0o700), os.MkdirAll(flat, 0o700),
-		os.WriteFile(filepath.Join(ext, "far.ibd"), []byte("old"), 0o600),
-		os.WriteFile(filepath.Join(ext, "other.ibd"), []byte("foreign"), 0o600),
-		os.WriteFile(filepath.Join(flat, "far.ibd"), []byte("new"), 0o600),
-		os.WriteFile(filepath.Join(flat, "far.isl"), []byte(filepath.Join(ext, "far.ibd")), 0o600))
-	p, err := datadir.StagingAreaFor(h.Journal.Live.Path, "")
-	h.Must(t, err)
-	h.Journal.ExternalTablespaces = []string{filepath.Join(ext, "far.ibd")}
-	h.Journal.ManagedDirs, err = swap.AddTablespaceDirs(p, nil, h.Journal.ExternalTablespaces, h.Journal.ExternalTablespaces)
-	h.Must(t, err, h.Journal.ManagedDirs[0].Prepare("r1"))
-	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
 	h.Journal.Flavor = "mariadb"
-	return h, &Rebuild{opts: o, journal: *h.Journal, log: slog.New(slog.DiscardHandler), staging: p}, ext
+
+	externalDir = filepath.Join(filepath.Dir(h.Journal.Live.Path), "ext", "lab")
+	tablespace := filepath.Join(externalDir, "far.ibd")
+	must(t, os.MkdirAll(externalDir, 0o700))
+	must(t, os.WriteFile(tablespace, []byte("old"), 0o600))
+	must(t, os.WriteFile(filepath.Join(externalDir, "other.ibd"), []byte("foreign"), 0o600))
+
+	clonedSchema := filepath.Join(h.Journal.Staged.Path, "lab")
+	must(t, os.MkdirAll(clonedSchema, 0o700))
+	must(t, os.WriteFile(filepath.Join(clonedSchema, "far.ibd"), []byte("new"), 0o600))
+	must(t, os.WriteFile(filepath.Join(clonedSchema, "far.isl"), []byte(tablespace), 0o600))
+
+	staging := h.StagingArea(t)
+	h.Journal.ExternalTablespaces = []string{tablespace}
+	dirs, err := swap.AddTablespaceDirs(staging, nil, h.Journal.ExternalTablespaces, h.Journal.ExternalTablespaces)
+	must(t, err)
+	h.Journal.ManagedDirs = dirs
+	must(t, h.Journal.ManagedDirs[0].Prepare("r1"))
+
+	log := slog.New(slog.DiscardHandler)
+	opts := &Options{Options: preflight.Options{
+		Instance: mysqld.Instance{StateDir: h.StateDir, Logger: log},
+		MinFree:  func(int64) int64 { return 0 },
+	}}
+	return h, &Rebuild{opts: opts, journal: *h.Journal, log: log, staging: staging}, externalDir
 }
 
 // TestExternalTablespaceIsPlacedAtItsLinkTarget also checks that a tablespace is refused if its directory was not

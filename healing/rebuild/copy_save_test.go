@@ -19,22 +19,22 @@ func TestUniqueDataIsReportedIfSuspectedOrUnchecked(t *testing.T) {
 	}{
 		"a row was missing": {func(*Rebuild) {}, ""},
 		"purged":            {func(r *Rebuild) { r.journal.Record.Cause.Reason = state.Purged }, ""},
-		"a row too many":    {func(r *Rebuild) { r.journal.Record.Cause.Reason = state.DuplicateKey }, "duplicate-key"},
-		"left behind, and late": {func(r *Rebuild) {
+		"duplicate key":     {func(r *Rebuild) { r.journal.Record.Cause.Reason = state.DuplicateKey }, "duplicate-key"},
+		"lagging behind another source": {func(r *Rebuild) {
 			r.journal.Record.Cause = state.Cause{Class: state.ClassLagging, Reason: state.OtherSource}
 		}, "other-source"},
-		"history lost":         {func(r *Rebuild) { r.journal.Record.Cause.Reason = state.HistoryLost }, "history-lost"},
-		"given up":             {func(r *Rebuild) { r.journal.Record.Cause.Reason = state.DiscardedHistory }, "chose to discard"},
-		"errant":               {func(r *Rebuild) { r.facts.Errant.Problem = "b:1" }, "transactions"},
-		"errant not known":     {func(r *Rebuild) { r.facts.Errant = policy.CheckResult{} }, "transactions"},
-		"archived in stop":     {func(r *Rebuild) { r.journal.Record.Archive = &model.Archive{} }, "transactions"},
-		"objects":              {func(r *Rebuild) { r.facts.LocalObjects.Objects = []string{"table a.b"} }, "table a.b"},
-		"objects not known":    {func(r *Rebuild) { r.facts.LocalObjects.Err = "no right" }, "no right"},
-		"objects never asked":  {func(r *Rebuild) { r.facts.LocalObjects = policy.LocalObjects{} }, "not checked for unique data"},
-		"filters overridden":   {func(r *Rebuild) { r.journal.Override = []string{"budget-node", "same-filters"} }, "same-filters"},
-		"a budget overridden":  {func(r *Rebuild) { r.journal.Override = []string{"budget-node"} }, ""},
-		"a rollback":           {func(r *Rebuild) { r.journal.Record.Trigger = state.TriggerRollback }, "not checked for unique data"},
-		"nothing known at all": {func(r *Rebuild) { r.facts = policy.Facts{} }, "not checked for unique data"},
+		"history lost":                    {func(r *Rebuild) { r.journal.Record.Cause.Reason = state.HistoryLost }, "history-lost"},
+		"history discarded":               {func(r *Rebuild) { r.journal.Record.Cause.Reason = state.DiscardedHistory }, "chose to discard"},
+		"errant":                          {func(r *Rebuild) { r.facts.Errant.Problem = "b:1" }, "transactions"},
+		"errant transactions not checked": {func(r *Rebuild) { r.facts.Errant = policy.CheckResult{} }, "transactions"},
+		"archived in step stop":           {func(r *Rebuild) { r.journal.Record.Archive = &model.Archive{} }, "transactions"},
+		"local objects":                   {func(r *Rebuild) { r.facts.LocalObjects.Objects = []string{"table a.b"} }, "table a.b"},
+		"check of local objects failed":   {func(r *Rebuild) { r.facts.LocalObjects.Err = "no right" }, "no right"},
+		"local objects not checked":       {func(r *Rebuild) { r.facts.LocalObjects = policy.LocalObjects{} }, "not checked for unique data"},
+		"filters overridden":              {func(r *Rebuild) { r.journal.Override = []string{"budget-node", "same-filters"} }, "same-filters"},
+		"a budget overridden":             {func(r *Rebuild) { r.journal.Override = []string{"budget-node"} }, ""},
+		"a rollback":                      {func(r *Rebuild) { r.journal.Record.Trigger = state.TriggerRollback }, "not checked for unique data"},
+		"nothing checked":                 {func(r *Rebuild) { r.facts = policy.Facts{} }, "not checked for unique data"},
 	} {
 		r := &Rebuild{jobState: jobState{facts: policy.Facts{Errant: asked, LocalObjects: policy.LocalObjects{Checked: true}}}}
 		r.journal.Record.Trigger, r.journal.Record.Cause.Reason = state.TriggerAuto, state.RowMissing

@@ -18,7 +18,7 @@ func TestCloneHasATemporaryIdentityWhileCompared(t *testing.T) {
 	r.facts.Self.ServerID = 1<<31 + 7
 	seen := map[uint32]bool{}
 	for range 3 {
-		id, back, err := r.assignTemporaryIdentity()
+		id, restore, err := r.assignTemporaryIdentity()
 		if err != nil || id < 1<<31 || id == r.facts.Self.ServerID || seen[id] {
 			t.Fatal(id, err)
 		}
@@ -27,7 +27,7 @@ func TestCloneHasATemporaryIdentityWhileCompared(t *testing.T) {
 		if err != nil || strings.Contains(string(text), ownUUID) || !strings.HasPrefix(string(text), "[auto]\nserver-uuid=") {
 			t.Errorf("while it is compared: %s, %v", text, err)
 		}
-		if err := back(); err != nil {
+		if err := restore(); err != nil {
 			t.Fatal(err)
 		}
 		if text, err = os.ReadFile(file); err != nil || string(text) != "[auto]\nserver-uuid="+ownUUID+"\n" {

@@ -76,12 +76,12 @@ func TestDrillYieldsToAReplicaThatNeedsTheLease(t *testing.T) {
 		class.Store(state.ClassHealthy)
 		wait(time.Hour)
 		if ctx.Err() != nil {
-			t.Fatalf("it gave way: %v", context.Cause(ctx))
+			t.Fatalf("the drill was cancelled: %v", context.Cause(ctx))
 		}
 		class.Store(state.ClassPurged)
 		wait(drillBlockerGrace + 3*time.Second)
 		if err := context.Cause(ctx); !errors.Is(err, errCancelled) || !strings.Contains(err.Error(), "db3 is purged") {
-			t.Errorf("it goes on beside a replica that needs the lease: %v", err)
+			t.Errorf("the drill continues although a replica needs the lease: %v", err)
 		}
 	})
 }
@@ -89,45 +89,45 @@ func TestDrillYieldsToAReplicaThatNeedsTheLease(t *testing.T) {
 // TestBrokenBackupDirDoesNotBlockCleanup checks that cleanup succeeds whatever has happened to the backup directory,
 // and logs what it leaves there.
 func TestBrokenBackupDirDoesNotBlockCleanup(t *testing.T) {
-	for name, spoil := range map[string]func(into string) error{
-		"nothing left": func(into string) error { return os.RemoveAll(filepath.Join(into, ".resilver-r1")) },
-		"a file": func(into string) error {
-			path := filepath.Join(into, ".resilver-r1")
+	for name, damage := range map[string]func(backupDir string) error{
+		"nothing left": func(backupDir string) error { return os.RemoveAll(filepath.Join(backupDir, ".resilver-r1")) },
+		"partial backup replaced by a file": func(backupDir string) error {
+			path := filepath.Join(backupDir, ".resilver-r1")
 			if err := os.RemoveAll(path); err != nil {
 				return err
 			}
 			return os.WriteFile(path, nil, 0o600)
 		},
-		"not a directory": func(into string) error {
-			if err := os.RemoveAll(into); err != nil {
+		"directory replaced by a file": func(backupDir string) error {
+			if err := os.RemoveAll(backupDir); err != nil {
 				return err
 			}
-			return os.WriteFile(into, nil, 0o600)
+			return os.WriteFile(backupDir, nil, 0o600)
 		},
-		"another one": func(into string) error {
-			if err := os.Rename(into, into+"2"); err != nil {
+		"directory replaced by another": func(backupDir string) error {
+			if err := os.Rename(backupDir, backupDir+"2"); err != nil {
 				return err
 			}
-			return os.Mkdir(into, 0o700)
+			return os.Mkdir(backupDir, 0o700)
 		},
-		"gone": os.RemoveAll,
+		"directory removed": os.RemoveAll,
 	} {
 		f := journaltest.New(t, "", false)
-		into := filepath.Join(filepath.Dir(f.Journal.Live.Path), "backups")
-		f.Must(t, os.MkdirAll(filepath.Join(into, ".resilver-r1", "data"), 0o700))
-		ref, err := datadir.RefOf(into)
-		f.Must(t, err, spoil(into))
-		var told bytes.Buffer
-		place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
+		backupDir := filepath.Join(filepath.Dir(f.Journal.Live.Path), "backups")
+		f.Must(t, os.MkdirAll(filepath.Join(backupDir, ".resilver-r1", "data"), 0o700))
+		ref, err := datadir.RefOf(backupDir)
+		f.Must(t, err, damage(backupDir))
+		var logged bytes.Buffer
+		staging, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 		f.Must(t, err)
-		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir}}}, staging: place, log: slog.New(slog.NewTextHandler(&told, nil)), journal: *f.Journal}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir}}}, staging: staging, log: slog.New(slog.NewTextHandler(&logged, nil)), journal: *f.Journal}
 		r.journal.BackupDir = ref
 		if err := r.cleanUp(t.Context()); err != nil {
-			t.Errorf("%s: not tidied: %v", name, err)
+			t.Errorf("%s: cleanup failed: %v", name, err)
 		}
 		want := name != "nothing left"
-		if got := strings.Contains(told.String(), filepath.Join(into, ".resilver-r1")); got != want {
-			t.Errorf("%s: told %q", name, told.String())
+		if got := strings.Contains(logged.String(), filepath.Join(backupDir, ".resilver-r1")); got != want {
+			t.Errorf("%s: logged %q", name, logged.String())
 		}
 	}
 }
@@ -136,21 +136,21 @@ func TestBrokenBackupDirDoesNotBlockCleanup(t *testing.T) {
 // own directories. This node's external tablespaces are no obstacle, because they are not part of the clone.
 func TestImpossibleBackupIsRefusedBeforeStaging(t *testing.T) {
 	f := journaltest.New(t, "", false)
-	at, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
+	staging, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 	f.Must(t, err)
-	apart := datadir.Ref{Path: "/backups"}
+	outside := datadir.Ref{Path: "/backups"}
 	own := []swap.ManagedDir{{HasTablespaces: true}}
 	for name, c := range map[string]struct {
 		j    journal.Journal
 		want string
 	}{
-		"nothing odd":             {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: apart}}}, ""},
-		"this node's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: apart}, OldServer: journal.OldServer{ManagedDirs: own}}}, ""},
-		"the donor's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{ExternalTablespaces: []string{"/else/db/t.ibd"}, Request: journal.Request{BackupDir: apart}}}, "/else/db/t.ibd"},
-		"in the datadir":          {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is inside "},
-		"in the staging area":     {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Root}}}}, " is inside "},
+		"no obstacle":             {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: outside}}}, ""},
+		"this node's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: outside}, OldServer: journal.OldServer{ManagedDirs: own}}}, ""},
+		"the donor's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{ExternalTablespaces: []string{"/else/db/t.ibd"}, Request: journal.Request{BackupDir: outside}}}, "/else/db/t.ibd"},
+		"in the datadir":          {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: staging.Live.Path + "/x"}}}}, " is inside "},
+		"in the staging area":     {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: staging.Root}}}}, " is inside "},
 	} {
-		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir}}}, staging: at, log: slog.New(slog.DiscardHandler), journal: c.j}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir}}}, staging: staging, log: slog.New(slog.DiscardHandler), journal: c.j}
 		r.journal.Record.Trigger = state.TriggerBackup
 		err := r.checkBackupPossible()
 		if c.want == "" {
@@ -162,11 +162,11 @@ func TestImpossibleBackupIsRefusedBeforeStaging(t *testing.T) {
 		if !errors.Is(err, errCancelled) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v", name, err)
 		}
-		f.Must(t, os.RemoveAll(at.Root))
+		f.Must(t, os.RemoveAll(staging.Root))
 		if err := r.prepareStagingForBackup(t.Context()); !errors.Is(err, errCancelled) {
 			t.Errorf("%s: %v", name, err)
 		}
-		if _, err := os.Stat(at.Root); err == nil {
+		if _, err := os.Stat(staging.Root); err == nil {
 			t.Errorf("%s: the staging area was made", name)
 		}
 	}

@@ -53,7 +53,7 @@ func TestCancelDuringGuardsIsReportedAsACancel(t *testing.T) {
 	by := fmt.Errorf("%w by root", errCancelled)
 	cancel(by)
 	err = (&Rebuild{opts: o, checker: &preflight.Checker{Options: o.Options}}).requireGuards(ctx, policy.AtPreflight, allFacts)
-	if err != by { //nolint:errorlint // this very error, and nothing around it
+	if err != by { //nolint:errorlint // it must be this error, not a wrapper
 		t.Errorf("ended with %v, want %v", err, by)
 	}
 }
@@ -62,9 +62,9 @@ func TestCancelDuringGuardsIsReportedAsACancel(t *testing.T) {
 // begins, or if the sidecar is asked to shut down. It is never refunded if the sidecar died.
 func TestWhichOutcomesAreChargedToTheBudget(t *testing.T) {
 	for _, c := range []struct {
-		step      state.Step
-		err       error
-		untouched bool
+		step         state.Step
+		err          error
+		notAttempted bool
 	}{
 		{"", errCancelled, true},
 		{state.StepPreflight, errCancelled, true},
@@ -72,15 +72,15 @@ func TestWhichOutcomesAreChargedToTheBudget(t *testing.T) {
 		{state.StepRepair, errCancelled, true},
 		{state.StepStage, errCancelled, false},
 		{state.StepStage, fmt.Errorf("the copy broke off (%w)", ErrShutdownRequested), true},
-		{state.StepStage, ErrStopping, false}, // for a fault of its own
+		{state.StepStage, ErrStopping, false}, // the sidecar stops because of its own error
 		{state.StepStage, outcomef(errCancelled, "%w", errClusterChanged), true},
 		{state.StepPreflight, errSidecarDied, false},
 		{"", errors.New("something else"), false},
 	} {
 		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), journal: journal.Journal{Step: c.step}}
 		r.recordOutcome(c.err)
-		if r.journal.Record.NotAttempted != c.untouched {
-			t.Errorf("%v at step %q: untouched %t", c.err, c.step, r.journal.Record.NotAttempted)
+		if r.journal.Record.NotAttempted != c.notAttempted {
+			t.Errorf("%v at step %q: not attempted %t", c.err, c.step, r.journal.Record.NotAttempted)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func TestSettleIsReportedLikeAnyOtherStep(t *testing.T) {
 	}
 	for _, j := range seen {
 		if j.Step != state.StepSettle || j.Done || j.EndedIn != state.StepStage {
-			t.Errorf("the journal says step %q, done %t, stood %q", j.Step, j.Done, j.EndedIn)
+			t.Errorf("the journal says step %q, done %t, ended in %q", j.Step, j.Done, j.EndedIn)
 		}
 	}
 	if want := []state.Step{state.StepSettle, state.StepSettle}; !slices.Equal(timed, want) {
@@ -126,17 +126,17 @@ func TestSettleIsReportedLikeAnyOtherStep(t *testing.T) {
 // TestSettleRemovesOnlyItsOwnCopy covers a staging directory "new" that the journal does not record yet. If the rebuild
 // ended in step stage, it created the directory. Before that step the directory may hold old data, and must stay.
 func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
-	for step, goes := range map[state.Step]bool{state.StepPreflight: false, state.StepQuarantine: false, state.StepStage: true} {
+	for step, removed := range map[state.Step]bool{state.StepPreflight: false, state.StepQuarantine: false, state.StepStage: true} {
 		f := journaltest.New(t, step, false)
 		f.Journal.Staged, f.Journal.Record.Outcome = datadir.Ref{}, model.Cancelled
-		place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
+		staging, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 		f.Must(t, err)
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
-		r := &Rebuild{opts: o, processCtx: context.Background(), lease: noopLease, staging: place, log: o.Logger, journal: *f.Journal}
+		r := &Rebuild{opts: o, processCtx: context.Background(), lease: noopLease, staging: staging, log: o.Logger, journal: *f.Journal}
 		r.settle()
-		_, err = os.Stat(filepath.Join(place.Root, datadir.NameNew))
-		if gone := errors.Is(err, fs.ErrNotExist); gone != goes {
-			t.Errorf("ended in %s: gone %t, want %t", step, gone, goes)
+		_, err = os.Stat(filepath.Join(staging.Root, datadir.NameNew))
+		if gone := errors.Is(err, fs.ErrNotExist); gone != removed {
+			t.Errorf("ended in %s: gone %t, want %t", step, gone, removed)
 		}
 	}
 }
@@ -157,11 +157,11 @@ func TestDrillReleasesTheLeaseBeforeCleanup(t *testing.T) {
 	for trigger, first := range map[string]bool{state.TriggerDrill: true, state.TriggerBackup: true, state.TriggerAuto: false} {
 		f := journaltest.New(t, state.StepTestStart, true)
 		f.Journal.Record.Trigger, f.Journal.Record.Outcome = trigger, model.Cancelled
-		place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
+		staging, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 		f.Must(t, err)
-		life, die := context.WithCancel(t.Context())
+		processCtx, stopProcess := context.WithCancel(t.Context())
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
-		r := &Rebuild{opts: o, processCtx: life, staging: place, log: o.Logger, journal: *f.Journal}
+		r := &Rebuild{opts: o, processCtx: processCtx, staging: staging, log: o.Logger, journal: *f.Journal}
 		r.lease = hookedLease{onRelease: func() error {
 			if _, err := os.Stat(f.Journal.Staged.Path); (err == nil) != first {
 				t.Errorf("%s: released with the copy: %v", trigger, err)
@@ -170,23 +170,23 @@ func TestDrillReleasesTheLeaseBeforeCleanup(t *testing.T) {
 				t.Errorf("%s: released without a journal", trigger)
 			}
 			if first {
-				die()
+				stopProcess()
 				return errors.New("the process ends")
 			}
 			return nil
 		}}
 		r.settle()
-		if first { // and the next one finds the lease released
+		if first { // the next process finds the lease released
 			if left := f.Load(t); left == nil || left.Step != state.StepSettle {
 				t.Fatalf("%s: the journal is %+v", trigger, left)
 			}
-			r = &Rebuild{opts: o, processCtx: t.Context(), lease: noopLease, staging: place, log: o.Logger, journal: *f.Load(t)}
+			r = &Rebuild{opts: o, processCtx: t.Context(), lease: noopLease, staging: staging, log: o.Logger, journal: *f.Load(t)}
 			r.settle()
 		}
 		if _, err := os.Stat(f.Journal.Staged.Path); !errors.Is(err, fs.ErrNotExist) || f.Load(t) != nil {
-			t.Errorf("%s: not tidied: %v", trigger, err)
+			t.Errorf("%s: not cleaned up: %v", trigger, err)
 		}
-		die()
+		stopProcess()
 	}
 }
 
@@ -194,20 +194,20 @@ func TestDrillReleasesTheLeaseBeforeCleanup(t *testing.T) {
 // the access state from before that rebuild. If an operator has brought it online since, it stays online.
 func TestOriginalAccessIgnoresOfflineModeOfAFailedRebuild(t *testing.T) {
 	on := "ON"
-	closed := mysql.Persisted{"offline_mode": &on}
-	free := mysql.Persisted{"offline_mode": nil}
-	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, OldServer: journal.OldServer{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, SwapState: journal.SwapState{PreviousAccess: &mysql.AccessState{}}}
+	persistedOffline := mysql.Persisted{"offline_mode": &on}
+	notPersisted := mysql.Persisted{"offline_mode": nil}
+	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}, Persisted: notPersisted, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, OldServer: journal.OldServer{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, SwapState: journal.SwapState{PreviousAccess: &mysql.AccessState{}}}
 	for name, test := range map[string]struct {
 		ino       uint64
 		persisted mysql.Persisted
 		offline   bool
 		want      bool
 	}{
-		"as it was left":         {3, closed, true, false},
-		"opened by a person":     {3, free, false, false},
-		"closed for good":        {3, free, true, false},
-		"another datadir, open":  {4, free, false, false},
-		"another datadir, close": {4, closed, true, true},
+		"unchanged since the failed rebuild": {3, persistedOffline, true, false},
+		"brought online by an operator":      {3, notPersisted, false, false},
+		"offline, but not persisted":         {3, notPersisted, true, false},
+		"another datadir, online":            {4, notPersisted, false, false},
+		"another datadir, offline":           {4, persistedOffline, true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -24,28 +24,28 @@ import (
 // and that the report contains no secret.
 func TestSourceReconfiguredDuringTheCloneIsDetected(t *testing.T) {
 	was := mysql.SourceConfig{Host: "db1", Port: 3306, User: "repl", Password: secret.New("hush")}
-	dead := policy.Facts{Down: &policy.DownServer{}}
+	serverDown := policy.Facts{Down: &policy.DownServer{}}
 	for name, c := range map[string]struct {
 		change  func(*mysql.SourceConfig)
 		trigger string
-		want    string // empty: it goes on
+		want    string // empty if the rebuild continues
 	}{
-		"nothing":    {func(*mysql.SourceConfig) {}, "", ""},
-		"user":       {func(s *mysql.SourceConfig) { s.User = "repl2" }, "", `replication was reconfigured: user changed from "repl" to "repl2"`},
-		"two things": {func(s *mysql.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "replication was reconfigured: delay changed from 0 to 60, tls changed from false to true"},
-		"rollback":   {func(s *mysql.SourceConfig) { s.User = "repl2" }, state.TriggerRollback, ""},
+		"unchanged":            {func(*mysql.SourceConfig) {}, "", ""},
+		"user changed":         {func(s *mysql.SourceConfig) { s.User = "repl2" }, "", `replication was reconfigured: user changed from "repl" to "repl2"`},
+		"two settings changed": {func(s *mysql.SourceConfig) { s.TLS, s.Delay = true, 60 }, "", "replication was reconfigured: delay changed from 0 to 60, tls changed from false to true"},
+		"rollback":             {func(s *mysql.SourceConfig) { s.User = "repl2" }, state.TriggerRollback, ""},
 	} {
 		now := was
-		now.Password = secret.Secret{} // as it is kept of a dead server
+		now.Password = secret.Secret{} // the last known state has no password
 		c.change(&now)
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: fixedLastSeen{mysqld.LastSeen{Source: &now}}}}}
-		r := &Rebuild{opts: o, jobState: jobState{facts: dead}}
+		r := &Rebuild{opts: o, jobState: jobState{facts: serverDown}}
 		r.journal.Record.Trigger, r.journal.OldSource, r.journal.SamePassword = c.trigger, was, true
 		if got, err := r.configChange(t.Context(), policy.BeforeOffline, false); err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
 	}
-	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: fixedLastSeen{}}}}, jobState: jobState{facts: dead}}
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: fixedLastSeen{}}}}, jobState: jobState{facts: serverDown}}
 	if _, err := r.configChange(t.Context(), policy.BeforeOffline, false); !errors.Is(err, mysql.ErrNotReplica) {
 		t.Errorf("without a source: %v", err)
 	}
@@ -76,36 +76,36 @@ func TestEachGTIDCheckRefusesTheSwapOnItsOwn(t *testing.T) {
 	)
 	for name, c := range map[string]struct {
 		own, copied, archived, executed, purged string
-		spared                                  string // without data
-		donated                                 string // by a donor whose copy does not say what it wrote itself
-		old                                     string // the rebuild whose datadir a rollback brings back
+		dataless                                string // transactions that change no data
+		donorExecuted                           string // the donor's set, if the clone does not reveal the donor's own writes
+		old                                     string // the rebuild whose old datadir a rollback restores
 		want                                    string
 	}{
-		"nothing is lost":                    {own: "ab", copied: "abc", executed: "abcd", purged: "ab"},
-		"the copy is behind this node":       {own: "abc", copied: "ab", executed: "abc", purged: "a"},
-		"only here":                          {own: "abx", copied: "ab", executed: "abc", purged: "a", want: only + gtidsOf("x")},
-		"only here, and archived":            {own: "abx", copied: "ab", archived: "x", executed: "abc", purged: "a"},
-		"only here, one archived":            {own: "abxy", copied: "ab", archived: "x", executed: "abc", purged: "a", want: only + gtidsOf("y")},
-		"only here, and without data":        {own: "abx", copied: "ab", spared: "x", executed: "abc", purged: "a"},
-		"only here, one without data":        {own: "abxy", copied: "ab", spared: "x", executed: "abc", purged: "a", want: only + gtidsOf("y")},
-		"the copy has it, the primary not":   {own: "abx", copied: "abx", executed: "abc", purged: "a", want: beyond + gtidsOf("x")},
-		"purged since the copy":              {own: "ab", copied: "ab", executed: "abcd", purged: "abc", want: purged + gtidsOf("c")},
-		"purged, and this node has it":       {own: "abc", copied: "ab", executed: "abcd", purged: "abc", want: purged + gtidsOf("c")},
-		"the donor was errant":               {own: "ab", copied: "abe", executed: "abcd", purged: "a", want: beyond + gtidsOf("e")},
-		"the donor has it, the copy may":     {own: "ab", copied: "ab", donated: "abcs", executed: "abcd", purged: "a", want: donor + gtidsOf("s")},
-		"the donor is ahead of its copy":     {own: "ab", copied: "ab", donated: "abcd", executed: "abcd", purged: "a"},
-		"the donor's cannot be asked":        {own: "ab", copied: "ab", donated: "?", executed: "abcd", purged: "a", want: unreadable},
-		"another primary never had it":       {own: "ab", copied: "abc", executed: "abd", purged: "a", want: beyond + gtidsOf("c")},
-		"the old server had it before":       {own: "ab", copied: "abe", executed: "abcd", purged: "a", old: "r0"},
-		"the old server lacks what is gone":  {own: "ab", copied: "a", executed: "abcd", purged: "ab", old: "r0", want: "the primary has purged binary logs that the old server would need: " + gtidsOf("b")},
-		"the old server and what this wrote": {own: "abx", copied: "a", executed: "ab", purged: "a", old: "r0", want: only + gtidsOf("x")},
-		"this node cannot be asked":          {own: "?", copied: "ab", executed: "abc", purged: "a", want: unreadable},
-		"what is purged cannot be asked":     {own: "ab", copied: "ab", executed: "abc", purged: "?", want: unreadable},
-		"the copy cannot be asked":           {own: "ab", copied: "?", executed: "abc", purged: "", want: unreadable},
+		"nothing is lost":                                    {own: "ab", copied: "abc", executed: "abcd", purged: "ab"},
+		"the clone is behind this node":                      {own: "abc", copied: "ab", executed: "abc", purged: "a"},
+		"errant transaction":                                 {own: "abx", copied: "ab", executed: "abc", purged: "a", want: only + gtidsOf("x")},
+		"errant transaction, archived":                       {own: "abx", copied: "ab", archived: "x", executed: "abc", purged: "a"},
+		"two errant transactions, one archived":              {own: "abxy", copied: "ab", archived: "x", executed: "abc", purged: "a", want: only + gtidsOf("y")},
+		"errant transaction that changes no data":            {own: "abx", copied: "ab", dataless: "x", executed: "abc", purged: "a"},
+		"two errant transactions, one changes no data":       {own: "abxy", copied: "ab", dataless: "x", executed: "abc", purged: "a", want: only + gtidsOf("y")},
+		"the clone has a transaction that the primary lacks": {own: "abx", copied: "abx", executed: "abc", purged: "a", want: beyond + gtidsOf("x")},
+		"purged since the clone":                             {own: "ab", copied: "ab", executed: "abcd", purged: "abc", want: purged + gtidsOf("c")},
+		"purged, although this node has it":                  {own: "abc", copied: "ab", executed: "abcd", purged: "abc", want: purged + gtidsOf("c")},
+		"the donor was errant":                               {own: "ab", copied: "abe", executed: "abcd", purged: "a", want: beyond + gtidsOf("e")},
+		"the clone may have the donor's errant transaction":  {own: "ab", copied: "ab", donorExecuted: "abcs", executed: "abcd", purged: "a", want: donor + gtidsOf("s")},
+		"the donor is ahead of the clone":                    {own: "ab", copied: "ab", donorExecuted: "abcd", executed: "abcd", purged: "a"},
+		"unreadable set of the donor":                        {own: "ab", copied: "ab", donorExecuted: "?", executed: "abcd", purged: "a", want: unreadable},
+		"a new primary lacks a cloned transaction":           {own: "ab", copied: "abc", executed: "abd", purged: "a", want: beyond + gtidsOf("c")},
+		"rollback to data with an errant transaction":        {own: "ab", copied: "abe", executed: "abcd", purged: "a", old: "r0"},
+		"rollback to data that needs purged logs":            {own: "ab", copied: "a", executed: "abcd", purged: "ab", old: "r0", want: "the primary has purged binary logs that the old server would need: " + gtidsOf("b")},
+		"rollback would lose an errant transaction":          {own: "abx", copied: "a", executed: "ab", purged: "a", old: "r0", want: only + gtidsOf("x")},
+		"unreadable set of this node":                        {own: "?", copied: "ab", executed: "abc", purged: "a", want: unreadable},
+		"unreadable purged set":                              {own: "ab", copied: "ab", executed: "abc", purged: "?", want: unreadable},
+		"unreadable set of the clone":                        {own: "ab", copied: "?", executed: "abc", purged: "", want: unreadable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, primary := &Rebuild{opts: &Options{}}, state.Observation{Executed: gtidsOf(c.executed), Purged: gtidsOf(c.purged)}
-			r.journal.Executed, r.journal.RollbackID, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs, r.journal.DonorPosition = gtidsOf(c.copied), c.old, gtidsOf(c.archived), gtidsOf(c.spared), &journal.DonorPosition{Executed: gtidsOf(c.donated)}
+			r.journal.Executed, r.journal.RollbackID, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs, r.journal.DonorPosition = gtidsOf(c.copied), c.old, gtidsOf(c.archived), gtidsOf(c.dataless), &journal.DonorPosition{Executed: gtidsOf(c.donorExecuted)}
 			got, err := r.lostGTIDs(gtidsOf(c.own), 2, primary)
 			if got != "" {
 				got = only + got
@@ -158,7 +158,7 @@ type fakeReplica struct {
 	model.Peers
 	answer    state.Observation
 	err       error
-	isPrimary bool // the group has it on record as the primary
+	isPrimary bool // it is the recorded primary
 }
 
 func (m fakeReplica) View() state.View {
@@ -182,21 +182,21 @@ func TestReplicaCountsAsDepartedOnlyByItsDirectAnswer(t *testing.T) {
 	}
 	alone := state.Observation{Reachable: true, ServerUUID: "u3", Executed: "u1:1"}
 	for name, c := range map[string]struct {
-		there    fakeReplica
+		replica  fakeReplica
 		attached string
 		left     bool
 	}{
-		"it has left":             {fakeReplica{answer: at("u3", "u1")}, "u3", true},
-		"it is back":              {fakeReplica{answer: at("u3", "u2")}, "u3", false},
-		"it is the primary now":   {fakeReplica{answer: alone, isPrimary: true}, "u3", true},
-		"it only has no source":   {fakeReplica{answer: alone}, "u3", false},
-		"the primary follows it":  {fakeReplica{answer: at("u3", "u2"), isPrimary: true}, "u3", false},
-		"it does not answer":      {fakeReplica{err: errors.New("time-out")}, "u3", false},
-		"another server answers":  {fakeReplica{answer: at("u4", "u1")}, "u3", false},
-		"a server of no node":     {fakeReplica{answer: at("u3", "u1")}, "u9", false},
-		"its mysqld is not there": {fakeReplica{}, "u3", false},
+		"replicates from another node":                  {fakeReplica{answer: at("u3", "u1")}, "u3", true},
+		"replicates from this node again":               {fakeReplica{answer: at("u3", "u2")}, "u3", false},
+		"is the primary now":                            {fakeReplica{answer: alone, isPrimary: true}, "u3", true},
+		"has no source, but is not the primary":         {fakeReplica{answer: alone}, "u3", false},
+		"is the primary, but replicates from this node": {fakeReplica{answer: at("u3", "u2"), isPrimary: true}, "u3", false},
+		"does not answer":                               {fakeReplica{err: errors.New("time-out")}, "u3", false},
+		"another server answers":                        {fakeReplica{answer: at("u4", "u1")}, "u3", false},
+		"the replica belongs to no node":                {fakeReplica{answer: at("u3", "u1")}, "u9", false},
+		"its mysqld is down":                            {fakeReplica{}, "u3", false},
 	} {
-		r := &Rebuild{opts: &Options{Options: preflight.Options{Node: "db2", Policy: testPolicy, Peers: c.there}, Cluster: c.there}}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Node: "db2", Policy: testPolicy, Peers: c.replica}, Cluster: c.replica}}
 		obs := r.withoutDepartedReplicas(t.Context(), state.Observation{ServerUUID: "u2", Attached: []string{c.attached}})
 		if left := !slices.Contains(obs.Attached, c.attached); left != c.left {
 			t.Errorf("%s: left %t", name, left)

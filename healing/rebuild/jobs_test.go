@@ -68,7 +68,7 @@ func TestRemainingStepsAfterACrash(t *testing.T) {
 			got = append(got, string(s.name))
 		}
 		if strings.Join(got, " ") != c.want {
-			t.Errorf("%s, done %t: ahead are %v, want %s", c.step, c.done, got, c.want)
+			t.Errorf("%s, done %t: the remaining steps are %v, want %s", c.step, c.done, got, c.want)
 		}
 	}
 }
@@ -81,15 +81,15 @@ func TestRetriesOnlyWhileTheServerIsUnavailable(t *testing.T) {
 	other := errors.New("access denied")
 	for name, test := range map[string]struct {
 		answers  []error
-		patience time.Duration
+		retryFor time.Duration
 		want     error
 	}{
-		"slow once":      {[]error{hung, nil}, time.Minute, nil},
-		"away, then not": {[]error{mysql.ErrDown, hung, other, nil}, time.Minute, other},
-		"no patience":    {[]error{hung, nil}, -time.Second, mysql.ErrStatementTimeout},
+		"one timeout":                     {[]error{hung, nil}, time.Minute, nil},
+		"unavailable, then another error": {[]error{mysql.ErrDown, hung, other, nil}, time.Minute, other},
+		"retry time used up":              {[]error{hung, nil}, -time.Second, mysql.ErrStatementTimeout},
 	} {
 		asked := 0
-		err := r.retryWhileUnavailable(t.Context(), test.patience, func() error { asked++; return test.answers[asked-1] })
+		err := r.retryWhileUnavailable(t.Context(), test.retryFor, func() error { asked++; return test.answers[asked-1] })
 		if !errors.Is(err, test.want) {
 			t.Errorf("%s: %v, want %v", name, err, test.want)
 		}
@@ -97,7 +97,7 @@ func TestRetriesOnlyWhileTheServerIsUnavailable(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(other)
 	if err := r.retryWhileUnavailable(ctx, time.Minute, func() error { return hung }); !errors.Is(err, other) {
-		t.Errorf("given up: %v", err)
+		t.Errorf("after a cancel: %v", err)
 	}
 }
 
@@ -123,10 +123,10 @@ func (m *fakeManager) setError(err error) {
 // TestWorkOutlivesTheSidecarUntilHostShutdown checks that work which continues after the sidecar was asked to stop is
 // cancelled when the host shuts down or the service manager is gone, and not earlier.
 func TestWorkOutlivesTheSidecarUntilHostShutdown(t *testing.T) {
-	for name, ends := range map[string]error{"the machine": service.ErrHostShuttingDown, "the manager": errors.New("no answer")} {
+	for name, statusErr := range map[string]error{"host shutdown": service.ErrHostShuttingDown, "service manager gone": errors.New("no answer")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := &fakeManager{err: ends}
+				m := &fakeManager{err: statusErr}
 				r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{Service: m}}}}
 				var stop context.CancelCauseFunc
 				r.processCtx, stop = context.WithCancelCause(t.Context())
@@ -134,18 +134,18 @@ func TestWorkOutlivesTheSidecarUntilHostShutdown(t *testing.T) {
 				defer end()
 				time.Sleep(time.Minute)
 				if ctx.Err() != nil {
-					t.Error("it ended although the process goes on")
+					t.Error("cancelled although the sidecar is not stopping")
 				}
 				m.setError(nil)
 				stop(ErrStopping)
 				time.Sleep(time.Minute)
 				if ctx.Err() != nil || r.hostShuttingDown() {
-					t.Error("it ended although the machine does not go down")
+					t.Error("cancelled although the host is not shutting down")
 				}
-				m.setError(ends)
+				m.setError(statusErr)
 				time.Sleep(2 * shutdownPollInterval)
 				if !errors.Is(context.Cause(ctx), ErrStopping) {
-					t.Errorf("it goes down, and this ends by %v", context.Cause(ctx))
+					t.Errorf("after the shutdown the cause is %v", context.Cause(ctx))
 				}
 			})
 		})
@@ -201,8 +201,8 @@ func (m endlessMethod) Stage(ctx context.Context, job method.Job, report func(do
 // TestLostLeaseStopsTheCopy checks that losing the lease cancels the step with that cause. No other method is tried,
 // the partial clone is removed, and the live data is untouched. The rebuild is not a failure and uses no budget.
 func TestLostLeaseStopsTheCopy(t *testing.T) {
-	place := journaltest.New(t, "", false).StagingArea(t)
-	if err := os.RemoveAll(place.Path(datadir.NameNew)); err != nil {
+	staging := journaltest.New(t, "", false).StagingArea(t)
+	if err := os.RemoveAll(staging.Path(datadir.NameNew)); err != nil {
 		t.Fatal(err)
 	}
 	var recorded model.Record
@@ -211,16 +211,16 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 		endlessMethod{name: "first", onStarted: func() { lose(model.ErrLeaseLost) }},
 		endlessMethod{name: "second", onStarted: func() { t.Error("another method was tried without a lease") }},
 	}, Policy: testPolicy}, Cluster: &fakeCluster{}, Leases: &fakeCluster{}, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnBytesCopied: func(int64) {}}
-	r := &Rebuild{opts: o, staging: place}
+	r := &Rebuild{opts: o, staging: staging}
 	r.journal.Record = model.Record{ID: "r1", Node: "db2", Method: "first"}
-	r.journal.Live, r.journal.DatadirInfo = place.Live.Ref, place.Live
+	r.journal.Live, r.journal.DatadirInfo = staging.Live.Ref, staging.Live
 	r.BindContext(t.Context())
 	r.setLease(recordingLease{ctx: ctx, released: &recorded})
 	err := r.runSteps(r.ctx, copyJob.from(state.StepStage))
 	if !errors.Is(err, model.ErrLeaseLost) || !r.journal.At(state.StepStage) || r.journal.Done {
 		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.journal.Step, r.journal.Done, err, model.ErrLeaseLost)
 	}
-	if _, err := os.Stat(place.Path(datadir.NameNew)); err != nil {
+	if _, err := os.Stat(staging.Path(datadir.NameNew)); err != nil {
 		t.Fatalf("there is nothing to be removed: %v", err)
 	}
 	if !r.finish(err) {
@@ -229,10 +229,10 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	if recorded.Outcome != model.Cancelled || !recorded.NotAttempted || recorded.DonorFault != "" || !strings.Contains(recorded.Error, model.ErrLeaseLost.Error()) {
 		t.Errorf("recorded %s, untouched %t: %s", recorded.Outcome, recorded.NotAttempted, recorded.Error)
 	}
-	if _, err := os.Stat(place.Path(datadir.NameNew)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(staging.Path(datadir.NameNew)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("what was copied is left: %v", err)
 	}
-	if live, err := os.ReadFile(filepath.Join(place.Live.Path, "which")); string(live) != "old" {
+	if live, err := os.ReadFile(filepath.Join(staging.Live.Path, "which")); string(live) != "old" {
 		t.Errorf("the live data are %q: %v", live, err)
 	}
 	if left, err := journal.Load(o.StateDir); left != nil || err != nil {

@@ -23,13 +23,20 @@ func (g *fixedViewCluster) Publish(state.Report) {}
 // viewWithEmptyNode returns the view of db2, which is empty and writable. db1 is the primary and db3 its replica.
 func viewWithEmptyNode() state.View {
 	node := func(name, address string, writable bool, source string) state.NodeView {
-		n := state.NodeView{Alive: true, HasReport: true}
-		n.Report = state.Report{Node: name, Reachable: true, Writable: writable, SQLAddress: address, ServerUUID: "uuid-" + name, SourceAddress: source}
-		if source != "" {
-			n.Channels = 1
+		report := state.Report{
+			Node:          name,
+			Reachable:     true,
+			Writable:      writable,
+			SQLAddress:    address,
+			ServerUUID:    "uuid-" + name,
+			SourceAddress: source,
 		}
-		return n
+		if source != "" {
+			report.Channels = 1
+		}
+		return state.NodeView{Alive: true, HasReport: true, Report: report}
 	}
+
 	return state.View{Self: "db2", Nodes: map[string]state.NodeView{
 		"db1": node("db1", "10.0.0.1:3306", true, ""),
 		"db2": node("db2", "10.0.0.2:3306", true, ""),
@@ -52,16 +59,16 @@ func TestProvisioningDetectsClusterChangesBeforeTheSwap(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(state.View)
 		want   string
-		final  bool // the copy goes
+		final  bool // the clone is discarded
 	}{
-		"nothing":          {func(state.View) {}, "", false},
-		"closed meanwhile": {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Writable = false }) }, "", false},
-		"another primary":  {promoted, "the primary is now db3 (was db1)", false},
-		"followed": {func(v state.View) {
+		"no change":               {func(state.View) {}, "", false},
+		"set read-only meanwhile": {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Writable = false }) }, "", false},
+		"another primary":         {promoted, "the primary is now db3 (was db1)", false},
+		"has a replica now": {func(v state.View) {
 			change(v, "db3", func(n *state.NodeView) { n.SourceAddress = "10.0.0.2:3306" })
 		}, "db3 is configured to replicate from db2", false},
-		"a source":            {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Channels = 1 }) }, "reports a replication source", false},
-		"the primary, silent": {func(v state.View) { change(v, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "found 0 primaries among the other nodes", false},
+		"has a source now":            {func(v state.View) { change(v, "db2", func(n *state.NodeView) { n.Channels = 1 }) }, "reports a replication source", false},
+		"stale report of the primary": {func(v state.View) { change(v, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "found 0 primaries among the other nodes", false},
 	} {
 		v := viewWithEmptyNode()
 		c.change(v)
@@ -77,7 +84,7 @@ func TestProvisioningDetectsClusterChangesBeforeTheSwap(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, failing, c.want)
 		}
 		if r.overridden("no-replicas-attached") {
-			t.Errorf("%s: a person lets it be followed", name)
+			t.Errorf("%s: no-replicas-attached can be overridden", name)
 		}
 	}
 }

@@ -23,10 +23,10 @@ func TestWriteDuringTheCloneIsNotDiscarded(t *testing.T) {
 		atPreflight *string
 		lost        string
 	}{
-		"listed":               {model.Divergence{Node: "db2", DataID: "d", OwnGTIDs: modeltest.GTIDs("u2:1")}, new(modeltest.GTIDs("u2:1,u2:2")), modeltest.GTIDs("u2:2")},
-		"not compared":         {model.Divergence{Node: "db2", UnknownReason: "down"}, new(modeltest.GTIDs("u2:1")), modeltest.GTIDs("u2:2")},
-		"accepted again":       {model.Divergence{Node: "db2", DataID: "d", OwnGTIDs: modeltest.GTIDs("u2:1,u2:2")}, new(modeltest.GTIDs("u2:1")), ""},
-		"the previous release": {},
+		"listed":                          {model.Divergence{Node: "db2", DataID: "d", OwnGTIDs: modeltest.GTIDs("u2:1")}, new(modeltest.GTIDs("u2:1,u2:2")), modeltest.GTIDs("u2:2")},
+		"not compared":                    {model.Divergence{Node: "db2", UnknownReason: "down"}, new(modeltest.GTIDs("u2:1")), modeltest.GTIDs("u2:2")},
+		"accepted again":                  {model.Divergence{Node: "db2", DataID: "d", OwnGTIDs: modeltest.GTIDs("u2:1,u2:2")}, new(modeltest.GTIDs("u2:1")), ""},
+		"journal of the previous release": {},
 	} {
 		r := &Rebuild{opts: &Options{Leases: acceptedLeases{entry: c.entry}}}
 		r.opts.Node = "db2"

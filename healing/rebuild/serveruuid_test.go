@@ -22,20 +22,18 @@ const ownUUID = "3e11fa47-71ca-11e1-9e33-c80aa9429562"
 func newRebuildWithStagedClone(t *testing.T, flavor string) (*Rebuild, string) {
 	t.Helper()
 	dir, err := filepath.EvalSymlinks(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(dir, "auto.cnf")
-	if err := os.WriteFile(file, []byte("[auto]\nserver-uuid="+ownUUID+"\n"), 0o640); err != nil {
-		t.Fatal(err)
-	}
-	ref, err := datadir.RefOf(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler)}
-	r.journal.UUID, r.journal.Staged, r.journal.Flavor = ownUUID, ref, flavor
-	return r, file
+	must(t, err)
+	autoCnf := filepath.Join(dir, "auto.cnf")
+	must(t, os.WriteFile(autoCnf, []byte("[auto]\nserver-uuid="+ownUUID+"\n"), 0o640))
+	staged, err := datadir.RefOf(dir)
+	must(t, err)
+
+	opts := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}
+	r := &Rebuild{opts: opts, log: slog.New(slog.DiscardHandler)}
+	r.journal.UUID = ownUUID
+	r.journal.Staged = staged
+	r.journal.Flavor = flavor
+	return r, autoCnf
 }
 
 // TestCloneGetsANewUUIDIfArchivedGTIDsUseTheOldOne also checks that the server_uuid is kept otherwise, and changes only

@@ -10,9 +10,10 @@ import (
 
 // fakeDisk is a file system that fills at a constant rate.
 type fakeDisk struct {
-	free, total int64
-	rate        int64 // bytes per second
-	started     time.Time
+	free    int64 // at the start
+	total   int64
+	rate    int64 // bytes per second
+	started time.Time
 }
 
 func (d *fakeDisk) freeNow() int64 {
@@ -34,10 +35,10 @@ func TestReserveIsKeptWhileCopying(t *testing.T) {
 			s := &spaceMonitor{dirs: []string{"/data"}, minFree: func(int64) int64 { return keep }, free: d.usage, cancel: cancel}
 			s.watch(ctx)
 			if over := d.freeNow() - keep; over < inFlightBytes/2 || over > inFlightBytes {
-				t.Errorf("at %d MiB/s: given up %d MiB above what must stay free", rate>>20, over>>20)
+				t.Errorf("at %d MiB/s: cancelled %d MiB above what must stay free", rate>>20, over>>20)
 			}
 			if why := context.Cause(ctx).Error(); !strings.Contains(why, "5.0 GiB must stay free (rebuild.min_free)") {
-				t.Errorf("given up with: %s", why)
+				t.Errorf("cancelled with: %s", why)
 			}
 		})
 	}
@@ -60,7 +61,7 @@ func TestSpaceIsAlsoCheckedByBytesReceived(t *testing.T) {
 		}
 	}
 	if ctx.Err() == nil || d.free < 100<<20+inFlightBytes-spaceCheckBytes {
-		t.Errorf("%d MiB are left of 100 that must be, given up: %v", d.free>>20, context.Cause(ctx))
+		t.Errorf("%d MiB are left of 100 that must be, cancelled: %v", d.free>>20, context.Cause(ctx))
 	}
 }
 
@@ -72,8 +73,8 @@ func TestZeroMinFreeNeverCancelsTheClone(t *testing.T) {
 		d := &fakeDisk{total: 1 << 30, started: time.Now()}
 		s := &spaceMonitor{dirs: []string{"/data"}, minFree: func(int64) int64 { return 0 }, free: d.usage, cancel: cancel}
 		s.watch(ctx)
-		if why := context.Cause(ctx); why != context.Canceled { //nolint:errorlint // this very cause
-			t.Errorf("given up: %v", why)
+		if why := context.Cause(ctx); why != context.Canceled { //nolint:errorlint // it must be this cause, not a wrapper
+			t.Errorf("cancelled: %v", why)
 		}
 	})
 }

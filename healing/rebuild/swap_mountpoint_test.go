@@ -29,7 +29,7 @@ func TestSwapOnAMountPointIncludesTheNewUUID(t *testing.T) {
 	if inodeOf(t, name) == before {
 		t.Fatal("auto.cnf was not replaced")
 	}
-	h.Must(t, r.assignNewUUID()) // once more changes nothing
+	h.Must(t, r.assignNewUUID()) // the second call changes nothing
 	*h.Journal = r.journal
 	h.Save(t)
 	h.Must(t, boot.Finish(h.StateDir, slog.New(slog.DiscardHandler)))
@@ -54,24 +54,24 @@ func inodeOf(t *testing.T, path string) uint64 {
 func TestOldDataOfAMountPointIsQuarantined(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
 	h.SwapUntil(t, "")
-	place, err := h.Journal.StagingArea()
+	staging, err := h.Journal.StagingArea()
 	h.Must(t, err)
-	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir}}}, journal: *h.Journal, staging: place}
+	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir}}}, journal: *h.Journal, staging: staging}
 	for range 2 {
 		h.Must(t, r.quarantineOldDatadir())
 	}
 	if got := h.LiveDataAndLogs(t, logs); got != "new data, new logs" {
 		t.Error(got)
 	}
-	kept, err := place.Quarantined()
+	kept, err := staging.Quarantined()
 	h.Must(t, err)
-	if len(kept) != 1 || kept[0].Ref.Path != filepath.Join(place.Root, "old", "r1") || len(kept[0].ExternalQuarantines) != 1 {
+	if len(kept) != 1 || kept[0].Ref.Path != filepath.Join(staging.Root, "old", "r1") || len(kept[0].ExternalQuarantines) != 1 {
 		t.Fatalf("quarantined: %+v", kept)
 	}
 	if text, err := os.ReadFile(filepath.Join(kept[0].Ref.Path, "which")); err != nil || string(text) != "old" {
 		t.Errorf("%q, %v", text, err)
 	}
-	if _, err := place.Find(datadir.NameNew); err == nil {
+	if _, err := staging.Find(datadir.NameNew); err == nil {
 		t.Error("the copy's directory is left")
 	}
 }
@@ -82,17 +82,17 @@ func TestOldDataOfAMountPointIsQuarantined(t *testing.T) {
 func TestOfflineMarkerFollowsItsDataOnAMountPoint(t *testing.T) {
 	h, _ := journaltest.MountPoint(t, false)
 	h.SwapUntil(t, "")
-	at, err := h.Journal.StagingArea()
-	h.Must(t, err, h.Journal.Swap().Quarantine(at, nil), statedir.Store(mysqld.OfflineMarkerPath(h.StateDir), mysqld.OfflineMarker{Rebuild: "r1", Datadir: h.Journal.Live}))
-	for i, closed := range []string{"", "r1"} { // back, and forward again
-		kept, err := at.Quarantined()
+	staging, err := h.Journal.StagingArea()
+	h.Must(t, err, h.Journal.Swap().Quarantine(staging, nil), statedir.Store(mysqld.OfflineMarkerPath(h.StateDir), mysqld.OfflineMarker{Rebuild: "r1", Datadir: h.Journal.Live}))
+	for i, offlineBy := range []string{"", "r1"} { // roll back, then roll that back
+		kept, err := staging.Quarantined()
 		h.Must(t, err)
 		h.Journal.Record.ID, h.Journal.RollbackID, h.Journal.Staged, h.Journal.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, swap.RenamePlan{}
 		h.SwapUntil(t, "")
-		r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir}}}, journal: *h.Journal, staging: at}
+		r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir}}}, journal: *h.Journal, staging: staging}
 		for range 2 {
-			if h.Must(t, r.quarantineOldDatadir()); r.opts.LeftOfflineBy(h.Journal.Live.Path) != closed {
-				t.Errorf("the %s data were left closed by %q", h.Live(t), r.opts.LeftOfflineBy(h.Journal.Live.Path))
+			if h.Must(t, r.quarantineOldDatadir()); r.opts.LeftOfflineBy(h.Journal.Live.Path) != offlineBy {
+				t.Errorf("the %s data was left offline by %q", h.Live(t), r.opts.LeftOfflineBy(h.Journal.Live.Path))
 			}
 		}
 	}

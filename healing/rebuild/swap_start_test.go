@@ -48,9 +48,9 @@ func TestStartupFailureIsExplainedFromTheErrorLog(t *testing.T) {
 		log       string
 		want, not string
 	}{
-		"died":             {errors.New("it died"), warning, warning, "deadlines"},
-		"late":             {late, warning, "`rebuild.deadlines: {start: …}`", warning},
-		"late for a cause": {late, "2026-01-02 03:05:06 0 [ERROR] no room\n" + warning, "mysqld logged: no room", warning},
+		"died":                             {errors.New("it died"), warning, warning, "deadlines"},
+		"timed out":                        {late, warning, "`rebuild.deadlines: {start: …}`", warning},
+		"timed out after logging an error": {late, "2026-01-02 03:05:06 0 [ERROR] no room\n" + warning, "mysqld logged: no room", warning},
 	} {
 		log := filepath.Join(t.TempDir(), "mysqld.err")
 		if err := os.WriteFile(log, []byte(begin+c.log+"\n"), 0o600); err != nil {

@@ -23,7 +23,7 @@ func TestVerifyIgnoresTimeWhileTheSourceIsUnreachable(t *testing.T) {
 		a.resetTimers(begin.Add(time.Duration(i) * time.Second))
 	}
 	if back := begin.Add(10 * time.Minute); a.stalled(back) || !a.stalled(back.Add(time.Minute+time.Second)) {
-		t.Error("given up for the time of the cut, or never")
+		t.Error("the partition counts as a stall, or a later stall does not")
 	}
 }
 
@@ -34,17 +34,17 @@ func TestVerifyStallsOnlyWithoutProgress(t *testing.T) {
 	always := func(int) bool { return true }
 	never := func(int) bool { return false }
 	for name, c := range map[string]struct {
-		fetches, applies, runs func(look int) bool
-		end                    time.Duration // about; 0: not within two hours
+		fetches, applies, runs func(probe int) bool
+		end                    time.Duration // approximately; 0 if verify does not stall within two hours
 	}{
-		"nothing moves":               {never, never, always, stall},
-		"fetches for ever":            {always, never, always, (fetchOnlyStallFactor + 1) * stall},
-		"fetches, then no more":       {func(i int) bool { return i < 30 }, never, always, 30*pace + stall},
-		"applies":                     {never, always, always, 0},
-		"a long transaction":          {always, func(i int) bool { return i%50 == 49 }, always, 0},
-		"applies too rarely":          {never, func(i int) bool { return i%50 == 49 }, always, stall},
-		"threads do not run":          {always, always, never, stall},
-		"threads fail time and again": {always, never, func(i int) bool { return i%3 > 0 }, (fetchOnlyStallFactor + 1) * stall},
+		"no progress":             {never, never, always, stall},
+		"fetches for ever":        {always, never, always, (fetchOnlyStallFactor + 1) * stall},
+		"stops fetching":          {func(i int) bool { return i < 30 }, never, always, 30*pace + stall},
+		"applies":                 {never, always, always, 0},
+		"a long transaction":      {always, func(i int) bool { return i%50 == 49 }, always, 0},
+		"applies too rarely":      {never, func(i int) bool { return i%50 == 49 }, always, stall},
+		"threads do not run":      {always, always, never, stall},
+		"threads fail repeatedly": {always, never, func(i int) bool { return i%3 > 0 }, (fetchOnlyStallFactor + 1) * stall},
 	} {
 		begin := time.Now()
 		a := catchUpProgress{stallTimeout: stall, lastApplied: begin, lastProgress: begin}
@@ -65,7 +65,7 @@ func TestVerifyStallsOnlyWithoutProgress(t *testing.T) {
 			}
 		}
 		if (end == 0) != (c.end == 0) || (end-c.end).Abs() > 4*pace {
-			t.Errorf("%s: given up after %s, want %s", name, end, c.end)
+			t.Errorf("%s: stalled after %s, want %s", name, end, c.end)
 		}
 	}
 }
@@ -94,40 +94,40 @@ func (s *slowLoginServer) Reconnect(context.Context) error {
 }
 
 func (s *slowLoginServer) observation() state.Observation {
-	is := state.ThreadConnecting
+	receiver := state.ThreadStatus{Running: state.ThreadConnecting}
 	if time.Since(s.connectedAt) >= s.loginTime {
-		is = state.ThreadRunning
+		receiver.Running = state.ThreadRunning
 	}
-	return state.Observation{Reachable: true, Sources: []state.SourceStatus{{Receiver: state.ThreadStatus{Running: is}}}}
+	return state.Observation{Reachable: true, Sources: []state.SourceStatus{{Receiver: receiver}}}
 }
 
 // TestReceiverGetsTimeToLogIn checks that the receiver is not restarted so often that it never connects, which would
 // leave a good clone offline. After a network partition it is restarted at once.
 func TestReceiverGetsTimeToLogIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &fakeCluster{}
-		r := newRebuildWithLease(t, n)
+		cluster := &fakeCluster{}
+		r := newRebuildWithLease(t, cluster)
 		s := &slowLoginServer{loginTime: 25 * time.Second, connectedAt: time.Now()}
 		r.opts.Server = s
 		holdThreadsOf(t, r, threadstest.Unused{})
-		way := newSourceConnection(false)
+		conn := newSourceConnection(false)
 		for range 120 {
 			time.Sleep(time.Second)
-			r.pollSourceConnection(t.Context(), way, s.observation())
+			r.pollSourceConnection(t.Context(), conn, s.observation())
 		}
 		if is := s.observation().Sources[0].Receiver.Running; is != state.ThreadRunning {
 			t.Errorf("after %d new starts its receiver is %s", s.reconnects, is)
 		}
 		before := s.reconnects
-		n.peersUnreachable.Store(true)
+		cluster.peersUnreachable.Store(true)
 		time.Sleep(time.Minute)
-		if !r.pollSourceConnection(t.Context(), way, s.observation()) {
-			t.Error("a cut is not seen")
+		if !r.pollSourceConnection(t.Context(), conn, s.observation()) {
+			t.Error("the partition is not detected")
 		}
-		n.peersUnreachable.Store(false)
+		cluster.peersUnreachable.Store(false)
 		time.Sleep(2 * time.Second)
-		if r.pollSourceConnection(t.Context(), way, s.observation()) || s.reconnects != before+1 {
-			t.Errorf("after the cut its receiver was started %d times", s.reconnects-before)
+		if r.pollSourceConnection(t.Context(), conn, s.observation()) || s.reconnects != before+1 {
+			t.Errorf("after the partition its receiver was started %d times", s.reconnects-before)
 		}
 	})
 }

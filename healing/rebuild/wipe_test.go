@@ -35,19 +35,38 @@ func newWipeFixture(t *testing.T) *wipeFixture {
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
 	must(t, os.Chmod(base, 0o755))
-	live, stateDir := filepath.Join(base, "mysql"), filepath.Join(base, "state")
-	must(t, os.MkdirAll(filepath.Join(live, "mysql"), 0o750))
+
+	stateDir := filepath.Join(base, "state")
 	must(t, os.Mkdir(stateDir, 0o700))
+
+	live := filepath.Join(base, "mysql")
+	must(t, os.MkdirAll(filepath.Join(live, "mysql"), 0o750))
 	for _, name := range []string{"ibdata1", "auto.cnf", "t.ibd"} {
 		must(t, os.WriteFile(filepath.Join(live, name), []byte(name), 0o640))
 	}
-	place, err := datadir.StagingAreaFor(live, "")
+
+	staging, err := datadir.StagingAreaFor(live, "")
 	must(t, err)
-	must(t, place.Prepare())
-	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
-	r := &Rebuild{opts: o, processCtx: context.Background(), staging: place, log: o.Logger}
-	r.journal = journal.Journal{Step: state.StepWipe, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Request: journal.Request{WipeFirst: true}, OldServer: journal.OldServer{Live: place.Live.Ref, DatadirInfo: place.Live}}, SwapState: journal.SwapState{OfflineSince: state.StampOf(time.Now())}}
-	return &wipeFixture{r, stateDir, "t.ibd"}
+	must(t, staging.Prepare())
+
+	opts := &Options{
+		Options: preflight.Options{
+			Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)},
+			Preserve: []string{"auto.cnf"},
+		},
+		Failpoint: func(string) {},
+	}
+	r := &Rebuild{opts: opts, processCtx: context.Background(), staging: staging, log: opts.Logger}
+	r.journal = journal.Journal{
+		Step: state.StepWipe,
+		CopyInfo: journal.CopyInfo{
+			Record:    model.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual},
+			Request:   journal.Request{WipeFirst: true},
+			OldServer: journal.OldServer{Live: staging.Live.Ref, DatadirInfo: staging.Live},
+		},
+		SwapState: journal.SwapState{OfflineSince: state.StampOf(time.Now())},
+	}
+	return &wipeFixture{rebuild: r, stateDir: stateDir, dataFile: "t.ibd"}
 }
 
 // stagePlaceholder stages the placeholder and writes the wipe marker, which are the preconditions for removing the old
@@ -66,9 +85,9 @@ func (c *wipeFixture) reload(t *testing.T) {
 	t.Helper()
 	j, err := journal.Load(c.stateDir)
 	must(t, err)
-	place, err := j.StagingArea()
+	staging, err := j.StagingArea()
 	must(t, err)
-	c.rebuild = &Rebuild{opts: c.rebuild.opts, processCtx: c.rebuild.processCtx, journal: *j, staging: place, log: c.rebuild.log}
+	c.rebuild = &Rebuild{opts: c.rebuild.opts, processCtx: c.rebuild.processCtx, journal: *j, staging: staging, log: c.rebuild.log}
 }
 
 // TestWipeTakesEffectWhenThePlaceholderIsLive checks both sides of that moment. Before it, the node has data, and only
@@ -96,14 +115,14 @@ func TestWipeTakesEffectWhenThePlaceholderIsLive(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(placeholder.Path, c.dataFile)); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // once more changes nothing
+	for range 2 { // the second call changes nothing
 		must(t, c.rebuild.removeData())
 		if wiped(true); exists(placeholder.Path) {
 			t.Fatal("the old data are left")
 		}
 	}
 	if !c.rebuild.journal.Wiped || !c.rebuild.staging.Live.Same(placeholder) {
-		t.Errorf("bare %t, live %s", c.rebuild.journal.Wiped, c.rebuild.staging.Live.Ref)
+		t.Errorf("wiped %t, live %s", c.rebuild.journal.Wiped, c.rebuild.staging.Live.Ref)
 	}
 	must(t, journal.Remove(c.stateDir))
 	must(t, os.WriteFile(filepath.Join(c.stateDir, "last.json"), []byte(`{"datadir": "`+c.rebuild.journal.Live.Path+`"}`), 0o600))
@@ -119,14 +138,14 @@ func TestWipeTakesEffectWhenThePlaceholderIsLive(t *testing.T) {
 // the placeholder was already live. If the journal records the exchange as complete, mysqld stays down for the sidecar
 // to continue.
 func TestRebootRevertsAnUnrecordedWipe(t *testing.T) {
-	for _, placed := range []bool{false, true} {
+	for _, completed := range []bool{false, true} {
 		c := newWipeFixture(t)
 		c.stagePlaceholder(t)
 		must(t, c.rebuild.journaledSwap().Apply())
-		must(t, c.rebuild.updateJournal(func(j *journal.Journal) { j.Renames.Completed = placed }))
+		must(t, c.rebuild.updateJournal(func(j *journal.Journal) { j.Renames.Completed = completed }))
 		must(t, boot.Finish(c.stateDir, c.rebuild.log))
-		if err := boot.StartGuard(c.stateDir, ""); (err != nil) != placed || exists(filepath.Join(c.rebuild.journal.Live.Path, c.dataFile)) == placed {
-			t.Errorf("placed %t: the start guard says %v", placed, err)
+		if err := boot.StartGuard(c.stateDir, ""); (err != nil) != completed || exists(filepath.Join(c.rebuild.journal.Live.Path, c.dataFile)) == completed {
+			t.Errorf("placed %t: the start guard says %v", completed, err)
 		}
 	}
 }
@@ -155,7 +174,7 @@ func TestSavedExtraRowsSurviveAWipe(t *testing.T) {
 	must(t, c.rebuild.removeData())
 	c.rebuild.journal.EndedIn = state.StepStage
 	if must(t, c.rebuild.cleanUp(t.Context())); !exists(rows.Name()) {
-		t.Error("they are gone with a copy that has failed")
+		t.Error("the rows were removed with the failed clone")
 	}
 }
 
@@ -187,9 +206,9 @@ func TestWipeMarkerAndPasswordLastUntilNewDataIsLive(t *testing.T) {
 	b, err := os.ReadFile(mysqld.WipeMarkerPath(c.stateDir))
 	must(t, err)
 	if strings.Contains(string(b), "hunter2") {
-		t.Error("the password stands in the note")
+		t.Error("the marker contains the password")
 	}
-	// A copy comes in its place.
+	// A clone replaces the placeholder.
 	must(t, os.Rename(c.rebuild.journal.Live.Path, c.rebuild.journal.Live.Path+".away"))
 	must(t, os.Mkdir(c.rebuild.journal.Live.Path, 0o750))
 	if c.rebuild.opts.Wiped() != nil {
@@ -246,19 +265,7 @@ func TestWipeStepPrecedesStageUntilItIsDone(t *testing.T) {
 	must(t, err)
 	for _, field := range []string{"wipe_first", "bare"} {
 		if strings.Contains(string(b), field) {
-			t.Errorf("%s is in a journal that knows nothing of it", field)
+			t.Errorf("%s is in the journal of a rebuild without a wipe", field)
 		}
-	}
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

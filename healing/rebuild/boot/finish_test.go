@@ -27,21 +27,21 @@ func TestFinishLeavesCompleteDataAfterACrashInAnyStep(t *testing.T) {
 		return datadir.UnmarkNoStart(h.Journal.Live.Path)
 	}
 	cases := []struct {
-		name    string
-		step    state.Step
-		done    bool
-		prepare []func(journaltest.Interrupted) error
-		back    bool
-		outcome model.Result
+		name      string
+		step      state.Step
+		done      bool
+		prepare   []func(journaltest.Interrupted) error
+		reverting bool
+		outcome   model.Result
 
-		live     string
-		wantStep state.Step
-		wantBack bool
+		live          string
+		wantStep      state.Step
+		wantReverting bool
 	}{
 		{name: "copying", step: state.StepStage, live: "old", wantStep: state.StepStage},
-		{name: "rehearsed", step: state.StepTestStart, done: true, live: "old", wantStep: state.StepTestStart},
-		{name: "closing", step: state.StepStop, live: "old", wantStep: state.StepStop, wantBack: true},
-		{name: "closed", step: state.StepStop, prepare: []func(journaltest.Interrupted) error{mark}, live: "old", wantStep: state.StepStop, wantBack: true},
+		{name: "test-started", step: state.StepTestStart, done: true, live: "old", wantStep: state.StepTestStart},
+		{name: "going offline", step: state.StepStop, live: "old", wantStep: state.StepStop, wantReverting: true},
+		{name: "offline", step: state.StepStop, prepare: []func(journaltest.Interrupted) error{mark}, live: "old", wantStep: state.StepStop, wantReverting: true},
 		{name: "stopped", step: state.StepStop, done: true, prepare: []func(journaltest.Interrupted) error{mark}, live: "new", wantStep: state.StepStart},
 		{name: "swap begun", step: state.StepSwap, prepare: []func(journaltest.Interrupted) error{mark}, live: "new", wantStep: state.StepStart},
 		{name: "exchanged", step: state.StepSwap, prepare: []func(journaltest.Interrupted) error{exchange}, live: "new", wantStep: state.StepStart},
@@ -49,15 +49,15 @@ func TestFinishLeavesCompleteDataAfterACrashInAnyStep(t *testing.T) {
 		{name: "starting", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap, mark}, live: "new", wantStep: state.StepStart},
 		{name: "started", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap}, live: "new", wantStep: state.StepStart},
 		{name: "attaching", step: state.StepAttach, prepare: []func(journaltest.Interrupted) error{swap}, live: "new", wantStep: state.StepAttach},
-		{name: "going back, exchanged back", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
-		{name: "going back, the new server may be in use", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap}, back: true, live: "new", wantStep: state.StepStart, wantBack: true},
-		{name: "going back, the new server ended", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap, mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
+		{name: "reverting, already exchanged back", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{mark}, reverting: true, live: "old", wantStep: state.StepStart, wantReverting: true},
+		{name: "reverting, the new server may be in use", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap}, reverting: true, live: "new", wantStep: state.StepStart, wantReverting: true},
+		{name: "reverting, the new server is stopped", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap, mark}, reverting: true, live: "old", wantStep: state.StepStart, wantReverting: true},
 		{name: "ended", step: state.StepSwap, outcome: model.RolledBack, live: "old", wantStep: state.StepSwap},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			h := journaltest.New(t, c.step, c.done)
-			h.Journal.Reverting, h.Journal.Record.Outcome = c.back, c.outcome
+			h.Journal.Reverting, h.Journal.Record.Outcome = c.reverting, c.outcome
 			for _, do := range c.prepare {
 				h.Must(t, do(h))
 			}
@@ -65,8 +65,8 @@ func TestFinishLeavesCompleteDataAfterACrashInAnyStep(t *testing.T) {
 			for range 2 { // the second time there is nothing left to do
 				h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 				j := h.Load(t)
-				if got := h.Live(t); got != c.live || j.Step != c.wantStep || j.Reverting != c.wantBack {
-					t.Errorf("the %s data are live, the journal stands in %s, back %v", got, j.Step, j.Reverting)
+				if got := h.Live(t); got != c.live || j.Step != c.wantStep || j.Reverting != c.wantReverting {
+					t.Errorf("the %s data are live, the journal is in step %s, reverting %v", got, j.Step, j.Reverting)
 				}
 				if err := StartGuard(h.StateDir, ""); err != nil {
 					t.Errorf("mysqld may not start: %v", err)
@@ -74,7 +74,7 @@ func TestFinishLeavesCompleteDataAfterACrashInAnyStep(t *testing.T) {
 			}
 		})
 	}
-	t.Run("nothing", func(t *testing.T) {
+	t.Run("no rebuild", func(t *testing.T) {
 		h := journaltest.New(t, "", false)
 		h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 	})
@@ -95,7 +95,7 @@ func TestFinishAcceptsARenumberedDevice(t *testing.T) {
 			t.Errorf("%s: the %s data are live", step, h.Live(t))
 		}
 	}
-	// Other directories are not taken for ours, whatever the device.
+	// A different inode is never accepted, whatever the device number.
 	h := journaltest.New(t, state.StepSwap, false)
 	h.Journal.Live.Dev++
 	h.Journal.Staged.Dev++
@@ -120,7 +120,7 @@ func TestFinishDoesNotActWhileASidecarRuns(t *testing.T) {
 	if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); !errors.Is(err, statedir.ErrInUse) || h.Live(t) != "old" {
 		t.Errorf("finish beside a sidecar: %v, the %s data are live", err, h.Live(t))
 	}
-	// Nothing to do is fine beside a sidecar: it is the one that starts mysqld.
+	// If there is nothing to do, Finish succeeds while a sidecar runs, because that sidecar is starting mysqld.
 	h.Journal.Step = state.StepAttach
 	h.Save(t)
 	h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
@@ -177,16 +177,16 @@ func TestFinishCompletesOrRevertsAnInterruptedRollback(t *testing.T) {
 		{state.StepSwap, false, "new"},
 	} {
 		h := journaltest.New(t, c.step, c.done)
-		shelf := filepath.Join(filepath.Dir(h.Journal.Staged.Path), "old")
-		h.Must(t, os.Mkdir(shelf, 0o700), os.Rename(h.Journal.Staged.Path, filepath.Join(shelf, "r0")))
-		h.Journal.Staged.Path = filepath.Join(shelf, "r0")
+		quarantine := filepath.Join(filepath.Dir(h.Journal.Staged.Path), "old")
+		h.Must(t, os.Mkdir(quarantine, 0o700), os.Rename(h.Journal.Staged.Path, filepath.Join(quarantine, "r0")))
+		h.Journal.Staged.Path = filepath.Join(quarantine, "r0")
 		h.Journal.RollbackID, h.Journal.RollbackState, h.Journal.Record.Trigger = "r0", &datadir.ServerState{}, state.TriggerRollback
 		h.Save(t)
 		h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 		if got := h.Live(t); got != c.want {
 			t.Errorf("%s, done %t: the %s data are live", c.step, c.done, got)
 		}
-		if _, err := os.Stat(filepath.Join(shelf, "r0", "which")); err != nil {
+		if _, err := os.Stat(filepath.Join(quarantine, "r0", "which")); err != nil {
 			t.Errorf("%s: %v", c.step, err)
 		}
 		h.Must(t, StartGuard(h.StateDir, ""))

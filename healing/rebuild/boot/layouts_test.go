@@ -22,23 +22,23 @@ var layouts = map[string]func(*testing.T) (journaltest.Interrupted, string){
 
 // crashAtNthFailpoint runs a swap operation and simulates a crash at its nth failpoint. It reports whether the
 // operation got that far.
-func crashAtNthFailpoint(t *testing.T, h journaltest.Interrupted, way func(*swap.Swap) error, n int) bool {
+func crashAtNthFailpoint(t *testing.T, h journaltest.Interrupted, operation func(*swap.Swap) error, n int) bool {
 	t.Helper()
-	h.CrashWhen(t, way, func(string) bool { n--; return n == 0 })
+	h.CrashWhen(t, operation, func(string) bool { n--; return n == 0 })
 	return n == 0
 }
 
 // assertFinishLeaves checks that mysqld may not start before Finish has run, and that Finish leaves the wanted data and
 // logs, also when it runs twice.
-func assertFinishLeaves(t *testing.T, h journaltest.Interrupted, logs, want, where string) {
+func assertFinishLeaves(t *testing.T, h journaltest.Interrupted, logs, want, label string) {
 	t.Helper()
 	if StartGuard(h.StateDir, "") == nil {
-		t.Errorf("%s: mysqld may start", where)
+		t.Errorf("%s: mysqld may start", label)
 	}
 	for range 2 {
 		h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)), StartGuard(h.StateDir, ""))
 		if got := h.LiveDataAndLogs(t, logs); got != want {
-			t.Errorf("%s: finished with %s", where, got)
+			t.Errorf("%s: finished with %s", label, got)
 		}
 	}
 }
@@ -46,9 +46,9 @@ func assertFinishLeaves(t *testing.T, h journaltest.Interrupted, logs, want, whe
 // TestInvariant5FinishCompletesAnInterruptedSwap crashes at every failpoint of the swap.
 func TestInvariant5FinishCompletesAnInterruptedSwap(t *testing.T) {
 	for name, layout := range layouts {
-		for n, more := 1, true; more; n++ {
+		for n, crashed := 1, true; crashed; n++ {
 			h, logs := layout(t)
-			more = crashAtNthFailpoint(t, h, (*swap.Swap).Apply, n)
+			crashed = crashAtNthFailpoint(t, h, (*swap.Swap).Apply, n)
 			assertFinishLeaves(t, h, logs, "new data, new logs", fmt.Sprint(name, " at ", n))
 		}
 	}
@@ -58,16 +58,16 @@ func TestInvariant5FinishCompletesAnInterruptedSwap(t *testing.T) {
 // run and created files.
 func TestInvariant5FinishCompletesAnInterruptedRevert(t *testing.T) {
 	for name, layout := range layouts {
-		for n, more := 1, true; more; n++ {
+		for n, crashed := 1, true; crashed; n++ {
 			h, logs := layout(t)
 			h.SwapUntil(t, "")
-			made := []string{filepath.Join(logs, "binlog.000002"), filepath.Join(h.Journal.Live.Path, "ibtmp1")}
-			h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.WriteFile(made[0], nil, 0o600), os.WriteFile(made[1], nil, 0o600))
-			more = crashAtNthFailpoint(t, h, (*swap.Swap).Revert, n)
+			created := []string{filepath.Join(logs, "binlog.000002"), filepath.Join(h.Journal.Live.Path, "ibtmp1")}
+			h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.WriteFile(created[0], nil, 0o600), os.WriteFile(created[1], nil, 0o600))
+			crashed = crashAtNthFailpoint(t, h, (*swap.Swap).Revert, n)
 			assertFinishLeaves(t, h, logs, "old data, old logs", fmt.Sprint(name, " at ", n))
-			for _, path := range made {
+			for _, path := range created {
 				if _, err := os.Stat(path); err == nil {
-					t.Errorf("%s at %d: %s of the new server lies beside the old data", name, n, path)
+					t.Errorf("%s at %d: %s of the new server is left with the old data", name, n, path)
 				}
 			}
 		}
@@ -81,7 +81,7 @@ func TestRevertFailsWhileTheLogDirIsNotMounted(t *testing.T) {
 	h.SwapUntil(t, "moved-out")
 	h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.Rename(logs, logs+".away"), os.Mkdir(logs, 0o700))
 	if Finish(h.StateDir, slog.New(slog.DiscardHandler)) == nil {
-		t.Error("it has gone back without the logs")
+		t.Error("the swap was reverted without the logs")
 	}
 	h.Must(t, os.Remove(logs), os.Rename(logs+".away", logs))
 	assertFinishLeaves(t, h, logs, "old data, old logs", "mounted again")
@@ -100,7 +100,7 @@ func TestSwapMovesOnlyJournaledEntries(t *testing.T) {
 	h.SwapUntil(t, "moved-out")
 	h.Must(t, os.WriteFile(filepath.Join(logs, "binlog.000009"), nil, 0o600))
 	if err := h.Journal.JournaledSwap(h.Update, func(string) {}).Apply(); err == nil || h.Live(t) != "old" {
-		t.Errorf("exchanged beside a log from nowhere: %v, the %s data are live", err, h.Live(t))
+		t.Errorf("exchanged despite an unknown log: %v, the %s data are live", err, h.Live(t))
 	}
 }
 

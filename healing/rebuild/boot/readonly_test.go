@@ -19,10 +19,10 @@ func TestEnsureReadOnlyStart(t *testing.T) {
 		leased     bool
 		file, want string
 	}{
-		"OFF is removed":       {true, writable, `{"Version":2,"mysql_dynamic_variables":{` + other + `}}`},
-		"ON stays":             {true, readOnly, readOnly},
-		"no lease":             {false, writable, writable},
-		"mysqld reports these": {true, "{", "{"},
+		"OFF is removed": {true, writable, `{"Version":2,"mysql_dynamic_variables":{` + other + `}}`},
+		"ON stays":       {true, readOnly, readOnly},
+		"no lease":       {false, writable, writable},
+		"invalid JSON is left for mysqld to report": {true, "{", "{"},
 	} {
 		stateDir, dir := t.TempDir(), t.TempDir()
 		files := map[string]string{filepath.Join(dir, "mysql.ibd"): "", filepath.Join(dir, "mysqld-auto.cnf"): c.file}

@@ -29,22 +29,22 @@ func TestStartGuardRefusesIfTheJournalIsUnreadable(t *testing.T) {
 // journal.
 func TestStartGuardRefusesBetweenStopAndStart(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		journal *journal.Journal
-		marked  bool
-		may     bool
+		name     string
+		journal  *journal.Journal
+		marked   bool
+		mayStart bool
 	}{
 		{"no rebuild", nil, false, true},
 		{"no rebuild, but marked", nil, true, false},
 		{"staging", &journal.Journal{Step: state.StepStage}, false, true},
-		{"rehearsed", &journal.Journal{Step: state.StepTestStart, Done: true}, false, true},
+		{"test-started", &journal.Journal{Step: state.StepTestStart, Done: true}, false, true},
 		{"stopping", &journal.Journal{Step: state.StepStop}, false, false},
 		{"stopped", &journal.Journal{Step: state.StepStop, Done: true}, false, false},
 		{"swapping", &journal.Journal{Step: state.StepSwap}, false, false},
 		{"swapped", &journal.Journal{Step: state.StepSwap, Done: true}, false, false},
 		{"starting", &journal.Journal{Step: state.StepStart}, false, true},
 		{"starting, still marked", &journal.Journal{Step: state.StepStart}, true, false},
-		{"stop undone", &journal.Journal{Step: state.StepStop, SwapState: journal.SwapState{Reverting: true}}, false, true},
+		{"stop reverted", &journal.Journal{Step: state.StepStop, SwapState: journal.SwapState{Reverting: true}}, false, true},
 		{"ended", &journal.Journal{Step: state.StepStop, CopyInfo: journal.CopyInfo{Record: model.Record{Outcome: model.Cancelled}}}, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -63,8 +63,8 @@ func TestStartGuardRefusesBetweenStopAndStart(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := StartGuard(state, ""); (err == nil) != c.may {
-				t.Errorf("may start: %t, want %t: %v", err == nil, c.may, err)
+			if err := StartGuard(state, ""); (err == nil) != c.mayStart {
+				t.Errorf("may start: %t, want %t: %v", err == nil, c.mayStart, err)
 			}
 		})
 	}

@@ -10,17 +10,18 @@ import (
 	"resilver/watchdog/state"
 )
 
-// The cluster: db1 is the primary, db3 a healthy replica, until it takes its place. Then
-// db1 is away for a while, accepts writes again when it comes back, and is made a replica
-// of db3 in the end.
+// The simulated cluster has three nodes. db1 is the primary, db2 is the node under test, and db3 is a healthy
+// replica. The fault failover promotes db3. db1 is then down for oldPrimaryDowntime, comes back writable, and
+// becomes a replica of db3 after the same time again.
 
 const oldPrimaryDowntime = time.Minute
 
+// oldPrimaryRejoined reports whether db1 has become a replica of db3.
 func (h *harness) oldPrimaryRejoined() bool {
 	return !h.failoverAt.IsZero() && h.now.Sub(h.failoverAt) > 2*oldPrimaryDowntime
 }
 
-// primaryRecord is the server that the group has on record.
+// primaryRecord returns the primary as the cluster has recorded it.
 func (h *harness) primaryRecord() *state.PrimaryRecord {
 	switch {
 	case h.promoted:
@@ -31,87 +32,123 @@ func (h *harness) primaryRecord() *state.PrimaryRecord {
 	return &state.PrimaryRecord{Node: "db1", ServerUUID: "u1"}
 }
 
-// repointAfterFailover is what a failover tool does to the replicas that it reaches.
+// repointAfterFailover simulates a failover tool, which after a delay repoints every running replica to db3.
 func (h *harness) repointAfterFailover() error {
-	if h.failoverAt.IsZero() || h.server == nil || h.server.source == nil || h.server.source.Host == "db3" || h.now.Sub(h.failoverAt) < oldPrimaryDowntime/2 {
+	if h.failoverAt.IsZero() || h.now.Sub(h.failoverAt) < oldPrimaryDowntime/2 {
 		return nil
 	}
+	if h.server == nil || h.server.source == nil || h.server.source.Host == "db3" {
+		return nil
+	}
+
 	h.server.source.Host = "db3"
 	return h.server.saveSource()
 }
 
-// sourceOf is whom a server follows, empty for nobody.
-func (h *harness) sourceOf(name string) string {
+// sourceOf returns the node that a node replicates from, or an empty string if it has no source.
+func (h *harness) sourceOf(node string) string {
 	switch {
-	case name == "db1" && h.oldPrimaryRejoined():
+	case node == "db1" && h.oldPrimaryRejoined():
 		return "db3"
-	case name == "db1", name == "db3" && !h.failoverAt.IsZero(), name == "db2" && (h.promoted || h.isDetachedFormerPrimary()):
+	case node == "db1",
+		node == "db3" && !h.failoverAt.IsZero(),
+		node == "db2" && (h.promoted || h.isDetachedFormerPrimary()):
 		return ""
-	case name == "db2" && h.server != nil && h.server.source != nil:
+	case node == "db2" && h.server != nil && h.server.source != nil:
 		return h.server.source.Host
 	}
 	return "db1"
 }
 
+// View returns what gossip reports to db2.
 func (h *harness) View() state.View {
-	v := state.View{Self: "db2", Primary: h.primaryRecord(), Nodes: map[string]state.NodeView{}}
-	for _, name := range []string{"db1", "db2", "db3"} {
-		r := modeltest.Server(name, h.sourceOf(name), primaryGTIDs).Report
-		r.Time = state.StampOf(h.now)
-		switch name {
-		case "db1":
-			r.Writable = r.Writable && !h.promoted
-		case "db2":
-			if r.ServerUUID, r.Reachable, r.Writable = h.lastUUID, h.server != nil, false; r.Reachable {
-				r.Writable, r.Executed = !h.server.access.ReadOnly, h.server.executed
-			}
-			if !h.healthy {
-				r.Health, r.Class = state.HealthBroken, state.ClassDivergent
-			}
-		}
-		v.Nodes[name] = state.NodeView{Alive: name == "db2" || !h.isPartitioned() && !h.isDown(name), HasReport: true, Report: r}
+	view := state.View{Self: "db2", Primary: h.primaryRecord(), Nodes: map[string]state.NodeView{}}
+	for _, node := range []string{"db1", "db2", "db3"} {
+		alive := node == "db2" || !h.isPartitioned() && !h.isDown(node)
+		view.Nodes[node] = state.NodeView{Alive: alive, HasReport: true, Report: h.reportOf(node)}
 	}
-	return v
+	return view
 }
 
-// isPartitioned says that the network is cut.
+// reportOf returns the report that a node publishes by gossip.
+func (h *harness) reportOf(node string) state.Report {
+	report := modeltest.Server(node, h.sourceOf(node), primaryGTIDs).Report
+	report.Time = state.StampOf(h.now)
+
+	switch node {
+	case "db1":
+		report.Writable = report.Writable && !h.promoted
+	case "db2":
+		report.ServerUUID = h.lastUUID
+		report.Reachable = h.server != nil
+		report.Writable = false
+		if report.Reachable {
+			report.Writable = !h.server.access.ReadOnly
+			report.Executed = h.server.executed
+		}
+		if !h.healthy {
+			report.Health = state.HealthBroken
+			report.Class = state.ClassDivergent
+		}
+	}
+	return report
+}
+
+// isPartitioned reports whether db2 is isolated from the other nodes.
 func (h *harness) isPartitioned() bool { return h.now.Before(h.partitionedUntil) }
 
-// isDown says that a node is dead.
+// isDown reports whether a node is down, which only db1 is after a failover.
 func (h *harness) isDown(node string) bool {
 	return node == "db1" && !h.failoverAt.IsZero() && h.now.Sub(h.failoverAt) < oldPrimaryDowntime
 }
 
-func (h *harness) State(name string) (model.PeerState, error) {
-	if h.isPartitioned() || h.isDown(name) {
+// State returns a node's answer to a direct request for its state.
+func (h *harness) State(node string) (model.PeerState, error) {
+	if h.isPartitioned() || h.isDown(node) {
 		return model.PeerState{}, errors.New("i/o timeout")
 	}
-	is := modeltest.Server(name, h.sourceOf(name), primaryGTIDs)
-	is.Contents.ExternalTablespaces = h.externalTablespaces()
+
+	peer := modeltest.Server(node, h.sourceOf(node), primaryGTIDs)
+	peer.Report = h.View().Nodes[node].Report
+	peer.Contents.ExternalTablespaces = h.externalTablespaces()
+	peer.Observation.At = h.now
+	peer.Observation.ReadOnly = !peer.Report.Writable
+	peer.Observation.SuperReadOnly = !peer.Report.Writable
 	if h.purgedGTIDs != "" {
-		is.Observation.Purged, is.Observation.Executed = h.purgedGTIDs, modeltest.Union(primaryGTIDs, h.purgedGTIDs)
+		peer.Observation.Purged = h.purgedGTIDs
+		peer.Observation.Executed = modeltest.Union(primaryGTIDs, h.purgedGTIDs)
 	}
-	is.Report, is.Observation.At = h.View().Nodes[name].Report, h.now
-	is.Observation.ReadOnly, is.Observation.SuperReadOnly = !is.Report.Writable, !is.Report.Writable
-	return is, nil
+	return peer, nil
 }
 
-// Raft, as far as a holder sees it.
+// The following methods simulate Raft as the holder of a lease sees it. They serve leasesClient and leaseClient.
 
+// Leases returns the replicated state: the lease, the history of rebuilds and the former primaries.
 func (h *harness) Leases() model.ConsensusState {
-	l := model.ConsensusState{ClusterID: "c1", Quorum: !h.isPartitioned(), Leader: "db1", Lease: h.lease, History: h.history, LastToken: h.token, Clock: h.now}
-	if g := h.unreportedGrant; g.ID != "" {
-		l.History = append([]model.Record{g}, h.history...)
+	consensus := model.ConsensusState{
+		ClusterID: "c1",
+		Quorum:    !h.isPartitioned(),
+		Leader:    "db1",
+		Lease:     h.lease,
+		History:   h.history,
+		LastToken: h.token,
+		Clock:     h.now,
 	}
+	if h.unreportedGrant.ID != "" {
+		consensus.History = append([]model.Record{h.unreportedGrant}, h.history...)
+	}
+
 	if h.formerPrimary {
-		l.FormerPrimaries = append(l.FormerPrimaries, localUUID)
+		consensus.FormerPrimaries = append(consensus.FormerPrimaries, localUUID)
 	}
 	if !h.failoverAt.IsZero() {
-		l.FormerPrimaries = append(l.FormerPrimaries, "u1")
+		consensus.FormerPrimaries = append(consensus.FormerPrimaries, "u1")
 	}
-	return l
+	return consensus
 }
 
+// Acquire grants the lease to db2 and returns its token. A rebuild that is already in the history gets a new lease
+// only if it was recorded as not attempted.
 func (h *harness) Acquire(req model.LeaseRequest) (uint64, error) {
 	if h.isPartitioned() {
 		return 0, model.ErrNoQuorum
@@ -119,6 +156,7 @@ func (h *harness) Acquire(req model.LeaseRequest) (uint64, error) {
 	if h.lease != nil {
 		return 0, &model.Refusal{Guard: "lease", Reason: "held"}
 	}
+
 	i := slices.IndexFunc(h.history, func(r model.Record) bool { return r.ID == req.ID })
 	if h.unreportedGrant.ID == req.ID || i >= 0 && !h.history[i].NotAttempted {
 		return 0, &model.Refusal{Guard: "lease", Reason: "it has already ended"}
@@ -126,14 +164,24 @@ func (h *harness) Acquire(req model.LeaseRequest) (uint64, error) {
 	if i >= 0 {
 		h.history = slices.Delete(h.history, i, i+1)
 	}
+
 	h.token++
 	h.unreportedGrant = model.Record{ID: req.ID, Token: h.token}
-	h.lease = &model.LeaseInfo{Token: h.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: model.PhaseCopying, Since: state.StampOf(h.now)}
+	h.lease = &model.LeaseInfo{
+		Token:   h.token,
+		Holder:  "db2",
+		Donor:   req.Donor,
+		ID:      req.ID,
+		Trigger: req.Trigger,
+		Phase:   model.PhaseCopying,
+		Since:   state.StampOf(h.now),
+	}
 	return h.token, nil
 }
 
 func (h *harness) isLeaseHeld(token uint64) bool { return h.lease != nil && h.lease.Token == token }
 
+// EnterCritical moves the lease to the critical phase, in which it does not expire.
 func (h *harness) EnterCritical(token uint64) error {
 	if h.isPartitioned() {
 		return model.ErrNoQuorum
@@ -141,32 +189,43 @@ func (h *harness) EnterCritical(token uint64) error {
 	if !h.isLeaseHeld(token) {
 		return model.ErrLeaseLost
 	}
+
 	h.lease.Phase = model.PhaseCritical
 	return nil
 }
 
+// ReleaseLease releases the lease and adds rec to the history. If the lease has already ended, rec is accepted only
+// to report a pending clone, or to replace such a report.
 func (h *harness) ReleaseLease(token uint64, rec model.Record) error {
 	if h.isPartitioned() {
 		return model.ErrNoQuorum
 	}
-	switch rec.Token = token; {
+
+	rec.Token = token
+	switch {
 	case h.isLeaseHeld(token):
-	case h.unreportedGrant.Token == token && rec.CopyPending: // its lease has expired
-		h.unreportedGrant, h.history = model.Record{}, append([]model.Record{rec}, h.history...)
-		return nil
+		if rec.Outcome == "" {
+			h.violationf("the lease is released without an outcome")
+		}
+		h.lease = nil
+		h.recordOutcome(rec)
+	case h.unreportedGrant.Token == token && rec.CopyPending: // the lease has expired
+		h.recordOutcome(rec)
 	case len(h.history) > 0 && h.history[0].Token == token && h.history[0].CopyPending:
 		h.history[0] = rec
-		return nil
 	default:
 		return model.ErrLeaseLost
 	}
-	if rec.Outcome == "" {
-		h.violationf("the lease is released without an outcome")
-	}
-	h.lease, h.unreportedGrant, h.history = nil, model.Record{}, append([]model.Record{rec}, h.history...)
 	return nil
 }
 
+// recordOutcome replaces the unreported grant with rec, at the head of the history.
+func (h *harness) recordOutcome(rec model.Record) {
+	h.unreportedGrant = model.Record{}
+	h.history = append([]model.Record{rec}, h.history...)
+}
+
+// Confirm is the read barrier: it fails without a quorum.
 func (h *harness) Confirm() error {
 	if h.isPartitioned() {
 		return model.ErrNoQuorum

@@ -3,7 +3,6 @@ package crash
 import (
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,37 +13,46 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestCrash disturbs each order at each point in each way, so that every pair of
-// order, layout, point and blow is met, and the rest by seed; between any two renames;
-// and right before and after each call that changes something. What dies with its machine or its
-// sidecar may die once more, anywhere, or an operator cancels it as soon as it is
-// back.
+// TestCrash injects faults into every order. The cases cover:
+//   - every pair of order, layout, failpoint and fault; the seed selects the remaining combinations;
+//   - every gap between two renames;
+//   - the moments right before and after every mutating call.
+//
+// If the sidecar or its host dies, the next sidecar may be killed again at any point, or an operator may cancel the
+// rebuild as soon as it has resumed.
 func TestCrash(t *testing.T) {
 	testtier.Integration(t)
-	res := runSummary{Time: time.Now().UTC(), Revision: os.Getenv("RESILVER_REVISION"), Seed: seedFromEnv(t), Orders: orderNames, Layouts: layouts, Blows: allFaults}
-	r := rand.New(rand.NewPCG(res.Seed, 0))
-	courses := runBaselines(t)
-	all, changing := casesAtFailpoints(courses), casesAtMutatingCalls(courses)
-	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	r.Shuffle(len(changing), func(i, j int) { changing[i], changing[j] = changing[j], changing[i] })
-	chosen, calls := pairwise(all), onePerFaultAndPoint(changing)
-	renames := casesAtRenames(t, courses, r.IntN(2))
-	all, chosen = append(all, renames...), append(chosen, renames...)
-	res.All, res.Cells, res.Calls, res.Points = len(all), len(chosen), len(calls), countPoints(all)
-	t.Logf("%d of %d cells, and %d at calls: RESILVER_SEED=%d", res.Cells, res.All, res.Calls, res.Seed)
+	summary := runSummary{
+		Time:     time.Now().UTC(),
+		Revision: os.Getenv("RESILVER_REVISION"),
+		Seed:     seedFromEnv(t),
+		Orders:   orderNames,
+		Layouts:  layouts,
+		Faults:   allFaults,
+	}
+	rng := rand.New(rand.NewPCG(summary.Seed, 0))
+
+	baselines := runBaselines(t)
+	atFailpoints := casesAtFailpoints(baselines)
+	atCalls := casesAtMutatingCalls(baselines)
+	shuffle(rng, atFailpoints)
+	shuffle(rng, atCalls)
+	atRenames := casesAtRenames(t, baselines, rng.IntN(2))
+
+	all := slices.Concat(atFailpoints, atRenames)
+	chosen := slices.Concat(pairwise(atFailpoints), atRenames)
+	chosenCalls := onePerFaultAndPoint(atCalls)
+
+	summary.All = len(all)
+	summary.Cases = len(chosen)
+	summary.Calls = len(chosenCalls)
+	summary.Points = countPoints(all)
+	t.Logf("%d of %d cells, and %d at calls: RESILVER_SEED=%d", summary.Cases, summary.All, summary.Calls, summary.Seed)
+
 	var failed atomic.Int32
 	t.Run("cells", func(t *testing.T) {
-		for _, c := range slices.Concat(chosen, calls, fixedCases) {
-			if c.fault.kind == sidecarKilled || c.fault.kind == hostRebooted || c.fault.kind == newServerFails {
-				c.secondKillAfter = 1 + r.IntN(60)
-			}
-			switch n := r.IntN(3); {
-			case c.onResume != "":
-			case c.secondKillAfter > 0 && n == 0:
-				c.onResume = "cancel"
-			case c.secondKillAfter > 0 && n == 1 && isRejoinOrder(c.order):
-				c.onResume = string(faultsBetweenSidecars[r.IntN(len(faultsBetweenSidecars))])
-			}
+		for _, c := range slices.Concat(chosen, chosenCalls, fixedCases) {
+			c = withFollowUpFaults(rng, c)
 			t.Run(c.String(), func(t *testing.T) {
 				t.Parallel()
 				t.Cleanup(func() {
@@ -56,111 +64,166 @@ func TestCrash(t *testing.T) {
 			})
 		}
 	})
-	res.Failed, res.Seconds = failed.Load(), time.Since(res.Time).Seconds()
-	if err := res.write(); err != nil {
+
+	summary.Failed = failed.Load()
+	summary.Seconds = time.Since(summary.Time).Seconds()
+	if err := summary.write(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestCloneIsChargedAfterAKillButNotAfterAShutdown: a sidecar that is told to end in the middle of a copy says so
-// itself; of one that dies the next one knows no better than to count it.
+// TestCloneIsChargedAfterAKillButNotAfterAShutdown interrupts a clone. A sidecar that shuts down gracefully records
+// the rebuild as not attempted. After a kill, the next sidecar does not know the cause, and must count the attempt.
 func TestCloneIsChargedAfterAKillButNotAfterAShutdown(t *testing.T) {
 	testtier.Integration(t)
-	for by, untouched := range map[faultKind]bool{sidecarShutDown: true, sidecarKilled: false, hostRebooted: false} {
-		h := runCase(t, crashCase{order: "rebuild", layout: flatLayout, fault: scheduledFault{by, "stage.begin"}})
-		if len(h.history) != 1 || h.history[0].Outcome != model.Cancelled || h.history[0].NotAttempted != untouched {
-			t.Errorf("%s: %+v", by, h.history)
+	for kind, notAttempted := range map[faultKind]bool{sidecarShutDown: true, sidecarKilled: false, hostRebooted: false} {
+		h := runCase(t, crashCase{order: "rebuild", layout: flatLayout, fault: scheduledFault{kind, "stage.begin"}})
+		if len(h.history) != 1 || h.history[0].Outcome != model.Cancelled || h.history[0].NotAttempted != notAttempted {
+			t.Errorf("%s: %+v", kind, h.history)
 		}
 	}
 }
 
-// runCase goes from beginning to end, and judges what is left.
+// runCase runs one case until the node has recovered, and fails the test for every violated invariant.
 func runCase(t *testing.T, c crashCase) *harness {
 	h := newHarness(t, t.TempDir(), c.layout)
-	t.Cleanup(func() { h.close() })
-	if c.order == "rollback" {
-		h.runSidecar("rebuild")
-		h.trace, h.history, h.injectionPoints = nil, nil, nil
-	}
-	if isRejoinOrder(c.order) {
-		h.makeFormerPrimary(c.order)
-	}
-	h.initialData, h.fault, h.secondKillAfter, h.failNextSwap, h.healthy = h.server.data, c.fault, c.secondKillAfter, c.reverts, c.order == "drill"
-	h.loseLeaseAfterClone, h.cancelPendingClone = c.order == "wait" || c.order == "give-up", c.order == "give-up"
+	t.Cleanup(h.close)
+	h.prepareCase(c)
+
 	h.runToCompletion(c.order, c)
-	for range 3 { // a node without data is rebuilt until it has some
-		if _, err := os.Stat(filepath.Join(h.stateDir, "wiped.json")); err != nil {
-			break
-		}
-		h.advanceClock(faultDuration)
-		h.runToCompletion("rebuild", crashCase{})
-	}
+	h.rebuildWhileWiped()
 	if h.fault.kind != "" {
-		h.violationf("nothing has struck")
+		h.violationf("the fault was never injected")
 	}
-	for range 3 { // a repair that was broken off is done again, unless the sidecar dies once more
-		if h.server == nil { // its manager starts it
-			h.advanceClock(faultDuration)
-		}
-		if c.order != "repair" || h.promoted || !h.server.applierStuck() {
-			break
-		}
-		h.advanceClock(faultDuration)
-		h.runToCompletion("repair", crashCase{})
-	}
-	for range 5 { // the watchdog tries until the present primary is followed
-		if h.advanceClock(0); !isRejoinOrder(c.order) || h.promoted || h.replicatesFromPrimary() {
-			break
-		}
-		h.advanceClock(faultDuration)
-		h.runToCompletion(c.order, crashCase{})
-	}
+	h.repeatInterruptedRepair(c.order)
+	h.repeatInterruptedRejoin(c.order)
+
 	if c.order == "repair" && !h.promoted && h.server != nil && h.server.data == oldData && !h.server.applierStarted {
-		h.violationf("the applier stands, and nobody starts it")
+		h.violationf("the applier was left stopped")
 	}
 	if c.order == "repair" && c.fault.kind == "" && h.history[0].Method != "repair" {
-		h.violationf("an undisturbed row repair has ended as %+v", h.history[0])
+		h.violationf("a row repair without a fault ended as %+v", h.history[0])
 	}
-	h.fault, h.secondKillCountdown = scheduledFault{}, 0
+
+	h.fault = scheduledFault{}
+	h.secondKillCountdown = 0
 	h.checkFinalState(c)
-	before, state := h.describeFiles(), h.serviceState()
-	if !h.runSidecar("") {
-		h.violationf("one more sidecar dies by itself")
-	}
-	if after := h.describeFiles(); !slices.Equal(before, after) || h.serviceState() != state {
-		h.violationf("one more resume changes something: %s, it was %s", h.serviceState(), state)
-	}
-	for _, f := range h.violations {
-		t.Errorf("%s: %s", c, f)
+	h.checkRestartChangesNothing()
+
+	for _, violation := range h.violations {
+		t.Errorf("%s: %s", c, violation)
 	}
 	if t.Failed() {
-		t.Logf("repeat it: RESILVER_SEED=%d go test ./healing/rebuild/crash -run '%s'\nsteps: %s\n%s\n%s", seedFromEnv(t), t.Name(), strings.Join(h.trace, ", "), h.output.String(), strings.Join(h.describeFiles(), "\n"))
+		t.Logf("repeat it: RESILVER_SEED=%d go test ./healing/rebuild/crash -run '%s'\nsteps: %s\n%s\n%s",
+			seedFromEnv(t), t.Name(), strings.Join(h.trace, ", "), h.output.String(), strings.Join(h.describeFiles(), "\n"))
 	}
 	return h
 }
 
-// runToCompletion has sidecars go on until one is done.
+// prepareCase brings the node into the state that the order starts from, and schedules the faults.
+func (h *harness) prepareCase(c crashCase) {
+	if c.order == "rollback" { // a rollback needs an earlier rebuild
+		h.runSidecar("rebuild")
+		h.trace = nil
+		h.history = nil
+		h.injectionPoints = nil
+	}
+	if isRejoinOrder(c.order) {
+		h.makeFormerPrimary(c.order)
+	}
+
+	h.initialData = h.server.data
+	h.healthy = c.order == "drill"
+	h.fault = c.fault
+	h.secondKillAfter = c.secondKillAfter
+	h.failNextSwap = c.reverts
+	h.loseLeaseAfterClone = c.order == "wait" || c.order == "give-up"
+	h.cancelPendingClone = c.order == "give-up"
+}
+
+// rebuildWhileWiped rebuilds a node whose data was wiped until it has data again, at most three times.
+func (h *harness) rebuildWhileWiped() {
+	for range 3 {
+		if !h.hasStateFile("wiped.json") {
+			return
+		}
+		h.advanceClock(faultDuration)
+		h.runToCompletion("rebuild", crashCase{})
+	}
+}
+
+// repeatInterruptedRepair waits for mysqld to run and, for order repair, repeats the repair while the applier is
+// stuck. It tries several times, because the second kill may interrupt a repetition.
+func (h *harness) repeatInterruptedRepair(order string) {
+	for range 3 {
+		if h.server == nil {
+			h.advanceClock(faultDuration) // the service manager restarts it
+		}
+		if order != "repair" || h.promoted || !h.server.applierStuck() {
+			return
+		}
+		h.advanceClock(faultDuration)
+		h.runToCompletion("repair", crashCase{})
+	}
+}
+
+// repeatInterruptedRejoin repeats the order of a former primary, as the watchdog would, until the server replicates
+// from the current primary. It does nothing for other orders.
+func (h *harness) repeatInterruptedRejoin(order string) {
+	for range 5 {
+		if !isRejoinOrder(order) || h.promoted || h.replicatesFromPrimary() {
+			return
+		}
+		h.advanceClock(faultDuration)
+		h.runToCompletion(order, crashCase{})
+	}
+}
+
+// checkRestartChangesNothing runs one more sidecar without an order, which must find nothing to do.
+func (h *harness) checkRestartChangesNothing() {
+	filesBefore := h.describeFiles()
+	stateBefore := h.serviceState()
+
+	if !h.runSidecar("") {
+		h.violationf("an idle sidecar died without a fault")
+	}
+	if !slices.Equal(filesBefore, h.describeFiles()) || h.serviceState() != stateBefore {
+		h.violationf("an idle sidecar changed the files or the state: %s, before: %s", h.serviceState(), stateBefore)
+	}
+}
+
+// runToCompletion starts sidecars until one exits normally. Only the first one gets the order, and c.onResume applies
+// only after its death.
 func (h *harness) runToCompletion(order string, c crashCase) {
-	for ; !h.runSidecar(order); order, c = "", (crashCase{}) {
-		h.onResume = c.onResume
+	onResume := c.onResume
+	for !h.runSidecar(order) {
+		h.onResume = onResume
 		if h.manager.hostDown {
 			h.bootMachine()
 		}
 		h.advanceClock(3 * time.Second)
-		if by := faultKind(c.onResume); slices.Contains(faultsBetweenSidecars, by) && (by != promoted || h.server != nil) {
-			second := h.secondKillCountdown
-			h.inject(by)
-			h.secondKillCountdown = second
+
+		kind := faultKind(onResume)
+		if slices.Contains(faultsBetweenSidecars, kind) && (kind != promoted || h.server != nil) {
+			countdown := h.secondKillCountdown // inject would reset it
+			h.inject(kind)
+			h.secondKillCountdown = countdown
 		}
+
+		order = ""
+		onResume = ""
 	}
 }
 
-// advanceClock lets time go by without a sidecar: what a killed one was copying under
-// expires.
+// advanceClock lets time pass while no sidecar runs. If d is faultDuration, the lease of a killed sidecar expires,
+// provided that it is still in the copying phase.
 func (h *harness) advanceClock(d time.Duration) {
-	for end := h.now.Add(d); h.now.Before(end); h.must(h.Tick()) {
+	end := h.now.Add(d)
+	for h.now.Before(end) {
 		h.now = h.now.Add(restartInterval)
+		h.must(h.Tick())
 	}
+
 	if d == faultDuration && h.isLeaseHeld(h.orphanedToken) && h.lease.Phase == model.PhaseCopying {
 		h.lease = nil
 	}

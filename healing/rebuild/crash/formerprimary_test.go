@@ -28,42 +28,55 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// A former primary is closed, and follows nobody. For order rewind it has written two rows that
-// nobody else has; its file of rows says which of them are there.
+// A former primary is read-only and has no source. For order rewind it has also written two errant rows. rowsFile
+// records whether it still has them.
 const (
 	errantGTIDs = localUUID + ":17-18"
 	rowsInSync  = "shared"
 	rowsErrant  = "its own"
 )
 
-// isRejoinOrder says that an order is for such a server.
+// isRejoinOrder reports whether an order is for a former primary.
 func isRejoinOrder(order string) bool { return order == "follow" || order == "rewind" }
 
-// makeFormerPrimary makes the server one that was the primary.
+// makeFormerPrimary restarts the server as a former primary, with real binary logs and without a source. For order
+// rewind, the server then writes the errant transactions.
 func (h *harness) makeFormerPrimary(order string) {
-	h.must(h.server.shutDown(), os.Remove(filepath.Join(h.liveDir, "source")), os.Remove(filepath.Join(h.logDir, "binlog.000001")), os.Remove(filepath.Join(h.logDir, "binlog.index")),
-		os.WriteFile(filepath.Join(h.liveDir, rowsFile), []byte(rowsInSync), 0o640))
+	h.must(h.server.shutDown())
+	h.must(os.Remove(filepath.Join(h.liveDir, "source")))
+	h.must(os.Remove(filepath.Join(h.logDir, "binlog.000001")))
+	h.must(os.Remove(filepath.Join(h.logDir, "binlog.index")))
+	h.must(h.setRowState(rowsInSync))
+
 	log := binlogWriter{dir: h.logDir}
 	h.must(log.rotate(oldGTIDs, h.now, h.ownerUID))
-	h.formerPrimary, h.hasErrant = true, order == "rewind"
-	if h.startMysqld(); !h.hasErrant {
+
+	h.formerPrimary = true
+	h.hasErrant = order == "rewind"
+	h.startMysqld()
+	if !h.hasErrant {
 		return
 	}
-	own, err := errantEvents()
-	log.number++ // that of this start
-	h.must(err, log.write(h.now, own...), h.server.setExecuted(modeltest.Union(oldGTIDs, errantGTIDs)), os.WriteFile(filepath.Join(h.liveDir, rowsFile), []byte(rowsErrant), 0o640))
+
+	events, err := errantEvents()
+	h.must(err)
+	log.number++ // the start has rotated the log
+	h.must(log.write(h.now, events...))
+	h.must(h.server.setExecuted(modeltest.Union(oldGTIDs, errantGTIDs)))
+	h.must(h.setRowState(rowsErrant))
+
 	h.must(rowlog.Read(rowlog.Position{File: log.path()}, func(t *rowlog.Transaction) (bool, error) {
 		h.errantStatements = append(h.errantStatements, rowlog.Statements(t.Changes, 1)...)
 		return true, nil
 	}))
 }
 
-// isDetachedFormerPrimary says that the server follows nobody, as a former primary does.
+// isDetachedFormerPrimary reports whether the server is a former primary that is down or has no source.
 func (h *harness) isDetachedFormerPrimary() bool {
 	return h.formerPrimary && (h.server == nil || h.server.source == nil)
 }
 
-// rotateBinlog begins another binary log, as each start of a server does.
+// rotateBinlog starts a new binary log, as mysqld does at every start.
 func (m *fakeMysqld) rotateBinlog() error {
 	log := binlogWriter{dir: m.h.logDir}
 	files, err := filepath.Glob(filepath.Join(m.h.logDir, "binlog.0*"))
@@ -71,7 +84,8 @@ func (m *fakeMysqld) rotateBinlog() error {
 	return errors.Join(err, log.rotate(m.executed, m.h.now, m.h.ownerUID))
 }
 
-// passMidCall is between two statements of a question: who asked it may die there, or the server.
+// passMidCall is an injection point between two statements of one call. It returns mysql.ErrDown if the sidecar or
+// mysqld was killed there.
 func (m *fakeMysqld) passMidCall(what string) error {
 	m.h.passInjectionPoint("amid " + what)
 	if m.h.sidecarKilled || m.h.server != m {
@@ -80,7 +94,8 @@ func (m *fakeMysqld) passMidCall(what string) error {
 	return nil
 }
 
-// requireDetachedAt is what the server wants to be before it is set back.
+// requireDetachedAt checks the precondition of a flashback: the server is read-only, has no source, and has executed
+// exactly the given GTID set.
 func (m *fakeMysqld) requireDetachedAt(executed string) error {
 	switch {
 	case !m.access.ReadOnly:
@@ -91,21 +106,25 @@ func (m *fakeMysqld) requireDetachedAt(executed string) error {
 	return nil
 }
 
-// The questions of mysqld.Flashbacker, and of replication.Server.
+// The following methods serve the flashback and the repointing of a former primary.
 
+// Undo rolls back the errant rows. changes must be exactly the statements that the former primary wrote.
 func (m *fakeMysqld) Undo(executed string, changes []string) error {
 	if err := m.requireDetachedAt(executed); err != nil {
 		return err
 	}
 	if len(changes) == 0 || !slices.Equal(changes, m.h.errantStatements) {
-		m.h.violationf("other rows are taken back than those that only this server has: %q", changes)
+		m.h.violationf("the rows that are rolled back are not the errant ones: %q", changes)
 	}
+
 	if m.h.diskIsFull {
 		return errors.New("the table is full")
 	}
-	return os.WriteFile(filepath.Join(m.h.liveDir, rowsFile), []byte(rowsInSync), 0o640)
+	return m.h.setRowState(rowsInSync)
 }
 
+// SetBack resets the binary logs, and changes the executed GTID set from executed to set. The set is empty at the
+// injection point between the two statements.
 func (m *fakeMysqld) SetBack(executed, set string) error {
 	if err := m.requireDetachedAt(executed); err != nil {
 		return err
@@ -113,17 +132,21 @@ func (m *fakeMysqld) SetBack(executed, set string) error {
 	if m.h.diskIsFull {
 		return mysql.ErrStatementTimeout
 	}
+
 	files, err := filepath.Glob(filepath.Join(m.h.logDir, "binlog.*"))
-	for _, f := range files {
-		err = errors.Join(err, os.Remove(f))
+	for _, file := range files {
+		err = errors.Join(err, os.Remove(file))
 	}
-	if err := errors.Join(err, m.setExecuted(""), m.rotateBinlog(), m.passMidCall("SetBack")); err != nil {
+	err = errors.Join(err, m.setExecuted(""))
+	err = errors.Join(err, m.rotateBinlog())
+	err = errors.Join(err, m.passMidCall("SetBack"))
+	if err != nil {
 		return err
 	}
 	return m.setExecuted(set)
 }
 
-// Persisted is what mysqld-auto.cnf says of the variables that close a server.
+// Persisted returns the offline_mode that mysqld-auto.cnf sets.
 func (m *fakeMysqld) Persisted() (mysql.Persisted, error) {
 	_, err := os.Stat(filepath.Join(m.h.liveDir, "mysqld-auto.cnf"))
 	if err != nil {
@@ -132,7 +155,8 @@ func (m *fakeMysqld) Persisted() (mysql.Persisted, error) {
 	return mysql.Persisted{"offline_mode": new("ON")}, nil
 }
 
-// CloseToWriters: no server of the model is open but by a statement.
+// CloseToWriters fails if the server is writable. A simulated server starts read-only, so only a statement can have
+// made it writable.
 func (m *fakeMysqld) CloseToWriters() error {
 	if !m.access.ReadOnly {
 		return errors.New("a statement has opened it")
@@ -140,18 +164,24 @@ func (m *fakeMysqld) CloseToWriters() error {
 	return nil
 }
 
+// StartClosed configures the server to start in offline_mode.
 func (m *fakeMysqld) StartClosed() error {
 	if m.h.diskIsFull {
 		return errors.New("no space left on device")
 	}
-	return os.WriteFile(filepath.Join(m.h.liveDir, "mysqld-auto.cnf"), []byte(`{"offline_mode": {"Value": "ON"}}`), 0o640)
+	return persistOfflineMode(m.h.liveDir)
 }
 
+// ResetSource stops replication and removes the source.
 func (m *fakeMysqld) ResetSource() error {
-	m.source, m.access.ReceiverRunning, m.applierStarted = nil, false, false
+	m.source = nil
+	m.access.ReceiverRunning = false
+	m.applierStarted = false
 	return m.saveSource()
 }
 
+// Follow sets the source and starts replication, with an injection point in between. source must be the primary,
+// unless a failover has only just happened.
 func (m *fakeMysqld) Follow(source mysql.SourceConfig) error {
 	if !m.access.ReadOnly {
 		return errWritable
@@ -159,69 +189,100 @@ func (m *fakeMysqld) Follow(source mysql.SourceConfig) error {
 	if m.h.diskIsFull {
 		return mysql.ErrStatementTimeout
 	}
-	if to := m.h.primaryRecord().Node; source.Host != to && m.h.now.Sub(m.h.failoverAt) > time.Second {
-		m.h.violationf("it is to follow %s, and the primary is %s", source.Host, to)
+
+	primary := m.h.primaryRecord().Node
+	if source.Host != primary && m.h.now.Sub(m.h.failoverAt) > time.Second {
+		m.h.violationf("the server is pointed to %s, but the primary is %s", source.Host, primary)
 	}
-	m.source, m.access.ReceiverRunning, m.applierStarted = &source, false, false
+
+	m.source = &source
+	m.access.ReceiverRunning = false
+	m.applierStarted = false
 	if err := errors.Join(m.saveSource(), m.passMidCall("Follow")); err != nil {
 		return err
 	}
 	return m.StartReplica()
 }
 
-// The sidecar's side of them.
+// The following methods are the sidecar's side of those calls.
 
 func (s serverClient) OffersTLS(context.Context, mysql.SourceConfig) (bool, error) { return false, nil }
+
 func (s serverClient) Variables(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{"sync_binlog": "1", "innodb_flush_log_at_trx_commit": "1"}, nil
 }
+
 func (s serverClient) UndoBlocker(context.Context, []mysql.ChangedTable) (string, error) {
 	return "", nil
 }
+
 func (s serverClient) Undo(_ context.Context, _, executed string, changes []rowlog.Change, _ bool) error {
 	return call(s.rpcClient, "Undo", executed, rowlog.Statements(changes, 1))
 }
+
 func (s serverClient) GTIDsBeforeErrant(_ context.Context, executed, own string, _ rowlog.Position) (string, error) {
 	return modeltest.Subtract(executed, own), nil
 }
+
 func (s serverClient) ResetGTIDExecuted(_ context.Context, executed, set string) error {
 	return call(s.rpcClient, "SetBack", executed, set)
 }
-func (s serverClient) PersistOfflineLive(_ context.Context, note func(mysql.Persisted) error) error {
+
+func (s serverClient) PersistOfflineLive(_ context.Context, savePrevious func(mysql.Persisted) error) error {
 	before, err := callFor[mysql.Persisted](s.rpcClient, "Persisted")
-	if err == nil {
-		err = note(before)
-	}
 	if err != nil {
+		return err
+	}
+	if err := savePrevious(before); err != nil {
 		return err
 	}
 	return call(s.rpcClient, "StartClosed")
 }
+
 func (s serverClient) ResetSource(context.Context) error { return call(s.rpcClient, "ResetSource") }
+
 func (s serverClient) ReplicateFrom(_ context.Context, source mysql.SourceConfig) error {
 	return call(s.rpcClient, "Follow", source)
 }
+
 func (s serverClient) Repoint(context.Context, mysql.SourceConfig, mysql.RepointOptions) error {
 	return errors.New("not modelled")
 }
+
 func (s serverClient) SetReadOnly(context.Context, bool) error {
 	return call(s.rpcClient, "CloseToWriters")
 }
-func (s serverClient) StopReceiver(context.Context) error   { return errors.New("not modelled") }
-func (s serverClient) StopApplier(context.Context) error    { return call(s.rpcClient, "StopApplier") }
-func (s serverClient) StopReplica(context.Context) error    { return errors.New("not modelled") }
+
+func (s serverClient) StopReceiver(context.Context) error { return errors.New("not modelled") }
+
+func (s serverClient) StopApplier(context.Context) error { return call(s.rpcClient, "StopApplier") }
+
+func (s serverClient) StopReplica(context.Context) error { return errors.New("not modelled") }
+
 func (s serverClient) RestartReplica(context.Context) error { return errors.New("not modelled") }
+
 func (s serverClient) Refetch(context.Context, string, func(context.Context) error) error {
 	return errors.New("not modelled")
 }
 
-func newRemediator(p *rpcClient, o *preflight.Options, owner *threads.Owner) *replication.Remediator {
-	return &replication.Remediator{Server: serverClient{p}, Peers: o.Peers, WithCredentials: o.WithPassword, Threads: owner, Logger: o.Logger,
-		Primary: func() string { return clusterClient{p}.View().PrimaryElsewhere() }, RestoreClientAccess: o.RestoreClientAccess, Promoting: func(string) bool { return false },
-		AddHiddenErrant: o.AddHiddenErrant,
+// newRemediator returns the real remediator, which points a former primary to its new source.
+func newRemediator(client *rpcClient, opts *preflight.Options, owner *threads.Owner) *replication.Remediator {
+	server := serverClient{client}
+	cluster := clusterClient{client}
+	return &replication.Remediator{
+		Server:              server,
+		Peers:               opts.Peers,
+		WithCredentials:     opts.WithPassword,
+		Threads:             owner,
+		Logger:              opts.Logger,
+		Primary:             func() string { return cluster.View().PrimaryElsewhere() },
+		RestoreClientAccess: opts.RestoreClientAccess,
+		Promoting:           func(string) bool { return false },
+		AddHiddenErrant:     opts.AddHiddenErrant,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
-			return o.NextSource(ctx, serverClient{p}.Observe(ctx), primary, clusterClient{p}.View())
-		}}
+			return opts.NextSource(ctx, server.Observe(ctx), primary, cluster.View())
+		},
+	}
 }
 
 // threadHoldTimeout is how long a sidecar keeps running to end its holds on the replication threads.
@@ -232,122 +293,165 @@ func (p *rpcClient) holdsThreads() bool {
 	return p.remediator.Threads.Holders() != state.ThreadHolders{}
 }
 
-// rejoin is one try of the watchdog's to have this node follow the primary.
+// rejoin makes one attempt, as the watchdog loop would, to make this node a replica of the primary.
 func (p *rpcClient) rejoin() error {
 	ctx := context.Background()
-	view, group := clusterClient{p}.View(), leasesClient{rpcClient: p}.State()
-	looks := state.Inputs{Current: serverClient{p}.Observe(ctx), View: view, Cluster: group.ClusterRecord(view.Self), Limits: state.Limits{MaxReportAge: testPolicy.MaxReportAge, AutoRepoint: true}}
-	is, _ := state.Assess(state.Memory{}, looks, time.Now())
-	primary := is.Escalation.RepointTo
+	cluster := clusterClient{p}
+	leases := leasesClient{rpcClient: p}
+
+	view := cluster.View()
+	consensus := leases.State()
+	assessed, _ := state.Assess(state.Memory{}, state.Inputs{
+		Current: serverClient{p}.Observe(ctx),
+		View:    view,
+		Cluster: consensus.ClusterRecord(view.Self),
+		Limits:  state.Limits{MaxReportAge: testPolicy.MaxReportAge, AutoRepoint: true},
+	}, time.Now())
+	primary := assessed.Escalation.RepointTo
 	if primary == "" {
 		return nil
 	}
-	wish := policy.RebuildRequest{Rejoin: true}
-	facts := p.healer.GatherFacts(ctx, view, wish)
-	in := policy.Input{View: clusterClient{p}.View(), Lease: leasesClient{rpcClient: p}.State(), Policy: testPolicy, Facts: &facts, RebuildRequest: wish, State: is}
-	d := policy.Decide(in, time.Now())
-	var err error
-	switch {
-	case !d.WouldAct:
-		fmt.Fprintf(os.Stderr, "refused: %+v\n", model.Failing(d.Guards))
+
+	request := policy.RebuildRequest{Rejoin: true}
+	facts := p.healer.GatherFacts(ctx, view, request)
+	decision := policy.Decide(policy.Input{
+		View:           cluster.View(),
+		Lease:          leases.State(),
+		Policy:         testPolicy,
+		Facts:          &facts,
+		RebuildRequest: request,
+		State:          assessed,
+	}, time.Now())
+	if !decision.WouldAct {
+		fmt.Fprintf(os.Stderr, "refused: %+v\n", model.Failing(decision.Guards))
 		return nil
-	case d.Remedy == state.RemedyRepoint:
+	}
+
+	var err error
+	if decision.Remedy == state.RemedyRepoint {
 		err = p.remediator.ReplicateFrom(ctx, primary)
-	default:
-		_, err = p.healer.Begin(ctx, watchdog.RebuildPlan{Trigger: state.TriggerAuto, By: "resilver", Cause: is.Cause(), Decision: d, RebuildRequest: wish, Primary: primary})
+	} else {
+		_, err = p.healer.Begin(ctx, watchdog.RebuildPlan{
+			Trigger:        state.TriggerAuto,
+			By:             "resilver",
+			Cause:          assessed.Cause(),
+			Decision:       decision,
+			RebuildRequest: request,
+			Primary:        primary,
+		})
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "not begun:", err)
 	}
+
 	p.waitUntilIdle()
 	return nil
 }
 
-// checkErrantConsistency holds at every call of a former primary: what only it has is in its rows and in its
-// set, or in an archive, and both say the same unless they are being set back.
+// checkErrantConsistency runs before every call while a former primary runs on its old data. The errant transactions
+// must be on the server or in an archive. The rows and the executed GTID set must agree about them, except during a
+// flashback.
 func (h *harness) checkErrantConsistency() {
-	s := h.server
-	if !h.formerPrimary || s == nil || s.data != oldData {
+	server := h.server
+	if !h.formerPrimary || server == nil || server.data != oldData {
 		return
 	}
-	has, named := s.rowState() == rowsErrant, modeltest.Subtract(errantGTIDs, s.executed) == ""
-	under := false
-	if _, err := os.Stat(filepath.Join(h.stateDir, "journal.json")); err == nil {
-		under = true
-	}
+
+	hasRows := server.rowState() == rowsErrant
+	hasGTIDs := modeltest.Subtract(errantGTIDs, server.executed) == ""
+	inProgress := h.hasStateFile("journal.json")
+
 	switch {
-	case h.hasErrant && !has && !h.isErrantArchived():
-		h.violationf("what only this server had is gone")
-	case has != named && s.source != nil:
-		h.violationf("it replicates with its own rows: %t, and their transactions: %t", has, named)
-	case has != named && !under && !h.promoted:
-		h.violationf("its own rows: %t, and their transactions: %t, and nobody sets that right", has, named)
-	case named && s.access.ReceiverRunning:
-		h.violationf("it replicates beside transactions of its own")
-	case h.promoted && (s.uuid != h.atPromotion.uuid || s.rowState() != h.atPromotion.rows || modeltest.Subtract(h.atPromotion.executed, s.executed) != ""):
-		h.violationf("a server that was promoted had %+v, and has %s, %s, %s", h.atPromotion, s.uuid, s.rowState(), s.executed)
+	case h.hasErrant && !hasRows && !h.isErrantArchived():
+		h.violationf("the errant rows are gone, and are not archived")
+	case hasRows != hasGTIDs && server.source != nil:
+		h.violationf("the server has a source, with errant rows: %t, errant GTIDs: %t", hasRows, hasGTIDs)
+	case hasRows != hasGTIDs && !inProgress && !h.promoted:
+		h.violationf("no flashback is in progress, with errant rows: %t, errant GTIDs: %t", hasRows, hasGTIDs)
+	case hasGTIDs && server.access.ReceiverRunning:
+		h.violationf("the server replicates although it has errant transactions")
+	case h.promoted && !h.atPromotion.isKeptBy(server):
+		h.violationf("a server that was promoted had %+v, and has %s, %s, %s",
+			h.atPromotion, server.uuid, server.rowState(), server.executed)
 	}
 }
 
-// promotedState is what a server that was promoted keeps.
-type promotedState struct{ uuid, rows, executed string }
+// promotedState is what a former primary had when it was promoted again, and must not lose.
+type promotedState struct {
+	uuid     string
+	rows     string
+	executed string
+}
 
-// checkPromotedIdentity: what a former primary had when it was made the primary again is still there,
-// and its next start is that of the same server.
+// isKeptBy reports whether the server has the same server_uuid and rows, and at least the same transactions.
+func (p *promotedState) isKeptBy(server *fakeMysqld) bool {
+	return server.uuid == p.uuid && server.rowState() == p.rows && modeltest.Subtract(p.executed, server.executed) == ""
+}
+
+// checkPromotedIdentity checks that a former primary that was promoted again will restart with the same server_uuid.
+// If that is still its original one, it must not restart in offline_mode.
 func (h *harness) checkPromotedIdentity() {
-	id, err := os.ReadFile(filepath.Join(h.liveDir, "auto.cnf"))
+	autoCnf, err := os.ReadFile(filepath.Join(h.liveDir, "auto.cnf"))
 	h.must(err)
-	closed, err := h.server.Persisted()
+	persisted, err := h.server.Persisted()
 	h.must(err)
-	if !strings.Contains(string(id), h.server.uuid) || h.server.uuid == localUUID && closed["offline_mode"] != nil {
-		h.violationf("a server that was promoted as %s will start as %s, closed: %t", h.server.uuid, id, closed["offline_mode"] != nil)
+
+	startsOffline := persisted["offline_mode"] != nil
+	if !strings.Contains(string(autoCnf), h.server.uuid) || h.server.uuid == localUUID && startsOffline {
+		h.violationf("a server that was promoted as %s will start as %s, offline: %t", h.server.uuid, autoCnf, startsOffline)
 	}
 }
 
-// isErrantArchived says that an archive has what only this server had, whole.
+// isErrantArchived reports whether a complete archive contains the errant transactions.
 func (h *harness) isErrantArchived() bool {
-	list, err := filepath.Glob(filepath.Join(h.liveDir+".resilver", datadir.NameOld, "*.archive", archive.ManifestName))
+	paths, err := filepath.Glob(filepath.Join(h.liveDir+".resilver", datadir.NameOld, "*.archive", archive.ManifestName))
 	h.must(err)
-	for _, file := range list {
-		var m archive.Manifest
-		there, err := statedir.Load(file, &m)
-		if err != nil || !there || modeltest.Subtract(errantGTIDs, m.GTIDs) != "" {
+
+	for _, path := range paths {
+		var manifest archive.Manifest
+		found, err := statedir.Load(path, &manifest)
+		if err != nil || !found || modeltest.Subtract(errantGTIDs, manifest.GTIDs) != "" {
 			continue
 		}
-		if !slices.ContainsFunc(m.Files, func(f archive.File) bool {
-			info, err := os.Stat(filepath.Join(filepath.Dir(file), f.Name))
+
+		isIncomplete := func(f archive.File) bool {
+			info, err := os.Stat(filepath.Join(filepath.Dir(path), f.Name))
 			return err != nil || info.Size() != f.Bytes
-		}) {
+		}
+		if !slices.ContainsFunc(manifest.Files, isIncomplete) {
 			return true
 		}
 	}
 	return false
 }
 
-// replicatesFromPrimary says that a former primary follows the present one.
+// replicatesFromPrimary reports whether the server's receiver runs, with the current primary as its source.
 func (h *harness) replicatesFromPrimary() bool {
 	s := h.server
 	return s != nil && s.source != nil && s.access.ReceiverRunning && s.source.Host == h.primaryRecord().Node
 }
 
-// TestServerStaysOfflineIfItCannotReplicateAfterFlashback: a rewound server that does not come to replicate stays closed, and it is known
-// who has closed it.
+// TestServerStaysOfflineIfItCannotReplicateAfterFlashback also checks that a marker records that resilver took the
+// server offline.
 func TestServerStaysOfflineIfItCannotReplicateAfterFlashback(t *testing.T) {
 	testtier.Integration(t)
 	h := newHarness(t, t.TempDir(), flatLayout)
-	t.Cleanup(func() { h.close() })
+	t.Cleanup(h.close)
 	h.makeFormerPrimary("rewind")
-	h.initialData, h.sourceUnreachable = h.server.data, true
+	h.initialData = h.server.data
+	h.sourceUnreachable = true
+
 	h.runSidecar("rewind")
+
 	live, err := datadir.RefOf(h.liveDir)
 	h.must(err)
-	note, err := mysqld.ReadOfflineMarker(h.stateDir, live)
-	if err != nil || note == nil || !h.server.access.OfflineMode || note.Persisted["offline_mode"] != nil || len(h.violations) > 0 {
-		t.Errorf("closed: %t, noted as %+v, %v, %q\n%s", h.server.access.OfflineMode, note, err, h.violations, h.output.String())
+	marker, err := mysqld.ReadOfflineMarker(h.stateDir, live)
+	if err != nil || marker == nil || !h.server.access.OfflineMode || marker.Persisted["offline_mode"] != nil || len(h.violations) > 0 {
+		t.Errorf("offline: %t, marker %+v, %v, %q\n%s", h.server.access.OfflineMode, marker, err, h.violations, h.output.String())
 	}
 }
 
-// BinlogClosedCleanly is asked of encrypted logs alone.
+// BinlogClosedCleanly is needed only for encrypted binary logs.
 func (serverClient) BinlogClosedCleanly(context.Context, string) (bool, error) {
 	return false, errors.ErrUnsupported
 }

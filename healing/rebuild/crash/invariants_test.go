@@ -16,93 +16,137 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkFinalState looks at what is left once the sidecar has nothing more to do.
+// checkFinalState checks the server, the files and the history once the sidecar has nothing left to do.
 func (h *harness) checkFinalState(c crashCase) {
 	h.advanceClock(faultDuration)
 	if h.server == nil {
 		h.violationf("no server runs: %s", h.manager.lastError)
 		return
 	}
+
 	data, err := h.dataVersion(h.liveDir, h.logDir)
 	if err != nil || data != h.server.data {
-		h.violationf("%s data are live, the server runs on %s ones: %v", data, h.server.data, err)
+		h.violationf("the %s data is live, but the server runs on the %s data: %v", data, h.server.data, err)
 	}
-	switch s := h.server; {
-	case s.access.OfflineMode, s.readLocked:
-		h.violationf("the server on the %s data is closed to clients", data)
-	case h.promoted && s.access.ReadOnly:
-		h.violationf("a server that was promoted is read-only")
-	case h.promoted:
-	case !s.access.ReadOnly:
-		h.violationf("the server on the %s data is writable", data)
-	case s.source == nil || !s.access.ReceiverRunning:
-		h.violationf("the server on the %s data does not replicate", data)
-	}
-	if h.lease != nil {
-		h.violationf("the lease is held")
-	}
-	if err := boot.StartGuard(h.stateDir, h.liveDir); err != nil {
-		h.violationf("the start guard: %v", err)
-	}
-	if _, err := os.Stat(filepath.Join(h.stateDir, "journal.json")); err == nil {
-		h.violationf("the journal is left")
-	}
-	if _, err := os.Stat(filepath.Join(h.stateDir, "copy.json")); err == nil {
-		h.violationf("the label of a copy is left")
-	}
-	if h.promoted { // a copy that somebody has taken into use is left to him
+	h.checkServerIsInService(data)
+	h.checkRebuildIsFinalized()
+
+	if h.promoted { // a promoted server is left as it is, even if it runs on the clone
 		if len(h.history) > 0 && strings.Contains(h.history[0].Error, "in offline_mode") {
-			h.violationf("history calls a promoted server closed: %s", h.history[0].Error)
+			h.violationf("the history reports a promoted server as offline: %s", h.history[0].Error)
 		}
 		if h.formerPrimary {
 			h.checkPromotedIdentity()
 		}
 		return
 	}
-	if len(h.history) > 0 { // without one its lease has expired
-		if r := h.history[0]; r.Method != "repair" && r.Method != model.MethodFlashback && (r.Outcome == successOutcome[r.Trigger]) != (data != h.initialData) && !r.IsDrill() {
-			h.violationf("the outcome is %s, and the %s data are live: %s", r.Outcome, data, r.Error)
-		}
-	}
-	for _, r := range h.history {
-		if r.ID == h.cancelledID && r.Outcome == model.Healed {
-			h.violationf("a rebuild goes on that an operator was told is given up")
-		}
-	}
-	if r := h.history; len(r) > 0 && r[0].Outcome == model.Healed && r[0].Method != "repair" && r[0].Method != model.MethodFlashback && (r[0].SchemaCheck == nil || r[0].SchemaCheck.Skipped == "") {
-		h.violationf("history does not say that an older primary could not tell its tables")
-	}
+
+	h.checkHistory(data)
 	if h.formerPrimary && !h.replicatesFromPrimary() {
-		h.violationf("it does not follow the primary %s: %+v", h.primaryRecord().Node, h.server.source)
+		h.violationf("the server does not replicate from the primary %s: %+v", h.primaryRecord().Node, h.server.source)
 	}
 	h.checkRepairResult(data)
 	h.checkRemainingFiles(c.order, data)
 	h.checkCloneWasUsed(c, data)
 }
 
-// checkCloneWasUsed: whatever passes, the one copy that was finished heals the replica, as one rebuild.
+// checkServerIsInService checks that the server accepts clients, and is writable if it was promoted and a read-only
+// replica otherwise.
+func (h *harness) checkServerIsInService(data string) {
+	server := h.server
+	switch {
+	case server.access.OfflineMode, server.readLocked:
+		h.violationf("the server on the %s data is offline or locked", data)
+	case h.promoted:
+		if server.access.ReadOnly {
+			h.violationf("a server that was promoted is read-only")
+		}
+	case !server.access.ReadOnly:
+		h.violationf("the server on the %s data is writable", data)
+	case server.source == nil || !server.access.ReceiverRunning:
+		h.violationf("the server on the %s data does not replicate", data)
+	}
+}
+
+// checkRebuildIsFinalized checks that no lease, journal or pending clone is left, and that mysqld may restart.
+func (h *harness) checkRebuildIsFinalized() {
+	if h.lease != nil {
+		h.violationf("the lease is still held")
+	}
+	if err := boot.StartGuard(h.stateDir, h.liveDir); err != nil {
+		h.violationf("the start guard: %v", err)
+	}
+	if h.hasStateFile("journal.json") {
+		h.violationf("the journal was not removed")
+	}
+	if h.hasStateFile("copy.json") {
+		h.violationf("the journal of a pending clone was not removed")
+	}
+}
+
+// hasStateFile reports whether the state directory contains the named file.
+func (h *harness) hasStateFile(name string) bool {
+	_, err := os.Stat(filepath.Join(h.stateDir, name))
+	return err == nil
+}
+
+// checkHistory checks that the history agrees with the data that is live, and with what an operator was told.
+func (h *harness) checkHistory(data string) {
+	if len(h.history) == 0 {
+		return // the lease expired before an outcome was reported
+	}
+	last := h.history[0]
+	replacesData := last.Method != "repair" && last.Method != model.MethodFlashback
+
+	succeeded := last.Outcome == successOutcome[last.Trigger]
+	swapped := data != h.initialData
+	if replacesData && succeeded != swapped && !last.IsDrill() {
+		h.violationf("the outcome is %s, but the %s data is live: %s", last.Outcome, data, last.Error)
+	}
+
+	for _, rec := range h.history {
+		if rec.ID == h.cancelledID && rec.Outcome == model.Healed {
+			h.violationf("a rebuild completed although its cancel was accepted")
+		}
+	}
+
+	// The simulated peers answer like an older release, which cannot describe its schema.
+	if last.Outcome == model.Healed && replacesData && (last.SchemaCheck == nil || last.SchemaCheck.Skipped == "") {
+		h.violationf("the history does not report that the schema check was skipped")
+	}
+}
+
+// checkCloneWasUsed checks that a transient fault never wastes a finished clone. That clone must heal the replica,
+// and the history must show a single rebuild.
 func (h *harness) checkCloneWasUsed(c crashCase, data string) {
 	if len(h.history) > 0 && h.history[0].CopyPending {
-		h.violationf("history says that a copy waits, and none does")
+		h.violationf("the history reports a pending clone, but there is none")
 	}
+
+	transientFaults := []faultKind{"", sidecarKilled, sidecarShutDown, hostRebooted, mysqldKilled, leaseLost, partitioned}
+	transient := slices.Contains(transientFaults, c.fault.kind)
 	finished := slices.Contains(h.trace, "rehearse.end") || c.fault.kind == partitioned && h.clonedBeforePartition
-	passes := slices.Contains([]faultKind{"", sidecarKilled, sidecarShutDown, hostRebooted, mysqldKilled, leaseLost, partitioned}, c.fault.kind)
-	cancelled := c.onResume == "cancel"
-	if !finished || !passes || cancelled || c.reverts || c.order != "rebuild" && c.order != "wait" {
+	isPlainRebuild := c.order == "rebuild" || c.order == "wait"
+	if !finished || !transient || c.onResume == commandCancel || c.reverts || !isPlainRebuild {
 		return
 	}
-	if copies := h.timesPassed("stage.begin"); data != newData || copies != 1 || len(h.history) != 1 {
-		h.violationf("a finished copy was thrown away: the %s data are live after %d copies, and history has %d rebuilds", data, copies, len(h.history))
+
+	clones := h.timesPassed("stage.begin")
+	if data != newData || clones != 1 || len(h.history) != 1 {
+		h.violationf("a finished clone was discarded: the %s data is live after %d clones, and the history has %d rebuilds",
+			data, clones, len(h.history))
 	}
 }
 
-// successOutcome is the outcome of what came to its end, by its trigger.
+// successOutcome maps each trigger to the outcome of a rebuild that completes.
 var successOutcome = map[string]model.Result{
-	state.TriggerAuto: model.Healed, state.TriggerManual: model.Healed,
-	state.TriggerDrill: model.Passed, state.TriggerRollback: model.RolledBack,
+	state.TriggerAuto:     model.Healed,
+	state.TriggerManual:   model.Healed,
+	state.TriggerDrill:    model.Passed,
+	state.TriggerRollback: model.RolledBack,
 }
 
-// serviceState is what one more resume must leave as it is, beside the files.
+// serviceState describes everything besides the files that an idle sidecar must leave unchanged.
 func (h *harness) serviceState() string {
 	s := fmt.Sprintf("%d boots, %d rebuilds, lease %t", h.manager.boots, len(h.history), h.lease != nil)
 	if h.server != nil {
@@ -111,7 +155,8 @@ func (h *harness) serviceState() string {
 	return s
 }
 
-// checkRemainingFiles: each of the data is there once, whole, and nothing else.
+// checkRemainingFiles checks that the live data and, after a swap, the replaced data each exist exactly once and
+// completely, and that no other files are left. data is the version that is live.
 func (h *harness) checkRemainingFiles(order, data string) {
 	want := []string{data}
 	if order == "rollback" || order != "wipe" && data == newData {
@@ -121,47 +166,55 @@ func (h *harness) checkRemainingFiles(order, data string) {
 	if h.externalTablespace != "" {
 		names = append(names, filepath.Base(h.externalTablespace))
 	}
+
 	for _, name := range names {
-		var have []string
-		for _, f := range h.listFiles() {
-			if filepath.Base(f) == name {
-				text, err := os.ReadFile(f)
-				h.must(err)
-				have = append(have, dataVersionOf(text))
-			}
-		}
-		if slices.Sort(have); !slices.Equal(have, want) {
-			h.violationf("the %s there are: %v, want %v", name, have, want)
+		if got := h.versionsOfFile(name); !slices.Equal(got, want) {
+			h.violationf("%s exists in versions %v, want %v", name, got, want)
 		}
 	}
-	for _, f := range h.listFiles() {
-		if name := strings.TrimPrefix(f, h.baseDir); !allowedFiles.MatchString(name) {
-			h.violationf("%s is left", name)
+	for _, path := range h.listFiles() {
+		if name := strings.TrimPrefix(path, h.baseDir); !allowedFiles.MatchString(name) {
+			h.violationf("%s was not removed", name)
 		}
 	}
 }
 
-// allowedFiles are the files that may be there when all is over.
+// versionsOfFile returns the sorted data versions of all files with the given name, in any directory.
+func (h *harness) versionsOfFile(name string) (versions []string) {
+	for _, path := range h.listFiles() {
+		if filepath.Base(path) == name {
+			text, err := os.ReadFile(path)
+			h.must(err)
+			versions = append(versions, dataVersionOf(text))
+		}
+	}
+	slices.Sort(versions)
+	return versions
+}
+
+// allowedFiles matches the files that may remain after a rebuild.
 var allowedFiles = regexp.MustCompile(`^(/state/(lock|last\.json|journal\.reserve)` +
 	`|/(mysql|logs)(/\.resilver|\.resilver)/(old/[^/]+(\.json|/resilver\.(no-start|repair))|repairs/[^/]+\.sql|old/[^/]+\.archive/(manifest\.json|\d\d-binlog\.\d+))` +
-	`|/far(/\.resilver/old/[^/]+)?/t\.ibd|/logs/\.resilver/old/found-[^/]+/binlog\.state` + // which a recording has put there amid a swap
+	`|/far(/\.resilver/old/[^/]+)?/t\.ibd|/logs/\.resilver/old/found-[^/]+/binlog\.state` + // some recordings add binlog.state during a swap
 	`|/(mysql|logs)((/\.resilver|\.resilver)/old/[^/]+)?/(ibdata1|rows|resilver\.repair|mysql\.ibd|gtids|source|auto\.cnf|binlog\.\d+|binlog\.index))$`)
 
-// listFiles are all that there are.
-func (h *harness) listFiles() (out []string) {
+// listFiles returns the paths of all files of the simulated host.
+func (h *harness) listFiles() (paths []string) {
 	h.must(filepath.WalkDir(h.baseDir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
-			out = append(out, path)
+			paths = append(paths, path)
 		}
 		return err
 	}))
-	return out
+	return paths
 }
 
+// logger returns a logger that adds to the sidecars' output.
 func (h *harness) logger() *slog.Logger { return slog.New(slog.NewTextHandler(&h.output, nil)) }
 
-// describeFiles lists all files with owner and contents.
-func (h *harness) describeFiles() (out []string) {
+// describeFiles returns a line for each file and directory, with its owner, its mode and the start of its contents.
+// It omits last.json and journal.reserve.
+func (h *harness) describeFiles() (lines []string) {
 	h.must(filepath.WalkDir(h.baseDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.Name() == "last.json" || d.Name() == "journal.reserve" {
 			return err
@@ -170,17 +223,28 @@ func (h *harness) describeFiles() (out []string) {
 		if err != nil {
 			return err
 		}
-		st, text := info.Sys().(*syscall.Stat_t), []byte(nil)
+
+		var text []byte
 		if !d.IsDir() {
 			text, err = os.ReadFile(path)
 		}
-		out = append(out, fmt.Sprintf("%s %d %s %.50q", strings.TrimPrefix(path, h.baseDir), st.Uid, info.Mode(), strings.TrimRight(string(text), "\x00 \n")))
+
+		name := strings.TrimPrefix(path, h.baseDir)
+		owner := info.Sys().(*syscall.Stat_t).Uid
+		contents := strings.TrimRight(string(text), "\x00 \n")
+		lines = append(lines, fmt.Sprintf("%s %d %s %.50q", name, owner, info.Mode(), contents))
 		return err
 	}))
-	return out
+	return lines
 }
 
-// timesPassed is how often a point was.
+// timesPassed returns how often the sidecars have passed a failpoint.
 func (h *harness) timesPassed(point string) int {
-	return len(slices.DeleteFunc(slices.Clone(h.trace), func(p string) bool { return p != point }))
+	count := 0
+	for _, entry := range h.trace {
+		if entry == point {
+			count++
+		}
+	}
+	return count
 }

@@ -1,19 +1,22 @@
 package crash
 
-// The files in testdata were recorded from released sidecars, and are named after their
-// commits. Each ran in the crash model of its own commit, and was killed at a point, at a call,
-// or right after a rename, for which `reached` of package datadir was led to the world. Then all
-// files were written down, with what the world knew of the lease and the server. The way back
-// began in start by the blow "new server dies", in stop and wipe by an earlier death, and in swap
-// by a binlog.state that was put among the logs; the same stands for a file that a new server has
-// made. Nothing but the old code can make them again: do not bring them up to date.
+// The files in testdata were recorded from released sidecars, and are named after their commits. Only the old code
+// can produce them, so do not update them.
 //
-// They are as they lay there but for this: JSON has lost its blanks and record.guards, and
-// journal.reserve its room; devices are counted from 1; the world's directory, server_uuid and
-// GTID sets are words with a $; and what many recordings have is written once, as a part, and
-// stands there as its name. No two files had the same inode, even on two devices. A recording
-// that equals another but for times, ids, inodes and what is last known of the server is left
-// out, as most of 9dedbcf are. 6f51567 has no crash model; it wrote of the swap what 04993f3 did.
+// Each sidecar ran in the crash harness of its own commit, and was killed at a failpoint, at a call, or right after a
+// rename (for which `reached` in package datadir was connected to the harness). All files were then recorded, with the
+// harness's state of the lease and the server. A revert was provoked in step start by the fault "new server dies", in
+// steps stop and wipe by an earlier kill, and in step swap by adding a file binlog.state to the logs. The same file
+// stands for one that a new server has created.
+//
+// The recordings match the original files, except for the following:
+//   - JSON has no whitespace and no record.guards, and journal.reserve has no reserved space.
+//   - Devices are numbered from 1. No two files had the same inode, even on different devices.
+//   - The base directory, the server_uuid and GTID sets are replaced by placeholders that start with $.
+//   - Text that many recordings share is stored once, as a "part", and is referred to by its name.
+//
+// A recording is omitted if it differs from another only in times, ids, inodes and the last known server state. That
+// applies to most of 9dedbcf. Release 6f51567 has no crash harness; it journaled a swap in the same way as 04993f3.
 
 import (
 	"cmp"
@@ -35,8 +38,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestResumesRebuildsOfReleasedVersions: what a released sidecar left when it was killed is taken up by this one, with
-// and without a reboot in between, and ends on the data that it was heading for.
+// TestResumesRebuildsOfReleasedVersions checks that the current sidecar resumes what a killed released sidecar left,
+// with and without a reboot in between, and ends on the data that the journal had decided on.
 func TestResumesRebuildsOfReleasedVersions(t *testing.T) {
 	testtier.Integration(t)
 	files, err := filepath.Glob("testdata/*.jsonl")
@@ -46,8 +49,8 @@ func TestResumesRebuildsOfReleasedVersions(t *testing.T) {
 	for _, file := range files {
 		commit := strings.TrimSuffix(filepath.Base(file), ".jsonl")
 		for _, r := range readRecordings(t, file) {
-			for _, by := range []faultKind{sidecarKilled, hostRebooted} {
-				c := crashCase{order: r.Order, layout: r.Layout, fault: scheduledFault{by, r.Killed}}
+			for _, kind := range []faultKind{sidecarKilled, hostRebooted} {
+				c := crashCase{order: r.Order, layout: r.Layout, fault: scheduledFault{kind, r.Killed}}
 				t.Run(commit+"/"+c.String(), func(t *testing.T) {
 					t.Parallel()
 					r.resumeAndCheck(t, c)
@@ -57,40 +60,43 @@ func TestResumesRebuildsOfReleasedVersions(t *testing.T) {
 	}
 }
 
-// recording is what there was when a sidecar was killed.
+// recording is the state of the files and the harness at the moment when a released sidecar was killed.
 type recording struct {
 	Order  string
 	Layout layout
-	Killed string // where
+	Killed string // the point at which the sidecar was killed
 
-	Now, Doomed time.Time
-	Began       string
-	Token       uint64
-	Lease       *model.LeaseInfo
-	History     []model.Record
-	Held        bool
-	Server      *struct { // nil: none ran
+	// The state of the harness. The field names are the keys in the recordings.
+	Now     time.Time
+	Doomed  time.Time // harness.newServerFailsUntil
+	Began   string    // harness.initialData
+	Token   uint64
+	Lease   *model.LeaseInfo
+	History []model.Record
+	Held    bool
+	Server  *struct { // nil if mysqld was not running
 		Since time.Time
 		Open  mysql.AccessState
 	}
 
-	// Tree has path, kind, mode, owner, device, inode and text of each file, parents first.
+	// Tree lists the path, kind, mode, owner, device, inode and text of each file, parents first.
 	Tree []string
-	// JSON has the texts that are JSON, by path. They go through none of today's types, which
-	// would drop or rename what only the release knew.
+	// JSON holds the contents of the JSON files, by path. They are not decoded into the current types, which
+	// would drop or rename fields that only the release knew.
 	JSON map[string]json.RawMessage
 }
 
-// readRecordings reads a file, each line of which is a recording or a part of later lines.
-func readRecordings(t *testing.T, file string) (out []recording) {
+// readRecordings reads a file in which each line is a recording, or a part that later lines refer to.
+func readRecordings(t *testing.T, file string) (recordings []recording) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	words := strings.NewReplacer("$UUID", localUUID, "$OLD", oldGTIDs, "$ALL", primaryGTIDs, "$CHANGE", failingGTID)
+
+	placeholders := strings.NewReplacer("$UUID", localUUID, "$OLD", oldGTIDs, "$ALL", primaryGTIDs, "$CHANGE", failingGTID)
 	parts := map[string]string{}
-	for line := range strings.Lines(words.Replace(string(text))) {
-		var l struct {
+	for line := range strings.Lines(placeholders.Replace(string(text))) {
+		var entry struct {
 			recording
 			Part string
 			Is   json.RawMessage
@@ -101,71 +107,92 @@ func readRecordings(t *testing.T, file string) (out []recording) {
 			}
 			return name
 		})
-		if err := json.Unmarshal([]byte(line), &l); err != nil {
+
+		if err := json.Unmarshal([]byte(line), &entry); err != nil {
 			t.Fatalf("%s: %v", file, err)
 		}
-		if l.Part != "" {
-			parts[strconv.Quote(l.Part)] = string(l.Is)
+		if entry.Part != "" {
+			parts[strconv.Quote(entry.Part)] = string(entry.Is)
 			continue
 		}
-		out = append(out, l.recording)
+		recordings = append(recordings, entry.recording)
 	}
-	return out
+	return recordings
 }
 
+// partName matches a reference to a part.
 var partName = regexp.MustCompile(`"@[a-z]+-\d+"`)
 
-// resumeAndCheck has today's code go on from the recording, and judges what is left.
+// resumeAndCheck restores the recording, lets the current code resume it, and checks the final state.
 func (r recording) resumeAndCheck(t *testing.T, c crashCase) {
 	h := newHarness(t, t.TempDir(), r.Layout)
 	t.Cleanup(h.close)
 	h.killMysqld()
 	r.restoreFiles(h)
-	h.now, h.newServerFailsUntil, h.initialData, h.manager.held = r.Now, r.Doomed, r.Began, r.Held
-	h.token, h.orphanedToken, h.history = r.Token, r.Token, r.History
-	if r.Lease != nil {
-		h.lease = new(*r.Lease)
-	}
+	r.restoreHarness(h)
+
 	if c.fault.kind == hostRebooted {
 		h.bootMachine()
-	} else if r.Server != nil { // it ran before the marker was there, so the start guard is not asked
+	} else if r.Server != nil {
+		// This mysqld was started before the marker was written, so it bypasses the start guard.
 		server, err := bootMysqld(h, h.liveDir, h.logDir)
 		h.must(err)
-		server.startedAt, server.access = r.Server.Since, r.Server.Open
+		server.startedAt = r.Server.Since
+		server.access = r.Server.Open
 		h.server = server
 	}
+
 	h.advanceClock(3 * time.Second)
 	h.runToCompletion("", crashCase{})
-	if _, err := os.Stat(filepath.Join(h.stateDir, "wiped.json")); err == nil { // a node without data is rebuilt
+	if h.hasStateFile("wiped.json") { // a node without data needs another rebuild
 		h.advanceClock(faultDuration)
 		h.runToCompletion("rebuild", crashCase{})
 	}
+
 	h.checkFinalState(c)
 	if want := r.expectedData(h); want != "" && h.server != nil && h.server.data != want {
-		h.violationf("it ends on the %s data, and was heading for the %s ones", h.server.data, want)
+		h.violationf("the %s data is live, but the journal had decided on the %s data", h.server.data, want)
 	}
-	for _, f := range h.violations {
-		t.Error(f)
+	for _, violation := range h.violations {
+		t.Error(violation)
 	}
 	if t.Failed() {
 		t.Logf("steps: %s\n%s\n%s", strings.Join(h.trace, ", "), h.output.String(), strings.Join(h.describeFiles(), "\n"))
 	}
 }
 
-// expectedData is the data that the journal had decided on, empty while that is open. The judge is
-// content with either, and so with a sidecar that gives up whatever it cannot read.
-func (r recording) expectedData(h *harness) string {
-	var j struct {
-		Step       string
-		Back, Bare bool
+// restoreHarness sets the clock, the service manager and the lease to their recorded state.
+func (r recording) restoreHarness(h *harness) {
+	h.now = r.Now
+	h.newServerFailsUntil = r.Doomed
+	h.initialData = r.Began
+	h.manager.held = r.Held
+
+	h.token = r.Token
+	h.orphanedToken = r.Token
+	h.history = r.History
+	if r.Lease != nil {
+		h.lease = new(*r.Lease)
 	}
-	h.must(json.Unmarshal(r.JSON["state/journal.json"], &j))
+}
+
+// expectedData returns the version of the data that the recorded journal had decided on, or an empty string if it had
+// not decided yet. checkFinalState accepts either version, so it would not notice a sidecar that abandons every
+// journal that it cannot read.
+func (r recording) expectedData(h *harness) string {
+	var journal struct {
+		Step      string
+		Reverting bool `json:"back"`
+		Wiped     bool `json:"bare"`
+	}
+	h.must(json.Unmarshal(r.JSON["state/journal.json"], &journal))
+
 	switch {
-	case j.Bare:
+	case journal.Wiped:
 		return newData
-	case j.Back:
+	case journal.Reverting:
 		return r.Began
-	case !slices.Contains([]string{"swap", "start", "attach", "verify", "settle"}, j.Step):
+	case !slices.Contains([]string{"swap", "start", "attach", "verify", "settle"}, journal.Step):
 		return ""
 	case r.Began == oldData:
 		return newData
@@ -173,13 +200,14 @@ func (r recording) expectedData(h *harness) string {
 	return oldData
 }
 
-// restoreFiles puts the recorded files in the place of the world's own.
+// restoreFiles replaces the files of the harness with the recorded ones.
 func (r recording) restoreFiles(h *harness) {
-	for _, f := range h.listFiles() {
-		h.must(os.Remove(f))
+	for _, path := range h.listFiles() {
+		h.must(os.Remove(path))
 	}
-	now := renumbering{devices: map[uint64]uint64{}, inodes: map[uint64]uint64{}}
-	texts := map[string]string{}
+
+	numbers := renumbering{devices: map[uint64]uint64{}, inodes: map[uint64]uint64{}}
+	contents := map[string]string{}
 	for _, line := range r.Tree {
 		var name, kind string
 		var mode fs.FileMode
@@ -187,6 +215,7 @@ func (r recording) restoreFiles(h *harness) {
 		var device, inode uint64
 		_, err := fmt.Sscanf(line, "%s %s %o %d %d %d", &name, &kind, &mode, &owner, &device, &inode)
 		h.must(err)
+
 		path := filepath.Join(h.baseDir, name)
 		if kind == "d" {
 			h.must(os.MkdirAll(path, mode))
@@ -196,44 +225,55 @@ func (r recording) restoreFiles(h *harness) {
 		if owner != 0 {
 			owner = h.ownerUID
 		}
+		h.must(os.Chown(path, owner, owner))
+		h.must(os.Chmod(path, mode))
+
 		var st syscall.Stat_t
-		h.must(os.Chown(path, owner, owner), os.Chmod(path, mode), syscall.Stat(path, &st))
-		now.devices[device], now.inodes[inode] = st.Dev, st.Ino
+		h.must(syscall.Stat(path, &st))
+		numbers.devices[device] = st.Dev
+		numbers.inodes[inode] = st.Ino
 		if fields := strings.SplitN(line, " ", 7); len(fields) == 7 {
-			texts[name] = fields[6]
+			contents[name] = fields[6]
 		}
 	}
+
 	for name, text := range r.JSON {
-		texts[name] = now.apply(h, string(text))
+		contents[name] = numbers.apply(h, string(text))
 	}
-	for name, text := range texts { // in place, so that the inodes stay
+	for name, text := range contents { // written in place, so that the files keep their inodes
 		h.must(os.WriteFile(filepath.Join(h.baseDir, name), []byte(strings.ReplaceAll(text, "$BASE", h.baseDir)), 0))
 	}
 }
 
-// renumbering has the numbers that recorded devices and inodes have now.
-type renumbering struct{ devices, inodes map[uint64]uint64 }
+// renumbering maps recorded device and inode numbers to those of the restored files.
+type renumbering struct {
+	devices map[uint64]uint64
+	inodes  map[uint64]uint64
+}
 
-// numberedField are the fields of JSON that name a device, an inode or an owner. Zero is none, or root.
+// numberedField matches the JSON fields that hold a device, an inode or an owner. It skips zero, which means none or
+// root.
 var numberedField = regexp.MustCompile(`(?i)"(dev|ino|inode|uid|gid)":([1-9]\d*)`)
 
-// removedInodeBase is where the numbers of files begin that were removed before the recording: no
-// file of the world may be taken for one of them.
+// removedInodeBase is added to the inodes of files that were removed before the recording, so that no restored file is
+// mistaken for one of them.
 const removedInodeBase = 1 << 30
 
-// apply puts them into a JSON text, and leaves the rest of it as it is.
+// apply replaces the recorded devices, inodes and owners in a JSON text, and leaves the rest unchanged.
 func (n renumbering) apply(h *harness, text string) string {
 	return numberedField.ReplaceAllStringFunc(text, func(field string) string {
-		m := numberedField.FindStringSubmatch(field)
-		was, err := strconv.ParseUint(m[2], 10, 64)
+		match := numberedField.FindStringSubmatch(field)
+		key := match[1]
+		recorded, err := strconv.ParseUint(match[2], 10, 64)
 		h.must(err)
-		var is any = h.ownerUID
-		switch m[1] {
+
+		var current any = h.ownerUID
+		switch key {
 		case "dev":
-			is = n.devices[was]
+			current = n.devices[recorded]
 		case "ino", "inode":
-			is = cmp.Or(n.inodes[was], removedInodeBase+was)
+			current = cmp.Or(n.inodes[recorded], removedInodeBase+recorded)
 		}
-		return fmt.Sprintf("%q:%d", m[1], is)
+		return fmt.Sprintf("%q:%d", key, current)
 	})
 }

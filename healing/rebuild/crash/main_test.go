@@ -13,57 +13,62 @@ import (
 	"time"
 )
 
-// TestMain has the tests in a mount namespace of their own, which takes along
-// what they leave mounted. An ordinary user is root in it.
+// TestMain re-executes the tests in their own mount namespace, so that whatever they leave mounted disappears with
+// them. An ordinary user is mapped to root in that namespace.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if testing.Short() || os.Getenv("CRASH_APART") != "" {
 		os.Exit(m.Run())
 	}
-	runtime.LockOSThread()                                // with which the death signal goes
-	cmd := exec.Command("/proc/self/exe", os.Args[1:]...) //nolint:noctx // go test ends it
+
+	runtime.LockOSThread() // Pdeathsig is tied to the thread that starts the child
+
+	cmd := exec.Command("/proc/self/exe", os.Args[1:]...) //nolint:noctx // go test stops it
 	cmd.Env = append(os.Environ(), "CRASH_APART=1")
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	if uid := os.Geteuid(); uid != 0 {
 		cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWUSER
 		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: uid, Size: 1}}
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}}
 	}
+
 	err := cmd.Run()
-	var failed *exec.ExitError
-	if err != nil && !errors.As(err, &failed) {
-		fmt.Fprintln(os.Stderr, "the model mounts file systems: run it as root, or where users may make namespaces:", err)
+	var exitErr *exec.ExitError
+	if err != nil && !errors.As(err, &exitErr) {
+		fmt.Fprintln(os.Stderr, "these tests mount file systems: run them as root, or enable user namespaces:", err)
 		os.Exit(1)
 	}
 	os.Exit(cmd.ProcessState.ExitCode())
 }
 
-// runSummary is what a run showed, for docs/reliability.md.
+// runSummary describes one run of TestCrash. docs/reliability.md is generated from it.
 type runSummary struct {
 	Time     time.Time   `json:"time"`
 	Revision string      `json:"revision"`
 	Seed     uint64      `json:"seed"`
-	Cells    int         `json:"cells"` // disturbed rebuilds at points
-	All      int         `json:"all"`   // how many of them there are
-	Calls    int         `json:"calls"` // rebuilds disturbed right before or after a call that changes something
+	Cases    int         `json:"cells"` // cases that ran with a fault at a failpoint
+	All      int         `json:"all"`   // all possible cases with a fault at a failpoint
+	Calls    int         `json:"calls"` // cases that ran with a fault right before or after a mutating call
 	Points   int         `json:"points"`
 	Orders   []string    `json:"orders"`
 	Layouts  []layout    `json:"layouts"`
-	Blows    []faultKind `json:"blows"`
+	Faults   []faultKind `json:"blows"`
 	Seconds  float64     `json:"seconds"`
 	Failed   int32       `json:"failed"`
 }
 
-// write adds it to the file that RESILVER_CRASH names, if any.
+// write stores the summary in the file that RESILVER_CRASH names. It does nothing if the variable is not set.
 func (r runSummary) write() error {
 	file := os.Getenv("RESILVER_CRASH")
 	if file == "" {
 		return nil
 	}
+
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(file, append(text, '\n'), 0o644) //nolint:gosec // for all to read
+	return os.WriteFile(file, append(text, '\n'), 0o644) //nolint:gosec // the summary is public
 }

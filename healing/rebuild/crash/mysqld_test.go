@@ -20,23 +20,28 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// What a server of the model is, by the files in its datadir. Old data lack what
-// the primary has executed since, and their replication is broken.
+// The state of a simulated server is stored in the files of its datadir. Each data file contains the version of the
+// data that it belongs to. The old data lacks the primary's latest transactions, and its replication is broken.
 const (
 	oldData = "old"
 	newData = "new"
 
-	localUUID    = "7583e806-e72e-11f1-8eee-02fc00000001" // that of the logs in package binlog
-	db1UUID      = "11111111-1111-4111-8111-111111111111" // of db1
+	localUUID    = "7583e806-e72e-11f1-8eee-02fc00000001" // the server_uuid in sampleBinlog
+	db1UUID      = "11111111-1111-4111-8111-111111111111"
 	oldGTIDs     = db1UUID + ":1-3," + localUUID + ":1-16"
 	primaryGTIDs = db1UUID + ":1-6," + localUUID + ":1-16"
 )
 
 var db1Source = mysql.SourceConfig{Host: "db1", Port: 3306, User: "repl", AutoPosition: true}
 
-// initDatadir makes a datadir with such data; its binary log lies in logs.
-func initDatadir(dir, logs, data, executed string, source *mysql.SourceConfig, owner int) error {
-	files := map[string]string{"ibdata1": data, "mysql.ibd": data, "gtids": executed, "auto.cnf": "[auto]\nserver-uuid=" + localUUID + "\n"}
+// initDatadir fills dir with the given version of the data, and logDir with a binary log. source may be nil.
+func initDatadir(dir, logDir, data, executed string, source *mysql.SourceConfig, owner int) error {
+	files := map[string]string{
+		"ibdata1":   data,
+		"mysql.ibd": data,
+		"gtids":     executed,
+		"auto.cnf":  "[auto]\nserver-uuid=" + localUUID + "\n",
+	}
 	if data == oldData {
 		files[rowsFile] = rowMissing
 	}
@@ -47,114 +52,176 @@ func initDatadir(dir, logs, data, executed string, source *mysql.SourceConfig, o
 		}
 		files["source"] = string(text)
 	}
+
 	var errs []error
 	for name, text := range files {
-		errs = append(errs, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o640), os.Chown(filepath.Join(dir, name), owner, owner))
+		errs = append(errs, writeOwnedFile(filepath.Join(dir, name), text, owner))
 	}
 	for name, text := range map[string]string{"binlog.000001": data, "binlog.index": "./binlog.000001\n"} {
-		errs = append(errs, os.WriteFile(filepath.Join(logs, name), []byte(text), 0o640), os.Chown(filepath.Join(logs, name), owner, owner))
+		errs = append(errs, writeOwnedFile(filepath.Join(logDir, name), text, owner))
 	}
 	return errors.Join(errs...)
 }
 
-// fakeMysqld is a running server. What it is asked for while none runs is
-// mysql.ErrDown.
+// writeOwnedFile writes a file, and sets its user and group to owner.
+func writeOwnedFile(path, text string, owner int) error {
+	return errors.Join(os.WriteFile(path, []byte(text), 0o640), os.Chown(path, owner, owner))
+}
+
+// persistOfflineMode makes a server on dir start in offline_mode.
+func persistOfflineMode(dir string) error {
+	return os.WriteFile(filepath.Join(dir, "mysqld-auto.cnf"), []byte(`{"offline_mode": {"Value": "ON"}}`), 0o640)
+}
+
+// fakeMysqld is a running server. The sidecar calls its exported methods by name; see harness.
 type fakeMysqld struct {
 	h              *harness
-	lock           *os.File // on the system tablespace
+	lock           *os.File // the locked system tablespace
 	startedAt      time.Time
-	data           string // which it runs on
+	data           string // oldData or newData
 	executed       string
 	access         mysql.AccessState
 	uuid           string
-	readLocked     bool // somebody holds the global read lock
+	readLocked     bool // a session holds the global read lock
 	source         *mysql.SourceConfig
-	applierStarted bool // its applier was started
+	applierStarted bool
 }
 
-// bootMysqld is what mysqld does with a datadir: it locks the system tablespace, and
-// wants all files to be of one kind, and room for its temporary tablespace.
-func bootMysqld(h *harness, dir, logs string) (*fakeMysqld, error) {
+// bootMysqld starts a server on dir. Like the real mysqld, it needs disk space for its temporary tablespace, locks
+// the system tablespace, and fails on files that belong to different data.
+func bootMysqld(h *harness, dir, logDir string) (*fakeMysqld, error) {
 	if h.diskIsFull {
 		return nil, errors.New("could not create ibtmp1: no space left on device")
 	}
-	f, err := os.OpenFile(filepath.Join(h.dataHome(dir, logs), "ibdata1"), os.O_RDWR, 0)
+
+	f, err := os.OpenFile(filepath.Join(h.dataHome(dir, logDir), "ibdata1"), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
 	if err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
-		return nil, errors.Join(fmt.Errorf("unable to lock ./ibdata1: %h", err), f.Close())
+		return nil, errors.Join(fmt.Errorf("unable to lock ./ibdata1: %w", err), f.Close())
 	}
-	m := &fakeMysqld{h: h, lock: f, startedAt: h.now, access: mysql.AccessState{ReadOnly: true, SuperReadOnly: true}}
-	if m.data, err = h.dataVersion(dir, logs); err != nil {
-		h.violationf("a server booted on what is no whole: %v", err)
+
+	m := &fakeMysqld{
+		h:         h,
+		lock:      f,
+		startedAt: h.now,
+		access:    mysql.AccessState{ReadOnly: true, SuperReadOnly: true},
+	}
+	if err := m.loadData(dir, logDir); err != nil {
 		return nil, errors.Join(err, m.shutDown())
 	}
-	set, err := os.ReadFile(filepath.Join(dir, "gtids"))
-	if err != nil {
-		return nil, errors.Join(err, m.shutDown())
-	}
-	m.executed = string(set)
-	id, err := os.ReadFile(filepath.Join(dir, "auto.cnf"))
-	if err != nil {
-		return nil, errors.Join(err, m.shutDown())
-	}
-	_, text, _ := strings.Cut(string(id), "server-uuid=")
-	m.uuid = strings.TrimSpace(text)
-	if index := filepath.Join(logs, "binlog.index"); dir == h.liveDir && !h.formerPrimary { // it is another file after each start
-		if err := errors.Join(os.WriteFile(index+"_crash_safe", []byte("./binlog.000001\n"), 0o640), os.Chown(index+"_crash_safe", h.ownerUID, h.ownerUID), os.Rename(index+"_crash_safe", index)); err != nil {
+	if dir == h.liveDir {
+		if err := m.startAsLiveServer(logDir); err != nil {
 			return nil, errors.Join(err, m.shutDown())
 		}
 	}
-	if dir == h.liveDir && (m.data != h.initialData || m.uuid != localUUID) && h.now.Before(h.newServerFailsUntil) {
-		return nil, errors.Join(errors.New("assertion failure"), m.shutDown())
+	if err := m.loadSettings(dir); err != nil {
+		return nil, errors.Join(err, m.shutDown())
 	}
-	if dir == h.liveDir && h.formerPrimary && m.data == oldData {
-		if err := m.rotateBinlog(); err != nil {
-			return nil, errors.Join(err, m.shutDown())
-		}
-	}
-	if _, err := os.Stat(filepath.Join(dir, "mysqld-auto.cnf")); err == nil {
-		m.access.OfflineMode = true
-	}
-	if text, err := os.ReadFile(filepath.Join(dir, "source")); err == nil {
-		m.source = new(mysql.SourceConfig)
-		if err := json.Unmarshal(text, m.source); err != nil {
-			return nil, errors.Join(err, m.shutDown())
-		}
-		m.access.ReceiverRunning = true
-		if dir == h.liveDir {
-			return m, m.replicate()
-		}
+
+	if dir == h.liveDir && m.source != nil {
+		return m, m.replicate()
 	}
 	return m, nil
 }
 
-// dataVersion is which data lie there; files of both are an error.
-func (h *harness) dataVersion(dir, logs string) (string, error) {
-	found := ""
-	paths := []string{filepath.Join(h.dataHome(dir, logs), "ibdata1"), filepath.Join(dir, "mysql.ibd"), filepath.Join(logs, "binlog.000001")}
+// loadData reads the version of the data, the executed GTID set and the server_uuid.
+func (m *fakeMysqld) loadData(dir, logDir string) error {
+	data, err := m.h.dataVersion(dir, logDir)
+	if err != nil {
+		m.h.violationf("a server started on incomplete or mixed data: %v", err)
+		return err
+	}
+	m.data = data
+
+	executed, err := os.ReadFile(filepath.Join(dir, "gtids"))
+	if err != nil {
+		return err
+	}
+	m.executed = string(executed)
+
+	autoCnf, err := os.ReadFile(filepath.Join(dir, "auto.cnf"))
+	if err != nil {
+		return err
+	}
+	_, uuid, _ := strings.Cut(string(autoCnf), "server-uuid=")
+	m.uuid = strings.TrimSpace(uuid)
+	return nil
+}
+
+// startAsLiveServer does the part of a start that a test start omits: it updates the binary logs, and fails while
+// the fault newServerFails is active.
+func (m *fakeMysqld) startAsLiveServer(logDir string) error {
+	h := m.h
+	if !h.formerPrimary { // mysqld replaces the index with a new file at every start
+		index := filepath.Join(logDir, "binlog.index")
+		temp := index + "_crash_safe"
+		if err := errors.Join(writeOwnedFile(temp, "./binlog.000001\n", h.ownerUID), os.Rename(temp, index)); err != nil {
+			return err
+		}
+	}
+
+	isNewServer := m.data != h.initialData || m.uuid != localUUID
+	if isNewServer && h.now.Before(h.newServerFailsUntil) {
+		return errors.New("assertion failure")
+	}
+
+	if h.formerPrimary && m.data == oldData {
+		return m.rotateBinlog()
+	}
+	return nil
+}
+
+// loadSettings reads the persisted offline_mode and the replication source. Both files are optional.
+func (m *fakeMysqld) loadSettings(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, "mysqld-auto.cnf")); err == nil {
+		m.access.OfflineMode = true
+	}
+
+	if text, err := os.ReadFile(filepath.Join(dir, "source")); err == nil {
+		m.source = new(mysql.SourceConfig)
+		if err := json.Unmarshal(text, m.source); err != nil {
+			return err
+		}
+		m.access.ReceiverRunning = true
+	}
+	return nil
+}
+
+// dataVersion returns whether dir and logDir hold oldData or newData. It fails if a file is missing, or if there are
+// files of both versions.
+func (h *harness) dataVersion(dir, logDir string) (string, error) {
+	paths := []string{
+		filepath.Join(h.dataHome(dir, logDir), "ibdata1"),
+		filepath.Join(dir, "mysql.ibd"),
+		filepath.Join(logDir, "binlog.000001"),
+	}
 	if dir == h.liveDir {
 		paths = append(paths, h.externalTablespaces()...)
 	}
+
+	found := ""
 	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) && filepath.Base(path) == "binlog.000001" && found == newData {
-			continue // a copy need not bring any
+			continue // a clone need not include binary logs
 		}
 		if err != nil {
 			return found, err
 		}
-		of := dataVersionOf(text)
-		if found != "" && of != found {
-			return found, fmt.Errorf("%s is %s beside %s data", path, of, found)
+
+		version := dataVersionOf(text)
+		if found != "" && version != found {
+			return found, fmt.Errorf("%s is %s beside %s data", path, version, found)
 		}
-		found = of
+		found = version
 	}
 	return found, nil
 }
 
-// dataVersionOf is which data a file is of: a real log is that of a former primary.
+// dataVersionOf returns the version of the data that a file with this content belongs to. Only the old data of a
+// former primary has real binary logs.
 func dataVersionOf(text []byte) string {
 	if bytes.HasPrefix(text, []byte(rowlog.Magic)) {
 		return oldData
@@ -162,18 +229,20 @@ func dataVersionOf(text []byte) string {
 	return string(text)
 }
 
-// shutDown gives the lock back by name: a process that is being started beside may
-// have the file for a moment, too.
+// shutDown releases the system tablespace. It unlocks the file explicitly, because a process that another test is
+// starting may briefly share the descriptor.
 func (m *fakeMysqld) shutDown() error {
-	return errors.Join(unix.FcntlFlock(m.lock.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK}), m.lock.Close())
+	err := unix.FcntlFlock(m.lock.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK})
+	return errors.Join(err, m.lock.Close())
 }
 
-// saveSource writes its source down, as mysql.slave_master_info has it.
+// saveSource stores the replication source in the datadir, as mysql.slave_master_info does.
 func (m *fakeMysqld) saveSource() error {
 	file := filepath.Join(m.h.liveDir, "source")
 	if m.source == nil {
 		return statedir.Remove(file)
 	}
+
 	text, err := json.Marshal(m.source)
 	if err != nil {
 		return err
@@ -181,40 +250,60 @@ func (m *fakeMysqld) saveSource() error {
 	return os.WriteFile(file, text, 0o640)
 }
 
-// The questions of healing.Server.
+// The following methods serve serverClient.
 
 func (m *fakeMysqld) Observe() state.Observation {
-	source := ""
+	sourceHost := ""
 	if m.source != nil {
-		source = m.source.Host
+		sourceHost = m.source.Host
 	}
-	obs := modeltest.Server("db2", source, m.executed).Observation
-	obs.ServerUUID, obs.Datadir, obs.StartedAt = m.uuid, m.h.liveDir, m.startedAt
-	obs.ReadOnly, obs.SuperReadOnly, obs.OfflineMode, obs.MadeWritable = m.access.ReadOnly, m.access.SuperReadOnly, m.access.OfflineMode, !m.access.ReadOnly
-	if src := obs.Source(); src != nil {
-		if src.Port, src.User = m.source.Port, m.source.User; !m.access.ReceiverRunning {
-			src.Receiver.Running = state.ThreadStopped
-		}
-		if m.h.sourceUnreachable {
-			src.Receiver.Running = state.ThreadConnecting
-		}
-		if m.data == oldData && !m.h.healthy {
-			switch {
-			case m.applierStuck():
-				src.Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, GTID: failingGTID}
-			case !m.applierStarted:
-				src.Applier = state.ThreadStatus{Running: state.ThreadStopped}
-			}
+
+	obs := modeltest.Server("db2", sourceHost, m.executed).Observation
+	obs.ServerUUID = m.uuid
+	obs.Datadir = m.h.liveDir
+	obs.StartedAt = m.startedAt
+	obs.ReadOnly = m.access.ReadOnly
+	obs.SuperReadOnly = m.access.SuperReadOnly
+	obs.OfflineMode = m.access.OfflineMode
+	obs.MadeWritable = !m.access.ReadOnly
+
+	src := obs.Source()
+	if src == nil {
+		return obs
+	}
+	src.Port = m.source.Port
+	src.User = m.source.User
+
+	if !m.access.ReceiverRunning {
+		src.Receiver.Running = state.ThreadStopped
+	}
+	if m.h.sourceUnreachable {
+		src.Receiver.Running = state.ThreadConnecting
+	}
+	if m.data == oldData && !m.h.healthy {
+		switch {
+		case m.applierStuck():
+			src.Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, GTID: failingGTID}
+		case !m.applierStarted:
+			src.Applier = state.ThreadStatus{Running: state.ThreadStopped}
 		}
 	}
 	return obs
 }
 
-func (m *fakeMysqld) Paths() (map[string]string, error)    { return m.h.pathVariables(), nil }
-func (m *fakeMysqld) Scattered() ([]string, error)         { return m.h.externalTablespaces(), nil }
-func (m *fakeMysqld) Answer() error                        { return nil }
+func (m *fakeMysqld) Paths() (map[string]string, error) { return m.h.pathVariables(), nil }
+
+// Scattered returns the paths of the external tablespaces.
+func (m *fakeMysqld) Scattered() ([]string, error) { return m.h.externalTablespaces(), nil }
+
+// Answer stands for any query whose result does not matter. Like every method, it fails while mysqld is down.
+func (m *fakeMysqld) Answer() error { return nil }
+
+// Openness returns the access state: read-only, offline_mode and whether the receiver runs.
 func (m *fakeMysqld) Openness() (mysql.AccessState, error) { return m.access, nil }
-func (m *fakeMysqld) TryLogin(mysql.SourceConfig) error    { return nil }
+
+func (m *fakeMysqld) TryLogin(mysql.SourceConfig) error { return nil }
+
 func (m *fakeMysqld) SourceConfig() (mysql.SourceConfig, error) {
 	if m.source == nil {
 		return mysql.SourceConfig{}, mysql.ErrNotReplica
@@ -222,15 +311,19 @@ func (m *fakeMysqld) SourceConfig() (mysql.SourceConfig, error) {
 	return *m.source, nil
 }
 
-// CloseToClients leaves a server alone that was promoted since somebody looked.
+// CloseToClients sets offline_mode, stops the receiver and takes the global read lock. It refuses if the server was
+// promoted since the sidecar last checked.
 func (m *fakeMysqld) CloseToClients(_ mysql.AccessState) error {
 	if !m.access.ReadOnly {
 		return errors.New("somebody opened it again")
 	}
-	m.access, m.readLocked = mysql.AccessState{ReadOnly: true, SuperReadOnly: true, OfflineMode: true}, true
+
+	m.access = mysql.AccessState{ReadOnly: true, SuperReadOnly: true, OfflineMode: true}
+	m.readLocked = true
 	return nil
 }
 
+// CheckClosed fails unless the server is still locked, offline and read-only.
 func (m *fakeMysqld) CheckClosed() error {
 	if !m.readLocked || !m.access.OfflineMode || !m.access.ReadOnly {
 		return errors.New("somebody opened it again")
@@ -238,23 +331,29 @@ func (m *fakeMysqld) CheckClosed() error {
 	return nil
 }
 
+// Release releases the global read lock.
 func (m *fakeMysqld) Release() error {
 	m.readLocked = false
 	return nil
 }
 
+// Reopen lifts the restrictions that CloseToClients added to before. It never adds one, so a promotion stays in force.
 func (m *fakeMysqld) Reopen(before mysql.AccessState) error {
 	m.access.ReadOnly = m.access.ReadOnly && before.ReadOnly
 	m.access.SuperReadOnly = m.access.SuperReadOnly && before.SuperReadOnly
 	m.access.OfflineMode = m.access.OfflineMode && before.OfflineMode
-	m.access.ReceiverRunning = m.source != nil && (m.access.ReceiverRunning || before.ReceiverRunning && m.access.ReadOnly)
+
+	restartReceiver := before.ReceiverRunning && m.access.ReadOnly
+	m.access.ReceiverRunning = m.source != nil && (m.access.ReceiverRunning || restartReceiver)
 	return nil
 }
 
+// OpenForClients restores the running and the persisted offline_mode from before the rebuild.
 func (m *fakeMysqld) OpenForClients(before mysql.Persisted, wasOffline bool) error {
 	m.access.OfflineMode = wasOffline
+
 	var err error
-	if before["offline_mode"] == nil { // else it starts closed, as it did
+	if before["offline_mode"] == nil { // otherwise the server keeps starting offline, as it did before
 		err = statedir.Remove(filepath.Join(m.h.liveDir, "mysqld-auto.cnf"))
 	}
 	if !m.access.ReadOnly {
@@ -263,13 +362,18 @@ func (m *fakeMysqld) OpenForClients(before mysql.Persisted, wasOffline bool) err
 	return err
 }
 
+// Attach configures and starts replication. After a failover, source must be the new primary or a replica of it.
 func (m *fakeMysqld) Attach(source mysql.SourceConfig) error {
-	if !m.h.failoverAt.IsZero() && m.h.now.Sub(m.h.failoverAt) > time.Second && source.Host != "db3" && !m.h.oldPrimaryRejoined() {
-		m.h.violationf("the new server is attached to %s, and the primary is db3", source.Host)
+	h := m.h
+	failoverIsKnown := !h.failoverAt.IsZero() && h.now.Sub(h.failoverAt) > time.Second
+	if failoverIsKnown && source.Host != "db3" && !h.oldPrimaryRejoined() {
+		h.violationf("the new server is attached to %s, and the primary is db3", source.Host)
 	}
-	m.source, m.access.ReceiverRunning = &source, true
-	if m.h.diskIsFull {
-		return mysql.ErrStatementTimeout // MySQL waits for somebody to free some space
+
+	m.source = &source
+	m.access.ReceiverRunning = true
+	if h.diskIsFull {
+		return mysql.ErrStatementTimeout // MySQL blocks until space is freed
 	}
 	return errors.Join(m.saveSource(), m.replicate())
 }

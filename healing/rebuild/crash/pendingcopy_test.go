@@ -15,7 +15,7 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// editPendingCopy changes the label of the copy that waits.
+// editPendingCopy changes the journal of the pending clone.
 func (h *harness) editPendingCopy(change func(*journal.Journal)) {
 	j, err := journal.Resume(h.stateDir)
 	h.must(err)
@@ -23,11 +23,12 @@ func (h *harness) editPendingCopy(change func(*journal.Journal)) {
 	h.must(j.Save(h.stateDir, time.Now()), journal.Suspend(h.stateDir))
 }
 
-// TestUnsafePendingCloneIsDiscarded: a copy that waits while no sidecar runs is never placed once it would cost data,
-// or undo what somebody has done. It goes whole, history says why, and the old server was not closed.
+// TestUnsafePendingCloneIsDiscarded changes something while a clone is pending and no sidecar runs, so that swapping
+// the clone in would lose data or undo an operator's change. The clone must be removed completely, the history must
+// give the reason, and the old server must never be taken offline.
 func TestUnsafePendingCloneIsDiscarded(t *testing.T) {
 	testtier.Integration(t)
-	for why, meanwhile := range map[string]func(*harness){
+	for wantError, change := range map[string]func(*harness){
 		"has purged binary logs":       func(h *harness) { h.purgedGTIDs = db1UUID + ":1-7" },
 		"must stay free":               func(h *harness) { h.setDiskSpace(false); h.diskFullUntil = h.now.Add(time.Hour) },
 		"the primary is now db3":       func(h *harness) { h.failoverAt, h.purgedGTIDs = h.now, db1UUID+":1-7" },
@@ -52,14 +53,14 @@ func TestUnsafePendingCloneIsDiscarded(t *testing.T) {
 		"no such file": func(h *harness) { j, _ := journal.LoadPending(h.stateDir); h.must(os.RemoveAll(j.Staged.Path)) },
 	} {
 		for _, l := range []layout{flatLayout, mountPointExternalLogs} {
-			t.Run(why+", "+string(l), func(t *testing.T) {
+			t.Run(wantError+", "+string(l), func(t *testing.T) {
 				t.Parallel()
 				h := newHarnessWithPendingCopy(t, l, "waited.look")
-				meanwhile(h)
+				change(h)
 				h.runToCompletion("", crashCase{})
 				h.setDiskSpace(true)
 				h.checkRemainingFiles("wait", oldData)
-				if r := h.history[0]; len(h.history) != 1 || r.Outcome != model.Cancelled || r.CopyPending || !strings.Contains(r.Error, why) || h.timesPassed("stop.closing") > 0 {
+				if r := h.history[0]; len(h.history) != 1 || r.Outcome != model.Cancelled || r.CopyPending || !strings.Contains(r.Error, wantError) || h.timesPassed("stop.closing") > 0 {
 					t.Errorf("history has %+v", h.history)
 				}
 				if len(h.violations) > 0 || t.Failed() {
@@ -70,7 +71,8 @@ func TestUnsafePendingCloneIsDiscarded(t *testing.T) {
 	}
 }
 
-// TestPendingCloneSurvivesAFailover: the primary is replaced while no sidecar runs, and has all that the clone has.
+// TestPendingCloneSurvivesAFailover replaces the primary while no sidecar runs. The new primary has all transactions of
+// the clone.
 func TestPendingCloneSurvivesAFailover(t *testing.T) {
 	testtier.Integration(t)
 	h := newHarnessWithPendingCopy(t, flatLayout, "waited.look")
@@ -81,8 +83,8 @@ func TestPendingCloneSurvivesAFailover(t *testing.T) {
 	}
 }
 
-// TestOneCloneTakesTheServerOfflineAtMostThreeTimes: a sidecar that dies at each closing does not do that for ever,
-// and is charged for it.
+// TestOneCloneTakesTheServerOfflineAtMostThreeTimes checks that a sidecar that dies whenever it has taken the server
+// offline does not retry for ever, and that the rebuild is charged to the budget.
 func TestOneCloneTakesTheServerOfflineAtMostThreeTimes(t *testing.T) {
 	testtier.Integration(t)
 	h := newHarness(t, t.TempDir(), flatLayout)
@@ -94,28 +96,32 @@ func TestOneCloneTakesTheServerOfflineAtMostThreeTimes(t *testing.T) {
 	}
 	h.checkRemainingFiles("rebuild", oldData)
 	if r := h.history[0]; h.timesPassed("stop.closed") != 3 || len(h.history) != 1 || r.CopyPending || r.NotAttempted || len(h.violations) > 0 {
-		t.Errorf("closed %d times: %+v, %s", h.timesPassed("stop.closed"), h.history, h.violations)
+		t.Errorf("taken offline %d times: %+v, %s", h.timesPassed("stop.closed"), h.history, h.violations)
 	}
 }
 
-// newHarnessWithPendingCopy is a world in which a copy does, and whose sidecar was killed there.
+// newHarnessWithPendingCopy returns a harness with a pending clone, whose sidecar was killed at the given failpoint.
 func newHarnessWithPendingCopy(t *testing.T, l layout, at string) *harness {
 	h := newHarness(t, t.TempDir(), l)
 	t.Cleanup(h.close)
-	h.initialData, h.loseLeaseAfterClone, h.fault = oldData, true, scheduledFault{sidecarKilled, at}
+	h.initialData = oldData
+	h.loseLeaseAfterClone = true
+	h.fault = scheduledFault{sidecarKilled, at}
+
 	if h.runSidecar("wait") || !slices.Contains(h.trace, at) {
-		t.Fatalf("no copy waits: %+v\n%s", h.history, &h.output)
+		t.Fatalf("no clone is pending: %+v\n%s", h.history, &h.output)
 	}
 	return h
 }
 
-// TestPendingCloneCanAlwaysBeCancelled: also by a later token than its label's, and where the datadir is not there
-// any more. Nothing is removed then, and history says what is left.
+// TestPendingCloneCanAlwaysBeCancelled cancels under a later token than the one in the clone's journal, and also after
+// the datadir has been moved away. In that case nothing is removed, and the history says where the clone remains.
 func TestPendingCloneCanAlwaysBeCancelled(t *testing.T) {
 	testtier.Integration(t)
 	for _, moved := range []bool{false, true} {
 		h := newHarnessWithPendingCopy(t, flatLayout, "waited.leased")
-		if h.cancelPendingClone = true; moved {
+		h.cancelPendingClone = true
+		if moved {
 			h.killMysqld()
 			h.must(os.Rename(h.liveDir, h.liveDir+".moved"))
 		}
@@ -127,7 +133,8 @@ func TestPendingCloneCanAlwaysBeCancelled(t *testing.T) {
 	}
 }
 
-// TestPendingCloneUsesTheCurrentPassword: where it is the configuration's, the copy is attached with that.
+// TestPendingCloneUsesTheCurrentPassword checks that a replication password that comes from the configuration is read
+// again before the clone is attached.
 func TestPendingCloneUsesTheCurrentPassword(t *testing.T) {
 	testtier.Integration(t)
 	h := newHarnessWithPendingCopy(t, flatLayout, "waited.look")

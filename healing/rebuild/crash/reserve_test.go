@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// TestJournalWithManyBinlogsIsWrittenOnAFullDisk: with a thousand logs, and no room from the moment on at which the old
-// server has ended, the journal still takes each note of the swap and of the way back.
+// TestJournalWithManyBinlogsIsWrittenOnAFullDisk uses a thousand binary logs, and fills the disk once the old server
+// has stopped. Every journal write of the swap and of its revert must still succeed.
 func TestJournalWithManyBinlogsIsWrittenOnAFullDisk(t *testing.T) {
 	testtier.Integration(t)
 	h := newHarness(t, t.TempDir(), externalLogs)
@@ -22,10 +22,13 @@ func TestJournalWithManyBinlogsIsWrittenOnAFullDisk(t *testing.T) {
 		log := filepath.Join(h.logDir, fmt.Sprintf("binlog.%06d", 2+i))
 		h.must(os.WriteFile(log, nil, 0o640), os.Chown(log, h.ownerUID, h.ownerUID))
 	}
-	h.initialData, h.fault = oldData, scheduledFault{diskFull, "stop.end"}
+
+	h.initialData = oldData
+	h.fault = scheduledFault{diskFull, "stop.end"}
 	h.runSidecar("rebuild")
-	path := fmt.Sprint(h.trace)
+
+	trace := fmt.Sprint(h.trace)
 	if len(h.history) != 1 || h.history[0].Outcome != model.RolledBack || !slices.Contains(h.trace, "start.begin") || strings.Contains(h.output.String(), "journal.json") {
-		t.Errorf("history %+v, after %.300s\n%s", h.history, path, h.output.String())
+		t.Errorf("history %+v, after %.300s\n%s", h.history, trace, h.output.String())
 	}
 }

@@ -13,114 +13,162 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// rpcRequest is what a sidecar asks, by the name of a method.
+// rpcRequest is a call from the sidecar to a method of fakeMysqld or harness. It is sent as JSON on the sidecar's
+// standard output.
 type rpcRequest struct {
-	Now  time.Time
-	Name string
+	Now  time.Time // the sidecar's clock
+	Name string    // the method
 	Args []json.RawMessage
 }
 
+// rpcResponse is the result of a call. It is sent as JSON to the sidecar's standard input.
 type rpcResponse struct {
-	Out  json.RawMessage
-	Err  string
-	Kind int    // of the error, see kinds
-	Do   string // what the sidecar is to do besides
+	Result   json.RawMessage
+	Err      string
+	Sentinel int    // the index in sentinelErrors of the error that Err wraps
+	Command  string // a command that the sidecar must execute, or empty
 }
 
-// sentinelErrors are errors that a sidecar branches on.
-var sentinelErrors = []error{nil, mysql.ErrDown, mysql.ErrStatementTimeout, mysql.ErrNotReplica, model.ErrLeaseLost, model.ErrNoQuorum, mysql.ErrApplierRunning, mysql.ErrPosition}
+// The commands that the harness can send with a response.
+const (
+	commandLoseLease = "lose"   // cancel the context of the lease
+	commandCancel    = "cancel" // cancel the rebuild, as an operator would
+	commandShutDown  = "end"    // shut down gracefully
+)
 
-// sidecarTimeLimit is what a sidecar may take, by its own clock.
+// sentinelErrors keep their identity across the RPC, because the sidecar tests for them.
+var sentinelErrors = []error{
+	nil,
+	mysql.ErrDown,
+	mysql.ErrStatementTimeout,
+	mysql.ErrNotReplica,
+	model.ErrLeaseLost,
+	model.ErrNoQuorum,
+	mysql.ErrApplierRunning,
+	mysql.ErrPosition,
+}
+
+// sidecarTimeLimit is how long one sidecar may run, by its own clock.
 const sidecarTimeLimit = time.Hour
 
-// runSidecar has a sidecar resume what was left, and then carry out an order. It
-// returns false where the sidecar was killed.
+// runSidecar starts a sidecar process and serves its calls until it exits. The sidecar resumes any interrupted
+// rebuild, and then carries out order, unless that is empty. runSidecar returns false if a fault killed the sidecar.
 func (h *harness) runSidecar(order string) bool {
-	cmd := exec.Command(os.Args[0], "-test.run=^TestSidecar$") //nolint:noctx // it ends by itself, or is killed
-	cmd.Env = append(os.Environ(), "CRASH_ORDER="+order, "CRASH_STATE="+h.stateDir, "CRASH_SINCE="+h.now.Format(time.RFC3339Nano), "CRASH_RESUMED="+h.onResume, "GOMAXPROCS=1")
-	h.onResume, h.sidecarKilled = "", false
+	cmd := exec.Command(os.Args[0], "-test.run=^TestSidecar$") //nolint:noctx // it exits, or the harness kills it
+	cmd.Env = append(os.Environ(),
+		"CRASH_ORDER="+order,
+		"CRASH_STATE="+h.stateDir,
+		"CRASH_SINCE="+h.now.Format(time.RFC3339Nano),
+		"CRASH_RESUMED="+h.onResume,
+		"GOMAXPROCS=1",
+	)
 	cmd.Stderr = &h.output
-	in, err := cmd.StdinPipe()
+	h.onResume = ""
+	h.sidecarKilled = false
+
+	stdin, err := cmd.StdinPipe()
 	h.must(err)
-	out, err := cmd.StdoutPipe()
+	stdout, err := cmd.StdoutPipe()
 	h.must(err, cmd.Start())
 	h.sidecar = cmd
-	enc, dec := json.NewEncoder(in), json.NewDecoder(out)
-	for since := h.now; ; {
-		var q rpcRequest
-		if err := dec.Decode(&q); err != nil {
-			break
-		}
-		if q.Now.Sub(since) > sidecarTimeLimit {
-			h.violationf("the sidecar is not done after %s", sidecarTimeLimit)
-			h.must(cmd.Process.Kill())
-			_ = cmd.Wait()
-			return true
-		}
-		a := h.handleRequest(q)
-		if h.sidecarKilled {
-			break
-		}
-		h.must(enc.Encode(a))
+
+	if timedOut := h.serve(json.NewDecoder(stdout), json.NewEncoder(stdin)); timedOut {
+		h.violationf("the sidecar is not done after %s", sidecarTimeLimit)
+		h.must(cmd.Process.Kill())
+		_ = cmd.Wait()
+		return true
 	}
+
 	err = cmd.Wait()
 	if h.server != nil {
-		h.server.readLocked = false // its session went with the sidecar
+		h.server.readLocked = false // the session that held the lock ended with the sidecar
 	}
-	var died *exec.ExitError
 	if err == nil {
 		return true
 	}
-	if !errors.As(err, &died) || !died.Sys().(syscall.WaitStatus).Signaled() {
-		h.t.Fatalf("the sidecar ended by itself: %v\n%s", err, h.output.String())
+
+	var exitErr *exec.ExitError
+	if !errors.As(err, &exitErr) || !exitErr.Sys().(syscall.WaitStatus).Signaled() {
+		h.t.Fatalf("the sidecar exited with an error: %v\n%s", err, h.output.String())
 	}
 	return false
 }
 
-// handleRequest lets a moment pass and has the question carried out, unless its asker
-// dies before that.
-func (h *harness) handleRequest(q rpcRequest) (a rpcResponse) {
-	h.now = q.Now
-	h.must(h.Tick())
-	h.checkCallInvariants()
-	if q.Name == "At" {
-		a = h.dispatch(q)
-	} else if h.passInjectionPoint("before " + q.Name); !h.sidecarKilled {
-		a = h.dispatch(q)
-		h.passInjectionPoint("after " + q.Name)
+// serve answers requests until the sidecar exits, is killed, or exceeds sidecarTimeLimit.
+func (h *harness) serve(requests *json.Decoder, responses *json.Encoder) (timedOut bool) {
+	started := h.now
+	for {
+		var req rpcRequest
+		if err := requests.Decode(&req); err != nil {
+			return false
+		}
+		if req.Now.Sub(started) > sidecarTimeLimit {
+			return true
+		}
+
+		resp := h.handleRequest(req)
+		if h.sidecarKilled {
+			return false
+		}
+		h.must(responses.Encode(resp))
 	}
-	a.Do, h.pendingCommand = h.pendingCommand, ""
-	return a
 }
 
-// dispatch has the method called, of the server where that has it.
-func (h *harness) dispatch(q rpcRequest) (a rpcResponse) {
-	m := reflect.ValueOf(h.server).MethodByName(q.Name)
-	switch {
-	case m.IsValid() && h.server == nil:
-		return rpcResponse{Err: "connection refused", Kind: 1}
-	case !m.IsValid():
-		m = reflect.ValueOf(h).MethodByName(q.Name)
+// handleRequest advances the clock to that of the sidecar, checks the invariants, and executes the call. Every call
+// but At has an injection point before and after it. The call is skipped if the first one kills the sidecar.
+func (h *harness) handleRequest(req rpcRequest) rpcResponse {
+	h.now = req.Now
+	h.must(h.Tick())
+	h.checkCallInvariants()
+
+	var resp rpcResponse
+	if req.Name == "At" {
+		resp = h.dispatch(req)
+	} else {
+		h.passInjectionPoint("before " + req.Name)
+		if !h.sidecarKilled {
+			resp = h.dispatch(req)
+			h.passInjectionPoint("after " + req.Name)
+		}
 	}
-	args := make([]reflect.Value, len(q.Args))
-	for i, text := range q.Args {
-		arg := reflect.New(m.Type().In(i))
+
+	resp.Command = h.pendingCommand
+	h.pendingCommand = ""
+	return resp
+}
+
+// dispatch calls the requested method of fakeMysqld, or that of harness if fakeMysqld has none. A method of
+// fakeMysqld fails with mysql.ErrDown while mysqld is not running.
+func (h *harness) dispatch(req rpcRequest) rpcResponse {
+	method := reflect.ValueOf(h.server).MethodByName(req.Name)
+	switch {
+	case method.IsValid() && h.server == nil:
+		return rpcResponse{Err: "connection refused", Sentinel: 1}
+	case !method.IsValid():
+		method = reflect.ValueOf(h).MethodByName(req.Name)
+	}
+
+	args := make([]reflect.Value, len(req.Args))
+	for i, text := range req.Args {
+		arg := reflect.New(method.Type().In(i))
 		h.must(json.Unmarshal(text, arg.Interface()))
 		args[i] = arg.Elem()
 	}
-	for _, out := range m.Call(args) {
-		if err, is := out.Interface().(error); is {
-			a.Err = err.Error()
-			for i, kind := range sentinelErrors[1:] {
-				if errors.Is(err, kind) {
-					a.Kind = i + 1
+
+	var resp rpcResponse
+	for _, result := range method.Call(args) {
+		if err, isError := result.Interface().(error); isError {
+			resp.Err = err.Error()
+			for i, sentinel := range sentinelErrors[1:] {
+				if errors.Is(err, sentinel) {
+					resp.Sentinel = i + 1
 				}
 			}
-		} else if out.Type() != reflect.TypeFor[error]() {
-			text, err := json.Marshal(out.Interface())
+		} else if result.Type() != reflect.TypeFor[error]() {
+			text, err := json.Marshal(result.Interface())
 			h.must(err)
-			a.Out = text
+			resp.Result = text
 		}
 	}
-	return a
+	return resp
 }

@@ -21,6 +21,7 @@ import (
 	"resilver/healing"
 	"resilver/healing/clone/method"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/threads"
 	"resilver/healing/node/threads/threadstest"
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/preflight"
@@ -33,164 +34,251 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// TestSidecar is the process of a sidecar, which a world starts; by itself it is
-// nothing. Its clock jumps over whatever is only waited for.
+// TestSidecar is the main function of the sidecar process, which runSidecar starts by this name. In a normal test run
+// it does nothing. The sidecar runs on a fake clock, which skips all waits.
 func TestSidecar(t *testing.T) {
-	state := os.Getenv("CRASH_STATE")
-	if state == "" {
+	stateDir := os.Getenv("CRASH_STATE")
+	if stateDir == "" {
 		return
 	}
 	since, err := time.Parse(time.RFC3339Nano, os.Getenv("CRASH_SINCE"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	synctest.Test(t, func(*testing.T) {
 		time.Sleep(time.Until(since))
-		if err := sidecarMain(state, os.Getenv("CRASH_ORDER")); err != nil {
+		if err := sidecarMain(stateDir, os.Getenv("CRASH_ORDER")); err != nil {
 			fmt.Fprintln(os.Stderr, "sidecar:", err)
 			syscall.Exit(3)
 		}
-		syscall.Exit(0) // with all that still runs
+		syscall.Exit(0) // without waiting for the remaining goroutines
 	})
 }
 
-// sidecarMain goes on with what was left, and then with its order.
+// sidecarMain resumes any interrupted rebuild, and then carries out order, unless that is empty.
 func sidecarMain(stateDir, order string) error {
 	if _, err := statedir.Lock(stateDir, 0); err != nil {
 		return err
 	}
-	p := &rpcClient{enc: json.NewEncoder(os.Stdout), dec: json.NewDecoder(os.Stdin)}
+
+	client := &rpcClient{enc: json.NewEncoder(os.Stdout), dec: json.NewDecoder(os.Stdin)}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	known, err := mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: stateDir, Server: serverClient{p}, Machine: machineClient{p}, Socket: "none", MaxProbeGap: time.Minute, Logger: log})
-	if err != nil {
-		return err
-	}
-	none := func(int64) int64 { return 0 }
-	facts := preflight.Options{
-		Instance: mysqld.Instance{StateDir: stateDir, Socket: "none", Server: serverClient{p}, Machine: machineClient{p}, Service: serviceClient{p}, LastSeenReader: known, Logger: log},
-		Node:     "db2", Policy: func() policy.Policy { return testPolicy }, Peers: peersClient{p}, Methods: []method.Method{fakeCloneMethod{p}},
-		Accounts: func(state.Observation) []string { return nil },
-		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: func() secret.Secret { return secret.New(cmp.Or(os.Getenv("CRASH_PASSWORD"), "x")) },
-		Account: func(context.Context, string) (model.ReplicationAccount, error) {
-			return model.ReplicationAccount{}, nil
-		},
-	}
-	owner := threadstest.Owner(serverClient{p}, stateDir)
-	h, err := healing.New(rebuild.Options{
-		Threads:     owner,
-		Options:     facts,
-		ClusterName: "c", Leases: leasesClient{rpcClient: p}, Cluster: clusterClient{p},
-		Connect: func(string) (*mysql.Server, error) { return nil, errors.New("not modelled") },
-		Tunnel:  dialFakeDonor,
-		Backup: func(context.Context, string, string, uint64, string, int) (net.Conn, error) {
-			return nil, errors.New("not modelled")
-		},
-		Checksums: func(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
-			return callFor[model.Checksums](p, "Checksums", node, order)
-		},
-		MaxRows: 10, MaxLag: time.Minute,
-		KeepFree: none, Retention: time.Hour, StallTimeout: time.Minute, VerifyStall: time.Minute, Failpoint: p.failpoint,
-		LeaseTTL: 3 * time.Second,
-		Evaluate: func(context.Context, policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan) {
-			return model.Decision{}, watchdog.RebuildPlan{} // the model starts every rebuild itself
-		},
+	recorder, err := mysqld.NewRecorder(mysqld.RecorderOptions{
+		StateDir:    stateDir,
+		Server:      serverClient{client},
+		Machine:     machineClient{client},
+		Socket:      "none",
+		MaxProbeGap: time.Minute,
+		Logger:      log,
 	})
 	if err != nil {
 		return err
 	}
-	p.healer, p.recorder, p.remediator = h, known, newRemediator(p, &facts, owner)
-	go func() { _ = known.Run(context.Background()) }()
-	go func() { _ = p.remediator.Run(context.Background()) }()
-	p.probe()
-	if err := h.Resume(); err != nil {
+
+	opts := preflightOptions(client, stateDir, recorder, log)
+	owner := threadstest.Owner(serverClient{client}, stateDir)
+	healer, err := healing.New(rebuildOptions(client, opts, owner))
+	if err != nil {
+		return err
+	}
+	client.healer = healer
+	client.recorder = recorder
+	client.remediator = newRemediator(client, &opts, owner)
+
+	go func() { _ = recorder.Run(context.Background()) }()
+	go func() { _ = client.remediator.Run(context.Background()) }()
+	client.probe()
+	if err := healer.Resume(); err != nil {
 		return err
 	}
 	go func() { _ = owner.Run(context.Background()) }()
-	p.execute(os.Getenv("CRASH_RESUMED"))
-	p.waitUntilIdle()
+	client.execute(os.Getenv("CRASH_RESUMED"))
+	client.waitUntilIdle()
+
 	switch order {
 	case "":
 		return nil
 	case "follow", "rewind":
-		return p.rejoin()
+		return client.rejoin()
 	}
-	_, err = h.Begin(context.Background(), plans[order])
-	p.waitUntilIdle()
+	_, err = healer.Begin(context.Background(), plans[order])
+	client.waitUntilIdle()
 	return err
 }
 
-var testPolicy = policy.Policy{
-	Policy: config.Policy{KeepServing: 1, ErrantConfirm: time.Second, Errant: config.ErrantArchive, Follow: config.FollowAuto,
-		Budget: config.Budget{NodePerDay: 100, ClusterPerHour: 100}},
-	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, MaxReportAge: time.Minute, RepairRows: true,
+// preflightOptions describes node db2, whose server, host and peers are simulated by the harness.
+func preflightOptions(client *rpcClient, stateDir string, recorder *mysqld.Recorder, log *slog.Logger) preflight.Options {
+	return preflight.Options{
+		Instance: mysqld.Instance{
+			StateDir:       stateDir,
+			Socket:         "none",
+			Server:         serverClient{client},
+			Machine:        machineClient{client},
+			Service:        serviceClient{client},
+			LastSeenReader: recorder,
+			Logger:         log,
+		},
+		Node:     "db2",
+		Policy:   func() policy.Policy { return testPolicy },
+		Peers:    peersClient{client},
+		Methods:  []method.Method{fakeCloneMethod{client}},
+		Accounts: func(state.Observation) []string { return nil },
+		MinFree:  noReservedSpace,
+		Preserve: []string{"auto.cnf"},
+		User:     "repl",
+		Password: func() secret.Secret { return secret.New(cmp.Or(os.Getenv("CRASH_PASSWORD"), "x")) },
+		Account: func(context.Context, string) (model.ReplicationAccount, error) {
+			return model.ReplicationAccount{}, nil
+		},
+	}
 }
 
-// plans are what a sidecar is started for.
-var plans = map[string]watchdog.RebuildPlan{
-	"rebuild":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: failingGTID}, Decision: cloneDecision},
-	"wait":     {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: failingGTID}, Decision: cloneDecision},
-	"give-up":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: failingGTID}, Decision: cloneDecision},
-	"repair":   {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, Reason: state.DuplicateKey, GTID: failingGTID}, Decision: model.Decision{Donor: "db3", Method: "clone", RepairRows: true}},
-	"wipe":     {Trigger: state.TriggerManual, By: "ann", Decision: cloneDecision, RebuildRequest: policy.RebuildRequest{Manual: true, WipeFirst: true}},
-	"drill":    {Trigger: state.TriggerDrill, Cause: state.Cause{Class: state.ClassHealthy}, Decision: cloneDecision, RebuildRequest: policy.RebuildRequest{Drill: true}},
-	"rollback": {Trigger: state.TriggerRollback, By: "ann", RebuildRequest: policy.RebuildRequest{Manual: true, Rollback: true}},
+// rebuildOptions configures a healer that reaches the cluster through the harness, and reports every failpoint to it.
+func rebuildOptions(client *rpcClient, opts preflight.Options, owner *threads.Owner) rebuild.Options {
+	return rebuild.Options{
+		Threads:     owner,
+		Options:     opts,
+		ClusterName: "c",
+		Leases:      leasesClient{rpcClient: client},
+		Cluster:     clusterClient{client},
+		Connect:     func(string) (*mysql.Server, error) { return nil, errors.New("not modelled") },
+		Tunnel:      dialFakeDonor,
+		Backup: func(context.Context, string, string, uint64, string, int) (net.Conn, error) {
+			return nil, errors.New("not modelled")
+		},
+		Checksums: func(_ context.Context, node string, req model.ChecksumRequest) (model.Checksums, error) {
+			return callFor[model.Checksums](client, "Checksums", node, req)
+		},
+		MaxRows:      10,
+		MaxLag:       time.Minute,
+		KeepFree:     noReservedSpace,
+		Retention:    time.Hour,
+		StallTimeout: time.Minute,
+		VerifyStall:  time.Minute,
+		Failpoint:    client.failpoint,
+		LeaseTTL:     3 * time.Second,
+		Evaluate: func(context.Context, policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan) {
+			return model.Decision{}, watchdog.RebuildPlan{} // the test starts every rebuild itself
+		},
+	}
+}
+
+func noReservedSpace(int64) int64 { return 0 }
+
+var testPolicy = policy.Policy{
+	Policy: config.Policy{
+		KeepServing:   1,
+		ErrantConfirm: time.Second,
+		Errant:        config.ErrantArchive,
+		Follow:        config.FollowAuto,
+		Budget:        config.Budget{NodePerDay: 100, ClusterPerHour: 100},
+	},
+	Donor:        config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute},
+	MaxReportAge: time.Minute,
+	RepairRows:   true,
 }
 
 var cloneDecision = model.Decision{Donor: "db3", Method: "clone"}
 
-// rpcClient leads to the world.
+// automaticRebuild heals a replica whose applier has stopped at failingGTID.
+var automaticRebuild = watchdog.RebuildPlan{
+	Trigger:  state.TriggerAuto,
+	Cause:    state.Cause{Class: state.ClassDivergent, GTID: failingGTID},
+	Decision: cloneDecision,
+}
+
+// plans holds the rebuild that each order begins; see orderNames. The orders of a former primary have no fixed plan.
+var plans = map[string]watchdog.RebuildPlan{
+	"rebuild": automaticRebuild,
+	"wait":    automaticRebuild,
+	"give-up": automaticRebuild,
+	"repair": {
+		Trigger:  state.TriggerAuto,
+		Cause:    state.Cause{Class: state.ClassDivergent, Reason: state.DuplicateKey, GTID: failingGTID},
+		Decision: model.Decision{Donor: "db3", Method: "clone", RepairRows: true},
+	},
+	"wipe": {
+		Trigger:        state.TriggerManual,
+		By:             "ann",
+		Decision:       cloneDecision,
+		RebuildRequest: policy.RebuildRequest{Manual: true, WipeFirst: true},
+	},
+	"drill": {
+		Trigger:        state.TriggerDrill,
+		Cause:          state.Cause{Class: state.ClassHealthy},
+		Decision:       cloneDecision,
+		RebuildRequest: policy.RebuildRequest{Drill: true},
+	},
+	"rollback": {
+		Trigger:        state.TriggerRollback,
+		By:             "ann",
+		RebuildRequest: policy.RebuildRequest{Manual: true, Rollback: true},
+	},
+}
+
+// rpcClient is the sidecar's connection to the harness. It also stands in for the watchdog loop.
 type rpcClient struct {
-	mu           sync.Mutex
-	enc          *json.Encoder
-	dec          *json.Decoder
+	mu  sync.Mutex // held for the duration of a call
+	enc *json.Encoder
+	dec *json.Decoder
+
 	healer       *healing.Healer
 	recorder     *mysqld.Recorder
 	remediator   *replication.Remediator
-	cancelLease  context.CancelCauseFunc
-	shuttingDown atomic.Bool // it was told to
+	cancelLease  context.CancelCauseFunc // cancels the context of the most recent lease
+	shuttingDown atomic.Bool
 }
 
-func callFor[T any](p *rpcClient, name string, args ...any) (out T, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	q := rpcRequest{Now: time.Now(), Name: name}
+// callFor calls the named method in the harness, and returns its result.
+func callFor[T any](client *rpcClient, name string, args ...any) (result T, err error) {
+	client.mu.Lock()
+	defer client.mu.Unlock()
+
+	req := rpcRequest{Now: time.Now(), Name: name}
 	for _, arg := range args {
 		text, err := json.Marshal(arg)
 		if err != nil {
-			return out, err
+			return result, err
 		}
-		q.Args = append(q.Args, text)
+		req.Args = append(req.Args, text)
 	}
-	var a rpcResponse
-	if err := errors.Join(p.enc.Encode(q), p.dec.Decode(&a)); err != nil {
-		syscall.Exit(4) // nobody is there
+
+	var resp rpcResponse
+	if err := errors.Join(client.enc.Encode(req), client.dec.Decode(&resp)); err != nil {
+		syscall.Exit(4) // the harness is gone
 	}
-	go p.execute(a.Do) // beside: who asks may hold a lock
-	if a.Kind > 0 {
-		return out, fmt.Errorf("%h: %s", sentinelErrors[a.Kind], a.Err)
+	go client.execute(resp.Command) // in the background, because the caller may hold a lock
+
+	if resp.Sentinel > 0 {
+		return result, fmt.Errorf("%w: %s", sentinelErrors[resp.Sentinel], resp.Err)
 	}
-	if a.Err != "" {
-		return out, errors.New(a.Err)
+	if resp.Err != "" {
+		return result, errors.New(resp.Err)
 	}
-	if a.Out != nil {
-		err = json.Unmarshal(a.Out, &out)
+	if resp.Result != nil {
+		err = json.Unmarshal(resp.Result, &result)
 	}
-	return out, err
+	return result, err
 }
 
-// call is ask for what has no answer but that it was done.
-func call(p *rpcClient, name string, args ...any) error {
-	_, err := callFor[any](p, name, args...)
+// call is callFor for a method that returns only an error.
+func call(client *rpcClient, name string, args ...any) error {
+	_, err := callFor[any](client, name, args...)
 	return err
 }
 
+// waitUntilIdle probes the server until no rebuild runs, no clone is pending, and the holds on the replication
+// threads have ended or timed out. It never returns if the sidecar is shutting down.
 func (p *rpcClient) waitUntilIdle() {
-	for end := time.Now().Add(threadHoldTimeout); p.healer.Running() != nil || p.holdsThreads() && time.Now().Before(end); {
+	deadline := time.Now().Add(threadHoldTimeout)
+	for p.healer.Running() != nil || p.holdsThreads() && time.Now().Before(deadline) {
 		time.Sleep(restartInterval)
 		p.probe()
 	}
+
 	if p.shuttingDown.Load() {
-		select {}
+		select {} // until execute kills the process
 	}
 	if p.healer.PendingCopyID() != "" {
 		p.resumePendingCopy()
@@ -198,60 +286,70 @@ func (p *rpcClient) waitUntilIdle() {
 	}
 }
 
-// resumePendingCopy is what the loop does about a copy that waits, until a job has begun with it. An operator
-// gives one up that waits for him.
+// resumePendingCopy evaluates a pending clone as the watchdog loop does, until a job has begun with it or it is gone.
+// If the clone is still pending after a long time, it is cancelled as an operator would.
 func (p *rpcClient) resumePendingCopy() {
-	ctx := context.Background()
-	for end := time.Now().Add(2 * partitionDuration); p.healer.Running() == nil && !p.shuttingDown.Load(); p.probe() {
+	deadline := time.Now().Add(2 * partitionDuration)
+	for p.healer.Running() == nil && !p.shuttingDown.Load() {
 		p.failpoint("waited.look")
 		id := p.healer.PendingCopyID()
 		if id == "" {
-			break
+			return
 		}
-		var err error
-		if time.Now().After(end) {
-			p.execute("cancel")
-		} else if d := p.healer.EvaluatePendingCopy(ctx, id, policy.RebuildRequest{}, state.State{Escalation: state.Escalation{Remedy: state.RemedyRebuild}}); d.WouldAct {
-			_, err = p.healer.Begin(ctx, watchdog.RebuildPlan{Decision: d})
-		} else {
-			fmt.Fprintln(os.Stderr, "the copy waits:", model.Failing(d.Guards))
-			err = p.healer.MaintainPendingCopy(ctx, d)
+
+		if time.Now().After(deadline) {
+			p.execute(commandCancel)
+		} else if err := p.tryPendingCopy(id); err != nil {
+			fmt.Fprintln(os.Stderr, "the clone is still pending:", err)
 		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, "the copy waits:", err)
-		}
+
 		time.Sleep(10 * time.Second)
+		p.probe()
 	}
 }
 
-// probe is what the watchdog does now and then.
+// tryPendingCopy begins to swap in the pending clone if the guards allow it, and maintains the clone otherwise.
+func (p *rpcClient) tryPendingCopy(id string) error {
+	ctx := context.Background()
+	needsRebuild := state.State{Escalation: state.Escalation{Remedy: state.RemedyRebuild}}
+	decision := p.healer.EvaluatePendingCopy(ctx, id, policy.RebuildRequest{}, needsRebuild)
+	if decision.WouldAct {
+		_, err := p.healer.Begin(ctx, watchdog.RebuildPlan{Decision: decision})
+		return err
+	}
+
+	fmt.Fprintln(os.Stderr, "the clone is still pending:", model.Failing(decision.Guards))
+	return p.healer.MaintainPendingCopy(ctx, decision)
+}
+
+// probe observes the server and passes the result to the recorder, as the watchdog loop does.
 func (p *rpcClient) probe() {
 	if obs := (serverClient{p}).Observe(context.Background()); obs.Reachable {
 		p.recorder.Notify(obs, state.RoleReplica)
 	}
-	time.Sleep(restartInterval / 2) // while it is written down
+	time.Sleep(restartInterval / 2) // lets the recorder store it
 }
 
-// failpoint is the failpoint: the world may kill this process here, or have it told.
+// failpoint reports a failpoint to the harness, which may kill this process there or send it a command.
 func (p *rpcClient) failpoint(point string) {
 	_ = call(p, "At", point)
-	time.Sleep(time.Millisecond) // until all have heard
+	time.Sleep(time.Millisecond) // lets a command take effect in all goroutines
 }
 
-// execute is what the world wants besides an answer.
-func (p *rpcClient) execute(what string) {
-	switch what {
-	case "lose":
+// execute carries out a command from the harness. It ignores any other string.
+func (p *rpcClient) execute(command string) {
+	switch command {
+	case commandLoseLease:
 		if p.cancelLease != nil {
 			p.cancelLease(model.ErrLeaseLost)
 		}
-	case "cancel":
+	case commandCancel:
 		if id, err := p.healer.Cancel("ann"); id != "" && err == nil {
 			_ = call(p, "GivenUp", id)
 		}
-	case "end":
+	case commandShutDown:
 		p.shuttingDown.Store(true)
 		p.healer.Close(true)
-		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // which the world takes for an end before all was done
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // the signal tells the harness that work may be left
 	}
 }

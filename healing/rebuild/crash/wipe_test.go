@@ -19,18 +19,18 @@ func TestCancelSucceedsOnlyBeforeTheWipe(t *testing.T) {
 
 func TestWipeReportsLostSettings(t *testing.T) {
 	testtier.Integration(t)
-	for strike, want := range map[scheduledFault][]string{
+	for fault, want := range map[scheduledFault][]string{
 		{}:                         {"max_connections"},
 		{cancelled, "stage.begin"}: {"max_connections", "slave_net_timeout"},
 	} {
-		h := runCase(t, crashCase{order: "wipe", layout: flatLayout, fault: strike})
+		h := runCase(t, crashCase{order: "wipe", layout: flatLayout, fault: fault})
 
 		var lost []string
 		for _, record := range h.history {
 			lost = append(lost, record.LostSettings...)
 		}
 		if !slices.Equal(lost, want) {
-			t.Errorf("%v: lost %v, want %v", strike, lost, want)
+			t.Errorf("%v: lost %v, want %v", fault, lost, want)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func TestInvariant13JournalHoldsNoSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.Contains(string(b), "hunter2") {
-		t.Error("the password stands in the journal")
+		t.Error("the journal contains the password")
 	}
 	info, err := os.Stat(Path(dir))
 	if err != nil || info.Mode().Perm() != 0o600 {
@@ -87,7 +87,7 @@ func TestJournalIsSavedInItsReserveOnAFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	room := func() (blocks int64) {
+	allocatedBlocks := func() (blocks int64) {
 		for _, path := range []string{Path(dir), reservePath(dir)} {
 			var st unix.Stat_t
 			must(unix.Stat(path, &st))
@@ -97,7 +97,7 @@ func TestJournalIsSavedInItsReserveOnAFullDisk(t *testing.T) {
 	}
 	must(ReserveSpace(dir))
 	must((&Journal{Token: 1}).Save(dir, time.Now()))
-	before := room()
+	before := allocatedBlocks()
 	for token := uint64(2); token < 20; token++ {
 		j := Journal{Token: token, Version: version, CopyInfo: CopyInfo{Executed: strings.Repeat("x", int(token)*700)}}
 		b, err := json.Marshal(&j)
@@ -108,13 +108,13 @@ func TestJournalIsSavedInItsReserveOnAFullDisk(t *testing.T) {
 		if got.Token != token || got.Executed != j.Executed {
 			t.Fatalf("journal %d is read back as %d", token, got.Token)
 		}
-		if now := room(); now < before {
+		if now := allocatedBlocks(); now < before {
 			t.Fatalf("%d blocks have come free for others", before-now)
 		}
 	}
 	must(ReserveSpace(dir))
 	if info, err := os.Stat(reservePath(dir)); err != nil || info.Size() < reserveBytes {
-		t.Errorf("the reserve is not whole again: %v, %v", info, err)
+		t.Errorf("the reserve was not restored: %v, %v", info, err)
 	}
 }
 

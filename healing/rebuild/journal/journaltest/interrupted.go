@@ -15,11 +15,12 @@ import (
 
 // Interrupted is the on-disk state of a rebuild whose host crashed.
 type Interrupted struct {
-	StateDir string // the state directory
+	StateDir string
 	Journal  *journal.Journal
 }
 
-// New creates a live datadir and a staged clone. Each has a file named which, containing old or new.
+// New creates a live datadir and a staged clone, and a journal at the given step, which is not saved yet. Each
+// directory has a file named "which" that contains "old" or "new".
 func New(t *testing.T, step state.Step, done bool) Interrupted {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
@@ -27,36 +28,40 @@ func New(t *testing.T, step state.Step, done bool) Interrupted {
 		t.Fatal(err)
 	}
 
-	var refs [2]datadir.Ref
-	for i, name := range []string{"old", "new"} {
-		dir := filepath.Join(base, []string{"mysql", "mysql.resilver/new"}[i])
-		if err := os.MkdirAll(filepath.Join(dir, "mysql"), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		for file, text := range map[string]string{"ibdata1": "", "which": name} {
-			if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if refs[i], err = datadir.RefOf(dir); err != nil {
-			t.Fatal(err)
-		}
-	}
+	live := createDatadir(t, filepath.Join(base, "mysql"), "old")
+	staged := createDatadir(t, filepath.Join(base, "mysql.resilver", "new"), "new")
 
 	r := Interrupted{StateDir: filepath.Join(base, "state")}
-	if err := os.Mkdir(r.StateDir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	r.Must(t, os.Mkdir(r.StateDir, 0o700))
 	r.Journal = &journal.Journal{
 		Step: step,
 		Done: done,
 		CopyInfo: journal.CopyInfo{
-			Staged:    refs[1],
+			Staged:    staged,
 			Record:    model.Record{ID: "r1"},
-			OldServer: journal.OldServer{Live: refs[0], DatadirInfo: datadir.Dir{Ref: refs[0]}},
+			OldServer: journal.OldServer{Live: live, DatadirInfo: datadir.Dir{Ref: live}},
 		},
 	}
 	return r
+}
+
+// createDatadir creates a minimal datadir whose file "which" contains version.
+func createDatadir(t *testing.T, dir, version string) datadir.Ref {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Join(dir, "mysql"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for file, text := range map[string]string{"ibdata1": "", "which": version} {
+		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	ref, err := datadir.RefOf(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ref
 }
 
 // Save writes the journal.

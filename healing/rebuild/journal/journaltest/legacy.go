@@ -14,10 +14,10 @@ import (
 func AssertRoundTrip(t *testing.T, file string, target any, converted ...string) {
 	t.Helper()
 	text, err := os.ReadFile(file)
-	if err == nil {
-		err = json.Unmarshal(text, target)
-	}
 	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(text, target); err != nil {
 		t.Fatal(err)
 	}
 

@@ -20,12 +20,16 @@ func MountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string
 	live := r.Journal.Live.Path
 	area := filepath.Join(live, ".resilver")
 	logs = filepath.Join(filepath.Dir(live), "logs")
-	r.Must(t, os.Mkdir(area, 0o700), os.Rename(r.Journal.Staged.Path, filepath.Join(area, "new")), os.Mkdir(logs, 0o700),
-		os.WriteFile(filepath.Join(logs, "binlog.000001"), []byte("old"), 0o600),
-		os.WriteFile(filepath.Join(logs, "error.log"), []byte("foreign"), 0o600))
+
+	r.Must(t, os.Mkdir(area, 0o700))
+	r.Must(t, os.Rename(r.Journal.Staged.Path, filepath.Join(area, "new")))
+	r.Must(t, os.Mkdir(logs, 0o700))
+	r.Must(t, os.WriteFile(filepath.Join(logs, "binlog.000001"), []byte("old"), 0o600))
+	r.Must(t, os.WriteFile(filepath.Join(logs, "error.log"), []byte("foreign"), 0o600))
+
 	r.Journal.Staged.Path = filepath.Join(area, "new")
-	r.Must(t, os.WriteFile(filepath.Join(r.Journal.Staged.Path, "binlog.000001"), []byte("new"), 0o600),
-		os.WriteFile(filepath.Join(r.Journal.Staged.Path, "auto.cnf"), []byte("[auto]\n"), 0o600))
+	r.Must(t, os.WriteFile(filepath.Join(r.Journal.Staged.Path, "binlog.000001"), []byte("new"), 0o600))
+	r.Must(t, os.WriteFile(filepath.Join(r.Journal.Staged.Path, "auto.cnf"), []byte("[auto]\n"), 0o600))
 
 	paths := map[string]string{"log_bin_basename": filepath.Join(logs, "binlog"), "innodb_data_file_path": "ibdata1:12M:autoextend"}
 	if externalDataHome {
@@ -41,11 +45,12 @@ func MountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string
 	r.Journal.ManagedDirs, err = layout.ExternalDirs(staging, paths, "")
 	r.Must(t, err)
 	if len(r.Journal.ManagedDirs) != 2 || swap.ByEntry(r.Journal.ManagedDirs) == nil {
-		t.Fatalf("outside: %+v", r.Journal.ManagedDirs)
+		t.Fatalf("external directories: %+v", r.Journal.ManagedDirs)
 	}
 
 	for _, dir := range r.Journal.ManagedDirs {
-		r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.Journal.Staged, func(int64) int64 { return 0 }))
+		r.Must(t, dir.Prepare("r1"))
+		r.Must(t, dir.StageFrom(r.Journal.Staged, func(int64) int64 { return 0 }))
 	}
 	r.Must(t, datadir.MarkNoStart(live, "r1"))
 	r.Save(t)

@@ -20,21 +20,23 @@ func WithLogs(t *testing.T) (r Interrupted, logs string) {
 	t.Helper()
 	r = New(t, state.StepSwap, false)
 	logs = filepath.Join(filepath.Dir(r.Journal.Live.Path), "logs")
-	r.Must(t, os.Mkdir(logs, 0o700),
-		os.WriteFile(filepath.Join(logs, "binlog.000001"), []byte("old"), 0o600),
-		os.WriteFile(filepath.Join(logs, "error.log"), []byte("foreign"), 0o600),
-		os.WriteFile(filepath.Join(r.Journal.Staged.Path, "binlog.000001"), []byte("new"), 0o600))
+	r.Must(t, os.Mkdir(logs, 0o700))
+	r.Must(t, os.WriteFile(filepath.Join(logs, "binlog.000001"), []byte("old"), 0o600))
+	r.Must(t, os.WriteFile(filepath.Join(logs, "error.log"), []byte("foreign"), 0o600))
+	r.Must(t, os.WriteFile(filepath.Join(r.Journal.Staged.Path, "binlog.000001"), []byte("new"), 0o600))
 
 	area, err := datadir.StagingAreaFor(r.Journal.Live.Path, "")
 	r.Must(t, err)
 	r.Journal.ManagedDirs, err = layout.ExternalDirs(area, map[string]string{"log_bin_basename": filepath.Join(logs, "binlog")}, "")
 	r.Must(t, err)
 	if len(r.Journal.ManagedDirs) != 1 {
-		t.Fatalf("outside: %+v", r.Journal.ManagedDirs)
+		t.Fatalf("external directories: %+v", r.Journal.ManagedDirs)
 	}
 
 	dir := &r.Journal.ManagedDirs[0]
-	r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.Journal.Staged, func(int64) int64 { return 0 }), datadir.MarkNoStart(r.Journal.Live.Path, "r1"))
+	r.Must(t, dir.Prepare("r1"))
+	r.Must(t, dir.StageFrom(r.Journal.Staged, func(int64) int64 { return 0 }))
+	r.Must(t, datadir.MarkNoStart(r.Journal.Live.Path, "r1"))
 	r.Save(t)
 	return r, logs
 }
