@@ -234,10 +234,10 @@ func TestNeverSeenListsOnlyNodesThatNeverJoined(t *testing.T) {
 	o.Join = []string{gossipAddress(b), "127.0.0.1:1", "nowhere.invalid:7373"}
 	a := startNode(t, o)
 	never := o.Join[1:]
-	eventually(t, "db2 is heard, the others are not", func() bool { return slices.Equal(a.NeverSeen(), never) })
+	eventually(t, "db2 is heard, the others are not", func() bool { return slices.Equal(a.NeverSeenSeeds(), never) })
 	b.Stop()
 	eventually(t, "db2 is dead", func() bool { return aliveNames(a) == "db1" })
-	if got := a.NeverSeen(); !slices.Equal(got, never) {
+	if got := a.NeverSeenSeeds(); !slices.Equal(got, never) {
 		t.Errorf("never heard: %v, want %v", got, never)
 	}
 }

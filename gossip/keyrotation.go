@@ -23,8 +23,8 @@ const (
 
 // KeyChange is a gossip key that the cluster has agreed to switch to.
 type KeyChange struct {
-	Key  []byte
-	From time.Time // when it was agreed on, according to the clock of one of the nodes
+	Key      []byte
+	AgreedAt time.Time // when it was agreed on, according to the clock of one of the nodes
 }
 
 // acceptedKeys returns the keys that decrypt gossip at the given time. The first one also encrypts. The keys from the
@@ -32,7 +32,7 @@ type KeyChange struct {
 func acceptedKeys(fileKeys [][]byte, changes []KeyChange, now time.Time) [][]byte {
 	keys := slices.Clone(fileKeys)
 	for _, change := range changes {
-		age := now.Sub(change.From)
+		age := now.Sub(change.AgreedAt)
 		keys = slices.DeleteFunc(keys, func(key []byte) bool { return bytes.Equal(key, change.Key) })
 
 		switch {
@@ -58,14 +58,14 @@ func (g *Gossip) localKeyChanges(now time.Time) []KeyChange {
 	for i, change := range changes {
 		key := string(change.Key)
 		if _, seen := g.keyAgreedAt[key]; !seen {
-			age := max(0, now.Sub(change.From))
+			age := max(0, now.Sub(change.AgreedAt))
 			if g.aliveCount() > 1 {
 				// Other members are reachable with the previous key, so they still use it. Do not drop it yet.
 				age = min(age, useNewKeyAfter)
 			}
 			g.keyAgreedAt[key] = now.Add(-age)
 		}
-		changes[i].From = g.keyAgreedAt[key]
+		changes[i].AgreedAt = g.keyAgreedAt[key]
 	}
 	return changes
 }

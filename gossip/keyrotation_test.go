@@ -53,8 +53,8 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 			}
 		}
 		for _, g := range nodes[:2] {
-			if _, seen := g.View().Nodes["db3"]; seen || aliveNames(g) != "db1 db2" || len(g.NeverSeen()) != 0 || len(g.Expected()) != 2 {
-				t.Errorf("%s sees %s, misses %v, expects %v", g.opts.Name, aliveNames(g), g.NeverSeen(), g.Expected())
+			if _, seen := g.View().Nodes["db3"]; seen || aliveNames(g) != "db1 db2" || len(g.NeverSeenSeeds()) != 0 || len(g.ExpectedSeeds()) != 2 {
+				t.Errorf("%s sees %s, misses %v, expects %v", g.opts.Name, aliveNames(g), g.NeverSeenSeeds(), g.ExpectedSeeds())
 			}
 		}
 		if got := aliveNames(nodes[2]); got != "db3" {
@@ -104,10 +104,10 @@ func TestRemovedNodeIsNotExpectedOnceItsHostNameIsGone(t *testing.T) {
 	const seed, address = "db4.example:7373", "10.0.0.4:7373"
 	g := &Gossip{seedAddresses: map[string][]string{seed: {address}}}
 	g.opts.Join = []string{seed}
-	gone := []model.Removal{{Node: "db4", Address: g.Seed(address)}}
+	gone := []model.Removal{{Node: "db4", Address: g.SeedForAddress(address)}}
 	g.opts.Removed = func() []model.Removal { return gone }
 	g.seedAddresses[seed] = nil
-	if missed := g.NeverSeen(); len(missed) != 0 {
+	if missed := g.NeverSeenSeeds(); len(missed) != 0 {
 		t.Errorf("%v are missed", missed)
 	}
 }

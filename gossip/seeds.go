@@ -23,9 +23,9 @@ const (
 	resolveTimeout = 3 * time.Second
 )
 
-// Expected returns the entries of [Options.Join], except those of removed nodes. An entry counts again once a live
+// ExpectedSeeds returns the entries of [Options.Join], except those of removed nodes. An entry counts again once a live
 // member that was not removed has taken over its address.
-func (g *Gossip) Expected() []string {
+func (g *Gossip) ExpectedSeeds() []string {
 	removals := g.opts.Removed()
 	isCurrentMember := func(m Member) bool { return m.Alive && !isRemoved(removals, m.Name) }
 
@@ -40,10 +40,10 @@ func (g *Gossip) Expected() []string {
 	})
 }
 
-// NeverSeen returns the entries of [Options.Join] at which no member has been seen since this sidecar started, except
+// NeverSeenSeeds returns the entries of [Options.Join] at which no member has been seen since this sidecar started, except
 // those of removed nodes. It does not block, so it omits an entry until the first attempt to resolve it has finished.
-func (g *Gossip) NeverSeen() []string {
-	expected := g.Expected()
+func (g *Gossip) NeverSeenSeeds() []string {
+	expected := g.ExpectedSeeds()
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -53,9 +53,9 @@ func (g *Gossip) NeverSeen() []string {
 	})
 }
 
-// Seed returns the entry of [Options.Join] that resolved to address, or address itself if there is none. A removal
+// SeedForAddress returns the entry of [Options.Join] that resolved to address, or address itself if there is none. A removal
 // must record that entry, because its host name may stop resolving once the node is gone.
-func (g *Gossip) Seed(address string) string {
+func (g *Gossip) SeedForAddress(address string) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 

@@ -74,7 +74,7 @@ func validateOptions(opts *rebuild.Options) error {
 		return errors.New("healer: node, state directory and socket are needed")
 	case opts.Leases == nil, opts.Peers == nil, opts.Cluster == nil, opts.Threads == nil,
 		opts.Server == nil, opts.Machine == nil, opts.LastSeenReader == nil, opts.Connect == nil,
-		opts.Accounts == nil, opts.Service == nil, opts.Tunnel == nil, opts.Backup == nil:
+		opts.OwnAccountNames == nil, opts.Service == nil, opts.Tunnel == nil, opts.Backup == nil:
 		return errors.New("healer: a required dependency is missing")
 	case len(opts.Methods) == 0:
 		return errors.New("healer: no clone method is configured")
@@ -340,7 +340,11 @@ func (h *Healer) Close(requested bool) {
 }
 
 // RepeatedLoginCheck returns the test of replication logins for a loop.
-func (h *Healer) RepeatedLoginCheck() preflight.LoginCheck { return h.logins.Check(&h.opts.Options) }
+func (h *Healer) RepeatedLoginCheck() preflight.LoginCheck {
+	return h.logins.LimitedCheck(&h.opts.Options)
+}
 
 // ManualLoginCheck returns the test of replication logins for an operator.
-func (h *Healer) ManualLoginCheck() preflight.LoginCheck { return h.logins.CheckNow(&h.opts.Options) }
+func (h *Healer) ManualLoginCheck() preflight.LoginCheck {
+	return h.logins.UnlimitedCheck(&h.opts.Options)
+}

@@ -121,7 +121,7 @@ func TestCancelOfAPendingCloneAfterAWipe(t *testing.T) {
 	staging, err := datadir.StagingAreaFor(live, "")
 	check(err)
 	check(staging.Prepare())
-	placeholder, err := swap.Placeholder(staging, nil, "wiped", nil)
+	placeholder, err := swap.CreatePlaceholder(staging, nil, "wiped", nil)
 	check(err)
 	check(statedir.Store(mysqld.WipeMarkerPath(h.opts.StateDir), mysqld.WipeMarker{Placeholder: placeholder}))
 

@@ -73,7 +73,7 @@ func (h *Healer) pruneIfIdle(ctx context.Context) {
 
 // prune removes the quarantined datadirs that exceed the retention or free space limits.
 func prune(area datadir.StagingArea, opts *rebuild.Options) error {
-	removed, err := area.Prune(datadir.Limits{Now: time.Now(), Retention: opts.Retention, MinFree: opts.KeepFree})
+	removed, err := area.Prune(datadir.PruneLimits{Now: time.Now(), Retention: opts.Retention, MinFree: opts.KeepFree})
 	for _, dir := range removed {
 		opts.Logger.Info("old datadir pruned", "of", dir.ID, "since", dir.Since)
 	}

@@ -77,7 +77,7 @@ func (h *Healer) pruneNewest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	quarantined, err := area.Quarantined()
+	quarantined, err := area.ListQuarantined()
 	if err != nil || len(quarantined) == 0 {
 		return err
 	}

@@ -13,11 +13,11 @@ import (
 func TestAdvisedRebuildIsNotRefusedByTheSameGuard(t *testing.T) {
 	states := Refusals()
 	for _, trouble := range []state.ProbeFailure{state.FailureHung, state.FailureDenied, state.FailureFull, state.FailureOther} {
-		states = append(states, Refusal{Name: "trouble: " + string(trouble), Spoil: func(in *policy.Input) { makeUnobservable(in, trouble) }})
+		states = append(states, Refusal{Name: "trouble: " + string(trouble), Change: func(in *policy.Input) { makeUnobservable(in, trouble) }})
 	}
 	for _, c := range states {
 		in := Broken()
-		c.Spoil(&in)
+		c.Change(&in)
 		for _, g := range model.Failing(policy.Decide(in, Now).Guards) {
 			advice := g.Reason + "; " + g.Hint
 			override := strings.Contains(advice, "--override "+g.ID)

@@ -31,15 +31,15 @@ type benchFlags struct {
 }
 
 const benchPartsHelp = "run only one part: " +
-	bench.OfCopies + " (full rebuilds and idle sidecars), " +
-	bench.OfScale + " (rebuilds of two sizes), " +
-	bench.OfWarmUp + " (buffer pool warm-up), " +
-	bench.OfRepair + " (row repair), " +
-	bench.OfRejoin + " (former primaries), " +
-	bench.OfScan + " (checksums), " +
-	bench.OfTables + " (many small tables), " +
-	bench.OfSwitch + " (switchover and failover) or " +
-	bench.OfCommit + " (semi-sync)"
+	bench.PartCopy + " (full rebuilds and idle sidecars), " +
+	bench.PartScale + " (rebuilds of two sizes), " +
+	bench.PartWarmUp + " (buffer pool warm-up), " +
+	bench.PartRepair + " (row repair), " +
+	bench.PartRejoin + " (former primaries), " +
+	bench.PartScan + " (checksums), " +
+	bench.PartTables + " (many small tables), " +
+	bench.PartSwitch + " (switchover and failover) or " +
+	bench.PartCommit + " (semi-sync)"
 
 func benchCmd() *cobra.Command {
 	opts := bench.Options{Out: os.Stderr}
@@ -85,8 +85,8 @@ func (f *benchFlags) applyTo(opts *bench.Options) error {
 	if f.outputFormat != "text" && f.outputFormat != "json" {
 		return fmt.Errorf("invalid --output %q: use text or json", f.outputFormat)
 	}
-	if f.onlyPart != "" && !slices.Contains(bench.Parts(), f.onlyPart) {
-		return fmt.Errorf("invalid --only %q: use one of %s", f.onlyPart, strings.Join(bench.Parts(), ", "))
+	if f.onlyPart != "" && !slices.Contains(bench.PartNames(), f.onlyPart) {
+		return fmt.Errorf("invalid --only %q: use one of %s", f.onlyPart, strings.Join(bench.PartNames(), ", "))
 	}
 
 	sizes := []struct {
@@ -115,7 +115,7 @@ func (f *benchFlags) collectResults(cmd *cobra.Command, opts bench.Options) ([]*
 		return readBenchResults(f.resultFiles)
 	}
 
-	parts := bench.Parts()
+	parts := bench.PartNames()
 	if f.onlyPart != "" {
 		parts = []string{f.onlyPart}
 	}
@@ -141,7 +141,7 @@ func readBenchResults(paths []string) ([]*bench.Result, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read a result: %w", err)
 		}
-		results, err := bench.Read(text)
+		results, err := bench.ParseResults(text)
 		if err != nil {
 			return nil, fmt.Errorf("read a result: %s: %w", path, err)
 		}
@@ -165,7 +165,7 @@ func (f *benchFlags) report(cmd *cobra.Command, results []*bench.Result) error {
 	}
 
 	if f.markdownPath != "" {
-		page, err := bench.Document(results)
+		page, err := bench.RenderPage(results)
 		if err != nil {
 			return err
 		}
@@ -175,7 +175,7 @@ func (f *benchFlags) report(cmd *cobra.Command, results []*bench.Result) error {
 	}
 
 	for _, result := range results {
-		if f.strict && len(result.Verdicts) > 0 && !result.Met() {
+		if f.strict && len(result.Verdicts) > 0 && !result.AllGoalsMet() {
 			return errors.New("a goal was not met")
 		}
 	}

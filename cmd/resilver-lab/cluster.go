@@ -30,7 +30,7 @@ func upCmd(dir *string) *cobra.Command {
 			if opts.Dir, err = resolveLabDir(*dir); err != nil {
 				return err
 			}
-			if opts.Set, err = parseKeyValues(sidecarSettings); err != nil {
+			if opts.SidecarConfig, err = parseKeyValues(sidecarSettings); err != nil {
 				return err
 			}
 			if withoutSidecars {
@@ -43,15 +43,15 @@ func upCmd(dir *string) *cobra.Command {
 	flags := cmd.Flags()
 	flags.IntVar(&opts.Nodes, "nodes", 3, "number of servers; the first is the primary")
 	flags.BoolVar(&opts.Arbiter, "arbiter", false, "add a node named arbiter, which has a sidecar but no server; use it with --nodes 2")
-	addServerFlags(cmd, &opts.Engine, &opts.Server)
+	addServerFlags(cmd, &opts.Engine, &opts.Series)
 	flags.StringVar(&opts.Layout, "layout", lab.LayoutFlat, "directory layout: "+lab.LayoutFlat+"; "+
 		lab.LayoutSplit+" (logs, system tablespace, redo and undo outside the datadir); "+
 		lab.LayoutMount+" (the datadir is a mount point, needs root); "+
 		lab.LayoutScattered+" (tables can use a DATA DIRECTORY in DIR/ext, needs root)")
-	flags.BoolVar(&opts.Hosts, "hosts", false, "give each node its own network namespace, for the cut and mend commands (needs root)")
-	flags.BoolVar(&opts.LikeSetup, "like-setup", false, "use the settings of \"resilver setup --failover auto\" instead of the lab's shorter delays and higher limits")
+	flags.BoolVar(&opts.NetworkNamespaces, "hosts", false, "give each node its own network namespace, for the cut and mend commands (needs root)")
+	flags.BoolVar(&opts.SetupDefaults, "like-setup", false, "use the settings of \"resilver setup --failover auto\" instead of the lab's shorter delays and higher limits")
 	flags.StringArrayVar(&sidecarSettings, "set", nil, "set KEY=VALUE in every sidecar's configuration, such as policy.broken_for=10s")
-	flags.StringArrayVar(&opts.Mysqld, "mysqld", nil, "add KEY=VALUE to every server's option file, such as sync_binlog=0")
+	flags.StringArrayVar(&opts.MysqldOptions, "mysqld", nil, "add KEY=VALUE to every server's option file, such as sync_binlog=0")
 	flags.IntVar(&opts.DataMB, "data", 0, "initial data size in MB")
 	flags.BoolVar(&withoutSidecars, "bare", false, "start only the servers, without sidecars")
 	addBinaryFlag(cmd, &opts.Binary)
@@ -65,7 +65,7 @@ func startAndPrintCluster(cmd *cobra.Command, opts lab.Options) error {
 		return err
 	}
 
-	text, err := cluster.JSON()
+	text, err := cluster.DescriptionJSON()
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func startCmd(dir *string) *cobra.Command {
 			if len(args) == 0 {
 				return cluster.Start(cmd.Context())
 			}
-			node, err := cluster.Named(args[0])
+			node, err := cluster.NodeNamed(args[0])
 			if err != nil {
 				return usageError{err}
 			}
@@ -171,7 +171,7 @@ func fetchCmd() *cobra.Command {
 			}
 
 			for _, engine := range engines {
-				server, err := lab.Servers(cmd.Context(), engine, series, os.Stderr)
+				server, err := lab.FindOrDownloadServer(cmd.Context(), engine, series, os.Stderr)
 				if err != nil {
 					return err
 				}
@@ -207,7 +207,7 @@ func loadCmd(dir *string) *cobra.Command {
 			}
 
 			result, err := load.Stop()
-			cmd.Printf("%d rows acknowledged, %d failed\n", result.Acknowledged, result.Refused)
+			cmd.Printf("%d rows acknowledged, %d failed\n", result.Acknowledged, result.Failed)
 			if result.LastError != "" {
 				cmd.PrintErrf("last error: %s\n", result.LastError)
 			}
@@ -227,7 +227,7 @@ func checkCmd(dir *string) *cobra.Command {
 		Short: "Verify that all nodes have identical tables and every acknowledged row",
 		Args:  cobra.NoArgs,
 		RunE: withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, _ []string) error {
-			result, err := cluster.Check(cmd.Context(), catchUpTimeout)
+			result, err := cluster.CheckData(cmd.Context(), catchUpTimeout)
 			if err != nil {
 				return err
 			}

@@ -19,7 +19,7 @@ func breakCmd(dir *string) *cobra.Command {
 		Short: "Inject a replication fault on a replica",
 		Args:  cobra.ExactArgs(2),
 		RunE: withNode(dir, func(ctx context.Context, cluster *lab.Cluster, node *lab.Node, args []string) error {
-			return cluster.Break(ctx, node, args[1])
+			return cluster.InjectFault(ctx, node, args[1])
 		}),
 	}
 }
@@ -30,7 +30,7 @@ func repairCmd(dir *string) *cobra.Command {
 		Short: "Force replication to resume by skipping failed transactions (data may differ afterwards)",
 		Args:  cobra.ExactArgs(1),
 		RunE: withNode(dir, func(ctx context.Context, cluster *lab.Cluster, node *lab.Node, _ []string) error {
-			return cluster.Resume(ctx, node)
+			return cluster.RepairReplica(ctx, node)
 		}),
 	}
 }
@@ -43,7 +43,7 @@ func faultsCmd() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var list table.Table
 			for _, fault := range lab.Faults() {
-				list.Add(fault.Name, cmp.Or(fault.Only, "both"), fault.Summary)
+				list.Add(fault.Name, cmp.Or(fault.OnlyEngine, "both"), fault.Summary)
 			}
 			_, err := fmt.Fprint(cmd.OutOrStdout(), list.Text())
 			return err
@@ -53,7 +53,7 @@ func faultsCmd() *cobra.Command {
 
 func failoverCmd(dir *string) *cobra.Command {
 	reproduce := withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, args []string) error {
-		description, err := cluster.Failover(cmd.Context(), args[0])
+		description, err := cluster.SetUpFailoverState(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func cutCmd(dir *string) *cobra.Command {
 		RunE: withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, args []string) error {
 			var nodes []*lab.Node
 			for _, name := range args {
-				node, err := cluster.Named(name)
+				node, err := cluster.NodeNamed(name)
 				if err != nil {
 					return usageError{err}
 				}
@@ -117,13 +117,13 @@ func cutCmd(dir *string) *cobra.Command {
 			case len(nodes) == 1 && oneWay:
 				return usageError{errors.New("--one-way requires two nodes: the sender and the recipient")}
 			case len(nodes) == 1:
-				return cluster.CutOff(cmd.Context(), nodes[0])
+				return cluster.Isolate(cmd.Context(), nodes[0])
 			case nodes[0] == nodes[1]:
 				return usageError{errors.New("specify two different nodes")}
 			case oneWay:
-				return cluster.CutOneWay(cmd.Context(), nodes[0], nodes[1])
+				return cluster.PartitionOneWay(cmd.Context(), nodes[0], nodes[1])
 			}
-			return cluster.Cut(cmd.Context(), nodes[0], nodes[1])
+			return cluster.Partition(cmd.Context(), nodes[0], nodes[1])
 		}),
 	}
 

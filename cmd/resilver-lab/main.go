@@ -38,7 +38,7 @@ const (
 )
 
 func main() {
-	lab.Janitor()
+	lab.RunCleanupProcessIfRequested()
 	os.Exit(run())
 }
 
@@ -115,7 +115,7 @@ func withLab(dir *string, action func(*cobra.Command, *lab.Cluster, []string) er
 // withNode is like withLab, but also passes action the node that the command's first argument names.
 func withNode(dir *string, action func(context.Context, *lab.Cluster, *lab.Node, []string) error) runFunc {
 	return withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, args []string) error {
-		node, err := cluster.Named(args[0])
+		node, err := cluster.NodeNamed(args[0])
 		if err != nil {
 			return usageError{err}
 		}

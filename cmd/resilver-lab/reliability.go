@@ -45,13 +45,13 @@ func reliabilityCmd() *cobra.Command {
 
 // renderReliabilityPage renders docs/reliability.md from the results files of `make chaos` and `make crash`.
 func renderReliabilityPage(chaosPath, simulationPath string) ([]byte, error) {
-	results, err := chaos.Load(chaosPath)
+	results, err := chaos.LoadResults(chaosPath)
 	if err != nil {
 		return nil, err
 	}
-	simulation, err := chaos.LoadModel(simulationPath)
+	simulation, err := chaos.LoadSimulationSummary(simulationPath)
 	if err != nil {
 		return nil, err
 	}
-	return chaos.Document(results, simulation, commandLine())
+	return chaos.RenderPage(results, simulation, commandLine())
 }

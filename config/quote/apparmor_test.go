@@ -14,7 +14,7 @@ func TestAppArmor(t *testing.T) {
 			t.Errorf("%q: got %s, want %s", dir, got, want)
 		}
 	}
-	for _, text := range quotetest.Nasty() {
+	for _, text := range quotetest.HostileStrings() {
 		if rule := AppArmor("/srv/" + text); rule != Line(rule) {
 			t.Errorf("%q went out as %q", text, rule)
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestShell(t *testing.T) {
-	for _, text := range quotetest.Nasty() {
+	for _, text := range quotetest.HostileStrings() {
 		word := Shell(text)
 		out, err := exec.CommandContext(t.Context(), "bash", "-c", "printf %s "+word).Output()
 		if err != nil || string(out) != text {
@@ -23,7 +23,7 @@ func TestShell(t *testing.T) {
 }
 
 func TestGlob(t *testing.T) {
-	for _, text := range quotetest.Nasty() {
+	for _, text := range quotetest.HostileStrings() {
 		if is, err := path.Match(Glob(text), text); err != nil || !is {
 			t.Errorf("%q does not match itself: %v", text, err)
 		}
@@ -31,7 +31,7 @@ func TestGlob(t *testing.T) {
 }
 
 func TestLine(t *testing.T) {
-	for _, text := range quotetest.Nasty() {
+	for _, text := range quotetest.HostileStrings() {
 		if out := Line(text); strings.ContainsAny(out, "\n\r\t\x1b\a\u0085\u009b\u2028\u2029\u202e") || strings.ContainsRune(out, '\uFFFD') {
 			t.Errorf("%q went out as %q", text, out)
 		}

@@ -41,9 +41,9 @@ func Prepared(sql string) string {
 	return fmt.Sprintf("SET @resilver = _utf8mb4 X'%X'; PREPARE resilver FROM @resilver; EXECUTE resilver; DEALLOCATE PREPARE resilver;\n", sql)
 }
 
-// Program wraps the untrusted definition of a routine, trigger or event in DELIMITER lines for an SQL file. It returns
+// StoredProgram wraps the untrusted definition of a routine, trigger or event in DELIMITER lines for an SQL file. It returns
 // false if the client might find its own commands in it.
-func Program(sql string) (string, bool) {
+func StoredProgram(sql string) (string, bool) {
 	sql = strings.ReplaceAll(sql, "\r\n", "\n") // as a client does
 	if Lines(sql) != sql || clientCommand.MatchString(sql) {
 		return "", false

@@ -15,7 +15,7 @@ import (
 func TestUnit(t *testing.T) {
 	testtier.Integration(t)
 	paths := []string{`/a\`, "/a ", "/bell\a", "/a;b", "/ ; /", "/${HOME}", "/$$", "/%h", "/\\x20", "/noncharacter\ufffe", "/del\x7f"}
-	for _, text := range quotetest.Nasty() {
+	for _, text := range quotetest.HostileStrings() {
 		paths = append(paths, "/srv/"+text+"/mysql", "/"+text)
 	}
 	for i, path := range paths {
@@ -47,7 +47,7 @@ func TestUnit(t *testing.T) {
 		}
 	}
 	want["ReadWritePaths"] = []string{strings.Join(want["ReadWritePaths"], " ")} // it shows them in a line
-	got := quotetest.Unit(t, unit)
+	got := quotetest.ParseUnit(t, unit)
 	for key, values := range want {
 		for _, value := range values {
 			if !slices.Contains(got[key], value) {

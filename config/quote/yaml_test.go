@@ -12,7 +12,7 @@ func TestYAML(t *testing.T) {
 	for _, text := range append([]string{
 		"null", "On", "y", "~", "007", "1e3", "0x10", "12:30", "1.5", "2026-12-20", ".inf", "10.0.0.11:7373", "fd00::11", "[fd00::11]:7373", "db1.example.net:7373",
 		"a: b", "a #b", "- a", "&a", "*a", "!a", "|", ">", "@a", "%a", "a,b", "{a}", "a ", "\x00\x7f", "mysqld@1.service", `dev-disk\x2da.service`, "/run/my sql.sock",
-	}, quotetest.Nasty()...) {
+	}, quotetest.HostileStrings()...) {
 		var got struct {
 			Value string   `yaml:"value"`
 			List  []string `yaml:"list"`

@@ -38,7 +38,7 @@ func TestHumanChosenSecretsAreWeak(t *testing.T) {
 		},
 	} {
 		for _, text := range texts {
-			if got := secret.New(text).Simple(); got != why {
+			if got := secret.New(text).WeakReason(); got != why {
 				t.Errorf("%.50q: %q, want %q", text, got, why)
 			}
 		}
@@ -82,7 +82,7 @@ func TestGeneratedSecretsAreNotWeak(t *testing.T) {
 	} {
 		refused := 0
 		for range *tries {
-			if secret.New(c.make()).Simple() != "" {
+			if secret.New(c.make()).WeakReason() != "" {
 				refused++
 			}
 		}

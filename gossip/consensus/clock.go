@@ -102,9 +102,9 @@ func (m *stateMachine) clockStep(wallTime time.Time) int64 {
 // clockReading is a member's view of the current time, in Unix milliseconds.
 type clockReading struct {
 	Wall int64 `json:"wall"`
-	// Group is the cluster clock plus the time that the member has measured since the last command. It is nil if
+	// ClusterTime is the cluster clock plus the time that the member has measured since the last command. It is nil if
 	// the member has not been running for all of that time.
-	Group *int64 `json:"group,omitempty"`
+	ClusterTime *int64 `json:"group,omitempty"`
 	// Skew is the sum of the clock steps that the member has applied. Cluster times compare only at equal Skew.
 	Skew int64 `json:"skew"`
 }
@@ -116,7 +116,7 @@ func (m *stateMachine) readClock(wallTime time.Time) *clockReading {
 
 	reading := &clockReading{Wall: wallTime.UnixMilli()}
 	if m.clockSetLive && m.doc.Index != 0 {
-		reading.Group = new(m.state.Clock + time.Since(m.clockSetAt).Milliseconds())
+		reading.ClusterTime = new(m.state.Clock + time.Since(m.clockSetAt).Milliseconds())
 		reading.Skew = m.state.Skew
 	}
 	return reading
@@ -131,8 +131,8 @@ func (m *stateMachine) syncClock(readings []*clockReading) {
 	var wallTimes, clusterTimes []int64
 	for _, reading := range readings {
 		wallTimes = append(wallTimes, reading.Wall)
-		if reading.Group != nil && reading.Skew == m.state.Skew {
-			clusterTimes = append(clusterTimes, *reading.Group)
+		if reading.ClusterTime != nil && reading.Skew == m.state.Skew {
+			clusterTimes = append(clusterTimes, *reading.ClusterTime)
 		}
 	}
 	now := slices.Min(wallTimes)

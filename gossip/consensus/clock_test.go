@@ -258,7 +258,7 @@ func TestMeasuredClusterTimeOverridesWallClocks(t *testing.T) {
 	m, now := newStateMachine(nil), time.Now()
 	m.state.Clock, m.doc.Index, m.clockSetAt = now.Add(-time.Hour).UnixMilli(), 1, now
 	wrong := now.Add(day)
-	m.syncClock([]*clockReading{m.readClock(wrong), {Wall: wrong.UnixMilli(), Group: new(now.UnixMilli())}})
+	m.syncClock([]*clockReading{m.readClock(wrong), {Wall: wrong.UnixMilli(), ClusterTime: new(now.UnixMilli())}})
 	if step := time.Duration(m.clockStep(wrong)) * time.Millisecond; m.clockStep(now) != 0 || step.Round(time.Hour) != day {
 		t.Errorf("a clock that is a day ahead has stepped by %s", step)
 	}

@@ -52,8 +52,8 @@ type clusterState struct {
 	RecoverySerial uint64 `json:"founded,omitempty"`
 	// RepairLease is described in repairlease.go.
 	RepairLease *grant `json:"repair_lease,omitempty"`
-	// OldestEdition is the protocol version that all members are known to support.
-	OldestEdition int `json:"oldest_edition,omitempty"`
+	// OldestProtocol is the protocol version that all members are known to support.
+	OldestProtocol int `json:"oldest_edition,omitempty"`
 }
 
 // cachedResult is the result of a command, kept so that a retry of the request gets the same result.
@@ -106,8 +106,8 @@ func (s *clusterState) apply(serial uint64, cmd command) commandResult {
 // evaluateOnce makes commands idempotent. It calls evaluate for a new request id and caches the result. For a request
 // id that it has seen recently, it returns the cached result.
 func (s *clusterState) evaluateOnce(serial uint64, cmd command, evaluate func() commandResult) commandResult {
-	if cmd.V != commandVersion {
-		return invalid(fmt.Sprintf("unknown command version %d", cmd.V))
+	if cmd.Version != commandVersion {
+		return invalid(fmt.Sprintf("unknown command version %d", cmd.Version))
 	}
 	if cmd.RequestID == "" || len(cmd.RequestID) > maxRequestIDBytes {
 		return invalid("bad request id")

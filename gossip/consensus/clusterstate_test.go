@@ -82,7 +82,7 @@ func TestCriticalNeverExpires(t *testing.T) {
 	fx.wantCode(codeOK, fx.do(command{Op: opEnterCritical, Node: "db2", Token: token}))
 	r := fx.state.Lease.Renewed
 	fx.wantCode(codeStale, fx.do(command{Op: opExpire, Token: token, Renewed: r}))
-	fx.wantCode(codeOK, fx.do(command{Op: opAck, Reason: "too early"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAck, Operator: "too early"}))
 	if fx.state.Lease == nil {
 		t.Fatal("ack ended a lease that is not overdue")
 	}
@@ -90,7 +90,7 @@ func TestCriticalNeverExpires(t *testing.T) {
 	if !fx.state.Breaker.Open || fx.state.Lease == nil {
 		t.Fatalf("breaker %+v, lease %+v", fx.state.Breaker, fx.state.Lease)
 	}
-	fx.wantCode(codeOK, fx.do(command{Op: opAck, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAck, Operator: "ann"}))
 	if fx.state.Breaker.Open || fx.state.Lease != nil {
 		t.Fatalf("after ack: breaker %+v, lease %+v", fx.state.Breaker, fx.state.Lease)
 	}
@@ -135,7 +135,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	fx := newStateFixture(t)
 	fx.rebuild("db2", "1", true, model.Record{Outcome: model.RolledBack, Steps: []model.StepTime{{Name: state.StepStage, Seconds: 1}}})
 	fx.pause("db3", time.Hour)
-	fx.wantCode(codeOK, fx.do(command{Op: opAck, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAck, Operator: "ann"}))
 	fx.grant("db2", "2")
 	to := restoreFromSnapshot(t, fx.machine())
 	a, _ := json.Marshal(fx.state)
@@ -239,9 +239,9 @@ func TestPendingCloneIsChargedOnce(t *testing.T) {
 
 func TestAcceptKeepsTheLastDecision(t *testing.T) {
 	fx := newStateFixture(t)
-	fx.wantCode(codeInvalid, fx.do(command{Op: opAccept, Reason: "ann"}))
-	fx.wantCode(codeOK, fx.do(command{Op: opAccept, ID: "db1", Reason: "ann"}))
-	fx.wantCode(codeOK, fx.do(command{Op: opAccept, ID: "db2", Reason: "bob"}))
+	fx.wantCode(codeInvalid, fx.do(command{Op: opAccept, Operator: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAccept, ID: "db1", Operator: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAccept, ID: "db2", Operator: "bob"}))
 	if a := fx.state.Accepted; a == nil || a.Node != "db2" || a.By != "bob" || a.At.IsZero() {
 		t.Errorf("%+v", a)
 	}

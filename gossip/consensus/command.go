@@ -49,7 +49,7 @@ const (
 // command is a request to change the cluster state, which the leader evaluates. Op determines which of the optional
 // fields are used.
 type command struct {
-	V int `json:"v"` // always commandVersion
+	Version int `json:"v"` // always commandVersion
 	// RequestID identifies the request. A retry with the same id gets the result of the first attempt.
 	RequestID string `json:"req"`
 	Op        op     `json:"op"`
@@ -65,13 +65,13 @@ type command struct {
 	ProtocolVersion int    `json:"edition,omitempty"`
 	// TTL is the duration of a lease or of a pause.
 	TTL time.Duration `json:"ttl,omitempty"`
-	// Reason is the name of the operator who gave the command.
-	Reason  string              `json:"reason,omitempty"`
-	Request *model.LeaseRequest `json:"request,omitempty"`
-	Record  *model.Record       `json:"record,omitempty"`
-	Pause   *model.Pause        `json:"pause,omitempty"`
-	Removed []removal           `json:"removed,omitempty"`
-	Primary *primaryRecord      `json:"primary,omitempty"`
+	// Operator is the name of the operator who gave the command.
+	Operator string              `json:"reason,omitempty"`
+	Request  *model.LeaseRequest `json:"request,omitempty"`
+	Record   *model.Record       `json:"record,omitempty"`
+	Pause    *model.Pause        `json:"pause,omitempty"`
+	Removed  []removal           `json:"removed,omitempty"`
+	Primary  *primaryRecord      `json:"primary,omitempty"`
 	// Epoch is the expected version of the record that Primary or Set replaces.
 	Epoch uint64 `json:"was,omitempty"`
 	// Set holds the cluster-wide settings to change. A nil value unsets its key.

@@ -19,7 +19,7 @@ import (
 // evaluateWrite evaluates a command against the machine's document, and returns the write without applying it.
 func evaluateWrite(t *testing.T, m *stateMachine, c command) *casWrite {
 	t.Helper()
-	c.V, c.RequestID = commandVersion, randomHex(4)
+	c.Version, c.RequestID = commandVersion, randomHex(4)
 	write, _, err := m.doc.evaluate(c)
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func TestFailedDrillDoesNotReopenTheBreaker(t *testing.T) {
 	for i := range maxConsecutiveFailures {
 		fx.rebuild("db2", fmt.Sprint("r", i), false, model.Record{Outcome: model.Failed})
 	}
-	fx.wantCode(codeOK, fx.do(command{Op: opAck, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAck, Operator: "ann"}))
 	a := fx.drill("db2", "d", state.TriggerDrill)
 	fx.wantCode(codeOK, a)
 	fx.wantCode(codeOK, fx.release("db2", a.Lease.Token, model.Record{Outcome: model.Failed}))

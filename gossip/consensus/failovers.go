@@ -84,7 +84,7 @@ func (s *clusterState) ackLoss(_ uint64, cmd command) commandResult {
 		return commandResult{Code: codeStale}
 	}
 
-	change.Failover.AckedBy = truncateText(cmd.Reason)
+	change.Failover.AckedBy = truncateText(cmd.Operator)
 	return commandResult{Code: codeOK}
 }
 
@@ -96,7 +96,7 @@ func (n *Node) RecordDataLoss(ctx context.Context, failover state.RoleChange, mi
 
 // AckDataLoss records that an operator has seen a failover's data loss.
 func (n *Node) AckDataLoss(ctx context.Context, failover state.RoleChange, by string) error {
-	cmd := command{Op: opAckLoss, Epoch: failover.StartEpoch, Missing: &failover.Failover.Missing, Reason: by}
+	cmd := command{Op: opAckLoss, Epoch: failover.StartEpoch, Missing: &failover.Failover.Missing, Operator: by}
 	err := n.submitAndWait(ctx, "acknowledge the data loss", cmd)
 
 	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.

@@ -36,19 +36,19 @@ func TestLossStaysUntilAcknowledged(t *testing.T) {
 		failOver("db2", "db3", state.Failover{Lossless: true})
 		failOver("db3", "db2", state.Failover{Lossless: true})
 	}
-	fx.wantCode(codeOK, fx.do(command{Op: opAck, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAck, Operator: "ann"}))
 	needsAck("many failovers and an ack of the breaker", true)
 
-	fx.wantCode(codeOK, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Operator: "ann"}))
 	needsAck("its acknowledgement", false)
 
 	fx.wantCode(codeStale, fx.do(command{Op: opCountLoss, Node: "db3", Epoch: lossy, Missing: &counted}))
 	fx.wantCode(codeOK, fx.do(command{Op: opCountLoss, Node: "db1", Epoch: lossy, Missing: &counted}))
 	fx.wantCode(codeStale, fx.do(command{Op: opCountLoss, Node: "db1", Epoch: lossy, Missing: &state.Missing{Exact: true}}))
-	fx.wantCode(codeStale, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Reason: "ann"}))
+	fx.wantCode(codeStale, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Operator: "ann"}))
 	needsAck("a higher count", true)
 
-	fx.wantCode(codeOK, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &counted, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAckLoss, Epoch: lossy, Missing: &counted, Operator: "ann"}))
 	needsAck("the second acknowledgement", false)
 }
 

@@ -33,7 +33,7 @@ func newStateFixture(t *testing.T) *stateFixture {
 
 // do fills in the command's header, applies the command at the next log index, and returns its result.
 func (fx *stateFixture) do(cmd command) commandResult {
-	cmd.V = commandVersion
+	cmd.Version = commandVersion
 	cmd.At = fx.now.UnixMilli()
 	if cmd.RequestID == "" {
 		fx.requestCount++

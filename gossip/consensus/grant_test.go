@@ -163,7 +163,7 @@ func TestSameErrorAtSameTransactionOpensTheBreaker(t *testing.T) {
 	if !fx.state.Breaker.Open {
 		t.Fatal("breaker closed")
 	}
-	fx.wantCode(codeOK, fx.do(command{Op: opAck, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAck, Operator: "ann"}))
 	fx.wantCode(codeOK, ask("6", "u:6"))
 }
 

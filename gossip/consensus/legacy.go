@@ -36,8 +36,8 @@ const (
 // legacyEntry is a Raft log entry in the legacy format.
 type legacyEntry struct {
 	command
-	// Begin is set only in the entry that migrates the cluster to the document.
-	Begin *migration `json:"begin,omitempty"`
+	// Migration is set only in the entry that migrates the cluster to the document.
+	Migration *migration `json:"begin,omitempty"`
 }
 
 // snapshotVersion is the same in all releases.
@@ -103,11 +103,11 @@ func (m *stateMachine) applyLegacyEntry(log *raft.Log) any {
 		return invalid("unreadable command")
 	}
 
-	if entry.Begin != nil {
-		if entry.Begin.Term != log.Term {
+	if entry.Migration != nil {
+		if entry.Migration.Term != log.Term {
 			return false
 		}
-		m.loadDocument(document{Index: log.Index, Keys: entry.Begin.Keys})
+		m.loadDocument(document{Index: log.Index, Keys: entry.Migration.Keys})
 		return true
 	}
 	if m.doc.Index != 0 {

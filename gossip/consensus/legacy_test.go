@@ -134,7 +134,7 @@ func findMissing(got, want any, path string) string {
 func checkMigrationKeepsState(t *testing.T, m *stateMachine, index uint64) {
 	t.Helper()
 	before := *m.state
-	data, _, err := m.evaluate(command{V: commandVersion, RequestID: "change", Op: opMigrate, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
+	data, _, err := m.evaluate(command{Version: commandVersion, RequestID: "change", Op: opMigrate, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,9 +163,9 @@ func TestLegacySnapshotFieldsAreInferredFromMessages(t *testing.T) {
 // command that it still writes.
 func TestLegacyReleaseGrantsNothingAfterMigration(t *testing.T) {
 	m := newStateMachine(newRecordCache(&removalList{}))
-	m.Apply(newLog(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"}))
+	m.Apply(newLog(1, command{Version: commandVersion, RequestID: "init", Op: opInit, ID: "c1"}))
 	byLog := restoreFromSnapshot(t, m)
-	data, _, err := m.evaluate(command{V: commandVersion, RequestID: "change", Op: opMigrate}, time.Now)
+	data, _, err := m.evaluate(command{Version: commandVersion, RequestID: "change", Op: opMigrate}, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,8 +178,8 @@ func TestLegacyReleaseGrantsNothingAfterMigration(t *testing.T) {
 	byLog.Apply(newLog(2, asItReads))
 	image.Document = nil
 	bySnapshot := machineFromSnapshot(t, newLog(0, image).Data)
-	bySnapshot.Apply(newLog(2, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c2"}))
-	acquire := newLog(3, command{V: commandVersion, RequestID: "a", Op: opAcquire, Node: "db2", TTL: time.Minute, Request: leaseRequest("a")})
+	bySnapshot.Apply(newLog(2, command{Version: commandVersion, RequestID: "init", Op: opInit, ID: "c2"}))
+	acquire := newLog(3, command{Version: commandVersion, RequestID: "a", Op: opAcquire, Node: "db2", TTL: time.Minute, Request: leaseRequest("a")})
 	for _, earlier := range []*stateMachine{byLog, bySnapshot} {
 		if a, _ := earlier.Apply(acquire).(commandResult); a.Refusal == nil || a.Refusal.Guard != "paused" {
 			t.Errorf("%+v", a)

@@ -166,7 +166,7 @@ type memConn struct {
 	lostData   lockedFlag
 }
 
-func (c *memConn) Earlier() (string, bool) { return c.to, c.legacyPeer }
+func (c *memConn) LegacyPeer() (string, bool) { return c.to, c.legacyPeer }
 
 // lockedFlag is a bool that is safe for concurrent use, also while memNet's lock is held.
 type lockedFlag struct {

@@ -50,14 +50,14 @@ func (m *stateMachine) newMigrationEntry(cmd command) (legacyEntry, error) {
 
 	keys, err := s.encode()
 	pause := command{
-		V:         cmd.V,
+		Version:   cmd.Version,
 		RequestID: cmd.RequestID,
 		Op:        opPause,
 		At:        cmd.At,
 		Node:      cmd.Node,
 		Pause:     &upgradePause,
 	}
-	return legacyEntry{command: pause, Begin: &migration{Term: cmd.term, Keys: keys}}, err
+	return legacyEntry{command: pause, Migration: &migration{Term: cmd.term, Keys: keys}}, err
 }
 
 // upgradeProtocol migrates the cluster to the document if all members have just reported that they support it.

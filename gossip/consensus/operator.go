@@ -88,7 +88,7 @@ func (s *clusterState) resume(_ uint64, cmd command) commandResult {
 
 // Ack implements model.Leases. It ends a critical lease only if that is overdue.
 func (n *Node) Ack(ctx context.Context, by string) error {
-	return n.submitAndWait(ctx, "ack", command{Op: opAck, Reason: by})
+	return n.submitAndWait(ctx, "ack", command{Op: opAck, Operator: by})
 }
 
 // ack closes the breaker, and forgets the healed errors whose recurrence would open it again. It also ends a critical
@@ -101,14 +101,14 @@ func (s *clusterState) ack(_ uint64, cmd command) commandResult {
 	}
 
 	if s.Lease != nil && s.Lease.Phase == model.PhaseCritical && s.Lease.Overdue {
-		s.endLease(s.Lease, model.Record{Outcome: model.Failed, Error: "ended by the ack of " + truncateText(cmd.Reason)})
+		s.endLease(s.Lease, model.Record{Outcome: model.Failed, Error: "ended by the ack of " + truncateText(cmd.Operator)})
 	}
 	return commandResult{Code: codeOK}
 }
 
 // Accept implements model.Leases.
 func (n *Node) Accept(ctx context.Context, decision model.Acceptance) error {
-	cmd := command{Op: opAccept, ID: decision.Node, Reason: decision.By, Accepted: &decision}
+	cmd := command{Op: opAccept, ID: decision.Node, Operator: decision.By, Accepted: &decision}
 	return n.submitAndWait(ctx, "accept", cmd)
 }
 
@@ -121,7 +121,7 @@ func (s *clusterState) accept(_ uint64, cmd command) commandResult {
 		return refused("primary", s.Primary.Node+" has just become the primary: see `resilver status`")
 	}
 
-	s.Accepted = &model.Acceptance{Node: truncateText(cmd.ID), By: truncateText(cmd.Reason), At: s.now()}
+	s.Accepted = &model.Acceptance{Node: truncateText(cmd.ID), By: truncateText(cmd.Operator), At: s.now()}
 	if cmd.Accepted != nil {
 		s.Accepted.Position = cmd.Accepted.Position
 		s.Accepted.Divergences = cmd.Accepted.Divergences

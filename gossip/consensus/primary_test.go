@@ -246,7 +246,7 @@ func TestPrimaryIsNotRecordedWithALegacyMember(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "db3") {
 			t.Errorf("appointed: %v", err)
 		}
-		if err := tc.node("db1").Configure(t.Context(), setTo("policy.mode", "heal"), "ann"); err == nil || !strings.Contains(err.Error(), "db3") {
+		if err := tc.node("db1").UpdateSettings(t.Context(), setTo("policy.mode", "heal"), "ann"); err == nil || !strings.Contains(err.Error(), "db3") {
 			t.Errorf("set: %v", err)
 		}
 		tc.restartWithProtocol("db3", protocolLastLegacy)

@@ -21,7 +21,7 @@ import (
 func TestMachineInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newClusterState()
-		s.apply(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"})
+		s.apply(1, command{Version: commandVersion, RequestID: "init", Op: opInit, ID: "c1"})
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		index := uint64(1)
 		var past []command
@@ -120,7 +120,7 @@ func drawCommand(t *rapid.T, s *clusterState, i int, budget model.Budget) comman
 	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnterCritical, opRelease, opRelease,
 		opExpire, opOverdue, opPause, opResume, opAck, opAccept, "nonsense"}
 	c := command{
-		V: commandVersion, RequestID: fmt.Sprint("r", i), Op: rapid.SampledFrom(ops).Draw(t, "op"),
+		Version: commandVersion, RequestID: fmt.Sprint("r", i), Op: rapid.SampledFrom(ops).Draw(t, "op"),
 		Node: rapid.SampledFrom(nodes).Draw(t, "node"), TTL: time.Minute,
 	}
 	if g := s.Lease; g != nil && rapid.IntRange(0, 4).Draw(t, "fits") > 0 {
@@ -155,7 +155,7 @@ func TestPolicyGuardsAgreeWithTheStateMachine(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := newStateMachine(newRecordCache(&removalList{}))
 		s := m.state
-		s.apply(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"})
+		s.apply(1, command{Version: commandVersion, RequestID: "init", Op: opInit, ID: "c1"})
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		for i := range rapid.IntRange(1, 150).Draw(t, "steps") {
 			now = now.Add(time.Duration(rapid.IntRange(-60_000, 1_200_000).Draw(t, "ms")) * time.Millisecond)

@@ -43,7 +43,7 @@ func (n *Node) relayFor(cmd command) string {
 func (n *Node) forward(ctx context.Context, leader string, cmd *command) rpcResponse {
 	response, err := n.callPeer(ctx, leader, rpcRequest{Method: methodRelayed, Command: cmd})
 	if err != nil {
-		return rpcResponse{Unknown: err.Error()}
+		return rpcResponse{UnknownOutcome: err.Error()}
 	}
 	return response
 }

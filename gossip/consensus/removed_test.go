@@ -176,7 +176,7 @@ func TestRemovalIgnoresAClockThatWasAhead(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	s := newClusterState()
 	for i, at := range []time.Time{now.AddDate(1, 0, 0), now} {
-		a := s.apply(uint64(i+1), command{V: commandVersion, Op: opRemove, RequestID: at.String(), At: at.UnixMilli(), Removed: []removal{{Removal: model.Removal{Node: "db4"}}}})
+		a := s.apply(uint64(i+1), command{Version: commandVersion, Op: opRemove, RequestID: at.String(), At: at.UnixMilli(), Removed: []removal{{Removal: model.Removal{Node: "db4"}}}})
 		if a.Code != codeOK {
 			t.Fatal(a)
 		}
@@ -199,7 +199,7 @@ func TestRemovalIgnoresAClockThatWasAhead(t *testing.T) {
 func TestRecentGossipKeysAndAllRemovalsAreKept(t *testing.T) {
 	s := newClusterState()
 	change := func(index int, node string) {
-		s.apply(uint64(index), command{V: commandVersion, Op: opRemove, RequestID: fmt.Sprint(index), At: int64(index), Removed: []removal{{Removal: model.Removal{Node: node}, Key: fmt.Sprint("k", index)}}})
+		s.apply(uint64(index), command{Version: commandVersion, Op: opRemove, RequestID: fmt.Sprint(index), At: int64(index), Removed: []removal{{Removal: model.Removal{Node: node}, Key: fmt.Sprint("k", index)}}})
 	}
 	change(1, "db4")
 	change(2, "")

@@ -17,7 +17,7 @@ func (s *clusterState) admitsRepair(node string) bool {
 	view := model.ConsensusState{
 		Lease:                &s.Lease.LeaseInfo,
 		History:              s.History,
-		RepairLeaseSupported: s.OldestEdition >= protocolRepairLease,
+		RepairLeaseSupported: s.OldestProtocol >= protocolRepairLease,
 	}
 	return s.RepairLease == nil && view.RepairLeaseBlocker(node) == ""
 }
@@ -44,11 +44,11 @@ func (n *Node) recordOldestProtocol(ctx context.Context, inst *raftInstance, rep
 func (m *stateMachine) oldestProtocol() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.OldestEdition
+	return m.state.OldestProtocol
 }
 
 // setOldestProtocol records the protocol version that all members support.
 func (s *clusterState) setOldestProtocol(_ uint64, cmd command) commandResult {
-	s.OldestEdition = cmd.ProtocolVersion
+	s.OldestProtocol = cmd.ProtocolVersion
 	return commandResult{Code: codeOK}
 }

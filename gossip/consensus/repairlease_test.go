@@ -19,7 +19,7 @@ func repairRequest(id string) *model.LeaseRequest {
 // withBothLeases returns a fixture in which db3 clones from db1 and db2 repairs rows, and the tokens of those leases.
 func withBothLeases(t *testing.T) (fx *stateFixture, clone, repair uint64) {
 	fx = newStateFixture(t)
-	fx.state.OldestEdition = protocolRepairLease
+	fx.state.OldestProtocol = protocolRepairLease
 	clone = fx.grant("db3", "clone")
 	granted := fx.acquire("db2", repairRequest("repair"))
 	fx.wantCode(codeOK, granted)

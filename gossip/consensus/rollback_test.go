@@ -44,7 +44,7 @@ func TestRollbackIsExclusiveUnchargedAndOpensTheBreaker(t *testing.T) {
 		t.Errorf("charges %d, %d before; node %+v, it was %+v", len(fx.state.Charges), charges, now, log)
 	}
 	fx.wantGuard("breaker", fx.acquire("db2", leaseRequest("again")))
-	fx.wantCode(codeOK, fx.do(command{Op: opAck, Reason: "ann"}))
+	fx.wantCode(codeOK, fx.do(command{Op: opAck, Operator: "ann"}))
 	req.ID = "again"
 	fx.wantCode(codeOK, fx.acquire("db2", req))
 }

@@ -56,9 +56,9 @@ type rpcResponse struct {
 	NotLeader bool `json:"not_leader,omitempty"`
 	// Leader accompanies NotLeader. It is the leader's peer address, if the receiver knows it.
 	Leader string `json:"leader,omitempty"`
-	// Unknown is an error after which the command may still be committed.
-	Unknown string `json:"unknown,omitempty"`
-	Error   string `json:"error,omitempty"`
+	// UnknownOutcome is an error after which the command may still be committed.
+	UnknownOutcome string `json:"unknown,omitempty"`
+	Error          string `json:"error,omitempty"`
 }
 
 // nodeStatus is what a node reports about itself. Other nodes need it to bootstrap a cluster and to lead it.
@@ -221,7 +221,7 @@ func (n *Node) handleCommand(ctx context.Context, inst *raftInstance, caller str
 	case errors.Is(err, raft.ErrNotLeader):
 		return rpcResponse{NotLeader: true, Leader: inst.leaderAddress()}
 	case errors.Is(err, errUnknownOutcome):
-		return rpcResponse{Unknown: err.Error()}
+		return rpcResponse{UnknownOutcome: err.Error()}
 	case err != nil:
 		return rpcResponse{Error: err.Error()}
 	}

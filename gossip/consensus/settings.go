@@ -60,7 +60,7 @@ func (s *clusterState) configure(serial uint64, cmd command) commandResult {
 		if current, exists := next.Keys[key]; exists && current.Value == *value {
 			continue // keep who set it and when
 		}
-		next.Keys[key] = Setting{Value: *value, By: truncateText(cmd.Reason), At: s.now()}
+		next.Keys[key] = Setting{Value: *value, By: truncateText(cmd.Operator), At: s.now()}
 	}
 	if len(next.Keys) > maxSettings {
 		return invalid("there are too many settings")
@@ -79,15 +79,15 @@ func (n *Node) Settings() (keys map[string]Setting, version uint64) {
 	return settings.Keys, settings.Index
 }
 
-// Configure changes cluster-wide settings on behalf of the operator named in by. A nil value unsets its key. It retries
+// UpdateSettings changes cluster-wide settings on behalf of the operator named in by. A nil value unsets its key. It retries
 // if the settings were changed concurrently.
-func (n *Node) Configure(ctx context.Context, set map[string]*string, by string) error {
+func (n *Node) UpdateSettings(ctx context.Context, set map[string]*string, by string) error {
 	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
 
 	for {
 		_, expectedVersion := n.Settings()
-		cmd := command{Op: opConfigure, Set: set, Reason: by, Epoch: expectedVersion}
+		cmd := command{Op: opConfigure, Set: set, Operator: by, Epoch: expectedVersion}
 		err := n.submitAndWait(ctx, "change the cluster-wide settings", cmd)
 		if !errors.Is(err, model.ErrStateChanged) {
 			return err

@@ -17,7 +17,7 @@ func setTo(key, value string) map[string]*string {
 func TestSettingAKeyLeavesTheOthersUnchanged(t *testing.T) {
 	fx := newStateFixture(t)
 	for _, set := range []map[string]*string{setTo("policy.mode", "heal"), setTo("policy.broken_for", "2m"), setTo("policy.mode", "observe"), setTo("policy.broken_for", ""), setTo("donor.max_lag", "")} {
-		fx.wantCode(codeOK, fx.do(command{Op: opConfigure, Set: set, Reason: "ann", Epoch: fx.state.Config.epochOrZero()}))
+		fx.wantCode(codeOK, fx.do(command{Op: opConfigure, Set: set, Operator: "ann", Epoch: fx.state.Config.epochOrZero()}))
 	}
 	got := fx.state.Config
 	if s := got.Keys["policy.mode"]; len(got.Keys) != 1 || s.Value != "observe" || s.By != "ann" || !s.At.Equal(fx.now) {
@@ -25,7 +25,7 @@ func TestSettingAKeyLeavesTheOthersUnchanged(t *testing.T) {
 	}
 	fx.wantCode(codeInvalid, fx.do(command{Op: opConfigure, Set: setTo("policy.drill", strings.Repeat("x", maxTextBytes+1)), Epoch: got.Index}))
 	fx.now = fx.now.Add(time.Hour)
-	fx.wantCode(codeOK, fx.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Reason: "bob", Epoch: got.Index}))
+	fx.wantCode(codeOK, fx.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Operator: "bob", Epoch: got.Index}))
 	if s := fx.state.Config.Keys["policy.mode"]; s.By != "ann" {
 		t.Errorf("set anew to what it was: %+v", s)
 	}
@@ -58,7 +58,7 @@ func TestSettingsReachANodeThatWasDown(t *testing.T) {
 		away := tc.otherNode(tc.leader())
 		tc.stop(away)
 		by := tc.otherNode(tc.leader(), away)
-		if err := tc.node(by).Configure(t.Context(), setTo("policy.mode", "observe"), "ann"); err != nil {
+		if err := tc.node(by).UpdateSettings(t.Context(), setTo("policy.mode", "observe"), "ann"); err != nil {
 			t.Fatal(err)
 		}
 		if keys, _ := tc.node(by).Settings(); keys["policy.mode"].Value != "observe" {

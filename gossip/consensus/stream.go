@@ -129,8 +129,8 @@ func (l *streamLayer) offer(conn net.Conn) bool {
 
 // legacyPeerConn is a connection whose other end may be a legacy release.
 type legacyPeerConn interface {
-	// Earlier returns the name of the node at the other end, and whether it runs a legacy release.
-	Earlier() (node string, isLegacy bool)
+	// LegacyPeer returns the name of the node at the other end, and whether it runs a legacy release.
+	LegacyPeer() (node string, isLegacy bool)
 }
 
 // bind wraps conn so that it is closed together with the layer. A connection with a legacy release also stops working
@@ -143,7 +143,7 @@ func (l *streamLayer) bind(conn net.Conn, expectedID raft.ServerID) *boundConn {
 		checkPeer:     func() error { return nil },
 	}
 	if peer, ok := conn.(legacyPeerConn); ok {
-		bound.checkPeer = func() error { return l.checkPeerRelease(peer.Earlier()) }
+		bound.checkPeer = func() error { return l.checkPeerRelease(peer.LegacyPeer()) }
 	}
 	return bound
 }

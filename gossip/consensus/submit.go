@@ -70,7 +70,7 @@ func (n *Node) submit(ctx context.Context, cmd command) (result commandResult, m
 
 // fillHeader sets the command's version and sender, and gives it a random request id if it has none.
 func (n *Node) fillHeader(cmd command) command {
-	cmd.V = commandVersion
+	cmd.Version = commandVersion
 	cmd.Node = n.opts.Name
 	cmd.RequestID = cmp.Or(cmd.RequestID, string(cmd.Op)+"/"+randomHex(8))
 	return cmd
@@ -128,8 +128,8 @@ func (n *Node) submitRemotely(
 	case response.NotLeader:
 		progress.leaderHint = response.Leader
 		return commandResult{}, errNotLeader
-	case response.Unknown != "":
-		return commandResult{}, fmt.Errorf("%w: %s", errUnknownOutcome, response.Unknown)
+	case response.UnknownOutcome != "":
+		return commandResult{}, fmt.Errorf("%w: %s", errUnknownOutcome, response.UnknownOutcome)
 	}
 	return commandResult{}, fmt.Errorf("ask the Raft leader: %s", response.Error)
 }

@@ -102,7 +102,7 @@ func (m *stateMachine) view(now time.Time) model.ConsensusState {
 		Accepted:             s.Accepted,
 		Failovers:            s.Failovers,
 		Attempts:             s.Attempts.Clone(),
-		RepairLeaseSupported: s.OldestEdition >= protocolRepairLease,
+		RepairLeaseSupported: s.OldestProtocol >= protocolRepairLease,
 	}
 	if primary := m.primary.Load(); primary != nil {
 		view.Primary = new(primary.PrimaryRecord)

@@ -25,7 +25,7 @@ func TestOnlyMembersAreServed(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, guest := c.openPort("db1"), c.openPort("guest")
 	h := refusingHandlers()
-	h.Lease = func(context.Context, string, []byte) ([]byte, error) { return []byte("join"), nil }
+	h.Consensus = func(context.Context, string, []byte) ([]byte, error) { return []byte("join"), nil }
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
 	h.State = func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }
 	setHandlers(t, a, h)
@@ -36,10 +36,10 @@ func TestOnlyMembersAreServed(t *testing.T) {
 	if _, err := guest.Client().Objects(ctx, "db1"); !errors.Is(err, model.ErrNotMember) {
 		t.Errorf("a guest got an answer: %v", err)
 	}
-	if _, err := guest.Client().Account(ctx, "db1"); !errors.Is(err, model.ErrNotMember) {
+	if _, err := guest.Client().ReplicationAccount(ctx, "db1"); !errors.Is(err, model.ErrNotMember) {
 		t.Errorf("a guest is told a password: %v", err)
 	}
-	if got, err := guest.Client().Call(ctx, a.Address(), nil); err != nil || string(got) != "join" {
+	if got, err := guest.Client().CallConsensus(ctx, a.Address(), nil); err != nil || string(got) != "join" {
 		t.Errorf("a node that joins is refused: %v", err)
 	}
 
@@ -59,7 +59,7 @@ func TestOnlyMembersAreServed(t *testing.T) {
 	c.mu.Lock()
 	c.removed["db4"] = time.Now().Add(time.Minute)
 	c.mu.Unlock()
-	old.SetMembership(peertest.Everybody{}) // db4 ignores its own removal
+	old.SetMembership(peertest.AdmitAll{}) // db4 ignores its own removal
 	for _, path := range everyPath {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			if answer, err := old.Client().do(ctx, old.Client().byNode, method, "db1", path, nil); !errors.Is(err, model.ErrRemoved) {
@@ -130,7 +130,7 @@ func TestUnauthenticatedConnectionsDoNotBlockMembers(t *testing.T) {
 		}
 	}
 	h := refusingHandlers()
-	h.Lease = func(ctx context.Context, _ string, body []byte) ([]byte, error) {
+	h.Consensus = func(ctx context.Context, _ string, body []byte) ([]byte, error) {
 		crowd()
 		conn, err := a.dial(ctx, protoPeer, b.Address(), "db2") // accepted only after the flood
 		if err == nil {
@@ -140,7 +140,7 @@ func TestUnauthenticatedConnectionsDoNotBlockMembers(t *testing.T) {
 	}
 	b.Handle(h)
 	crowd()
-	if answer, err := a.Client().Call(testContext(t), b.Address(), make([]byte, 2*maxUnauthenticatedBytes)); err != nil || len(answer) != 2*maxUnauthenticatedBytes {
+	if answer, err := a.Client().CallConsensus(testContext(t), b.Address(), make([]byte, 2*maxUnauthenticatedBytes)); err != nil || len(answer) != 2*maxUnauthenticatedBytes {
 		t.Errorf("%d bytes, %v", len(answer), err)
 	}
 }

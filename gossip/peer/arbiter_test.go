@@ -51,7 +51,7 @@ func wantRoutesRefused(t *testing.T, from *Port, to string, open []string) {
 func TestArbiterGetsNoData(t *testing.T) {
 	c := newCluster(t, "orders")
 	db1, arbiter := c.openPort("db1"), c.openArbiterPort("arb")
-	db1.Handle(Handlers{Lease: func(context.Context, string, []byte) ([]byte, error) { return []byte("voted"), nil }})
+	db1.Handle(Handlers{Consensus: func(context.Context, string, []byte) ([]byte, error) { return []byte("voted"), nil }})
 
 	wantRoutesRefused(t, arbiter, "db1", []string{leasePath, secretsPath, peerCheckPath, configPath, notificationsPath})
 	if _, err := arbiter.Client().Tunnel(testContext(t), "db1", "id", 1); !errors.Is(err, errArbiter) {
@@ -60,7 +60,7 @@ func TestArbiterGetsNoData(t *testing.T) {
 	if _, err := arbiter.Client().Backup(testContext(t), "db1", "id", 1, "mariabackup", 1); !errors.Is(err, errArbiter) {
 		t.Errorf("a backup: %v", err)
 	}
-	if answer, err := arbiter.Client().Call(testContext(t), db1.Address(), []byte("{}")); err != nil || string(answer) != "voted" {
+	if answer, err := arbiter.Client().CallConsensus(testContext(t), db1.Address(), []byte("{}")); err != nil || string(answer) != "voted" {
 		t.Errorf("Raft: %q, %v", answer, err)
 	}
 }

@@ -67,7 +67,7 @@ func copyCA(caDir, outDir string) error {
 	existing, err := os.ReadFile(file)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return WriteNew(file, text, 0o644)
+		return WriteNewFile(file, text, 0o644)
 	case err != nil:
 		return fmt.Errorf("write %s: %w", file, err)
 	case !bytes.Equal(existing, text):
@@ -76,8 +76,8 @@ func copyCA(caDir, outDir string) error {
 	return nil
 }
 
-// WriteNew creates a file atomically and durably. If the file already exists, the error wraps [os.ErrExist].
-func WriteNew(file string, data []byte, perm os.FileMode) (err error) {
+// WriteNewFile creates a file atomically and durably. If the file already exists, the error wraps [os.ErrExist].
+func WriteNewFile(file string, data []byte, perm os.FileMode) (err error) {
 	dir := filepath.Dir(file)
 	tmp, err := os.CreateTemp(dir, "."+filepath.Base(file)+".*") // has mode 0600
 	if err != nil {

@@ -315,10 +315,10 @@ func (p keyPair) write(certFile, keyFile string) error {
 		return fmt.Errorf("write %s: %w; move it away first", certFile, os.ErrExist)
 	}
 
-	if err := WriteNew(keyFile, p.key, 0o600); err != nil {
+	if err := WriteNewFile(keyFile, p.key, 0o600); err != nil {
 		return err
 	}
-	if err := WriteNew(certFile, p.cert, 0o644); err != nil {
+	if err := WriteNewFile(certFile, p.cert, 0o644); err != nil {
 		return errors.Join(err, os.Remove(keyFile))
 	}
 	return nil

@@ -81,9 +81,9 @@ func (c *Client) addressOf(node string) (string, error) {
 	return "", fmt.Errorf("node %q is not a known gossip member", node)
 }
 
-// Call sends an opaque request of package consensus to the node at a peer address. The request may arrive twice, so its
+// CallConsensus sends an opaque request of package consensus to the node at a peer address. The request may arrive twice, so its
 // body must carry a request id. After an error, it is unknown whether the request took effect.
-func (c *Client) Call(ctx context.Context, peerAddress string, body []byte) ([]byte, error) {
+func (c *Client) CallConsensus(ctx context.Context, peerAddress string, body []byte) ([]byte, error) {
 	response, err := c.do(ctx, c.byAddr, http.MethodPost, peerAddress, leasePath, body)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", peerAddress, err)

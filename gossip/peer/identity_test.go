@@ -132,7 +132,7 @@ func TestNameMismatchRefused(t *testing.T) {
 	if _, err := a.Client().Tunnel(testContext(t), "db3", "c", 1); !errors.As(err, &wrong) {
 		t.Errorf("tunnel: %v", err)
 	}
-	if _, err := a.Client().Call(testContext(t), b.Address(), nil); !errors.As(err, &wrong) {
+	if _, err := a.Client().CallConsensus(testContext(t), b.Address(), nil); !errors.As(err, &wrong) {
 		t.Errorf("call: %v", err)
 	}
 	if _, err := a.Raft().Dial(raft.ServerAddress(b.Address()), time.Second); !errors.As(err, &wrong) {

@@ -120,7 +120,7 @@ func refusingHandlers() Handlers {
 		State:     func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, no },
 		Objects:   func(context.Context) ([]string, error) { return nil, no },
 		Structure: func(context.Context) (model.SchemaSnapshot, error) { return model.SchemaSnapshot{}, no },
-		Lease:     func(context.Context, string, []byte) ([]byte, error) { return nil, no },
+		Consensus: func(context.Context, string, []byte) ([]byte, error) { return nil, no },
 		PeerCheck: func(context.Context, string) (model.PeerCheck, error) { return model.PeerCheck{}, no },
 		Tunnel:    func(context.Context, TunnelRequest) (Serve, error) { return nil, no },
 	}
@@ -169,7 +169,7 @@ func TestRequestsReachTheirHandlers(t *testing.T) {
 		return model.PeerState{Report: state.Report{Node: "db2", Reason: state.ID("asked by " + caller)}}, nil
 	}
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
-	h.Lease = func(_ context.Context, caller string, body []byte) ([]byte, error) {
+	h.Consensus = func(_ context.Context, caller string, body []byte) ([]byte, error) {
 		return append([]byte(caller+":"), body...), nil
 	}
 	table := model.SchemaObject{Kind: "index", Schema: "shop", Table: "orders", Name: "by_day"}
@@ -192,7 +192,7 @@ func TestRequestsReachTheirHandlers(t *testing.T) {
 	if _, err := a.Client().do(ctx, a.Client().byNode, http.MethodGet, "db2", "/v1/of-a-later-release", nil); !errors.As(err, &no) || no.Status != http.StatusNotFound {
 		t.Errorf("an unknown question: %v", err)
 	}
-	if got, err := a.Client().Call(ctx, b.Address(), []byte("\x00raw")); err != nil || string(got) != "db1:\x00raw" {
+	if got, err := a.Client().CallConsensus(ctx, b.Address(), []byte("\x00raw")); err != nil || string(got) != "db1:\x00raw" {
 		t.Errorf("call: %q, %v", got, err)
 	}
 	if _, err := a.Client().State(ctx, "db9"); err == nil || !strings.Contains(err.Error(), "not a known gossip member") {
@@ -201,7 +201,7 @@ func TestRequestsReachTheirHandlers(t *testing.T) {
 	if _, err := a.Client().State(ctx, "db8"); err == nil || !strings.Contains(err.Error(), "db8 has been unreachable by gossip since 2026-01-02T03:04:05.000Z") {
 		t.Errorf("a dead node: %v", err)
 	}
-	if _, err := a.Client().Call(ctx, b.Address(), make([]byte, maxRequestBytes+1)); err == nil {
+	if _, err := a.Client().CallConsensus(ctx, b.Address(), make([]byte, maxRequestBytes+1)); err == nil {
 		t.Error("a request beyond the limit was taken")
 	}
 }

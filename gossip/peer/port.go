@@ -58,10 +58,10 @@ type Options struct {
 	// DownSince returns when a known node went down, or the zero Stamp for a node that was never known. It is used only
 	// in error messages, and may be nil.
 	DownSince func(node string) state.Stamp
-	// Streaming is called at both ends when a stream, such as a tunnel or a backup, starts. The function that it
+	// OnStreamStart is called at both ends when a stream, such as a tunnel or a backup, starts. The function that it
 	// returns is called when the stream ends. It may be nil.
-	Streaming func() (onEnd func())
-	Logger    *slog.Logger
+	OnStreamStart func() (onEnd func())
+	Logger        *slog.Logger
 }
 
 func (o *Options) validate() error {
@@ -111,8 +111,8 @@ func Listen(opts Options) (*Port, error) {
 	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("peer port: %w", err)
 	}
-	if opts.Streaming == nil {
-		opts.Streaming = func() func() { return func() {} }
+	if opts.OnStreamStart == nil {
+		opts.OnStreamStart = func() func() { return func() {} }
 	}
 
 	id, err := loadIdentity(opts)
@@ -142,7 +142,7 @@ func Listen(opts Options) (*Port, error) {
 		certExpiries: map[string]time.Time{},
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.api = newAPIServer(p.ctx, opts.Logger, opts.Streaming)
+	p.api = newAPIServer(p.ctx, opts.Logger, opts.OnStreamStart)
 	p.api.http.Handler = p.requireMembership(p.api.http.Handler)
 	p.client = newClient(p)
 	p.raft = &RaftLayer{chanListener: newChanListener(), port: p}
@@ -153,9 +153,9 @@ func Listen(opts Options) (*Port, error) {
 	return p, nil
 }
 
-// Dial returns a client for a process that has the node's certificate but does not listen on the peer port. The client
+// NewStandaloneClient returns a client for a process that has the node's certificate but does not listen on the peer port. The client
 // works until ctx is cancelled. Only the names, the certificate files and the logger in opts are needed.
-func Dial(ctx context.Context, opts Options) (*Client, error) {
+func NewStandaloneClient(ctx context.Context, opts Options) (*Client, error) {
 	id, err := loadIdentity(opts)
 	if err != nil {
 		return nil, err

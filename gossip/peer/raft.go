@@ -54,9 +54,9 @@ func newRaftConn(conn *tls.Conn, acceptedBy *Port) *raftConn {
 	}
 }
 
-// Earlier returns the remote node's name, and whether it runs an earlier release, which replicates a log of commands
+// LegacyPeer returns the remote node's name, and whether it runs an earlier release, which replicates a log of commands
 // instead of the Raft document. Package consensus finds this method by a type assertion.
-func (c *raftConn) Earlier() (node string, isEarlierRelease bool) { return c.remote.node, c.legacy }
+func (c *raftConn) LegacyPeer() (node string, isEarlierRelease bool) { return c.remote.node, c.legacy }
 
 // Read reads from the connection. On an accepted connection, it fails once the remote node's certificate is revoked.
 func (c *raftConn) Read(buf []byte) (int, error) {

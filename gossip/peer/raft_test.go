@@ -69,7 +69,7 @@ func TestRaftConnectsToLegacyRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		return fmt.Sprint(conn.(*raftConn).Earlier())
+		return fmt.Sprint(conn.(*raftConn).LegacyPeer())
 	}
 	got := []string{says(a.Raft().Dial(raft.ServerAddress(b.Address()), 5*time.Second)), says(b.Raft().Accept())}
 

@@ -26,9 +26,9 @@ func (c ReplicationClient) State(ctx context.Context, node string) (model.PeerSt
 	return request.call(ctx, c.Client, node, nil)
 }
 
-// Account asks the named node for the user and password with which its server replicates. Neither the result nor the
+// ReplicationAccount asks the named node for the user and password with which its server replicates. Neither the result nor the
 // error may be logged.
-func (c *Client) Account(ctx context.Context, node string) (model.ReplicationAccount, error) {
+func (c *Client) ReplicationAccount(ctx context.Context, node string) (model.ReplicationAccount, error) {
 	request := rpc[model.ReplicationAccount]{path: accountPath, purpose: "for its replication account"}
 	return request.call(ctx, c, node, nil)
 }
@@ -55,9 +55,9 @@ func (c *Client) PeerCheck(ctx context.Context, node string) (model.PeerCheck, e
 	return request.call(ctx, c, node, nil)
 }
 
-// Login asks the named node to log in to this node's mysqld as a replica would. The result is nil if that node sees no
+// CheckLogin asks the named node to log in to this node's mysqld as a replica would. The result is nil if that node sees no
 // reason to try, for example because this node would never be promoted.
-func (c *Client) Login(ctx context.Context, node string) (*model.LoginResult, error) {
+func (c *Client) CheckLogin(ctx context.Context, node string) (*model.LoginResult, error) {
 	request := rpc[*model.LoginResult]{path: loginPath, purpose: "to test its replication login"}
 	return request.call(ctx, c, node, nil)
 }
@@ -87,9 +87,9 @@ func (c *Client) Structure(ctx context.Context, node string) (model.SchemaSnapsh
 	return response.toSnapshot(), nil
 }
 
-// Origin asks the named node when the transaction with this GTID was committed. If the node's binary logs do not
+// TransactionOrigin asks the named node when the transaction with this GTID was committed. If the node's binary logs do not
 // contain it, the result describes their first transaction from the same originating server.
-func (c *Client) Origin(ctx context.Context, node, gtid string) (model.TransactionOrigin, error) {
+func (c *Client) TransactionOrigin(ctx context.Context, node, gtid string) (model.TransactionOrigin, error) {
 	request := rpc[model.TransactionOrigin]{path: originPath, purpose: "when " + gtid + " was committed"}
 	return request.call(ctx, c, node, model.TransactionOrigin{GTID: gtid})
 }

@@ -14,9 +14,9 @@ func TestMemberGetsReplicationAccount(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.openPort("a"), c.openPort("b")
 	want, h := model.ReplicationAccount{User: "repl", Password: "s3cret \"é\""}, refusingHandlers()
-	h.Account = func(context.Context) (model.ReplicationAccount, error) { return want, nil }
+	h.ReplicationAccount = func(context.Context) (model.ReplicationAccount, error) { return want, nil }
 	setHandlers(t, b, h)
-	if got, err := a.Client().Account(testContext(t), "b"); err != nil || got != want {
+	if got, err := a.Client().ReplicationAccount(testContext(t), "b"); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
@@ -61,14 +61,14 @@ func TestOriginRoundTrip(t *testing.T) {
 	a, b := c.openPort("a"), c.openPort("b")
 	want := model.TransactionOrigin{GTID: "u:9", At: 1790000000123456}
 	h := refusingHandlers()
-	h.Origin = func(_ context.Context, gtid string) (model.TransactionOrigin, error) {
+	h.TransactionOrigin = func(_ context.Context, gtid string) (model.TransactionOrigin, error) {
 		if gtid != "u:7" {
 			t.Errorf("asked for %s", gtid)
 		}
 		return want, nil
 	}
 	setHandlers(t, b, h)
-	if got, err := a.Client().Origin(testContext(t), "b", "u:7"); err != nil || got != want {
+	if got, err := a.Client().TransactionOrigin(testContext(t), "b", "u:7"); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

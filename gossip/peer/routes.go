@@ -73,7 +73,7 @@ var routes = map[string]rpcHandler{
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errBadRequest, err)
 		}
-		return h.Lease(ctx, callerName(r), body)
+		return h.Consensus(ctx, callerName(r), body)
 	},
 	"GET " + secretsPath: func(_ context.Context, h *Handlers, r *http.Request) (any, error) {
 		return secretsFor(h, r), nil
@@ -88,10 +88,10 @@ var routes = map[string]rpcHandler{
 		return h.PeerCheck(ctx, callerName(r))
 	},
 	"GET " + accountPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {
-		return h.Account(ctx)
+		return h.ReplicationAccount(ctx)
 	},
 	"GET " + loginPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
-		return h.Login(ctx, callerName(r))
+		return h.CheckLogin(ctx, callerName(r))
 	},
 
 	// Comparing schemas, rows and transactions.
@@ -109,7 +109,7 @@ var routes = map[string]rpcHandler{
 		}),
 	"POST " + originPath: withJSONRequest(
 		func(ctx context.Context, h *Handlers, _ string, req model.TransactionOrigin) (any, error) {
-			return h.Origin(ctx, req.GTID)
+			return h.TransactionOrigin(ctx, req.GTID)
 		}),
 
 	// Switchover and failover.

@@ -35,24 +35,24 @@ type Handlers struct {
 	Structure func(ctx context.Context) (model.SchemaSnapshot, error)
 	// ReplicationState is State without Contents.
 	ReplicationState func(ctx context.Context, caller string) (model.PeerState, error)
-	// Lease serves the requests of package consensus, which are opaque to this package.
-	Lease func(ctx context.Context, caller string, body []byte) ([]byte, error)
+	// Consensus serves the requests of package consensus, which are opaque to this package.
+	Consensus func(ctx context.Context, caller string, body []byte) ([]byte, error)
 	// PeerCheck tests the connectivity back to the caller, and reports the settings of this node's mysqld.
 	PeerCheck func(ctx context.Context, caller string) (model.PeerCheck, error)
-	// Login tests the replication account on the caller's mysqld. It returns nil if there is no reason to try.
-	Login func(ctx context.Context, caller string) (*model.LoginResult, error)
+	// CheckLogin tests the replication account on the caller's mysqld. It returns nil if there is no reason to try.
+	CheckLogin func(ctx context.Context, caller string) (*model.LoginResult, error)
 	// Checksums reads this node's tables for a peer's scan or row repair.
 	Checksums func(ctx context.Context, caller string, req model.ChecksumRequest) (model.Checksums, error)
-	// Account returns the user and password with which this node's mysqld replicates.
-	Account func(ctx context.Context) (model.ReplicationAccount, error)
+	// ReplicationAccount returns the user and password with which this node's mysqld replicates.
+	ReplicationAccount func(ctx context.Context) (model.ReplicationAccount, error)
 	// Config returns this node's values of the configuration keys that can be set cluster-wide.
 	Config func(ctx context.Context) (model.Settings, error)
 	// Secrets identifies the cluster secrets from which this node's keys are derived. Only containers have any.
 	Secrets func() model.Secrets
 	// Notifications returns which webhook messages this node has delivered or is sending.
 	Notifications func() model.NotificationLedger
-	// Origin finds a transaction in this node's binary logs.
-	Origin func(ctx context.Context, gtid string) (model.TransactionOrigin, error)
+	// TransactionOrigin finds a transaction in this node's binary logs.
+	TransactionOrigin func(ctx context.Context, gtid string) (model.TransactionOrigin, error)
 
 	// Peer performs a data node's part in a switchover or failover.
 	Peer model.Peer

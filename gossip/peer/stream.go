@@ -246,7 +246,7 @@ func (c *Client) openStream(
 
 	stream := newTunnelConn(conn, reader, kind)
 	streamCtx, cancelStream := context.WithCancel(c.port.ctx)
-	onStreamEnd := c.port.opts.Streaming()
+	onStreamEnd := c.port.opts.OnStreamStart()
 	stream.onClose = func() {
 		cancelStream()
 		onStreamEnd()

@@ -166,7 +166,7 @@ func TestBothEndsAreNotifiedOfStreamStartAndEnd(t *testing.T) {
 	for _, node := range []string{"db1", "db2"} {
 		c.issue(node)
 		o := c.options(node)
-		o.Streaming = func() func() {
+		o.OnStreamStart = func() func() {
 			begun.Add(1)
 			return func() { ended.Add(1) }
 		}

@@ -72,7 +72,7 @@ func (r *Reconciler) reconcileAccount(ctx context.Context, isCorrect bool) (bool
 	account := &r.progress.account
 
 	var err error = pendingError("waiting for the primary to update it")
-	if !isCorrect && r.opts.Primary() {
+	if !isCorrect && r.opts.IsPrimary() {
 		isCorrect, err = r.restoreOnPrimary(ctx)
 	}
 	if !isCorrect {
@@ -80,7 +80,7 @@ func (r *Reconciler) reconcileAccount(ctx context.Context, isCorrect bool) (bool
 	}
 	account.localBackoff = backoff{}
 
-	if !r.opts.Primary() {
+	if !r.opts.IsPrimary() {
 		return true, nil
 	}
 	return true, r.restoreOnReplicas(ctx)
@@ -145,7 +145,7 @@ func (r *Reconciler) restoreOnReplicas(ctx context.Context) error {
 	}
 	account.peersCheckedAt = time.Now()
 
-	differing := r.opts.Differing(ctx)
+	differing := r.opts.NodesWithWrongAccount(ctx)
 	isNew := func(node string) bool { return !slices.Contains(account.differingNodes, node) }
 	if len(differing) == 0 || slices.ContainsFunc(differing, isNew) {
 		account.peersBackoff = backoff{}
@@ -175,7 +175,7 @@ func (r *Reconciler) checkMayWrite(ctx context.Context) error {
 	if err := r.checkMayChange(ctx); err != nil {
 		return err
 	}
-	if !r.opts.Primary() { // asking the quorum takes time, in which the role may have changed
+	if !r.opts.IsPrimary() { // asking the quorum takes time, in which the role may have changed
 		return pendingError("the server is no longer the primary")
 	}
 	return nil

@@ -45,24 +45,24 @@ type Options struct {
 	// SidecarPasswordFile holds the current password of the sidecar's account, which is also set at each start of the
 	// server. It is empty if that account has no password.
 	SidecarPasswordFile string
-	// Desired returns the passwords that the accounts should have. They change when a secret is revoked. It must be
+	// DesiredPasswords returns the passwords that the accounts should have. They change when a secret is revoked. It must be
 	// cheap to call.
-	Desired func() Passwords
+	DesiredPasswords func() Passwords
 	// SecretHasQuorum reports whether a quorum has this node's secret. It is called immediately before every change.
 	SecretHasQuorum func(context.Context) bool
-	// Primary reports whether this server is the primary, as confirmed by a quorum.
-	Primary func() bool
-	// Differing returns the other nodes on which the replication account is wrong, according to their [State]. Only the
+	// IsPrimary reports whether this server is the primary, as confirmed by a quorum.
+	IsPrimary func() bool
+	// NodesWithWrongAccount returns the other nodes on which the replication account is wrong, according to their [State]. Only the
 	// primary calls it.
-	Differing func(context.Context) []string
-	Logger    *slog.Logger
+	NodesWithWrongAccount func(context.Context) []string
+	Logger                *slog.Logger
 }
 
 // State is the result of the reconciler's last pass.
 type State struct {
-	// Differs is true if the replication account on this server is missing, lacks its privilege, or does not have the
+	// AccountDiffers is true if the replication account on this server is missing, lacks its privilege, or does not have the
 	// desired password.
-	Differs bool
+	AccountDiffers bool
 	// Pending describes what remains to be done on this node, including the errors of failed attempts. It is empty only
 	// if a pass has found nothing left to do for the passwords that are desired now.
 	Pending string
@@ -96,7 +96,7 @@ func New(opts Options) (*Reconciler, error) {
 		return nil, errors.New("manage accounts: a server and a logger are required")
 	case opts.StateDir == "":
 		return nil, errors.New("manage accounts: state_dir is required")
-	case opts.Source == nil, opts.Desired == nil, opts.SecretHasQuorum == nil, opts.Primary == nil, opts.Differing == nil:
+	case opts.Source == nil, opts.DesiredPasswords == nil, opts.SecretHasQuorum == nil, opts.IsPrimary == nil, opts.NodesWithWrongAccount == nil:
 		return nil, errors.New("manage accounts: a required dependency is missing")
 	}
 	return &Reconciler{opts: opts}, nil
@@ -124,7 +124,7 @@ func (e pendingError) Error() string { return string(e) }
 
 // runPass reconciles all accounts once, logs new failures, and stores the result for [Reconciler.State].
 func (r *Reconciler) runPass(ctx context.Context) State {
-	want := r.opts.Desired()
+	want := r.opts.DesiredPasswords()
 	if want != r.progress.want {
 		r.progress = rotationState{want: want}
 	}
@@ -192,7 +192,7 @@ func (r *Reconciler) reconcileAll(ctx context.Context, result *State) []error {
 		return []error{sidecarErr, err}
 	}
 	accountIsCorrect, accountErr := r.reconcileAccount(ctx, accountIsCorrect)
-	result.Differs = !accountIsCorrect
+	result.AccountDiffers = !accountIsCorrect
 
 	sourceErr := r.reconcileSourcePassword(ctx, sources, accountIsCorrect)
 	sessionsErr := r.reconcileSessions(ctx, accountIsCorrect)
@@ -210,11 +210,11 @@ func (r *Reconciler) sourcesIfReady(ctx context.Context) ([]state.SourceStatus, 
 	if err != nil {
 		return nil, pendingError("mysqld is unreachable: " + err.Error()) // the probe already logs this
 	}
-	if len(sources) > 0 || r.opts.Primary() {
+	if len(sources) > 0 || r.opts.IsPrimary() {
 		return sources, nil
 	}
 
-	executed, err := r.opts.Server.Executed(ctx)
+	executed, err := r.opts.Server.ExecutedGTIDs(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -242,7 +242,7 @@ func (r *Reconciler) checkMayChange(ctx context.Context) error {
 	if !r.opts.SecretHasQuorum(ctx) {
 		return pendingError("waiting for a quorum of nodes to confirm that they have the same cluster secret")
 	}
-	if r.opts.Desired() != r.progress.want { // the quorum has confirmed a different secret than this pass uses
+	if r.opts.DesiredPasswords() != r.progress.want { // the quorum has confirmed a different secret than this pass uses
 		return pendingError("the cluster secret has just changed")
 	}
 	return r.checkNoRebuild()
@@ -285,7 +285,7 @@ func (r *Reconciler) CandidatePasswords() []secret.Secret {
 	if err == nil {
 		candidates = append(candidates, stored)
 	}
-	if want := r.opts.Desired().Sidecar; !want.IsZero() && want != stored {
+	if want := r.opts.DesiredPasswords().Sidecar; !want.IsZero() && want != stored {
 		candidates = append(candidates, want)
 	}
 	return candidates
@@ -294,7 +294,7 @@ func (r *Reconciler) CandidatePasswords() []secret.Secret {
 // State returns the result of the last pass, if that was for the passwords that are desired now. It may be called at
 // any time, and contacts neither the server nor other nodes.
 func (r *Reconciler) State() State {
-	want := r.opts.Desired()
+	want := r.opts.DesiredPasswords()
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -38,7 +38,7 @@ func (r *Reconciler) reconcileSourcePassword(
 
 	// On a primary, a stopped source is only a leftover from its time as a replica.
 	i := slices.IndexFunc(sources, func(source state.SourceStatus) bool { return source.User == r.opts.User })
-	if i < 0 || (r.opts.Primary() && sources[i].BothStopped()) {
+	if i < 0 || (r.opts.IsPrimary() && sources[i].BothStopped()) {
 		*progress = sourcePasswordState{}
 		return nil
 	}
@@ -102,7 +102,7 @@ func (r *Reconciler) storeSourcePassword(ctx context.Context, config mysql.Sourc
 	}
 
 	setPassword := func(ctx context.Context) error { return r.opts.Server.SetSourcePassword(ctx, config) }
-	if err := r.opts.Threads.Cycle(ctx, threads.Password, setPassword); err != nil {
+	if err := r.opts.Threads.StopAndRestart(ctx, threads.Password, setPassword); err != nil {
 		return err
 	}
 	r.opts.Logger.Info("updated the replica's source password to match the current cluster secret")

@@ -60,7 +60,7 @@ func (r *Rebuild) saveBackup(ctx context.Context) error {
 	path, err := r.staging.SaveBackup(ctx, datadir.BackupOptions{
 		Dir:       r.journal.BackupDir,
 		ID:        r.journal.Record.ID,
-		Copy:      r.journal.Staged,
+		Clone:     r.journal.Staged,
 		Exclude:   r.backupExclusions(),
 		MinFree:   r.opts.MinFree,
 		Manifest:  r.manifest,
@@ -92,28 +92,28 @@ func (r *Rebuild) removePartialBackup() {
 
 // Manifest describes a backup. It is stored as manifest.json, next to data/.
 type Manifest struct {
-	Version       int            `json:"version"`
-	ID            string         `json:"id"`
-	Cluster       string         `json:"cluster"`
-	Node          string         `json:"node"` // the node that made the backup
-	Donor         string         `json:"donor"`
-	DonorUUID     string         `json:"donor_server_uuid"` // on MariaDB, server-id:<server_id>
-	Method        string         `json:"method"`
-	Flavor        string         `json:"flavor"`
-	ServerVersion string         `json:"server_version"`
-	Executed      string         `json:"gtid_executed"`
-	Taken         state.Stamp    `json:"taken"` // when the clone had passed its test-start
-	Bytes         int64          `json:"bytes"`
-	FileCount     int            `json:"file_count"`
-	FilesSHA256   string         `json:"files_sha256"` // checksum of Files, in the format that sha256sum -c reads
-	Files         []datadir.File `json:"files"`
-	Restore       []string       `json:"restore"`
+	Version       int                  `json:"version"`
+	ID            string               `json:"id"`
+	Cluster       string               `json:"cluster"`
+	Node          string               `json:"node"` // the node that made the backup
+	Donor         string               `json:"donor"`
+	DonorUUID     string               `json:"donor_server_uuid"` // on MariaDB, server-id:<server_id>
+	Method        string               `json:"method"`
+	Flavor        string               `json:"flavor"`
+	ServerVersion string               `json:"server_version"`
+	Executed      string               `json:"gtid_executed"`
+	Taken         state.Stamp          `json:"taken"` // when the clone had passed its test-start
+	Bytes         int64                `json:"bytes"`
+	FileCount     int                  `json:"file_count"`
+	FilesSHA256   string               `json:"files_sha256"` // checksum of Files, in the format that sha256sum -c reads
+	Files         []datadir.BackupFile `json:"files"`
+	Restore       []string             `json:"restore"`
 }
 
 const manifestVersion = 1
 
 // manifest returns the contents of manifest.json for a backup of files.
-func (r *Rebuild) manifest(files []datadir.File) ([]byte, error) {
+func (r *Rebuild) manifest(files []datadir.BackupFile) ([]byte, error) {
 	m := Manifest{
 		Version:       manifestVersion,
 		ID:            r.journal.Record.ID,

@@ -104,7 +104,7 @@ func (r *Rebuild) checksumClone(ctx context.Context, db *mysql.Server) error {
 		return err
 	}
 
-	clone := scan.Copy{
+	clone := scan.Clone{
 		Server:   db,
 		Channel:  source.Channel,
 		Primary:  r.journal.Primary,

@@ -186,7 +186,7 @@ func (r *Rebuild) readServerConfig(ctx context.Context) (paths map[string]string
 		return last.Paths, *last.Source, nil
 	}
 
-	paths, err = r.opts.Server.Paths(ctx)
+	paths, err = r.opts.Server.PathVariables(ctx)
 	if err != nil {
 		return nil, source, err
 	}

@@ -83,8 +83,8 @@ func TestExternalTablespaceIsPlacedAtItsLinkTarget(t *testing.T) {
 			t.Errorf("%s is %q, %v", name, text, err)
 		}
 	}
-	if _, err := os.Stat(filepath.Join(h.Journal.Live.Path, "lab", "far.isl")); err != nil || h.Live(t) != "new" {
-		t.Errorf("%v, and the %s data are live", err, h.Live(t))
+	if _, err := os.Stat(filepath.Join(h.Journal.Live.Path, "lab", "far.isl")); err != nil || h.LiveData(t) != "new" {
+		t.Errorf("%v, and the %s data are live", err, h.LiveData(t))
 	}
 
 	h, r, _ = newRebuildWithExternalTablespace(t)

@@ -63,7 +63,7 @@ func (r *Rebuild) clearStaging() error {
 		return err
 	}
 
-	leftover, err := r.staging.Adopt(datadir.NameNew, r.journal.Live)
+	leftover, err := r.staging.FindUnjournaled(datadir.NameNew, r.journal.Live)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -124,7 +124,7 @@ func (r *Rebuild) saveLocalObjects(ctx context.Context) error {
 		return err
 	}
 
-	dir, err := r.staging.Archive(r.journal.Record.ID)
+	dir, err := r.staging.EnsureArchive(r.journal.Record.ID)
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (r *Rebuild) saveLocalObjects(ctx context.Context) error {
 
 // definition returns the SQL that creates object. Never log it: an account's definition includes its password hash.
 func (r *Rebuild) definition(ctx context.Context, object mysql.Object) string {
-	text, err := r.opts.Server.Definition(ctx, object)
+	text, err := r.opts.Server.ObjectDefinition(ctx, object)
 	if err != nil {
 		return quote.Comment(object.String()+": resilver could not read the definition; the object is in the old datadir") + "\n"
 	}

@@ -46,7 +46,7 @@ func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error 
 	}
 
 	primary := r.journal.Primary
-	cloneSchema, err := db.Structure(ctx)
+	cloneSchema, err := db.SchemaSnapshot(ctx)
 	if err != nil {
 		return err
 	}

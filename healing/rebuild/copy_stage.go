@@ -81,7 +81,7 @@ func (r *Rebuild) stageWith(ctx context.Context, m method.Method, link *donorLin
 		return err
 	}
 
-	staged, err := r.staging.Adopt(datadir.NameNew, r.journal.Live)
+	staged, err := r.staging.FindUnjournaled(datadir.NameNew, r.journal.Live)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (r *Rebuild) stageWith(ctx context.Context, m method.Method, link *donorLin
 // donorExecuted returns the donor's executed GTIDs. It retries, so that one failed request does not waste the clone.
 func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
 	err = retry.Until(ctx, r.peerRetryTimeout(), time.Second, func() (bool, error) {
-		set, err = preflight.ExecutedAt(ctx, r.opts.Peers, r.journal.Record.Donor)
+		set, err = preflight.FetchExecutedGTIDs(ctx, r.opts.Peers, r.journal.Record.Donor)
 		return err == nil, err
 	})
 	return set, err
@@ -120,7 +120,7 @@ func (r *Rebuild) dropStaged() error {
 	if err := r.journal.Swap().Abandon(); err != nil {
 		return err
 	}
-	leftover, err := r.staging.Adopt(datadir.NameNew, r.journal.Live)
+	leftover, err := r.staging.FindUnjournaled(datadir.NameNew, r.journal.Live)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (r *Rebuild) cloneJob() method.Job {
 	return method.Job{
 		ID:          j.Record.ID,
 		StagingArea: r.staging.Root,
-		Staging:     r.staging.Path(datadir.NameNew),
+		CloneDir:    r.staging.Path(datadir.NameNew),
 		CommandLine: r.sandboxCommandLine(),
 		Paths:       j.Paths,
 		BindMounts:  r.tablespaceMounts(),

@@ -53,11 +53,11 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 		}
 	}
 	// The temporary mysqld wrote files. They need a sync, but already have the right owner.
-	if err := datadir.Sync(r.journal.Staged.Path); err != nil {
+	if err := datadir.SyncFileSystem(r.journal.Staged.Path); err != nil {
 		return err
 	}
 
-	r.log.Info("clone passed the test-start", "gtids_restored", result.GTIDsRestored, "events_disabled", result.Events)
+	r.log.Info("clone passed the test-start", "gtids_restored", result.GTIDsRestored, "events_disabled", result.DisabledEvents)
 	extensions := r.reportMaintenanceLogin(r.extensionsSummary(result), opts.Maintenance, errors.Join(loginErr, result.MaintenanceErr))
 	err = r.updateJournal(func(j *journal.Journal) {
 		j.Executed = result.Executed
@@ -125,9 +125,9 @@ func (r *Rebuild) testStartOptions(ctx context.Context) sandbox.TestStartOptions
 		Datadir:           r.journal.Staged.Path,
 		Connect:           r.opts.Connect,
 		DonorExecuted:     r.donorGTIDsAfter,
-		Reported:          r.staged.Reported,
-		Replicated:        r.staged.Replicated,
-		AnyEngine:         r.overridden("engines"),
+		ReportedGTIDs:     r.staged.ReportedGTIDs,
+		DonorIsReplica:    r.staged.Replicated,
+		AllowNonInnoDB:    r.overridden("engines"),
 		CheckSchema:       r.checkCloneSchema,
 		ReadOnlyByManager: r.managerStartsReadOnly(ctx),
 	}
@@ -173,13 +173,13 @@ func (r *Rebuild) testStartAndCompare(ctx context.Context, opts sandbox.TestStar
 
 // extensionsSummary returns, for the history, which of this node's entries in the mysql schema the clone received.
 func (r *Rebuild) extensionsSummary(result sandbox.TestStartResult) *model.Extensions {
-	if len(result.Kept) == 0 && len(result.Foreign) == 0 {
+	if len(result.KeptExtensions) == 0 && len(result.DifferingTables) == 0 {
 		return r.journal.Record.Extensions
 	}
-	summary := &model.Extensions{Kept: result.Kept}
-	if len(result.Foreign) > 0 {
-		summary.Replaced = strings.Join(result.Foreign, ", ") + ": could not apply the entries of " + r.opts.Node + " to the clone"
-		r.log.Warn("the clone keeps the donor's entries in some tables of the mysql schema", "tables", result.Foreign)
+	summary := &model.Extensions{Kept: result.KeptExtensions}
+	if len(result.DifferingTables) > 0 {
+		summary.Replaced = strings.Join(result.DifferingTables, ", ") + ": could not apply the entries of " + r.opts.Node + " to the clone"
+		r.log.Warn("the clone keeps the donor's entries in some tables of the mysql schema", "tables", result.DifferingTables)
 	}
 	return summary
 }

@@ -158,7 +158,7 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 		return err
 	}
 
-	dir, err := r.staging.Archive(r.journal.Record.ID)
+	dir, err := r.staging.EnsureArchive(r.journal.Record.ID)
 	if err != nil {
 		return err
 	}

@@ -202,7 +202,7 @@ func (r *Rebuild) cleanUp(context.Context) error {
 		errs = append(errs, r.staging.Discard(scratch))
 	}
 
-	swapped, err := r.journal.Swap().Done()
+	swapped, err := r.journal.Swap().IsApplied()
 	switch {
 	case err != nil:
 		errs = append(errs, err)
@@ -234,7 +234,7 @@ func (r *Rebuild) dropCopy() (err error) {
 		err = r.staging.Discard(j.Staged)
 	case j.EndedIn == state.StepStage, j.EndedIn == state.StepWipe:
 		// The directory may have been created but not yet journaled.
-		if staged, adoptErr := r.staging.Adopt(datadir.NameNew, j.Live); adoptErr == nil {
+		if staged, adoptErr := r.staging.FindUnjournaled(datadir.NameNew, j.Live); adoptErr == nil {
 			err = r.staging.Discard(staged)
 		}
 	}
@@ -244,7 +244,7 @@ func (r *Rebuild) dropCopy() (err error) {
 // quarantineOldDatadir moves the replaced data into quarantine. A rollback that moved the datadir entry by entry
 // has put each set of data into another directory, so the offline marker is updated first.
 func (r *Rebuild) quarantineOldDatadir() error {
-	if byEntry := swap.ByEntry(r.journal.ManagedDirs); byEntry != nil && r.journal.RollbackID != "" {
+	if byEntry := swap.ManagedDatadir(r.journal.ManagedDirs); byEntry != nil && r.journal.RollbackID != "" {
 		quarantined, err := datadir.RefOf(byEntry.QuarantineDir(r.ID()))
 		if err == nil {
 			err = r.moveOfflineMarker(map[uint64]uint64{
@@ -261,7 +261,7 @@ func (r *Rebuild) quarantineOldDatadir() error {
 
 // datadirAfterSwap returns the directory that is the datadir once the swap is done.
 func (r *Rebuild) datadirAfterSwap() datadir.Ref {
-	if swap.ByEntry(r.journal.ManagedDirs) != nil || r.journal.Flashback != nil {
+	if swap.ManagedDatadir(r.journal.ManagedDirs) != nil || r.journal.Flashback != nil {
 		return r.journal.Live
 	}
 	return r.journal.Staged.At(r.journal.Live.Path)

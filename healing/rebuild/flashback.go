@@ -199,7 +199,7 @@ func (r *Rebuild) currentErrantFinder(ctx context.Context) (archive.Finder, erro
 	if !obs.Reachable {
 		return archive.Finder{}, fmt.Errorf("%w: %s", mysql.ErrDown, obs.Err)
 	}
-	paths, err := r.opts.Server.Paths(ctx)
+	paths, err := r.opts.Server.PathVariables(ctx)
 	if err != nil {
 		return archive.Finder{}, err
 	}
@@ -310,7 +310,7 @@ func isTransient(err error) bool {
 	if errors.Is(err, mysql.ErrDown) || errors.Is(err, service.ErrUnreachable) {
 		return true
 	}
-	return mysql.IsTransient(err) && !errors.Is(err, mysql.ErrPosition)
+	return mysql.IsTransient(err) && !errors.Is(err, mysql.ErrWrongPosition)
 }
 
 // retryAndStartServer repeats try while its error is retryable, until ctx ends. Before each retry it starts mysqld,

@@ -138,7 +138,7 @@ func TestInvariant9HiddenErrantTransactionBlocksTheSwap(t *testing.T) {
 		t.Fatal(err)
 	}
 	last, _ := lastSeenDatadir(dir).LastSeen()
-	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.DataID(): {GTIDs: gtidsOf("x"), Executed: gtidsOf("a")}}); err != nil {
+	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.ErrantRecord{last.DataID(): {GTIDs: gtidsOf("x"), Executed: gtidsOf("a")}}); err != nil {
 		t.Fatal(err)
 	}
 	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, LastSeenReader: lastSeenDatadir(dir)}}}, journal: journal.Journal{CopyInfo: journal.CopyInfo{Executed: gtidsOf("abx")}}}

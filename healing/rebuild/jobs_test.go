@@ -182,10 +182,10 @@ func (m endlessMethod) Name() string { return m.name }
 func (m endlessMethod) Eligible(context.Context, method.Facts) (bool, string) { return true, "" }
 
 func (m endlessMethod) Stage(ctx context.Context, job method.Job, report func(done, total int64)) (method.Copy, error) {
-	if err := os.Mkdir(job.Staging, 0o700); err != nil {
+	if err := os.Mkdir(job.CloneDir, 0o700); err != nil {
 		return method.Copy{}, err
 	}
-	if err := os.WriteFile(filepath.Join(job.Staging, "ibdata1"), []byte("half"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(job.CloneDir, "ibdata1"), []byte("half"), 0o600); err != nil {
 		return method.Copy{}, err
 	}
 	report(4, 8)

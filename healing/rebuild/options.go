@@ -31,7 +31,7 @@ type Options struct {
 	// BufferPoolDump, if set, opens the stream of the donor's buffer pool dump, authorised by the lease token.
 	BufferPoolDump func(ctx context.Context, donor, clusterID string, token uint64) (net.Conn, error)
 	// CompareCopy checksums a clone against the primary. It is required unless Checksum is off.
-	CompareCopy func(ctx context.Context, clone scan.Copy) (model.ChecksumSummary, error)
+	CompareCopy func(ctx context.Context, clone scan.Clone) (model.ChecksumSummary, error)
 	// Checksums fetches table checksums or rows from a node.
 	Checksums func(ctx context.Context, node string, req model.ChecksumRequest) (model.Checksums, error)
 

@@ -164,7 +164,7 @@ func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage, rep
 			return "", err
 		}
 	}
-	if changes := current.Changes(recorded); len(changes) > 0 && !r.journal.Record.IsRollback() {
+	if changes := current.ChangesSince(recorded); len(changes) > 0 && !r.journal.Record.IsRollback() {
 		return "replication was reconfigured: " + strings.Join(changes, ", "), nil
 	}
 

@@ -197,7 +197,7 @@ func (r *Rebuild) checkNotRepointing(self state.Observation) error {
 func (r *Rebuild) adoptSource(current mysql.SourceConfig, stage policy.GuardStage) error {
 	recorded := r.journal.OldSource
 	recorded.Password = current.Password
-	if len(current.Changes(recorded)) == 0 {
+	if len(current.ChangesSince(recorded)) == 0 {
 		return nil
 	}
 
@@ -280,7 +280,7 @@ func (r *Rebuild) hiddenByLaterGTIDs(ctx context.Context, executed string, prima
 			continue // the sets decide these cases
 		}
 
-		found, err := r.opts.Origin(ctx, r.journal.Primary, gtid.String())
+		found, err := r.opts.FetchOrigin(ctx, r.journal.Primary, gtid.String())
 		if err != nil {
 			return "", fmt.Errorf("look for %s in the binary logs of %s: %w", gtid, r.journal.Primary, err)
 		}
@@ -325,7 +325,7 @@ func (r *Rebuild) requireCloneInHistory(ctx context.Context, db *mysql.Server) e
 		return nil
 	}
 
-	executed, err := db.Executed(ctx)
+	executed, err := db.ExecutedGTIDs(ctx)
 	if err != nil {
 		return err
 	}

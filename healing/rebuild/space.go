@@ -42,7 +42,7 @@ func (r *Rebuild) newSpaceMonitor(cancel context.CancelCauseFunc) *spaceMonitor 
 	for _, mount := range r.tablespaceMounts() {
 		dirs = append(dirs, mount.Target)
 	}
-	return &spaceMonitor{dirs: dirs, minFree: r.opts.MinFree, free: datadir.Free, cancel: cancel}
+	return &spaceMonitor{dirs: dirs, minFree: r.opts.MinFree, free: datadir.FreeSpace, cancel: cancel}
 }
 
 // watch polls free space until ctx ends or the limit is reached.
@@ -117,7 +117,7 @@ func (s *spaceMonitor) headroom() (int64, error) {
 
 // requireFreeSpace fails unless the file system of dir can take need bytes without falling below rebuild.min_free.
 func (r *Rebuild) requireFreeSpace(dir string, need int64) error {
-	free, total, err := datadir.Free(dir)
+	free, total, err := datadir.FreeSpace(dir)
 	if err != nil {
 		return err
 	}

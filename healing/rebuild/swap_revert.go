@@ -118,7 +118,7 @@ func (r *Rebuild) revertOnce(ctx context.Context) error {
 
 // restoreOldServer lifts the start guard from the old datadir, starts mysqld if needed and restores client access.
 func (r *Rebuild) restoreOldServer(ctx context.Context, swapBegun bool) error {
-	marked, _, err := datadir.MarkedNoStart(r.journal.Live.Path)
+	marked, _, err := datadir.ReadNoStartMarker(r.journal.Live.Path)
 	if err != nil {
 		return err
 	}
@@ -240,10 +240,10 @@ func (r *Rebuild) killNewServer(ctx context.Context) error {
 // has no socket yet. In that case the process that the service manager started must hold the lock on the data.
 func (r *Rebuild) findNewProcess(ctx context.Context) (*service.Process, error) {
 	process, err := r.opts.Machine.Find(ctx, service.ProcessLocator{
-		Datadir: r.journal.Live.Path,
-		Home:    r.journal.Swap().DataHomeDir(),
-		Socket:  r.opts.Socket,
-		PIDFile: r.journal.PIDFile,
+		Datadir:     r.journal.Live.Path,
+		DataHomeDir: r.journal.Swap().DataHomeDir(),
+		Socket:      r.opts.Socket,
+		PIDFile:     r.journal.PIDFile,
 	})
 	if err == nil {
 		return process, nil

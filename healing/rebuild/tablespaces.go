@@ -42,7 +42,7 @@ func (r *Rebuild) prepareTablespaceDirs(ctx context.Context) error {
 	if err != nil || len(local)+len(r.journal.ExternalTablespaces) == 0 {
 		return err
 	}
-	if err := swap.MakeDirs(r.staging, r.journal.ExternalTablespaces); err != nil {
+	if err := swap.MakeTablespaceDirs(r.staging, r.journal.ExternalTablespaces); err != nil {
 		return err
 	}
 
@@ -88,7 +88,7 @@ func (r *Rebuild) tablespaceMounts() (mounts []sandbox.BindMount) {
 func (r *Rebuild) stageTablespaces(found []string, links []swap.TablespaceLink) error {
 	for _, dir := range r.journal.ManagedDirs {
 		if dir.HasTablespaces && r.journal.Flavor == "mysql" {
-			if err := dir.Adopt(found); err != nil {
+			if err := dir.AcceptStagedTablespaces(found); err != nil {
 				return err
 			}
 		}

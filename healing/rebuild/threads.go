@@ -12,7 +12,7 @@ func (r *Rebuild) holdThreads(ctx context.Context) error {
 		return nil
 	}
 
-	err := threads.WhileHeld(ctx, func() (err error) {
+	err := threads.RetryWhileHeld(ctx, func() (err error) {
 		r.threads, err = r.opts.Threads.Seize(ctx, threads.Rebuild)
 		return err
 	})
@@ -25,12 +25,12 @@ func (r *Rebuild) holdThreads(ctx context.Context) error {
 // holdThreadsForRepair takes a hold that, unlike a rebuild's, leaves the I/O thread to a failover. The replica's
 // acknowledgements still count.
 func (r *Rebuild) holdThreadsForRepair(ctx context.Context) error {
-	err := threads.WhileHeld(ctx, func() (err error) {
+	err := threads.RetryWhileHeld(ctx, func() (err error) {
 		r.threads, err = r.opts.Threads.Take(threads.Repair)
 		return err
 	})
 	if err == nil {
-		err = r.opts.Threads.CheckNotLeaving(ctx)
+		err = r.opts.Threads.CheckNotLeavingSemiSync(ctx)
 	}
 	if err != nil {
 		return outcomef(errCancelled, "%w", err)

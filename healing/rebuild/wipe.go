@@ -145,7 +145,7 @@ func (r *Rebuild) requireSourceLogin(ctx context.Context) error {
 	err := r.opts.Server.TryLogin(ctx, source)
 	if errors.Is(err, mysql.ErrLoginUntested) && r.journal.SamePassword && !r.journal.Rejoin {
 		if err = r.threads.Do(ctx, r.opts.Server.Reconnect); err == nil {
-			err = mysql.ReceiverLogin(ctx, r.opts.Server.Observe)
+			err = mysql.WaitForReceiverLogin(ctx, r.opts.Server.Observe)
 		}
 	}
 	if err != nil {
@@ -173,7 +173,7 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 		return outcomef(errCancelled, "safety check wipe-first: %w", err)
 	}
 
-	placeholder, err := swap.Placeholder(r.staging, r.journal.ManagedDirs, r.wipeInfo().Condition().Message(), preserved)
+	placeholder, err := swap.CreatePlaceholder(r.staging, r.journal.ManagedDirs, r.wipeInfo().Condition().Message(), preserved)
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (r *Rebuild) removeData() error {
 
 	live := r.datadirAfterSwap()
 	reason := func([]byte) []byte { return []byte(r.wipeInfo().Condition().Message() + "\n") }
-	if err := datadir.EditFile(live, datadir.MarkerName, reason); err != nil { // a mount point still has its old marker
+	if err := datadir.EditFile(live, datadir.NoStartMarkerName, reason); err != nil { // a mount point still has its old marker
 		r.log.Warn("cannot record the wipe in the marker file", "error", err)
 	}
 

@@ -73,7 +73,7 @@ func newWipeFixture(t *testing.T) *wipeFixture {
 // data.
 func (c *wipeFixture) stagePlaceholder(t *testing.T) {
 	t.Helper()
-	placeholder, err := swap.Placeholder(c.rebuild.staging, nil, c.rebuild.wipeInfo().Condition().Message(), c.rebuild.opts.Preserve)
+	placeholder, err := swap.CreatePlaceholder(c.rebuild.staging, nil, c.rebuild.wipeInfo().Condition().Message(), c.rebuild.opts.Preserve)
 	must(t, err)
 	must(t, c.rebuild.updateJournal(func(j *journal.Journal) { j.Staged = placeholder }))
 	last := mysqld.LastSeen{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}

@@ -69,8 +69,8 @@ func (c *Client) Primary(ctx context.Context) (Primary, error) {
 // Doctor runs the checks of `resilver doctor` on the node.
 func (c *Client) Doctor(ctx context.Context) (Doctor, error) { return get[Doctor](ctx, c, "doctor") }
 
-// History returns the cluster's rebuilds, newest first.
-func (c *Client) History(ctx context.Context) ([]model.Record, error) {
+// RebuildHistory returns the cluster's rebuilds, newest first.
+func (c *Client) RebuildHistory(ctx context.Context) ([]model.Record, error) {
 	return get[[]model.Record](ctx, c, "history")
 }
 
@@ -194,7 +194,7 @@ func (c *Client) do(ctx context.Context, method, route string, in any) (json.Raw
 	requestCtx, cancel := context.WithTimeout(ctx, longTimeout+writeTimeout)
 	defer cancel()
 
-	status, raw, err := unixhttp.Ask(requestCtx, c.socket, method, "/v1/"+route, in)
+	status, raw, err := unixhttp.Request(requestCtx, c.socket, method, "/v1/"+route, in)
 	switch {
 	case ctx.Err() != nil && err != nil:
 		return nil, fmt.Errorf("ask the sidecar for %s: %w", route, context.Cause(ctx))

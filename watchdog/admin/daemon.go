@@ -12,13 +12,13 @@ import (
 // credentials.
 //
 // A refusal is an *Error from [Refuse], or a *model.Refusal. An invalid request, such as one for an unknown node, gets
-// an *Error from [Usage]. Cancel, Pause, Resume and Ack are idempotent.
+// an *Error from [UsageErrorf]. Cancel, Pause, Resume and Ack are idempotent.
 type Daemon interface {
 	Status(ctx context.Context) (Status, error)
 	// Plan returns what the sidecar would do now, or whether the safety checks allow the operation that r selects.
 	Plan(ctx context.Context, r PlanRequest) (Plan, error)
-	// History returns the cluster's records, newest first.
-	History(ctx context.Context) ([]model.Record, error)
+	// RebuildHistory returns the cluster's records, newest first.
+	RebuildHistory(ctx context.Context) ([]model.Record, error)
 	// Events returns the events since a time, oldest first.
 	Events(ctx context.Context, since time.Time) ([]model.Event, error)
 	Lease(ctx context.Context) (model.ConsensusState, error)
@@ -163,9 +163,9 @@ type ResumeRequest struct {
 	Node string `json:"node"` // empty for the pause of the whole cluster
 }
 
-// AckOf derives what an ack has reset from the Raft state before and after it. The ack revoked a critical lease only if
+// NewAckResponse derives what an ack has reset from the Raft state before and after it. The ack revoked a critical lease only if
 // the lease's record says "failed"; if the holder finished at that moment, the record has another outcome.
-func AckOf(before, after model.ConsensusState) AckResponse {
+func NewAckResponse(before, after model.ConsensusState) AckResponse {
 	response := AckResponse{Breaker: new(before.Breaker)}
 
 	lease := before.Lease

@@ -62,8 +62,8 @@ func Refuse(guards []model.Guard) *Error {
 	}
 }
 
-// Usage returns an error for an invalid request.
-func Usage(format string, args ...any) *Error {
+// UsageErrorf returns an error for an invalid request.
+func UsageErrorf(format string, args ...any) *Error {
 	return &Error{Code: CodeUsage, Message: fmt.Sprintf(format, args...)}
 }
 

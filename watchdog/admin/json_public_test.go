@@ -102,7 +102,7 @@ func TestRedactedFieldsGetAPlaceholder(t *testing.T) {
 		{state.Description{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
 		{state.Description{}, ""},
 	} {
-		n := NodeOf(state.NodeView{Report: state.Report{Node: "db2", Description: c.said}}, state.RoleReplica, nil)
+		n := NewNodeStatus(state.NodeView{Report: state.Report{Node: "db2", Description: c.said}}, state.RoleReplica, nil)
 		if got := publicView(t, n); got.Detail != c.want || got.Hint != c.said.Hint {
 			t.Errorf("%+v is shown as %q, %q", c.said, got.Detail, got.Hint)
 		}

@@ -19,26 +19,26 @@ func ptr[T any](v T) *T { return &v }
 // TestJSONShapesAreStable protects scripts: fields may be added, but never renamed.
 func TestJSONShapesAreStable(t *testing.T) {
 	holding := &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Trigger: "auto", Phase: model.PhaseCopying, Since: stamp(1)}
-	full := StatusOf("orders", "db2", stamp(9), model.ConsensusState{Leader: "db1", Quorum: true, Lease: holding, AwaitingUpgrade: []string{"db1"}, Downgraded: []string{"db3"},
+	full := NewStatus("orders", "db2", stamp(9), model.ConsensusState{Leader: "db1", Quorum: true, Lease: holding, AwaitingUpgrade: []string{"db1"}, Downgraded: []string{"db3"},
 		Pauses: []model.Pause{{By: "ann", Reason: "backup", Node: "db3"}, {By: "bob", Reason: "upgrade", Until: stamp(3)}}})
 	full.NeverSeen = []string{"10.0.0.4:7373"}
 	full.Nodes = append(full.Nodes,
-		NodeOf(state.NodeView{Address: "db2:7373", Report: state.Report{Node: "db2", SQLAddress: "db2:3306",
+		NewNodeStatus(state.NodeView{Address: "db2:7373", Report: state.Report{Node: "db2", SQLAddress: "db2:3306",
 			Health: state.HealthRebuilding, Reason: "row-missing", LagSeconds: ptr(1.5), Version: "9.7.4", Executed: "u:1-5", RowsVerifiedAt: stamp(3),
 			Progress: &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepStage, Method: "clone", Donor: "db3", Bytes: 5, BytesTotal: 10, Rate: 2}}},
 			state.RoleReplica, holding),
-		NodeOf(state.NodeView{Report: state.Report{Node: "db3"}}, state.RoleUnknown, holding))
-	full.Nodes[0].Drill = DrillOf([]model.Record{
+		NewNodeStatus(state.NodeView{Report: state.Report{Node: "db3"}}, state.RoleUnknown, holding))
+	full.Nodes[0].Drill = LastDrillStatus([]model.Record{
 		{ID: "d3", Node: "db2", Trigger: "drill"}, {ID: "d2", Node: "db3", Trigger: "drill", Outcome: model.Passed},
 		{ID: "r0", Node: "db2", Trigger: "auto", Outcome: model.Failed}, {ID: "d1", Node: "db2", Trigger: "backup", Outcome: model.Failed, Ended: stamp(2), Error: "e"},
 	}, "db2")
-	full.Nodes[0].Rows = RowsOf(model.ScanStatus{Oldest: "shop.orders", Skipped: []model.SkippedTable{{Table: "shop.log", Reason: "r"}}})
+	full.Nodes[0].Rows = NewRowsStatus(model.ScanStatus{Oldest: "shop.orders", Skipped: []model.SkippedTable{{Table: "shop.log", Reason: "r"}}})
 	for name, test := range map[string]struct {
 		daemon *fakeDaemon
 		route  string
 		want   string
 	}{
-		"empty status": {&fakeDaemon{status: StatusOf("orders", "db1", state.Stamp{}, model.ConsensusState{})}, "status",
+		"empty status": {&fakeDaemon{status: NewStatus("orders", "db1", state.Stamp{}, model.ConsensusState{})}, "status",
 			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"arbiters":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"kept_out":[],"writes":null,"failover_seconds":null,"failover":null,"semi_sync":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
 		"status": {&fakeDaemon{status: full}, "status",
 			`{"cluster":"orders","node":"db2","time":"2026-01-02T02:04:09.005Z","leader":"db1","nodes":[` +
@@ -51,9 +51,9 @@ func TestJSONShapesAreStable(t *testing.T) {
 				`"paused":{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "run `resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T02:04:03.005Z"},` +
 				`"pauses":[{"by":"ann","reason":"backup","until":null,"node":"db3","cure":"` + "run `resilver resume --node db3` on any node" + `"},{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "run `resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T02:04:03.005Z"}],` +
 				`"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":true,"unheard":["10.0.0.4:7373"],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":["db1"],"kept_out":["db3"],"writes":null,"failover_seconds":null,"failover":null,"semi_sync":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
-		"empty plan": {&fakeDaemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassHealthy}, model.Decision{}, Estimate{})}, "plan",
+		"empty plan": {&fakeDaemon{plan: NewPlan("db1", state.Diagnosis{Class: state.ClassHealthy}, model.Decision{}, Estimate{})}, "plan",
 			`{"node":"db1","diagnosis":{"class":"healthy","reason":null,"detail":null,"cure":null,"since":null,"ladder":null},"rung":null,"would_act":false,"guards":[],"donors":[],"method":null,"repairs":false,"rewinds":false,"estimate":{"bytes":null,"copy_seconds":null,"outage_seconds":null},"warnings":[]}`},
-		"plan": {&fakeDaemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},
+		"plan": {&fakeDaemon{plan: NewPlan("db1", state.Diagnosis{Class: state.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},
 			model.Decision{Remedy: state.RemedyRebuild, WouldAct: true, Method: "clone",
 				Guards: []model.Guard{{ID: "mode", Verdict: model.Pass, Value: "heal", Want: "heal", Reason: "r", Overridable: true}},
 				Donors: []model.Candidate{{Name: "db2", Score: 0.5, Eligible: true}}},
@@ -101,7 +101,7 @@ func TestHistorySurvivesJSONRoundTrip(t *testing.T) {
 	want := []model.Record{{ID: "r1", Started: stamp(1), Outcome: model.Failed, Error: "e", OutageSeconds: ptr(2.0)}, {ID: "r0"}}
 	socket := filepath.Join(tempDir(t), "s")
 	startServer(t, Options{Socket: socket, Daemon: &fakeDaemon{history: want}})
-	got, err := dialServer(t, socket).History(t.Context())
+	got, err := dialServer(t, socket).RebuildHistory(t.Context())
 	if err != nil || len(got) != 2 || got[0].Outcome != model.Failed || got[1].Outcome != "" || got[0].Started != want[0].Started || *got[0].OutageSeconds != 2 {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -109,7 +109,7 @@ func TestHistorySurvivesJSONRoundTrip(t *testing.T) {
 
 func TestExpiredLeaseIsNotShown(t *testing.T) {
 	l := model.ConsensusState{Lease: &model.LeaseInfo{Holder: "db2", Donor: "db3", Phase: model.PhaseCopying}, ExpiredAt: stamp(3)}
-	if s := StatusOf("orders", "db1", stamp(9), l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
+	if s := NewStatus("orders", "db1", stamp(9), l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
 		t.Errorf("status: %+v", s)
 	}
 	if s := newLease(l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
@@ -134,7 +134,7 @@ func TestAckOf(t *testing.T) {
 		"one that just ended":   {model.ConsensusState{Lease: held(model.PhaseCritical)}, model.ConsensusState{History: ended(model.Healed)}, false, false},
 		"a copy that just fell": {model.ConsensusState{Lease: held(model.PhaseCopying)}, model.ConsensusState{History: ended(model.Failed)}, false, false},
 	} {
-		a := AckOf(test.before, test.after)
+		a := NewAckResponse(test.before, test.after)
 		if a.Breaker == nil || a.Breaker.Open != test.open || (a.Lease != nil) != test.lease {
 			t.Errorf("%s: %+v, %+v", name, a.Breaker, a.Lease)
 		}

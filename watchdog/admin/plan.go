@@ -30,8 +30,8 @@ type Estimate struct {
 	OutageSeconds *float64 `json:"outage_seconds"`
 }
 
-// PlanOf converts a policy decision into its API form.
-func PlanOf(node string, diagnosis state.Diagnosis, decision model.Decision, estimate Estimate) Plan {
+// NewPlan converts a policy decision into its API form.
+func NewPlan(node string, diagnosis state.Diagnosis, decision model.Decision, estimate Estimate) Plan {
 	return Plan{
 		Node:       node,
 		Diagnosis:  diagnosis,

@@ -71,7 +71,7 @@ func (s *Server) handleRestartPlan(r *http.Request, _ string) (any, error) {
 	query := r.URL.Query()
 	req := RestartPlanRequest{Node: query.Get("node"), All: query.Get("all") == "true", Override: query["override"]}
 	if req.All && req.Node != "" {
-		return nil, Usage("name a node or use --all, not both")
+		return nil, UsageErrorf("name a node or use --all, not both")
 	}
 	return s.opts.Daemon.PlanRestart(r.Context(), req)
 }

@@ -112,16 +112,16 @@ func decodeBody(r *http.Request, into any) error {
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		return Usage("read request: %v", err)
+		return UsageErrorf("read request: %v", err)
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return Usage("read request: more than one value")
+		return UsageErrorf("read request: more than one value")
 	}
 	return nil
 }
 
 func handleUnknownRoute(r *http.Request, _ string) (any, error) {
-	return nil, Usage("unknown request %s %s; is the client newer than the sidecar?", r.Method, r.URL.Path)
+	return nil, UsageErrorf("unknown request %s %s; is the client newer than the sidecar?", r.Method, r.URL.Path)
 }
 
 func (s *Server) handlePlan(r *http.Request, _ string) (any, error) {
@@ -133,14 +133,14 @@ func (s *Server) handlePlan(r *http.Request, _ string) (any, error) {
 		Rejoin:    query.Has("rejoin"),
 	}
 	if req.Rollback && req.WipeFirst || req.Provision && (req.Rollback || req.WipeFirst) {
-		return nil, Usage("--rollback, --wipe-first and --provision cannot be combined")
+		return nil, UsageErrorf("--rollback, --wipe-first and --provision cannot be combined")
 	}
 	return s.opts.Daemon.Plan(r.Context(), req)
 }
 
 func (s *Server) handleHistory(r *http.Request, _ string) (any, error) {
-	records, err := s.opts.Daemon.History(r.Context())
-	return HistoryOf(records), err
+	records, err := s.opts.Daemon.RebuildHistory(r.Context())
+	return HistoryForDisplay(records), err
 }
 
 // handleEvents returns the events after the time in the "since" parameter, or all events if it is missing.
@@ -149,7 +149,7 @@ func (s *Server) handleEvents(r *http.Request, _ string) (any, error) {
 	if text := r.URL.Query().Get("since"); text != "" {
 		var err error
 		if since, err = time.Parse(time.RFC3339, text); err != nil {
-			return nil, Usage("since %q is not a time such as 2026-12-20T02:00:00Z", text)
+			return nil, UsageErrorf("since %q is not a time such as 2026-12-20T02:00:00Z", text)
 		}
 	}
 
@@ -209,13 +209,13 @@ func (r RebuildRequest) validate(trigger string) error {
 	isBackup := trigger == state.TriggerBackup
 	switch {
 	case isBackup != (r.To != ""):
-		return Usage("a target directory is required for a backup, and allowed only for a backup")
+		return UsageErrorf("a target directory is required for a backup, and allowed only for a backup")
 	case trigger == state.TriggerRollback && (r.From != "" || r.Method != ""):
-		return Usage("a rollback takes no donor or method, because it clones nothing")
+		return UsageErrorf("a rollback takes no donor or method, because it clones nothing")
 	case (r.WipeFirst || r.Provision) && trigger != state.TriggerManual:
-		return Usage("only a rebuild can wipe first or provision")
+		return UsageErrorf("only a rebuild can wipe first or provision")
 	case r.Provision && r.WipeFirst:
-		return Usage("--provision and --wipe-first cannot be combined")
+		return UsageErrorf("--provision and --wipe-first cannot be combined")
 	}
 	return nil
 }
@@ -225,10 +225,10 @@ const maxPause = 366 * 24 * time.Hour
 
 func (s *Server) pause(ctx context.Context, req PauseRequest, by string) error {
 	if req.Reason == "" {
-		return Usage("a pause needs a reason, which the other operators will see")
+		return UsageErrorf("a pause needs a reason, which the other operators will see")
 	}
 	if req.ForSeconds > maxPause.Seconds() {
-		return Usage("a pause lasts at most a year; without a time it lasts until `resilver resume`")
+		return UsageErrorf("a pause lasts at most a year; without a time it lasts until `resilver resume`")
 	}
 
 	pause := model.Pause{By: by, Reason: req.Reason, Node: req.Node}

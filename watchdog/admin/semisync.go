@@ -34,8 +34,8 @@ type SemiSync struct {
 	Summary string `json:"summary" tell:"all"`
 }
 
-// SemiSyncOf returns the status of managed semi-sync, or nil in manual mode. blocked says that commits are waiting.
-func SemiSyncOf(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked bool) *SemiSync {
+// NewSemiSync returns the status of managed semi-sync, or nil in manual mode. blocked says that commits are waiting.
+func NewSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked bool) *SemiSync {
 	managed := record.ManagedSemiSync()
 	if managed == nil {
 		return inactiveSemiSync(policy, record)

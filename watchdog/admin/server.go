@@ -116,7 +116,7 @@ func (s *Server) wrap(route string, timeout time.Duration, write bool, h handler
 
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 		if err != nil {
-			writeResponse(w, nil, Usage("read request: %v", err))
+			writeResponse(w, nil, UsageErrorf("read request: %v", err))
 			return
 		}
 		r = r.WithContext(ctx)

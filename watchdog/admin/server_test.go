@@ -67,7 +67,7 @@ func (d *fakeDaemon) Plan(ctx context.Context, w PlanRequest) (Plan, error) {
 	}
 	return d.plan, d.record("plan")
 }
-func (d *fakeDaemon) History(context.Context) ([]model.Record, error) {
+func (d *fakeDaemon) RebuildHistory(context.Context) ([]model.Record, error) {
 	return d.history, d.record("history")
 }
 func (d *fakeDaemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
@@ -95,7 +95,7 @@ func (d *fakeDaemon) Resume(_ context.Context, node, by string) error {
 	return d.record("resume %q by %s", node, by)
 }
 func (d *fakeDaemon) Ack(_ context.Context, by string) (AckResponse, error) {
-	return AckOf(d.lease, d.lease), d.record("ack by %s", by)
+	return NewAckResponse(d.lease, d.lease), d.record("ack by %s", by)
 }
 func (d *fakeDaemon) AckDataLoss(_ context.Context, by string) (AckDataLossResponse, error) {
 	return AckDataLossResponse{}, d.record("ack of data loss by %s", by)
@@ -265,7 +265,7 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 		"lease":                                 func() error { _, err := c.Get(ctx, "lease"); return err },
 		"doctor":                                func() error { _, err := c.Doctor(ctx); return err },
 		"primary":                               func() error { _, err := c.Primary(ctx); return err },
-		"history":                               func() error { _, err := c.History(ctx); return err },
+		"history":                               func() error { _, err := c.RebuildHistory(ctx); return err },
 		"events since 2026-12-20 02:00:00 +0000 UTC": func() error {
 			_, err := c.Get(ctx, "events?since=2026-12-20T02:00:00Z")
 			return err
@@ -311,7 +311,7 @@ func TestErrorsReachTheClientUnchanged(t *testing.T) {
 		"refused":   {fmt.Errorf("rebuild: %w", Refuse(guards)), CodeRefused, "refused by 2 guards: lease: held by db2; donor: no answer", 2},
 		"refusal":   {fmt.Errorf("x: %w", &model.Refusal{Guard: "paused", Reason: "by ann"}), CodeRefused, "by ann", 1},
 		"no quorum": {model.ErrNoQuorum, CodeRefused, "no quorum", 1},
-		"usage":     {Usage("there is no node %s", "db9"), CodeUsage, "there is no node db9", 0},
+		"usage":     {UsageErrorf("there is no node %s", "db9"), CodeUsage, "there is no node db9", 0},
 		"deadline":  {fmt.Errorf("ask raft: %w", context.DeadlineExceeded), CodeTimeout, "ask raft", 0},
 		"other":     {errors.New("disk on fire"), CodeFailed, "disk on fire", 0},
 	} {

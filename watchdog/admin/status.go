@@ -109,8 +109,8 @@ type ArbiterStatus struct {
 	state.Description
 }
 
-// ArbiterOf describes an arbiter, which is healthy if its report is no older than maxAge.
-func ArbiterOf(n state.NodeView, maxAge time.Duration) ArbiterStatus {
+// NewArbiterStatus describes an arbiter, which is healthy if its report is no older than maxAge.
+func NewArbiterStatus(n state.NodeView, maxAge time.Duration) ArbiterStatus {
 	s := ArbiterStatus{Name: n.Node, Address: n.Address, Health: state.HealthHealthy}
 	if !n.Fresh(maxAge) {
 		unreachable := n.AsUnreachable()
@@ -146,8 +146,8 @@ type DrillStatus struct {
 	Hint    string       `json:"cure" tell:"always,all"` // the next step after a failure
 }
 
-// StatusOf returns a Status with the fields that come from the Raft state. The caller adds Nodes and the rest.
-func StatusOf(cluster, node string, now state.Stamp, consensus model.ConsensusState) Status {
+// NewStatus returns a Status with the fields that come from the Raft state. The caller adds Nodes and the rest.
+func NewStatus(cluster, node string, now state.Stamp, consensus model.ConsensusState) Status {
 	return Status{
 		Cluster:           cluster,
 		Node:              node,
@@ -167,9 +167,9 @@ func StatusOf(cluster, node string, now state.Stamp, consensus model.ConsensusSt
 	}
 }
 
-// NodeOf converts a node's report into its API form. lease is the active lease, or nil. It alone determines whether
+// NewNodeStatus converts a node's report into its API form. lease is the active lease, or nil. It alone determines whether
 // the node is shown as a donor.
-func NodeOf(node state.NodeView, role state.Role, lease *model.LeaseInfo) NodeStatus {
+func NewNodeStatus(node state.NodeView, role state.Role, lease *model.LeaseInfo) NodeStatus {
 	status := NodeStatus{
 		Name:           node.Node,
 		Address:        node.SQLAddress,
@@ -197,8 +197,8 @@ func NodeOf(node state.NodeView, role state.Role, lease *model.LeaseInfo) NodeSt
 	return status
 }
 
-// DrillOf returns the node's last drill or backup in history, or nil if there is none.
-func DrillOf(history []model.Record, node string) *DrillStatus {
+// LastDrillStatus returns the node's last drill or backup in history, or nil if there is none.
+func LastDrillStatus(history []model.Record, node string) *DrillStatus {
 	record := model.LastDrill(history, node)
 	if record == nil {
 		return nil
@@ -217,8 +217,8 @@ func DrillOf(history []model.Record, node string) *DrillStatus {
 	return status
 }
 
-// RowsOf summarizes the row scan for `resilver status`. It returns nil if scanning is disabled.
-func RowsOf(scan model.ScanStatus) *RowsStatus {
+// NewRowsStatus summarizes the row scan for `resilver status`. It returns nil if scanning is disabled.
+func NewRowsStatus(scan model.ScanStatus) *RowsStatus {
 	const maxListed = 10
 
 	if scan.DisabledReason != "" {
@@ -283,11 +283,11 @@ func newLease(consensus model.ConsensusState) Lease {
 	}
 }
 
-// HistoryOf returns a copy of records for `resilver history`, with each Outcome set to the result that is displayed.
+// HistoryForDisplay returns a copy of records for `resilver history`, with each Outcome set to the result that is displayed.
 //
 // The steps and safety checks of a running rebuild are known only on its own node. Records of recovery actions without
 // a clone have no donor, and are missing for unreachable sidecars.
-func HistoryOf(records []model.Record) []model.Record {
+func HistoryForDisplay(records []model.Record) []model.Record {
 	out := append([]model.Record{}, records...)
 	for i := range out {
 		out[i].Outcome = out[i].Result()

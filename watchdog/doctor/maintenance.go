@@ -16,8 +16,8 @@ type MaintenanceLogin struct {
 	Err          error
 }
 
-// MaintenanceLogin warns if the server denies the login. Other errors say nothing about the account.
-func (f *Findings) MaintenanceLogin(l MaintenanceLogin) {
+// CheckMaintenanceLogin warns if the server denies the login. Other errors say nothing about the account.
+func (f *Findings) CheckMaintenanceLogin(l MaintenanceLogin) {
 	const id = "maintenance-login"
 	switch {
 	case l.Err == nil:

@@ -13,8 +13,8 @@ type ExpiringAccount struct {
 	Fix         string // the statement that turns expiry off
 }
 
-// PasswordExpiry warns about each of a node's expiring accounts, however far off the date is.
-func (f *Findings) PasswordExpiry(node string, accounts []ExpiringAccount) {
+// CheckPasswordExpiry warns about each of a node's expiring accounts, however far off the date is.
+func (f *Findings) CheckPasswordExpiry(node string, accounts []ExpiringAccount) {
 	for _, a := range accounts {
 		effect := "the sidecar cannot log in, so it can neither heal nor promote " + node
 		if a.Replication {

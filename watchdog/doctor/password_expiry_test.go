@@ -11,7 +11,7 @@ import (
 func TestPasswordExpiry(t *testing.T) {
 	at := time.Date(2030, 4, 1, 0, 0, 0, 0, time.UTC)
 	var f Findings
-	f.PasswordExpiry("db2", []ExpiringAccount{
+	f.CheckPasswordExpiry("db2", []ExpiringAccount{
 		{Name: "resilver@localhost", At: at, Fix: "FIRST"},
 		{Name: "repl@%", Replication: true, At: at, Fix: "SECOND"},
 	})

@@ -23,9 +23,9 @@ const (
 	minInodes = 64
 )
 
-// StateDir checks that the sidecar can write to state_dir. reserveUsed means that Raft has used up the space that it
+// CheckStateDir checks that the sidecar can write to state_dir. reserveUsed means that Raft has used up the space that it
 // reserves for a full disk.
-func (f *Findings) StateDir(disk statedir.DiskStatus, reserveUsed bool) {
+func (f *Findings) CheckStateDir(disk statedir.DiskStatus, reserveUsed bool) {
 	const id = "state-dir"
 
 	subject := "state_dir " + disk.Path

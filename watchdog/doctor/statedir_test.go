@@ -20,7 +20,7 @@ import (
 func requireStateDirFinding(t *testing.T, r statedir.DiskStatus, spent bool, want ...string) {
 	t.Helper()
 	var f Findings
-	f.StateDir(r, spent)
+	f.CheckStateDir(r, spent)
 	said := string(f[0].Verdict) + ": " + f[0].Text + " -> " + f[0].Hint
 	for _, part := range want {
 		if len(f) != 1 || !strings.Contains(said, part) {

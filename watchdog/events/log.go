@@ -86,7 +86,7 @@ func (l *Log) loadReportedState(now time.Time) []model.Event {
 	if !found || err != nil {
 		return nil
 	}
-	return l.reported.Restarted(l.opts.Node, now.Sub(info.ModTime()), now)
+	return l.reported.RecordRestart(l.opts.Node, now.Sub(info.ModTime()), now)
 }
 
 // record writes new events to disk. While the disk fails, they wait in memory. With nothing to write, it touches the

@@ -36,9 +36,9 @@ type Restarts struct {
 	Count int         `json:"times"`
 }
 
-// Restarted returns the event for a restart of this sidecar after it was down for gap. After flappingThreshold restarts
+// RecordRestart returns the event for a restart of this sidecar after it was down for gap. After flappingThreshold restarts
 // within flappingReminder, it returns none.
-func (r *ReportedState) Restarted(node string, gap time.Duration, now time.Time) []model.Event {
+func (r *ReportedState) RecordRestart(node string, gap time.Duration, now time.Time) []model.Event {
 	if now.Sub(r.Restarts.Since.Time) >= flappingReminder {
 		r.Restarts = Restarts{Since: state.StampOf(now)}
 	}

@@ -355,7 +355,7 @@ func TestRestartLoopDoesNotFloodTheLog(t *testing.T) {
 	var k ReportedState
 	var got []string
 	for i := range 1000 {
-		for _, e := range k.Restarted("db1", 5*time.Second, startTime.Add(time.Duration(i)*3*time.Second)) {
+		for _, e := range k.RecordRestart("db1", 5*time.Second, startTime.Add(time.Duration(i)*3*time.Second)) {
 			got = append(got, e.Text)
 		}
 	}

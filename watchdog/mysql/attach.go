@@ -221,9 +221,9 @@ func (d mySQL) changeSourceSQL(source SourceConfig) (string, []any, error) {
 	return text, append(opts.args, source.Channel), nil
 }
 
-// StartExternal starts a primary's replication from outside the cluster. The other methods that start replication
+// StartExternalReplication starts a primary's replication from outside the cluster. The other methods that start replication
 // refuse a writable server.
-func (s *Server) StartExternal(ctx context.Context) error {
+func (s *Server) StartExternalReplication(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startReplica)
 	})

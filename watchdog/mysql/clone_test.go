@@ -107,7 +107,7 @@ func testStartClone(t *testing.T, n *node) Persisted {
 	if err := s.ResetSource(ctx); err != nil {
 		t.Error(err)
 	}
-	want, err := s.Executed(ctx)
+	want, err := s.ExecutedGTIDs(ctx)
 	if err != nil || want == "" {
 		t.Fatal(want, err)
 	}
@@ -115,7 +115,7 @@ func testStartClone(t *testing.T, n *node) Persisted {
 		if err := s.SetGTIDExecuted(ctx, set); err != nil {
 			t.Fatal(err)
 		}
-		got, err := s.Executed(ctx)
+		got, err := s.ExecutedGTIDs(ctx)
 		if err != nil || !isGTIDSubset(t, got, set) || !isGTIDSubset(t, set, got) {
 			t.Errorf("restored %s, got %s, %v", set, got, err)
 		}
@@ -138,7 +138,7 @@ func testStartClone(t *testing.T, n *node) Persisted {
 	if !reflect.DeepEqual(before, Persisted{"read_only": &off, "super_read_only": nil, "offline_mode": nil}) {
 		t.Errorf("persisted before: %v", before)
 	}
-	if got, err := s.Executed(ctx); err != nil || !isGTIDSubset(t, got, want) {
+	if got, err := s.ExecutedGTIDs(ctx); err != nil || !isGTIDSubset(t, got, want) {
 		t.Errorf("the rehearsal made transactions: %s, was %s, %v", got, want, err)
 	}
 	return before
@@ -163,7 +163,7 @@ func startOffline(t *testing.T, n *node) {
 		t.Errorf("%+v, %v", p, err)
 	}
 	client := openServer(t, Options{Socket: n.socket, User: "plain"})
-	if _, err := client.Executed(t.Context()); errno(err) != 3032 && !errors.Is(err, ErrDenied) {
+	if _, err := client.ExecutedGTIDs(t.Context()); errno(err) != 3032 && !errors.Is(err, ErrDenied) {
 		t.Errorf("a client came in: %v", err)
 	}
 	if n := n.queryValue(t, "SELECT @@max_connections"); n != "77" {
@@ -188,7 +188,7 @@ func attachClone(t *testing.T, n *node) *Server {
 	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
-	want, err := lab.source.server.Executed(ctx)
+	want, err := lab.source.server.ExecutedGTIDs(ctx)
 	if err != nil || !isGTIDSubset(t, obs.Executed, want) {
 		t.Errorf("the copy has transactions of its own: %s, source %s, %v", obs.Executed, want, err)
 	}
@@ -234,12 +234,12 @@ func TestContentsAndMissingForDonor(t *testing.T) {
 	waitHealthy(t)
 	s, ctx := lab.replica.server, t.Context()
 	c, err := s.Contents(ctx)
-	if err != nil || len(c.Encrypted) != 0 || len(c.Engines) != 0 {
+	if err != nil || len(c.Encrypted) != 0 || len(c.UnclonableTables) != 0 {
 		t.Errorf("%+v, %v", c, err)
 	}
 	lab.source.mustExec(t, "CREATE TABLE t.my (id INT PRIMARY KEY) ENGINE=MyISAM")
 	waitHealthy(t)
-	if c, err = s.Contents(ctx); err != nil || len(c.Engines) != 1 || c.Engines[0] != "t.my (MyISAM)" {
+	if c, err = s.Contents(ctx); err != nil || len(c.UnclonableTables) != 1 || c.UnclonableTables[0] != "t.my (MyISAM)" {
 		t.Errorf("%+v, %v", c, err)
 	}
 	lab.source.mustExec(t, "DROP TABLE t.my")
@@ -264,7 +264,7 @@ func TestContentsAndMissingForDonor(t *testing.T) {
 func TestPathsAndReadOnlySetting(t *testing.T) {
 	testtier.Integration(t)
 	s, ctx := lab.replica.server, t.Context()
-	paths, err := s.Paths(ctx)
+	paths, err := s.PathVariables(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}

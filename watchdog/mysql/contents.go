@@ -17,9 +17,9 @@ type Contents struct {
 	Encrypted []string
 	// ExternalTablespaces is the result of [Server.ExternalTablespaces].
 	ExternalTablespaces []string `json:"Scattered"`
-	// Engines lists up to ten tables, as "db.table (engine)", that would be empty or missing in a clone. On MySQL those
+	// UnclonableTables lists up to ten tables, as "db.table (engine)", that would be empty or missing in a clone. On MySQL those
 	// are all non-InnoDB tables. On MariaDB they are the tables of engines that mariadb-backup skips.
-	Engines []string `json:"Engines"`
+	UnclonableTables []string `json:"Engines"`
 }
 
 // Contents reads what can make the server unsuitable for cloning. It needs PROCESS and REFERENCES on *.*. Without
@@ -36,7 +36,7 @@ func (s *Server) Contents(ctx context.Context) (Contents, error) {
 			return contents, err
 		}
 
-		contents.Engines, err = ss.queryNames(ctx, "list tables of other engines",
+		contents.UnclonableTables, err = ss.queryNames(ctx, "list tables of other engines",
 			"SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME, ' (', ENGINE, ')') AS name FROM information_schema.TABLES WHERE "+
 				syntax.notClonedCondition+
 				" AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1 LIMIT 10")
@@ -222,10 +222,10 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	})
 }
 
-// Paths returns the global variables that name a file or directory, with their values as the server prints them. It
+// PathVariables returns the global variables that name a file or directory, with their values as the server prints them. It
 // includes the known path variables, and any other whose value contains an absolute path. Relative paths are relative
 // to the datadir. Defaults that the server does not report are added by [FillDefaultPaths].
-func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
+func (s *Server) PathVariables(ctx context.Context) (map[string]string, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (map[string]string, error) {
 		rows, err := ss.query(ctx, "read path variables", "SHOW GLOBAL VARIABLES")
 		if err != nil {

@@ -33,7 +33,7 @@ var (
 	ErrVersion = errors.New("this server is not supported")
 	// ErrNotReplica means that the server has no source configuration.
 	ErrNotReplica = errors.New("no replication source is configured")
-	// ErrSourceInFile means that MySQL 8.0 runs with master_info_repository=FILE; see SourceInFile.
+	// ErrSourceInFile means that MySQL 8.0 runs with master_info_repository=FILE; see SourceInFileError.
 	ErrSourceInFile = errors.New("mysqld stores its replication settings in a file, which resilver cannot read")
 	// ErrMultiSource means that the server has more than one replication channel.
 	ErrMultiSource = errors.New("more than one replication source is configured")

@@ -64,8 +64,8 @@ const bypassingRoutines = `WITH RECURSIVE definers AS (
 	JOIN definers d ON BINARY CONCAT(d.User, '@', d.Host) IN (BINARY r.definer, BINARY CONCAT(r.definer, '@'), 'PUBLIC@')
 	WHERE r.security_type = 'DEFINER' AND r.db NOT IN ('mysql', 'sys')`
 
-// Exceptions finds the writes on this server that semi-sync and read_only do not protect.
-func (s *Server) Exceptions(ctx context.Context, filters BinlogFilters) (state.Exceptions, error) {
+// FindUnprotectedWrites finds the writes on this server that semi-sync and read_only do not protect.
+func (s *Server) FindUnprotectedWrites(ctx context.Context, filters BinlogFilters) (state.Exceptions, error) {
 	return inSession(ctx, s, func(ss *session) (state.Exceptions, error) {
 		var schemas, routines []string
 		var err error

@@ -62,9 +62,9 @@ func (e Extensions) WithoutSecrets() Extensions {
 	return public
 }
 
-// Script returns the contents of an init_file that restores these rows on a server. It has one statement per line, and
+// InitFileSQL returns the contents of an init_file that restores these rows on a server. It has one statement per line, and
 // writes nothing to the binary log.
-func (e Extensions) Script() string {
+func (e Extensions) InitFileSQL() string {
 	var script strings.Builder
 	script.WriteString("SET SESSION sql_log_bin = 0;\n")
 	for _, table := range slices.Sorted(maps.Keys(e)) {

@@ -12,7 +12,7 @@ import (
 func checkExtensionsAreUnreplicated(t *testing.T, n *node, list map[string]bool) {
 	t.Helper()
 	for statement, unlogged := range list {
-		before, err := n.server.Executed(t.Context())
+		before, err := n.server.ExecutedGTIDs(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -21,7 +21,7 @@ func checkExtensionsAreUnreplicated(t *testing.T, n *node, list map[string]bool)
 			t.Fatal(err)
 		}
 		n.mustExec(t, "SET SESSION sql_log_bin = 1", statement)
-		after, err := n.server.Executed(t.Context())
+		after, err := n.server.ExecutedGTIDs(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -94,12 +94,12 @@ func (p *pair) testApplierFaults(t *testing.T, own []fault) {
 	for _, f := range slices.Concat(applierFaults, own) {
 		t.Run(f.name, func(t *testing.T) {
 			p.replica.execUnlogged(t, f.replica...)
-			before, err := p.source.server.Executed(t.Context())
+			before, err := p.source.server.ExecutedGTIDs(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			p.source.mustExec(t, f.source...)
-			last, err := p.source.server.Executed(t.Context())
+			last, err := p.source.server.ExecutedGTIDs(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -227,7 +227,7 @@ func TestInterruptedRefetchStartsNothing(t *testing.T) {
 	waitHealthy(t)
 	for _, checkErr := range []error{nil, ErrDown} {
 		ctx, cancel := context.WithCancel(t.Context())
-		err := lab.replica.server.Refetch(ctx, "", func(context.Context) error {
+		err := lab.replica.server.RefetchRelayLogs(ctx, "", func(context.Context) error {
 			if checkErr == nil {
 				cancel()
 			}
@@ -307,13 +307,13 @@ func TestUnreachableSourceIsDiagnosed(t *testing.T) {
 func TestPurgedBinlogsAreDiagnosed(t *testing.T) {
 	waitHealthy(t)
 	lab.replica.mustExec(t, "STOP REPLICA")
-	before, err := lab.source.server.Executed(t.Context())
+	before, err := lab.source.server.ExecutedGTIDs(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	row := fmt.Sprintf("INSERT INTO t.a VALUES (%d,'purged')", time.Now().Unix())
 	lab.source.mustExec(t, row, "FLUSH BINARY LOGS")
-	after, err := lab.source.server.Executed(t.Context())
+	after, err := lab.source.server.ExecutedGTIDs(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

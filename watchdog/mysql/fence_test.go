@@ -56,7 +56,7 @@ func TestMariaDBWithWaitingCommits(t *testing.T) {
 	n, ctx := semiSyncMariaDB(t), t.Context()
 	acknowledged := startInserts(t, n, 8)
 	for range maxSessions + 1 {
-		if _, err := n.server.Structure(ctx); !errors.Is(err, ErrCommitsWait) {
+		if _, err := n.server.SchemaSnapshot(ctx); !errors.Is(err, ErrCommitsWait) {
 			t.Fatalf("Structure: %v", err)
 		}
 		if obs := n.server.Observe(ctx); !obs.Reachable || obs.SemiSync.Waiting == 0 {

@@ -47,7 +47,7 @@ var firstOperations = []operation{
 			}
 			return s.StartReplica(ctx)
 		}
-		return errors.Join(s.StartReplica(ctx), s.Reconnect(ctx), begun(s.RestartReplica(ctx)), begun(s.Refetch(ctx, "", func(context.Context) error { return nil })))
+		return errors.Join(s.StartReplica(ctx), s.Reconnect(ctx), begun(s.RestartReplica(ctx)), begun(s.RefetchRelayLogs(ctx, "", func(context.Context) error { return nil })))
 	}},
 	{"close", func(ctx context.Context, s *Server) error {
 		c, err := takeOfflineNow(ctx, s)
@@ -87,7 +87,7 @@ var mysqlOperations = []operation{
 	{"objects", func(ctx context.Context, s *Server) error {
 		list, err := s.Objects(ctx)
 		for _, o := range list {
-			if _, wrong := s.Definition(ctx, o); wrong != nil && o.Kind != "view" && o.Kind != "event" {
+			if _, wrong := s.ObjectDefinition(ctx, o); wrong != nil && o.Kind != "view" && o.Kind != "event" {
 				err = errors.Join(err, wrong)
 			}
 		}
@@ -117,7 +117,7 @@ var mysqlOperations = []operation{
 	}},
 }
 
-// readReadOnlySetting reads the setting that StartsReadOnly falls back on if nothing else makes the server read-only.
+// readReadOnlySetting reads the setting that WhyNotReadOnlyAtStart falls back on if nothing else makes the server read-only.
 func readReadOnlySetting(ctx context.Context, s *Server) (ReadOnlySetting, error) {
 	return inSession(ctx, s, func(ss *session) (ReadOnlySetting, error) { return ss.readOnlySetting(ctx) })
 }

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/gtidset"
 )
 
-// Executed returns the GTID set of all transactions that this server has applied.
-func (s *Server) Executed(ctx context.Context) (string, error) {
+// ExecutedGTIDs returns the GTID set of all transactions that this server has applied.
+func (s *Server) ExecutedGTIDs(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.executedGTIDs(ctx, ss) })
 }
 

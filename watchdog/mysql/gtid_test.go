@@ -99,7 +99,7 @@ func TestGTIDArithmeticMatchesTheServer(t *testing.T) {
 func TestGTIDSetsOfServers(t *testing.T) {
 	waitHealthy(t)
 	ctx := t.Context()
-	executed, err := lab.source.server.Executed(ctx)
+	executed, err := lab.source.server.ExecutedGTIDs(ctx)
 	if err != nil || executed == "" {
 		t.Fatal(executed, err)
 	}

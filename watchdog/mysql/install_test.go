@@ -22,7 +22,7 @@ func TestInstallCreatesAccountsOnAReadOnlyReplica(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = root.Disconnect() })
 	n.mustExec(t, "SET GLOBAL super_read_only=ON")
-	before, err := root.Executed(ctx)
+	before, err := root.ExecutedGTIDs(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}

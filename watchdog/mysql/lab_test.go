@@ -166,7 +166,7 @@ func setUpMySQLReplication() error {
 	}
 
 	// The replica is configured as root, because it gets the sidecar's account only through replication.
-	for _, s := range []string{seriestest.ResetLogs(flavorMySQL, lab.replica.version), fmt.Sprintf(`CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1',
+	for _, s := range []string{seriestest.ResetLogsStatement(flavorMySQL, lab.replica.version), fmt.Sprintf(`CHANGE REPLICATION SOURCE TO SOURCE_HOST='127.0.0.1',
 		SOURCE_PORT=%d, SOURCE_USER='repl', SOURCE_PASSWORD=%s, SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1,
 		SOURCE_CONNECT_RETRY=1, SOURCE_RETRY_COUNT=3`, lab.source.port, quote.Literal(replPassword)), "START REPLICA", "SET GLOBAL super_read_only=ON"} {
 		if _, err := lab.replica.root.Exec(s); err != nil {
@@ -249,7 +249,7 @@ func (n *node) openAs(account string) (*sql.DB, error) {
 }
 
 // supportsGTIDTags reports whether this MySQL version has tagged GTIDs.
-func (n *node) supportsGTIDTags() bool { return seriestest.Tags(flavorMySQL, n.version) }
+func (n *node) supportsGTIDTags() bool { return seriestest.SupportsTags(flavorMySQL, n.version) }
 
 // logsCascades reports whether the server writes the rows that foreign keys change to its binary log.
 func (n *node) logsCascades(t *testing.T) bool {
@@ -287,7 +287,7 @@ func (n *node) start(extra ...string) error {
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
-	n.version = seriestest.Number(version)
+	n.version = seriestest.ParseVersion(version)
 	return nil
 }
 
@@ -428,7 +428,7 @@ func (p *pair) waitHealthy(t *testing.T) state.Observation {
 	p.brokenBy = t.Name()
 	var obs state.Observation
 	waitFor(t, "the replica to catch up", func() bool {
-		want, err := p.source.server.Executed(t.Context())
+		want, err := p.source.server.ExecutedGTIDs(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

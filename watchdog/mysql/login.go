@@ -26,7 +26,7 @@ import (
 var (
 	// ErrLoginRefused means that the source refuses the account in its current state.
 	ErrLoginRefused = errors.New("the source refuses the account")
-	// ErrLoginUntested means that the login may work, but only mysqld itself can try it; see [ReceiverLogin].
+	// ErrLoginUntested means that the login may work, but only mysqld itself can try it; see [WaitForReceiverLogin].
 	ErrLoginUntested = errors.New("only mysqld itself can test this login")
 )
 

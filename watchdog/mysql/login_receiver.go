@@ -22,12 +22,12 @@ const (
 	receiverPollInterval = 200 * time.Millisecond
 )
 
-// ReceiverLogin waits for the result of the login of a receiver that has just been started. That lets mysqld test a
+// WaitForReceiverLogin waits for the result of the login of a receiver that has just been started. That lets mysqld test a
 // login that [TryLogin] cannot.
 //
 // It returns nil if the source accepts the login, even if the source lacks the requested binary logs, and
 // [ErrLoginRefused] if the source refuses it. Any other error means that the result is unknown.
-func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Observation) error {
+func WaitForReceiverLogin(ctx context.Context, observe func(context.Context) state.Observation) error {
 	ctx, cancel := context.WithTimeout(ctx, receiverLoginTimeout)
 	defer cancel()
 	ticker := time.NewTicker(receiverPollInterval)
@@ -98,7 +98,7 @@ func (s *Server) attachWithFallbackLogins(ctx context.Context, source SourceConf
 		if err := attachAs(login); err != nil {
 			return err
 		}
-		if !errors.Is(ReceiverLogin(ctx, s.Observe), ErrLoginRefused) {
+		if !errors.Is(WaitForReceiverLogin(ctx, s.Observe), ErrLoginRefused) {
 			return nil
 		}
 	}

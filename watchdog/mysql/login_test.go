@@ -163,7 +163,7 @@ func (p *pair) testFallbackLogins(t *testing.T, good SourceConfig) {
 		if err := s.Attach(ctx, c); err != nil {
 			t.Fatal(err)
 		}
-		if err := ReceiverLogin(ctx, s.Observe); !errors.Is(err, want) || sourceOf(t, s).User != user {
+		if err := WaitForReceiverLogin(ctx, s.Observe); !errors.Is(err, want) || sourceOf(t, s).User != user {
 			t.Errorf("attached as %s: %v; want %s: %v", sourceOf(t, s).User, err, user, want)
 		}
 	}

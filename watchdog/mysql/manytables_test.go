@@ -28,7 +28,7 @@ func TestMariaDBQueriesDoNotOpenEveryTable(t *testing.T) {
 		"DataBytes":    func() error { _, err := n.server.DataBytes(ctx); return err },
 		"MemoryTables": func() error { _, err := n.server.MemoryTables(ctx); return err },
 		"Objects":      func() error { _, err := n.server.Objects(ctx); return err },
-		"Structure":    func() error { _, err := n.server.Structure(ctx); return err },
+		"Structure":    func() error { _, err := n.server.SchemaSnapshot(ctx); return err },
 		"UndoBlocker":  func() error { _, err := n.server.UndoBlocker(ctx, []ChangedTable{{TableName: one}}); return err },
 		"FindTrackedTables": func() error {
 			_, _, err := n.server.FindTrackedTables(ctx, []model.TrackedTable{{TableName: one}})

@@ -60,7 +60,7 @@ func TestMariaDBCloneIsTestStartedAndAttached(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := openServer(t, Options{Socket: n.socket, User: "resilver", Password: pw(sidecarPassword)})
-	if got, err := s.Executed(ctx); err != nil || got != want {
+	if got, err := s.ExecutedGTIDs(ctx); err != nil || got != want {
 		t.Errorf("executed %s, wanted %s, %v", got, want, err)
 	}
 	if obs := s.Observe(ctx); !obs.ReadOnly || obs.Purged != position || len(obs.Sources) != 0 || obs.Replicated != position || obs.ServerUUID != "server-id:4" {
@@ -135,7 +135,7 @@ func testStartMariaClone(t *testing.T, n *node, position, history string) string
 		t.Error(err)
 	}
 	// The clone's gtid_slave_pos table does not record the other writer.
-	if got, err := s.Executed(ctx); err != nil || got != position {
+	if got, err := s.ExecutedGTIDs(ctx); err != nil || got != position {
 		t.Errorf("booted with %s, wanted %s, %v", got, position, err)
 	}
 	want, err := gtidset.At(history, position)
@@ -146,7 +146,7 @@ func testStartMariaClone(t *testing.T, n *node, position, history string) string
 		if err := s.SetGTIDExecuted(ctx, set); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := s.Executed(ctx); err != nil || got != set {
+		if got, err := s.ExecutedGTIDs(ctx); err != nil || got != set {
 			t.Errorf("restored %s, got %s, %v", set, got, err)
 		}
 	}
@@ -169,13 +169,13 @@ func testStartMariaClone(t *testing.T, n *node, position, history string) string
 	if before, err := s.PersistOffline(ctx); err != nil || len(before) != 0 {
 		t.Errorf("persisted: %v, %v", before, err)
 	}
-	if why, err := s.StartsReadOnly(ctx); err != nil || why != "" {
+	if why, err := s.WhyNotReadOnlyAtStart(ctx); err != nil || why != "" {
 		t.Errorf("starts read-only: %q, %v", why, err)
 	}
 	if err := s.Clone(ctx, CloneRequest{Host: "127.0.0.1", Port: 1, User: "x", Dir: "/nowhere"}); !errors.Is(err, ErrVersion) {
 		t.Errorf("cloned: %v", err)
 	}
-	if got, err := s.Executed(ctx); err != nil || got != want {
+	if got, err := s.ExecutedGTIDs(ctx); err != nil || got != want {
 		t.Errorf("the rehearsal made transactions: %s, was %s, %v", got, want, err)
 	}
 	return want
@@ -228,7 +228,7 @@ func TestMariaDBGTIDSetsOfServers(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)
 	ctx := t.Context()
-	executed, err := p.source.server.Executed(ctx)
+	executed, err := p.source.server.ExecutedGTIDs(ctx)
 	if err != nil || executed == "" {
 		t.Fatal(executed, err)
 	}

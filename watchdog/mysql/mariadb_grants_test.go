@@ -14,7 +14,7 @@ import (
 var mariaOperations = []operation{
 	{"contents", func(ctx context.Context, s *Server) error {
 		c, err := s.Contents(ctx)
-		if err == nil && len(c.Engines) != 1 {
+		if err == nil && len(c.UnclonableTables) != 1 {
 			return fmt.Errorf("%w: %+v", ErrDenied, c)
 		}
 		return err
@@ -22,13 +22,13 @@ var mariaOperations = []operation{
 	{"objects", func(ctx context.Context, s *Server) error {
 		list, err := s.Objects(ctx)
 		for _, o := range list {
-			if _, wrong := s.Definition(ctx, o); wrong != nil && o.Kind != "view" && o.Kind != "event" {
+			if _, wrong := s.ObjectDefinition(ctx, o); wrong != nil && o.Kind != "view" && o.Kind != "event" {
 				err = errors.Join(err, wrong)
 			}
 		}
 		return err
 	}},
-	{"protection", func(ctx context.Context, s *Server) error { _, err := s.StartsReadOnly(ctx); return err }},
+	{"protection", func(ctx context.Context, s *Server) error { _, err := s.WhyNotReadOnlyAtStart(ctx); return err }},
 	{"source", func(ctx context.Context, s *Server) error {
 		c, err := s.SourceConfig(ctx)
 		if err != nil {
@@ -130,7 +130,7 @@ func TestMariaDBContents(t *testing.T) {
 	}
 	s, ctx := n.server, t.Context()
 	c, err := s.Contents(ctx)
-	if err != nil || len(c.Encrypted) != 0 || len(c.Engines) != 0 {
+	if err != nil || len(c.Encrypted) != 0 || len(c.UnclonableTables) != 0 {
 		t.Errorf("%+v, %v", c, err)
 	}
 	small, err := s.DataBytes(ctx)
@@ -141,7 +141,7 @@ func TestMariaDBContents(t *testing.T) {
 		"CREATE TABLE t.v (id INT) WITH SYSTEM VERSIONING", "CREATE SEQUENCE t.s", "CREATE VIEW t.w AS SELECT * FROM t.v",
 		"CREATE TABLE t.secret (id INT) ENCRYPTED=YES", "INSERT INTO t.ar SELECT REPEAT('x', 60000) FROM t.seq_1_to_100", "FLUSH TABLES")
 	c, err = s.Contents(ctx)
-	if err != nil || len(c.Engines) != 1 || c.Engines[0] != "t.m (MEMORY)" || len(c.Encrypted) != 1 || c.Encrypted[0] != "t/secret" {
+	if err != nil || len(c.UnclonableTables) != 1 || c.UnclonableTables[0] != "t.m (MEMORY)" || len(c.Encrypted) != 1 || c.Encrypted[0] != "t/secret" {
 		t.Errorf("%+v, %v", c, err)
 	}
 	if large, err := s.DataBytes(ctx); err != nil || large < small+6_000_000 {
@@ -166,7 +166,7 @@ func TestMariaDBContents(t *testing.T) {
 func TestMariaDBPaths(t *testing.T) {
 	p := mariaPair(t)
 	s, ctx := p.replica.server, t.Context()
-	paths, err := s.Paths(ctx)
+	paths, err := s.PathVariables(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -121,7 +121,7 @@ func TestMariaDBStartsReadOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.mustExec(t, append(c.set, "DO 1")...)
-		if got, err := n.server.StartsReadOnly(t.Context()); err != nil || got != c.want {
+		if got, err := n.server.WhyNotReadOnlyAtStart(t.Context()); err != nil || got != c.want {
 			t.Errorf("%q, then %v: %q, %v", c.line, c.set, got, err)
 		}
 		if c.line == "read_only=ON" && c.set == nil {

@@ -68,9 +68,9 @@ const commonObjects = `SELECT 'schema' AS kind, SCHEMA_NAME AS db, '' AS name, '
 		FROM information_schema.TABLES WHERE TABLE_TYPE NOT IN ('SYSTEM VIEW', 'TEMPORARY')
 	UNION ALL SELECT 'trigger', TRIGGER_SCHEMA, TRIGGER_NAME, '' FROM information_schema.TRIGGERS `
 
-// Definition returns the part of an SQL file that creates an object again. For an account it includes the password hash,
+// ObjectDefinition returns the part of an SQL file that creates an object again. For an account it includes the password hash,
 // so it must not be logged.
-func (s *Server) Definition(ctx context.Context, object Object) (string, error) {
+func (s *Server) ObjectDefinition(ctx context.Context, object Object) (string, error) {
 	const setMode = "SET NAMES utf8mb4, sql_mode = "
 	return inSession(ctx, s, func(ss *session) (string, error) {
 		if object.Kind == "account" {
@@ -120,7 +120,7 @@ func definitionScript(flavor string, object Object, create string) string {
 
 	// All other kinds are stored programs.
 	use := "USE " + quote.Identifier(object.Schema)
-	if program, isSafe := quote.Program(create); isSafe && object.Schema == quote.Line(object.Schema) {
+	if program, isSafe := quote.StoredProgram(create); isSafe && object.Schema == quote.Line(object.Schema) {
 		// The empty comment bypasses the client's own USE command, which parses names differently.
 		return "/**/ " + use + ";\n" + program
 	}

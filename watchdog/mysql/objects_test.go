@@ -43,7 +43,7 @@ func checkObjectsAreListed(t *testing.T, n *node) {
 			t.Errorf("%s is not listed", m.key)
 			continue
 		}
-		text, err := n.server.Definition(t.Context(), after[i])
+		text, err := n.server.ObjectDefinition(t.Context(), after[i])
 		t.Logf("%s: %q, %v", after[i], text, err)
 		if m.definition == "" && err != nil && !errors.Is(err, ErrDenied) || m.definition != "" && (err != nil || !strings.Contains(text, m.definition)) {
 			t.Errorf("%s is %q, %v", m.key, text, err)

@@ -17,7 +17,7 @@ func TestTakeOfflineAndUndo(t *testing.T) {
 		if obs := lab.replica.server.Observe(t.Context()); !obs.OfflineMode {
 			t.Errorf("closed, but: %+v", obs)
 		}
-		if _, err := lab.replica.server.Executed(t.Context()); err != nil {
+		if _, err := lab.replica.server.ExecutedGTIDs(t.Context()); err != nil {
 			t.Errorf("we ourselves are shut out: %v", err)
 		}
 	})

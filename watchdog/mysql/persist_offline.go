@@ -18,7 +18,7 @@ type Persisted map[string]*string
 // returns the previous values. The file's other settings are kept, even with --persisted-globals-load=OFF (tested
 // on 9.7, which reads the file regardless).
 //
-// It does nothing on MariaDB, where only option files can make a server start read-only: see [Server.StartsReadOnly].
+// It does nothing on MariaDB, where only option files can make a server start read-only: see [Server.WhyNotReadOnlyAtStart].
 func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
 	return inSandboxSession(ctx, s, "persist the offline settings", func(ss *session) (Persisted, error) {
 		return ss.version.persistOffline(ctx, ss, func(Persisted) error { return nil })
@@ -181,13 +181,13 @@ func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error)
 	return ReadOnlySetting{On: r.readOnly("value"), Source: r.text("source"), Path: r.text("path")}, r.err()
 }
 
-// StartsReadOnly returns a one-line reason why this server, or a copy that replaces it, cannot be made to start
+// WhyNotReadOnlyAtStart returns a one-line reason why this server, or a copy that replaces it, cannot be made to start
 // read-only. It returns "" if there is none.
 //
 // For MySQL it is enough that the server loads mysqld-auto.cnf (see [Server.PersistOffline]) or that an option file
 // sets the variable. MariaDB depends on its option files alone. After SET GLOBAL the server no longer reports what
 // those specify, so the caller must read them before it relies on the reason.
-func (s *Server) StartsReadOnly(ctx context.Context) (string, error) {
+func (s *Server) WhyNotReadOnlyAtStart(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.whyNotReadOnlyAtStart(ctx, ss) })
 }
 

@@ -59,7 +59,7 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 	}
 	waitFor(t, "a newer row", func() bool { return p.replica.queryValue(t, "SELECT v FROM cmp.d WHERE id = 3") == "7" })
 	release()
-	if err := <-ended; !errors.Is(err, ErrPosition) {
+	if err := <-ended; !errors.Is(err, ErrWrongPosition) {
 		t.Errorf("older rows are written over newer ones: %v", err)
 	}
 	if v := p.replica.queryValue(t, "SELECT v FROM cmp.d WHERE id = 3"); v != "7" {
@@ -83,7 +83,7 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 	if err := p.replica.start(map[bool]string{true: "--read-only=ON", false: "--super-read-only=ON"}[p.replica.isMariaDB]); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-ended; err != nil && !errors.Is(err, ErrPosition) {
+	if err := <-ended; err != nil && !errors.Is(err, ErrWrongPosition) {
 		t.Errorf("after a restart: %v", err)
 	}
 	if err := replica.StartReplica(t.Context()); err != nil {
@@ -91,7 +91,7 @@ func testRepairSurvivesInterference(t *testing.T, p *pair) {
 	}
 	p.waitHealthy(t)
 	runs := catchUp{server: replica, position: batch.Position, live: true, started: true} // as if an operator had started replication meanwhile
-	if err := runs.run(t.Context(), 5*time.Second); !errors.Is(err, ErrPosition) {
+	if err := runs.run(t.Context(), 5*time.Second); !errors.Is(err, ErrWrongPosition) {
 		t.Errorf("it is past the position, and runs: %v", err)
 	}
 	if obs := p.replica.server.Observe(t.Context()); obs.Source().Applier.Running != state.ThreadStopped {

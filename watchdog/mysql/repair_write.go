@@ -84,7 +84,7 @@ func (tx *repairTx) checkStillAtPosition(ctx context.Context) error {
 		return err
 	}
 	if !atPosition {
-		return fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
+		return fmt.Errorf("%w: replication was started outside resilver", ErrWrongPosition)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (s *Server) ReplicateUntil(ctx context.Context, channel, position string, s
 }
 
 // ApplyUntil is ReplicateUntil for a live replica, whose applier it stops first. Afterwards the applier is stopped at the
-// position or, if the result is ErrPosition, somewhere else.
+// position or, if the result is ErrWrongPosition, somewhere else.
 func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stallTimeout time.Duration) error {
 	c := catchUp{server: s, channel: channel, position: position, live: true}
 	return c.run(ctx, stallTimeout)
@@ -58,7 +58,7 @@ func (c *catchUp) run(ctx context.Context, stallTimeout time.Duration) error {
 				c.started = false // a restarted server has forgotten where to stop
 			}
 			progress = err.Error()
-		case c.live && errors.Is(err, ErrPosition):
+		case c.live && errors.Is(err, ErrWrongPosition):
 			// Stop replication now. The UNTIL condition could otherwise stop it unexpectedly later.
 			return errors.Join(err, c.stopReplication(ctx))
 		case err != nil || arrived:
@@ -91,7 +91,7 @@ type catchUp struct {
 }
 
 // poll starts replication if necessary, and reports whether the server has stopped at the position. progress describes
-// how far it has come. The error is ErrPosition if it has stopped elsewhere, or has run past the position.
+// how far it has come. The error is ErrWrongPosition if it has stopped elsewhere, or has run past the position.
 func (c *catchUp) poll(ctx context.Context) (arrived bool, progress string, err error) {
 	if c.ss == nil {
 		if c.ss, err = c.server.session(ctx); err != nil {
@@ -112,7 +112,7 @@ func (c *catchUp) poll(ctx context.Context) (arrived bool, progress string, err 
 	if stopped {
 		arrived, err = c.ss.version.isAtPosition(ctx, c.ss, c.position)
 		if err == nil && !arrived {
-			err = ErrPosition
+			err = ErrWrongPosition
 		}
 		return arrived, progress, err
 	}
@@ -122,7 +122,7 @@ func (c *catchUp) poll(ctx context.Context) (arrived bool, progress string, err 
 		var isPast bool
 		isPast, err = c.ss.version.isPastPosition(ctx, c.ss, c.position)
 		if isPast {
-			err = ErrPosition
+			err = ErrWrongPosition
 		}
 	}
 	return false, progress, err
@@ -193,8 +193,8 @@ func (c *catchUp) releaseSession() {
 // ErrStalled means that a server made no progress while it was replicating up to a position.
 var ErrStalled = errors.New("no progress")
 
-// ErrPosition means that a server is not at the position at which it should have stopped.
-var ErrPosition = errors.New("the server did not stop exactly at the requested replication position")
+// ErrWrongPosition means that a server is not at the position at which it should have stopped.
+var ErrWrongPosition = errors.New("the server did not stop exactly at the requested replication position")
 
 // ApplierError is an error of the applier that keeps a server from replicating from its source.
 type ApplierError struct{ Reason string }

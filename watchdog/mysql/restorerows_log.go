@@ -34,7 +34,7 @@ var errNotInRelayLog = errors.New("the relay logs do not contain the complete tr
 // IsTransient reports whether a repair that failed with err may succeed if it is retried. That is so if replication was
 // started meanwhile, another session held a lock, or a scheduled event has to finish first.
 func IsTransient(err error) bool {
-	return errors.Is(err, ErrPosition) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, errEventDue) ||
+	return errors.Is(err, ErrWrongPosition) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, errEventDue) ||
 		errno(err) == errnoLockWaitTimeout || errno(err) == errnoDeadlock
 }
 
@@ -200,7 +200,7 @@ func (f *applierFailure) checkStillStopped(ctx context.Context, ss *session) err
 		return err
 	}
 	if executed != f.executed {
-		return fmt.Errorf("%w: replication was started outside resilver", ErrPosition)
+		return fmt.Errorf("%w: replication was started outside resilver", ErrWrongPosition)
 	}
 	return nil
 }

@@ -131,7 +131,7 @@ func testRestoreAfterRowFaults(t *testing.T, p *pair, flavor string) {
 // returns the total counts and the recorded scripts.
 func (p *pair) restoreUntilCaughtUp(t *testing.T, replica *Server) (total RepairCounts, recorded string) {
 	t.Helper()
-	want, err := p.source.server.Executed(t.Context())
+	want, err := p.source.server.ExecutedGTIDs(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,11 +13,11 @@ import (
 // schemaReadTimeout allows for a server with several hundred thousand tables.
 const schemaReadTimeout = 100 * time.Second
 
-// Structure reads the objects in user schemas, with a hash of each one's definition. It needs the same privileges as
+// SchemaSnapshot reads the objects in user schemas, with a hash of each one's definition. It needs the same privileges as
 // [Server.Objects], and takes long on a server with many tables.
 //
 // It does not read the definitions of views, partitions, table options or accounts, so those are never compared.
-func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
+func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, error) {
 	const what = "read the schema definitions"
 	return inSession(ctx, s, func(ss *session) (model.SchemaSnapshot, error) {
 		snapshot := model.SchemaSnapshot{

@@ -15,7 +15,7 @@ func checkSchemaChangesAreDetected(t *testing.T, n *node) {
 	n.mustExec(t, `CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, day DATE, note VARCHAR(20) DEFAULT 'x', parent INT, half INT AS (parent / 2) VIRTUAL,
 		KEY by_day (day, note(5)), CONSTRAINT up FOREIGN KEY (parent) REFERENCES shop.orders (id), CONSTRAINT few CHECK (parent < 9)) ENGINE=InnoDB`)
 	read := func() model.SchemaSnapshot {
-		s, err := n.server.Structure(t.Context())
+		s, err := n.server.SchemaSnapshot(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

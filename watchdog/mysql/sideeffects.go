@@ -59,7 +59,7 @@ func (ss *session) rowEventSideEffects(ctx context.Context, table model.TableNam
 func (ss *session) applyRowEvents(ctx context.Context, changes []rowlog.Change) error {
 	checked := map[model.TableName]bool{}
 	for _, change := range changes {
-		change.Table().WithoutTriggers()
+		change.Table().DisableTriggers()
 
 		table := tableOf(change)
 		if checked[table] {

@@ -73,9 +73,9 @@ func (c SourceConfig) WithLongRetry(flavor string) SourceConfig {
 	return c
 }
 
-// Changes describes how c differs from old, with one line for each setting under its JSON name. A changed password is
+// ChangesSince describes how c differs from old, with one line for each setting under its JSON name. A changed password is
 // reported without its values.
-func (c SourceConfig) Changes(old SourceConfig) []string {
+func (c SourceConfig) ChangesSince(old SourceConfig) []string {
 	var changes []string
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[SourceConfig]()) {
 		oldValue := reflect.ValueOf(old).FieldByIndex(field.Index).Interface()
@@ -150,12 +150,12 @@ func (ss *session) checkSourceNotInFile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return SourceInFile(true, r.yes("closed"))
+	return SourceInFileError(true, r.yes("closed"))
 }
 
-// SourceInFile returns ErrSourceInFile, with the statements that fix it on a server in the given state. They write to a
+// SourceInFileError returns ErrSourceInFile, with the statements that fix it on a server in the given state. They write to a
 // table, which super_read_only forbids (error 1290, seen on MySQL 8.0.43).
-func SourceInFile(isReplica, superReadOnly bool) error {
+func SourceInFileError(isReplica, superReadOnly bool) error {
 	var before, after string
 	if superReadOnly {
 		before = "SET GLOBAL super_read_only=OFF; "

@@ -48,17 +48,17 @@ func TestSourceConfigAndAttach(t *testing.T) {
 	if text, err = json.Marshal(want); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Refetch(ctx, "", func(context.Context) error { return nil }); err != nil {
+	if err := s.RefetchRelayLogs(ctx, "", func(context.Context) error { return nil }); err != nil {
 		t.Error(err)
 	}
 	lab.replica.mustExec(t, "STOP REPLICA")
-	if again, err := s.SourceConfig(ctx); err != nil || len(again.Changes(want)) > 0 {
-		t.Errorf("after its relay logs were fetched anew: %v, %v", again.Changes(want), err)
+	if again, err := s.SourceConfig(ctx); err != nil || len(again.ChangesSince(want)) > 0 {
+		t.Errorf("after its relay logs were fetched anew: %v, %v", again.ChangesSince(want), err)
 	}
 	lab.replica.mustExec(t, "RESET REPLICA")
 	reset, err := s.SourceConfig(ctx)
-	if reset.Delay = want.Delay; err != nil || len(reset.Changes(want)) > 0 {
-		t.Errorf("after RESET REPLICA: %v, %v", reset.Changes(want), err)
+	if reset.Delay = want.Delay; err != nil || len(reset.ChangesSince(want)) > 0 {
+		t.Errorf("after RESET REPLICA: %v, %v", reset.ChangesSince(want), err)
 	}
 	if err := s.ResetSource(ctx); err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func TestParseVersionAcceptsOnlySupportedVersions(t *testing.T) {
 // TestSourceConfigChangesNamesEachSetting also checks that no password is shown.
 func TestSourceConfigChangesNamesEachSetting(t *testing.T) {
 	was := SourceConfig{User: "repl", Password: secret.New("one-secret")}
-	if got := was.Changes(was); len(got) != 0 {
+	if got := was.ChangesSince(was); len(got) != 0 {
 		t.Errorf("nothing changed: %s", got)
 	}
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[SourceConfig]()) {
@@ -174,7 +174,7 @@ func TestSourceConfigChangesNamesEachSetting(t *testing.T) {
 		default:
 			t.Fatalf("%s: of a type that this test does not know", field.Name)
 		}
-		got := now.Changes(was)
+		got := now.ChangesSince(was)
 		name := field.Tag.Get("json")
 		if name == "-" {
 			name = "password"
@@ -214,8 +214,8 @@ func TestSourceInFileIsReportedWithWorkingFix(t *testing.T) {
 	}
 	advice := strings.Replace(strings.Split(err.Error(), "run on that server: ")[1], intoTable, cure, 1)
 	n.mustExec(t, append([]string{"SET SESSION sql_log_bin=0"}, append(strings.Split(advice, "; "), "SET SESSION sql_log_bin=1")...)...)
-	if got, err := n.server.SourceConfig(ctx); err != nil || len(got.Changes(want)) > 0 || !n.server.Observe(ctx).SuperReadOnly {
-		t.Errorf("after %s: %v, %v", advice, got.Changes(want), err)
+	if got, err := n.server.SourceConfig(ctx); err != nil || len(got.ChangesSince(want)) > 0 || !n.server.Observe(ctx).SuperReadOnly {
+		t.Errorf("after %s: %v, %v", advice, got.ChangesSince(want), err)
 	}
 	waitHealthy(t)
 }

@@ -49,7 +49,7 @@ func (n *node) testSQLFilesRoundTrip(t *testing.T, client string) {
 	n.mustExec(t, "CREATE USER 'w\\\\x'@'%' IDENTIFIED BY 'white'")
 	mark := filepath.Join(n.dir, "touched")
 	var schemas []string
-	for _, name := range slices.Concat(quotetest.Nasty(), []string{
+	for _, name := range slices.Concat(quotetest.HostileStrings(), []string{
 		"a\\\nb", "a\\", "\\! touch touched", "x\n\\! touch touched\ny", "x\nsystem touch touched\ny", "x\ndelimiter //\ny", "// y", "`", "``; x", "a\r\nb", "\r", "--\x01 y", "select", "'", "\x1a",
 	}) {
 		if strings.ContainsFunc(name, func(r rune) bool { return r == utf8.RuneError || r > 0xffff }) {
@@ -117,7 +117,7 @@ func (n *node) dumpSQLFiles(t *testing.T, schemas []string) (objects, rows strin
 		if !slices.Contains(schemas, o.Schema) && o.Schema != `w\x` {
 			continue
 		}
-		text, err := n.server.Definition(t.Context(), o)
+		text, err := n.server.ObjectDefinition(t.Context(), o)
 		if err != nil {
 			t.Errorf("%q: %v", o, err)
 		}

@@ -59,10 +59,10 @@ func (s *Server) RestartReplica(ctx context.Context) error {
 	return s.restartThreads(ctx, " IO_THREAD", func(context.Context, *session) error { return nil })
 }
 
-// Refetch discards a channel's relay logs, so that the source sends the unapplied transactions again. Transactions that
-// exist only in the relay logs would be lost. So Refetch calls checkSourceHasAll once the threads have stopped, and
+// RefetchRelayLogs discards a channel's relay logs, so that the source sends the unapplied transactions again. Transactions that
+// exist only in the relay logs would be lost. So RefetchRelayLogs calls checkSourceHasAll once the threads have stopped, and
 // continues only if that returns nil. After an error the threads may be stopped.
-func (s *Server) Refetch(ctx context.Context, channel string, checkSourceHasAll func(context.Context) error) error {
+func (s *Server) RefetchRelayLogs(ctx context.Context, channel string, checkSourceHasAll func(context.Context) error) error {
 	return s.restartThreads(ctx, "", func(ctx context.Context, ss *session) error {
 		if err := checkSourceHasAll(ctx); err != nil {
 			return err

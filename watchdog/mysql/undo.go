@@ -17,12 +17,12 @@ import (
 type ChangedTable struct {
 	model.TableName
 	MissingColumns []int // the indexes of the columns that some row image lacks
-	Cascades       bool  // the log also has the rows that foreign keys have changed
+	CascadesLogged bool  // the log also has the rows that foreign keys have changed
 }
 
-// Add includes one row change in the summary. It can only clear Cascades, so the caller must initialise that field.
+// Add includes one row change in the summary. It can only clear CascadesLogged, so the caller must initialise that field.
 func (t *ChangedTable) Add(change rowlog.Change) {
-	t.Cascades = t.Cascades && change.Table().Cascades
+	t.CascadesLogged = t.CascadesLogged && change.Table().Cascades
 
 	for _, image := range []*rowlog.Image{change.Before, change.After} {
 		if image == nil {
@@ -90,7 +90,7 @@ func (ss *session) hasUnloggedCascades(ctx context.Context, table ChangedTable) 
 		count, err := ss.queryScalar(ctx, what, `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
 			WHERE UNIQUE_CONSTRAINT_SCHEMA = ? AND REFERENCED_TABLE_NAME = ?
 			AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))
-			AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, table.Schema, table.Table, table.Cascades)
+			AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, table.Schema, table.Table, table.CascadesLogged)
 		return count != "0", err
 	}
 
@@ -101,7 +101,7 @@ func (ss *session) hasUnloggedCascades(ctx context.Context, table ChangedTable) 
 	name := encodeTableName(table.TableName)
 	found := false
 	err := ss.queryEach(ctx, slowTimeout, what, query, func(r *row) {
-		logged := table.Cascades && r.yes("same_schema")
+		logged := table.CascadesLogged && r.yes("same_schema")
 		found = found || !logged && strings.EqualFold(innodbName(r.text("parent")), name)
 	})
 	return err != nil || found, err
@@ -226,7 +226,7 @@ func (ss *session) requireDetachedAt(ctx context.Context, executed string) error
 	}
 
 	if len(channels) > 0 || current != executed {
-		return fmt.Errorf("%w: it has a replication source, or has executed more transactions", ErrPosition)
+		return fmt.Errorf("%w: it has a replication source, or has executed more transactions", ErrWrongPosition)
 	}
 	return nil
 }

@@ -114,11 +114,11 @@ func (n *node) testUndo(t *testing.T) {
 	if why, err := n.server.UndoBlocker(ctx, []ChangedTable{inLog}); !strings.Contains(why, "binlog_row_image") || err != nil {
 		t.Errorf("%+v: %s, %v", inLog, why, err)
 	}
-	executed, err := n.server.Executed(ctx)
+	executed, err := n.server.ExecutedGTIDs(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.server.Undo(ctx, at.File, set, made, false); !errors.Is(err, ErrPosition) {
+	if err := n.server.Undo(ctx, at.File, set, made, false); !errors.Is(err, ErrWrongPosition) {
 		t.Errorf("a server that has gone on is changed: %v", err)
 	}
 	for again := range 2 {
@@ -147,7 +147,7 @@ func (n *node) testUndo(t *testing.T) {
 	if err := n.server.ResetGTIDExecuted(ctx, executed, before); err != nil {
 		t.Fatal(err)
 	}
-	if now, err := n.server.Executed(ctx); err != nil || now != set {
+	if now, err := n.server.ExecutedGTIDs(ctx); err != nil || now != set {
 		t.Errorf("it has executed %s, %v; want %s", now, err, set)
 	}
 	if !n.isMariaDB {
@@ -177,7 +177,7 @@ func (n *node) testUndo(t *testing.T) {
 		silent, want string // the expected reason if cascades are not logged, and if they are
 	}{{"a", "", ""}, {"keyless", "", ""}, {"g", "", ""}, {"c", "foreign key", ""}, {"p", "foreign key", ""}, {"far", "foreign key", "foreign key"}, {"m", "not an InnoDB table", "not an InnoDB table"}} {
 		for cascades, want := range map[bool]string{false: c.silent, true: c.want} {
-			why, err := n.server.UndoBlocker(ctx, []ChangedTable{{TableName: model.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
+			why, err := n.server.UndoBlocker(ctx, []ChangedTable{{TableName: model.TableName{Schema: "t", Table: c.table}, CascadesLogged: cascades}})
 			if err != nil || (why == "") != (want == "") || !strings.Contains(why, want) {
 				t.Errorf("%s, logged %t: %q, %v", c.table, cascades, why, err)
 			}

@@ -31,7 +31,7 @@ func TestGuards(t *testing.T) {
 	for _, c := range Refusals() {
 		t.Run(c.Name, func(t *testing.T) {
 			in := Broken()
-			c.Spoil(&in)
+			c.Change(&in)
 			d := policy.Decide(in, Now)
 			if got := strings.TrimSpace(policy.JoinGuardIDs(model.Failing(d.Guards))); got != c.Want {
 				t.Errorf("failing guards %q, want %q", got, c.Want)

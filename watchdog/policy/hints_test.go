@@ -28,7 +28,7 @@ func TestEveryRefusalSaysHowToFixIt(t *testing.T) {
 	}
 	for _, c := range Refusals() {
 		in := Broken()
-		c.Spoil(&in)
+		c.Change(&in)
 		for _, g := range policy.Decide(in, Now).Guards {
 			if (g.Verdict == model.Pass) != (g.Hint == "") || g.Verdict != model.Pass && (!way.MatchString(g.Hint) || g.Reason == "") {
 				t.Errorf("%s: guard %s %ss for %q and names as the way out: %q", c.Name, g.ID, g.Verdict, g.Reason, g.Hint)
@@ -42,7 +42,7 @@ func TestRefusalsNameTheNode(t *testing.T) {
 	vague := regexp.MustCompile(`\bhere\b|this node|affected node|\{node\}`)
 	for _, c := range Refusals() {
 		in := Broken()
-		c.Spoil(&in)
+		c.Change(&in)
 
 		for _, g := range model.Failing(policy.Decide(in, Now).Guards) {
 			if vague.MatchString(g.Reason) || vague.MatchString(g.Hint) {

@@ -38,8 +38,8 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"a policy's", func(in *policy.Input) { in.Manual = false }, "wipe-first"},
 		{"a drill's", func(in *policy.Input) { in.Drill = true }, "wipe-first drill"},
 		{"wiped already", func(in *policy.Input) { in.Wiped = &model.Wiped{Rebuild: "r1"} }, "wipe-first"},
-		{"dead", Dead, "wipe-first"},
-		{"down, and unknown", func(in *policy.Input) { Dead(in); in.Facts.Down.Dead = policy.CheckResult{} }, "wipe-first server"},
+		{"dead", MakeDead, "wipe-first"},
+		{"down, and unknown", func(in *policy.Input) { MakeDead(in); in.Facts.Down.Dead = policy.CheckResult{} }, "wipe-first server"},
 		{"no role", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "wipe-first role-known not-primary"},
 		{"writable", func(in *policy.Input) { in.Facts.Self.ReadOnly, in.Facts.Self.SuperReadOnly = false, false }, "wipe-first"},
 		{"followed", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, "wipe-first"},
@@ -154,7 +154,7 @@ func TestWipedIsRebuilt(t *testing.T) {
 		{"no donor", func(in *policy.Input) { in.Facts.Donors = nil }, "donor retention"},
 	} {
 		in := Broken()
-		Dead(&in)
+		MakeDead(&in)
 		in.Wiped = &model.Wiped{Rebuild: "r1", By: "ann"}
 		c.spoil(&in)
 		d := policy.Decide(in, Now)

@@ -56,7 +56,7 @@ func TestProductSQLIsKnownToAllSeries(t *testing.T) {
 func (c *sqlSnippet) unknownWords(flavor string, names []string) map[string][]int {
 	out, versions := map[string][]int{}, series.Versions(flavor)
 	for _, version := range versions {
-		for _, w := range seriestest.Lacks(flavor, version, c.text, names...) {
+		for _, w := range seriestest.UnknownWords(flavor, version, c.text, names...) {
 			out[w] = append(out[w], version)
 		}
 	}
@@ -76,7 +76,7 @@ func TestLabAndTestSQLIsKnownToOldMySQL(t *testing.T) {
 			return
 		}
 		found++
-		if newer := seriestest.Newer(slices.Min(series.Versions("mysql")), text); len(newer) > 0 {
+		if newer := seriestest.NewerWords(slices.Min(series.Versions("mysql")), text); len(newer) > 0 {
 			t.Errorf("%s: not every MySQL knows %q", at, newer)
 		}
 	}
@@ -141,7 +141,7 @@ func sqlOfPackage(t *testing.T, dir string) (list []sqlSnippet, names []string) 
 		}
 		name := nameOf(d)
 		list = append(list, sqlSnippet{at, text, flavorsOf(name), chosen[n] || strings.HasSuffix(name, "Grants")})
-		names = append(names, seriestest.Names(text)...)
+		names = append(names, seriestest.Aliases(text)...)
 	})
 	return list, names
 }

@@ -55,9 +55,9 @@ func (o Options) pageHandler(view func(any) json.Marshaler) http.Handler {
 		o.writeResponse(w, view(status), err)
 	})
 	mux.HandleFunc("GET /history.json", func(w http.ResponseWriter, r *http.Request) {
-		records, err := o.Node.History(r.Context())
+		records, err := o.Node.RebuildHistory(r.Context())
 		w.Header().Set("Page", version)
-		o.writeResponse(w, view(admin.HistoryOf(records)), err)
+		o.writeResponse(w, view(admin.HistoryForDisplay(records)), err)
 	})
 	return mux
 }

@@ -39,8 +39,8 @@ type Options struct {
 // Node supplies the data for the status page and the health checks.
 type Node interface {
 	Status(ctx context.Context) (admin.Status, error)
-	// History returns the cluster's records, newest first.
-	History(ctx context.Context) ([]model.Record, error)
+	// RebuildHistory returns the cluster's records, newest first.
+	RebuildHistory(ctx context.Context) ([]model.Record, error)
 	// Serving returns the current facts that decide whether clients may be sent to this node.
 	Serving() state.Serving
 	// IneligibleReason says why this replica should not be promoted; empty if it may be.

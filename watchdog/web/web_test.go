@@ -41,10 +41,10 @@ type fakeNode struct {
 func (n *fakeNode) Status(context.Context) (admin.Status, error) {
 	said := state.Description{Detail: n.said, Hint: "mend it"}
 	return admin.Status{Cluster: "orders", Node: "db2", Nodes: []admin.NodeStatus{
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Description: said}}, state.RoleReplica, nil)}}, nil
+		admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db2", Description: said}}, state.RoleReplica, nil)}}, nil
 }
 
-func (n *fakeNode) History(context.Context) ([]model.Record, error) {
+func (n *fakeNode) RebuildHistory(context.Context) ([]model.Record, error) {
 	return []model.Record{{ID: "one", Error: n.said}}, nil
 }
 
@@ -196,7 +196,7 @@ func TestServerMessagesNeedAuthentication(t *testing.T) {
 	n := &fakeNode{lag: time.Hour}
 	open, guarded := "http://"+startServer(t, n, "").listener.Addr().String(), "http://"+startServer(t, n, file).listener.Addr().String()
 	known := func(r *http.Request) { r.SetBasicAuth("dba", "secret") }
-	for _, text := range quotetest.Nasty() {
+	for _, text := range quotetest.HostileStrings() {
 		if len(text) < 6 { // may stand there by chance
 			continue
 		}

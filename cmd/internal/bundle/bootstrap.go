@@ -30,7 +30,7 @@ func (c *Cluster) ChangeReplicationPassword() error {
 		return fmt.Errorf("cluster %s was created without --primary, so resilver does not manage its replication account: "+
 			"see \"Change the replication password\" in docs/install.md", c.Name)
 	}
-	if !c.Pending(PasswordChange) {
+	if !c.IsPending(PasswordChange) {
 		c.newReplicationPassword = generatePassword()
 	}
 	return nil

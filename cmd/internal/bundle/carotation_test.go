@@ -46,7 +46,7 @@ func TestDocumentedCARotationKeepsNodesConnected(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.SetMembership(peertest.Everybody{})
+		p.SetMembership(peertest.AdmitAll{})
 		ports[n.Name] = p
 		t.Cleanup(func() { _ = p.Close() })
 	}

@@ -93,7 +93,7 @@ func (c *Cluster) Create(ctx context.Context) error {
 		secrets[ReplicationFile] = generatePassword()
 	}
 	for name, secret := range secrets {
-		err := peer.WriteNew(filepath.Join(c.Dir, name), []byte(secret), 0o600)
+		err := peer.WriteNewFile(filepath.Join(c.Dir, name), []byte(secret), 0o600)
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}

@@ -17,8 +17,8 @@ const (
 	CAReplacement  Procedure = "replace-ca.pending"
 )
 
-// Pending reports whether the procedure has begun and not finished.
-func (c *Cluster) Pending(p Procedure) bool {
+// IsPending reports whether the procedure has begun and not finished.
+func (c *Cluster) IsPending(p Procedure) bool {
 	_, err := os.Lstat(filepath.Join(c.Dir, string(p)))
 	return err == nil
 }

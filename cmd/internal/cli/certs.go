@@ -40,7 +40,7 @@ func (a *app) certsInitCommand() *cobra.Command {
 				return err
 			}
 			gossipKeyFile := filepath.Join(dir, bundle.GossipKeyFile)
-			if err := peer.WriteNew(gossipKeyFile, []byte(gossip.NewKey()), 0o600); err != nil {
+			if err := peer.WriteNewFile(gossipKeyFile, []byte(gossip.NewKey()), 0o600); err != nil {
 				return err
 			}
 

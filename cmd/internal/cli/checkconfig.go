@@ -40,7 +40,7 @@ func loadAndCheckConfig(file string, extraChecks ...config.Check) (cfg *config.C
 		return problems
 	}
 
-	cfg, err = config.LoadFile(file, append(extraChecks, sidecar.Check, certificateCheck)...)
+	cfg, err = config.LoadFile(file, append(extraChecks, sidecar.CheckConfig, certificateCheck)...)
 	if err != nil {
 		return nil, nil, err
 	}

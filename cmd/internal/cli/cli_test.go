@@ -65,14 +65,14 @@ func (d *fakeDaemon) Plan(_ context.Context, w admin.PlanRequest) (admin.Plan, e
 	if w.Rollback {
 		return admin.Plan{Node: "db2", Remedy: state.RemedyRollback, WouldAct: true, Guards: []model.Guard{{ID: "old-datadir", Verdict: model.Pass, Value: "of rebuild r1"}}}, nil
 	}
-	return admin.PlanOf("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: stampAt(1)},
+	return admin.NewPlan("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: stampAt(1)},
 		model.Decision{Remedy: state.RemedyRebuild, Method: "clone", Guards: []model.Guard{
 			{ID: "mode", Verdict: model.Pass, Value: "heal", Want: "heal", Reason: "policy"},
 			{ID: "lease", Verdict: model.Fail, Value: "db3", Want: "free", Reason: "held by db3", Hint: "wait for it to finish"}},
 			Donors: []model.Candidate{{Name: "db3", Score: 1, Eligible: true}, {Name: "db1", Reasons: []string{"is the primary", "lags"}}}},
 		admin.Estimate{Bytes: ptr(int64(3 << 29)), CopySeconds: ptr(75.0), OutageSeconds: ptr(1.1)}), nil
 }
-func (d *fakeDaemon) History(context.Context) ([]model.Record, error) { return d.history, nil }
+func (d *fakeDaemon) RebuildHistory(context.Context) ([]model.Record, error) { return d.history, nil }
 func (d *fakeDaemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
 	if d.events != nil {
 		return d.events(since), d.err
@@ -129,7 +129,7 @@ func (d *fakeDaemon) Secrets(context.Context) (admin.Secrets, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.secrets) == 0 {
-		return admin.Secrets{}, admin.Usage("no container")
+		return admin.Secrets{}, admin.UsageErrorf("no container")
 	}
 	now := d.secrets[0]
 	d.secrets = d.secrets[min(1, len(d.secrets)-1):]
@@ -206,11 +206,11 @@ func statusAtStep(step state.Step, bytes int64) admin.Status {
 		group.Lease = &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: model.PhaseCopying, Since: stampAt(1)}
 		health = state.HealthRebuilding
 	}
-	s := admin.StatusOf("orders", "db2", stampAt(5), group)
+	s := admin.NewStatus("orders", "db2", stampAt(5), group)
 	s.Nodes = append(s.Nodes,
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", SQLAddress: "db1:3306", Health: state.HealthHealthy, Version: "9.7.4"}}, state.RolePrimary, group.Lease),
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Health: health, Reason: "row-missing", Progress: progress}}, state.RoleReplica, group.Lease),
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthHealthy, LagSeconds: ptr(0.2)}}, state.RoleReplica, group.Lease))
+		admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db1", SQLAddress: "db1:3306", Health: state.HealthHealthy, Version: "9.7.4"}}, state.RolePrimary, group.Lease),
+		admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db2", Health: health, Reason: "row-missing", Progress: progress}}, state.RoleReplica, group.Lease),
+		admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthHealthy, LagSeconds: ptr(0.2)}}, state.RoleReplica, group.Lease))
 	return s
 }
 
@@ -285,7 +285,7 @@ func TestCommands(t *testing.T) {
 		"paused node stays a donor": {args: "pause --reason disk --node db3", request: "pause node=db3 reason=disk until=false", stdout: "db3 can still be a donor: set `node.donor: false`"},
 		"pause without a reason":    {args: "pause", code: 2, stderr: "resilver: required flag(s) \"reason\" not set; see `resilver --help`\n"},
 		"pause for a negative time": {args: "pause --reason x --for -1s", code: 2, stderr: "resilver: --for -1s is negative\n"},
-		"pause unknown node":        {args: "pause --reason x --node db9", err: admin.Usage("no node is called db9"), code: 2, request: "pause node=db9 reason=x until=false", stderr: "resilver: no node is called db9\n"},
+		"pause unknown node":        {args: "pause --reason x --node db9", err: admin.UsageErrorf("no node is called db9"), code: 2, request: "pause node=db9 reason=x until=false", stderr: "resilver: no node is called db9\n"},
 		"no quorum":                 {args: "ack", err: model.ErrNoQuorum, code: 1, request: "ack", stderr: "resilver: no quorum: no Raft leader responded; start the unreachable sidecars (`resilver status`): quorum needs a majority of them\n"},
 		"failed":                    {args: "cancel", err: errors.New("disk on fire"), code: 1, request: "cancel", stderr: "resilver: disk on fire\n"},
 		"rebuild": {args: "rebuild --from db3 --method clone --override budget-node --override cooldown",
@@ -313,7 +313,7 @@ func TestCommands(t *testing.T) {
 		"history":                     {args: "history", stdout: "purged  db3    clone   5.0 MiB  12s    1.2s"},
 		"events":                      {args: "events", stdout: "2026-01-02T03:04:01Z  db2  broken: purged\n"},
 		"events with invalid --since": {args: "events --since yesterday", code: 2, stderr: "resilver: --since \"yesterday\" is neither a duration such as 24h or 7d nor a time such as 2026-12-20T02:00:00Z, '2026-12-20 02:00' or 2026-12-20\n"},
-		"events of an older daemon": {args: "events", err: admin.Usage("there is no GET /v1/events here; is the client newer than the daemon?"), code: 2,
+		"events of an older daemon": {args: "events", err: admin.UsageErrorf("there is no GET /v1/events here; is the client newer than the daemon?"), code: 2,
 			stderr: "resilver: there is no GET /v1/events here; is the client newer than the daemon?\n"},
 		"history by id prefix": {args: "history r", stdout: "outcome   healed\n"},
 		"history unknown id":   {args: "history x", code: 2, stderr: "resilver: the history has no entry x: `resilver history` lists them\n"},

@@ -63,7 +63,7 @@ func TestStatusAfterAFailover(t *testing.T) {
 		"acknowledged": {state.Failover{Missing: lostThree, AckedBy: "ann"}, healthy, lostThreeText + "\n  acknowledged by ann"},
 	} {
 		group := model.ConsensusState{Leader: "db1", Quorum: true, Failovers: []state.RoleChange{failoverWith(c.failover)}}
-		s := admin.StatusOf("orders", "db1", stampAt(43), group)
+		s := admin.NewStatus("orders", "db1", stampAt(43), group)
 		s.Nodes = []admin.NodeStatus{{Name: "db1", Role: state.RolePrimary, Health: state.HealthHealthy}}
 
 		stdout, stderr, code := runCLI(t.Context(), "status", "--socket", serve(t, &fakeDaemon{statuses: []admin.Status{s}}))

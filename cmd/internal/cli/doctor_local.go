@@ -90,7 +90,7 @@ func checkStateDir(configFile string) (findings doctor.Findings) {
 
 	probe := statedir.ProbeWrite(dir)
 	if !errors.Is(probe.Err, fs.ErrNotExist) && !errors.Is(probe.Err, fs.ErrPermission) {
-		findings.StateDir(probe, false)
+		findings.CheckStateDir(probe, false)
 	}
 	return findings
 }
@@ -104,7 +104,7 @@ func problemText(p config.Problem) string {
 // checkSidecar explains sidecarErr, the error of the request to the sidecar. If the sidecar has responded, it checks
 // that the sidecar's unit starts at boot.
 func checkSidecar(ctx context.Context, sidecarErr error) (findings doctor.Findings) {
-	unit, err := service.StateOf(ctx, install.SidecarUnit)
+	unit, err := service.QueryUnitState(ctx, install.SidecarUnit)
 	if err != nil {
 		unit = service.UnitState{} // this host has no systemd
 	}

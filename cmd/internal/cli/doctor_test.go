@@ -52,7 +52,7 @@ func TestDoctor(t *testing.T) {
 		"certificate":                           {args: "--config " + short, want: []string{"WARN  certificates: ", "the certificate of db2 expires in 5 days", "\n      Fix: ", "resilver setup --cluster a --renew"}},
 		"no configuration":                      {args: "--config /none", code: 1, want: []string{"FAIL  config: ", "/none: no such file", "Fix: run `resilver install`"}},
 		"insecure configuration":                {args: "--config " + open, code: 1, want: []string{"FAIL  config: " + open + ":1:1: cluster.tls: the peer port has no certificates: the sidecar cannot start with this configuration\n", "Fix: create them with"}},
-		"an older daemon":                       {args: "--config " + fine, err: admin.Usage("there is no GET /v1/doctor here"), code: 1, want: []string{"FAIL  daemon: the running sidecar is an older release", "systemctl restart resilver"}},
+		"an older daemon":                       {args: "--config " + fine, err: admin.UsageErrorf("there is no GET /v1/doctor here"), code: 1, want: []string{"FAIL  daemon: the running sidecar is an older release", "systemctl restart resilver"}},
 		"state_dir checked without the sidecar": {args: "--all --config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: ", "ok    state-dir: "}},
 		"sidecar returns an error":              {args: "--config " + fine, err: errors.New("on fire"), code: 1, want: []string{"FAIL  daemon: the sidecar does not respond: on fire", "journalctl -u resilver"}},
 	} {

@@ -61,12 +61,12 @@ func (a *app) grantsCommand() *cobra.Command {
 		"read account and user names from this configuration file instead of using the defaults")
 	c.Flags().StringVar(&passwordFile, "password-file", "",
 		"file with the password for the sidecar's account; the output contains the password, or its hash on MariaDB")
-	c.Flags().StringVar(&accounts.Sidecar, "os-user", "",
+	c.Flags().StringVar(&accounts.SidecarOSUser, "os-user", "",
 		"system user that runs the sidecar (default: the current user)")
 	c.Flags().StringVar(&accounts.Flavor, "flavor", "mysql", "mysql | mariadb")
 	c.Flags().StringVar(&releaseSeries, "series", "",
 		"release series of the servers, such as 8.0 (default: the newest)")
-	c.Flags().StringVar(&accounts.Mysqld, "mysqld-user", "mysql",
+	c.Flags().StringVar(&accounts.MysqldOSUser, "mysqld-user", "mysql",
 		"MariaDB: system user that mysqld runs as; the donor account is named after it")
 	c.Flags().StringSliceVar(&roles, "role", []string{"sidecar", "donor"},
 		"accounts to print: sidecar (for the sidecar itself) | donor (for cloning from this server)")
@@ -86,12 +86,12 @@ func (a *app) completeAccounts(accounts *install.Accounts, passwordFile, release
 		accounts.Password = password
 	}
 
-	if accounts.Sidecar == "" {
+	if accounts.SidecarOSUser == "" {
 		currentUser, err := user.Current()
 		if err != nil {
 			return fmt.Errorf("look up the current user: %w; specify the sidecar's user with --os-user", err)
 		}
-		accounts.Sidecar = currentUser.Username
+		accounts.SidecarOSUser = currentUser.Username
 	}
 
 	if releaseSeries != "" {

@@ -160,7 +160,7 @@ func (a *app) withPlan(ctx context.Context, nodeBundle *bundle.Bundle, flags ins
 	defer unlock()
 
 	if opts.NeedsServer(nodeBundle) && opts.ReplaceCA == "" {
-		if opts.Process, err = install.Find(ctx, flags.mysqlSocket); err != nil {
+		if opts.Process, err = install.FindProcess(ctx, flags.mysqlSocket); err != nil {
 			return err
 		}
 	}
@@ -207,7 +207,7 @@ func (a *app) installOptions(nodeBundle *bundle.Bundle, flags installFlags) (ins
 	if opts.Binary, err = os.Executable(); err != nil {
 		return opts, fmt.Errorf("locate the resilver binary: %w", err)
 	}
-	opts.ReplicateAs, err = readReplicationLogin(flags)
+	opts.ReplicationLogin, err = readReplicationLogin(flags)
 	return opts, err
 }
 

@@ -58,7 +58,7 @@ func TestJSONOutputIsAlwaysOneValue(t *testing.T) {
 		{args: "rebuild", want: `{"id":"r1"`},
 		{args: "rebuild --follow", want: `[{"id":"r1"`},
 		{args: "rebuild", err: refused, code: 3, want: `{"code":"refused"`},
-		{args: "rebuild --from db9", err: admin.Usage("--from db9: nobody"), code: 2, want: `{"code":"usage","error":"--from db9: nobody","guards":[]}`},
+		{args: "rebuild --from db9", err: admin.UsageErrorf("--from db9: nobody"), code: 2, want: `{"code":"usage","error":"--from db9: nobody","guards":[]}`},
 		{args: "cancel", want: `{"under_way":true,"id":"r1"}`},
 		{args: "cancel", err: errors.New("disk on fire"), code: 1, want: `{"code":"failed","error":"disk on fire","guards":[]}`},
 		{args: "pause --reason x", want: `{}`},

@@ -28,7 +28,7 @@ const (
 // statusClient is the part of admin.Client that a progressWatcher needs.
 type statusClient interface {
 	Status(ctx context.Context) (admin.Status, error)
-	History(ctx context.Context) ([]model.Record, error)
+	RebuildHistory(ctx context.Context) ([]model.Record, error)
 }
 
 // progressWatcher prints the progress of one rebuild until it finishes. On a terminal, it updates the line of the
@@ -133,7 +133,7 @@ func (w *progressWatcher) poll(ctx context.Context) (record model.Record, seen b
 	leaseUnknown := !status.LeaseUnknownSince.IsZero() // an isolated node does not know whether a rebuild has finished
 	mayBeRunning := holdsLease || leaseUnknown
 
-	history, err := w.client.History(ctx)
+	history, err := w.client.RebuildHistory(ctx)
 	if err != nil {
 		return model.Record{}, mayBeRunning, withResumeNote(err)
 	}

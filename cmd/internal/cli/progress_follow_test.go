@@ -33,7 +33,7 @@ func (s *scriptedClient) Status(context.Context) (admin.Status, error) {
 	s.polls++
 	return s.current().status, s.current().err
 }
-func (s *scriptedClient) History(context.Context) ([]model.Record, error) {
+func (s *scriptedClient) RebuildHistory(context.Context) ([]model.Record, error) {
 	return s.current().history, nil
 }
 

@@ -20,7 +20,7 @@ func TestTransientProvisionErrors(t *testing.T) {
 		"not started":                    {&admin.UnreachableError{}, true},
 		"safety check has no result yet": {admin.Refuse([]model.Guard{guard(model.Fail), guard(model.Unknown)}), true},
 		"refused":                        {admin.Refuse([]model.Guard{guard(model.Fail), guard(model.Pass)}), false},
-		"usage error":                    {admin.Usage("no"), false},
+		"usage error":                    {admin.UsageErrorf("no"), false},
 		"other error":                    {errors.New("x"), false},
 	} {
 		if got := isTransientProvisionError(c.err); got != c.want {

@@ -31,7 +31,7 @@ type reloadable interface {
 
 // loadSidecarConfig loads a configuration file, and refuses one that is invalid or insecure.
 func loadSidecarConfig(file string) (*config.Config, error) {
-	cfg, err := config.LoadFile(file, sidecar.Check)
+	cfg, err := config.LoadFile(file, sidecar.CheckConfig)
 	if err != nil {
 		return nil, &usageError{hintIfNotExist(err, missingConfigHint)}
 	}

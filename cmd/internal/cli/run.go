@@ -33,7 +33,7 @@ func (a *app) runCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error {
 			if inContainer {
 				var err error
-				if a.keyring, err = container.Secret(a.Environ); err != nil {
+				if a.keyring, err = container.OpenKeyring(a.Environ); err != nil {
 					return err
 				}
 			}

@@ -184,7 +184,7 @@ func (a *app) setup(ctx context.Context, flags setupFlags, args []string) error 
 		if err := cluster.ChangeReplicationPassword(); err != nil {
 			return &usageError{err}
 		}
-		if cluster.Pending(bundle.PasswordChange) {
+		if cluster.IsPending(bundle.PasswordChange) {
 			safeFprintf(a.Stderr, "note: resuming an interrupted change of the replication password, with the password that it generated\n")
 		}
 	}

@@ -115,7 +115,7 @@ func (t *target) checkPortsReachable(all []*target) error {
 	}
 
 	fix := "open them in every firewall between the nodes"
-	if command := network.OpenCommand(); command != "" {
+	if command := network.OpenPortsCommand(); command != "" {
 		fix = "run `" + quote.Line(command) + "` on " + t.Name + ", and open them in any other firewall between the nodes"
 	}
 	return fmt.Errorf("%s: %s cannot reach all of its ports %s at %s. Fix: %s",

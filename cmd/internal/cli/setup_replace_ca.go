@@ -88,7 +88,7 @@ func refuseExistingCA(cluster *bundle.Cluster, flags setupFlags) error {
 	draft := err == nil && existing.Draft
 	_, keyErr := os.Lstat(filepath.Join(flags.dir, peer.CAKeyFile))
 	unused := errors.Is(err, bundle.ErrNoCluster) && errors.Is(keyErr, fs.ErrNotExist)
-	if unused || draft || cluster.Pending(bundle.CAReplacement) {
+	if unused || draft || cluster.IsPending(bundle.CAReplacement) {
 		return nil
 	}
 

@@ -41,8 +41,8 @@ rebuild lease: db2 rebuilds from db3, copying, token 9
 
 // TestStatusOfANewCluster checks that the status names a sidecar that has never run, and the consequences.
 func TestStatusOfANewCluster(t *testing.T) {
-	s := admin.StatusOf("orders", "db1", stampAt(5), model.ConsensusState{})
-	s.Nodes = append(s.Nodes, admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil))
+	s := admin.NewStatus("orders", "db1", stampAt(5), model.ConsensusState{})
+	s.Nodes = append(s.Nodes, admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil))
 	s.NeverSeen, s.AwaitingUpgrade = append(s.NeverSeen, "10.0.0.3:7373"), []string{"db3"}
 	var b strings.Builder
 	printStatus(&b, s)
@@ -77,7 +77,7 @@ func TestStatusOfIsolatedNode(t *testing.T) {
 		cut + "rebuild lease: unknown since 2026-01-02T03:04:03.000Z, when the last known lease expired\n": {Lease: held, ExpiredAt: stampAt(3)},
 		cut + "rebuild lease: db2 rebuilds from db3, critical, token 9 (last known state)\n":               {Lease: held},
 	} {
-		s := admin.StatusOf("orders", "db2", stampAt(59), state)
+		s := admin.NewStatus("orders", "db2", stampAt(59), state)
 		s.IsolatedSince, s.Reachable, s.Unreachable = stampAt(1), []string{"db3"}, []string{"db1"}
 		var b strings.Builder
 		printStatus(&b, s)
@@ -144,7 +144,7 @@ func TestStatusEndsWithScanSummary(t *testing.T) {
 				"db2: tables excluded from scans: 4 (shop.log, shop.log, shop.log, …); `resilver scan --status` on db2 says why\n"},
 	} {
 		s := statusAtStep("", 0)
-		s.Nodes[1].RowsVerifiedAt, s.Nodes[1].Rows, s.Nodes[2].RowsVerifiedAt = c.db2, admin.RowsOf(c.here), c.db3
+		s.Nodes[1].RowsVerifiedAt, s.Nodes[1].Rows, s.Nodes[2].RowsVerifiedAt = c.db2, admin.NewRowsStatus(c.here), c.db3
 		var b strings.Builder
 		printStatus(&b, s)
 		if _, got, _ := strings.Cut(b.String(), "lease: free\n"); got != c.want {
@@ -161,7 +161,7 @@ func TestRebuildLeaseTextDescribesOperation(t *testing.T) {
 		"db2 repairs rows from db1, token 9":             {Donor: "db1", Trigger: state.TriggerScan},
 	} {
 		held.Holder, held.Token, held.Phase = "db2", 9, model.PhaseCopying
-		if got := rebuildLeaseText(admin.StatusOf("orders", "db2", stampAt(5), model.ConsensusState{Leader: "db1", Lease: &held})); got != want {
+		if got := rebuildLeaseText(admin.NewStatus("orders", "db2", stampAt(5), model.ConsensusState{Leader: "db1", Lease: &held})); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -101,7 +101,7 @@ func (a *app) supervise(ctx context.Context, configFile string, command []string
 		Guard: func(context.Context) error {
 			return prepareStart(stateDir, sandbox.ParseOptions(command)["datadir"], a.logger(logConfig))
 		},
-		BeforeStop:  func() { sidecar.BeforeStop(stateDir, a.logger(logConfig)) },
+		BeforeStop:  func() { sidecar.PrepareMysqldStop(stateDir, a.logger(logConfig)) },
 		Stdout:      underlyingFile(a.Stdout),
 		Stderr:      underlyingFile(a.Stderr),
 		StopTimeout: stopTimeout,
@@ -111,7 +111,7 @@ func (a *app) supervise(ctx context.Context, configFile string, command []string
 		return err
 	}
 
-	stopStandby := sidecar.StartStandby(ctx, stateDir, a.logger(logConfig))
+	stopStandby := sidecar.StartFenceStandby(ctx, stateDir, a.logger(logConfig))
 	defer stopStandby()
 	ctx, release := sidecar.DelayCancel(ctx, func(ctx context.Context) {
 		sidecar.RequestShutdownSwitchover(ctx, config.AdminSocketIn(configFile), a.logger(logConfig))
@@ -154,13 +154,13 @@ func (a *app) fenceCommand() *cobra.Command {
 					a.logger(logConfig).Info("not waiting for systemd to start the sidecar", "error", err)
 				}
 				sidecar.RequestShutdownSwitchover(c.Context(), socket, a.logger(logConfig))
-				sidecar.BeforeStop(stateDir, a.logger(logConfig))
+				sidecar.PrepareMysqldStop(stateDir, a.logger(logConfig))
 				return nil
 			}
 
 			ctx, stopUpgradeWatcher := cancelOnUpgrade(c.Context(), neverBusy{}, configFile, a.logger(logConfig))
 			defer stopUpgradeWatcher()
-			return sidecar.RunStandby(ctx, stateDir, a.logger(logConfig))
+			return sidecar.RunFenceStandby(ctx, stateDir, a.logger(logConfig))
 		},
 	}
 
@@ -184,7 +184,7 @@ func awaitRestartingSidecar(ctx context.Context, socket string) error {
 
 	return retry.Until(ctx, sidecarRestartTime, 100*time.Millisecond, func() (bool, error) {
 		// Read the state before the jobs: a unit that becomes inactive in between then shows its start job.
-		unit, stateErr := service.StateOf(ctx, install.SidecarUnit)
+		unit, stateErr := service.QueryUnitState(ctx, install.SidecarUnit)
 		starting, jobErr := service.ExpediteStart(ctx, install.SidecarUnit)
 		switch {
 		case stateErr != nil, jobErr != nil:

@@ -37,7 +37,7 @@ func (f textInjectingDaemon) Plan(ctx context.Context, w admin.PlanRequest) (adm
 	p, _ := f.fakeDaemon.Plan(ctx, w)
 	return withTextInjected(p, f.text), f.failure
 }
-func (f textInjectingDaemon) History(context.Context) ([]model.Record, error) {
+func (f textInjectingDaemon) RebuildHistory(context.Context) ([]model.Record, error) {
 	return []model.Record{withTextInjected(healedRecord(), f.text)}, f.failure
 }
 func (f textInjectingDaemon) Events(context.Context, time.Time) ([]model.Event, error) {
@@ -157,7 +157,7 @@ func TestUntrustedTextCannotControlTerminal(t *testing.T) {
 		return out
 	}
 	want := runAllCommands("x")
-	for _, text := range slices.Concat(quotetest.Nasty(), []string{"\r\x1b[K", "\x7f", "\u009b2J"}) {
+	for _, text := range slices.Concat(quotetest.HostileStrings(), []string{"\r\x1b[K", "\x7f", "\u009b2J"}) {
 		if text == "" {
 			continue
 		}
@@ -183,7 +183,7 @@ func statusWaitingFor(text string) admin.Status {
 func TestSanitizedJSONRoundTrips(t *testing.T) {
 	var out bytes.Buffer
 	a := app{Program: Program{Stdout: sanitizeText(&out)}}
-	for _, text := range quotetest.Nasty() {
+	for _, text := range quotetest.HostileStrings() {
 		out.Reset()
 		var got string
 		want := string([]rune(text)) // JSON replaces invalid UTF-8

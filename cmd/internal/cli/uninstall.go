@@ -46,7 +46,7 @@ func (a *app) uninstall(ctx context.Context, opts install.RemoveOptions, dryRun 
 	if os.Geteuid() != 0 {
 		return errRootRequired
 	}
-	removal, err := install.Remove(ctx, opts)
+	removal, err := install.PlanUninstall(ctx, opts)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (a *app) uninstall(ctx context.Context, opts install.RemoveOptions, dryRun 
 			DryRun:       dryRun,
 			Changes:      removal.Changes,
 			Kept:         removal.Kept,
-			DropAccounts: removal.DropAccounts,
+			DropAccounts: removal.DropAccountsCommand,
 		})
 	}
 	a.printUninstallNextSteps(removal)
@@ -107,12 +107,12 @@ func (a *app) printUninstallNextSteps(removal *install.Removal) {
 		a.printf("\nnot removed: %s\n", note)
 	}
 
-	if removal.Options != "" {
-		a.printf("\nthe mysqld options in %s were kept; if they include log_bin, do not remove it\n", removal.Options)
+	if removal.OptionFile != "" {
+		a.printf("\nthe mysqld options in %s were kept; if they include log_bin, do not remove it\n", removal.OptionFile)
 	}
-	if removal.DropAccounts != "" {
+	if removal.DropAccountsCommand != "" {
 		a.printf("\nresilver's MySQL accounts were kept. To drop them, run this as root on this node at any time after the\n"+
-			"uninstall (add -p if the MySQL root account has a password). It is not replicated, so run it on each node.\n  %s\n", removal.DropAccounts)
+			"uninstall (add -p if the MySQL root account has a password). It is not replicated, so run it on each node.\n  %s\n", removal.DropAccountsCommand)
 	}
 
 	peers := strings.Join(removal.Peers, ", ")

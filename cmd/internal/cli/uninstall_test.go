@@ -48,7 +48,7 @@ func TestUninstallNamesRemainingSidecars(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(root, "var/lib/resilver/last.json"), []byte(`{"role":"`+c.role+`"}`), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r, err := install.Remove(t.Context(), install.RemoveOptions{Machine: install.Machine{Root: root, Run: func(context.Context, ...string) (string, error) { return "", nil }}})
+		r, err := install.PlanUninstall(t.Context(), install.RemoveOptions{Machine: install.Machine{Root: root, Run: func(context.Context, ...string) (string, error) { return "", nil }}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -23,7 +23,7 @@ func (n *node) issueCredential(t *testing.T, arbiter string) string {
 
 func (n *node) keyFile(t *testing.T, name string) string {
 	t.Helper()
-	text, err := os.ReadFile(n.File(name))
+	text, err := os.ReadFile(n.KeyFilePath(name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,14 +72,14 @@ func TestCredentialHasOnlyTheArbitersKeys(t *testing.T) {
 	if arb.keyFile(t, bundle.GossipKeyFile) != db1.keyFile(t, bundle.GossipKeyFile) {
 		t.Error("the gossip keys differ")
 	}
-	cert := arb.File(CertFile)
-	if err := peer.CheckFiles(peer.Options{Cluster: "orders", Node: "arb", Arbiter: true, CAFile: db1.File(peer.CACertFile), CertFile: cert, KeyFile: cert}); err != nil {
+	cert := arb.KeyFilePath(CertFile)
+	if err := peer.CheckFiles(peer.Options{Cluster: "orders", Node: "arb", Arbiter: true, CAFile: db1.KeyFilePath(peer.CACertFile), CertFile: cert, KeyFile: cert}); err != nil {
 		t.Error(err)
 	}
 	if info, err := peer.ReadCertInfo(cert); err != nil || info.NotAfter.Before(time.Date(2125, 1, 1, 0, 0, 0, 0, time.UTC)) {
 		t.Errorf("the certificate expires at %s: %v", info.NotAfter, err)
 	}
-	if db1.Sealed(arb.Seal("key\n")) {
+	if db1.IsSealed(arb.Seal("key\n")) {
 		t.Error("the arbiter can seal a gossip key")
 	}
 }

@@ -264,9 +264,9 @@ func (r *Keyring) SyncWithPeers(peers Peers) bool {
 	return r.writtenState != writtenBefore
 }
 
-// Announce makes a valid secret the active one, and reports to the other nodes that the older secrets are being
+// AnnounceRevocation makes a valid secret the active one, and reports to the other nodes that the older secrets are being
 // revoked. Every node that has the secret then switches to it. The returned function withdraws that report.
-func (r *Keyring) Announce(id string) (done func()) {
+func (r *Keyring) AnnounceRevocation(id string) (done func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.revoking = true
@@ -344,8 +344,8 @@ func (r *Keyring) WeakReason() string {
 // Source returns the name of the file or environment variable that holds the secrets.
 func (r *Keyring) Source() string { return r.opts.Source }
 
-// File returns the path of the named key file.
-func (r *Keyring) File(name string) string { return filepath.Join(r.opts.Dir, name) }
+// KeyFilePath returns the path of the named key file.
+func (r *Keyring) KeyFilePath(name string) string { return filepath.Join(r.opts.Dir, name) }
 
 // sealPrefix begins the seal of a gossip key, which is a comment line in the text of the key file.
 //
@@ -366,8 +366,8 @@ func (r *Keyring) Seal(key string) string {
 	return key + r.valid[0].seal(key)
 }
 
-// Sealed reports whether text is a gossip key that [Keyring.Seal] has sealed with a secret that is still valid.
-func (r *Keyring) Sealed(text string) bool {
+// IsSealed reports whether text is a gossip key that [Keyring.Seal] has sealed with a secret that is still valid.
+func (r *Keyring) IsSealed(text string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -108,14 +108,14 @@ func (n *node) wantSecrets(t *testing.T, active string, valid ...string) {
 func TestDerivedKeysMatchEarlierReleases(t *testing.T) {
 	n := startNode(t, "db1", "one secret\nof two lines")
 	for name, want := range map[string]string{bundle.GossipKeyFile: "cI56ODpcB7zVAyLIPwdtVlWBay54q6o4VJ7Zv/GECqE=\n", ReplicationFile: "y6hG3hFnd2frrDXWDQiD/FzB3CXqJz7B\n"} {
-		if got, err := os.ReadFile(n.File(name)); string(got) != want {
+		if got, err := os.ReadFile(n.KeyFilePath(name)); string(got) != want {
 			t.Errorf("%s has %q, %v", name, got, err)
 		}
 	}
 	if own, _ := n.Passwords(); own.Reveal() != "jZiXkp+EATzZDI5SJlkYaDqGs0D0LQTJDS9KkqaSx5c=" {
 		t.Error("the sidecar's password is another")
 	}
-	if err := peer.CheckFiles(peer.Options{Cluster: "orders", Node: "db1", CAFile: n.File(peer.CACertFile), CertFile: n.File(CertFile), KeyFile: n.File(CertFile)}); err != nil {
+	if err := peer.CheckFiles(peer.Options{Cluster: "orders", Node: "db1", CAFile: n.KeyFilePath(peer.CACertFile), CertFile: n.KeyFilePath(CertFile), KeyFile: n.KeyFilePath(CertFile)}); err != nil {
 		t.Error(err)
 	}
 	if all, _ := os.ReadDir(n.options.Dir); len(all) != 4 {
@@ -152,7 +152,7 @@ func TestRotationInAnyOrderKeepsNodesConnected(t *testing.T) {
 			}
 		}
 		until(func(n *node) bool { return len(n.Status().Valid) == 2 }, func(n *node) { n.file = []string{n.file, bothSecrets, newSecret}[random.IntN(3)] })
-		over := c[0].Announce(id)
+		over := c[0].AnnounceRevocation(id)
 		until(func(n *node) bool { return n.Status().Active == id }, func(*node) {})
 		if _, password := c[1].Passwords(); password != newKeyMaterial(oldSecret).replicationPassword() {
 			t.Error("a password is changed while the old secret would fetch it")
@@ -222,7 +222,7 @@ func TestRevocationIsPermanent(t *testing.T) {
 	if err := c[0].RevokeBefore(newKeyMaterial(newSecret).id); err != nil {
 		t.Fatal(err)
 	}
-	if c[0].Sealed(key) || c[0].Sealed("key\n") || !c[1].Sealed(key) || !c[1].Sealed(c[0].Seal("key\n")) {
+	if c[0].IsSealed(key) || c[0].IsSealed("key\n") || !c[1].IsSealed(key) || !c[1].IsSealed(c[0].Seal("key\n")) {
 		t.Error("a gossip key from before the end is not told from one after it")
 	}
 	c.settle()
@@ -281,7 +281,7 @@ func TestAnnouncedSecretWinsOverLineOrder(t *testing.T) {
 	c := startThreeNodes(t, bothSecrets+"\nnew: "+otherSecret)
 	c[0].file = oldSecret + "\nnew: " + otherSecret + "\nnew: " + newSecret
 	c.settle()
-	defer c[0].Announce(newKeyMaterial(newSecret).id)()
+	defer c[0].AnnounceRevocation(newKeyMaterial(newSecret).id)()
 	c.settle()
 	c[1].wantSecrets(t, newSecret, oldSecret, newSecret, otherSecret)
 }

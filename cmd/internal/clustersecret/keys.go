@@ -69,7 +69,7 @@ func (m keyMaterial) weakness() string {
 	if m.isIssued() {
 		return ""
 	}
-	return m.text.Simple()
+	return m.text.WeakReason()
 }
 
 // newKeyMaterial wraps the text of a secret, and computes its ID.
@@ -109,7 +109,7 @@ func splitSecrets(fileText string) []string {
 	for _, part := range parts[1:] {
 		last := len(texts) - 1
 		beginsLine := texts[last] == "" || strings.HasSuffix(texts[last], "\n")
-		isStrongSecret := secret.New(strings.TrimSpace(part)).Simple() == ""
+		isStrongSecret := secret.New(strings.TrimSpace(part)).WeakReason() == ""
 		if beginsLine || isStrongSecret {
 			texts = append(texts, part)
 		} else {

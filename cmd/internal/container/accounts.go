@@ -54,10 +54,10 @@ func (s *server) accountStatements(cfg *config.Config, phase boot.Phase, environ
 // the donor's account.
 func (s *server) localAccountStatements(cfg *config.Config, phase boot.Phase) ([]string, error) {
 	accounts := install.Accounts{
-		Flavor:  s.flavor,
-		Version: s.version,
-		Sidecar: "root",
-		Mysqld:  mysqlUser,
+		Flavor:        s.flavor,
+		Version:       s.version,
+		SidecarOSUser: "root",
+		MysqldOSUser:  mysqlUser,
 	}
 	if cfg.MySQL.PasswordFile != "" {
 		password, err := secret.FromFile(cfg.MySQL.PasswordFile)

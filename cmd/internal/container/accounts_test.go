@@ -30,7 +30,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	lab.Janitor()
+	lab.RunCleanupProcessIfRequested()
 	os.Exit(m.Run())
 }
 
@@ -93,13 +93,13 @@ func newAccountCluster(t *testing.T, engine string) *accountCluster {
 	testtier.Integration(t)
 	dir, err := lab.NewDir("accounts")
 	must(t, err)
-	release, err := lab.Tether(dir)
+	release, err := lab.StartCleanupProcess(dir)
 	must(t, err)
 	t.Cleanup(func() { must(t, release()) })
 	c := &accountCluster{t: t}
 	c.Cluster, err = lab.Up(t.Context(), lab.Options{Engine: engine, Dir: dir, PoolMB: 16, Out: t.Output()})
 	must(t, err)
-	t.Logf("servers: %s", c.Version())
+	t.Logf("servers: %s", c.EngineAndVersion())
 	t.Cleanup(func() { must(t, c.Close()); t.Logf("the reconcilers logged:\n%s", &c.log) })
 	c.secretHasQuorum.Store(true)
 	for _, n := range c.Nodes {
@@ -127,9 +127,9 @@ func (c *accountCluster) setUpNode(at *lab.Node) *accountNode {
 	must(t, os.WriteFile(cfg.MySQL.Replication.PasswordFile, []byte(c.desiredPasswords().Replication.Reveal()), 0o600))
 	version, err := n.Version(t.Context())
 	must(t, err)
-	primary, phase, run := at == c.Node(1), boot.PhaseNone, n.Alone
+	primary, phase, run := at == c.Node(1), boot.PhaseNone, n.ExecUnlogged
 	if primary {
-		phase, run = boot.PhaseAdopting, n.SQL
+		phase, run = boot.PhaseAdopting, n.ExecSQL
 	}
 	statements, err := (&server{flavor: c.Engine(), version: version}).accountStatements(cfg, phase, lookupIn(nil))
 	must(t, err)
@@ -151,11 +151,11 @@ func (c *accountCluster) setUpNode(at *lab.Node) *accountNode {
 	n.reconciler, err = accounts.New(accounts.Options{
 		Threads: n.threads,
 		Server:  n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.passwordFile, Logger: log,
-		Desired: c.desiredPasswords, Primary: func() bool { return primary },
+		DesiredPasswords: c.desiredPasswords, IsPrimary: func() bool { return primary },
 		SecretHasQuorum: func(context.Context) bool { c.quorumChecks.Add(1); return c.secretHasQuorum.Load() },
-		Differing: func(context.Context) (names []string) {
+		NodesWithWrongAccount: func(context.Context) (names []string) {
 			for _, other := range c.nodes[1:] {
-				if other.reconciler.State().Differs {
+				if other.reconciler.State().AccountDiffers {
 					names = append(names, other.Name)
 				}
 			}
@@ -176,7 +176,7 @@ func (c *accountCluster) startReconcilers(nodes ...*accountNode) {
 
 func (c *accountCluster) sql(n *accountNode, statements ...string) {
 	c.t.Helper()
-	must(c.t, n.SQL(c.t.Context(), statements...))
+	must(c.t, n.ExecSQL(c.t.Context(), statements...))
 }
 
 func (c *accountCluster) waitUntil(what string, holds func() (bool, string)) {
@@ -198,7 +198,7 @@ func (c *accountCluster) awaitPending(words string, nodes ...*accountNode) {
 
 func (c *accountCluster) executed(n *accountNode) string {
 	c.t.Helper()
-	set, err := n.Executed(c.t.Context())
+	set, err := n.ExecutedGTIDs(c.t.Context())
 	must(c.t, err)
 	return set
 }
@@ -234,7 +234,7 @@ func (c *accountCluster) awaitDesiredPassword() {
 func (c *accountCluster) awaitThreads(n *accountNode, want string) {
 	c.t.Helper()
 	c.waitUntil(n.Name+"'s threads to be "+want, func() (bool, string) {
-		s, err := n.Replica(c.t.Context())
+		s, err := n.ReplicaStatus(c.t.Context())
 		is := s["Replica_IO_Running"] + " " + s["Replica_SQL_Running"] + " " + s["Last_SQL_Errno"]
 		return is == want, fmt.Sprint(is, err)
 	})
@@ -255,8 +255,8 @@ func TestAccountsAreReconciled(t *testing.T) {
 }
 
 func (c *accountCluster) testAccountChangedOnReplicas() {
-	must(c.t, c.nodes[1].Alone(c.t.Context(), "DROP USER "+clustersecret.ReplicationUser))
-	must(c.t, c.nodes[2].Alone(c.t.Context(), "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'"))
+	must(c.t, c.nodes[1].ExecUnlogged(c.t.Context(), "DROP USER "+clustersecret.ReplicationUser))
+	must(c.t, c.nodes[2].ExecUnlogged(c.t.Context(), "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'"))
 	c.startReconcilers(c.nodes[1:]...)
 	c.awaitPending("is missing", c.nodes[1])
 	c.awaitPending("has a different password", c.nodes[2])
@@ -318,7 +318,7 @@ func (c *accountCluster) testSecretRotation() {
 	var ran time.Time
 	var stood time.Duration
 	c.waitUntil("the change", func() (bool, string) {
-		if runs, _ := on[1].Replicating(ctx); runs || ran.IsZero() {
+		if runs, _ := on[1].IsReplicating(ctx); runs || ran.IsZero() {
 			ran = time.Now()
 		}
 		stood = max(stood, time.Since(ran))
@@ -350,7 +350,7 @@ func (c *accountCluster) testSecretRotation() {
 		db, err := mysql.Open(mysql.Options{Socket: n.Socket, User: "keeper", Timeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler),
 			Passwords: func() []secret.Secret { return []secret.Secret{old.Sidecar, c.desiredPasswords().Sidecar} }})
 		must(t, err)
-		_, err = db.Executed(ctx)
+		_, err = db.ExecutedGTIDs(ctx)
 		must(t, errors.Join(err, db.Disconnect()))
 	}
 }
@@ -398,7 +398,7 @@ func (c *accountCluster) testRelayLogsAreKept() {
 	must(c.t, behind.WaitReceived(ctx, c.executed(primary)))
 	must(c.t, primary.PurgeLogs(ctx, time.Minute))
 	must(c.t, broken.WaitExecuted(ctx, c.executed(primary), time.Minute))
-	must(c.t, broken.Alone(ctx, "INSERT INTO purged.t VALUES (1)"))
+	must(c.t, broken.ExecUnlogged(ctx, "INSERT INTO purged.t VALUES (1)"))
 	c.sql(primary, "INSERT INTO purged.t VALUES (1)")
 	c.awaitThreads(broken, "Yes No 1062")
 	c.secretVersion.Add(1)
@@ -407,7 +407,7 @@ func (c *accountCluster) testRelayLogsAreKept() {
 	c.awaitThreads(broken, "Yes No 1062")
 	c.awaitPending("would discard relay logs", behind)
 	c.sql(behind, "START REPLICA SQL_THREAD")
-	must(c.t, broken.Alone(ctx, "DELETE FROM purged.t"))
+	must(c.t, broken.ExecUnlogged(ctx, "DELETE FROM purged.t"))
 	c.sql(broken, "START REPLICA SQL_THREAD")
 	c.awaitDesiredPassword()
 }
@@ -450,7 +450,7 @@ func (c *accountCluster) testNoPasswordIsLogged() {
 		c.t.Error("a reconciler has logged a password")
 	}
 	for _, n := range c.nodes {
-		logs, err := n.Rows(c.t.Context(), "SHOW BINARY LOGS")
+		logs, err := n.QueryRows(c.t.Context(), "SHOW BINARY LOGS")
 		must(c.t, err)
 		for _, log := range logs {
 			if b, err := os.ReadFile(filepath.Join(n.Datadir, log["Log_name"])); err != nil || strings.Contains(string(b), passwordPrefix) {
@@ -458,7 +458,7 @@ func (c *accountCluster) testNoPasswordIsLogged() {
 			}
 		}
 		if c.isMariaDB() {
-			if strict, err := n.Value(c.t.Context(), "SELECT @@strict_password_validation"); strict != "1" {
+			if strict, err := n.QueryValue(c.t.Context(), "SELECT @@strict_password_validation"); strict != "1" {
 				c.t.Errorf("strict_password_validation=%s on %s, %v", strict, n.Name, err)
 			}
 		}
@@ -472,7 +472,7 @@ func TestDerivedPasswordUnderValidation(t *testing.T) {
 	primary := c.nodes[0]
 	c.sql(primary, "INSTALL COMPONENT 'file://component_validate_password'")
 	first, second, third := secret.New("NoSpecialCharacter1"), secret.New("NoSpecialCharacter2"), secret.New("NoSpecialCharacter3")
-	if err := primary.SQL(t.Context(), mysql.CreateReplicationAccountSQL(flavorMySQL, clustersecret.ReplicationUser, first)...); err == nil {
+	if err := primary.ExecSQL(t.Context(), mysql.CreateReplicationAccountSQL(flavorMySQL, clustersecret.ReplicationUser, first)...); err == nil {
 		t.Fatal("the policy accepts the password")
 	}
 

@@ -150,7 +150,7 @@ func (n *node) recordExistingData(phase boot.Phase) error {
 
 // mayHaveBeenReplica reports whether the datadir has traces of a replica, or of resilver.
 func (s *server) mayHaveBeenReplica() bool {
-	patterns := []string{"*relay*.index", "master.info", "relay-log.info", datadir.NameExternalArea}
+	patterns := []string{"*relay*.index", "master.info", "relay-log.info", datadir.NameInnerStagingArea}
 	if s.relayLog != "" {
 		patterns = append(patterns, s.relayLog+"*.index")
 	}

@@ -41,7 +41,7 @@ func newAccessibleDir(t *testing.T) (string, *server) {
 // log has statements verbatim, with a password validation plugin.
 func TestFilePrivilegeRevealsNoPassword(t *testing.T) {
 	testtier.Integration(t)
-	real, err := lab.Servers(t.Context(), lab.MariaDB, "", t.Output())
+	real, err := lab.FindOrDownloadServer(t.Context(), lab.MariaDB, "", t.Output())
 	must(t, err)
 	dir, s := newAccessibleDir(t)
 	s.Prefix, s.datadir, s.socket = []string{real.Mysqld}, filepath.Join(dir, "data"), filepath.Join(dir, "data", "s")

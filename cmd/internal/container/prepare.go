@@ -87,10 +87,10 @@ func prepareKeys(environ envLookup) (*clustersecret.Keyring, error) {
 func memberDefaults(name string, ring *clustersecret.Keyring) map[string]string {
 	return map[string]string{
 		"node.name":               name,
-		"cluster.gossip_key_file": ring.File(bundle.GossipKeyFile),
-		"cluster.tls.ca":          ring.File(peer.CACertFile),
-		"cluster.tls.cert":        ring.File(clustersecret.CertFile),
-		"cluster.tls.key":         ring.File(clustersecret.CertFile),
+		"cluster.gossip_key_file": ring.KeyFilePath(bundle.GossipKeyFile),
+		"cluster.tls.ca":          ring.KeyFilePath(peer.CACertFile),
+		"cluster.tls.cert":        ring.KeyFilePath(clustersecret.CertFile),
+		"cluster.tls.key":         ring.KeyFilePath(clustersecret.CertFile),
 		"http.listen":             "0.0.0.0:" + httpPort, // the container has its own network
 	}
 }
@@ -102,7 +102,7 @@ func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Conf
 		"mysql.socket":                    n.server.socket,
 		"mysql.service.kind":              config.ServiceSupervise,
 		"mysql.replication.user":          clustersecret.ReplicationUser,
-		"mysql.replication.password_file": ring.File(clustersecret.ReplicationFile),
+		"mysql.replication.password_file": ring.KeyFilePath(clustersecret.ReplicationFile),
 		"policy.former_primary":           config.FormerPrimaryReadOnly,
 		"policy.open_primary":             config.OpenPrimaryAuto,
 		"donor.os_user":                   "nobody",

@@ -92,7 +92,7 @@ func Run(ctx context.Context, opts Options) error {
 	}
 	background.Go(func() { n.provisionReplica(ctx) })
 	background.Go(func() { n.refreshOptionFile(ctx) })
-	stopStandby := sidecar.StartStandby(ctx, n.cfg.StateDir, opts.Logger)
+	stopStandby := sidecar.StartFenceStandby(ctx, n.cfg.StateDir, opts.Logger)
 	defer stopStandby()
 
 	return supervisor.Run(ctx)
@@ -139,7 +139,7 @@ func (n *node) newSupervisor() (*service.Supervisor, error) {
 			return n.beforeStart(ctx)
 		},
 		BeforeStop: func() {
-			sidecar.BeforeStop(n.cfg.StateDir, n.opts.Logger)
+			sidecar.PrepareMysqldStop(n.cfg.StateDir, n.opts.Logger)
 			n.disconnectClients()
 		},
 		Stdin:       func() string { return n.initScript },

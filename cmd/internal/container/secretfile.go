@@ -34,8 +34,8 @@ func readVariableOrFile(environ envLookup, name string) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// Secret reads the cluster secret of this container, writes the keys derived from it, and returns the keyring.
-func Secret(environ []string) (*clustersecret.Keyring, error) {
+// OpenKeyring reads the cluster secret of this container, writes the keys derived from it, and returns the keyring.
+func OpenKeyring(environ []string) (*clustersecret.Keyring, error) {
 	return openKeyring(lookupIn(environ), keysDir)
 }
 
@@ -76,7 +76,7 @@ func secretOptions(environ envLookup, dir string) (clustersecret.Options, error)
 // disk must not keep the database from starting.
 func ensureSidecarPasswordFile(ring *clustersecret.Keyring, stateDir string) (path string, err error) {
 	password, _ := ring.Passwords()
-	for _, path = range []string{filepath.Join(stateDir, bundle.PasswordFile), ring.File(bundle.PasswordFile)} {
+	for _, path = range []string{filepath.Join(stateDir, bundle.PasswordFile), ring.KeyFilePath(bundle.PasswordFile)} {
 		if secret.CheckFile(path) == nil {
 			return path, nil
 		}

@@ -136,7 +136,7 @@ func (s *server) addMissingOptions(configured map[string]string, node string) {
 	}
 
 	if s.flavor == flavorMariaDB {
-		s.addedOptions = append(s.addedOptions, "--ignore-db-dirs="+datadir.NameExternalArea)
+		s.addedOptions = append(s.addedOptions, "--ignore-db-dirs="+datadir.NameInnerStagingArea)
 	} else {
 		s.addMissingPlugins(configured)
 	}
@@ -169,7 +169,7 @@ func (s *server) addReplicationOptions(configured map[string]string, node string
 		}
 	}
 
-	addDefault("server_id", strconv.FormatUint(uint64(install.ServerID(node)), 10))
+	addDefault("server_id", strconv.FormatUint(uint64(install.ServerIDFromAddress(node)), 10))
 	addDefault("report_host", node)
 	if s.flavor == flavorMariaDB {
 		addDefault("log_bin", "binlog")

@@ -18,11 +18,11 @@ import (
 
 // Accounts describes the server and the system users for which resilver's MySQL accounts are created.
 type Accounts struct {
-	Flavor   string        // mysql or mariadb
-	Version  int           // the server's version, such as 80042 for 8.0.42; 0 means the newest
-	Sidecar  string        // the system user that runs the sidecar
-	Mysqld   string        // the system user that runs mysqld
-	Password secret.Secret // the password of the sidecar's account; empty if none is known
+	Flavor        string        // mysql or mariadb
+	Version       int           // the server's version, such as 80042 for 8.0.42; 0 means the newest
+	SidecarOSUser string        // the system user that runs the sidecar
+	MysqldOSUser  string        // the system user that runs mysqld
+	Password      secret.Secret // the password of the sidecar's account; empty if none is known
 }
 
 // SidecarGrants describes the sidecar's own account.
@@ -32,7 +32,7 @@ func (a Accounts) SidecarGrants(cfg *config.Config) mysql.GrantsOptions {
 		Version:  a.Version,
 		Account:  mysql.AccountSidecar,
 		Name:     cfg.MySQL.User,
-		OSUser:   a.Sidecar,
+		OSUser:   a.SidecarOSUser,
 		Password: a.Password,
 		Checksum: cfg.Verify.Checksum != config.ChecksumOff || cfg.Scan.Every > 0,
 		Repair:   cfg.RepairEnabled(),
@@ -54,8 +54,8 @@ func (a Accounts) DonorGrants(cfg *config.Config) mysql.GrantsOptions {
 			Flavor:  a.Flavor,
 			Version: a.Version,
 			Account: mysql.AccountBackup,
-			Name:    a.Mysqld,
-			OSUser:  a.Mysqld,
+			Name:    a.MysqldOSUser,
+			OSUser:  a.MysqldOSUser,
 		}
 	}
 
@@ -125,7 +125,7 @@ func dropAccountsCommand(cfg *config.Config, flavor string) string {
 // planAccounts plans the changes inside mysqld that need no restart: accounts, plugins and dynamic variables.
 func (p *planner) planAccounts(ctx context.Context) error {
 	s := p.Server
-	accounts := Accounts{Flavor: s.Observation.Flavor, Sidecar: "root", Mysqld: s.User}
+	accounts := Accounts{Flavor: s.Observation.Flavor, SidecarOSUser: "root", MysqldOSUser: s.User}
 	if passwordFile := p.Config.MySQL.PasswordFile; passwordFile != "" {
 		password, err := secret.FromFile(passwordFile)
 		if err != nil {

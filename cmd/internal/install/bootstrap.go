@@ -170,7 +170,7 @@ func newServerID() uint32 {
 // provision safety check.
 func (p *planner) serverContents(ctx context.Context) (string, error) {
 	s := p.Server
-	accounts := Accounts{Flavor: s.Observation.Flavor, Mysqld: s.User}
+	accounts := Accounts{Flavor: s.Observation.Flavor, MysqldOSUser: s.User}
 	objects, err := s.sql.UserObjects(ctx, []string{p.Config.MySQL.User, accounts.DonorGrants(p.Config).Name})
 	if err != nil {
 		return "", err

@@ -49,10 +49,10 @@ func (p *planner) refuseContents(ctx context.Context) error {
 	}
 
 	var problems []error
-	if len(contents.Engines) > 0 {
+	if len(contents.UnclonableTables) > 0 {
 		problems = append(problems, fmt.Errorf("a clone would leave tables empty, such as %s. Fix: run `ALTER TABLE NAME ENGINE=InnoDB` on %s for each. This lists all that use another engine: "+
 			"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE ENGINE <> 'InnoDB' AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')",
-			strings.Join(contents.Engines, ", "), p.Node))
+			strings.Join(contents.UnclonableTables, ", "), p.Node))
 	}
 	if len(contents.Encrypted) > 0 {
 		problems = append(problems, fmt.Errorf("resilver cannot clone a server that encrypts data at rest: %s. Fix: set up replication yourself, and run `resilver setup` without --primary",
@@ -70,6 +70,6 @@ type DiskUse struct {
 // DiskUse measures the server's data and the free space beside it. The sidecar checks again before it clones.
 func (s *Server) DiskUse(ctx context.Context) DiskUse {
 	data, _ := s.sql.DataBytes(ctx)
-	free, _, _ := datadir.Free(s.Observation.Datadir)
+	free, _, _ := datadir.FreeSpace(s.Observation.Datadir)
 	return DiskUse{DataBytes: data, FreeBytes: int64(free)}
 }

@@ -49,11 +49,11 @@ func (p *planner) configure(ctx context.Context) error {
 	if err := p.chooseFailover(!p.installed); err != nil {
 		return err
 	}
-	if p.ReplicateAs.User != "" {
+	if p.ReplicationLogin.User != "" {
 		if p.setsUpReplication() {
 			return errors.New("--replication-user cannot be used with this bundle: resilver creates the cluster's replication account itself")
 		}
-		if err := p.setReplicationAccount(p.ReplicateAs); err != nil {
+		if err := p.setReplicationAccount(p.ReplicationLogin); err != nil {
 			return err
 		}
 	}

@@ -35,8 +35,8 @@ type Options struct {
 	Inspect bool
 	// GrantSysAdmin allows the drop-in that gives the sidecar CAP_SYS_ADMIN.
 	GrantSysAdmin bool
-	// ReplicateAs is the replication account, if the operator has specified one.
-	ReplicateAs Login
+	// ReplicationLogin is the replication account, if the operator has specified one.
+	ReplicationLogin Login
 	// Failover is the value for policy.failover.
 	Failover string
 	// AskFailover prompts for that value at a first installation, if neither Failover nor the bundle has one. It may be

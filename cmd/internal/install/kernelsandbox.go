@@ -19,7 +19,7 @@ const sysAdminDropIn = SidecarUnit + ".d/scattered.conf"
 func (p *planner) refuseKernel(ctx context.Context) error {
 	// That the tool is installed is not enough: it also needs an account, which resilver does not create.
 	usesXtraBackup := p.Config != nil && slices.Contains(p.Config.Rebuild.Methods, config.MethodXtrabackup)
-	if sandbox.CheckConfined() == nil || usesXtraBackup {
+	if sandbox.CheckLandlock() == nil || usesXtraBackup {
 		return nil
 	}
 
@@ -61,5 +61,5 @@ func (p *planner) planSysAdmin(ctx context.Context) error {
 
 // needsSysAdmin reports whether cloning this server may take a mount namespace, and therefore CAP_SYS_ADMIN.
 func (s *Server) needsSysAdmin() bool {
-	return !s.isMariaDB() && (sandbox.CheckConfined() != nil || s.Paths["innodb_directories"] != "")
+	return !s.isMariaDB() && (sandbox.CheckLandlock() != nil || s.Paths["innodb_directories"] != "")
 }

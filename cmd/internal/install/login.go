@@ -26,7 +26,7 @@ var clientFiles = []string{"/root/.my.cnf", "/etc/mysql/debian.cnf"}
 // client option files, and finally root with the password from prompt, which may be nil.
 func Connect(ctx context.Context, p Process, password secret.Secret, prompt func() (secret.Secret, error)) (*Server, error) {
 	if !password.IsZero() {
-		s, err := Read(ctx, p, Login{User: "root", Password: password})
+		s, err := InspectServer(ctx, p, Login{User: "root", Password: password})
 		if IsDenied(err) {
 			err = p.explainDenial(ctx, err)
 		}
@@ -42,7 +42,7 @@ func Connect(ctx context.Context, p Process, password secret.Secret, prompt func
 
 	var refusals []error
 	for _, login := range logins {
-		s, err := Read(ctx, p, login)
+		s, err := InspectServer(ctx, p, login)
 		if !IsDenied(err) {
 			return s, err
 		}
@@ -93,7 +93,7 @@ func (p Process) logWithTemporaryPassword(ctx context.Context) string {
 // LoginOptional reports whether the bundle can be installed without a login to mysqld. That holds once the sidecar
 // has logged in, so that certificates can be renewed after a clone has changed root's password.
 func (opts Options) LoginOptional() bool {
-	needsServer := opts.Bundle == nil || opts.NewReplicationPassword || opts.Provision || opts.ReplicateAs.User != ""
+	needsServer := opts.Bundle == nil || opts.NewReplicationPassword || opts.Provision || opts.ReplicationLogin.User != ""
 	stateDir, _, err := config.LoadStateDir(opts.Root + bundle.ConfigDir + bundle.ConfigFile)
 	if needsServer || err != nil {
 		return false

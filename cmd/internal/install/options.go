@@ -34,10 +34,10 @@ func (s *Server) requiredOptions(autoWritable bool) []option {
 	options := s.binlogOptions()
 
 	ignoredDirs, canIgnoreDirs := s.Paths["ignore_db_dirs"]
-	if canIgnoreDirs && s.datadirIsMountPoint && !strings.Contains(ignoredDirs, datadir.NameExternalArea) {
+	if canIgnoreDirs && s.datadirIsMountPoint && !strings.Contains(ignoredDirs, datadir.NameInnerStagingArea) {
 		options = append(options, option{
 			name:   "ignore_db_dirs",
-			value:  datadir.NameExternalArea,
+			value:  datadir.NameInnerStagingArea,
 			reason: "the datadir is a mount point, so clones are stored inside it",
 		})
 	}
@@ -176,8 +176,8 @@ func (s *Server) nextStartOptions() map[string]string {
 	return sandbox.ParseOptions(slices.Concat(s.StartupOptions, s.Persisted))
 }
 
-// ServerID derives a server_id from a node's address, so that it differs from those of the other nodes.
-func ServerID(address string) uint32 {
+// ServerIDFromAddress derives a server_id from a node's address, so that it differs from those of the other nodes.
+func ServerIDFromAddress(address string) uint32 {
 	if ip := net.ParseIP(address).To4(); ip != nil {
 		return binary.BigEndian.Uint32(ip)
 	}
@@ -310,5 +310,5 @@ func (o option) isIn(options map[string]string) bool {
 // hasByDefault reports whether the option needs no line. The two GTID options always get one: their default depends on
 // the version, and mysqld does not start with only one of them.
 func (s *Server) hasByDefault(opt option) bool {
-	return !strings.Contains(opt.name, "gtid") && mysqld.Defaults(s.Observation)[opt.name] == sandbox.ParseValue(opt.value)
+	return !strings.Contains(opt.name, "gtid") && mysqld.ServerDefaults(s.Observation)[opt.name] == sandbox.ParseValue(opt.value)
 }

@@ -36,7 +36,7 @@ func TestOnlyMissingOptionsAreAdded(t *testing.T) {
 	}
 	empty, emptyMySQL := newReplicaServer("mariadb"), newReplicaServer("mysql") // freshly installed, and about to become replicas
 	for _, s := range []*Server{empty, emptyMySQL} {
-		s.Observation.Sources, s.isNewReplica, s.plannedServerID, s.StartupOptions = nil, true, ServerID("10.0.0.14"), nil
+		s.Observation.Sources, s.isNewReplica, s.plannedServerID, s.StartupOptions = nil, true, ServerIDFromAddress("10.0.0.14"), nil
 		s.Variables["server_id"], s.Variables["gtid_mode"], s.Variables["enforce_gtid_consistency"] = "1", "OFF", "OFF"
 	}
 	for name, c := range map[string]struct {

@@ -21,7 +21,7 @@ import (
 )
 
 // noMembers is a cluster that has no members yet.
-type noMembers struct{ peertest.Everybody }
+type noMembers struct{ peertest.AdmitAll }
 
 func (noMembers) IsMember(string) bool { return false }
 
@@ -81,7 +81,7 @@ func TestQueryPeersReportsPrimaryNameConflictsAndClocks(t *testing.T) {
 	for name, c := range map[string]struct {
 		membership peer.Membership
 		others     []string
-	}{"a member": {peertest.Everybody{}, []string{"192.0.2.7:7374"}}, "no member": {noMembers{}, nil}} {
+	}{"a member": {peertest.AdmitAll{}, []string{"192.0.2.7:7374"}}, "no member": {noMembers{}, nil}} {
 		cfg, nodes := startSidecars(t, c.membership, h)
 		got := QueryPeers(t.Context(), cfg, nodes)
 		slices.Sort(got.NameConflicts)

@@ -104,8 +104,8 @@ func (m Machine) firewall() string {
 	return ""
 }
 
-// OpenCommand returns the command that opens all of the node's ports, or "" if its firewall is unknown.
-func (n Network) OpenCommand() string {
+// OpenPortsCommand returns the command that opens all of the node's ports, or "" if its firewall is unknown.
+func (n Network) OpenPortsCommand() string {
 	switch n.Firewall {
 	case "firewalld":
 		return "sudo firewall-cmd --permanent --add-port=" + strings.Join(n.Ports, " --add-port=") + " && sudo firewall-cmd --reload"

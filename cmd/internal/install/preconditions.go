@@ -16,7 +16,7 @@ import (
 // checkFreeSpace returns an error if one of the directories has less than minBytes free.
 func (p *planner) checkFreeSpace(minBytes uint64, dirs ...string) error {
 	for _, dir := range dirs {
-		free, _, err := datadir.Free(p.Root + dir)
+		free, _, err := datadir.FreeSpace(p.Root + dir)
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func (p *planner) refuseServer(ctx context.Context) error {
 		return errors.New("this server is a member of a replication group, which provisions its own members: resilver supports only primary/replica replication")
 	}
 	if s.Variables["master_info_repository"] == "FILE" {
-		return mysql.SourceInFile(s.IsReplica(), s.Observation.SuperReadOnly)
+		return mysql.SourceInFileError(s.IsReplica(), s.Observation.SuperReadOnly)
 	}
 	for _, source := range s.Observation.Sources {
 		if !source.AutoPosition {

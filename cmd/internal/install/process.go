@@ -34,10 +34,10 @@ func (p Process) commandLine() sandbox.CommandLine {
 // flagListening marks a listening socket in /proc/net/unix.
 const flagListening = 1 << 16
 
-// Find returns the mysqld that listens on socket or, if socket is empty, the only mysqld on this host. In the second
+// FindProcess returns the mysqld that listens on socket or, if socket is empty, the only mysqld on this host. In the second
 // case it ignores processes that any user could have started. It returns nil if no mysqld is running and resilver is
 // already installed.
-func Find(ctx context.Context, socket string) (*Process, error) {
+func FindProcess(ctx context.Context, socket string) (*Process, error) {
 	p, err := findProcess(ctx, socket)
 	if errors.Is(err, errNoServer) && (Machine{}).Installed() {
 		return nil, nil //nolint:nilnil // an installed node can be updated without mysqld
@@ -45,7 +45,7 @@ func Find(ctx context.Context, socket string) (*Process, error) {
 	return &p, err
 }
 
-// findProcess implements [Find], but always returns errNoServer if the host has no mysqld and socket is empty.
+// findProcess implements [FindProcess], but always returns errNoServer if the host has no mysqld and socket is empty.
 func findProcess(ctx context.Context, socket string) (Process, error) {
 	servers, err := listServerProcesses()
 	if err != nil {

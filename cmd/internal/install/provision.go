@@ -74,7 +74,7 @@ func (p *planner) checkStandaloneServer(ctx context.Context, primary string) err
 	}
 
 	p.Server.isNewReplica = true
-	p.Server.plannedServerID = ServerID(p.Config.Cluster.Advertise)
+	p.Server.plannedServerID = ServerIDFromAddress(p.Config.Cluster.Advertise)
 	return p.decideProvisioning(primary)
 }
 

@@ -97,7 +97,7 @@ func (p *planner) restartServer(ctx context.Context) error {
 	if startErr == nil {
 		return nil
 	}
-	if reason := sandbox.Errors(readNewLog(ctx)); reason != "" {
+	if reason := sandbox.FirstErrors(readNewLog(ctx)); reason != "" {
 		startErr = errors.New(reason)
 	}
 

@@ -42,9 +42,9 @@ type Login struct {
 	Password secret.Secret
 }
 
-// Read logs in to mysqld and reads everything that an installation needs to know about it. It changes nothing. The
+// InspectServer logs in to mysqld and reads everything that an installation needs to know about it. It changes nothing. The
 // caller must close the returned server.
-func Read(ctx context.Context, p Process, login Login) (*Server, error) {
+func InspectServer(ctx context.Context, p Process, login Login) (*Server, error) {
 	logger := slog.New(slog.DiscardHandler)
 	db, err := mysql.Open(mysql.Options{
 		Socket:    p.Socket,
@@ -93,7 +93,7 @@ func (e *LoginError) Error() string {
 
 // readSettings reads the server's paths, variables, plugins, system user and startup options into s.
 func (s *Server) readSettings(ctx context.Context) (err error) {
-	if s.Paths, err = s.sql.Paths(ctx); err != nil {
+	if s.Paths, err = s.sql.PathVariables(ctx); err != nil {
 		return err
 	}
 	dir, _ := datadir.Inspect(s.Observation.Datadir) // refuseLayout reports the error

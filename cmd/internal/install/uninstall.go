@@ -36,10 +36,10 @@ type RemoveOptions struct {
 type Removal struct {
 	*Plan
 	Kept []KeptPath
-	// Options is the path of the option file that the installation wrote. It is empty if there is none.
-	Options string
-	// DropAccounts is a shell command that drops resilver's accounts on this node. It is empty if none are known.
-	DropAccounts string
+	// OptionFile is the path of the option file that the installation wrote. It is empty if there is none.
+	OptionFile string
+	// DropAccountsCommand is a shell command that drops resilver's accounts on this node. It is empty if none are known.
+	DropAccountsCommand string
 	// Peers are the other nodes whose sidecars are reachable. It is empty if this node's sidecar is not running.
 	Peers   []string
 	Primary bool
@@ -47,9 +47,9 @@ type Removal struct {
 	Warning string
 }
 
-// Remove plans an uninstallation, and changes nothing. It refuses during a rebuild. The changes are ordered so that
+// PlanUninstall plans an uninstallation, and changes nothing. It refuses during a rebuild. The changes are ordered so that
 // mysqld can start after each of them: a start guard whose binary is gone would keep mysqld down.
-func Remove(ctx context.Context, opts RemoveOptions) (*Removal, error) {
+func PlanUninstall(ctx context.Context, opts RemoveOptions) (*Removal, error) {
 	p := &planner{Options: Options{Machine: opts.Machine}, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
 	configPath := p.Root + bundle.ConfigDir + bundle.ConfigFile
 	p.Config = loadConfigOrDefault(configPath)
@@ -108,14 +108,14 @@ func loadConfigOrDefault(path string) *config.Config {
 func (p *planner) describeServerCleanup(removal *Removal, lastSeen mysqld.LastSeen, configPath string) {
 	ownFile := locateOptionFiles(lastSeen.CommandLine.Args).ownFile
 	if filepath.IsAbs(ownFile) && p.exists(ownFile) {
-		removal.Options = ownFile
+		removal.OptionFile = ownFile
 	}
 
 	flavor := lastSeen.Observation.Flavor
 	if flavor == "" && !p.exists(configPath) {
 		return
 	}
-	removal.DropAccounts = dropAccountsCommand(p.Config, flavor)
+	removal.DropAccountsCommand = dropAccountsCommand(p.Config, flavor)
 	if name := p.Config.MySQL.User; name != config.Default().MySQL.User {
 		p.Notes = append(p.Notes, "the account "+name+"@localhost (configuration key mysql.user), which other clients may also use")
 	}
@@ -186,7 +186,7 @@ func (p *planner) refuseUnfinishedRebuild(ctx context.Context, liveDatadir strin
 		donor.RecordPath(stateDir),
 	}
 	if liveDatadir != "" {
-		records = append(records, filepath.Join(liveDatadir, datadir.MarkerName))
+		records = append(records, filepath.Join(liveDatadir, datadir.NoStartMarkerName))
 	}
 
 	for _, path := range records {
@@ -303,7 +303,7 @@ func stagingAreas(lastSeen mysqld.LastSeen, stagingDir string) []string {
 	dirs := []string{staging.Root}
 	externalDirs, _ := layout.ExternalDirs(staging, lastSeen.Paths, layout.ChannelOf(lastSeen.Observation))
 	for _, external := range externalDirs {
-		if dir := filepath.Join(external.Dir.Path, datadir.NameExternalArea); dir != staging.Root {
+		if dir := filepath.Join(external.Dir.Path, datadir.NameInnerStagingArea); dir != staging.Root {
 			dirs = append(dirs, dir)
 		}
 	}

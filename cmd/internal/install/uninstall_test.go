@@ -46,7 +46,7 @@ func TestPackagePurgeRemovesSecretsButNotData(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, err := Remove(t.Context(), RemoveOptions{Machine: m, Package: true})
+			r, err := PlanUninstall(t.Context(), RemoveOptions{Machine: m, Package: true})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -95,7 +95,7 @@ func TestPurgeRemovesOnlyOwnFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := Remove(t.Context(), RemoveOptions{Machine: m, Purge: true})
+	r, err := PlanUninstall(t.Context(), RemoveOptions{Machine: m, Purge: true})
 	if err == nil {
 		err = r.Apply(t.Context(), func(string) {})
 	}

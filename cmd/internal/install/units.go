@@ -127,7 +127,7 @@ func pathDropIns(liveDatadir string, writableDirs []string) ([]file, error) {
 	if err != nil {
 		return nil, err
 	}
-	marker, err := quote.UnitLine(filepath.Join(liveDatadir, datadir.MarkerName))
+	marker, err := quote.UnitLine(filepath.Join(liveDatadir, datadir.NoStartMarkerName))
 	if err != nil {
 		return nil, err
 	}
@@ -168,7 +168,7 @@ func (s *Server) writableDirs() (liveDatadir string, dirs []string, err error) {
 	}
 
 	dirs = []string{filepath.Dir(staging.Live.Path)}
-	if staging.Inside() {
+	if staging.IsInsideDatadir() {
 		dirs = []string{staging.Live.Path}
 	}
 

@@ -56,7 +56,7 @@ func TestDropInsQuoteSpecialCharacters(t *testing.T) {
 		t.Fatal(err)
 	}
 	finish := unitText(files, "resilver-finish.service.d/node.conf")
-	got := quotetest.Unit(t, unitText(files, "mariadb.service.d/resilver.conf")+"ExecStart=/bin/true\nType=oneshot\n"+finish)
+	got := quotetest.ParseUnit(t, unitText(files, "mariadb.service.d/resilver.conf")+"ExecStart=/bin/true\nType=oneshot\n"+finish)
 	for key, want := range map[string]string{
 		"ExecCondition": "/opt/my tools/bin/resilver\nstart-guard\n--datadir\n" + live, "RequiresMountsFor": live,
 		"ConditionPathExists": live + "/resilver.no-start", "ReadWritePaths": filepath.Dir(live) + " " + logs,

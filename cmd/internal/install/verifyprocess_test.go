@@ -81,7 +81,7 @@ func TestNoLoginIsSentToAnotherProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = Read(t.Context(), Process{PID: os.Getppid(), Socket: socket}, Login{User: "root", Password: secret.New("told to nobody")})
+	_, err = InspectServer(t.Context(), Process{PID: os.Getppid(), Socket: socket}, Login{User: "root", Password: secret.New("told to nobody")})
 	if err == nil || !strings.Contains(err.Error(), "no longer belongs to mysqld") {
 		t.Errorf("it went on: %v", err)
 	}

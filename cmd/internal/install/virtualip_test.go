@@ -178,7 +178,7 @@ func TestUninstallRemovesVirtualIP(t *testing.T) {
 		h.held = held
 
 		m := h.machine()
-		r, err := Remove(t.Context(), RemoveOptions{Machine: m, Package: true})
+		r, err := PlanUninstall(t.Context(), RemoveOptions{Machine: m, Package: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,7 +19,7 @@ import (
 // that node the source of truth, which discards the transactions that only other nodes have.
 func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string) (admin.AcceptResponse, error) {
 	if req.Node == "" {
-		return admin.AcceptResponse{}, admin.Usage("name the node that is the source of truth")
+		return admin.AcceptResponse{}, admin.UsageErrorf("name the node that is the source of truth")
 	}
 	if err := s.checkNodeExists(req.Node); err != nil {
 		return admin.AcceptResponse{}, err
@@ -142,7 +142,7 @@ func (s *member) recordAsPrimary(ctx context.Context, req admin.AcceptRequest, b
 		return nil
 	}
 	if err != nil {
-		return admin.Usage("%v", err)
+		return admin.UsageErrorf("%v", err)
 	}
 
 	node := view.Nodes[req.Node]

@@ -45,7 +45,7 @@ func (d *daemon) Plan(ctx context.Context, req admin.PlanRequest) (admin.Plan, e
 
 	diagnosis := d.loop.Diagnosis()
 	estimate := estimateRebuild(d.raft.State().History, decision.Bytes, req.WipeFirst)
-	return admin.PlanOf(d.cfg.Node.Name, diagnosis, decision, estimate), nil
+	return admin.NewPlan(d.cfg.Node.Name, diagnosis, decision, estimate), nil
 }
 
 // estimateRebuild predicts the clone time and the downtime of a rebuild from the history, which is ordered newest
@@ -117,7 +117,7 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 	decision, plan := d.loop.Evaluate(ctx, policyReq)
 	primary := d.alreadyRejoinedTo(decision)
 	if req.Rejoin && primary != "" {
-		return admin.RebuildResponse{}, admin.Usage("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
+		return admin.RebuildResponse{}, admin.UsageErrorf("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
 	}
 	if !decision.WouldAct {
 		return admin.RebuildResponse{}, admin.Refuse(model.Failing(decision.Guards))
@@ -155,21 +155,21 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 // validateRebuild returns a usage error if the request names an invalid clone method, safety check or donor.
 func (d *daemon) validateRebuild(req admin.RebuildRequest) error {
 	if !slices.Contains([]string{"", "auto", "clone", "mariabackup", "xtrabackup"}, req.Method) {
-		return admin.Usage("unknown method %q; use clone, mariabackup or xtrabackup", req.Method)
+		return admin.UsageErrorf("unknown method %q; use clone, mariabackup or xtrabackup", req.Method)
 	}
 
 	for _, id := range req.Override {
 		if !slices.Contains(policy.GuardIDs(), id) {
-			return admin.Usage("unknown safety check %q; `resilver plan` lists them", id)
+			return admin.UsageErrorf("unknown safety check %q; `resilver plan` lists them", id)
 		}
 		if !slices.Contains(policy.OverridableGuardIDs(), id) {
-			return admin.Usage("safety check %s cannot be overridden; these can: %s",
+			return admin.UsageErrorf("safety check %s cannot be overridden; these can: %s",
 				id, strings.Join(policy.OverridableGuardIDs(), ", "))
 		}
 	}
 
 	if reason := policy.InvalidDonorReason(d.gossip.View(), req.From); reason != "" {
-		return admin.Usage("--from %s", reason)
+		return admin.UsageErrorf("--from %s", reason)
 	}
 	return nil
 }
@@ -221,12 +221,12 @@ func (d *daemon) resolveBackupDir(req admin.RebuildRequest) (string, error) {
 		return "", nil
 	}
 	if len(d.cfg.Backup.Dirs) == 0 {
-		return "", admin.Usage("no backup directory is configured: add one to backup.dirs, and run `systemctl reload resilver`")
+		return "", admin.UsageErrorf("no backup directory is configured: add one to backup.dirs, and run `systemctl reload resilver`")
 	}
 
 	dir, err := datadir.ResolveBackupDir(req.To, d.cfg.Backup.Dirs)
 	if err != nil {
-		return "", admin.Usage("--to: %v; it must be an existing directory in backup.dirs that is not world-writable", err)
+		return "", admin.UsageErrorf("--to: %v; it must be an existing directory in backup.dirs that is not world-writable", err)
 	}
 	return dir.Path, nil
 }

@@ -70,11 +70,11 @@ func (a *Arbiter) handlers() peer.Handlers {
 		ReplicationState: withoutServer,
 		Notifications:    a.notificationLedger,
 
-		Lease:   a.raft.Handle,
-		Renew:   a.handleLeaseRenewal,
-		Voter:   a.voter,
-		Secrets: a.secretStatus,
-		Config:  func(context.Context) (model.Settings, error) { return model.Settings{}, nil },
+		Consensus: a.raft.Handle,
+		Renew:     a.handleLeaseRenewal,
+		Voter:     a.voter,
+		Secrets:   a.secretStatus,
+		Config:    func(context.Context) (model.Settings, error) { return model.Settings{}, nil },
 		PeerCheck: func(ctx context.Context, caller string) (model.PeerCheck, error) {
 			return a.checkConnectionToCaller(ctx, caller), nil
 		},

@@ -28,8 +28,8 @@ func (a arbiterAPI) Status(context.Context) (admin.Status, error) {
 	return status, nil
 }
 
-// History returns the rebuilds and failovers. Only data nodes know about restarts of replication.
-func (a arbiterAPI) History(context.Context) ([]model.Record, error) {
+// RebuildHistory returns the rebuilds and failovers. Only data nodes know about restarts of replication.
+func (a arbiterAPI) RebuildHistory(context.Context) ([]model.Record, error) {
 	return sortNewestFirst(a.raftHistory(nil)), nil
 }
 
@@ -54,7 +54,7 @@ func (a arbiterAPI) Doctor(ctx context.Context) (admin.Doctor, error) {
 		Peers:      a.checkPeers(ctx),
 	})
 	disk := statedir.ProbeWrite(a.cfg.StateDir)
-	findings.StateDir(disk, disk.Err == nil && consensus.DiskReserveUsed(a.raftDir()))
+	findings.CheckStateDir(disk, disk.Err == nil && consensus.DiskReserveUsed(a.raftDir()))
 	findings = append(findings, a.secretFindings()...)
 	findings = append(findings, a.certificateFindings()...)
 	findings = append(findings, a.webhookFindings()...)
@@ -83,7 +83,7 @@ func (a arbiterAPI) dataNodeRequiredError() error {
 	if names := a.gossip.View().Names(); len(names) > 0 {
 		targets = strings.Join(names, " or ")
 	}
-	return admin.Usage("%s is an arbiter and has no mysqld: run this command on %s", a.cfg.Node.Name, targets)
+	return admin.UsageErrorf("%s is an arbiter and has no mysqld: run this command on %s", a.cfg.Node.Name, targets)
 }
 
 func (a arbiterAPI) Plan(context.Context, admin.PlanRequest) (admin.Plan, error) {

@@ -14,9 +14,9 @@ import (
 	"resilver/watchdog/web"
 )
 
-// Check returns the problems for which [New] would reject a configuration. Callers pass it to [config.Load], so that
+// CheckConfig returns the problems for which [New] would reject a configuration. Callers pass it to [config.Load], so that
 // `resilver check-config` does not accept a file that `resilver run` rejects.
-func Check(cfg *config.Config) config.Problems {
+func CheckConfig(cfg *config.Config) config.Problems {
 	var problems config.Problems
 	for section, name := range map[string]string{"node": cfg.Node.Name, "cluster": cfg.Cluster.Name} {
 		if err := peer.CheckName(section, name); err != nil {

@@ -9,7 +9,7 @@ import (
 	"resilver/gossip/consensus"
 )
 
-// TestCheckAgreesWithNew checks that Check and New accept the same configurations.
+// TestCheckAgreesWithNew checks that CheckConfig and New accept the same configurations.
 func TestCheckAgreesWithNew(t *testing.T) {
 	for name, c := range map[string]struct {
 		change   func(*config.Config)
@@ -25,7 +25,7 @@ func TestCheckAgreesWithNew(t *testing.T) {
 	} {
 		cfg := singleNodeConfig(t)
 		c.change(cfg)
-		if problems := Check(cfg); (len(problems) == 0) != c.accepted {
+		if problems := CheckConfig(cfg); (len(problems) == 0) != c.accepted {
 			t.Errorf("%s: %v", name, problems)
 		}
 		s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})

@@ -117,7 +117,7 @@ func queryContents(ctx context.Context, server *mysql.Server) model.Contents {
 	contents := model.Contents{
 		Encrypted:           found.Encrypted,
 		ExternalTablespaces: found.ExternalTablespaces,
-		Engines:             found.Engines,
+		Engines:             found.UnclonableTables,
 		MemoryTables:        []model.TableName{},
 	}
 	if err != nil {
@@ -131,7 +131,7 @@ func queryContents(ctx context.Context, server *mysql.Server) model.Contents {
 		return contents
 	}
 
-	if len(found.Engines) > 0 { // any MEMORY tables would be among these non-InnoDB tables
+	if len(found.UnclonableTables) > 0 { // any MEMORY tables would be among these non-InnoDB tables
 		contents.MemoryTables, err = server.MemoryTables(ctx)
 		if err != nil {
 			contents.Err = err.Error()

@@ -28,7 +28,7 @@ func (s *Sidecar) buildDataChecks() (err error) {
 		Cluster:      s.gossip,
 		Leases:       s.raft,
 		Peers:        s.replicationPeers(),
-		Origin:       s.peerPort.Client().Origin,
+		Origin:       s.peerPort.Client().TransactionOrigin,
 		Logger:       s.opts.Logger,
 	})
 	if err != nil {

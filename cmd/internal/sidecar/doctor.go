@@ -81,8 +81,8 @@ func (s *Sidecar) evaluateDoctorFacts(
 		})
 	}
 
-	findings.StateDir(stateDisk, stateDisk.Err == nil && consensus.DiskReserveUsed(s.raftDir()))
-	findings.PasswordExpiry(facts.Node, s.expiringAccounts(ctx, facts.Server))
+	findings.CheckStateDir(stateDisk, stateDisk.Err == nil && consensus.DiskReserveUsed(s.raftDir()))
+	findings.CheckPasswordExpiry(facts.Node, s.expiringAccounts(ctx, facts.Server))
 	if testLogins && facts.Server.Reachable {
 		findings = append(findings, s.maintenanceFindings(ctx, facts.Server.Flavor)...)
 	}

@@ -39,7 +39,7 @@ func (s *Sidecar) testLoginsWithPeers(ctx context.Context, peers []doctor.Peer) 
 			continue
 		}
 
-		incoming, err := s.peerPort.Client().Login(ctx, p.Node)
+		incoming, err := s.peerPort.Client().CheckLogin(ctx, p.Node)
 		if err != nil {
 			incoming = &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
 		}
@@ -154,7 +154,7 @@ func (s *Sidecar) maintenanceFindings(ctx context.Context, flavor string) (found
 	if err == nil {
 		err = s.server.CheckMaintenanceLogin(ctx, login)
 	}
-	found.MaintenanceLogin(doctor.MaintenanceLogin{
+	found.CheckMaintenanceLogin(doctor.MaintenanceLogin{
 		Node:   s.cfg.Node.Name,
 		Flavor: flavor,
 		File:   s.opts.DebianConfig,

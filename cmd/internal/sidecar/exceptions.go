@@ -76,7 +76,7 @@ func (w *exceptionWatcher) refresh(ctx context.Context, serverStart time.Time) (
 		return err
 	}
 
-	if next.Exceptions, err = w.sidecar.server.Exceptions(ctx, next.filters); err != nil {
+	if next.Exceptions, err = w.sidecar.server.FindUnprotectedWrites(ctx, next.filters); err != nil {
 		return err
 	}
 	w.last.Store(&next)

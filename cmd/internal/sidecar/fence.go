@@ -140,10 +140,10 @@ func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, inacti
 	return policy.FailoverAfter, state.Condition{}
 }
 
-// RunStandby runs the standby fence process until ctx is cancelled. It holds the primary lease while the sidecar that
+// RunFenceStandby runs the standby fence process until ctx is cancelled. It holds the primary lease while the sidecar that
 // owns stateDir is dead or frozen. It is idle, and reads nothing else, until that sidecar has saved a standby
 // configuration.
-func RunStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
+func RunFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
 	store := fence.FileStore{Dir: stateDir}
 	release, err := store.AcquireStandbyLock()
 	if err != nil {
@@ -167,16 +167,16 @@ func RunStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
 	return nil
 }
 
-// StartStandby runs [RunStandby] in the background of a process that supervises mysqld. Because mysqld outlives ctx,
+// StartFenceStandby runs [RunFenceStandby] in the background of a process that supervises mysqld. Because mysqld outlives ctx,
 // the standby does too: it runs until stop is called.
-func StartStandby(ctx context.Context, stateDir string, log *slog.Logger) (stop func()) {
+func StartFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 
 	var tasks sync.WaitGroup
 	tasks.Go(func() {
 		lastLogged := ""
 		for ctx.Err() == nil {
-			err := RunStandby(ctx, stateDir, log)
+			err := RunFenceStandby(ctx, stateDir, log)
 			if err != nil && quote.Changed(&lastLogged, err.Error()) {
 				log.Warn("cannot run the built-in fence process", "error", err)
 			}
@@ -198,7 +198,7 @@ func runStandby(
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	peers, err := peer.Dial(ctx, peer.Options{
+	peers, err := peer.NewStandaloneClient(ctx, peer.Options{
 		Cluster:  cfg.Cluster,
 		Node:     cfg.Node,
 		CAFile:   cfg.CA,
@@ -273,12 +273,12 @@ func openRecordedServer(store fence.FileStore, cfg fence.StandbyConfig, log *slo
 	return mysql.Open(opts)
 }
 
-// beforeStopTimeout is the longest that BeforeStop delays a stop.
+// beforeStopTimeout is the longest that PrepareMysqldStop delays a stop.
 const beforeStopTimeout = 3 * time.Second
 
-// BeforeStop keeps the shutdown of a semi-sync primary from sending an OK for commits that no replica
+// PrepareMysqldStop keeps the shutdown of a semi-sync primary from sending an OK for commits that no replica
 // has. It does nothing on a node that holds no lease. It only logs failures: the stop goes on regardless.
-func BeforeStop(stateDir string, log *slog.Logger) {
+func PrepareMysqldStop(stateDir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), beforeStopTimeout)
 	defer cancel()
 

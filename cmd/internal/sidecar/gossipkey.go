@@ -37,7 +37,7 @@ const gossipKeyFile = "gossip.key"
 // key if the request says so. It returns a path because no secret is sent over the admin socket.
 func (s *member) GossipKey(ctx context.Context, req admin.KeyRequest, by string) (admin.KeyResponse, error) {
 	if s.cfg.Cluster.GossipKeyFile == "" {
-		return admin.KeyResponse{}, admin.Usage("gossip is not encrypted: set cluster.gossip_key_file on every node")
+		return admin.KeyResponse{}, admin.UsageErrorf("gossip is not encrypted: set cluster.gossip_key_file on every node")
 	}
 	if req.New {
 		if err := s.rotateGossipKeyAndWait(ctx, by); err != nil {

@@ -68,14 +68,14 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 		StagingDir:        cfg.Rebuild.StagingDir,
 		Policy:            s.policy,
 		Peers:             s.peerPort.Client(),
-		Accounts:          func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
+		OwnAccountNames:   func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.AccountName(obs)} },
 		Methods:           methods,
 		MinFree:           cfg.Rebuild.MinFree.Of,
 		Preserve:          append([]string{"auto.cnf"}, cfg.Rebuild.Preserve...),
 		User:              cfg.MySQL.Replication.User,
 		Password:          s.replicationPassword,
-		Account:           s.peerPort.Client().Account,
-		Origin:            s.peerPort.Client().Origin,
+		FetchAccount:      s.peerPort.Client().ReplicationAccount,
+		FetchOrigin:       s.peerPort.Client().TransactionOrigin,
 		Dataless:          s.datalessGTIDs,
 		NeverAcknowledged: s.wasNeverAcknowledged,
 		DebianConfig:      s.opts.DebianConfig,
@@ -127,8 +127,8 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 			return s.loop.Evaluate(ctx, req)
 		},
 		BufferPoolDump: s.peerPort.Client().BufferPoolDump,
-		CompareCopy: func(ctx context.Context, clone scan.Copy) (model.ChecksumSummary, error) {
-			return s.scanner.CompareCopy(ctx, clone)
+		CompareCopy: func(ctx context.Context, clone scan.Clone) (model.ChecksumSummary, error) {
+			return s.scanner.CompareClone(ctx, clone)
 		},
 		SaveExtraRows: func(
 			ctx context.Context, rebuildID, primary string, reachable bool, checkSpace func(int64) error,
@@ -294,7 +294,7 @@ func (s *Sidecar) donorAccount() string {
 	if lease == nil || lease.Donor != s.cfg.Node.Name {
 		return ""
 	}
-	if account := donor.Account(s.lastObservation()); account != "root" {
+	if account := donor.AccountName(s.lastObservation()); account != "root" {
 		return account
 	}
 	return ""

@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// History returns the rebuilds and failovers that Raft records, and the recovery actions that needed no clone, newest
+// RebuildHistory returns the rebuilds and failovers that Raft records, and the recovery actions that needed no clone, newest
 // first.
-func (d *daemon) History(ctx context.Context) ([]model.Record, error) {
+func (d *daemon) RebuildHistory(ctx context.Context) ([]model.Record, error) {
 	return sortNewestFirst(append(d.raftHistory(d.healer.Running()), d.remedyHistory(ctx)...)), nil
 }
 
@@ -92,7 +92,7 @@ func (s *member) buildEvents() (err error) {
 // Events returns the events that this sidecar has logged since a time. It adds the rebuilds in the history, which the
 // sidecar may not have seen.
 func (d *daemon) Events(ctx context.Context, since time.Time) ([]model.Event, error) {
-	history, err := d.History(ctx)
+	history, err := d.RebuildHistory(ctx)
 	if err != nil {
 		return nil, err
 	}

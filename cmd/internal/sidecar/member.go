@@ -164,18 +164,18 @@ func (s *member) buildPeerPort() error {
 	}
 
 	port, err := peer.Listen(peer.Options{
-		Address:   net.JoinHostPort(cluster.Bind, strconv.Itoa(cluster.PeerPort)),
-		Advertise: s.peerAddress(),
-		Cluster:   cluster.Name,
-		Node:      s.cfg.Node.Name,
-		Arbiter:   s.cfg.Node.Arbiter,
-		CAFile:    cluster.TLS.CA,
-		CertFile:  cluster.TLS.Cert,
-		KeyFile:   cluster.TLS.Key,
-		Nodes:     s.peerAddresses,
-		DownSince: s.downSince,
-		Streaming: s.procLimiter.useAllCores,
-		Logger:    s.opts.Logger,
+		Address:       net.JoinHostPort(cluster.Bind, strconv.Itoa(cluster.PeerPort)),
+		Advertise:     s.peerAddress(),
+		Cluster:       cluster.Name,
+		Node:          s.cfg.Node.Name,
+		Arbiter:       s.cfg.Node.Arbiter,
+		CAFile:        cluster.TLS.CA,
+		CertFile:      cluster.TLS.Cert,
+		KeyFile:       cluster.TLS.Key,
+		Nodes:         s.peerAddresses,
+		DownSince:     s.downSince,
+		OnStreamStart: s.procLimiter.useAllCores,
+		Logger:        s.opts.Logger,
 	})
 	if err != nil {
 		return err
@@ -253,7 +253,7 @@ func (s *member) buildRaft() error {
 		CriticalMax: s.cfg.Lease.CriticalMax,
 		Members:     s.raftMembers,
 		NextPrimary: discovery.NextPrimary,
-		Call:        s.peerPort.Client().Call,
+		Call:        s.peerPort.Client().CallConsensus,
 		Logger:      s.opts.Logger,
 		Registerer:  s.nodeMetrics.registerer,
 	})
@@ -348,7 +348,7 @@ func (s *member) gossipKeyChanges() (changes []gossip.KeyChange) {
 			s.opts.Logger.Error("cannot read a gossip key from the cluster state", "error", err)
 			continue
 		}
-		changes = append(changes, gossip.KeyChange{Key: parsed[0], From: recorded.From})
+		changes = append(changes, gossip.KeyChange{Key: parsed[0], AgreedAt: recorded.From})
 	}
 	return changes
 }

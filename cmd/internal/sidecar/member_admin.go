@@ -37,10 +37,10 @@ func (s *member) Pause(ctx context.Context, p model.Pause) error {
 func (s *member) checkNodeExists(node string) error {
 	view := s.gossip.View()
 	if view.IsArbiter(node) {
-		return admin.Usage("%s is an arbiter and has no mysqld; name one of: %s", node, strings.Join(view.Names(), ", "))
+		return admin.UsageErrorf("%s is an arbiter and has no mysqld; name one of: %s", node, strings.Join(view.Names(), ", "))
 	}
 	if _, known := view.Nodes[node]; node != "" && !known {
-		return admin.Usage("unknown node %q; `resilver status` lists the nodes", node)
+		return admin.UsageErrorf("unknown node %q; `resilver status` lists the nodes", node)
 	}
 	return nil
 }
@@ -62,5 +62,5 @@ func (s *member) Ack(ctx context.Context, by string) (admin.AckResponse, error) 
 	if err := s.raft.Ack(ctx, by); err != nil {
 		return admin.AckResponse{}, err
 	}
-	return admin.AckOf(before, s.raft.State()), nil
+	return admin.NewAckResponse(before, s.raft.State()), nil
 }

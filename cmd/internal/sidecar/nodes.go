@@ -71,14 +71,14 @@ func (s *member) expectedNodeCount() int {
 	if members := s.raft.State().Members; len(members) > 0 {
 		return len(members)
 	}
-	return len(s.gossip.Expected())
+	return len(s.gossip.ExpectedSeeds())
 }
 
 // neverSeenAddresses returns the gossip addresses of the expected nodes that gossip has not seen since this sidecar
 // started.
 func (s *member) neverSeenAddresses() (addresses []string) {
 	if len(s.raft.State().Members) == 0 {
-		return s.gossip.NeverSeen()
+		return s.gossip.NeverSeenSeeds()
 	}
 
 	for _, node := range s.knownNodes() {
@@ -94,23 +94,23 @@ func (s *member) neverSeenAddresses() (addresses []string) {
 // the MySQL passwords that were stored on the node.
 func (s *member) RemoveNode(ctx context.Context, req admin.RemoveRequest, by string) error {
 	if err := peer.CheckName("node", req.Node); err != nil {
-		return admin.Usage("%s", err)
+		return admin.UsageErrorf("%s", err)
 	}
 	if req.MajorityLost {
 		return s.forceNewCluster(ctx, append([]string{req.Node}, req.Others...), by)
 	}
 	if len(req.Others) > 0 {
-		return admin.Usage("remove one node at a time, or use --majority-lost if quorum is permanently lost")
+		return admin.UsageErrorf("remove one node at a time, or use --majority-lost if quorum is permanently lost")
 	}
 
 	nodes := s.knownNodes()
 	i := slices.IndexFunc(nodes, func(n admin.Member) bool { return n.Name == req.Node })
 	isKnown := i >= 0
 	if req.Node == s.cfg.Node.Name {
-		return admin.Usage("%s cannot remove itself: run this on another node", req.Node)
+		return admin.UsageErrorf("%s cannot remove itself: run this on another node", req.Node)
 	}
 	if !isKnown && !req.Force {
-		return admin.Usage("unknown node %q; see `resilver node list`. Use --force to revoke certificates with that name anyway", req.Node)
+		return admin.UsageErrorf("unknown node %q; see `resilver node list`. Use --force to revoke certificates with that name anyway", req.Node)
 	}
 	if isKnown && nodes[i].Alive {
 		if err := s.checkLiveNodeRemovable(nodes[i], nodes, req.Force); err != nil {
@@ -166,7 +166,7 @@ func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) 
 	for _, name := range lost {
 		i := slices.IndexFunc(nodes, func(n admin.Member) bool { return n.Name == name })
 		if i < 0 || name == s.cfg.Node.Name {
-			return admin.Usage("%q is not one of the other nodes; see `resilver node list`", name)
+			return admin.UsageErrorf("%q is not one of the other nodes; see `resilver node list`", name)
 		}
 		removals = append(removals, model.Removal{Node: name, By: by, Address: s.gossipAddress(nodes[i])})
 	}
@@ -209,12 +209,12 @@ func votersMissingForQuorum(nodes []admin.Member, excluded string) (down []strin
 func (s *member) gossipAddress(n admin.Member) string {
 	for _, m := range s.gossip.Members() {
 		if m.Name == n.Name {
-			return s.gossip.Seed(m.GossipAddress)
+			return s.gossip.SeedForAddress(m.GossipAddress)
 		}
 	}
 	host, _, err := net.SplitHostPort(n.Address)
 	if err != nil {
 		return ""
 	}
-	return s.gossip.Seed(net.JoinHostPort(host, strconv.Itoa(s.cfg.Cluster.GossipPort)))
+	return s.gossip.SeedForAddress(net.JoinHostPort(host, strconv.Itoa(s.cfg.Cluster.GossipPort)))
 }

@@ -20,23 +20,23 @@ import (
 // numbers, GTID sets and key values.
 func (s *Sidecar) handlers() peer.Handlers {
 	return peer.Handlers{
-		State:            s.handleState,
-		ReplicationState: s.handleReplicationState,
-		Objects:          s.handleObjects,
-		Structure:        s.server.Structure,
-		Lease:            s.raft.Handle,
-		Checksums:        s.handleChecksums,
-		PeerCheck:        s.handlePeerCheck,
-		Login:            s.handleLoginTest,
-		Origin:           s.handleTransactionOrigin,
-		Account:          s.handleReplicationAccount,
-		Config:           s.effectiveSettings,
-		Secrets:          s.secret.status,
-		Peer:             s.role,
-		Voter:            s.role,
-		Restarter:        s.restarts,
-		Renew:            s.handleLeaseRenewal,
-		Notifications:    s.notificationLedger,
+		State:              s.handleState,
+		ReplicationState:   s.handleReplicationState,
+		Objects:            s.handleObjects,
+		Structure:          s.server.SchemaSnapshot,
+		Consensus:          s.raft.Handle,
+		Checksums:          s.handleChecksums,
+		PeerCheck:          s.handlePeerCheck,
+		CheckLogin:         s.handleLoginTest,
+		TransactionOrigin:  s.handleTransactionOrigin,
+		ReplicationAccount: s.handleReplicationAccount,
+		Config:             s.effectiveSettings,
+		Secrets:            s.secret.status,
+		Peer:               s.role,
+		Voter:              s.role,
+		Restarter:          s.restarts,
+		Renew:              s.handleLeaseRenewal,
+		Notifications:      s.notificationLedger,
 		Tunnel: func(ctx context.Context, req peer.TunnelRequest) (peer.Serve, error) {
 			return s.donor.Tunnel(ctx, donor.Lease(req))
 		},
@@ -142,7 +142,7 @@ func (s *Sidecar) handleTransactionOrigin(ctx context.Context, gtid string) (mod
 	logs := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
 	found, err := logs.Origin(ctx, gtid)
 	origin := model.TransactionOrigin{GTID: found.GTID, At: found.At}
-	if err == nil && logs.BeganAt(found.At) {
+	if err == nil && logs.OldestCreatedAt(found.At) {
 		origin.Digest, err = logs.Digest(ctx, found.GTID)
 	}
 	return origin, err

@@ -73,7 +73,7 @@ func (s *Sidecar) ownSemiSync() *admin.SemiSync {
 		return nil
 	}
 
-	status := admin.SemiSyncOf(s.semiSyncMode(), record, false)
+	status := admin.NewSemiSync(s.semiSyncMode(), record, false)
 	status.CheckAgainst(s.gossip.View(), s.maxReportAge())
 	return status
 }

@@ -44,7 +44,7 @@ func (s *Sidecar) restarter(node string) model.Restarter {
 func (d *daemon) validateRestart(node string, override []string) error {
 	for _, id := range override {
 		if !slices.Contains(restart.OverridableGuards(), id) {
-			return admin.Usage("%q is not a safety check that a restart can override; use one of: %s", id, strings.Join(restart.OverridableGuards(), ", "))
+			return admin.UsageErrorf("%q is not a safety check that a restart can override; use one of: %s", id, strings.Join(restart.OverridableGuards(), ", "))
 		}
 	}
 	return d.checkNodeExists(node)

@@ -108,7 +108,7 @@ func (s *Sidecar) buildRole() error {
 		View:        s.gossip.View,
 		ObserveOnly: func() bool { return s.policy().ObserveOnly() },
 		Exclusively: func(ctx context.Context, do func(context.Context) error) error {
-			return s.role.Exclusively(ctx, func(ctx context.Context) error { return s.threads.Force(ctx, threads.External, do) })
+			return s.role.Exclusively(ctx, func(ctx context.Context) error { return s.threads.RunWithSeizedHold(ctx, threads.External, do) })
 		},
 		TriggerProbe: triggerProbe,
 		Logger:       s.opts.Logger,
@@ -225,7 +225,7 @@ func (s *Sidecar) runRoleHook(ctx context.Context, hook role.HookState) error {
 		"RESILVER_PRIMARY=" + hook.Primary,
 		"RESILVER_CLUSTER=" + s.cfg.Cluster.Name,
 	}
-	return service.Run(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(hook.Role)), env, s.cfg.Node.OnRoleTimeout)
+	return service.RunProgram(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(hook.Role)), env, s.cfg.Node.OnRoleTimeout)
 }
 
 // notifyRole passes the result of a probe to the reconciler, the virtual IP and the node.on_role hook.
@@ -260,7 +260,7 @@ func (d *daemon) Switchover(ctx context.Context, req model.SwitchoverRequest, by
 	}
 	for _, id := range req.Override {
 		if !slices.Contains(role.OverridableGuards(), id) {
-			return model.SwitchoverResult{}, admin.Usage("%q is not a safety check that a switchover can override; use one of: %s",
+			return model.SwitchoverResult{}, admin.UsageErrorf("%q is not a safety check that a switchover can override; use one of: %s",
 				id, strings.Join(role.OverridableGuards(), ", "))
 		}
 	}

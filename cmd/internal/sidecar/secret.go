@@ -50,7 +50,7 @@ func (s *Sidecar) buildSecret() (err error) {
 
 	replication := s.cfg.MySQL.Replication
 	hasCustomPassword := replication.User == clustersecret.ReplicationUser &&
-		replication.PasswordFile != shared.keyring.File(clustersecret.ReplicationFile)
+		replication.PasswordFile != shared.keyring.KeyFilePath(clustersecret.ReplicationFile)
 	if hasCustomPassword {
 		shared.keyring.SetCustomPassword(s.initialReplicationPassword)
 	}
@@ -63,10 +63,10 @@ func (s *Sidecar) buildSecret() (err error) {
 		Logger:              s.opts.Logger,
 		User:                clustersecret.ReplicationUser,
 		SidecarPasswordFile: s.cfg.MySQL.PasswordFile,
-		Desired:             shared.desiredPasswords,
+		DesiredPasswords:    shared.desiredPasswords,
 		SecretHasQuorum:     func(ctx context.Context) bool { return shared.keyring.QuorumAgrees(shared.syncWithPeers(ctx)) },
-		Primary:             func() bool { return new(s.loop.Serving()).WhyNotPrimary() == "" },
-		Differing: func(context.Context) []string {
+		IsPrimary:           func() bool { return new(s.loop.Serving()).WhyNotPrimary() == "" },
+		NodesWithWrongAccount: func(context.Context) []string {
 			return shared.lastPeers.Load().NamesWhere(func(p clustersecret.Peer) bool {
 				return p.Reported != nil && p.Reported.AccountDiffers
 			})
@@ -90,7 +90,7 @@ func (k *sharedSecret) desiredPasswords() (passwords accounts.Passwords) {
 
 // replicationPassword returns the current password of the account in mysql.replication.
 func (s *Sidecar) replicationPassword() secret.Secret {
-	if ring := s.opts.Secret; ring != nil && s.cfg.MySQL.Replication.PasswordFile == ring.File(clustersecret.ReplicationFile) {
+	if ring := s.opts.Secret; ring != nil && s.cfg.MySQL.Replication.PasswordFile == ring.KeyFilePath(clustersecret.ReplicationFile) {
 		_, password := ring.Passwords()
 		return password
 	}
@@ -128,7 +128,7 @@ func (k *sharedSecret) status() model.Secrets {
 
 	status := k.keyring.Reload()
 	accountState := k.accounts.State()
-	status.AccountDiffers = accountState.Differs
+	status.AccountDiffers = accountState.AccountDiffers
 	if accountState.Pending != "" {
 		status.Pending = append(status.Pending, accountState.Pending)
 	}
@@ -141,7 +141,7 @@ func (k *sharedSecret) status() model.Secrets {
 // isGossipKeyStale reports whether the holder of a revoked secret may know the newest gossip key.
 func (k *sharedSecret) isGossipKeyStale() bool {
 	if key := k.sidecar.latestGossipKey(); key != "" {
-		return !k.keyring.Sealed(key)
+		return !k.keyring.IsSealed(key)
 	}
 	return k.sidecar.cfg.Cluster.GossipKeyFile != "" && k.initialSecretID != k.keyring.Status().Valid[0]
 }

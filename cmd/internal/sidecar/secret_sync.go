@@ -142,7 +142,7 @@ func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers)
 		}
 	}
 	if len(members) == 0 || slices.ContainsFunc(members, func(n admin.Member) bool { return !n.Alive }) {
-		for _, seed := range self.gossip.Expected() {
+		for _, seed := range self.gossip.ExpectedSeeds() {
 			address := net.JoinHostPort(hostOf(seed), strconv.Itoa(self.cfg.Cluster.PeerPort))
 			if !slices.Contains(addresses, address) {
 				addresses = append(addresses, address)
@@ -186,7 +186,7 @@ func (k *secretSync) peerFromResult(result peer.SecretsResult, isVoter bool) clu
 		Active:    result.CAFingerprint,
 		Reported:  result.Reported,
 	}
-	if k.member.cfg.Cluster.TLS.Cert == k.keyring.File(clustersecret.CertFile) || p.Active == "" {
+	if k.member.cfg.Cluster.TLS.Cert == k.keyring.KeyFilePath(clustersecret.CertFile) || p.Active == "" {
 		return p
 	}
 

@@ -62,8 +62,8 @@ func (c *containerNode) start(t *testing.T, file string) *admin.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert := ring.File(clustersecret.CertFile)
-	c.cfg.Cluster.TLS, c.cfg.Cluster.GossipKeyFile = config.TLS{CA: ring.File(peer.CACertFile), Cert: cert, Key: cert}, ring.File(bundle.GossipKeyFile)
+	cert := ring.KeyFilePath(clustersecret.CertFile)
+	c.cfg.Cluster.TLS, c.cfg.Cluster.GossipKeyFile = config.TLS{CA: ring.KeyFilePath(peer.CACertFile), Cert: cert, Key: cert}, ring.KeyFilePath(bundle.GossipKeyFile)
 	s, err := newSidecar(c.cfg, Options{Logger: newTestLogger(t).With("at", c.cfg.Node.Name), Version: "test", Secret: ring})
 	if err != nil {
 		t.Fatal(err)

@@ -143,17 +143,17 @@ func (s *member) fetchSettings(ctx context.Context, node string) (effective mode
 // returns each node's effective settings.
 func (s *member) Configure(ctx context.Context, req admin.ConfigRequest, by string) (admin.Config, error) {
 	if len(req.Set) == 0 {
-		return admin.Config{}, admin.Usage("specify a key")
+		return admin.Config{}, admin.UsageErrorf("specify a key")
 	}
 	changes, err := normalizeSettings(req.Set)
 	if err != nil {
-		return admin.Config{}, admin.Usage("%v", err)
+		return admin.Config{}, admin.UsageErrorf("%v", err)
 	}
 	if err := s.checkSettings(changes); err != nil {
-		return admin.Config{}, admin.Usage("%v", err)
+		return admin.Config{}, admin.UsageErrorf("%v", err)
 	}
 
-	if err := s.raft.Configure(ctx, changes, by); err != nil {
+	if err := s.raft.UpdateSettings(ctx, changes, by); err != nil {
 		return admin.Config{}, s.explainConfigureError(err, req)
 	}
 

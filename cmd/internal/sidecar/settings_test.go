@@ -150,7 +150,7 @@ func TestOSUserCannotBeSetClusterWide(t *testing.T) {
 		t.Errorf("by the command: %v", err)
 	}
 	if err := retry.Until(ctx, time.Minute, 100*time.Millisecond, func() (bool, error) {
-		return other.raft.Configure(ctx, map[string]*string{"donor.os_user": new("daemon"), "mysql.service.start": new("[/bin/sh]")}, "ann") == nil, nil
+		return other.raft.UpdateSettings(ctx, map[string]*string{"donor.os_user": new("daemon"), "mysql.service.start": new("[/bin/sh]")}, "ann") == nil, nil
 	}); err != nil {
 		t.Fatal(err)
 	}

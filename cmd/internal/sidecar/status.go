@@ -47,7 +47,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	}
 	for i, node := range status.Nodes {
 		if node.Name == self {
-			status.Nodes[i].Rows = admin.RowsOf(d.scanner.Status())
+			status.Nodes[i].Rows = admin.NewRowsStatus(d.scanner.Status())
 		}
 	}
 	status.Retry = d.healer.Retry()
@@ -59,7 +59,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 // clusterStatus returns the part of the status that gossip and Raft provide. The caller adds the verdict.
 func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, writes state.Writes) admin.Status {
 	now := time.Now()
-	status := admin.StatusOf(s.cfg.Cluster.Name, s.cfg.Node.Name, state.StampOf(now), cluster)
+	status := admin.NewStatus(s.cfg.Cluster.Name, s.cfg.Node.Name, state.StampOf(now), cluster)
 	if isolation := model.IsolationOf(view, cluster, now); isolation != nil {
 		status.IsolatedSince = isolation.Since
 		status.Reachable = isolation.Reachable
@@ -73,13 +73,13 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 			reported.Report = reported.AsUnreachable()
 		}
 		role := state.RoleOf(view, name, s.maxReportAge()).Role
-		node := admin.NodeOf(reported, role, cluster.ActiveLease())
+		node := admin.NewNodeStatus(reported, role, cluster.ActiveLease())
 		node.Source = state.SourceName(view, name)
-		node.Drill = admin.DrillOf(cluster.History, name)
+		node.Drill = admin.LastDrillStatus(cluster.History, name)
 		status.Nodes = append(status.Nodes, node)
 	}
 	for _, name := range slices.Sorted(maps.Keys(view.Arbiters)) {
-		status.Arbiters = append(status.Arbiters, admin.ArbiterOf(view.Arbiters[name], s.maxReportAge()))
+		status.Arbiters = append(status.Arbiters, admin.NewArbiterStatus(view.Arbiters[name], s.maxReportAge()))
 	}
 
 	status.Certificates = admin.CertificateWarnings(certificateExpiries(view), s.certificateRenewal(), now)
@@ -98,7 +98,7 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 	}
 	status.Failover = view.Readiness(s.maxReportAge())
 	semiSyncBlocked := writes.Blocked && view.Nodes[writes.Node].SemiSync.Blocked
-	status.SemiSync = admin.SemiSyncOf(s.semiSyncMode(), cluster.Primary, semiSyncBlocked)
+	status.SemiSync = admin.NewSemiSync(s.semiSyncMode(), cluster.Primary, semiSyncBlocked)
 	status.SemiSync.CheckAgainst(view, s.maxReportAge())
 	return status
 }
@@ -108,9 +108,9 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState) policy.FirstStart {
 	switch d.firstStartPhase() {
 	case boot.PhaseWaiting:
-		return d.secret.refuseWeakSecret(policy.FirstStartOf(view, cluster, d.gossip.NeverSeen(), d.maxReportAge()), view)
+		return d.secret.refuseWeakSecret(policy.FirstStartOf(view, cluster, d.gossip.NeverSeenSeeds(), d.maxReportAge()), view)
 	case boot.PhaseExistingData:
-		return d.secret.refuseWeakSecret(policy.AdoptionOf(view, cluster, d.gossip.NeverSeen(), d.maxReportAge()), view)
+		return d.secret.refuseWeakSecret(policy.AdoptionOf(view, cluster, d.gossip.NeverSeenSeeds(), d.maxReportAge()), view)
 	case boot.PhaseDataArrived:
 		return policy.FirstStart{Role: state.RoleUnknown, Reason: policy.ReasonDataAppeared}
 	}

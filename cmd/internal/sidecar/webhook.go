@@ -98,7 +98,7 @@ func (s *member) fetchPeerLedgers(ctx context.Context) (ledgers []model.Notifica
 func (s *member) TestWebhook(ctx context.Context, by string) (admin.WebhookTest, error) {
 	node := s.cfg.Node.Name
 	if s.notifier == nil {
-		return admin.WebhookTest{}, admin.Usage("%s has no webhook: store the URL in a file, set notify.webhook_file to its path, and reload the sidecar (docs/notifications.md)", node)
+		return admin.WebhookTest{}, admin.UsageErrorf("%s has no webhook: store the URL in a file, set notify.webhook_file to its path, and reload the sidecar (docs/notifications.md)", node)
 	}
 
 	id, err := s.notifier.SendTest(ctx, by)

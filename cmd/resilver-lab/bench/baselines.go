@@ -105,18 +105,18 @@ func (tb *testbed) runBackupPipeline(ctx context.Context, dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return fmt.Errorf("create the clone directory: %w", err)
 	}
-	if err := tb.cluster.Own(dir); err != nil {
+	if err := tb.cluster.ChownToServerUser(dir); err != nil {
 		return err
 	}
 
 	const script = `"$0" --defaults-file="$1" --backup --stream=mbstream --user="$2" --socket="$3" --log-copy-interval=50 | "$4" -x -C "$5"`
 	return tb.runAsMysqldUser(ctx, "bash", "-o", "pipefail", "-c", script,
-		tb.cluster.Tool("mariadb-backup"), tb.donor.OptionFile(), tb.cluster.ServerUser(), tb.donor.Socket,
-		tb.cluster.Tool("mbstream"), dir)
+		tb.cluster.ToolPath("mariadb-backup"), tb.donor.OptionFile(), tb.cluster.ServerUser(), tb.donor.Socket,
+		tb.cluster.ToolPath("mbstream"), dir)
 }
 
 func (tb *testbed) runAsMysqldUser(ctx context.Context, program string, args ...string) error {
-	cmd := tb.cluster.AsServer(ctx, program, args...)
+	cmd := tb.cluster.CommandAsServerUser(ctx, program, args...)
 	cmd.Dir = "/"
 	return runCommand(cmd, filepath.Base(program))
 }
@@ -131,10 +131,10 @@ func runCommand(cmd *exec.Cmd, name string) error {
 
 // startScratchServer starts the temporary mysqld in which resilver runs CLONE, and connects to it as root.
 func (tb *testbed) startScratchServer(ctx context.Context) (*sandbox.Server, *sql.DB, error) {
-	program, uid, gid := tb.cluster.Mysqld()
+	program, uid, gid := tb.cluster.MysqldBinaryAndOwner()
 	paths := map[string]string{}
 	for _, name := range []string{"basedir", "plugin_dir", "lc_messages_dir", "character_sets_dir"} {
-		path, err := tb.replica.Value(ctx, "SELECT @@global."+name)
+		path, err := tb.replica.QueryValue(ctx, "SELECT @@global."+name)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -220,7 +220,7 @@ func (tb *testbed) cloneIntoReplicaDatadir(ctx context.Context) error {
 	var err error
 	if tb.Engine == lab.MySQL {
 		// The primary runs the CLONE statement, because the replica's mysqld is down.
-		execOnPrimary := func(ctx context.Context, statement string) error { return tb.primary.SQL(ctx, statement) }
+		execOnPrimary := func(ctx context.Context, statement string) error { return tb.primary.ExecSQL(ctx, statement) }
 		err = tb.cloneDonor(ctx, execOnPrimary, dir, "NO SSL")
 	} else {
 		err = tb.runBackupPipeline(ctx, dir)
@@ -230,13 +230,13 @@ func (tb *testbed) cloneIntoReplicaDatadir(ctx context.Context) error {
 	}
 
 	if tb.Engine == lab.MariaDB {
-		err := tb.runAsMysqldUser(ctx, tb.cluster.Tool("mariadb-backup"), "--no-defaults", "--prepare", "--target-dir="+dir)
+		err := tb.runAsMysqldUser(ctx, tb.cluster.ToolPath("mariadb-backup"), "--no-defaults", "--prepare", "--target-dir="+dir)
 		if err != nil {
 			return err
 		}
 	}
 
-	if err := tb.cluster.Own(dir); err != nil {
+	if err := tb.cluster.ChownToServerUser(dir); err != nil {
 		return err
 	}
 	return os.Rename(dir, tb.replica.Datadir)
@@ -245,7 +245,7 @@ func (tb *testbed) cloneIntoReplicaDatadir(ctx context.Context) error {
 // configureReplication waits until the manually rebuilt replica answers, and makes it replicate from the primary.
 func (tb *testbed) configureReplication(ctx context.Context) error {
 	err := lab.Poll(ctx, bootTimeout, fastPollInterval, "mysqld to answer", func(ctx context.Context) (bool, string) {
-		_, err := tb.replica.Value(ctx, "SELECT 1")
+		_, err := tb.replica.QueryValue(ctx, "SELECT 1")
 		return err == nil, fmt.Sprint(err)
 	})
 	if err != nil {
@@ -260,10 +260,10 @@ func (tb *testbed) configureReplication(ctx context.Context) error {
 		}
 		statements = append(statements, "RESET MASTER", "SET GLOBAL gtid_slave_pos='"+position+"'")
 	}
-	if err := tb.replica.SQL(ctx, statements...); err != nil {
+	if err := tb.replica.ExecSQL(ctx, statements...); err != nil {
 		return err
 	}
-	return tb.replica.Attach(ctx, tb.primary)
+	return tb.replica.ReplicateFrom(ctx, tb.primary)
 }
 
 // readBackupPosition returns the GTID position that mariadb-backup recorded for the backup in dir.

@@ -82,15 +82,15 @@ func (o *Options) dataSizes() []int { return []int{o.SmallMB, o.DataMB} }
 
 // The names of the benchmark's parts. Each part produces its own Result.
 const (
-	OfCopies = "copy"
-	OfScale  = "scale"
-	OfWarmUp = "warm"
-	OfRepair = "repair"
-	OfRejoin = "rejoin"
-	OfScan   = "scan"
-	OfTables = "tables"
-	OfSwitch = "switch"
-	OfCommit = "commit"
+	PartCopy   = "copy"
+	PartScale  = "scale"
+	PartWarmUp = "warm"
+	PartRepair = "repair"
+	PartRejoin = "rejoin"
+	PartScan   = "scan"
+	PartTables = "tables"
+	PartSwitch = "switch"
+	PartCommit = "commit"
 )
 
 // part defines one benchmark that can be run separately.
@@ -106,7 +106,7 @@ type part struct {
 // parts lists all parts in the order in which they run.
 var parts = []part{
 	{
-		name:            OfCopies,
+		name:            PartCopy,
 		sidecarSettings: copySettings,
 		figures:         copyFigures,
 		pageRows:        copyPageRows,
@@ -114,7 +114,7 @@ var parts = []part{
 		run:             (*bench).runCopyPart,
 	},
 	{
-		name:            OfScale,
+		name:            PartScale,
 		sidecarSettings: scaleSettings,
 		figures:         scaleFigures,
 		pageRows:        scalePageRows,
@@ -122,21 +122,21 @@ var parts = []part{
 		run:             (*bench).runScalePart,
 	},
 	{
-		name:     OfWarmUp,
+		name:     PartWarmUp,
 		figures:  warmUpFigures,
 		pageRows: warmUpPageRows,
 		goals:    warmUpGoals,
 		run:      (*bench).runWarmUpPart,
 	},
 	{
-		name:     OfRepair,
+		name:     PartRepair,
 		figures:  repairFigures,
 		pageRows: repairPageRows,
 		goals:    repairGoals,
 		run:      (*bench).runRepairPart,
 	},
 	{
-		name:            OfRejoin,
+		name:            PartRejoin,
 		sidecarSettings: rejoinSettings,
 		figures:         rejoinFigures,
 		pageRows:        rejoinPageRows,
@@ -144,21 +144,21 @@ var parts = []part{
 		run:             (*bench).runRejoinPart,
 	},
 	{
-		name:     OfScan,
+		name:     PartScan,
 		figures:  scanFigures,
 		pageRows: scanPageRows,
 		goals:    scanGoals,
 		run:      (*bench).runScanPart,
 	},
 	{
-		name:     OfTables,
+		name:     PartTables,
 		figures:  tablesFigures,
 		pageRows: tablesPageRows,
 		goals:    tablesGoals,
 		run:      (*bench).runTablesPart,
 	},
 	{
-		name:            OfSwitch,
+		name:            PartSwitch,
 		sidecarSettings: switchSettings,
 		figures:         switchFigures,
 		pageRows:        switchPageRows,
@@ -166,7 +166,7 @@ var parts = []part{
 		run:             (*bench).runSwitchPart,
 	},
 	{
-		name:            OfCommit,
+		name:            PartCommit,
 		sidecarSettings: commitSettings,
 		figures:         commitFigures,
 		pageRows:        commitPageRows,
@@ -175,8 +175,8 @@ var parts = []part{
 	},
 }
 
-// Parts returns the names of all parts, in the order in which they run.
-func Parts() (names []string) {
+// PartNames returns the names of all parts, in the order in which they run.
+func PartNames() (names []string) {
 	for _, p := range parts {
 		names = append(names, p.name)
 	}
@@ -184,9 +184,9 @@ func Parts() (names []string) {
 }
 
 func findPart(name string) (part, error) {
-	i := slices.Index(Parts(), name)
+	i := slices.Index(PartNames(), name)
 	if i < 0 {
-		return part{}, fmt.Errorf("unknown part %q: use one of %s", name, strings.Join(Parts(), ", "))
+		return part{}, fmt.Errorf("unknown part %q: use one of %s", name, strings.Join(PartNames(), ", "))
 	}
 	return parts[i], nil
 }
@@ -244,7 +244,7 @@ func Run(ctx context.Context, partName string, opts Options) (*Result, error) {
 		return nil, err
 	}
 
-	b.result.Took = time.Since(b.startedAt).Seconds()
+	b.result.DurationSeconds = time.Since(b.startedAt).Seconds()
 	b.result.PoolMB = b.PoolMB // the part may have enlarged the buffer pool
 	part.addFiguresAndVerdicts(b.result, b.figures)
 	return b.result, nil

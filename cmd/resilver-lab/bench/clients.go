@@ -24,7 +24,7 @@ const baselineCommitDuration = 8 * time.Second
 // commitLatencyWithoutClone measures the slowest commit on the primary while no clone runs.
 func (tb *testbed) commitLatencyWithoutClone() measurement {
 	return tb.newMeasurement("commits on the primary, no clone running", func(ctx context.Context) error {
-		wait := func(ctx context.Context) error { return lab.Pause(ctx, baselineCommitDuration) }
+		wait := func(ctx context.Context) error { return lab.Sleep(ctx, baselineCommitDuration) }
 		commits, err := tb.timeCommits(ctx, insertRowStatement, wait)
 		if err != nil {
 			return err
@@ -144,7 +144,7 @@ func (tb *testbed) measureReadDowntime(ctx context.Context, figure Figure, disru
 // succeeds that began after disruptionOver was closed, or when ctx is cancelled.
 func longestReadGap(ctx context.Context, db *sql.DB, disruptionOver <-chan struct{}) (longest time.Duration) {
 	lastSuccess := time.Now()
-	for lab.Pause(ctx, fastPollInterval) == nil {
+	for lab.Sleep(ctx, fastPollInterval) == nil {
 		isFinalRead := false
 		select {
 		case <-disruptionOver:

@@ -60,7 +60,7 @@ func (tb *testbed) updateScatteredRows(ctx context.Context) error {
 	for _, where := range whereEveryNthID(step, totalRows, rowsPerTransaction) {
 		statements = append(statements, updateBulkRows+where)
 	}
-	return tb.primary.SQL(ctx, statements...)
+	return tb.primary.ExecSQL(ctx, statements...)
 }
 
 // updateBulkRows is an UPDATE of the large table, without its WHERE clause.
@@ -103,7 +103,7 @@ var fastFlushSettings = []struct{ variable, value string }{
 func (tb *testbed) flushDirtyPages(ctx context.Context, node *lab.Node) error {
 	var apply, restore []string
 	for _, setting := range fastFlushSettings {
-		original, err := node.Value(ctx, "SELECT @@GLOBAL."+setting.variable)
+		original, err := node.QueryValue(ctx, "SELECT @@GLOBAL."+setting.variable)
 		if err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func (tb *testbed) flushDirtyPages(ctx context.Context, node *lab.Node) error {
 	}
 	slices.Reverse(restore)
 
-	if err := node.SQL(ctx, apply...); err != nil {
+	if err := node.ExecSQL(ctx, apply...); err != nil {
 		return err
 	}
 
@@ -125,5 +125,5 @@ func (tb *testbed) flushDirtyPages(ctx context.Context, node *lab.Node) error {
 		return err
 	}
 
-	return node.SQL(ctx, restore...)
+	return node.ExecSQL(ctx, restore...)
 }

@@ -94,11 +94,11 @@ func (tb *testbed) breakReplica(ctx context.Context) (time.Time, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	injectionDone := make(chan error, 1)
-	go func() { injectionDone <- tb.cluster.Break(ctx, tb.replica, injectedFault) }()
+	go func() { injectionDone <- tb.cluster.InjectFault(ctx, tb.replica, injectedFault) }()
 
 	var lastPolledAt time.Time
 	err := lab.Poll(ctx, bootTimeout, fastPollInterval, "the SQL thread to stop", func(ctx context.Context) (bool, string) {
-		status, err := tb.replica.Replica(ctx)
+		status, err := tb.replica.ReplicaStatus(ctx)
 		lastPolledAt = time.Now()
 		return err == nil && status["Replica_SQL_Running"] == "No", status["Replica_SQL_Running"]
 	})
@@ -142,7 +142,7 @@ func (tb *testbed) rebuildFrom(ctx context.Context, donor *lab.Node, observers .
 	start := time.Now()
 	request := func(ctx context.Context) (bool, string) {
 		var response any
-		err := tb.replica.Ask(ctx, &response, "rebuild", "--from", donor.Name)
+		err := tb.replica.RunResilverJSON(ctx, &response, "rebuild", "--from", donor.Name)
 		return err == nil, fmt.Sprint(err)
 	}
 	if err := lab.Poll(ctx, bootTimeout, slowPollInterval, "the rebuild request to be accepted", request); err != nil {
@@ -168,7 +168,7 @@ func (tb *testbed) waitForFullRebuild(ctx context.Context, since time.Time, obse
 func (tb *testbed) waitForHealing(ctx context.Context, since time.Time, observers ...stepObserver) (*model.Record, error) {
 	var finished *model.Record
 	err := lab.Poll(ctx, healTimeout, slowPollInterval, "the rebuild to finish", func(ctx context.Context) (bool, string) {
-		status, err := tb.replica.Self(ctx)
+		status, err := tb.replica.OwnStatus(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -179,7 +179,7 @@ func (tb *testbed) waitForHealing(ctx context.Context, since time.Time, observer
 			return false, string(status.Rebuild.Step)
 		}
 
-		history, err := tb.replica.History(ctx)
+		history, err := tb.replica.RebuildHistory(ctx)
 		for i, record := range history {
 			isFinal := record.Outcome != "" && !record.CopyPending
 			if record.Node == tb.replica.Name && record.Started.After(since) && isFinal {

@@ -98,13 +98,13 @@ const (
 // statements that the sidecar ran, including those outside of probes, divided by the number of probes.
 func (tb *testbed) measureStatementsPerProbe(ctx context.Context, duration time.Duration) (float64, error) {
 	replica := tb.replica
-	if err := replica.SQL(ctx, "SET GLOBAL log_output='TABLE'", "SET GLOBAL general_log=ON"); err != nil {
+	if err := replica.ExecSQL(ctx, "SET GLOBAL log_output='TABLE'", "SET GLOBAL general_log=ON"); err != nil {
 		return 0, err
 	}
-	if err := lab.Pause(ctx, duration); err != nil {
+	if err := lab.Sleep(ctx, duration); err != nil {
 		return 0, err
 	}
-	if err := replica.SQL(ctx, "SET GLOBAL general_log=OFF"); err != nil {
+	if err := replica.ExecSQL(ctx, "SET GLOBAL general_log=OFF"); err != nil {
 		return 0, err
 	}
 

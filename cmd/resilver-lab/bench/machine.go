@@ -23,8 +23,8 @@ type Machine struct {
 	Disk string `json:"disk"`
 	// Load is the one-minute load average. It includes both unrelated work and the start of the benchmark's cluster.
 	Load float64 `json:"load,omitempty"`
-	// Writes is the disk's speed in bytes per second, measured by writing and syncing a file of 256 MiB.
-	Writes float64 `json:"disk_writes"`
+	// DiskWriteSpeed is the disk's speed in bytes per second, measured by writing and syncing a file of 256 MiB.
+	DiskWriteSpeed float64 `json:"disk_writes"`
 }
 
 // describeMachine describes this host and the disk that holds dir. Fields that cannot be determined stay empty.
@@ -50,7 +50,7 @@ func describeMachine(dir string) (Machine, error) {
 		machine.Load = load.Load1
 	}
 
-	machine.Writes, err = measureWriteSpeed(dir)
+	machine.DiskWriteSpeed, err = measureWriteSpeed(dir)
 	return machine, err
 }
 

@@ -17,8 +17,8 @@ var pageText string
 
 var pageTemplate = template.Must(template.New("performance.md").Parse(pageText))
 
-// Document renders docs/performance.md from one result per engine and part. The results may be from different days.
-func Document(results []*Result) ([]byte, error) {
+// RenderPage renders docs/performance.md from one result per engine and part. The results may be from different days.
+func RenderPage(results []*Result) ([]byte, error) {
 	byPart := map[string]partResults{}
 	for _, result := range results {
 		byPart[result.partName()] = append(byPart[result.partName()], result)
@@ -118,7 +118,7 @@ func (runs partResults) Origin() string {
 			run.Time.Format(time.DateOnly), run.Rounds, machine.Processor, machine.Cores, machine.Memory/1e9)
 
 		// The clients of the commit part saturate the machine, which shows in the load average of the next run.
-		loadIsFromPreviousRun := i > 0 && run.Part == OfCommit
+		loadIsFromPreviousRun := i > 0 && run.Part == PartCommit
 		if machine.Load > busyLoadPerCore*float64(machine.Cores) && !loadIsFromPreviousRun {
 			text += fmt.Sprintf(". The machine was busy with other work (load average %.0f)", machine.Load)
 		}
@@ -137,12 +137,12 @@ func (r *Result) Text() string {
 	if len(r.Verdicts) > 0 {
 		goals := table.Table{{"Goals", r.Server, "target"}}
 		for _, verdict := range r.Verdicts {
-			goals.Add(verdict.Goal, verdict.formatValue(), verdict.Want(), verdict.Word())
+			goals.Add(verdict.Goal, verdict.formatValue(), verdict.FormatLimit(), verdict.StatusText())
 		}
 		tables = append(tables, goals)
 	}
 
-	text := fmt.Sprintf("%s, %d MB on each node, %d rounds, %.0f s\n", r.Server, r.DataMB, r.Rounds, r.Took)
+	text := fmt.Sprintf("%s, %d MB on each node, %d rounds, %.0f s\n", r.Server, r.DataMB, r.Rounds, r.DurationSeconds)
 	for _, t := range tables {
 		text += "\n" + t.Text()
 	}

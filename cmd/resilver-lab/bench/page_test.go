@@ -19,9 +19,9 @@ func copyResult(engine string) *Result {
 			fs.add(fs[i].Name, 1.5)
 		}
 	}
-	return &Result{Engine: engine, Server: engine + " 1.2.3", Resilver: "resilver 0.4", Command: "resilver-lab bench --data 2GiB",
-		Time: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Took: 600, DataMB: 2147, SmallMB: 209, PoolMB: 1073, Rounds: 3, Rate: 500, Soak: 10, Idle: 60,
-		Machine: Machine{Kernel: "Linux 6", System: "Debian", Processor: "EPYC", Cores: 2, Memory: 25e9, Disk: "/dev/vda, ext4", Writes: 9e8},
+	return &Result{Engine: engine, Server: engine + " 1.2.3", ResilverVersion: "resilver 0.4", Command: "resilver-lab bench --data 2GiB",
+		Time: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), DurationSeconds: 600, DataMB: 2147, SmallMB: 209, PoolMB: 1073, Rounds: 3, Rate: 500, Soak: 10, Idle: 60,
+		Machine: Machine{Kernel: "Linux 6", System: "Debian", Processor: "EPYC", Cores: 2, Memory: 25e9, Disk: "/dev/vda, ext4", DiskWriteSpeed: 9e8},
 		Figures: fs.withValues(), Verdicts: evaluateGoals(copyGoals(nil), engine, fs)}
 }
 
@@ -29,7 +29,7 @@ func copyResult(engine string) *Result {
 // and is the same after a JSON round trip. The terminal output must have every figure and goal.
 func TestPageAndTextShowResults(t *testing.T) {
 	results := []*Result{copyResult(lab.MySQL), copyResult(lab.MariaDB)}
-	page, err := Document(results)
+	page, err := RenderPage(results)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestPageAndTextShowResults(t *testing.T) {
 			}
 		}
 		for _, v := range r.Verdicts {
-			if row := v.Goal + " " + v.formatValue() + " " + v.Want() + " met"; !strings.Contains(printed, row) {
+			if row := v.Goal + " " + v.formatValue() + " " + v.FormatLimit() + " met"; !strings.Contains(printed, row) {
 				t.Errorf("the text has no row %q", row)
 			}
 		}
@@ -56,11 +56,11 @@ func TestPageAndTextShowResults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	read, err := Read(text)
+	read, err := ParseResults(text)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := Document(read)
+	again, err := RenderPage(read)
 	if err != nil || string(again) != string(page) {
 		t.Errorf("the page from the JSON is another one, %v", err)
 	}
@@ -74,7 +74,7 @@ func TestTextReportsMissedGoals(t *testing.T) {
 	printed := strings.Join(strings.Fields(r.Text()), " ")
 	for i, word := range []string{"NOT met", "not measured"} {
 		v := r.Verdicts[i]
-		row := v.Goal + " " + v.formatValue() + " " + v.Want() + " " + word
+		row := v.Goal + " " + v.formatValue() + " " + v.FormatLimit() + " " + word
 		if !strings.Contains(printed, row) {
 			t.Errorf("the text has no row %q", row)
 		}
@@ -84,7 +84,7 @@ func TestTextReportsMissedGoals(t *testing.T) {
 // TestPageHasOneTablePerPart passes the results of two parts in mixed order. The page must have a table for each part,
 // and one for idle sidecars.
 func TestPageHasOneTablePerPart(t *testing.T) {
-	page, err := Document([]*Result{passingRepairResult(lab.MySQL), copyResult(lab.MySQL), passingRepairResult(lab.MariaDB)})
+	page, err := RenderPage([]*Result{passingRepairResult(lab.MySQL), copyResult(lab.MySQL), passingRepairResult(lab.MariaDB)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,18 +98,18 @@ func TestPageHasOneTablePerPart(t *testing.T) {
 // TestManualPageMatchesStoredResults checks that docs/performance.md is up to date with results/.
 func TestManualPageMatchesStoredResults(t *testing.T) {
 	var all []*Result
-	for _, part := range Parts() {
+	for _, part := range PartNames() {
 		text, err := os.ReadFile(filepath.Join("results", part+".json"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		some, err := Read(text)
+		some, err := ParseResults(text)
 		if err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, some...)
 	}
-	want, err := Document(all)
+	want, err := RenderPage(all)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -142,7 +142,7 @@ func (tb *testbed) measureCommitRate(ctx context.Context, clients int) (float64,
 	errs := make([]error, clients)
 	var running sync.WaitGroup
 	for i := range clients {
-		running.Go(func() { errs[i] = tb.primary.Session(ctx, insert) })
+		running.Go(func() { errs[i] = tb.primary.WithSession(ctx, insert) })
 	}
 	running.Wait()
 
@@ -155,11 +155,11 @@ func (tb *testbed) enterMode(ctx context.Context, mode replicationMode) error {
 	if mode == managedSemiSync {
 		policy = "auto"
 	}
-	if err := tb.primary.Ask(ctx, new(struct{}), "config", "set", "policy.semi_sync="+policy); err != nil {
+	if err := tb.primary.RunResilverJSON(ctx, new(struct{}), "config", "set", "policy.semi_sync="+policy); err != nil {
 		return err
 	}
 	if mode == managedSemiSync {
-		return tb.primary.WaitLossless(ctx, bootTimeout)
+		return tb.primary.WaitReadyForLosslessFailover(ctx, bootTimeout)
 	}
 
 	err := lab.WaitFor(ctx, bootTimeout, "the end of managed semi-sync", func(ctx context.Context) (bool, string) {
@@ -190,11 +190,11 @@ func (tb *testbed) setSemiSyncManually(ctx context.Context, enable bool) error {
 	}
 
 	for _, node := range []*lab.Node{tb.replica, tb.donor} {
-		if err := node.SQL(ctx, "STOP REPLICA IO_THREAD", setReplica+enabled, "START REPLICA IO_THREAD"); err != nil {
+		if err := node.ExecSQL(ctx, "STOP REPLICA IO_THREAD", setReplica+enabled, "START REPLICA IO_THREAD"); err != nil {
 			return err
 		}
 	}
-	err := tb.primary.SQL(ctx, setSource+"timeout=36000000", setSource+"wait_point=AFTER_SYNC", setSource+enabled)
+	err := tb.primary.ExecSQL(ctx, setSource+"timeout=36000000", setSource+"wait_point=AFTER_SYNC", setSource+enabled)
 	if err != nil {
 		return err
 	}

@@ -203,7 +203,7 @@ func (tb *testbed) runUnderLoad(ctx context.Context, run func() error) (err erro
 	}
 	defer func() {
 		result, stopErr := load.Stop()
-		tb.logf("load: %d writes acknowledged, %d failed", result.Acknowledged, result.Refused)
+		tb.logf("load: %d writes acknowledged, %d failed", result.Acknowledged, result.Failed)
 		if err == nil && result.Acknowledged == 0 {
 			err = fmt.Errorf("the load wrote nothing: %s", result.LastError)
 		}
@@ -216,7 +216,7 @@ func (tb *testbed) runUnderLoad(ctx context.Context, run func() error) (err erro
 // afterSoak delays a measurement by Options.Soak, so that the load can fill the caches and reach a steady state.
 func (tb *testbed) afterSoak(inner measurement) measurement {
 	return tb.newMeasurement(inner.name, func(ctx context.Context) error {
-		if err := lab.Pause(ctx, tb.Soak); err != nil {
+		if err := lab.Sleep(ctx, tb.Soak); err != nil {
 			return err
 		}
 		return inner.run(ctx)

@@ -27,11 +27,11 @@ func TestGoalsMetAtTheirLimit(t *testing.T) {
 	for _, engine := range lab.Engines() {
 		r := Result{Verdicts: evaluateGoals(copyGoals(nil), engine, passingCopyFigures(engine))}
 		for _, v := range r.Verdicts {
-			if !v.Met || !v.Measured || v.Word() != "met" {
-				t.Errorf("%s: %s: %v, want it met: %s", engine, v.Goal, v.Value, v.Want())
+			if !v.Met || !v.Measured || v.StatusText() != "met" {
+				t.Errorf("%s: %s: %v, want it met: %s", engine, v.Goal, v.Value, v.FormatLimit())
 			}
 		}
-		if !r.Met() {
+		if !r.AllGoalsMet() {
 			t.Errorf("%s: the run is not met", engine)
 		}
 	}
@@ -48,13 +48,13 @@ func TestEachGoalCanFail(t *testing.T) {
 			f := fs.find(name)
 			f.Values = nil
 			for _, v := range evaluateGoals(copyGoals(nil), engine, fs) {
-				if !v.Measured && (v.Met || v.Word() != "not measured") {
+				if !v.Measured && (v.Met || v.StatusText() != "not measured") {
 					t.Errorf("%s: %s: met, though %s was not measured", engine, v.Goal, name)
 				}
 			}
 			fs.add(name, value)
 			r := Result{Verdicts: evaluateGoals(copyGoals(nil), engine, fs)}
-			if r.Met() {
+			if r.AllGoalsMet() {
 				t.Errorf("%s: a run with %s %v is met", engine, name, value)
 			}
 			for _, v := range r.Verdicts {
@@ -70,7 +70,7 @@ func TestEachGoalCanFail(t *testing.T) {
 }
 
 func TestResultWithoutVerdictsDoesNotMeetGoals(t *testing.T) {
-	if (&Result{}).Met() {
+	if (&Result{}).AllGoalsMet() {
 		t.Error("a run that judged nothing is met")
 	}
 }
@@ -101,11 +101,11 @@ func TestFormatQuantityAndLimit(t *testing.T) {
 		}
 	}
 	v := Verdict{Limit: 25, Unit: unitMegabytes}
-	if got := v.Want(); got != "≤ 25 MB" {
+	if got := v.FormatLimit(); got != "≤ 25 MB" {
 		t.Errorf("the goal is written %q", got)
 	}
 	v = Verdict{Limit: 6, Unit: unitNone, AtLeast: true}
-	if got := v.Want(); got != "≥ 6" {
+	if got := v.FormatLimit(); got != "≥ 6" {
 		t.Errorf("the goal is written %q", got)
 	}
 }

@@ -100,7 +100,7 @@ func (tb *testbed) rejoinAfterCrash(figure Figure, wantMethod string, beforeCras
 		if err := beforeCrash(ctx); err != nil {
 			return err
 		}
-		if err := errors.Join(formerPrimary.Die(), tb.replica.TakeOver(ctx, tb.donor)); err != nil {
+		if err := errors.Join(formerPrimary.KillAll(), tb.replica.PromoteExternally(ctx, tb.donor)); err != nil {
 			return err
 		}
 		tb.primary, tb.replica = tb.replica, formerPrimary
@@ -120,7 +120,7 @@ func (tb *testbed) rejoinAfterCrash(figure Figure, wantMethod string, beforeCras
 
 // waitForPrimaryRecord waits until the sidecars have recorded tb.primary as the primary in Raft.
 func (tb *testbed) waitForPrimaryRecord(ctx context.Context) error {
-	return tb.cluster.WaitRecorded(ctx, tb.primary, bootTimeout)
+	return tb.cluster.WaitRecordedAsPrimary(ctx, tb.primary, bootTimeout)
 }
 
 // checkRejoinMethod waits for the history record of a rejoin that started after since, and fails unless it used
@@ -141,16 +141,16 @@ func (tb *testbed) checkRejoinMethod(ctx context.Context, wantMethod string, sin
 
 // writeErrantTransactions stops both replicas, and then commits transactions that only the primary has.
 func (tb *testbed) writeErrantTransactions(ctx context.Context) error {
-	if err := errors.Join(tb.replica.SQL(ctx, "STOP REPLICA"), tb.donor.SQL(ctx, "STOP REPLICA")); err != nil {
+	if err := errors.Join(tb.replica.ExecSQL(ctx, "STOP REPLICA"), tb.donor.ExecSQL(ctx, "STOP REPLICA")); err != nil {
 		return err
 	}
-	return tb.primary.SQL(ctx, tb.singleRowUpdates(errantTransactionCount)...)
+	return tb.primary.ExecSQL(ctx, tb.singleRowUpdates(errantTransactionCount)...)
 }
 
 // writePastErrantGTIDs commits on the new primary until its GTID sequence numbers exceed those of the errant
 // transactions. On MariaDB, the former primary waits for that before it rejoins.
 func (tb *testbed) writePastErrantGTIDs(ctx context.Context) error {
-	return tb.primary.SQL(ctx, tb.singleRowUpdates(2*errantTransactionCount)...)
+	return tb.primary.ExecSQL(ctx, tb.singleRowUpdates(2*errantTransactionCount)...)
 }
 
 // singleRowUpdates returns count UPDATE statements, one for each of count evenly spaced rows.
@@ -164,7 +164,7 @@ func (tb *testbed) singleRowUpdates(count int) (statements []string) {
 // purgeBinaryLogs commits a transaction on the new primary and purges its binary logs, so that the former primary can
 // rejoin only by a full rebuild.
 func (tb *testbed) purgeBinaryLogs(ctx context.Context) error {
-	if err := tb.primary.SQL(ctx, updateBulkRows+" WHERE id = 1", "FLUSH BINARY LOGS"); err != nil {
+	if err := tb.primary.ExecSQL(ctx, updateBulkRows+" WHERE id = 1", "FLUSH BINARY LOGS"); err != nil {
 		return err
 	}
 	return tb.primary.PurgeLogs(ctx, bootTimeout)

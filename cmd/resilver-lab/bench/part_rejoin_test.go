@@ -17,11 +17,11 @@ func TestRejoinMustBeFasterThanRebuild(t *testing.T) {
 		fs.add(rejoinClean.atSize(200).Name, 4)
 		fs.add(rejoinErrant.atSize(200).Name, own)
 		fs.add(rejoinByRebuild.atSize(200).Name, 10)
-		r := Result{Part: OfRejoin, Server: "mariadb 1.2.3", SmallMB: 20, DataMB: 200, Figures: fs, Verdicts: evaluateGoals(rejoinGoals(&Options{DataMB: 200}), lab.MariaDB, fs)}
-		if r.Met() != met {
+		r := Result{Part: PartRejoin, Server: "mariadb 1.2.3", SmallMB: 20, DataMB: 200, Figures: fs, Verdicts: evaluateGoals(rejoinGoals(&Options{DataMB: 200}), lab.MariaDB, fs)}
+		if r.AllGoalsMet() != met {
 			t.Errorf("%v s with transactions of its own, 10 s for a copy: %+v", own, r.Verdicts)
 		}
-		page, err := Document([]*Result{&r})
+		page, err := RenderPage([]*Result{&r})
 		if err != nil || !strings.Contains(string(page), "| Full rebuild (binary logs purged), 200 MB | 10.00 s |\n") || strings.Contains(string(page), ", 20 MB |") {
 			t.Errorf("%v\n%s", err, page)
 		}

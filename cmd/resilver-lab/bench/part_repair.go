@@ -139,16 +139,16 @@ func (tb *testbed) breakOnMissingRows(ctx context.Context, rows int) error {
 		updates = append(updates, updateBulkRows+where)
 	}
 
-	if err := tb.replica.Run(ctx, "pause", "--reason", "benchmark setup"); err != nil {
+	if err := tb.replica.RunResilver(ctx, "pause", "--reason", "benchmark setup"); err != nil {
 		return err
 	}
-	if err := tb.replica.Alone(ctx, deletes...); err != nil {
+	if err := tb.replica.ExecUnlogged(ctx, deletes...); err != nil {
 		return err
 	}
-	if err := tb.primary.SQL(ctx, updates...); err != nil {
+	if err := tb.primary.ExecSQL(ctx, updates...); err != nil {
 		return err
 	}
-	return tb.replica.Run(ctx, "resume")
+	return tb.replica.RunResilver(ctx, "resume")
 }
 
 // measureBaselineRebuild times a full rebuild of the replica. A rebuild on an operator's command always clones.

@@ -16,13 +16,13 @@ func passingRepairResult(engine string) *Result {
 	}
 	fs.find(repairOneRow.atSize(3000).Name).Values = nil
 	fs.add(repairOneRow.atSize(3000).Name, 1)
-	return &Result{Part: OfRepair, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only repair", Rounds: 1, DataMB: o.DataMB, SmallMB: o.SmallMB,
+	return &Result{Part: PartRepair, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only repair", Rounds: 1, DataMB: o.DataMB, SmallMB: o.SmallMB,
 		Figures: fs.withValues(), Verdicts: evaluateGoals(repairGoals(&o), engine, fs)}
 }
 
 func TestRepairGoalsAreMetOnlyUpToTheirLimits(t *testing.T) {
 	r := passingRepairResult(lab.MySQL)
-	if !r.Met() {
+	if !r.AllGoalsMet() {
 		t.Errorf("%+v", r.Verdicts)
 	}
 	for goal, values := range [][2]float64{{0.9, 1.01}, {0.5, 0.7}} {
@@ -33,7 +33,7 @@ func TestRepairGoalsAreMetOnlyUpToTheirLimits(t *testing.T) {
 		}
 		for i, v := range evaluateGoals(repairGoals(&Options{SmallMB: 100, DataMB: 3000}), lab.MySQL, fs) {
 			if v.Met == (i == goal) {
-				t.Errorf("with %v s, %q is %s", values, v.Goal, v.Word())
+				t.Errorf("with %v s, %q is %s", values, v.Goal, v.StatusText())
 			}
 		}
 	}

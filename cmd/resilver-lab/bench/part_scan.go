@@ -179,7 +179,7 @@ func (tb *testbed) scanReplicas(ctx context.Context) ([]model.ScanStatus, error)
 	results := make([]model.ScanStatus, len(replicas))
 	var group errgroup.Group
 	for i, node := range replicas {
-		group.Go(func() error { return node.Ask(ctx, &results[i], "scan") })
+		group.Go(func() error { return node.RunResilverJSON(ctx, &results[i], "scan") })
 	}
 	return results, group.Wait()
 }
@@ -243,7 +243,7 @@ func (tb *testbed) slowestScanStatement(tool scanTool) measurement {
 		}
 
 		const query = "SELECT MAX(query_time) FROM mysql.slow_log WHERE user_host LIKE ?"
-		text, err := tb.primary.Value(ctx, query, tool.account+"[%")
+		text, err := tb.primary.QueryValue(ctx, query, tool.account+"[%")
 		if err != nil {
 			return err
 		}
@@ -262,7 +262,7 @@ func (tb *testbed) slowestScanStatement(tool scanTool) measurement {
 // killSidecarSessions forces the primary's sidecar to reconnect. A session keeps the slow query log settings that were
 // in effect when it connected.
 func (tb *testbed) killSidecarSessions(ctx context.Context) error {
-	sessions, err := tb.primary.Rows(ctx, "SHOW PROCESSLIST")
+	sessions, err := tb.primary.QueryRows(ctx, "SHOW PROCESSLIST")
 	if err != nil {
 		return err
 	}
@@ -271,12 +271,12 @@ func (tb *testbed) killSidecarSessions(ctx context.Context) error {
 		if session["User"] != sidecarAccount {
 			continue
 		}
-		err := tb.primary.SQL(ctx, "KILL "+session["Id"])
+		err := tb.primary.ExecSQL(ctx, "KILL "+session["Id"])
 		if err != nil && !strings.Contains(err.Error(), "Unknown thread") {
 			return err
 		}
 	}
-	return tb.cluster.WaitAgreed(ctx, bootTimeout)
+	return tb.cluster.WaitAllHealthy(ctx, bootTimeout)
 }
 
 // checksumProgram is the usual tool for comparing all rows without resilver. Debian's version works only with MariaDB,
@@ -301,7 +301,7 @@ func (tb *testbed) prepareChecksumTool(ctx context.Context) (scanTool, error) {
 	}
 	dsn := func(node *lab.Node) string { return fmt.Sprintf("S=%s,u=%s", node.Socket, currentUser.Username) }
 
-	err = tb.primary.SQL(ctx, "CREATE DATABASE percona",
+	err = tb.primary.ExecSQL(ctx, "CREATE DATABASE percona",
 		"CREATE TABLE percona.dsns (id INT NOT NULL PRIMARY KEY AUTO_INCREMENT, parent_id INT, dsn VARCHAR(255) NOT NULL)",
 		fmt.Sprintf("INSERT INTO percona.dsns (dsn) VALUES ('%s'), ('%s')", dsn(tb.replica), dsn(tb.donor)))
 	if err != nil {
@@ -340,7 +340,7 @@ func (tb *testbed) commitLatencyDuringScans(tool scanTool) measurement {
 		commits, err := tb.timeCommits(ctx, tb.insertOrUpdateStatement, func(ctx context.Context) error {
 			deadline := time.Now().Add(commitSampleDuration)
 			go func() { scansDone <- tool.scanUntil(ctx, deadline) }()
-			return lab.Pause(ctx, commitSampleDuration)
+			return lab.Sleep(ctx, commitSampleDuration)
 		})
 		if err := errors.Join(err, <-scansDone); err != nil {
 			return err

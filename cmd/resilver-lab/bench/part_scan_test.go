@@ -26,18 +26,18 @@ func scanResult(engine string, given map[string]float64) *Result {
 		}
 		fs.add(fs[i].Name, value)
 	}
-	return &Result{Part: OfScan, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only scan", Rounds: 1,
+	return &Result{Part: PartScan, Engine: engine, Server: engine + " 1.2.3", Command: "resilver-lab bench --only scan", Rounds: 1,
 		Figures: fs, Verdicts: evaluateGoals(scanGoals(nil), engine, fs)}
 }
 
 func TestScanGoalsAreMetOnlyUpToTheirLimits(t *testing.T) {
-	if r := scanResult(lab.MariaDB, nil); !r.Met() || len(r.Verdicts) != len(scanGoals(nil)) {
+	if r := scanResult(lab.MariaDB, nil); !r.AllGoalsMet() || len(r.Verdicts) != len(scanGoals(nil)) {
 		t.Errorf("%+v", r.Verdicts)
 	}
 	for goal, name := range []string{resilverScan.duration.Name, resilverScan.commitLatency.Name, resilverScan.durationLoaded.Name} {
 		for i, v := range scanResult(lab.MariaDB, map[string]float64{name: 31}).Verdicts {
 			if v.Met == (i == goal) {
-				t.Errorf("with %s at 31, %q is %s", name, v.Goal, v.Word())
+				t.Errorf("with %s at 31, %q is %s", name, v.Goal, v.StatusText())
 			}
 		}
 	}
@@ -63,7 +63,7 @@ func TestAddedLatencyRatioIgnoresNoise(t *testing.T) {
 }
 
 func TestPageShowsChecksumToolOnlyForMariaDB(t *testing.T) {
-	page, err := Document([]*Result{scanResult(lab.MySQL, nil), scanResult(lab.MariaDB, nil)})
+	page, err := RenderPage([]*Result{scanResult(lab.MySQL, nil), scanResult(lab.MariaDB, nil)})
 	if err != nil || !strings.Contains(string(page), "idle: `pt-table-checksum` | – | 10.00 s |\n") {
 		t.Errorf("%v\n%s", err, page)
 	}

@@ -116,7 +116,7 @@ func (tb *testbed) measureSwitchoversAndRestarts(ctx context.Context, haproxyAdd
 // measureFailovers measures the write downtime of automatic failovers. It must run last, because it enables automatic
 // failover, which a slow restart would also trigger.
 func (tb *testbed) measureFailovers(ctx context.Context, haproxyAddress string) error {
-	if err := tb.donor.Ask(ctx, new(struct{}), "config", "set", "policy.failover=auto"); err != nil {
+	if err := tb.donor.RunResilverJSON(ctx, new(struct{}), "config", "set", "policy.failover=auto"); err != nil {
 		return err
 	}
 
@@ -128,21 +128,21 @@ func (tb *testbed) measureFailovers(ctx context.Context, haproxyAddress string) 
 
 	// Replication is asynchronous, so a failover may lose acknowledged rows. The final data check must not expect the
 	// rows that resilver has archived.
-	history, historyErr := tb.primary.History(ctx)
+	history, historyErr := tb.primary.RebuildHistory(ctx)
 	var archives []string
 	for _, record := range history {
 		if record.Archive != nil {
 			archives = append(archives, record.Archive.Path)
 		}
 	}
-	_, forgetErr := tb.cluster.ForgetArchived(ctx, archives)
+	_, forgetErr := tb.cluster.ForgetArchivedRows(ctx, archives)
 	return errors.Join(historyErr, forgetErr)
 }
 
 // failoverDowntime kills the primary's mysqld and sidecar with SIGKILL under load, and measures the write downtime of a
 // client of the given addresses. It then lets the killed node rejoin as a replica.
 func (tb *testbed) failoverDowntime(figure Figure, addresses ...string) measurement {
-	killPrimary := func(context.Context) error { return tb.primary.Die() }
+	killPrimary := func(context.Context) error { return tb.primary.KillAll() }
 	downtime := tb.writeDowntime(figure, true, killPrimary, addresses...)
 	return tb.newMeasurement(downtime.name, func(ctx context.Context) error {
 		return runInOrder(ctx, tb.waitForFailoverReady, downtime.run, tb.rejoinFormerPrimary)
@@ -155,7 +155,7 @@ func (tb *testbed) waitForFailoverReady(ctx context.Context) error {
 		status, err := tb.primary.Status(ctx)
 		return err == nil && status.FailoverSeconds != nil, fmt.Sprint(err)
 	})
-	return errors.Join(err, lab.Pause(ctx, 3*time.Second)) // lets the primary record that the last failover is complete
+	return errors.Join(err, lab.Sleep(ctx, 3*time.Second)) // lets the primary record that the last failover is complete
 }
 
 // rejoinFormerPrimary starts the killed node, and waits until it replicates from the new primary. That node becomes
@@ -181,7 +181,7 @@ func (tb *testbed) rejoinFormerPrimary(ctx context.Context) error {
 // writeDowntime measures how long disrupt keeps a client of the given addresses from committing.
 func (tb *testbed) writeDowntime(figure Figure, underLoad bool, disrupt action, addresses ...string) measurement {
 	return tb.newMeasurement(figure.Name, func(ctx context.Context) (err error) {
-		client, err := tb.cluster.StartClient(ctx, clientRate, addresses...)
+		client, err := tb.cluster.StartClientLoad(ctx, clientRate, addresses...)
 		if err != nil {
 			return err
 		}
@@ -196,7 +196,7 @@ func (tb *testbed) writeDowntime(figure Figure, underLoad bool, disrupt action, 
 			defer stopLoad()
 			soak = tb.Soak
 		}
-		if err := lab.Pause(ctx, soak); err != nil {
+		if err := lab.Sleep(ctx, soak); err != nil {
 			return err
 		}
 
@@ -224,7 +224,7 @@ func (tb *testbed) startLoadClients(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	for range loadClients {
-		running.Go(func() { tb.cluster.Write(ctx, max(1, tb.Rate/loadClients), insertRowStatement(0)) })
+		running.Go(func() { tb.cluster.WriteRepeatedly(ctx, max(1, tb.Rate/loadClients), insertRowStatement(0)) })
 	}
 
 	return func() {
@@ -236,7 +236,7 @@ func (tb *testbed) startLoadClients(ctx context.Context) (stop func()) {
 // switchOver promotes the replica with `resilver switch`, and swaps the two nodes' roles in the testbed.
 func (tb *testbed) switchOver(ctx context.Context) error {
 	var response struct{}
-	if err := tb.donor.Ask(ctx, &response, "switch", tb.replica.Name); err != nil {
+	if err := tb.donor.RunResilverJSON(ctx, &response, "switch", tb.replica.Name); err != nil {
 		return err
 	}
 	tb.primary, tb.replica = tb.replica, tb.primary

@@ -150,7 +150,7 @@ func (tb *testbed) createTables(ctx context.Context, first, end int) error {
 
 	// Batches keep each call within its timeout, and let the replicas keep up.
 	for batch := range slices.Chunk(statements, 200) {
-		if err := tb.primary.SQL(ctx, batch...); err != nil {
+		if err := tb.primary.ExecSQL(ctx, batch...); err != nil {
 			return err
 		}
 		if err := tb.waitForCatchUp(ctx, tb.replica, tb.donor); err != nil {

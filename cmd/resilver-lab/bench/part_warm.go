@@ -83,7 +83,7 @@ func (b *bench) runWarmUpPart(ctx context.Context) error {
 
 	return b.withLab(ctx, b.DataMB, func(tb *testbed, ctx context.Context) error {
 		// Load the whole table into the donor's buffer pool.
-		if err := tb.donor.SQL(ctx, "SELECT SUM(touched) FROM lab.bulk"); err != nil {
+		if err := tb.donor.ExecSQL(ctx, "SELECT SUM(touched) FROM lab.bulk"); err != nil {
 			return err
 		}
 		return tb.runRounds(ctx, "first reads after a rebuild",

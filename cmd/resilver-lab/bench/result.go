@@ -12,28 +12,28 @@ import (
 
 // Result is the outcome of running one part on one engine. The fields from DataMB to Idle repeat the run's [Options].
 type Result struct {
-	Part     string    `json:"part,omitempty"` // empty in old results, from when the copy part was the only one
-	Engine   string    `json:"engine"`
-	Server   string    `json:"server"`   // the server's name and version
-	Resilver string    `json:"resilver"` // the output of `resilver version`
-	Machine  Machine   `json:"machine"`
-	Command  string    `json:"command"`
-	Time     time.Time `json:"time"` // when the run started
-	Took     float64   `json:"took_seconds"`
-	DataMB   int       `json:"data_mb"`
-	SmallMB  int       `json:"small_mb"`
-	PoolMB   int       `json:"pool_mb"`
-	Tables   int       `json:"tables,omitempty"`
-	Rounds   int       `json:"rounds"`
-	Rate     int       `json:"rate"`
-	Soak     float64   `json:"soak_seconds"`
-	Idle     float64   `json:"idle_seconds"`
-	Figures  []Figure  `json:"figures"`
-	Verdicts []Verdict `json:"verdicts"`
+	Part            string    `json:"part,omitempty"` // empty in old results, from when the copy part was the only one
+	Engine          string    `json:"engine"`
+	Server          string    `json:"server"`   // the server's name and version
+	ResilverVersion string    `json:"resilver"` // the output of `resilver version`
+	Machine         Machine   `json:"machine"`
+	Command         string    `json:"command"`
+	Time            time.Time `json:"time"` // when the run started
+	DurationSeconds float64   `json:"took_seconds"`
+	DataMB          int       `json:"data_mb"`
+	SmallMB         int       `json:"small_mb"`
+	PoolMB          int       `json:"pool_mb"`
+	Tables          int       `json:"tables,omitempty"`
+	Rounds          int       `json:"rounds"`
+	Rate            int       `json:"rate"`
+	Soak            float64   `json:"soak_seconds"`
+	Idle            float64   `json:"idle_seconds"`
+	Figures         []Figure  `json:"figures"`
+	Verdicts        []Verdict `json:"verdicts"`
 }
 
-// Met reports whether the run has at least one goal, and has met all of its goals.
-func (r *Result) Met() bool {
+// AllGoalsMet reports whether the run has at least one goal, and has met all of its goals.
+func (r *Result) AllGoalsMet() bool {
 	return len(r.Verdicts) > 0 && !slices.ContainsFunc(r.Verdicts, func(v Verdict) bool { return !v.Met })
 }
 
@@ -48,7 +48,7 @@ func (r *Result) options() *Options {
 }
 
 // partName returns the name of the part that was run. Results without a name are from the copy part.
-func (r *Result) partName() string { return cmp.Or(r.Part, OfCopies) }
+func (r *Result) partName() string { return cmp.Or(r.Part, PartCopy) }
 
 // storedResult is the format of a run in results/. It omits the labels, units, sections, medians and verdicts, because
 // the code can derive them from the values.
@@ -61,9 +61,9 @@ type storedResult struct {
 	Values map[string][]float64 `json:"values"`
 }
 
-// Read parses results in either of two formats. The output of `resilver-lab bench -o json` is returned unchanged.
+// ParseResults parses results in either of two formats. The output of `resilver-lab bench -o json` is returned unchanged.
 // Results in the format of results/ are evaluated against the current goals.
-func Read(text []byte) ([]*Result, error) {
+func ParseResults(text []byte) ([]*Result, error) {
 	var entries []storedResult
 	if err := json.Unmarshal(text, &entries); err != nil {
 		return nil, err
@@ -107,9 +107,9 @@ func (stored *storedResult) restoreDerivedFields() error {
 	return nil
 }
 
-// Record encodes results in the format of the files in results/: JSON with one line for each run's metadata, and one
+// EncodeForStorage encodes results in the format of the files in results/: JSON with one line for each run's metadata, and one
 // for each figure's values. It fails if a part or a figure is unknown.
-func Record(results []*Result) ([]byte, error) {
+func EncodeForStorage(results []*Result) ([]byte, error) {
 	var errs []error
 	toJSON := func(value any) string {
 		text, err := json.Marshal(value)

@@ -17,7 +17,7 @@ func readPrintedFixture(t *testing.T) ([]byte, []*Result) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	results, err := Read(text)
+	results, err := ParseResults(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,11 +49,11 @@ func TestStoredResultsRoundTrip(t *testing.T) {
 	}
 
 	results = append(results, copyResult(lab.MySQL), copyResult(lab.MariaDB))
-	text, err := Record(results)
+	text, err := EncodeForStorage(results)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if read, err := Read(text); err != nil || !reflect.DeepEqual(read, results) {
+	if read, err := ParseResults(text); err != nil || !reflect.DeepEqual(read, results) {
 		t.Errorf("other results come back, %v, from\n%s", err, text)
 	}
 	if strings.Contains(string(text), "median") || strings.Contains(string(text), "verdicts") {
@@ -67,11 +67,11 @@ func TestUnknownFiguresAndPartsAreRejected(t *testing.T) {
 		`[{"engine":"mysql","values":{"copy.plian":[1]}}]`: `no figure "copy.plian"`,
 		`[{"part":"all","values":{}}]`:                     `unknown part "all"`,
 	} {
-		if _, err := Read([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := ParseResults([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s is read: %v", text, err)
 		}
 	}
-	if _, err := Record([]*Result{{Figures: []Figure{{Name: "a", Values: []float64{1}}}}}); err == nil {
+	if _, err := EncodeForStorage([]*Result{{Figures: []Figure{{Name: "a", Values: []float64{1}}}}}); err == nil {
 		t.Error("a record was written that cannot be read")
 	}
 }

@@ -55,7 +55,7 @@ func (b *bench) withLab(ctx context.Context, dataMB int, measure func(*testbed, 
 	if err != nil {
 		return err
 	}
-	removeLab, err := lab.Tether(dir)
+	removeLab, err := lab.StartCleanupProcess(dir)
 	if err != nil {
 		return err
 	}
@@ -93,16 +93,16 @@ func (b *bench) startCluster(ctx context.Context, dir string, dataMB int) (*lab.
 
 	b.logf("starting %d %s servers with %d MB each, no clone rate limit", nodes, b.Engine, dataMB)
 	return lab.Up(ctx, lab.Options{
-		Dir:    dir,
-		Nodes:  nodes,
-		Engine: b.Engine,
-		Server: b.Server,
-		Binary: b.Binary,
-		DataMB: dataMB,
-		PoolMB: b.PoolMB,
-		Out:    io.Discard,
-		Set:    settings,
-		Mysqld: b.serverOptions,
+		Dir:           dir,
+		Nodes:         nodes,
+		Engine:        b.Engine,
+		Series:        b.Server,
+		Binary:        b.Binary,
+		DataMB:        dataMB,
+		PoolMB:        b.PoolMB,
+		Out:           io.Discard,
+		SidecarConfig: settings,
+		MysqldOptions: b.serverOptions,
 	})
 }
 
@@ -126,7 +126,7 @@ var commonSidecarSettings = map[string]string{
 // newTestbed prepares a newly started cluster for measurements. For the first cluster of a run, it also stores the
 // versions and the machine in the result.
 func (b *bench) newTestbed(ctx context.Context, cluster *lab.Cluster, sizeMB int) (*testbed, error) {
-	workDir, err := cluster.Area("bench")
+	workDir, err := cluster.MkdirForServerUser("bench")
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func (b *bench) newTestbed(ctx context.Context, cluster *lab.Cluster, sizeMB int
 
 // recordEnvironment stores the server's version, the machine and resilver's version in the result.
 func (tb *testbed) recordEnvironment(ctx context.Context) error {
-	tb.result.Server = tb.cluster.Version()
+	tb.result.Server = tb.cluster.EngineAndVersion()
 
 	machine, err := describeMachine(tb.cluster.Dir)
 	if err != nil {
@@ -174,11 +174,11 @@ func (tb *testbed) recordEnvironment(ctx context.Context) error {
 	}
 	tb.result.Machine = machine
 
-	version, _, _, err := tb.replica.Resilver(ctx, "version")
+	version, _, _, err := tb.replica.RunResilverOutput(ctx, "version")
 	if err != nil {
 		return err
 	}
-	tb.result.Resilver = strings.TrimSpace(version)
+	tb.result.ResilverVersion = strings.TrimSpace(version)
 	return nil
 }
 
@@ -191,12 +191,12 @@ func (tb *testbed) createClientAccountAndTable(ctx context.Context) error {
 	if tb.Engine == lab.MySQL {
 		statements = append(statements, fmt.Sprintf("GRANT BACKUP_ADMIN ON *.* TO '%s'@'%%'", readerAccount))
 	}
-	return tb.primary.SQL(ctx, statements...)
+	return tb.primary.ExecSQL(ctx, statements...)
 }
 
 // sqlOnPrimary returns an action that runs the statements on the primary.
 func (tb *testbed) sqlOnPrimary(statements ...string) action {
-	return func(ctx context.Context) error { return tb.primary.SQL(ctx, statements...) }
+	return func(ctx context.Context) error { return tb.primary.ExecSQL(ctx, statements...) }
 }
 
 // waitUntilSettled keeps one measurement from affecting the next. It waits until the replicas have caught up, the
@@ -205,7 +205,7 @@ func (tb *testbed) waitUntilSettled(ctx context.Context) error {
 	if err := tb.waitForCatchUp(ctx, tb.replica, tb.donor); err != nil {
 		return err
 	}
-	if err := tb.cluster.WaitAgreed(ctx, bootTimeout); err != nil {
+	if err := tb.cluster.WaitAllHealthy(ctx, bootTimeout); err != nil {
 		return err
 	}
 	unix.Sync()
@@ -215,13 +215,13 @@ func (tb *testbed) waitUntilSettled(ctx context.Context) error {
 // waitForReplication returns an action that waits until both replication threads of the replica run.
 func (tb *testbed) waitForReplication(timeout time.Duration) action {
 	return func(ctx context.Context) error {
-		return lab.Poll(ctx, timeout, fastPollInterval, tb.replica.Name+" to replicate", tb.replica.Replicating)
+		return lab.Poll(ctx, timeout, fastPollInterval, tb.replica.Name+" to replicate", tb.replica.IsReplicating)
 	}
 }
 
 // waitForCatchUp waits until the nodes have executed every transaction that the primary has executed so far.
 func (tb *testbed) waitForCatchUp(ctx context.Context, nodes ...*lab.Node) error {
-	gtids, err := tb.primary.Executed(ctx)
+	gtids, err := tb.primary.ExecutedGTIDs(ctx)
 	if err != nil {
 		return err
 	}
@@ -236,7 +236,7 @@ func (tb *testbed) waitForCatchUp(ctx context.Context, nodes ...*lab.Node) error
 
 // checkDataMatches returns an error unless all nodes have the same rows.
 func (tb *testbed) checkDataMatches(ctx context.Context) error {
-	result, err := tb.cluster.Check(ctx, 5*time.Minute)
+	result, err := tb.cluster.CheckData(ctx, 5*time.Minute)
 	if err != nil {
 		return err
 	}
@@ -259,7 +259,7 @@ func (tb *testbed) sumStatusVariables(ctx context.Context, node *lab.Node, patte
 
 // queryNumber runs a query that returns a single number.
 func queryNumber(ctx context.Context, node *lab.Node, query string, args ...any) (float64, error) {
-	text, err := node.Value(ctx, query, args...)
+	text, err := node.QueryValue(ctx, query, args...)
 	if err != nil {
 		return 0, err
 	}

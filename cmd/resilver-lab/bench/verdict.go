@@ -132,8 +132,8 @@ func (v *Verdict) evaluate(value float64, measured bool) {
 	v.Met = measured && withinLimit
 }
 
-// Word describes the verdict for the table of goals in the terminal.
-func (v *Verdict) Word() string {
+// StatusText describes the verdict for the table of goals in the terminal.
+func (v *Verdict) StatusText() string {
 	switch {
 	case !v.Measured:
 		return "not measured"
@@ -151,8 +151,8 @@ func (v *Verdict) formatValue() string {
 	return formatQuantity(v.Value, v.Unit)
 }
 
-// Want formats the limit with a comparison sign and its unit, such as "≤ 25 MB".
-func (v *Verdict) Want() string {
+// FormatLimit formats the limit with a comparison sign and its unit, such as "≤ 25 MB".
+func (v *Verdict) FormatLimit() string {
 	sign := "≤"
 	if v.AtLeast {
 		sign = "≥"

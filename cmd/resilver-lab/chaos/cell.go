@@ -29,16 +29,16 @@ const (
 	Supervisor   Victim = "supervise"
 	DonorSidecar Victim = "donor's sidecar"
 	DonorMysqld  Victim = "donor's mysqld"
-	// Power is a power failure of the node that is being rebuilt. All its processes die, and its disk loses unsynced
+	// PowerFailure is a power failure of the node that is being rebuilt. All its processes die, and its disk loses unsynced
 	// writes.
-	Power Victim = "power"
+	PowerFailure Victim = "power"
 )
 
 // Columns returns the victims that form the columns of the matrix. Supervisor shares the column of Mysqld.
-func Columns() []Victim { return []Victim{Sidecar, Mysqld, DonorSidecar, DonorMysqld, Power} }
+func Columns() []Victim { return []Victim{Sidecar, Mysqld, DonorSidecar, DonorMysqld, PowerFailure} }
 
-// Deadline is how long the cluster may take to heal completely after the kill.
-const Deadline = 3 * time.Minute
+// HealTimeout is how long the cluster may take to heal completely after the kill.
+const HealTimeout = 3 * time.Minute
 
 // maxRestartDelay is about how long a service manager waits before it restarts a process.
 const maxRestartDelay = 3 * time.Second
@@ -60,8 +60,8 @@ var failpoints = []string{
 	"settle.begin", "settle.released", "settle.end",
 }
 
-// Points returns the names of the failpoints, in the order in which a rebuild reaches them.
-func Points() []string { return slices.Clone(failpoints) }
+// Failpoints returns the names of the failpoints, in the order in which a rebuild reaches them.
+func Failpoints() []string { return slices.Clone(failpoints) }
 
 // Cell is one test case of the crash matrix: it kills Victim when a rebuild reaches the failpoint Point.
 type Cell struct {
@@ -94,14 +94,14 @@ func newCell(engine, point string, column Victim) Cell {
 	return Cell{Engine: engine, Point: point, Victim: victim}
 }
 
-// Survives reports whether a rebuild resumes after its own sidecar dies at this failpoint. It resumes if the clone is
+// RebuildResumesAfterCrashAt reports whether a rebuild resumes after its own sidecar dies at this failpoint. It resumes if the clone is
 // complete and tested, and is abandoned otherwise.
-func Survives(point string) bool {
+func RebuildResumesAfterCrashAt(point string) bool {
 	return slices.Index(failpoints, point) >= slices.Index(failpoints, "rehearse.end")
 }
 
-// Cells returns all cells of one engine.
-func Cells(engine string) []Cell {
+// EngineCells returns all cells of one engine.
+func EngineCells(engine string) []Cell {
 	var cells []Cell
 	for _, point := range failpoints {
 		for _, victim := range Columns() {
@@ -111,22 +111,22 @@ func Cells(engine string) []Cell {
 	return cells
 }
 
-// All returns the cells of every engine.
-func All() []Cell {
+// AllCells returns the cells of every engine.
+func AllCells() []Cell {
 	var cells []Cell
 	for _, engine := range lab.Engines() {
-		cells = append(cells, Cells(engine)...)
+		cells = append(cells, EngineCells(engine)...)
 	}
 	return cells
 }
 
-// Diagonal returns one engine's cells of a short run that tests each failpoint once. Consecutive failpoints alternate
+// SampleEachFailpoint returns one engine's cells of a short run that tests each failpoint once. Consecutive failpoints alternate
 // between the engines, and rotate through the victims.
-func Diagonal(engine string) []Cell {
+func SampleEachFailpoint(engine string) []Cell {
 	engines := lab.Engines()
 	// With this order, each engine has a killed supervisor, a sidecar that is killed during and after the swap, and a
 	// power failure in the middle of the swap.
-	victims := []Victim{Power, DonorMysqld, DonorSidecar, Mysqld, Sidecar}
+	victims := []Victim{PowerFailure, DonorMysqld, DonorSidecar, Mysqld, Sidecar}
 
 	var cells []Cell
 	for i, point := range failpoints {

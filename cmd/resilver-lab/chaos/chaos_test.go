@@ -14,9 +14,9 @@ import (
 // which mysqld is stopped.
 func TestCellsCoverEveryPointAndVictimOnce(t *testing.T) {
 	for _, engine := range lab.Engines() {
-		all := Cells(engine)
-		if len(all) != len(Points())*len(Columns()) {
-			t.Errorf("%s: %d cells of %d points", engine, len(all), len(Points()))
+		all := EngineCells(engine)
+		if len(all) != len(Failpoints())*len(Columns()) {
+			t.Errorf("%s: %d cells of %d points", engine, len(all), len(Failpoints()))
 		}
 		seen := map[Cell]bool{}
 		for _, c := range all {
@@ -29,7 +29,7 @@ func TestCellsCoverEveryPointAndVictimOnce(t *testing.T) {
 			}
 		}
 	}
-	if !Survives("rehearse.end") || !Survives("settle.end") || Survives("rehearse.begin") || Survives("preflight.begin") {
+	if !RebuildResumesAfterCrashAt("rehearse.end") || !RebuildResumesAfterCrashAt("settle.end") || RebuildResumesAfterCrashAt("rehearse.begin") || RebuildResumesAfterCrashAt("preflight.begin") {
 		t.Error("a rebuild must resume from rehearse.end on, and not before")
 	}
 }
@@ -40,9 +40,9 @@ func TestDiagonalCoversEveryPointAndBalancesVictims(t *testing.T) {
 	at := map[string]int{}
 	for _, engine := range lab.Engines() {
 		turns := map[Victim]int{}
-		diagonal := Diagonal(engine)
+		diagonal := SampleEachFailpoint(engine)
 		for _, c := range diagonal {
-			if !slices.Contains(Cells(engine), c) {
+			if !slices.Contains(EngineCells(engine), c) {
 				t.Errorf("%s is no cell", c)
 			}
 			at[c.Point]++
@@ -58,7 +58,7 @@ func TestDiagonalCoversEveryPointAndBalancesVictims(t *testing.T) {
 			}
 		}
 	}
-	for _, point := range Points() {
+	for _, point := range Failpoints() {
 		if at[point] != 1 {
 			t.Errorf("%s: %d times", point, at[point])
 		}
@@ -68,7 +68,7 @@ func TestDiagonalCoversEveryPointAndBalancesVictims(t *testing.T) {
 // TestSeedDeterminesOrderAndRestartDelays also checks that a subset of the cells keeps its relative order and its
 // delays.
 func TestSeedDeterminesOrderAndRestartDelays(t *testing.T) {
-	all := Cells(lab.MySQL)
+	all := EngineCells(lab.MySQL)
 	first, pauses := Shuffled(all, 7)
 	again, _ := Shuffled(all, 7)
 	other, _ := Shuffled(all, 8)
@@ -94,8 +94,8 @@ func TestSeedDeterminesOrderAndRestartDelays(t *testing.T) {
 // last line must be ignored, and must not damage the next result.
 func TestResultsFileLetsAKilledRunResume(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "chaos.jsonl")
-	all := Cells(lab.MySQL)
-	if rs, err := Load(file); err != nil || len(rs) != 0 {
+	all := EngineCells(lab.MySQL)
+	if rs, err := LoadResults(file); err != nil || len(rs) != 0 {
 		t.Fatalf("of no file: %v, %v", rs, err)
 	}
 	must := func(err error) {
@@ -104,26 +104,26 @@ func TestResultsFileLetsAKilledRunResume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(Append(file, &Result{Cell: all[0], Revision: "a", Passed: true}))
-	must(Append(file, &Result{Cell: all[1], Revision: "b", Reason: "it\nfailed"}))
+	must(AppendResult(file, &Result{Cell: all[0], Revision: "a", Passed: true}))
+	must(AppendResult(file, &Result{Cell: all[1], Revision: "b", Reason: "it\nfailed"}))
 	partial, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND, 0)
 	must(err)
 	_, err = partial.WriteString(`{"engine":"mysql","po`)
 	must(err)
 	must(partial.Close())
-	rs, err := Load(file)
+	rs, err := LoadResults(file)
 	if err != nil || len(rs) != 2 || rs[1].Reason != "it\nfailed" {
 		t.Fatalf("%+v, %v", rs, err)
 	}
-	if order, fresh := FreshFirst(all, rs, "a"); fresh != len(all)-1 || !slices.Equal(order, append(slices.Clone(all[1:]), all[0])) {
+	if order, fresh := UntestedFirst(all, rs, "a"); fresh != len(all)-1 || !slices.Equal(order, append(slices.Clone(all[1:]), all[0])) {
 		t.Errorf("%d are fresh of %d, first %s, last %s", fresh, len(all), order[0], order[len(order)-1])
 	}
-	must(Append(file, &Result{Cell: all[2], Revision: "a"}))
-	if rs, err = Load(file); err != nil || len(rs) != 3 || rs[2].Cell != all[2] {
+	must(AppendResult(file, &Result{Cell: all[2], Revision: "a"}))
+	if rs, err = LoadResults(file); err != nil || len(rs) != 3 || rs[2].Cell != all[2] {
 		t.Fatalf("after a partial line: %+v, %v", rs, err)
 	}
 	must(os.WriteFile(file, []byte("{}\nno JSON\n"), 0o600))
-	if _, err := Load(file); err == nil || !strings.Contains(err.Error(), "chaos.jsonl:2") {
+	if _, err := LoadResults(file); err == nil || !strings.Contains(err.Error(), "chaos.jsonl:2") {
 		t.Errorf("of a damaged file: %v", err)
 	}
 }

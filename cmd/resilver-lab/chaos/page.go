@@ -22,8 +22,8 @@ var pageTemplate = template.Must(
 
 // pageData is the input of the template of docs/reliability.md. Apart from Model, it describes real servers.
 type pageData struct {
-	Command         string // the command that generated the page
-	Model           *Model // the results of the simulation, or nil if there are none
+	Command         string             // the command that generated the page
+	Model           *SimulationSummary // the results of the simulation, or nil if there are none
 	TotalCells      int
 	Ran             int // cells that have a result
 	Healed          int // passed cells in which the interrupted rebuild completed
@@ -38,9 +38,9 @@ type pageData struct {
 	RecoveryTimes   table.Table // by victim, of the passed cells
 }
 
-// Document renders docs/reliability.md from the newest result of each cell, and from the results of the simulation,
+// RenderPage renders docs/reliability.md from the newest result of each cell, and from the results of the simulation,
 // which may be nil.
-func Document(results []Result, simulation *Model, command string) ([]byte, error) {
+func RenderPage(results []Result, simulation *SimulationSummary, command string) ([]byte, error) {
 	if len(results) == 0 {
 		return nil, errors.New("write the document: no results; run `make chaos` first")
 	}
@@ -52,8 +52,8 @@ func Document(results []Result, simulation *Model, command string) ([]byte, erro
 	data := pageData{
 		Command:         command,
 		Model:           simulation,
-		TotalCells:      len(All()),
-		DeadlineMinutes: Deadline.Minutes(),
+		TotalCells:      len(AllCells()),
+		DeadlineMinutes: HealTimeout.Minutes(),
 	}
 	data.summarize(latest)
 	data.buildStepTable(latest)
@@ -70,7 +70,7 @@ func Document(results []Result, simulation *Model, command string) ([]byte, erro
 func (p *pageData) summarize(latest map[Cell]Result) {
 	versions := map[string]bool{}
 	var first, last time.Time
-	for _, cell := range All() {
+	for _, cell := range AllCells() {
 		result, ran := latest[cell]
 		if !ran {
 			continue
@@ -191,8 +191,8 @@ func (p *pageData) buildRecoveryTimeTable(latest map[Cell]Result) {
 func recoveryTimeRow(victim Victim, results []Result) []string {
 	var downtimes, healingTimes []float64
 	for _, result := range results {
-		downtimes = append(downtimes, result.Served)
-		healingTimes = append(healingTimes, result.Healed)
+		downtimes = append(downtimes, result.DowntimeSeconds)
+		healingTimes = append(healingTimes, result.HealedSeconds)
 	}
 
 	row := []string{string(victim), fmt.Sprint(len(results))}
@@ -210,9 +210,9 @@ func recoveryTimeRow(victim Victim, results []Result) []string {
 func (p pageData) SimulationDimensions() table.Table {
 	return table.Table{
 		{"Dimension", "Values"},
-		{"Scenario", strings.Join(p.Model.Orders, ", ")},
+		{"Scenario", strings.Join(p.Model.Scenarios, ", ")},
 		{"Datadir layout", strings.Join(p.Model.Layouts, ", ")},
 		{"Injection point", fmt.Sprint(p.Model.Points, " points, from the first check to the release of the rebuild lease")},
-		{"Fault", strings.Join(p.Model.Blows, ", ")},
+		{"Fault", strings.Join(p.Model.FaultKinds, ", ")},
 	}
 }

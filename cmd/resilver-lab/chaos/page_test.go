@@ -16,13 +16,13 @@ func TestPageSummarizesTheLastResultOfEachCell(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	of := func(point string, victim Victim, o Outcome, seconds float64, passed bool) Result {
 		at = at.Add(12 * time.Hour)
-		return Result{Cell: Cell{lab.MySQL, point, victim}, Version: "mysql 1.2.3", Revision: "abc", Seed: 7, Time: at, Outcome: o, Served: seconds / 2, Healed: seconds, Passed: passed, Reason: "why | not"}
+		return Result{Cell: Cell{lab.MySQL, point, victim}, Version: "mysql 1.2.3", Revision: "abc", Seed: 7, Time: at, Outcome: o, DowntimeSeconds: seconds / 2, HealedSeconds: seconds, Passed: passed, Reason: "why | not"}
 	}
 	results := []Result{
 		of("swap.begin", Supervisor, OldData, 99, false), of("swap.begin", Supervisor, Healed, 4, true), of("stop.begin", Mysqld, Healed, 6, true),
 		of("stage.end", DonorMysqld, OldData, 12, true), of("own.end", Sidecar, "", 0, false), of("own.begin", Sidecar, Healed, 1, true),
 	}
-	page, err := Document(results, nil, "resilver-lab reliability")
+	page, err := RenderPage(results, nil, "resilver-lab reliability")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestPageSummarizesTheLastResultOfEachCell(t *testing.T) {
 			t.Errorf("the page does not say %q", want)
 		}
 	}
-	if _, err := Document(nil, &Model{}, "x"); err == nil {
+	if _, err := RenderPage(nil, &SimulationSummary{}, "x"); err == nil {
 		t.Error("a page without servers")
 	}
 }
@@ -42,18 +42,18 @@ func TestPageSummarizesTheLastResultOfEachCell(t *testing.T) {
 // TestPageShowsSimulationResults also covers a missing and a damaged results file.
 func TestPageShowsSimulationResults(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "crash.json")
-	if m, err := LoadModel(file); m != nil || err != nil {
+	if m, err := LoadSimulationSummary(file); m != nil || err != nil {
 		t.Fatalf("of no file: %v, %v", m, err)
 	}
 	line := `{"time":"2026-12-19T20:00:00Z","revision":"abc1234","seed":7,"cells":312,"all":1512,"calls":250,"points":41,"orders":["rebuild","drill"],"layouts":["flat"],"blows":["disk full"],"seconds":38,"failed":0}`
 	if err := os.WriteFile(file, []byte(line+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m, err := LoadModel(file)
+	m, err := LoadSimulationSummary(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := Document([]Result{{Cell: All()[0]}}, m, "x")
+	page, err := RenderPage([]Result{{Cell: AllCells()[0]}}, m, "x")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestPageShowsSimulationResults(t *testing.T) {
 	if err := os.WriteFile(file, []byte("no JSON"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := LoadModel(file); err == nil {
+	if _, err := LoadSimulationSummary(file); err == nil {
 		t.Error("a damaged file is read")
 	}
 }

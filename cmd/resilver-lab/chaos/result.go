@@ -27,26 +27,26 @@ const (
 // Result describes one run of a cell. It is one JSON line in the results file.
 type Result struct {
 	Cell
-	Version  string        `json:"version"`  // the server's engine and version
-	Revision string        `json:"revision"` // resilver's Git revision
-	Seed     uint64        `json:"seed"`
-	Pause    time.Duration `json:"pause_ns"` // how long after the kill the victim was restarted
-	Time     time.Time     `json:"time"`     // just after the kill
-	Outcome  Outcome       `json:"outcome"`
-	Error    string        `json:"error"` // the error of the interrupted rebuild, if it did not heal the node
-	// Served is the time from the kill until the replica served clients again, with old or new data. It is 0 if the
+	Version      string        `json:"version"`  // the server's engine and version
+	Revision     string        `json:"revision"` // resilver's Git revision
+	Seed         uint64        `json:"seed"`
+	RestartDelay time.Duration `json:"pause_ns"` // how long after the kill the victim was restarted
+	Time         time.Time     `json:"time"`     // just after the kill
+	Outcome      Outcome       `json:"outcome"`
+	Error        string        `json:"error"` // the error of the interrupted rebuild, if it did not heal the node
+	// DowntimeSeconds is the time from the kill until the replica served clients again, with old or new data. It is 0 if the
 	// replica stayed in service.
-	Served float64 `json:"served_seconds"`
-	// Healed is the time from the kill until the replica replicated with its new data and the cleanup was complete.
-	Healed float64  `json:"healed_seconds"`
-	Left   []string `json:"left"` // files and processes that should have been removed
-	Passed bool     `json:"passed"`
-	Reason string   `json:"reason"` // why the test case failed
+	DowntimeSeconds float64 `json:"served_seconds"`
+	// HealedSeconds is the time from the kill until the replica replicated with its new data and the cleanup was complete.
+	HealedSeconds float64  `json:"healed_seconds"`
+	Leftovers     []string `json:"left"` // files and processes that should have been removed
+	Passed        bool     `json:"passed"`
+	Reason        string   `json:"reason"` // why the test case failed
 }
 
-// Append adds a result to the results file, which it creates if necessary. It overwrites an incomplete last line, which
+// AppendResult adds a result to the results file, which it creates if necessary. It overwrites an incomplete last line, which
 // a killed run may have left.
-func Append(path string, result *Result) (err error) {
+func AppendResult(path string, result *Result) (err error) {
 	line, err := json.Marshal(result)
 	if err != nil {
 		return fmt.Errorf("write a result: %w", err)
@@ -74,9 +74,9 @@ func Append(path string, result *Result) (err error) {
 // completeLines returns text up to and including its last newline.
 func completeLines(text []byte) []byte { return text[:bytes.LastIndexByte(text, '\n')+1] }
 
-// Load reads the results in the order in which they were written. A missing file has no results. An incomplete last
+// LoadResults reads the results in the order in which they were written. A missing file has no results. An incomplete last
 // line is from a killed run, and is ignored.
-func Load(path string) ([]Result, error) {
+func LoadResults(path string) ([]Result, error) {
 	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -93,8 +93,8 @@ func Load(path string) ([]Result, error) {
 	return results, nil
 }
 
-// FreshFirst moves the cells that have no result for this revision to the front, and returns how many they are.
-func FreshFirst(cells []Cell, results []Result, revision string) (ordered []Cell, untestedCount int) {
+// UntestedFirst moves the cells that have no result for this revision to the front, and returns how many they are.
+func UntestedFirst(cells []Cell, results []Result, revision string) (ordered []Cell, untestedCount int) {
 	hasResult := map[Cell]bool{}
 	for _, result := range results {
 		if result.Revision == revision {
@@ -113,26 +113,26 @@ func FreshFirst(cells []Cell, results []Result, revision string) (ordered []Cell
 	return append(untested, tested...), len(untested)
 }
 
-// Model summarizes the last run of the simulation in healing/rebuild/crash, which runs the real rebuild code against
+// SimulationSummary summarizes the last run of the simulation in healing/rebuild/crash, which runs the real rebuild code against
 // simulated servers.
-type Model struct {
-	Time     time.Time `json:"time"`
-	Revision string    `json:"revision"`
-	Seed     uint64    `json:"seed"`
-	Cells    int       `json:"cells"`  // number of cases that ran with a fault at a failpoint
-	All      int       `json:"all"`    // number of such cases that are possible
-	Calls    int       `json:"calls"`  // number of additional cases, with a fault just before or after a call
-	Points   int       `json:"points"` // number of failpoints
-	Orders   []string  `json:"orders"` // the scenarios, such as rebuild or rollback
-	Layouts  []string  `json:"layouts"`
-	Blows    []string  `json:"blows"` // the kinds of injected fault
-	Seconds  float64   `json:"seconds"`
-	Failed   int       `json:"failed"`
+type SimulationSummary struct {
+	Time       time.Time `json:"time"`
+	Revision   string    `json:"revision"`
+	Seed       uint64    `json:"seed"`
+	Cells      int       `json:"cells"`  // number of cases that ran with a fault at a failpoint
+	All        int       `json:"all"`    // number of such cases that are possible
+	Calls      int       `json:"calls"`  // number of additional cases, with a fault just before or after a call
+	Points     int       `json:"points"` // number of failpoints
+	Scenarios  []string  `json:"orders"` // the scenarios, such as rebuild or rollback
+	Layouts    []string  `json:"layouts"`
+	FaultKinds []string  `json:"blows"` // the kinds of injected fault
+	Seconds    float64   `json:"seconds"`
+	Failed     int       `json:"failed"`
 }
 
-// LoadModel reads the summary that `make crash` wrote. It returns nil if the file does not exist.
-func LoadModel(path string) (*Model, error) {
-	var summary Model
+// LoadSimulationSummary reads the summary that `make crash` wrote. It returns nil if the file does not exist.
+func LoadSimulationSummary(path string) (*SimulationSummary, error) {
+	var summary SimulationSummary
 	if exists, err := statedir.Load(path, &summary); err != nil || !exists {
 		return nil, err
 	}

@@ -74,7 +74,7 @@ func Run(ctx context.Context, opts Options) (err error) {
 	if err != nil {
 		return err
 	}
-	removeLab, err := lab.Tether(dir)
+	removeLab, err := lab.StartCleanupProcess(dir)
 	if err != nil {
 		return errors.Join(err, os.Remove(dir))
 	}
@@ -84,11 +84,11 @@ func Run(ctx context.Context, opts Options) (err error) {
 	d.cluster, err = lab.Up(ctx, lab.Options{
 		Dir:    dir,
 		Engine: d.Engine,
-		Server: d.Server,
+		Series: d.Server,
 		Binary: d.Binary,
 		DataMB: d.DataMB,
 		Out:    indentWriter{d.Out},
-		Set: map[string]string{
+		SidecarConfig: map[string]string{
 			"donor.max_rate":      demoCloneRate,
 			"policy.broken_for":   demoBrokenFor,
 			"policy.open_primary": "auto",
@@ -107,12 +107,12 @@ func Run(ctx context.Context, opts Options) (err error) {
 // run starts a writing client on the running cluster, shows all scenarios, and checks for data loss.
 func (d *demo) run(ctx context.Context) (err error) {
 	d.printLine("db1 is the primary, db2 and db3 are replicas; each has %d MB of data", d.DataMB)
-	if err := d.cluster.Node(1).WaitLossless(ctx, time.Minute); err != nil {
+	if err := d.cluster.Node(1).WaitReadyForLosslessFailover(ctx, time.Minute); err != nil {
 		return err
 	}
 	d.printLine("automatic failover is on, and resilver has set up semi-sync (policy.semi_sync: auto)")
 
-	client, err := d.cluster.StartClient(ctx, d.Rate, d.cluster.Addresses()...)
+	client, err := d.cluster.StartClientLoad(ctx, d.Rate, d.cluster.Addresses()...)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (d *demo) showHealing(ctx context.Context, node *lab.Node, faultName string
 		return err
 	}
 	start := time.Now()
-	if err := d.cluster.Break(ctx, node, faultName); err != nil {
+	if err := d.cluster.InjectFault(ctx, node, faultName); err != nil {
 		return err
 	}
 	d.printEvent(start, "fault", fault.Summary)
@@ -196,7 +196,7 @@ func (d *demo) showHealing(ctx context.Context, node *lab.Node, faultName string
 		detectedAfter: timeline.reachedAt[faultDetected].Sub(start),
 		healedAfter:   timeline.reachedAt[replicationResumed].Sub(start),
 	})
-	return d.cluster.WaitAgreed(ctx, time.Minute)
+	return d.cluster.WaitAllHealthy(ctx, time.Minute)
 }
 
 // showSwitchover runs `resilver switch`, and shows that the client's writes go to the new primary.
@@ -205,11 +205,11 @@ func (d *demo) showSwitchover(ctx context.Context, candidate *lab.Node, client *
 		return err
 	}
 	start := time.Now()
-	failuresBefore := client.Progress().Refused
+	failuresBefore := client.Progress().Failed
 
 	d.printEvent(start, "command", "resilver switch "+candidate.Name)
 	var switchover model.SwitchoverResult
-	if err := candidate.Ask(ctx, &switchover, "switch", candidate.Name); err != nil {
+	if err := candidate.RunResilverJSON(ctx, &switchover, "switch", candidate.Name); err != nil {
 		return err
 	}
 	d.printEvent(start, "promoted", switchover.To+" replaced "+switchover.From+" as the primary")
@@ -222,9 +222,9 @@ func (d *demo) showSwitchover(ctx context.Context, candidate *lab.Node, client *
 		return errors.Join(errors.New(candidate.Name+" should be the only writable node, but is not"), err)
 	}
 	d.printEvent(start, "writing", fmt.Sprintf("the client now writes to %s; write downtime %.2f s, failed attempts: %d",
-		candidate.Name, downtime.Seconds(), client.Progress().Refused-failuresBefore))
+		candidate.Name, downtime.Seconds(), client.Progress().Failed-failuresBefore))
 
-	if err := d.cluster.WaitAgreed(ctx, time.Minute); err != nil {
+	if err := d.cluster.WaitAllHealthy(ctx, time.Minute); err != nil {
 		return err
 	}
 	d.printEvent(start, "repointed", "the other two nodes now replicate from "+candidate.Name)
@@ -236,7 +236,7 @@ func (d *demo) showSwitchover(ctx context.Context, candidate *lab.Node, client *
 func takeSnapshot(ctx context.Context, node *lab.Node, since time.Time, lastReported milestone) snapshot {
 	var snap snapshot
 	if status, err := node.Status(ctx); err == nil {
-		snap.self = lab.NodeIn(&status, node.Name)
+		snap.self = lab.FindNodeStatus(&status, node.Name)
 		snap.lease = status.Lease
 	}
 
@@ -248,7 +248,7 @@ func takeSnapshot(ctx context.Context, node *lab.Node, since time.Time, lastRepo
 		}
 	}
 
-	if history, err := node.History(ctx); err == nil {
+	if history, err := node.RebuildHistory(ctx); err == nil {
 		i := slices.IndexFunc(history, func(r model.Record) bool { return r.Node == node.Name && r.Started.After(since) })
 		if i >= 0 {
 			snap.record = &history[i]
@@ -259,7 +259,7 @@ func takeSnapshot(ctx context.Context, node *lab.Node, since time.Time, lastRepo
 
 // checkDataAndSummarize compares the data of all nodes and prints the summary table. It fails if the data differs.
 func (d *demo) checkDataAndSummarize(ctx context.Context) error {
-	result, err := d.cluster.Check(ctx, time.Minute)
+	result, err := d.cluster.CheckData(ctx, time.Minute)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 
 // showFailover kills the primary's mysqld and sidecar, waits for the client to write again, and restarts the killed node.
 func (d *demo) showFailover(ctx context.Context, primary *lab.Node, client *lab.Load) error {
-	if err := primary.WaitLossless(ctx, time.Minute); err != nil {
+	if err := primary.WaitReadyForLosslessFailover(ctx, time.Minute); err != nil {
 		return err
 	}
 	if _, err := client.LongestGap(ctx, time.Minute); err != nil { // starts a new measurement
@@ -21,7 +21,7 @@ func (d *demo) showFailover(ctx context.Context, primary *lab.Node, client *lab.
 	}
 
 	start := time.Now()
-	if err := primary.Die(); err != nil {
+	if err := primary.KillAll(); err != nil {
 		return err
 	}
 	d.printEvent(start, "fault", "mysqld and the sidecar on "+primary.Name+" are killed with SIGKILL")
@@ -67,7 +67,7 @@ func (d *demo) showRejoin(ctx context.Context, formerPrimary *lab.Node, newPrima
 	if err := formerPrimary.WaitReplicating(ctx, healTimeout); err != nil {
 		return err
 	}
-	if err := d.cluster.WaitAgreed(ctx, time.Minute); err != nil {
+	if err := d.cluster.WaitAllHealthy(ctx, time.Minute); err != nil {
 		return err
 	}
 

@@ -35,7 +35,7 @@ func upWithoutSidecars(t *testing.T, engine string, nodes int) *lab.Cluster {
 	testtier.Integration(t)
 	dir, err := lab.NewDir("bare")
 	must(t, err)
-	release, err := lab.Tether(dir)
+	release, err := lab.StartCleanupProcess(dir)
 	must(t, err)
 	c, err := lab.Up(t.Context(), lab.Options{Engine: engine, Dir: dir, Nodes: nodes, PoolMB: 16, Out: logWriter{t}})
 	if err != nil {
@@ -83,18 +83,18 @@ func newErrantCase(t *testing.T, engine string) *errantCase {
 	e := &errantCase{T: t, c: c, db1: c.Node(1), db2: c.Node(2), db3: c.Node(3)}
 	e.own, e.other = connectAsRoot(t, e.db2), connectAsRoot(t, e.db3)
 	var err error
-	e.paths, err = e.own.Paths(t.Context())
+	e.paths, err = e.own.PathVariables(t.Context())
 	must(t, err)
 	e.stagingArea, err = datadir.StagingAreaFor(e.db2.Datadir, "")
 	must(t, err)
 	err = e.stagingArea.Prepare()
 	must(t, err)
-	gtids, err := e.db1.Executed(t.Context())
+	gtids, err := e.db1.ExecutedGTIDs(t.Context())
 	must(t, err)
 	must(t, e.db3.WaitExecuted(t.Context(), gtids, time.Minute))
-	must(t, e.db3.SQL(t.Context(), "STOP REPLICA"))
+	must(t, e.db3.ExecSQL(t.Context(), "STOP REPLICA"))
 	if engine == lab.MySQL {
-		must(t, e.db3.SQL(t.Context(), "SET GLOBAL super_read_only=0", "SET GLOBAL read_only=0"))
+		must(t, e.db3.ExecSQL(t.Context(), "SET GLOBAL super_read_only=0", "SET GLOBAL read_only=0"))
 	}
 	return e
 }
@@ -138,7 +138,7 @@ func (e *errantCase) archiveAndReplay(id string, t *archive.Finder, set string) 
 	e.Helper()
 	found, err := t.Find(e.Context(), set, e.archivedGTIDs)
 	must(e.T, err)
-	dir, err := e.stagingArea.Archive(id)
+	dir, err := e.stagingArea.EnsureArchive(id)
 	must(e.T, err)
 	m, err := found.Save(dir, archive.Manifest{Rebuild: id, Node: "db2"})
 	must(e.T, err)
@@ -163,10 +163,10 @@ func (e *errantCase) archiveAndReplay(id string, t *archive.Finder, set string) 
 func (e *errantCase) rows(n *lab.Node) string {
 	e.Helper()
 	out := ""
-	tables, err := n.Rows(e.Context(), "SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME) AS t FROM information_schema.TABLES WHERE TABLE_SCHEMA IN ('lab', 'mine') AND TABLE_TYPE = 'BASE TABLE' ORDER BY 1")
+	tables, err := n.QueryRows(e.Context(), "SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME) AS t FROM information_schema.TABLES WHERE TABLE_SCHEMA IN ('lab', 'mine') AND TABLE_TYPE = 'BASE TABLE' ORDER BY 1")
 	must(e.T, err)
 	for _, table := range tables {
-		rows, err := n.Rows(e.Context(), "SELECT * FROM "+table["t"]+" ORDER BY 1")
+		rows, err := n.QueryRows(e.Context(), "SELECT * FROM "+table["t"]+" ORDER BY 1")
 		must(e.T, err)
 		out += fmt.Sprintln(table["t"], rows)
 	}
@@ -195,15 +195,15 @@ func TestArchive(t *testing.T) {
 // fromRelayLogs lets db2 receive transactions that db3 never will.
 func (e *errantCase) fromRelayLogs() {
 	ctx := e.Context()
-	must(e.T, e.db2.SQL(ctx, map[string]string{lab.MySQL: "STOP REPLICA SQL_THREAD", lab.MariaDB: "STOP SLAVE SQL_THREAD"}[e.db2.Engine()]))
-	must(e.T, e.db1.SQL(ctx, "CREATE DATABASE mine", "CREATE TABLE mine.t (id INT PRIMARY KEY, body BLOB)", "INSERT INTO mine.t VALUES (1, 'received'), (2, x'00ff0a27')",
+	must(e.T, e.db2.ExecSQL(ctx, map[string]string{lab.MySQL: "STOP REPLICA SQL_THREAD", lab.MariaDB: "STOP SLAVE SQL_THREAD"}[e.db2.Engine()]))
+	must(e.T, e.db1.ExecSQL(ctx, "CREATE DATABASE mine", "CREATE TABLE mine.t (id INT PRIMARY KEY, body BLOB)", "INSERT INTO mine.t VALUES (1, 'received'), (2, x'00ff0a27')",
 		"FLUSH BINARY LOGS", "INSERT INTO lab.faults (note) VALUES ('received')"))
-	gtids, err := e.db1.Executed(ctx)
+	gtids, err := e.db1.ExecutedGTIDs(ctx)
 	must(e.T, err)
 	must(e.T, e.db2.WaitReceived(ctx, gtids))
-	must(e.T, e.db2.SQL(ctx, "FLUSH LOCAL RELAY LOGS"))
-	must(e.T, e.db1.SQL(ctx, "UPDATE mine.t SET body='received later' WHERE id=1"))
-	gtids, err = e.db1.Executed(ctx)
+	must(e.T, e.db2.ExecSQL(ctx, "FLUSH LOCAL RELAY LOGS"))
+	must(e.T, e.db1.ExecSQL(ctx, "UPDATE mine.t SET body='received later' WHERE id=1"))
+	gtids, err = e.db1.ExecutedGTIDs(ctx)
 	must(e.T, err)
 	must(e.T, e.db2.WaitReceived(ctx, gtids))
 	t, set := e.liveFinder()
@@ -212,9 +212,9 @@ func (e *errantCase) fromRelayLogs() {
 		e.Errorf("%d transactions were received, want 5", m.Transactions)
 	}
 	e.requireSameRows(e.rows(e.db1), e.rows(e.db3))
-	must(e.T, e.db2.SQL(ctx, map[string]string{lab.MySQL: "START REPLICA SQL_THREAD", lab.MariaDB: "START SLAVE SQL_THREAD"}[e.db2.Engine()]))
+	must(e.T, e.db2.ExecSQL(ctx, map[string]string{lab.MySQL: "START REPLICA SQL_THREAD", lab.MariaDB: "START SLAVE SQL_THREAD"}[e.db2.Engine()]))
 	must(e.T, e.db2.WaitExecuted(ctx, gtids, time.Minute))
-	must(e.T, e.db2.SQL(ctx, "STOP REPLICA"))
+	must(e.T, e.db2.ExecSQL(ctx, "STOP REPLICA"))
 }
 
 // errantStatements returns one transaction for each way in which a transaction can end in a binary log.
@@ -231,7 +231,7 @@ func (e *errantCase) errantStatements(from int) []string {
 	}
 	version, err := e.db2.Version(e.Context())
 	must(e.T, err)
-	if seriestest.Tags(e.db2.Engine(), version) {
+	if seriestest.SupportsTags(e.db2.Engine(), version) {
 		list = append(list, "SET gtid_next='AUTOMATIC:mine'", fmt.Sprintf("INSERT INTO mine.t%d VALUES (5, 'tagged')", from), "SET gtid_next='AUTOMATIC'")
 	}
 	if e.db2.Engine() == lab.MySQL {
@@ -242,7 +242,7 @@ func (e *errantCase) errantStatements(from int) []string {
 }
 
 func (e *errantCase) fromRunningServer() {
-	must(e.T, e.db2.SQL(e.Context(), e.errantStatements(10)...))
+	must(e.T, e.db2.ExecSQL(e.Context(), e.errantStatements(10)...))
 	t, set := e.liveFinder()
 	e.requireDamagedLogsRefused(t, set)
 	e.archiveAndReplay("executed", t, set)
@@ -250,7 +250,7 @@ func (e *errantCase) fromRunningServer() {
 }
 
 func (e *errantCase) fromDeadServer() {
-	must(e.T, e.db2.SQL(e.Context(), e.errantStatements(20)...))
+	must(e.T, e.db2.ExecSQL(e.Context(), e.errantStatements(20)...))
 	self, want := e.own.Observe(e.Context()), e.rows(e.db2)
 	must(e.T, e.db2.Kill(e.Context(), lab.Mysqld))
 	t, set := e.finderFor(self)
@@ -367,7 +367,7 @@ func replayArchive(t *testing.T, archive string, into *lab.Node, which int) {
 	must(t, err)
 	var manifest struct{ Replay []string }
 	must(t, json.Unmarshal(text, &manifest))
-	server, err := lab.Servers(t.Context(), into.Engine(), into.Series(), logWriter{t})
+	server, err := lab.FindOrDownloadServer(t.Context(), into.Engine(), into.Series(), logWriter{t})
 	must(t, err)
 	command := fmt.Sprintf("%s -u %s -S '%s'", manifest.Replay[which], rootOf(t, into), into.Socket)
 	sh := exec.CommandContext(t.Context(), "/bin/bash", "-o", "pipefail", "-c", command)

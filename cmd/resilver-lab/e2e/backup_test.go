@@ -30,7 +30,7 @@ func checkBackup(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	if code, said := runResilver(t, n, "backup", "--to", dir); code != 2 || !strings.Contains(said, "backup.dirs") {
 		t.Errorf("backup without a directory for it: exit code %d: %s", code, said)
 	}
-	must(t, n.Set(map[string]string{"rebuild.deadlines": "{}", "backup.dirs": "[" + dir + "]"}))
+	must(t, n.SetConfig(map[string]string{"rebuild.deadlines": "{}", "backup.dirs": "[" + dir + "]"}))
 	restartWithFailpoint(t, n, "keep.written=kill")
 	awaitMembership(t, c)
 	if code, said := runResilver(t, n, "backup", "--to", c.Dir); code != 2 || !strings.Contains(said, "is outside the allowed directories") {
@@ -38,7 +38,7 @@ func checkBackup(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	}
 	requireExitCode(t, n, 0, "backup", "--to", dir)
 	awaitSidecarExit(t, n)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	if r := awaitRebuildEnd(t, n, 5, time.Minute); r.Outcome != model.Cancelled {
 		t.Errorf("killed before the backup had its name: %s: %s", r.Outcome, r.Error)
@@ -72,7 +72,7 @@ func requireCompleteBackup(t *testing.T, c *lab.Cluster, n *lab.Node, dir string
 		m.Files = nil
 		t.Errorf("the manifest says %+v of %+v", m, r)
 	}
-	if slices.ContainsFunc(m.Files, func(f datadir.File) bool { return f.Path == "auto.cnf" || strings.HasSuffix(f.Path, ".pem") }) {
+	if slices.ContainsFunc(m.Files, func(f datadir.BackupFile) bool { return f.Path == "auto.cnf" || strings.HasSuffix(f.Path, ".pem") }) {
 		t.Error("the backup holds what is this node's alone")
 	}
 	check := exec.CommandContext(t.Context(), "sha256sum", "-c", "--quiet", "-")
@@ -97,21 +97,21 @@ func requireCompleteBackup(t *testing.T, c *lab.Cluster, n *lab.Node, dir string
 // requireDonorsRows compares the results of queries with those of an idle donor.
 func requireDonorsRows(t *testing.T, donor *lab.Node, asked func(query string) string) {
 	t.Helper()
-	tables, err := donor.Rows(t.Context(), "SELECT CONCAT('lab.', table_name) AS name FROM information_schema.tables WHERE table_schema = 'lab'")
+	tables, err := donor.QueryRows(t.Context(), "SELECT CONCAT('lab.', table_name) AS name FROM information_schema.tables WHERE table_schema = 'lab'")
 	must(t, err)
 	if len(tables) == 0 {
 		t.Error("the donor has no tables to compare")
 	}
 	for _, table := range tables {
 		query := "CHECKSUM TABLE " + table["name"] + " EXTENDED"
-		rows, err := donor.Rows(t.Context(), query)
+		rows, err := donor.QueryRows(t.Context(), query)
 		must(t, err)
 		if got, want := asked(query), table["name"]+"\t"+rows[0]["Checksum"]; got != want {
 			t.Errorf("restored: %q, the donor has %q", got, want)
 		}
 	}
 	position := map[string]string{lab.MySQL: "SELECT @@global.gtid_executed", lab.MariaDB: "SELECT @@global.gtid_slave_pos"}[donor.Engine()]
-	want, err := donor.Value(t.Context(), position)
+	want, err := donor.QueryValue(t.Context(), position)
 	must(t, err)
 	if got := asked(position); want == "" || got != strings.ReplaceAll(want, "\n", "") {
 		t.Errorf("restored: gtids %q, the donor has %q", got, want)
@@ -130,7 +130,7 @@ func startRestoredServer(t *testing.T, c *lab.Cluster, backup string, like *lab.
 	if out, err := exec.CommandContext(t.Context(), "cp", "-a", filepath.Join(backup, "data"), dir).CombinedOutput(); err != nil {
 		t.Fatalf("copy the backup: %v: %s", err, out)
 	}
-	server, err := lab.Servers(t.Context(), like.Engine(), like.Series(), logWriter{t})
+	server, err := lab.FindOrDownloadServer(t.Context(), like.Engine(), like.Series(), logWriter{t})
 	must(t, err)
 	socket, data := filepath.Join(dir, "s"), filepath.Join(dir, "data")
 	elsewhere := map[string]string{lab.MySQL: "--innodb-doublewrite-dir=", lab.MariaDB: "--aria-log-dir-path="}[like.Engine()]

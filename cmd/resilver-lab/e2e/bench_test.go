@@ -15,7 +15,7 @@ import (
 // that the rebuilds healed and the nodes are equal. Timings are ignored.
 func TestBenchRunsOnBothEngines(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
-		r, err := bench.Run(t.Context(), bench.OfCopies, bench.Options{Engine: engine, DataMB: 64, SmallMB: 20, PoolMB: 128, Rounds: 1, Rate: 100,
+		r, err := bench.Run(t.Context(), bench.PartCopy, bench.Options{Engine: engine, DataMB: 64, SmallMB: 20, PoolMB: 128, Rounds: 1, Rate: 100,
 			Soak: time.Second, Idle: 3 * time.Second, Binary: binary, Command: t.Name(), Out: logWriter{t}})
 		must(t, err)
 		checkBench(t, r)
@@ -26,7 +26,7 @@ func TestBenchRunsOnBothEngines(t *testing.T) {
 func TestBenchRepair(t *testing.T) {
 	t.Parallel()
 	engine := lab.Engines()[intFromEnv(t, "RESILVER_SEED", 0)%2]
-	r, err := bench.Run(t.Context(), bench.OfRepair, bench.Options{Engine: engine, DataMB: 60, SmallMB: 20, PoolMB: 128, Rounds: 1, Rate: 100,
+	r, err := bench.Run(t.Context(), bench.PartRepair, bench.Options{Engine: engine, DataMB: 60, SmallMB: 20, PoolMB: 128, Rounds: 1, Rate: 100,
 		Idle: time.Second, Binary: binary, Command: t.Name(), Out: logWriter{t}})
 	must(t, err)
 	value := map[string]float64{}
@@ -48,8 +48,8 @@ func TestBenchRepair(t *testing.T) {
 
 func checkBench(t *testing.T, r *bench.Result) {
 	t.Helper()
-	if r.Machine.Cores < 1 || r.Machine.Memory <= 0 || r.Machine.Writes <= 0 || r.Machine.Kernel == "" || r.Machine.Disk == "" || r.Server == "" || r.Resilver == "" {
-		t.Errorf("machine and versions are not all known: %+v, %s, %s", r.Machine, r.Server, r.Resilver)
+	if r.Machine.Cores < 1 || r.Machine.Memory <= 0 || r.Machine.DiskWriteSpeed <= 0 || r.Machine.Kernel == "" || r.Machine.Disk == "" || r.Server == "" || r.ResilverVersion == "" {
+		t.Errorf("machine and versions are not all known: %+v, %s, %s", r.Machine, r.Server, r.ResilverVersion)
 	}
 	const least = 30 // 40 on MySQL, 39 on MariaDB
 	if len(r.Figures) < least {
@@ -75,7 +75,7 @@ func checkBench(t *testing.T, r *bench.Result) {
 			t.Errorf("%s is %v, and %s %v", order[0], value[order[0]], order[1], value[order[1]])
 		}
 	}
-	if _, err := bench.Document([]*bench.Result{r}); err != nil {
+	if _, err := bench.RenderPage([]*bench.Result{r}); err != nil {
 		t.Error(err)
 	}
 	t.Log("\n" + r.Text())
@@ -86,7 +86,7 @@ func checkBench(t *testing.T, r *bench.Result) {
 func TestBenchRejoin(t *testing.T) {
 	t.Parallel()
 	engine := lab.Engines()[1-intFromEnv(t, "RESILVER_SEED", 0)%2]
-	r, err := bench.Run(t.Context(), bench.OfRejoin, bench.Options{Engine: engine, DataMB: 20, SmallMB: 20, PoolMB: 128, Rounds: 1, Rate: 100,
+	r, err := bench.Run(t.Context(), bench.PartRejoin, bench.Options{Engine: engine, DataMB: 20, SmallMB: 20, PoolMB: 128, Rounds: 1, Rate: 100,
 		Idle: time.Second, Binary: binary, Command: t.Name(), Out: logWriter{t}})
 	must(t, err)
 	for _, v := range r.Verdicts {

@@ -49,7 +49,7 @@ func certificatesExpire(t *testing.T, engine string, arbiter bool) {
 	r.began = time.Now()
 	r.awaitCommits(false)
 
-	must(t, r.db1.Die())
+	must(t, r.db1.KillAll())
 	r.startStoppedPrograms()
 	r.statusSays(r.db1, "NO WRITES", "have expired", "resilver setup --cluster lab --renew", "resilver open --no-majority")
 	r.statusSays(last, "NO WRITES", "have expired", "resilver setup --cluster lab --renew")
@@ -88,7 +88,7 @@ func TestFormerPrimaryWithExpiredCertificate(t *testing.T) {
 	r := incident{clients: 1, loopback: true}.start(t, lab.MariaDB)
 
 	r.began = time.Now()
-	must(t, r.db1.Die())
+	must(t, r.db1.KillAll())
 	primary := r.awaitCommits(true)
 	r.issueCertificates(time.Second, r.db1)
 	r.pause(2 * time.Second)
@@ -101,7 +101,7 @@ func TestFormerPrimaryWithExpiredCertificate(t *testing.T) {
 	}
 	must(t, lab.WaitFor(r.ctx, time.Minute, "db1 to see both servers", func(ctx context.Context) (bool, string) {
 		status, err := r.db1.Status(ctx)
-		_, queryErr := r.db1.Value(ctx, "SELECT 1")
+		_, queryErr := r.db1.QueryValue(ctx, "SELECT 1")
 		return err == nil && queryErr == nil && len(status.Nodes) == 3, fmt.Sprint(err, queryErr)
 	}))
 	r.pause(5 * time.Second)

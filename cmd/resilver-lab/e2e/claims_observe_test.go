@@ -111,7 +111,7 @@ func (c *claimChecker) start(r *incidentRun, want outcome) (stop func()) {
 }
 
 func (c *claimChecker) watchServer(ctx context.Context, n *lab.Node) {
-	for ; ctx.Err() == nil; _ = lab.Pause(ctx, claimInterval) {
+	for ; ctx.Err() == nil; _ = lab.Sleep(ctx, claimInterval) {
 		facts := readServerFacts(ctx, n)
 
 		c.mu.Lock()
@@ -125,7 +125,7 @@ func (c *claimChecker) watchServer(ctx context.Context, n *lab.Node) {
 
 func readServerFacts(ctx context.Context, n *lab.Node) serverFacts {
 	facts := serverFacts{at: time.Now(), up: true}
-	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	err := n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		var name, value string
 		err := conn.QueryRowContext(ctx, "SHOW GLOBAL STATUS LIKE '"+semiSyncs[n.Engine()].source+"_status'").Scan(&name, &value)
 		if err != nil && !errors.Is(err, sql.ErrNoRows) {
@@ -140,7 +140,7 @@ func readServerFacts(ctx context.Context, n *lab.Node) serverFacts {
 
 	var replica map[string]string
 	if err == nil {
-		replica, err = n.Replica(ctx)
+		replica, err = n.ReplicaStatus(ctx)
 	}
 	if err != nil {
 		exited := errors.Is(err, syscall.ENOENT) && n.PID(lab.Mysqld) == 0 // the socket file may have been deleted
@@ -177,7 +177,7 @@ func (c *claimChecker) facts() *clusterFacts {
 func (c *claimChecker) watchSidecar(ctx context.Context, n *lab.Node) {
 	since := map[string]time.Time{}
 	reported := map[string]bool{}
-	for ; ctx.Err() == nil; _ = lab.Pause(ctx, claimInterval) {
+	for ; ctx.Err() == nil; _ = lab.Sleep(ctx, claimInterval) {
 		said, err := readClaims(ctx, n)
 		if err != nil { // a sidecar that is down claims nothing
 			clear(since)
@@ -226,7 +226,7 @@ func readClaims(ctx context.Context, n *lab.Node) (claims, error) {
 func (c *claimChecker) checkDowntime(ctx context.Context, primary *lab.Node) {
 	const tolerance = 5 * time.Second
 
-	history, err := primary.History(ctx)
+	history, err := primary.RebuildHistory(ctx)
 	must(c.t, err)
 	for _, record := range history {
 		if record.Failover == nil {

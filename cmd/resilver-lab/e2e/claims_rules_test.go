@@ -98,7 +98,7 @@ func (f falseClaims) checkRoutes(said *claims, facts *clusterFacts) {
 	case http.StatusOK:
 		f.add(server.down || behind > defaultMaxLag, "/replica passes, but the server is down or lacks the primary's rows")
 	case http.StatusServiceUnavailable:
-		self := lab.NodeIn(&said.Status, said.Node)
+		self := lab.FindNodeStatus(&said.Status, said.Node)
 		current := facts.writer != "" && !server.writable && server.replicating && behind < claimInterval
 		healthyAndWarm := self != nil && self.Health == state.HealthHealthy && self.Reason != state.WarmingUp
 		f.add(current && healthyAndWarm, "/replica fails on a healthy replica that is up to date")

@@ -20,13 +20,13 @@ func TestBadToolsAreRefused(t *testing.T) {
 	t.Parallel()
 	c := upOn(t, lab.MariaDB, map[string]string{"policy.mode": "observe", "donor.primary": "never"})
 	db2, db3 := c.Node(2), c.Node(3)
-	server, err := lab.Servers(t.Context(), lab.MariaDB, "", logWriter{t})
+	server, err := lab.FindOrDownloadServer(t.Context(), lab.MariaDB, "", logWriter{t})
 	must(t, err)
 	real := filepath.Join(filepath.Dir(server.Mysqld), "mariadb-backup")
 	dir := filepath.Join(c.Dir, "tools") // which mysqld's user can enter
 	must(t, os.Mkdir(dir, 0o755))
 	must(t, db3.StopSidecar(t.Context()))
-	db3.Env("PATH=" + dir + ":" + filepath.Dir(server.Mysqld) + ":" + os.Getenv("PATH"))
+	db3.SetSidecarEnv("PATH=" + dir + ":" + filepath.Dir(server.Mysqld) + ":" + os.Getenv("PATH"))
 	must(t, db3.StartSidecar())
 	awaitMembership(t, c)
 	before := identityOf(t, db2)
@@ -89,7 +89,7 @@ func startManualRebuild(t *testing.T, n *lab.Node) (end func() (code int, stderr
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
 		var err error
-		_, stderr, code, err = n.Resilver(ctx, "rebuild", "--follow", "--override", "cooldown", "--override", "breaker",
+		_, stderr, code, err = n.RunResilverOutput(ctx, "rebuild", "--follow", "--override", "cooldown", "--override", "breaker",
 			"--override", "budget-node", "--override", "budget-cluster")
 		done <- err
 	}()

@@ -38,11 +38,11 @@ func checksumRejectsDivergedClone(t *testing.T, engine string) {
 	requireEqualData(t, c)
 
 	// As a bug, or somebody past the binary log, leaves it.
-	must(t, donor.SQL(t.Context(), onReplica(donor, "SET SESSION sql_log_bin=0", "INSERT INTO lab.faults (id, note) VALUES (5000, 'of the donor alone')")...))
+	must(t, donor.ExecSQL(t.Context(), onReplica(donor, "SET SESSION sql_log_bin=0", "INSERT INTO lab.faults (id, note) VALUES (5000, 'of the donor alone')")...))
 	where := "differs from the primary " + c.Node(1).Name + " in table lab.faults, "
 	live := identityOf(t, n)
 	requireDrillFails(t, n, donor, where)
-	must(t, n.Set(map[string]string{"verify.checksum": "sample"}))
+	must(t, n.SetConfig(map[string]string{"verify.checksum": "sample"}))
 	restartSidecarAndRescan(t, n)
 	awaitMembership(t, c)
 	injectFault(t, c, n, "row-missing")
@@ -55,7 +55,7 @@ func checksumRejectsDivergedClone(t *testing.T, engine string) {
 	}
 	live.requireUntouched(t, n)
 	awaitCloneRemoved(t, n)
-	if rows, err := n.Value(t.Context(), "SELECT COUNT(*) FROM lab.faults WHERE id = 5000"); err != nil || rows != "0" {
+	if rows, err := n.QueryValue(t.Context(), "SELECT COUNT(*) FROM lab.faults WHERE id = 5000"); err != nil || rows != "0" {
 		t.Errorf("the old data hold %s rows of the donor's: %v", rows, err)
 	}
 	if s, err := n.Status(t.Context()); err != nil || s.Breaker.Open {

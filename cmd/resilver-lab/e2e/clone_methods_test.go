@@ -26,11 +26,11 @@ func TestNextCloneMethodIsTried(t *testing.T) {
 	dir := installFakeXtrabackup(t, c)
 	for _, n := range []*lab.Node{db2, db3} {
 		must(t, n.StopSidecar(t.Context()))
-		n.Env("PATH=" + dir + ":" + os.Getenv("PATH"))
+		n.SetSidecarEnv("PATH=" + dir + ":" + os.Getenv("PATH"))
 		must(t, n.StartSidecar())
 	}
 	awaitMembership(t, c)
-	must(t, c.Node(1).SQL(t.Context(), xtrabackuptest.AccountStatements(t, ownerName(t, db3.Datadir))...))
+	must(t, c.Node(1).ExecSQL(t.Context(), xtrabackuptest.AccountStatements(t, ownerName(t, db3.Datadir))...))
 	tool := filepath.Join(dir, "xtrabackup")
 	for _, way := range []struct{ name, fails, method string }{
 		{"the first one works", "", "xtrabackup"},
@@ -65,11 +65,11 @@ func TestNextCloneMethodIsTried(t *testing.T) {
 // test can replace.
 func installFakeXtrabackup(t *testing.T, c *lab.Cluster) string {
 	t.Helper()
-	server, err := lab.Servers(t.Context(), lab.MariaDB, "", logWriter{t})
+	server, err := lab.FindOrDownloadServer(t.Context(), lab.MariaDB, "", logWriter{t})
 	must(t, err)
 	dir := filepath.Join(c.Dir, "tools") // which mysqld's user can enter
 	must(t, os.Mkdir(dir, 0o755))
-	_, release, _ := strings.Cut(c.Version(), " ")
+	_, release, _ := strings.Cut(c.EngineAndVersion(), " ")
 	xtrabackuptest.Install(t, dir, release, filepath.Dir(server.Mysqld))
 	must(t, os.Rename(dir+"/xtrabackup", dir+"/xtrabackup.real"))
 	must(t, os.WriteFile(dir+"/xtrabackup", []byte("#!/bin/sh\nexec "+dir+"/xtrabackup.real \"$@\"\n"), 0o755))

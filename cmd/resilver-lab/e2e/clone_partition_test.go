@@ -30,7 +30,7 @@ type followResult struct {
 // startSlowClone runs a command that clones dataMB in about 25 s.
 func startSlowClone(t *testing.T, engine, command string, dataMB int, leaseTTL string) *slowClone {
 	t.Helper()
-	c := upWith(t, lab.Options{Engine: engine, Hosts: true, DataMB: dataMB, Set: map[string]string{
+	c := upWith(t, lab.Options{Engine: engine, NetworkNamespaces: true, DataMB: dataMB, SidecarConfig: map[string]string{
 		"lease.ttl": leaseTTL, "donor.max_rate": fmt.Sprintf("%dMiB", dataMB/20), "donor.primary": "never",
 	}})
 	s := &slowClone{T: t, cluster: c, primary: c.Node(1), recipient: c.Node(2), donor: c.Node(3), followed: make(chan followResult, 1)}
@@ -39,7 +39,7 @@ func startSlowClone(t *testing.T, engine, command string, dataMB int, leaseTTL s
 	go func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		stdout, stderr, code, err := s.recipient.Resilver(ctx, command, "--follow")
+		stdout, stderr, code, err := s.recipient.RunResilverOutput(ctx, command, "--follow")
 		s.followed <- followResult{output: fmt.Sprint(stdout, stderr, err), code: code}
 	}()
 	return s
@@ -49,7 +49,7 @@ func startSlowClone(t *testing.T, engine, command string, dataMB int, leaseTTL s
 func (s *slowClone) awaitCopied(mb int64) {
 	s.Helper()
 	must(s.T, lab.WaitFor(s.Context(), 3*time.Minute, fmt.Sprintf("%d MB to be cloned", mb), func(ctx context.Context) (bool, string) {
-		self, err := s.recipient.Self(ctx)
+		self, err := s.recipient.OwnStatus(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -61,7 +61,7 @@ func (s *slowClone) awaitCopied(mb int64) {
 func (s *slowClone) awaitStatus(text string) {
 	s.Helper()
 	must(s.T, lab.WaitFor(s.Context(), time.Minute, "status to say "+text, func(ctx context.Context) (bool, string) {
-		stdout, _, _, err := s.recipient.Resilver(ctx, "status")
+		stdout, _, _, err := s.recipient.RunResilverOutput(ctx, "status")
 		return strings.Contains(stdout, text), fmt.Sprint(stdout, err)
 	}))
 }
@@ -101,7 +101,7 @@ func TestCloneSurvivesPartition(t *testing.T) {
 		s := startSlowClone(t, engine, "rebuild", 200, "2m")
 		for i, isolated := range []*lab.Node{s.recipient, s.donor} {
 			s.awaitCopied(int64(50 + 70*i))
-			must(t, s.cluster.CutOff(t.Context(), isolated))
+			must(t, s.cluster.Isolate(t.Context(), isolated))
 			restoreAt := time.Now().Add(time.Minute)
 			s.awaitStatus("the clone continues if")
 			time.Sleep(time.Until(restoreAt))
@@ -124,7 +124,7 @@ func TestDrillSurvivesPartition(t *testing.T) {
 	t.Parallel()
 	s := startSlowClone(t, lab.MariaDB, "drill", 60, "2m")
 	s.awaitCopied(10)
-	must(t, s.cluster.CutOff(t.Context(), s.recipient))
+	must(t, s.cluster.Isolate(t.Context(), s.recipient))
 	time.Sleep(75 * time.Second) // longer than slave_net_timeout
 	must(t, s.cluster.RestoreNetwork(t.Context()))
 
@@ -137,7 +137,7 @@ func TestManualCloneStartsAgainAfterLostLease(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		s := startSlowClone(t, engine, "rebuild", 60, "10s")
 		s.awaitCopied(10)
-		must(t, s.cluster.CutOff(t.Context(), s.recipient))
+		must(t, s.cluster.Isolate(t.Context(), s.recipient))
 		time.Sleep(20 * time.Second)
 		must(t, s.cluster.RestoreNetwork(t.Context()))
 
@@ -149,9 +149,9 @@ func TestInterruptedCloneCanBeCancelled(t *testing.T) {
 	t.Parallel()
 	s := startSlowClone(t, lab.MariaDB, "rebuild", 60, "10s")
 	s.awaitCopied(10)
-	must(t, s.cluster.CutOff(t.Context(), s.donor))
+	must(t, s.cluster.Isolate(t.Context(), s.donor))
 	s.awaitStatus("will start again")
-	must(t, s.recipient.Run(t.Context(), "cancel"))
+	must(t, s.recipient.RunResilver(t.Context(), "cancel"))
 	must(t, s.cluster.RestoreNetwork(t.Context()))
 
 	if result := <-s.followed; result.code == 0 || !strings.Contains(result.output, "db3 became unreachable") {
@@ -159,7 +159,7 @@ func TestInterruptedCloneCanBeCancelled(t *testing.T) {
 	}
 	awaitMembership(t, s.cluster)
 	time.Sleep(20 * time.Second) // longer than the interval between retries
-	if all, err := s.recipient.History(t.Context()); err != nil || len(all) != 1 {
+	if all, err := s.recipient.RebuildHistory(t.Context()); err != nil || len(all) != 1 {
 		t.Errorf("the history has %d entries, want only the cancelled clone: %v", len(all), err)
 	}
 }
@@ -169,17 +169,17 @@ func TestBackupStalledWithLockIsEnded(t *testing.T) {
 	s := startSlowClone(t, lab.MariaDB, "rebuild", 60, "2m")
 	s.awaitCopied(10)
 	// mariadb-backup copies a table that was created during the backup while it blocks DDL.
-	must(t, s.primary.SQL(t.Context(), "CREATE TABLE lab.late (PRIMARY KEY (id)) SELECT * FROM lab.bulk LIMIT 25000"))
+	must(t, s.primary.ExecSQL(t.Context(), "CREATE TABLE lab.late (PRIMARY KEY (id)) SELECT * FROM lab.bulk LIMIT 25000"))
 
 	awaitDDL := func(blocked bool, within time.Duration) {
 		t.Helper()
 		must(t, lab.WaitFor(t.Context(), within, fmt.Sprint("DDL to be blocked: ", blocked), func(ctx context.Context) (bool, string) {
-			err := s.donor.SQL(ctx, "SET STATEMENT lock_wait_timeout = 0, sql_log_bin = 0 FOR DROP TABLE IF EXISTS lab.absent")
+			err := s.donor.ExecSQL(ctx, "SET STATEMENT lock_wait_timeout = 0, sql_log_bin = 0 FOR DROP TABLE IF EXISTS lab.absent")
 			return (err != nil) == blocked, fmt.Sprint(err)
 		}))
 	}
 	awaitDDL(true, 2*time.Minute)
-	must(t, s.cluster.Cut(t.Context(), s.recipient, s.donor))
+	must(t, s.cluster.Partition(t.Context(), s.recipient, s.donor))
 	awaitDDL(false, 20*time.Second)
 	must(t, s.cluster.RestoreNetwork(t.Context()))
 
@@ -190,15 +190,15 @@ func TestRedoOverrunInPartitionEndsBackupEarly(t *testing.T) {
 	t.Parallel()
 	s := startSlowClone(t, lab.MariaDB, "rebuild", 100, "2m")
 	s.awaitCopied(10)
-	must(t, s.cluster.Cut(t.Context(), s.recipient, s.donor))
+	must(t, s.cluster.Partition(t.Context(), s.recipient, s.donor))
 	s.awaitStatus("the clone continues if")
 
-	must(t, s.primary.SQL(t.Context(), "UPDATE lab.bulk SET body = REVERSE(body)")) // more than the redo log holds
-	written, err := s.primary.Executed(t.Context())
+	must(t, s.primary.ExecSQL(t.Context(), "UPDATE lab.bulk SET body = REVERSE(body)")) // more than the redo log holds
+	written, err := s.primary.ExecutedGTIDs(t.Context())
 	must(t, err)
 	must(t, s.donor.WaitExecuted(t.Context(), written, time.Minute))
 	must(t, lab.WaitFor(t.Context(), 30*time.Second, "the donor to end the backup", func(ctx context.Context) (bool, string) {
-		err := s.donor.SQL(ctx, "SET STATEMENT lock_wait_timeout = 0 FOR BACKUP STAGE START", "BACKUP STAGE END")
+		err := s.donor.ExecSQL(ctx, "SET STATEMENT lock_wait_timeout = 0 FOR BACKUP STAGE START", "BACKUP STAGE END")
 		return err == nil, fmt.Sprint(err)
 	}))
 	must(t, s.cluster.RestoreNetwork(t.Context()))

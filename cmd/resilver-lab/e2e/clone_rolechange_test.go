@@ -29,8 +29,8 @@ func upForManualClones(t *testing.T, engine string, nodes int, set map[string]st
 	}
 	maps.Copy(all, set)
 
-	c := upWith(t, lab.Options{Engine: engine, Nodes: nodes, PoolMB: 32, Set: all})
-	must(t, c.WaitRecorded(t.Context(), c.Node(1), time.Minute))
+	c := upWith(t, lab.Options{Engine: engine, Nodes: nodes, PoolMB: 32, SidecarConfig: all})
+	must(t, c.WaitRecordedAsPrimary(t.Context(), c.Node(1), time.Minute))
 	return c
 }
 
@@ -49,13 +49,13 @@ func startClone(t *testing.T, n, donor *lab.Node) string {
 	t.Helper()
 	var started admin.RebuildResponse
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the rebuild to start", func(ctx context.Context) (bool, string) {
-		err := n.Ask(ctx, &started, "rebuild", "--from", donor.Name)
+		err := n.RunResilverJSON(ctx, &started, "rebuild", "--from", donor.Name)
 		return err == nil, fmt.Sprint(err)
 	}))
 
 	// For up to one probe interval, the status may still show the previous rebuild.
 	must(t, lab.WaitFor(t.Context(), time.Minute, "data to flow", func(ctx context.Context) (bool, string) {
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		return err == nil && self.Rebuild != nil && self.Rebuild.ID == started.ID && self.Rebuild.Bytes > 1<<20, describeNode(ctx, n)
 	}))
 	return started.ID
@@ -63,7 +63,7 @@ func startClone(t *testing.T, n, donor *lab.Node) string {
 
 func cloneInProgress(t *testing.T, n *lab.Node) string {
 	t.Helper()
-	self, err := n.Self(t.Context())
+	self, err := n.OwnStatus(t.Context())
 	must(t, err)
 	if self.Rebuild == nil || self.Rebuild.Step != state.StepStage {
 		t.Fatalf("%s is not cloning: %+v", n.Name, self.Rebuild)
@@ -85,7 +85,7 @@ func requireHealedBy(t *testing.T, n *lab.Node, count int, id string, primary *l
 		t.Errorf("rebuild %s healed %s with %d clones, want %s with one", record.ID, n.Name, clones, id)
 	}
 
-	status, err := n.Replica(t.Context())
+	status, err := n.ReplicaStatus(t.Context())
 	must(t, err)
 	if status["Source_Host"] != primary.Address {
 		t.Errorf("%s replicates from %s, want %s", n.Name, status["Source_Host"], primary.Address)
@@ -100,7 +100,7 @@ func TestSwitchoverDuringClone(t *testing.T) { onEngines(t, switchoverDuringClon
 func switchoverDuringClone(t *testing.T, engine string) {
 	c := upForManualClones(t, engine, 4, map[string]string{"donor.max_rate": "4MiB"})
 	db1, db2, db3, db4 := c.Node(1), c.Node(2), c.Node(3), c.Node(4)
-	client, err := c.StartClient(t.Context(), 20, c.Addresses()...)
+	client, err := c.StartClientLoad(t.Context(), 20, c.Addresses()...)
 	must(t, err)
 	t.Cleanup(func() { _, _ = client.Stop() })
 
@@ -119,7 +119,7 @@ func switchoverDuringClone(t *testing.T, engine string) {
 	switchTo(db4, 1, id)
 
 	// A stopped I/O thread is not repointed, so db2 still points at the former primary when the clone is finished.
-	must(t, db2.SQL(t.Context(), "STOP REPLICA"))
+	must(t, db2.ExecSQL(t.Context(), "STOP REPLICA"))
 	switchTo(db1, 2, startClone(t, db2, db4))
 
 	id = startClone(t, db2, db3)
@@ -158,15 +158,15 @@ func cloneWaitsForSwitchover(t *testing.T, engine string) {
 	pid := db2.PID(lab.Mysqld)
 	awaitCommand(t, db2, 0, "", "rebuild", "--from", "db3")
 	awaitGateReached(t, finished)
-	self, err := db2.Self(t.Context())
+	self, err := db2.OwnStatus(t.Context())
 	must(t, err)
 
 	switched := make(chan error, 1)
-	go func() { switched <- db3.Run(t.Context(), "switch", "db3") }()
+	go func() { switched <- db3.RunResilver(t.Context(), "switch", "db3") }()
 	awaitGateReached(t, begun)
 	must(t, os.WriteFile(finished, nil, 0o644))
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the clone to wait", func(ctx context.Context) (bool, string) {
-		self, err := db2.Self(ctx)
+		self, err := db2.OwnStatus(ctx)
 		return err == nil && self.Rebuild != nil && self.Rebuild.WaitingFor != "", describeNode(ctx, db2)
 	}))
 	if db2.PID(lab.Mysqld) != pid {
@@ -180,7 +180,7 @@ func cloneWaitsForSwitchover(t *testing.T, engine string) {
 	must(t, os.RemoveAll(cloned+".reached"))
 	awaitCommand(t, db2, 0, "", "rebuild", "--from", "db3")
 	awaitGateReached(t, cloned)
-	self, err = db2.Self(t.Context())
+	self, err = db2.OwnStatus(t.Context())
 	must(t, err)
 	awaitCommand(t, db3, 0, "db1 is now the primary", "switch", "db1")
 	must(t, os.WriteFile(cloned, nil, 0o644))
@@ -205,35 +205,35 @@ func failoverAfterClone(t *testing.T, engine string, lose bool) {
 	gate := filepath.Join(t.TempDir(), "go-on")
 	restartWithFailpoint(t, db2, "rehearse.end=wait:"+gate)
 	awaitMembership(t, c)
-	oldServerID, err := db1.Value(ctx, "SELECT @@server_id")
+	oldServerID, err := db1.QueryValue(ctx, "SELECT @@server_id")
 	must(t, err)
 
 	// The live server does not receive the transaction, so only a check of the clone can find it.
 	const write = "INSERT INTO lab.faults (note) VALUES ('written')"
-	must(t, db2.SQL(ctx, "STOP REPLICA"))
+	must(t, db2.ExecSQL(ctx, "STOP REPLICA"))
 	if lose {
-		must(t, db3.SQL(ctx, "STOP REPLICA"))
+		must(t, db3.ExecSQL(ctx, "STOP REPLICA"))
 	}
-	must(t, db1.SQL(ctx, write))
+	must(t, db1.ExecSQL(ctx, write))
 	data := dataIdentity(t, db2)
 	awaitCommand(t, db2, 0, "", "rebuild", "--from", "db1")
 	awaitGateReached(t, gate)
-	self, err := db2.Self(ctx)
+	self, err := db2.OwnStatus(ctx)
 	must(t, err)
 
 	if !lose { // the primary's last GTID is then not the clone's
-		must(t, db1.SQL(ctx, write))
-		written, err := db1.Executed(ctx)
+		must(t, db1.ExecSQL(ctx, write))
+		written, err := db1.ExecutedGTIDs(ctx)
 		must(t, err)
 		must(t, db3.WaitExecuted(ctx, written, time.Minute))
 	}
 	must(t, db1.StopServer(ctx))
-	must(t, db3.TakeOver(ctx))
-	must(t, c.WaitRecorded(ctx, db3, time.Minute))
-	must(t, db3.SQL(ctx, "FLUSH BINARY LOGS", write, write, write)) // the clone's last GTID is in an older log
+	must(t, db3.PromoteExternally(ctx))
+	must(t, c.WaitRecordedAsPrimary(ctx, db3, time.Minute))
+	must(t, db3.ExecSQL(ctx, "FLUSH BINARY LOGS", write, write, write)) // the clone's last GTID is in an older log
 	if lose && engine == lab.MariaDB {
 		// As if db1 had been the primary again: a later GTID with its server_id hides the lost one.
-		must(t, db3.SQL(ctx, "SET SESSION server_id = "+oldServerID, write))
+		must(t, db3.ExecSQL(ctx, "SET SESSION server_id = "+oldServerID, write))
 	}
 	must(t, os.WriteFile(gate, nil, 0o644))
 

@@ -21,7 +21,7 @@ import (
 func TestFinishedCloneSurvivesCrashes(t *testing.T) { onEngines(t, finishedCloneSurvivesCrashes) }
 
 func finishedCloneSurvivesCrashes(t *testing.T, engine string) {
-	c := upWith(t, lab.Options{Engine: engine, DataMB: 5, Set: map[string]string{"policy.budget.node_per_day": "1"}})
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 5, SidecarConfig: map[string]string{"policy.budget.node_per_day": "1"}})
 	n, gate := c.Node(2), filepath.Join(t.TempDir(), "go-on")
 	moveToOwnDisk(t, n)
 	before := identityOf(t, n)
@@ -33,7 +33,7 @@ func finishedCloneSurvivesCrashes(t *testing.T, engine string) {
 	copied := identityOfDir(t, filepath.Join(stagingArea(t, n), "new", "mysql"))
 	requireExitCode(t, n, 0, "pause", "--reason", "so that it waits")
 	must(t, n.Kill(t.Context(), lab.Sidecar))
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	waited := awaitWaitingClone(t, n, "the sidecar exited")
 	awaitRefusal(t, n, "paused", time.Minute)
@@ -90,7 +90,7 @@ func TestOperatorSwapsInWaitingClone(t *testing.T) {
 func awaitWaitingClone(t *testing.T, n *lab.Node, why string) (r model.Record) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 90*time.Second, "the copy of "+n.Name+" to wait", func(ctx context.Context) (bool, string) {
-		all, err := n.History(ctx)
+		all, err := n.RebuildHistory(ctx)
 		for _, r = range all {
 			if r.Node == n.Name && r.CopyPending {
 				return exists(journal.PendingPath(n.StateDir())), "its job has not ended"

@@ -38,7 +38,7 @@ func (m *crashLab) watchAsClient(t *testing.T) (end func() []clientObservation) 
 		for ctx.Err() == nil {
 			l := clientObservation{at: time.Now()}
 			l.data, _ = identityAt(filepath.Join(m.n.Datadir, "mysql")) // away in mid-swap
-			seen, err := m.n.Value(ctx, accessSettingsQuery[m.n.Engine()])
+			seen, err := m.n.QueryValue(ctx, accessSettingsQuery[m.n.Engine()])
 			l.serving = err == nil && seen == replicaAccessSettings[m.n.Engine()]
 			looks = append(looks, l)
 			select {
@@ -77,7 +77,7 @@ func (m *crashLab) checkOutcome(r *chaos.Result, mine []model.Record, looks []cl
 	if first.Outcome != model.Healed {
 		r.Outcome = chaos.OldData
 	}
-	if (r.Victim == chaos.Sidecar || r.Victim == chaos.Power) && (r.Outcome == chaos.Healed) != chaos.Survives(r.Point) {
+	if (r.Victim == chaos.Sidecar || r.Victim == chaos.PowerFailure) && (r.Outcome == chaos.Healed) != chaos.RebuildResumesAfterCrashAt(r.Point) {
 		return fmt.Errorf("outcome %s of a rebuild whose sidecar died at %s: %s", first.Outcome, r.Point, first.Error)
 	}
 	if r.Outcome == chaos.Healed {

@@ -28,14 +28,14 @@ type crashLab struct {
 func upCrashLab(t *testing.T, engine string) *crashLab {
 	// Without the option a relay log that lost its end with the power keeps the
 	// threads down for good.
-	c := upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutSplit, DataMB: 5, Mysqld: []string{"relay_log_recovery=ON"}, Set: map[string]string{
+	c := upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutSplit, DataMB: 5, MysqldOptions: []string{"relay_log_recovery=ON"}, SidecarConfig: map[string]string{
 		"policy.cooldown": "1s", "policy.broken_for": "1100ms", "policy.errant_confirm": "500ms", "quarantine.keep": "1s",
 		"policy.budget": "{node_per_day: 10000, cluster_per_hour: 10000}",
 	}})
 	m := &crashLab{c: c, n: c.Node(2), gates: t.TempDir()}
 	moveToOwnDisk(t, m.n)
 	var points []string
-	for _, point := range chaos.Points() {
+	for _, point := range chaos.Failpoints() {
 		must(t, m.openGate(point))
 		points = append(points, point+"=wait:"+m.gate(point))
 	}
@@ -50,7 +50,7 @@ func (m *crashLab) openGate(point string) error { return os.WriteFile(m.gate(poi
 
 // runCell breaks the replica, pauses its rebuild, kills and restarts the victim, and checks the result.
 func (m *crashLab) runCell(t *testing.T, r *chaos.Result) error {
-	must(t, m.c.WaitAgreed(t.Context(), chaos.Deadline))
+	must(t, m.c.WaitAllHealthy(t.Context(), chaos.HealTimeout))
 	before := identityOf(t, m.n)
 	known, err := endedRebuilds(t.Context(), m.n, m.n.Name)
 	must(t, err)
@@ -71,8 +71,8 @@ func (m *crashLab) runCell(t *testing.T, r *chaos.Result) error {
 	}
 	mine, err := m.awaitHealed(t.Context(), known, r.Time)
 	looks := seen()
-	r.Healed = time.Since(r.Time).Seconds()
-	r.Served = secondsOutOfService(looks, r.Time)
+	r.HealedSeconds = time.Since(r.Time).Seconds()
+	r.DowntimeSeconds = secondsOutOfService(looks, r.Time)
 	if err != nil {
 		return err
 	}
@@ -82,10 +82,10 @@ func (m *crashLab) runCell(t *testing.T, r *chaos.Result) error {
 	before.requirePreserved(t, m.n)
 	requireAccessSettings(t, m.n, replicaAccessSettings)
 	requireQuarantined(t, m.n, before, mine[0].ID)
-	must(t, m.c.WaitAgreed(t.Context(), chaos.Deadline))
+	must(t, m.c.WaitAllHealthy(t.Context(), chaos.HealTimeout))
 	requireEqualData(t, m.c)
-	if r.Left = m.leftovers(t); len(r.Left) > 0 {
-		return fmt.Errorf("left behind: %s", strings.Join(r.Left, ", "))
+	if r.Leftovers = m.leftovers(t); len(r.Leftovers) > 0 {
+		return fmt.Errorf("left behind: %s", strings.Join(r.Leftovers, ", "))
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (m *crashLab) victim(ctx context.Context, v chaos.Victim) (victimProcess, e
 	switch v {
 	case chaos.Sidecar:
 		return victimProcess{m.n, lab.Sidecar}, nil
-	case chaos.Power:
+	case chaos.PowerFailure:
 		return victimProcess{of: m.n}, nil
 	case chaos.Mysqld:
 		return victimProcess{m.n, lab.Mysqld}, nil
@@ -124,13 +124,13 @@ func (m *crashLab) donor(ctx context.Context) (*lab.Node, error) {
 		return nil, err
 	}
 	if s.Lease != nil {
-		return m.c.Named(s.Lease.Donor)
+		return m.c.NodeNamed(s.Lease.Donor)
 	}
 	rs, err := endedRebuilds(ctx, m.n, m.n.Name)
 	if err != nil || len(rs) == 0 {
 		return nil, fmt.Errorf("neither a lease nor a rebuild names a donor: %w", err)
 	}
-	return m.c.Named(rs[0].Donor)
+	return m.c.NodeNamed(rs[0].Donor)
 }
 
 // killAndRestart kills a process, lets the rebuild continue without it, and restarts it as its service manager would.
@@ -146,13 +146,13 @@ func (m *crashLab) killAndRestart(t *testing.T, p victimProcess, r *chaos.Result
 	}
 	switch p.kind {
 	case lab.Sidecar:
-		sleepFor(t, r.Pause)
+		sleepFor(t, r.RestartDelay)
 		return p.of.StartSidecar()
 	case lab.Supervisor:
-		sleepFor(t, r.Pause)
+		sleepFor(t, r.RestartDelay)
 		return p.of.StartServer(t.Context())
 	case "":
-		sleepFor(t, r.Pause)
+		sleepFor(t, r.RestartDelay)
 		return errors.Join(p.of.StartSidecar(), p.of.StartServer(t.Context()))
 	}
 	return nil
@@ -179,7 +179,7 @@ func (m *crashLab) awaitHealed(ctx context.Context, known []model.Record, since 
 		old[r.ID] = true
 	}
 	opened := ""
-	err = lab.WaitFor(ctx, chaos.Deadline-time.Since(since), m.n.Name+" to be healed", func(ctx context.Context) (bool, string) {
+	err = lab.WaitFor(ctx, chaos.HealTimeout-time.Since(since), m.n.Name+" to be healed", func(ctx context.Context) (bool, string) {
 		s, err := m.n.Status(ctx)
 		if err != nil {
 			return false, err.Error()
@@ -214,7 +214,7 @@ func (m *crashLab) isReplicating(ctx context.Context, s *admin.Status) (bool, st
 	if well, why := foundHealthy(m.n, s); !well {
 		return false, "healed, and " + why
 	}
-	status, err := m.n.Replica(ctx)
+	status, err := m.n.ReplicaStatus(ctx)
 	if err != nil {
 		return false, err.Error()
 	}
@@ -238,7 +238,7 @@ func moveToOwnDisk(t *testing.T, n *lab.Node) {
 	}
 	must(t, n.StopSidecar(t.Context()))
 	must(t, n.StopServer(t.Context()))
-	must(t, n.OwnDisk(t.Context(), 16<<10))
+	must(t, n.MoveToLoopDisk(t.Context(), 16<<10))
 	kept, lost := filepath.Join(n.StateDir(), "kept"), filepath.Join(n.StateDir(), "lost")
 	f, err := os.Create(kept)
 	must(t, err)

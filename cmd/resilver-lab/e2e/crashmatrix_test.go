@@ -77,16 +77,16 @@ type matrixRun struct {
 // matrixRunFromEnv returns the run that the environment variables select.
 func matrixRunFromEnv(t *testing.T, engine string) *matrixRun {
 	t.Helper()
-	r := &matrixRun{seed: 1, file: os.Getenv("RESILVER_CHAOS"), revision: os.Getenv("RESILVER_CHAOS_REVISION"), todo: chaos.Diagonal(engine)}
+	r := &matrixRun{seed: 1, file: os.Getenv("RESILVER_CHAOS"), revision: os.Getenv("RESILVER_CHAOS_REVISION"), todo: chaos.SampleEachFailpoint(engine)}
 	only := os.Getenv("RESILVER_CHAOS_CELLS")
 	if r.file != "" || only != "" {
 		r.todo = nil
 		match, err := regexp.Compile(only)
 		must(t, err)
-		if !slices.ContainsFunc(chaos.All(), func(c chaos.Cell) bool { return match.MatchString(c.String()) }) {
-			t.Fatalf("no cell matches %q; a cell is named like %q", only, chaos.All()[0])
+		if !slices.ContainsFunc(chaos.AllCells(), func(c chaos.Cell) bool { return match.MatchString(c.String()) }) {
+			t.Fatalf("no cell matches %q; a cell is named like %q", only, chaos.AllCells()[0])
 		}
-		for _, cell := range chaos.Cells(engine) {
+		for _, cell := range chaos.EngineCells(engine) {
 			if match.MatchString(cell.String()) {
 				r.todo = append(r.todo, cell)
 			}
@@ -100,9 +100,9 @@ func matrixRunFromEnv(t *testing.T, engine string) *matrixRun {
 	r.todo, r.pauses = chaos.Shuffled(r.todo, r.seed)
 	fresh := len(r.todo)
 	if r.file != "" {
-		done, err := chaos.Load(r.file)
+		done, err := chaos.LoadResults(r.file)
 		must(t, err)
-		r.todo, fresh = chaos.FreshFirst(r.todo, done, r.revision)
+		r.todo, fresh = chaos.UntestedFirst(r.todo, done, r.revision)
 	}
 	t.Logf("%s: %d cells to choose from, %d of them not run at this revision; seed %d", engine, len(r.todo), fresh, r.seed)
 	return r
@@ -113,7 +113,7 @@ func (r *matrixRun) runNextCell(t *testing.T, m *crashLab) bool {
 	t.Helper()
 	cell := r.todo[0]
 	r.todo = r.todo[1:]
-	result := chaos.Result{Cell: cell, Version: m.c.Version(), Revision: r.revision, Seed: r.seed, Pause: r.pauses[cell], Time: time.Now().UTC(), Left: []string{},
+	result := chaos.Result{Cell: cell, Version: m.c.EngineAndVersion(), Revision: r.revision, Seed: r.seed, RestartDelay: r.pauses[cell], Time: time.Now().UTC(), Leftovers: []string{},
 		Reason: "the cell did not come to its end; the log of the run says more"}
 	result.Passed = t.Run(strings.ReplaceAll(cell.Point+" "+string(cell.Victim), " ", "-"), func(t *testing.T) {
 		result.Reason = errorText(m.runCell(t, &result))
@@ -122,9 +122,9 @@ func (r *matrixRun) runNextCell(t *testing.T, m *crashLab) bool {
 		}
 	})
 	if r.file != "" {
-		must(t, chaos.Append(r.file, &result))
+		must(t, chaos.AppendResult(r.file, &result))
 	}
-	t.Logf("%s %s: %s, back in service after %.1f s, healed after %.1f s", time.Now().Format("15:04:05"), cell, result.Outcome, result.Served, result.Healed)
+	t.Logf("%s %s: %s, back in service after %.1f s, healed after %.1f s", time.Now().Format("15:04:05"), cell, result.Outcome, result.DowntimeSeconds, result.HealedSeconds)
 	return result.Passed
 }
 

@@ -34,7 +34,7 @@ func TestCures(t *testing.T) {
 				ran++
 				onEngines(t, func(t *testing.T, engine string) {
 					c := upOn(t, engine, map[string]string{"policy.cooldown": "0s", "policy.errant_confirm": "0s", "verify.census": "2s", "repair.max_rows": "1000"})
-					must(t, c.WaitRecorded(t.Context(), c.Node(1), time.Minute))
+					must(t, c.WaitRecordedAsPrimary(t.Context(), c.Node(1), time.Minute))
 					requireExitCode(t, c.Node(1), 0, "mode", "observe")
 					scenes[name](nodeUnderRepair{t, c, c.Node(2), &cured})
 				})
@@ -62,13 +62,13 @@ func (p nodeUnderRepair) mysql() bool { return p.c.Engine() == lab.MySQL }
 
 func (p nodeUnderRepair) sql(statements ...string) {
 	p.t.Helper()
-	must(p.t, p.n.SQL(p.t.Context(), statements...))
+	must(p.t, p.n.ExecSQL(p.t.Context(), statements...))
 }
 
 // sqlUnlogged runs statements without binary logging.
 func (p nodeUnderRepair) sqlUnlogged(statements ...string) {
 	p.t.Helper()
-	must(p.t, p.n.Alone(p.t.Context(), statements...))
+	must(p.t, p.n.ExecUnlogged(p.t.Context(), statements...))
 }
 
 // writeOnPrimary runs statements on the primary, and waits for the replicas.
@@ -90,7 +90,7 @@ func (p nodeUnderRepair) fixes(ctx context.Context) (map[state.ID]string, error)
 	if p.n == other {
 		other = p.c.Node(2)
 	}
-	cures, err := map[state.ID]string{}, other.Ask(ctx, &status, "status")
+	cures, err := map[state.ID]string{}, other.RunResilverJSON(ctx, &status, "status")
 	for _, n := range status.Nodes {
 		for _, c := range slices.Concat(n.Conditions, n.Outlook) {
 			if n.Name == p.n.Name {
@@ -176,13 +176,13 @@ func (p nodeUnderRepair) awaitHealthy() {
 	p.t.Helper()
 	must(p.t, lab.WaitFor(p.t.Context(), 2*time.Minute, p.n.Name+" to be well", func(ctx context.Context) (bool, string) {
 		if primary, err := p.c.Primary(ctx); err == nil { // what it applies proves sooner than time that it is
-			_ = primary.SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('on')")
+			_ = primary.ExecSQL(ctx, "INSERT INTO lab.faults (note) VALUES ('on')")
 		}
 		s, err := p.n.Status(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
-		self := lab.NodeIn(&s, p.n.Name)
+		self := lab.FindNodeStatus(&s, p.n.Name)
 		return self.Health == state.HealthHealthy && self.Reason == "" && s.Lease == nil, fmt.Sprint(self.Health, self.Reason, self.Detail)
 	}))
 }
@@ -239,7 +239,7 @@ func fixesForThreads(p nodeUnderRepair) {
 		p.awaitHealthy()
 
 		// Without the name of the connection, the statement would do nothing.
-		source, err := p.n.Replica(p.t.Context())
+		source, err := p.n.ReplicaStatus(p.t.Context())
 		must(p.t, err)
 		p.writeOnPrimary("CREATE USER named IDENTIFIED BY 'named'", "GRANT REPLICATION SLAVE ON *.* TO named")
 		p.sql("STOP REPLICA", "RESET REPLICA ALL", fmt.Sprintf("CHANGE MASTER 'other' TO MASTER_HOST='%s', MASTER_USER='named', MASTER_PASSWORD='named', MASTER_USE_GTID=slave_pos", source["Source_Host"]))
@@ -254,7 +254,7 @@ func fixesForThreads(p nodeUnderRepair) {
 
 func fixesByClone(p nodeUnderRepair) {
 	// MySQL keeps the password for its source where nobody reads it once it is dead.
-	must(p.t, p.n.Set(map[string]string{"mysql.replication.user": "repl", "mysql.replication.password_file": filepath.Join(p.c.Dir, "repl.password")}))
+	must(p.t, p.n.SetConfig(map[string]string{"mysql.replication.user": "repl", "mysql.replication.password_file": filepath.Join(p.c.Dir, "repl.password")}))
 	p.restartSidecar()
 	must(p.t, os.Truncate(filepath.Join(p.n.Datadir, "ibdata1"), 100))
 	must(p.t, p.n.Kill(p.t.Context(), lab.Mysqld))
@@ -344,8 +344,8 @@ func fixesForRoles(p nodeUnderRepair) {
 	awaitReplicasCaughtUp(p.t, p.c)
 	p.on(db1).sql("SET GLOBAL read_only=ON")
 	p.sql("STOP REPLICA", "SET GLOBAL read_only=OFF")
-	must(p.t, db3.Attach(p.t.Context(), db2))
-	must(p.t, db1.Attach(p.t.Context(), db2))
+	must(p.t, db3.ReplicateFrom(p.t.Context(), db2))
+	must(p.t, db1.ReplicateFrom(p.t.Context(), db2))
 	p.applyFix(state.LeftoverSource, "RESET")
 }
 
@@ -355,7 +355,7 @@ func fixesAfterFailover(p nodeUnderRepair) {
 		awaitReplicasCaughtUp(p.t, p.c)
 		killAllPrograms(p.t, old)
 		promoteLikeFailoverTool(p.t, next, others...)
-		must(p.t, p.c.WaitRecorded(p.t.Context(), next, time.Minute))
+		must(p.t, p.c.WaitRecordedAsPrimary(p.t.Context(), next, time.Minute))
 	}
 	succeed(db1, db2)
 	p.on(db3).applyFix(state.Orphaned, "resilver rejoin")
@@ -363,11 +363,11 @@ func fixesAfterFailover(p nodeUnderRepair) {
 
 	bootHost(p.t, db1)
 	p.on(db1).awaitCommand(state.RestartedWritable, "SET")
-	must(p.t, db3.Attach(p.t.Context(), db1))
+	must(p.t, db3.ReplicateFrom(p.t.Context(), db1))
 	p.on(db3).applyFix(state.OtherSource, "resilver rejoin")
 	p.on(db1).applyFix(state.RestartedWritable, "SET")
 
-	must(p.t, db3.Attach(p.t.Context(), db1))
+	must(p.t, db3.ReplicateFrom(p.t.Context(), db1))
 	p.on(db3).applyFix(state.SourceDemoted, "resilver rejoin")
 	p.on(db1).applyFix(state.FormerPrimary, "resilver rejoin")
 	p.on(db1).awaitHealthy()
@@ -384,6 +384,6 @@ func fixesAfterFailover(p nodeUnderRepair) {
 	promoteLikeFailoverTool(p.t, db1, db3)
 	bootHost(p.t, db2)
 	// If db2 was the Raft leader, the promotion is recorded only after an election.
-	must(p.t, p.c.WaitRecorded(p.t.Context(), db1, time.Minute))
+	must(p.t, p.c.WaitRecordedAsPrimary(p.t.Context(), db1, time.Minute))
 	p.on(db3).applySharedFix(state.AheadOfSource, state.AheadOfPrimary, "resilver rejoin")
 }

@@ -58,7 +58,7 @@ func (d *datalessCase) classified() model.DatalessGTIDs {
 
 func (d *datalessCase) write(statements ...string) {
 	d.Helper()
-	must(d.T, d.db2.SQL(d.Context(), onReplica(d.db2, statements...)...))
+	must(d.T, d.db2.ExecSQL(d.Context(), onReplica(d.db2, statements...)...))
 }
 
 func (d *datalessCase) lastOwnGTID() string {
@@ -74,19 +74,19 @@ func (d *datalessCase) reset(number int) {
 		d.write("RESET MASTER", "SET GLOBAL gtid_binlog_state = '"+d.primary.Executed+"'")
 		return
 	}
-	d.write(fmt.Sprintf("%s TO %d", seriestest.ResetLogs(lab.MySQL, d.primary.VersionNumber), number))
+	d.write(fmt.Sprintf("%s TO %d", seriestest.ResetLogsStatement(lab.MySQL, d.primary.VersionNumber), number))
 }
 
 func purgeBinaryLogs(t *testing.T, n *lab.Node) {
 	t.Helper()
-	must(t, n.SQL(t.Context(), "FLUSH NO_WRITE_TO_BINLOG BINARY LOGS"))
+	must(t, n.ExecSQL(t.Context(), "FLUSH NO_WRITE_TO_BINLOG BINARY LOGS"))
 	// MariaDB keeps a log until its checkpoint is written.
 	must(t, lab.WaitFor(t.Context(), 10*time.Second, "the binary logs to be purged", func(ctx context.Context) (bool, string) {
-		logs, err := n.Rows(ctx, "SHOW BINARY LOGS")
+		logs, err := n.QueryRows(ctx, "SHOW BINARY LOGS")
 		if err != nil || len(logs) == 1 {
 			return err == nil, fmt.Sprint(err)
 		}
-		return false, fmt.Sprint(logs, n.SQL(ctx, "PURGE BINARY LOGS TO '"+logs[len(logs)-1]["Log_name"]+"'"))
+		return false, fmt.Sprint(logs, n.ExecSQL(ctx, "PURGE BINARY LOGS TO '"+logs[len(logs)-1]["Log_name"]+"'"))
 	}))
 }
 

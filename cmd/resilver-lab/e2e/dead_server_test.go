@@ -35,8 +35,8 @@ func TestDeadServerIsRebuiltOnCommand(t *testing.T) {
 	requireRebuildRefused(t, db1, "not-primary")
 
 	ctx := t.Context()
-	must(t, n.SQL(ctx, "STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL super_read_only=0", "SET GLOBAL read_only=0"))
-	must(t, db3.Attach(ctx, n))
+	must(t, n.ExecSQL(ctx, "STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL super_read_only=0", "SET GLOBAL read_only=0"))
+	must(t, db3.ReplicateFrom(ctx, n))
 	awaitRefusal(t, db1, "role-known", time.Minute)
 	requireRebuildRefused(t, db1, "role-known")
 	if now := datadirIdentity(t, db1); now != dir {
@@ -52,13 +52,13 @@ func TestMariaDBDeadServerIsRebuiltOnCommand(t *testing.T) {
 }
 
 func rebuildDeadServer(t *testing.T, o lab.Options) (*lab.Cluster, *lab.Node) {
-	o.Set = map[string]string{"policy.errant": "archive"}
+	o.SidecarConfig = map[string]string{"policy.errant": "archive"}
 	c, engine := upWith(t, o), o.Engine
 	n := c.Node(2)
 	before := identityOf(t, n)
 	stopLoad := startLoad(t, c)
 	awaitServerFactsSaved(t, n)
-	must(t, n.SQL(t.Context(), onReplica(n, "INSERT INTO lab.faults (note) VALUES ('nobody else has this')")...))
+	must(t, n.ExecSQL(t.Context(), onReplica(n, "INSERT INTO lab.faults (note) VALUES ('nobody else has this')")...))
 	damageAndKill(t, n)
 	awaitClass(t, n, state.ClassUnreachable)
 	if engine == lab.MySQL { // MariaDB's is in its datadir
@@ -78,9 +78,9 @@ func rebuildDeadServer(t *testing.T, o lab.Options) (*lab.Cluster, *lab.Node) {
 	}))
 	// Judged from here, because it was seen in this network; and a person is not
 	// held up by what was remembered.
-	must(t, c.Node(1).SQL(t.Context(), "ALTER USER repl@'%' ACCOUNT LOCK"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "ALTER USER repl@'%' ACCOUNT LOCK"))
 	requireRebuildRefused(t, n, "source-account")
-	must(t, c.Node(1).SQL(t.Context(), "ALTER USER repl@'%' ACCOUNT UNLOCK"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "ALTER USER repl@'%' ACCOUNT UNLOCK"))
 	requireExitCode(t, n, 0, "rebuild")
 	r := awaitHealed(t, n, 1)
 	stopLoad()
@@ -113,8 +113,8 @@ func deadServerWithErrantLogs(t *testing.T, engine string) {
 	db2, db3 := c.Node(2), c.Node(3)
 	ctx := t.Context()
 	// db3 replicates from db2, and only receives.
-	must(t, db3.Attach(ctx, db2))
-	must(t, db3.SQL(ctx, map[string]string{lab.MySQL: "STOP REPLICA SQL_THREAD", lab.MariaDB: "STOP SLAVE SQL_THREAD"}[engine]))
+	must(t, db3.ReplicateFrom(ctx, db2))
+	must(t, db3.ExecSQL(ctx, map[string]string{lab.MySQL: "STOP REPLICA SQL_THREAD", lab.MariaDB: "STOP SLAVE SQL_THREAD"}[engine]))
 	for _, n := range []*lab.Node{db2, db3} {
 		source := map[*lab.Node]string{db2: c.Node(1).Address, db3: db2.Address}[n]
 		must(t, lab.WaitFor(ctx, time.Minute, n.Name+" to be known", func(context.Context) (bool, string) {
@@ -127,8 +127,8 @@ func deadServerWithErrantLogs(t *testing.T, engine string) {
 	if engine == lab.MySQL {
 		write = slices.Concat([]string{"SET GLOBAL super_read_only=0"}, write, []string{"SET GLOBAL super_read_only=1"})
 	}
-	must(t, db2.SQL(ctx, write...))
-	gtids, err := db2.Executed(ctx)
+	must(t, db2.ExecSQL(ctx, write...))
+	gtids, err := db2.ExecutedGTIDs(ctx)
 	must(t, err)
 	must(t, db3.WaitReceived(ctx, gtids))
 	dirs := map[*lab.Node]uint64{db2: datadirIdentity(t, db2), db3: datadirIdentity(t, db3)}
@@ -186,7 +186,7 @@ func TestServerDiesDuringClone(t *testing.T) {
 	configureReplicationAccount(t, c, n)
 	restartSidecar(t, c, n)
 	awaitServerFactsSaved(t, n)
-	must(t, n.SQL(t.Context(), "SHUTDOWN"))
+	must(t, n.ExecSQL(t.Context(), "SHUTDOWN"))
 	awaitClass(t, n, state.ClassUnreachable)
 	requireRebuildRefused(t, n, "service")
 }
@@ -234,7 +234,7 @@ func TestDeadServerComesBack(t *testing.T) {
 	awaitSidecarExit(t, n)
 	requireKeptDown(t, n)
 	requireExitCode(t, c.Node(1), 0, "pause", "--reason", "so that its copy waits")
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	cancelWaitingClone(t, n, 1, "the sidecar exited")
 	requireExitCode(t, n, 0, "resume")
@@ -292,13 +292,13 @@ func damageAndKill(t *testing.T, n *lab.Node) {
 // configureReplicationAccount sets the replication account for the next start of the node's sidecar.
 func configureReplicationAccount(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
-	must(t, n.Set(map[string]string{"mysql.replication.user": "repl", "mysql.replication.password_file": filepath.Join(c.Dir, "repl.password")}))
+	must(t, n.SetConfig(map[string]string{"mysql.replication.user": "repl", "mysql.replication.password_file": filepath.Join(c.Dir, "repl.password")}))
 }
 
 // requireRebuildRefused checks that the guard refuses a manual rebuild.
 func requireRebuildRefused(t *testing.T, n *lab.Node, guard string, args ...string) {
 	t.Helper()
-	_, stderr, code, err := n.Resilver(t.Context(), append([]string{"rebuild"}, args...)...)
+	_, stderr, code, err := n.RunResilverOutput(t.Context(), append([]string{"rebuild"}, args...)...)
 	must(t, err)
 	if code != 3 || !strings.Contains(stderr, guard) {
 		t.Errorf("%s: rebuild %v: exit code %d, want 3 and guard %s: %s", n.Name, args, code, guard, stderr)

@@ -37,7 +37,7 @@ func ordinaryUser(t *testing.T, engine string) demoUser {
 	t.Cleanup(func() { must(t, os.RemoveAll(home)) })
 	servers := filepath.Join(home, ".cache", "resilver-lab")
 	must(t, os.MkdirAll(servers, 0o755))
-	server, err := lab.Servers(t.Context(), engine, "", logWriter{t})
+	server, err := lab.FindOrDownloadServer(t.Context(), engine, "", logWriter{t})
 	must(t, err)
 	if server.Root != "" {
 		tree, err := filepath.EvalSymlinks(filepath.Dir(server.Root))

@@ -78,7 +78,7 @@ func demoDetectsChangedRow(t *testing.T, engine string) {
 	c, err := lab.Open(d.dir, logWriter{t})
 	must(t, err)
 	// The load comes to this row only after half an hour.
-	must(t, c.Node(1).SQL(t.Context(), "SET sql_log_bin=0", "UPDATE lab.bulk SET body='changed' WHERE id=5"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "SET sql_log_bin=0", "UPDATE lab.bulk SET body='changed' WHERE id=5"))
 	must(t, c.Close())
 	if code := d.wait(t); code != 1 {
 		t.Errorf("with a row that differs: exit code %d, want 1", code)

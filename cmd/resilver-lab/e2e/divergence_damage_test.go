@@ -53,7 +53,7 @@ func (w *randomWriter) diverge(t *testing.T, n *lab.Node, r *rand.Rand) int {
 			continue
 		}
 		how := w.tables[i].moveRows(r)
-		must(t, w.primary.SQL(t.Context(), append([]string{lenientSession}, how...)...))
+		must(t, w.primary.ExecSQL(t.Context(), append([]string{lenientSession}, how...)...))
 		if len(how) > 1 {
 			old := *w.tables[i]
 			old.name = old.siblingName("old")
@@ -65,7 +65,7 @@ func (w *randomWriter) diverge(t *testing.T, n *lab.Node, r *rand.Rand) int {
 
 // withUnloggedSession calls f with a writable session on a replica, without binary logging.
 func withUnloggedSession(ctx context.Context, n *lab.Node, f func(context.Context, *sql.Conn) error) error {
-	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+	return n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		statements := []string{lenientSession, "SET SESSION sql_log_bin = 0, innodb_lock_wait_timeout = 2"}
 		if n.Engine() == lab.MySQL {
 			statements = append(statements, "SET GLOBAL super_read_only = 0")
@@ -103,7 +103,7 @@ func deleteOneWrite(ctx context.Context, conn *sql.Conn, t *randomTable) (write 
 
 // touch updates the rows of an earlier write that have not been changed since.
 func (w *randomWriter) touch(ctx context.Context, t *randomTable, write uint64) error {
-	return w.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+	return w.primary.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		for range 20 { // the writer may hold them
 			if err = w.commit(ctx, conn, []*randomTable{t}, func(t *randomTable, n uint64) string {
 				return fmt.Sprintf("UPDATE %s SET w = %d WHERE w = %d", t.name, n, write)
@@ -170,7 +170,7 @@ func (w *randomWriter) hasWritten(table string, write uint64) bool {
 func requireStrictAndReadOnly(t *testing.T, n *lab.Node) {
 	t.Helper()
 	name := map[string]string{lab.MySQL: "replica_exec_mode", lab.MariaDB: "slave_exec_mode"}[n.Engine()]
-	if mode, err := n.Value(t.Context(), "SELECT @@GLOBAL."+name); err != nil || mode != "STRICT" {
+	if mode, err := n.QueryValue(t.Context(), "SELECT @@GLOBAL."+name); err != nil || mode != "STRICT" {
 		t.Errorf("%s: %s is %s, %v", n.Name, name, mode, err)
 	}
 	requireAccessSettings(t, n, replicaAccessSettings)
@@ -183,7 +183,7 @@ func requireStrictAndReadOnly(t *testing.T, n *lab.Node) {
 func (w *randomWriter) logDifferences(t *testing.T, n *lab.Node, table *randomTable) int {
 	t.Helper()
 	rows := func(of *lab.Node) map[string]bool {
-		all, err := of.Rows(t.Context(), table.selectExact())
+		all, err := of.QueryRows(t.Context(), table.selectExact())
 		must(t, err)
 		out := map[string]bool{}
 		for _, r := range all {

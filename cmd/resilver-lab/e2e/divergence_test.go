@@ -21,7 +21,7 @@ func TestDivergence(t *testing.T) {
 	minutes := intFromEnv(t, "RESILVER_DIVERGENCE_MINUTES", 0)
 	seed := intFromEnv(t, "RESILVER_SEED", 1)
 	onEngines(t, func(t *testing.T, engine string) {
-		d := &divergenceLab{Cluster: upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: promptRepairSettings}), outcomes: map[string]int{}}
+		d := &divergenceLab{Cluster: upWith(t, lab.Options{Engine: engine, DataMB: 2, SidecarConfig: promptRepairSettings}), outcomes: map[string]int{}}
 		end := time.Now().Add(time.Duration(minutes) * time.Minute)
 		for n := 0; !t.Failed() && (n < 2 || time.Now().Before(end)); n++ {
 			d.runRound(t, seed+n)
@@ -56,17 +56,17 @@ func (d *divergenceLab) runRound(t *testing.T, seed int) {
 	n := d.Node(2 + r.IntN(2))
 	showKeys := func(how int) {
 		if d.Engine() == lab.MySQL {
-			must(t, n.SQL(t.Context(), fmt.Sprintf("SET GLOBAL show_gipk_in_create_table_and_information_schema = %d", how)))
+			must(t, n.ExecSQL(t.Context(), fmt.Sprintf("SET GLOBAL show_gipk_in_create_table_and_information_schema = %d", how)))
 		}
 	}
 	showKeys(r.IntN(2))
-	must(t, w.primary.SQL(t.Context(), "CREATE DATABASE "+schema))
+	must(t, w.primary.ExecSQL(t.Context(), "CREATE DATABASE "+schema))
 	must(t, w.fill(t.Context(), r))
 	before, err := endedRebuilds(t.Context(), n, n.Name)
 	must(t, err)
 	stop := w.start(t.Context(), rand.New(rand.NewPCG(r.Uint64(), 1))) //nolint:gosec // as above
 	defer func() { _ = stop() }()
-	made, err := w.primary.Executed(t.Context())
+	made, err := w.primary.ExecutedGTIDs(t.Context())
 	must(t, err)
 	must(t, n.WaitExecuted(t.Context(), made, time.Minute))
 
@@ -88,7 +88,7 @@ func (d *divergenceLab) runRound(t *testing.T, seed int) {
 	t.Logf("RESILVER_SEED=%d: %s, %d of %d tables, %d commits, %.1f s: %q", seed, n.Name, diverged, len(w.tables), w.commits, time.Since(began).Seconds(), how)
 	showKeys(1) // else definitions differ
 	d.requireEqualRows(t, n, w)
-	must(t, w.primary.SQL(t.Context(), "DROP DATABASE "+schema))
+	must(t, w.primary.ExecSQL(t.Context(), "DROP DATABASE "+schema))
 }
 
 // repairRemainingRows removes extra rows. Row repair refuses some JSON values. Timing decides whether
@@ -107,7 +107,7 @@ func repairRemainingRows(t *testing.T, n *lab.Node) {
 // awaitHealed waits until a replica has applied every transaction that was meant to stop it.
 func (d *divergenceLab) awaitHealed(t *testing.T, n *lab.Node, before int) {
 	t.Helper()
-	done, err := d.Node(1).Executed(t.Context())
+	done, err := d.Node(1).ExecutedGTIDs(t.Context())
 	must(t, err)
 	must(t, lab.WaitFor(t.Context(), 3*time.Minute, n.Name+" to heal", func(ctx context.Context) (bool, string) {
 		now, err := endedRebuilds(ctx, n, n.Name)
@@ -119,7 +119,7 @@ func (d *divergenceLab) awaitHealed(t *testing.T, n *lab.Node, before int) {
 // requireEqualRows checks that all nodes have the same rows.
 func (d *divergenceLab) requireEqualRows(t *testing.T, n *lab.Node, w *randomWriter) {
 	t.Helper()
-	res, err := d.Check(t.Context(), 2*time.Minute)
+	res, err := d.CheckData(t.Context(), 2*time.Minute)
 	must(t, err)
 	if res.OK() {
 		return

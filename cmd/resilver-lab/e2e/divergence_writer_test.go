@@ -68,7 +68,7 @@ func (w *randomWriter) commit(ctx context.Context, conn *sql.Conn, tables []*ran
 
 // fill creates and populates the tables.
 func (w *randomWriter) fill(ctx context.Context, r *rand.Rand) error {
-	return w.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	return w.primary.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		if _, err := conn.ExecContext(ctx, lenientSession+generatedKeySetting[w.primary.Engine()]); err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ func (w *randomWriter) fill(ctx context.Context, r *rand.Rand) error {
 
 // run writes until ctx is cancelled. It ignores writes that the server refuses.
 func (w *randomWriter) run(ctx context.Context, r *rand.Rand) error {
-	err := w.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	err := w.primary.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		if _, err := conn.ExecContext(ctx, lenientSession); err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (w *randomWriter) run(ctx context.Context, r *rand.Rand) error {
 			if err := w.commit(ctx, conn, some, func(t *randomTable, n uint64) string { return t.change(r, n) }); err != nil {
 				w.refused = err
 			}
-			_ = lab.Pause(ctx, time.Duration(r.IntN(300))*time.Millisecond)
+			_ = lab.Sleep(ctx, time.Duration(r.IntN(300))*time.Millisecond)
 		}
 		return nil
 	})

@@ -24,8 +24,8 @@ func checkDoctor(t *testing.T, c *lab.Cluster) {
 		}
 		awaitAccountAccepted(t, n)
 	}
-	must(t, c.Node(1).SQL(t.Context(), "REVOKE TRIGGER ON *.* FROM resilver@localhost"))
-	executed, err := c.Node(1).Executed(t.Context())
+	must(t, c.Node(1).ExecSQL(t.Context(), "REVOKE TRIGGER ON *.* FROM resilver@localhost"))
+	executed, err := c.Node(1).ExecutedGTIDs(t.Context())
 	must(t, err)
 	for _, n := range c.Nodes {
 		must(t, n.WaitExecuted(t.Context(), executed, time.Minute))
@@ -35,7 +35,7 @@ func checkDoctor(t *testing.T, c *lab.Cluster) {
 			t.Fatalf("%s lacks a right, and found are %+v", n.Name, found)
 		}
 		_, cure, _ := strings.Cut(strings.TrimSuffix(found[i].Hint, ";"), "run as the database root user on "+n.Name+": ")
-		must(t, n.SQL(t.Context(), strings.Split(cure, "; ")...))
+		must(t, n.ExecSQL(t.Context(), strings.Split(cure, "; ")...))
 	}
 	for _, n := range c.Nodes {
 		if found := doctorProblems(t, n, 0); len(found) > 0 {
@@ -49,8 +49,8 @@ func checkDoctor(t *testing.T, c *lab.Cluster) {
 func checkDoctorFindsDifferingAccounts(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	const account = "repl@'%'"
-	must(t, c.Node(2).Alone(t.Context(), "ALTER USER "+account+" IDENTIFIED BY 'another'"))
-	must(t, c.Node(3).Alone(t.Context(), "DROP USER "+account))
+	must(t, c.Node(2).ExecUnlogged(t.Context(), "ALTER USER "+account+" IDENTIFIED BY 'another'"))
+	must(t, c.Node(3).ExecUnlogged(t.Context(), "DROP USER "+account))
 	found := slices.DeleteFunc(accountFindings(t, c.Node(2)), func(f admin.Finding) bool { return f.Verdict != admin.Warn })
 	if len(found) != 2 || found[0].Node != "db2" || found[1].Node != "db3" {
 		t.Fatalf("found are %+v", found)
@@ -64,8 +64,8 @@ func checkDoctorFindsDifferingAccounts(t *testing.T, c *lab.Cluster) {
 	must(t, err)
 	_, cure, _ := strings.Cut(found[0].Hint, "(the change replicates): ")
 	cure = strings.NewReplacer("BY …", "BY '"+strings.TrimSpace(string(password))+"'", "…", account).Replace(cure)
-	must(t, c.Node(1).SQL(t.Context(), strings.Split(cure, "; ")...))
-	executed, err := c.Node(1).Executed(t.Context())
+	must(t, c.Node(1).ExecSQL(t.Context(), strings.Split(cure, "; ")...))
+	executed, err := c.Node(1).ExecutedGTIDs(t.Context())
 	must(t, err)
 	for _, n := range c.Nodes {
 		must(t, n.WaitExecuted(t.Context(), executed, time.Minute))
@@ -83,7 +83,7 @@ func awaitAccountAccepted(t *testing.T, n *lab.Node) {
 // accountFindings returns the findings of `doctor` about the replication account.
 func accountFindings(t *testing.T, n *lab.Node) []admin.Finding {
 	t.Helper()
-	stdout, _, _, err := n.Resilver(t.Context(), "doctor", "-o", "json")
+	stdout, _, _, err := n.RunResilverOutput(t.Context(), "doctor", "-o", "json")
 	must(t, err)
 	var said admin.Doctor
 	must(t, json.Unmarshal([]byte(stdout), &said))
@@ -93,7 +93,7 @@ func accountFindings(t *testing.T, n *lab.Node) []admin.Finding {
 // doctorProblems returns the findings of `doctor` that need a fix.
 func doctorProblems(t *testing.T, n *lab.Node, code int) []admin.Finding {
 	t.Helper()
-	stdout, stderr, got, err := n.Resilver(t.Context(), "doctor", "-o", "json")
+	stdout, stderr, got, err := n.RunResilverOutput(t.Context(), "doctor", "-o", "json")
 	must(t, err)
 	var said struct {
 		Node     string

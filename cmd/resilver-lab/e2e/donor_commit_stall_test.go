@@ -50,9 +50,9 @@ func TestCloneBarelyDelaysDonorCommits(t *testing.T) {
 	t.Parallel()
 	c := upOn(t, lab.MariaDB, map[string]string{"policy.cooldown": "1s", "donor.primary": "allowed"})
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
-	must(t, db3.Set(map[string]string{"node.donor": "false"}))
+	must(t, db3.SetConfig(map[string]string{"node.donor": "false"}))
 	restartSidecar(t, c, db3)
-	must(t, db1.SQL(t.Context(), "CREATE TABLE lab.timed (id BIGINT NOT NULL AUTO_INCREMENT PRIMARY KEY, body CHAR(200) NOT NULL)"))
+	must(t, db1.ExecSQL(t.Context(), "CREATE TABLE lab.timed (id BIGINT NOT NULL AUTO_INCREMENT PRIMARY KEY, body CHAR(200) NOT NULL)"))
 
 	byHand := longestCommit(t, db1, func() { runBackupToolWithDefaults(t, db1) })
 	byHand = min(byHand, longestCommit(t, db1, func() { runBackupToolWithDefaults(t, db1) }))
@@ -78,7 +78,7 @@ func TestCloneBarelyDelaysDonorCommits(t *testing.T) {
 // runBackupToolWithDefaults runs the backup tool as an operator would, and discards its output.
 func runBackupToolWithDefaults(t *testing.T, n *lab.Node) {
 	t.Helper()
-	server, err := lab.Servers(t.Context(), n.Engine(), "", logWriter{t})
+	server, err := lab.FindOrDownloadServer(t.Context(), n.Engine(), "", logWriter{t})
 	must(t, err)
 	me, err := user.Current()
 	must(t, err)

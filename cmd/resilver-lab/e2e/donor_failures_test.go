@@ -24,7 +24,7 @@ func TestDonorWithBackupLockIsSkipped(t *testing.T) {
 	defer release()
 	locked := make(chan error, 1)
 	go func() {
-		_ = donor.Session(held, func(ctx context.Context, conn *sql.Conn) error {
+		_ = donor.WithSession(held, func(ctx context.Context, conn *sql.Conn) error {
 			_, err := conn.ExecContext(ctx, "BACKUP STAGE START")
 			locked <- err
 			<-held.Done()
@@ -46,15 +46,15 @@ func TestDonorWithBackupLockIsSkipped(t *testing.T) {
 // TestBackupToolAdviceIsInHistory lets the donor overwrite its redo log faster than the tool copies it.
 func TestBackupToolAdviceIsInHistory(t *testing.T) {
 	t.Parallel()
-	c := upWith(t, lab.Options{Engine: lab.MariaDB, DataMB: 60, Mysqld: []string{"innodb_log_file_size=4M"},
-		Set: map[string]string{"donor.max_rate": "2MiB", "donor.primary": "never"}})
+	c := upWith(t, lab.Options{Engine: lab.MariaDB, DataMB: 60, MysqldOptions: []string{"innodb_log_file_size=4M"},
+		SidecarConfig: map[string]string{"donor.max_rate": "2MiB", "donor.primary": "never"}})
 	n, donor := c.Node(2), c.Node(3)
-	must(t, c.Node(1).SQL(t.Context(), "CREATE TABLE lab.heavy (id INT PRIMARY KEY AUTO_INCREMENT, b LONGTEXT)"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "CREATE TABLE lab.heavy (id INT PRIMARY KEY AUTO_INCREMENT, b LONGTEXT)"))
 	writing, stop := context.WithCancel(t.Context())
 	defer stop()
 	go func() {
 		for writing.Err() == nil {
-			_ = c.Node(1).SQL(writing, "INSERT INTO lab.heavy (b) VALUES (REPEAT('x', 900000))", "DELETE FROM lab.heavy")
+			_ = c.Node(1).ExecSQL(writing, "INSERT INTO lab.heavy (b) VALUES (REPEAT('x', 900000))", "DELETE FROM lab.heavy")
 		}
 	}()
 	if code, said := runResilver(t, n, "drill", "--from", donor.Name, "--follow"); code != 1 {
@@ -72,13 +72,13 @@ func TestDonorWithMissingObjectsIsSkipped(t *testing.T) { onEngines(t, donorWith
 func donorWithMissingObjects(t *testing.T, engine string) {
 	c := upOn(t, engine, map[string]string{"verify.census": "0s"})
 	primary, n, poor := c.Node(1), c.Node(2), c.Node(3)
-	must(t, primary.SQL(t.Context(), "CREATE DATABASE ledger", "CREATE TABLE ledger.t (id INT PRIMARY KEY, n INT, KEY by_n (n))",
+	must(t, primary.ExecSQL(t.Context(), "CREATE DATABASE ledger", "CREATE TABLE ledger.t (id INT PRIMARY KEY, n INT, KEY by_n (n))",
 		"INSERT INTO ledger.t VALUES (1, 1)", "CREATE TABLE ledger.empty (id INT PRIMARY KEY)",
 		"CREATE FUNCTION ledger.f() RETURNS INT DETERMINISTIC RETURN 7"))
 	awaitReplicasCaughtUp(t, c)
 	lose := func(statement string) {
 		t.Helper()
-		must(t, poor.SQL(t.Context(), onReplica(poor, "SET SESSION sql_log_bin=0", statement)...))
+		must(t, poor.ExecSQL(t.Context(), onReplica(poor, "SET SESSION sql_log_bin=0", statement)...))
 	}
 	for i, lack := range []struct{ statement, says string }{
 		{"ALTER TABLE ledger.t DROP KEY by_n", "index ledger.t.by_n is missing"},
@@ -98,11 +98,11 @@ func donorWithMissingObjects(t *testing.T, engine string) {
 	if r := awaitHealed(t, n, 5); r.Donor != primary.Name || r.SchemaCheck == nil || r.SchemaCheck.Objects < 5 || r.SchemaCheck.Skipped != "" {
 		t.Errorf("healed from %s, held against the primary: %+v", r.Donor, r.SchemaCheck)
 	}
-	if rows, err := n.Value(t.Context(), "SELECT COUNT(*) FROM ledger.t"); err != nil || rows != "1" {
+	if rows, err := n.QueryValue(t.Context(), "SELECT COUNT(*) FROM ledger.t"); err != nil || rows != "1" {
 		t.Errorf("the healed replica has %s rows of ledger.t, %v", rows, err)
 	}
 
-	must(t, poor.Set(map[string]string{"verify.census": "1s"}))
+	must(t, poor.SetConfig(map[string]string{"verify.census": "1s"}))
 	restartSidecarAndRescan(t, poor)
 	awaitReportedReason(t, n, poor, state.ObjectsMissing, "schema ledger is missing")
 	if code, said := runResilver(t, poor, "rebuild", "--follow"); code != 0 {
@@ -115,7 +115,7 @@ func donorWithMissingObjects(t *testing.T, engine string) {
 // awaitReplicasCaughtUp waits until the replicas have applied everything that the primary has.
 func awaitReplicasCaughtUp(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	gtids, err := c.Node(1).Executed(t.Context())
+	gtids, err := c.Node(1).ExecutedGTIDs(t.Context())
 	must(t, err)
 	for _, n := range c.Nodes[1:] {
 		must(t, n.WaitExecuted(t.Context(), gtids, time.Minute))

@@ -39,7 +39,7 @@ func ddlDuringDrills(t *testing.T, engine string) {
 			t.Logf("drill %d: %s", drills, r.Error)
 		}
 		for _, node := range c.Nodes[1:] {
-			if self, err := node.Self(t.Context()); err != nil || self.Reason == state.ObjectsMissing {
+			if self, err := node.OwnStatus(t.Context()); err != nil || self.Reason == state.ObjectsMissing {
 				t.Errorf("%s: %s, %v", node.Name, fmt.Sprint(self.Detail), err)
 			}
 		}
@@ -70,7 +70,7 @@ func startRandomDDL(t *testing.T, primary *lab.Node) (stop func() int) {
 	go func() {
 		n := 0
 		for ctx.Err() == nil {
-			if primary.SQL(ctx, randomDDL(random)) == nil { // many ask for what is not there
+			if primary.ExecSQL(ctx, randomDDL(random)) == nil { // many ask for what is not there
 				n++
 			}
 		}

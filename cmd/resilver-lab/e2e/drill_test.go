@@ -57,8 +57,8 @@ func drill(t *testing.T, engine string) {
 	awaitSidecarExit(t, n)
 	requireNoOrphans(t, n)
 	gate := filepath.Join(t.TempDir(), "go-on")
-	n.Env("RESILVER_FAILPOINT=stage.begin=wait:" + gate)
-	must(t, n.Set(map[string]string{"rebuild.deadlines": "{rehearse: 1ms}"}))
+	n.SetSidecarEnv("RESILVER_FAILPOINT=stage.begin=wait:" + gate)
+	must(t, n.SetConfig(map[string]string{"rebuild.deadlines": "{rehearse: 1ms}"}))
 	must(t, n.StartSidecar())
 	if r = awaitRebuildEnd(t, n, 2, time.Minute); r.Outcome != model.Cancelled {
 		t.Errorf("killed in the middle: %s: %s", r.Outcome, r.Error)
@@ -83,7 +83,7 @@ func drill(t *testing.T, engine string) {
 func scheduleDrill(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
 	at := time.Now().UTC().Add(time.Minute + 12*time.Second)
-	must(t, n.Set(map[string]string{"policy.drill": fmt.Sprintf("'%d %d * * *'", at.Minute(), at.Hour())}))
+	must(t, n.SetConfig(map[string]string{"policy.drill": fmt.Sprintf("'%d %d * * *'", at.Minute(), at.Hour())}))
 	restartSidecarAndRescan(t, n)
 	awaitMembership(t, c)
 }
@@ -93,7 +93,7 @@ func runResilver(t *testing.T, n *lab.Node, args ...string) (code int, said stri
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	stdout, stderr, code, err := n.Resilver(ctx, args...)
+	stdout, stderr, code, err := n.RunResilverOutput(ctx, args...)
 	must(t, err)
 	return code, stdout + stderr
 }
@@ -156,11 +156,11 @@ func drillFailureIsHarmless(t *testing.T, n *lab.Node) {
 func watchUndisturbed(t *testing.T, n *lab.Node) (stop func()) {
 	t.Helper()
 	look := func() string {
-		s, err := n.Replica(t.Context())
+		s, err := n.ReplicaStatus(t.Context())
 		if err != nil {
 			return err.Error()
 		}
-		doors, err := n.Value(t.Context(), accessSettingsQuery[n.Engine()])
+		doors, err := n.QueryValue(t.Context(), accessSettingsQuery[n.Engine()])
 		info, statErr := os.Stat(n.Datadir)
 		if err := errors.Join(err, statErr); err != nil {
 			return err.Error()

@@ -23,7 +23,7 @@ var (
 
 func requireAccessSettings(t *testing.T, n *lab.Node, want map[string]string) {
 	t.Helper()
-	seen, err := n.Value(t.Context(), accessSettingsQuery[n.Engine()])
+	seen, err := n.QueryValue(t.Context(), accessSettingsQuery[n.Engine()])
 	must(t, err)
 	if seen != want[n.Engine()] {
 		t.Errorf("%s: %s: %s, want %s", n.Name, accessSettingsQuery[n.Engine()], seen, want[n.Engine()])

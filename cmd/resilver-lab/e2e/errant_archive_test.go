@@ -35,21 +35,21 @@ func errantIsArchived(t *testing.T, engine string) {
 	if engine == lab.MariaDB { // in which the primary never numbers as far by itself
 		rotate = append(rotate, "SET gtid_domain_id=99")
 	}
-	must(t, n.SQL(ctx, onReplica(n, slices.Concat([]string{"CREATE TABLE lab.only_here (id INT PRIMARY KEY, note VARCHAR(40))",
+	must(t, n.ExecSQL(ctx, onReplica(n, slices.Concat([]string{"CREATE TABLE lab.only_here (id INT PRIMARY KEY, note VARCHAR(40))",
 		"INSERT INTO lab.only_here VALUES (1, 'nobody else'), (2, 'has these')"}, rotate, []string{"UPDATE lab.only_here SET note='has this' WHERE id=2"})...)...))
-	must(t, n.SQL(ctx, onReplica(n, "SET sql_log_bin=0", "CREATE TABLE lab.made_here (id INT PRIMARY KEY)", "CREATE USER walter@'10.%' IDENTIFIED BY 'white'", "SET sql_log_bin=1")...))
+	must(t, n.ExecSQL(ctx, onReplica(n, "SET sql_log_bin=0", "CREATE TABLE lab.made_here (id INT PRIMARY KEY)", "CREATE USER walter@'10.%' IDENTIFIED BY 'white'", "SET sql_log_bin=1")...))
 	if engine == lab.MariaDB {
 		runAdvisedStatements(t, n, "errant", "SET gtid_domain_id=99", c.Node(1))
-		must(t, n.SQL(ctx, "SET GLOBAL server_id=12"))
+		must(t, n.ExecSQL(ctx, "SET GLOBAL server_id=12"))
 		runAdvisedStatements(t, n, "server-id", "SET GLOBAL", n)
 	} else {
-		must(t, n.SQL(ctx, "SET PERSIST_ONLY server_id=1"))
+		must(t, n.ExecSQL(ctx, "SET PERSIST_ONLY server_id=1"))
 		runAdvisedStatements(t, n, "server-id", "SET PERSIST", n)
 	}
 	requireExitCode(t, n, 0, "resume")
 	awaitGateReached(t, gate)
-	must(t, n.SQL(ctx, onReplica(n, "INSERT INTO lab.only_here VALUES (3, 'made while the copy is')")...))
-	want, err := n.Rows(ctx, "SELECT * FROM lab.only_here ORDER BY id")
+	must(t, n.ExecSQL(ctx, onReplica(n, "INSERT INTO lab.only_here VALUES (3, 'made while the copy is')")...))
+	want, err := n.QueryRows(ctx, "SELECT * FROM lab.only_here ORDER BY id")
 	must(t, err)
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := awaitHealed(t, n, 1)
@@ -72,7 +72,7 @@ func errantIsArchived(t *testing.T, engine string) {
 
 	scratch := upWithoutSidecars(t, engine, 1).Node(1)
 	replayArchive(t, r.Archive.Path, scratch, 0)
-	have, err := scratch.Rows(ctx, "SELECT * FROM lab.only_here ORDER BY id")
+	have, err := scratch.QueryRows(ctx, "SELECT * FROM lab.only_here ORDER BY id")
 	must(t, err)
 	if len(have) != 3 || fmt.Sprint(have) != fmt.Sprint(want) {
 		t.Errorf("replayed it is %v, want %v", have, want)
@@ -91,7 +91,7 @@ func runAdvisedStatements(t *testing.T, n *lab.Node, guard, begins string, at *l
 		for _, g := range plan.Guards {
 			if _, rest, found := strings.Cut(g.Hint, "`"+begins); found && g.ID == guard {
 				rest, _, _ = strings.Cut(rest, "`")
-				must(t, at.SQL(ctx, strings.Split(begins+rest, "; ")...))
+				must(t, at.ExecSQL(ctx, strings.Split(begins+rest, "; ")...))
 				return true, ""
 			}
 		}
@@ -104,7 +104,7 @@ func runAdvisedStatements(t *testing.T, n *lab.Node, guard, begins string, at *l
 func (id identity) requireNewServerUUID(t *testing.T, n *lab.Node) {
 	t.Helper()
 	if n.Engine() == lab.MySQL {
-		uuid, err := n.Value(t.Context(), "SELECT @@server_uuid")
+		uuid, err := n.QueryValue(t.Context(), "SELECT @@server_uuid")
 		must(t, err)
 		if uuid == id.uuid {
 			t.Errorf("%s has the server_uuid of the archived transactions", n.Name)

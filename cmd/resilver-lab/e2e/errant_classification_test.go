@@ -28,16 +28,16 @@ func maintenanceStatements(n *lab.Node) []string {
 func TestErrantTransactionsAreClassifiedByContent(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		e := newErrantCase(t, engine)
-		must(t, e.db2.SQL(t.Context(), maintenanceStatements(e.db2)...))
+		must(t, e.db2.ExecSQL(t.Context(), maintenanceStatements(e.db2)...))
 		if what, harmless := e.effects(); !harmless || !strings.Contains(what, "ANALYZE TABLE lab.faults") || !strings.Contains(what, "FLUSH PRIVILEGES") {
 			t.Errorf("harmless %t: %s", harmless, what)
 		}
-		must(t, e.db2.SQL(t.Context(), "CREATE TABLE lab.mine (id INT PRIMARY KEY)", "INSERT INTO lab.mine VALUES (1)", "FLUSH TABLES"))
+		must(t, e.db2.ExecSQL(t.Context(), "CREATE TABLE lab.mine (id INT PRIMARY KEY)", "INSERT INTO lab.mine VALUES (1)", "FLUSH TABLES"))
 		if what, harmless := e.effects(); harmless || what != "CREATE TABLE lab.mine, rows in lab.mine" {
 			t.Errorf("harmless %t: %s", harmless, what)
 		}
 		if engine == lab.MariaDB { // which does what it analyses
-			must(t, e.db2.SQL(t.Context(), "SET SESSION binlog_format='STATEMENT'", "ANALYZE DELETE FROM lab.mine"))
+			must(t, e.db2.ExecSQL(t.Context(), "SET SESSION binlog_format='STATEMENT'", "ANALYZE DELETE FROM lab.mine"))
 			if what, harmless := e.effects(); harmless || !strings.Contains(what, "ANALYZE DELETE") {
 				t.Errorf("harmless %t: %s", harmless, what)
 			}
@@ -53,10 +53,10 @@ func TestStartupTransactionsAreDataless(t *testing.T) {
 		e := newErrantCase(t, engine)
 		memory := []string{"SET GLOBAL event_scheduler=OFF", "SET sql_log_bin=0", "CREATE DATABASE mine", "CREATE TABLE mine.m (id INT PRIMARY KEY) ENGINE=MEMORY",
 			"INSERT INTO mine.m VALUES (1), (2)", "CREATE EVENT mine.once ON SCHEDULE AT NOW() + INTERVAL 1 SECOND DO SET @x=1"}
-		must(t, e.db2.SQL(t.Context(), onReplica(e.db2, memory...)...))
-		must(t, e.db3.SQL(t.Context(), memory...))
+		must(t, e.db2.ExecSQL(t.Context(), onReplica(e.db2, memory...)...))
+		must(t, e.db3.ExecSQL(t.Context(), memory...))
 		must(t, lab.WaitFor(t.Context(), 10*time.Second, "the event's time to pass", func(ctx context.Context) (bool, string) {
-			past, err := e.db2.Value(ctx, "SELECT EXECUTE_AT < NOW() FROM information_schema.EVENTS WHERE EVENT_NAME = 'once'")
+			past, err := e.db2.QueryValue(ctx, "SELECT EXECUTE_AT < NOW() FROM information_schema.EVENTS WHERE EVENT_NAME = 'once'")
 			return past == "1", fmt.Sprint(past, err)
 		}))
 		options, err := os.ReadFile(e.db2.OptionFile())
@@ -64,7 +64,7 @@ func TestStartupTransactionsAreDataless(t *testing.T) {
 		must(t, os.WriteFile(e.db2.OptionFile(), append(options, "\nevent_scheduler=ON\nread_only=OFF\nloose_super_read_only=OFF\nskip_slave_start\n"...), 0o644))
 		must(t, e.db2.StopServer(t.Context()))
 		must(t, e.db2.StartServer(t.Context()))
-		if rows, err := e.db2.Rows(t.Context(), "SELECT * FROM mine.m"); err != nil || len(rows) > 0 {
+		if rows, err := e.db2.QueryRows(t.Context(), "SELECT * FROM mine.m"); err != nil || len(rows) > 0 {
 			t.Fatalf("the restart has kept %v, %v", rows, err)
 		}
 		// The event scheduler drops the event in its own thread, which may run after the server accepts connections.
@@ -76,7 +76,7 @@ func TestStartupTransactionsAreDataless(t *testing.T) {
 			t.Errorf("harmless %t: %s", harmless, what)
 		}
 
-		must(t, e.db2.SQL(t.Context(), onReplica(e.db2, "CREATE TABLE mine.t (id INT PRIMARY KEY)", "INSERT INTO mine.t VALUES (1)", "DROP TABLE IF EXISTS mine.none")...))
+		must(t, e.db2.ExecSQL(t.Context(), onReplica(e.db2, "CREATE TABLE mine.t (id INT PRIMARY KEY)", "INSERT INTO mine.t VALUES (1)", "DROP TABLE IF EXISTS mine.none")...))
 		trail, set := e.liveFinder()
 		e.archiveAndReplay("own", trail, set)
 		if there := e.rows(e.db3); !strings.Contains(there, "mine.m [map[id:1] map[id:2]]") || !strings.Contains(there, "mine.t [map[id:1]]") {
@@ -84,13 +84,13 @@ func TestStartupTransactionsAreDataless(t *testing.T) {
 		}
 
 		e.archivedGTIDs = ""
-		must(t, e.db3.SQL(t.Context(), "ALTER TABLE mine.m ENGINE=InnoDB"))
+		must(t, e.db3.ExecSQL(t.Context(), "ALTER TABLE mine.m ENGINE=InnoDB"))
 		if what, harmless := e.effects(); harmless || !strings.Contains(what, "TRUNCATE TABLE mine.m") {
 			t.Errorf("of a table that the primary keeps: harmless %t: %s", harmless, what)
 		}
 
-		must(t, e.db3.SQL(t.Context(), "DROP TABLE mine.m"))
-		must(t, e.db2.SQL(t.Context(), onReplica(e.db2, "SET sql_log_bin=0", "DROP TABLE mine.m")...))
+		must(t, e.db3.ExecSQL(t.Context(), "DROP TABLE mine.m"))
+		must(t, e.db2.ExecSQL(t.Context(), onReplica(e.db2, "SET sql_log_bin=0", "DROP TABLE mine.m")...))
 		if what, harmless := e.effects(); harmless || strings.Contains(what, "TRUNCATE") {
 			t.Errorf("after that table is gone: harmless %t: %s", harmless, what)
 		}
@@ -110,8 +110,8 @@ func TestFilteredLogsHideData(t *testing.T) {
 		must(t, e.db2.WaitReplicating(t.Context(), time.Minute))
 		for _, statements := range [][]string{{"CREATE DATABASE cache", "CREATE TABLE cache.t (id INT PRIMARY KEY)"}, {"USE cache", "INSERT INTO t VALUES (1)"}} {
 			_, e.archivedGTIDs = e.liveFinder()
-			must(t, e.db1.SQL(t.Context(), statements...))
-			gtids, err := e.db1.Executed(t.Context())
+			must(t, e.db1.ExecSQL(t.Context(), statements...))
+			gtids, err := e.db1.ExecutedGTIDs(t.Context())
 			must(t, err)
 			must(t, e.db2.WaitExecuted(t.Context(), gtids, time.Minute))
 		}

@@ -31,7 +31,7 @@ func datalessErrantDoesNotBlockRebuild(t *testing.T, engine string) {
 	awaitMembership(t, c)
 	requireExitCode(t, n, 0, "pause", "--node", c.Node(1).Name, "--reason", "not to cover errant GTIDs")
 	requireExitCode(t, n, 0, "pause", "--reason", "to be broken")
-	must(t, n.SQL(ctx, onReplica(n, "FLUSH TABLES", "ANALYZE TABLE lab.faults")...))
+	must(t, n.ExecSQL(ctx, onReplica(n, "FLUSH TABLES", "ANALYZE TABLE lab.faults")...))
 	stopLoad := startLoad(t, c)
 	if engine == lab.MySQL {
 		injectFault(t, c, n, "row-missing")
@@ -40,7 +40,7 @@ func datalessErrantDoesNotBlockRebuild(t *testing.T, engine string) {
 	}
 	requireExitCode(t, n, 0, "resume")
 	awaitGateReached(t, gate)
-	must(t, n.SQL(ctx, "FLUSH PRIVILEGES"))
+	must(t, n.ExecSQL(ctx, "FLUSH PRIVILEGES"))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := awaitHealed(t, n, 1)
 	stopLoad()
@@ -54,11 +54,11 @@ func datalessErrantDoesNotBlockRebuild(t *testing.T, engine string) {
 	before.requireNewServerUUID(t, n)
 	requireEqualData(t, c)
 
-	must(t, n.SQL(ctx, onReplica(n, "CREATE TABLE lab.mine (id INT PRIMARY KEY)", "INSERT INTO lab.mine VALUES (1)", "FLUSH TABLES")...))
+	must(t, n.ExecSQL(ctx, onReplica(n, "CREATE TABLE lab.mine (id INT PRIMARY KEY)", "INSERT INTO lab.mine VALUES (1)", "FLUSH TABLES")...))
 	if engine == lab.MySQL {
 		injectFault(t, c, n, "row-missing")
 	} else {
-		must(t, c.Node(1).SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('behind it')"))
+		must(t, c.Node(1).ExecSQL(ctx, "INSERT INTO lab.faults (note) VALUES ('behind it')"))
 	}
 	awaitRefusalReason(t, n, "errant", "rows in lab.mine", time.Minute)
 }

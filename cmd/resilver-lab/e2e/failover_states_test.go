@@ -39,10 +39,10 @@ const (
 )
 
 func recoverFromState(t *testing.T, engine, state string) {
-	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: map[string]string{"policy.cooldown": "1s", "repair.max_rows": "1000",
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, SidecarConfig: map[string]string{"policy.cooldown": "1s", "repair.max_rows": "1000",
 		"policy.budget.node_per_day": "100", "policy.budget.cluster_per_hour": "100"}})
 	stopLoad := startLoad(t, c)
-	did, err := c.Failover(t.Context(), state)
+	did, err := c.SetUpFailoverState(t.Context(), state)
 	must(t, err)
 	t.Log(did)
 	begin := time.Now()
@@ -101,14 +101,14 @@ func hasOnePrimary(ctx context.Context, c *lab.Cluster, s *admin.Status) bool {
 		return false
 	}
 	for _, seen := range s.Nodes {
-		n, err := c.Named(seen.Name)
+		n, err := c.NodeNamed(seen.Name)
 		if err != nil || seen.Health != state.HealthHealthy || seen.Reason != "" {
 			return false
 		}
 		if n == primary {
 			continue
 		}
-		if ok, _ := n.Replicating(ctx); !ok || seen.Source != primary.Name {
+		if ok, _ := n.IsReplicating(ctx); !ok || seen.Source != primary.Name {
 			return false
 		}
 	}
@@ -159,11 +159,11 @@ func nextAdvice(s *admin.Status, taken []hintCommand) *hintCommand {
 func (cu hintCommand) run(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	t.Logf("status says %s", statusText(t.Context(), c))
-	n, err := c.Named(cu.node)
+	n, err := c.NodeNamed(cu.node)
 	must(t, err)
 	args, ok := strings.CutPrefix(cu.command, "resilver ")
 	if !ok {
-		must(t, n.SQL(t.Context(), cu.command))
+		must(t, n.ExecSQL(t.Context(), cu.command))
 		if strings.HasSuffix(cu.command, "read_only=ON") {
 			killLoadSession(t, n)
 		}
@@ -175,7 +175,7 @@ func (cu hintCommand) run(t *testing.T, c *lab.Cluster) {
 		must(t, err)
 		lacking, err := strconv.Atoi(m[1])
 		must(t, err)
-		must(t, primary.SQL(t.Context(), slices.Repeat([]string{"FLUSH QUERY CACHE"}, lacking)...))
+		must(t, primary.ExecSQL(t.Context(), slices.Repeat([]string{"FLUSH QUERY CACHE"}, lacking)...))
 		code, out = runResilver(t, n, strings.Fields(args)...)
 	}
 	if code != 0 {
@@ -191,10 +191,10 @@ var sequenceTooLowRefusal = regexp.MustCompile("once the primary has written (\\
 // block.
 func killLoadSession(t *testing.T, n *lab.Node) {
 	t.Helper()
-	sessions, err := n.Rows(t.Context(), "SELECT ID FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1) AND ID <> CONNECTION_ID()")
+	sessions, err := n.QueryRows(t.Context(), "SELECT ID FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1) AND ID <> CONNECTION_ID()")
 	must(t, err)
 	for _, s := range sessions {
-		_ = n.SQL(t.Context(), "KILL "+s["ID"]) // it may have ended, or be the one that asks now
+		_ = n.ExecSQL(t.Context(), "KILL "+s["ID"]) // it may have ended, or be the one that asks now
 	}
 }
 
@@ -220,7 +220,7 @@ func statusText(ctx context.Context, c *lab.Cluster) string {
 // archive.
 func requireEqualExceptArchived(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	all, err := c.Node(1).History(t.Context())
+	all, err := c.Node(1).RebuildHistory(t.Context())
 	must(t, err)
 	archived := 0
 	for _, r := range all {
@@ -228,7 +228,7 @@ func requireEqualExceptArchived(t *testing.T, c *lab.Cluster) {
 			archived += r.Archive.Transactions
 		}
 	}
-	res, err := c.Check(t.Context(), time.Minute)
+	res, err := c.CheckData(t.Context(), time.Minute)
 	must(t, err)
 	for _, d := range res.Differences {
 		var node string
@@ -245,13 +245,13 @@ func TestReplicaDownDuringRejoin(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		c := upWith(t, lab.Options{Engine: engine, DataMB: 2})
 		db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
-		must(t, c.WaitRecorded(t.Context(), db1, time.Minute))
+		must(t, c.WaitRecordedAsPrimary(t.Context(), db1, time.Minute))
 		awaitReplicasCaughtUp(t, c)
 
 		must(t, db3.StopServer(t.Context()))
 		must(t, db1.StopServer(t.Context()))
 		promoteLikeFailoverTool(t, db2)
-		must(t, c.WaitRecorded(t.Context(), db2, time.Minute))
+		must(t, c.WaitRecordedAsPrimary(t.Context(), db2, time.Minute))
 
 		must(t, db1.StartServer(t.Context()))
 		must(t, db1.WaitReplicating(t.Context(), time.Minute))

@@ -31,7 +31,7 @@ type injectedFault struct {
 // fatalFaults cause a failover if they last on the primary.
 var fatalFaults = []injectedFault{
 	{name: "host-dead", inject: killHost},
-	{name: "isolated", inject: networkFault((*lab.Cluster).CutOff)},
+	{name: "isolated", inject: networkFault((*lab.Cluster).Isolate)},
 	{name: "outbound-dropped", inject: dropOutbound},
 	{name: "inbound-dropped", inject: dropInbound},
 	{name: "host-frozen", inject: freezeHost},
@@ -49,7 +49,7 @@ var partialFaults = []injectedFault{
 }
 
 func killHost(f *failoverLab, n *lab.Node) func() {
-	must(f.t, n.Die())
+	must(f.t, n.KillAll())
 	return func() {}
 }
 
@@ -107,20 +107,20 @@ func (f *failoverLab) peersOf(n *lab.Node) []*lab.Node {
 
 func dropOutbound(f *failoverLab, n *lab.Node) func() {
 	for _, peer := range f.peersOf(n) {
-		must(f.t, f.CutOneWay(f.t.Context(), n, peer))
+		must(f.t, f.PartitionOneWay(f.t.Context(), n, peer))
 	}
 	return f.liftNetworkFaults
 }
 
 func dropInbound(f *failoverLab, n *lab.Node) func() {
 	for _, peer := range f.peersOf(n) {
-		must(f.t, f.CutOneWay(f.t.Context(), peer, n))
+		must(f.t, f.PartitionOneWay(f.t.Context(), peer, n))
 	}
 	return f.liftNetworkFaults
 }
 
 func cutOneLink(f *failoverLab, n *lab.Node) func() {
-	must(f.t, f.Cut(f.t.Context(), n, f.peersOf(n)[0]))
+	must(f.t, f.Partition(f.t.Context(), n, f.peersOf(n)[0]))
 	return f.liftNetworkFaults
 }
 

@@ -75,25 +75,25 @@ func unattendedPolicy() map[string]string {
 func upFailoverLab(t *testing.T, k failoverSetup) *failoverLab {
 	t.Helper()
 	f, ctx, is := newFailoverLab(t, k.semiSync), t.Context(), semiSyncs[k.engine]
-	o := lab.Options{Engine: k.engine, Nodes: k.nodes, Hosts: true, DataMB: 1, PoolMB: 32, Set: unattendedPolicy()}
+	o := lab.Options{Engine: k.engine, Nodes: k.nodes, NetworkNamespaces: true, DataMB: 1, PoolMB: 32, SidecarConfig: unattendedPolicy()}
 	if k.semiSync {
-		o.Mysqld = is.lines
+		o.MysqldOptions = is.lines
 	}
 	if k.managed != "" {
 		f.managed = k.managed
-		o.Set["policy.semi_sync"] = string(k.managed)
+		o.SidecarConfig["policy.semi_sync"] = string(k.managed)
 	}
 	f.Cluster = upWith(t, o)
 	db1 := f.Node(1)
-	must(t, f.WaitRecorded(ctx, db1, time.Minute))
+	must(t, f.WaitRecordedAsPrimary(ctx, db1, time.Minute))
 	must(t, f.Stop(ctx))
 	for _, n := range f.Nodes {
-		must(t, n.OwnDisk(ctx, 8<<10))
+		must(t, n.MoveToLoopDisk(ctx, 8<<10))
 	}
 	must(t, f.Start(ctx))
 	f.awaitHealthyCluster()
 	if k.semiSync {
-		must(t, db1.SQL(ctx, "SET GLOBAL "+is.source+"_timeout=3600000", "SET GLOBAL "+is.source+"_wait_point=AFTER_SYNC", "SET GLOBAL "+is.source+"_enabled=ON"))
+		must(t, db1.ExecSQL(ctx, "SET GLOBAL "+is.source+"_timeout=3600000", "SET GLOBAL "+is.source+"_wait_point=AFTER_SYNC", "SET GLOBAL "+is.source+"_enabled=ON"))
 	}
 	if code, said := runResilver(t, db1, "config", "set", "policy.failover=auto"); code != 0 {
 		t.Fatal(said)
@@ -101,7 +101,7 @@ func upFailoverLab(t *testing.T, k failoverSetup) *failoverLab {
 	balancer, stop, err := f.StartBalancer(ctx)
 	must(t, err)
 	t.Cleanup(stop)
-	f.client, err = f.StartClient(ctx, 20, balancer)
+	f.client, err = f.StartClientLoad(ctx, 20, balancer)
 	must(t, err)
 	watching, end := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
@@ -118,7 +118,7 @@ func (f *failoverLab) watchSplitBrain(ctx context.Context, interval time.Duratio
 		return isWritable(ctx, n)
 	}
 
-	for lab.Pause(ctx, interval) == nil {
+	for lab.Sleep(ctx, interval) == nil {
 		f.mu.Lock()
 		running := slices.DeleteFunc(slices.Clone(f.Nodes), func(n *lab.Node) bool { return time.Now().Before(f.frozenUntil[n]) })
 		f.mu.Unlock()
@@ -145,8 +145,8 @@ func (f *failoverLab) awaitHealthyClusterWithin(limit time.Duration) (primary *l
 			return false, err.Error()
 		}
 		for _, n := range f.Nodes {
-			source, err := n.Replica(ctx)
-			if runs, why := n.Replicating(ctx); n != primary && (err != nil || !runs || source["Source_Host"] != primary.Address) {
+			source, err := n.ReplicaStatus(ctx)
+			if runs, why := n.IsReplicating(ctx); n != primary && (err != nil || !runs || source["Source_Host"] != primary.Address) {
 				return false, fmt.Sprintf("%s: its source is %q: %s, %v", n.Name, source["Source_Host"], why, err)
 			}
 		}
@@ -155,7 +155,7 @@ func (f *failoverLab) awaitHealthyClusterWithin(limit time.Duration) (primary *l
 		return err == nil && status.Writes.Node == primary.Name && status.Writes.Reason == "" && !amiss, fmt.Sprintf("%+v, %v", status, err)
 	}))
 	var history []model.Record
-	must(f.t, primary.Ask(f.t.Context(), &history, "history"))
+	must(f.t, primary.RunResilverJSON(f.t.Context(), &history, "history"))
 	for _, r := range history {
 		if r.Archive != nil {
 			f.archives[r.Archive.Path] = true
@@ -180,7 +180,7 @@ func (f *failoverLab) awaitFailoverReady() *lab.Node {
 	}
 	_, err := f.client.LongestGap(f.t.Context(), time.Minute)
 	must(f.t, err)
-	must(f.t, lab.Pause(f.t.Context(), 2*time.Second)) // for it to note that the last failover has ended whole
+	must(f.t, lab.Sleep(f.t.Context(), 2*time.Second)) // for it to note that the last failover has ended whole
 	return primary
 }
 
@@ -214,9 +214,9 @@ func (f *failoverLab) runRounds(seed uint64, duration time.Duration) {
 
 		at := time.Now()
 		liftFirst := first.inject(f, primary)
-		must(f.t, lab.Pause(ctx, time.Duration(random.IntN(12000))*time.Millisecond))
+		must(f.t, lab.Sleep(ctx, time.Duration(random.IntN(12000))*time.Millisecond))
 		liftSecond := second.inject(f, other)
-		must(f.t, lab.Pause(ctx, time.Duration(3+random.IntN(15))*time.Second))
+		must(f.t, lab.Sleep(ctx, time.Duration(3+random.IntN(15))*time.Second))
 		f.t.Logf("seed %d, round %d, from %s for %s: %s on the primary %s, and %s on %s",
 			seed, round, at.UTC().Format(time.TimeOnly), time.Since(at).Round(time.Second), first.name, primary.Name, second.name, other.Name)
 
@@ -237,7 +237,7 @@ func (f *failoverLab) requireNothingLost() {
 	must(f.t, err)
 	archived := 0
 	if !f.semiSync && f.managed == "" {
-		archived, err = f.ForgetArchived(f.t.Context(), slices.Collect(maps.Keys(f.archives)))
+		archived, err = f.ForgetArchivedRows(f.t.Context(), slices.Collect(maps.Keys(f.archives)))
 		must(f.t, err)
 	}
 	requireEqualData(f.t, f.Cluster)

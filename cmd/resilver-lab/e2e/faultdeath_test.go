@@ -19,7 +19,7 @@ import (
 // `status` names, and no acknowledged row may be missing. Faults alternate between the engines.
 func TestFaultAndDeath(t *testing.T) {
 	for i, fault := range lab.Faults() {
-		engine := fault.Only
+		engine := fault.OnlyEngine
 		if engine == "" {
 			engine = lab.Engines()[i%len(lab.Engines())]
 		}
@@ -27,7 +27,7 @@ func TestFaultAndDeath(t *testing.T) {
 			t.Parallel()
 			// No rebuild begins before the failover.
 			r := incident{fastLab: true, semiSync: true, policy: map[string]string{"policy.broken_for": "45s"}}.start(t, engine)
-			must(t, r.Break(r.ctx, r.db2, fault.Name))
+			must(t, r.InjectFault(r.ctx, r.db2, fault.Name))
 			r.pause(3 * time.Second) // the sidecars see the fault
 
 			r.began = time.Now()
@@ -38,7 +38,7 @@ func TestFaultAndDeath(t *testing.T) {
 				t.Errorf("the write downtime was %s, want at most %s", downtime, promptDowntime)
 			}
 			r.checkRows(primary, outcome{})
-			must(t, r.clients.Commits().OneWriter())
+			must(t, r.clients.Commits().CheckSingleWriter())
 			t.Logf("%s: commits resumed on %s after %.1f s, fixes: %q", t.Name(), primary.Name, downtime.Seconds(), fixes)
 		})
 	}
@@ -65,7 +65,7 @@ func (r *incidentRun) fixUntilCommitsResume() (primary *lab.Node, fixes []string
 			return last.Sent.After(since), fmt.Sprintf("%+v", last)
 		})
 		if err == nil {
-			primary, err = r.Named(last.Node)
+			primary, err = r.NodeNamed(last.Node)
 			must(r.t, err)
 			return primary, fixes
 		}

@@ -50,7 +50,7 @@ func TestFaults(t *testing.T) {
 			"verify.census": "0s", "scan.every": "0s"})
 		n, done := c.Node(2), 0
 		for _, f := range lab.Faults() {
-			if f.Only != "" && f.Only != engine || f.Name == "source-full" { // the sidecars take the one connection that it leaves
+			if f.OnlyEngine != "" && f.OnlyEngine != engine || f.Name == "source-full" { // the sidecars take the one connection that it leaves
 				continue
 			}
 			want, ok := all[f.Name+" "+engine]
@@ -62,7 +62,7 @@ func TestFaults(t *testing.T) {
 				continue
 			}
 			if !t.Run(f.Name, func(t *testing.T) { checkFault(t, c, n, f.Name, want) }) {
-				must(t, c.Resume(t.Context(), n))
+				must(t, c.RepairReplica(t.Context(), n))
 				awaitHealthyStatus(t, n)
 			}
 			done++
@@ -70,7 +70,7 @@ func TestFaults(t *testing.T) {
 		if done < minFaults {
 			t.Errorf("%d faults, want %d", done, minFaults)
 		}
-		if rs, err := n.History(t.Context()); err != nil || len(rs) > 0 {
+		if rs, err := n.RebuildHistory(t.Context()); err != nil || len(rs) > 0 {
 			t.Errorf("rebuilt: %+v, %v", rs, err)
 		}
 	})
@@ -82,9 +82,9 @@ func checkFault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want exp
 	if want.Heals != "" {
 		awaitHealthyStatus(t, n) // what is healed is this one alone
 	}
-	before, err := n.Cures(t.Context())
+	before, err := n.LightweightFixes(t.Context())
 	must(t, err)
-	must(t, c.Break(t.Context(), n, name))
+	must(t, c.InjectFault(t.Context(), n, name))
 	if want.Heals == "" {
 		must(t, lab.WaitFor(t.Context(), 30*time.Second, fmt.Sprintf("%s to be found %+v", n.Name, want), func(ctx context.Context) (bool, string) {
 			plan, err := n.Plan(ctx)
@@ -97,16 +97,16 @@ func checkFault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want exp
 			return (string(plan.Diagnosis.Reason) == want.Reason || foundErrant) && plan.Remedy == cmp.Or(want.Planned, want.Cure) && refused,
 				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Remedy, plan.Diagnosis.Detail, model.Failing(plan.Guards))
 		}))
-		must(t, c.Resume(t.Context(), n)) // the next fault is another one at once
+		must(t, c.RepairReplica(t.Context(), n)) // the next fault is another one at once
 		t.Logf("%s in %.1f s", want.Reason, time.Since(began).Seconds())
 		return
 	}
 	must(t, lab.WaitFor(t.Context(), 90*time.Second, n.Name+" to cure "+want.Heals, func(ctx context.Context) (bool, string) {
 		// What the replica applies proves sooner than time that it is well.
-		if err := c.Node(1).SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('on')"); err != nil {
+		if err := c.Node(1).ExecSQL(ctx, "INSERT INTO lab.faults (note) VALUES ('on')"); err != nil {
 			return false, err.Error()
 		}
-		cures, err := n.Cures(ctx)
+		cures, err := n.LightweightFixes(ctx)
 		if err != nil || len(cures) == len(before) {
 			return false, fmt.Sprint("nothing was tried, ", err)
 		}

@@ -45,7 +45,7 @@ var stepsAfterClone = []struct {
 }
 
 func fullAtSteps(t *testing.T, engine string) {
-	c := upWith(t, lab.Options{Engine: engine, DataMB: 5, Set: map[string]string{"policy.mode": "observe", "rebuild.min_free": "0", "quarantine.keep": "1s"}})
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 5, SidecarConfig: map[string]string{"policy.mode": "observe", "rebuild.min_free": "0", "quarantine.keep": "1s"}})
 	n, gates := c.Node(2), t.TempDir()
 	moveToOwnDisk(t, n)
 	gate := func(s state.Step) string { return filepath.Join(gates, string(s)) }
@@ -127,14 +127,14 @@ func rebuildWithFullDisk(t *testing.T, n *lab.Node, gate string, step state.Step
 		t.Errorf("it does not say why: %s", said)
 	}
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the old data to be in service", func(ctx context.Context) (bool, string) {
-		_, err := n.Replica(ctx)
+		_, err := n.ReplicaStatus(ctx)
 		return err == nil, describeNode(ctx, n)
 	}))
 	requireServingAsBefore(t, n, id)
 	// A receiver that found no room tries again after a minute; until then it
 	// cannot be stopped, and the next rebuild would be cancelled.
 	must(t, lab.WaitFor(t.Context(), 90*time.Second, "the receiver to go on", func(ctx context.Context) (bool, string) {
-		status, err := n.Replica(ctx)
+		status, err := n.ReplicaStatus(ctx)
 		state := fmt.Sprint(status["Replica_IO_State"])
 		return err == nil && strings.HasPrefix(state, "Waiting for ") && strings.HasSuffix(state, " to send event"), state
 	}))

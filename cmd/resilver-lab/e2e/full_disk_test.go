@@ -38,7 +38,7 @@ func diskFillsDuringClone(t *testing.T, engine string) {
 	moveToDisk(t, n.StateDir(), state)
 	must(t, n.StartServer(t.Context()))
 	before := identityOf(t, n)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	awaitMembership(t, c)
 	injectFault(t, c, n, "row-missing")
@@ -51,7 +51,7 @@ func diskFillsDuringClone(t *testing.T, engine string) {
 		{"too little stays free", "200MiB", 100 << 20, "200.0 MiB must stay free (rebuild.min_free)"},
 		{"nothing is left", "0", 0, "No space left on device"},
 	} {
-		must(t, n.Set(map[string]string{"rebuild.min_free": full.keep}))
+		must(t, n.SetConfig(map[string]string{"rebuild.min_free": full.keep}))
 		restartSidecar(t, c, n)
 		awaitRefusal(t, n, "mode", time.Minute)
 		end := startManualRebuild(t, n)
@@ -89,7 +89,7 @@ func rebuildWithFullStateDir(t *testing.T, c *lab.Cluster, n *lab.Node, before i
 	free := fillStateDisk(t, n, stateDir)
 	must(t, os.WriteFile(gate, nil, 0o644))
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, "the rebuild to end on a full disk", func(ctx context.Context) (bool, string) {
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		return err == nil && (self.Rebuild == nil || self.Rebuild.Step == state.StepSettle), describeNode(ctx, n)
 	}))
 	if b, err := os.ReadFile(filepath.Join(n.StateDir(), "journal.reserve")); err == nil && !strings.HasPrefix(string(b), "{") {
@@ -104,7 +104,7 @@ func rebuildWithFullStateDir(t *testing.T, c *lab.Cluster, n *lab.Node, before i
 		return
 	}
 	requireServingAsBefore(t, n, before)
-	n.Env()
+	n.SetSidecarEnv()
 	restartSidecar(t, c, n)
 	if code, said := rebuildNow(t, n); code != 0 {
 		t.Errorf("with room again: exit code %d: %s", code, said)

@@ -65,10 +65,10 @@ func startBlockingSession(t *testing.T, n *lab.Node) <-chan error {
 		lab.MariaDB: {"BACKUP STAGE START", "DO SLEEP(30)", "BACKUP STAGE END"},
 	}[n.Engine()]
 	ended := make(chan error, 1)
-	go func() { ended <- n.SQL(t.Context(), work...) }()
+	go func() { ended <- n.ExecSQL(t.Context(), work...) }()
 	// A short one is not in the way.
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the session to be in the way for a while", func(ctx context.Context) (bool, string) {
-		old, err := n.Value(ctx, "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE '%SLEEP(30)%' AND time BETWEEN 5 AND 1000 AND id <> CONNECTION_ID()")
+		old, err := n.QueryValue(ctx, "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE '%SLEEP(30)%' AND time BETWEEN 5 AND 1000 AND id <> CONNECTION_ID()")
 		return err == nil && old == "1", fmt.Sprint(old, err)
 	}))
 	return ended

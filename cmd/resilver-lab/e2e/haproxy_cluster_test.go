@@ -30,7 +30,7 @@ func startProxiedCluster(t *testing.T, engine, dir string) *proxiedCluster {
 	r := incident{managed: state.SemiSyncAuto, clients: 1}.start(t, engine)
 	r.clients.Stop() // they connect directly
 
-	address, stop, err := r.StartBalancerWith(r.ctx, shippedHAProxyConfig(t, dir))
+	address, stop, err := r.StartBalancerWithConfig(r.ctx, shippedHAProxyConfig(t, dir))
 	must(t, err)
 	t.Cleanup(stop)
 	app, err := r.StartApplication(r.ctx, address)
@@ -103,7 +103,7 @@ func measureHAProxyImpact(t *testing.T, engine, dir string) {
 
 	c.pause(3 * time.Second) // the lease takes up the semi-sync settings
 	began := time.Now()
-	must(t, primary.Die())
+	must(t, primary.KillAll())
 	primary = c.awaitPromotion(primary)
 	t.Logf("killed primary, %s", lab.Impacts{c.awaitRecovery(began)})
 	c.checkAcknowledged(primary)
@@ -135,7 +135,7 @@ func TestHAProxyFrozenPrimary(t *testing.T) {
 			c.freeze(c.db1, lab.Sidecar, lab.Supervisor, lab.Mysqld) // the supervisor runs the fence process
 		},
 		"partitioned-sidecar": func(c *proxiedCluster) {
-			must(c.t, c.CutOff(c.ctx, c.db1))
+			must(c.t, c.Isolate(c.ctx, c.db1))
 			c.freeze(c.db1, lab.Sidecar)
 		},
 	}

@@ -171,7 +171,7 @@ func (c *stubCluster) startNode(name, address string) *stubNode {
 
 func (c *stubCluster) listen(address string) (listener net.Listener) {
 	c.t.Helper()
-	must(c.t, c.host.OnHost(func() (err error) {
+	must(c.t, c.host.InNetworkNamespace(func() (err error) {
 		listener, err = new(net.ListenConfig).Listen(c.t.Context(), "tcp", address)
 		return err
 	}))
@@ -182,7 +182,7 @@ func (c *stubCluster) listen(address string) (listener net.Listener) {
 // ServeHTTP answers /primary and /replica.
 func (n *stubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for n.hung.Load() {
-		if lab.Pause(r.Context(), 10*time.Millisecond) != nil {
+		if lab.Sleep(r.Context(), 10*time.Millisecond) != nil {
 			panic(http.ErrAbortHandler)
 		}
 	}
@@ -218,7 +218,7 @@ const stubSessionTimeout = 20 * time.Second
 
 func (c *stubCluster) connect() (*stubSession, error) {
 	s := new(stubSession)
-	err := c.host.OnHost(func() (err error) {
+	err := c.host.InNetworkNamespace(func() (err error) {
 		s.Conn, err = new(net.Dialer).DialContext(c.t.Context(), "tcp", "127.0.0.1:3306")
 		return err
 	})
@@ -296,7 +296,7 @@ func (c *stubCluster) keepConnecting() (stop func() []error) {
 
 	ctx, cancel := context.WithCancel(c.t.Context())
 	running.Go(func() {
-		for lab.Pause(ctx, 10*time.Millisecond) == nil {
+		for lab.Sleep(ctx, 10*time.Millisecond) == nil {
 			running.Go(attempt)
 		}
 	})

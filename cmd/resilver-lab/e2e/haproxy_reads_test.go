@@ -26,7 +26,7 @@ func TestNoFailedReadsThroughHAProxy(t *testing.T) { onEngines(t, noFailedReadsT
 
 func noFailedReadsThroughHAProxy(t *testing.T, engine string) {
 	c := upOn(t, engine, map[string]string{"policy.cooldown": "1s"})
-	must(t, c.Node(1).SQL(t.Context(), "CREATE USER reader@'%' IDENTIFIED BY 'reads'", "GRANT SELECT ON lab.* TO reader@'%'"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "CREATE USER reader@'%' IDENTIFIED BY 'reads'", "GRANT SELECT ON lab.* TO reader@'%'"))
 	stopLoad := startLoad(t, c)
 	_, reads := startBalancer(t, c)
 	r := readThrough(t, reads)
@@ -58,16 +58,16 @@ func checkCandidateEndpoint(t *testing.T, c *lab.Cluster) {
 	db2, db3 := c.Node(2), c.Node(3)
 	awaitHealthCheck(t, db2, "/candidate", 200, `"reason":null`)
 	awaitHealthCheck(t, c.Node(1), "/candidate", 503, "not a replica")
-	must(t, db3.SQL(t.Context(), "STOP REPLICA"))
-	must(t, c.Node(1).SQL(t.Context(), "CREATE TABLE lab.later (id INT PRIMARY KEY)"))
-	executed, err := c.Node(1).Executed(t.Context())
+	must(t, db3.ExecSQL(t.Context(), "STOP REPLICA"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "CREATE TABLE lab.later (id INT PRIMARY KEY)"))
+	executed, err := c.Node(1).ExecutedGTIDs(t.Context())
 	must(t, err)
 	must(t, db2.WaitExecuted(t.Context(), executed, time.Minute))
 	must(t, lab.WaitFor(t.Context(), time.Minute, "db2 to purge its binary logs", func(ctx context.Context) (bool, string) {
-		if err := db2.SQL(ctx, "FLUSH BINARY LOGS", "PURGE BINARY LOGS BEFORE '2037-01-01'"); err != nil {
+		if err := db2.ExecSQL(ctx, "FLUSH BINARY LOGS", "PURGE BINARY LOGS BEFORE '2037-01-01'"); err != nil {
 			return false, err.Error()
 		}
-		logs, err := db2.Rows(ctx, "SHOW BINARY LOGS")
+		logs, err := db2.QueryRows(ctx, "SHOW BINARY LOGS")
 		return len(logs) == 1, fmt.Sprint(len(logs), err) // MariaDB keeps some until InnoDB has written all
 	}))
 	awaitHealthCheck(t, db2, "/candidate", 503, "db2 has purged binary logs that db3 needs")
@@ -80,7 +80,7 @@ func awaitHealthCheck(t *testing.T, n *lab.Node, path string, code int, words st
 	t.Helper()
 	// The node may have a network of its own, in which alone its address means this node.
 	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		err = n.OnHost(func() error {
+		err = n.InNetworkNamespace(func() error {
 			conn, err = new(net.Dialer).DialContext(ctx, network, address)
 			return err
 		})
@@ -178,7 +178,7 @@ func (r *steadyReader) read(ctx context.Context, db *sql.DB) (id string, err err
 // awaitNode waits until the given node answers a new read.
 func (r *steadyReader) awaitNode(n *lab.Node, within time.Duration) {
 	r.t.Helper()
-	id, err := n.Value(r.t.Context(), "SELECT @@server_id")
+	id, err := n.QueryValue(r.t.Context(), "SELECT @@server_id")
 	must(r.t, err)
 	count := func() int { r.mu.Lock(); defer r.mu.Unlock(); return r.by[id] }
 	before := count()

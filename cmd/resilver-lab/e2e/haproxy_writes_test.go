@@ -23,9 +23,9 @@ func TestWritesFollowThePrimary(t *testing.T) { onEngines(t, writesFollow) }
 func writesFollow(t *testing.T, engine string) {
 	c := upOn(t, engine, map[string]string{"policy.cooldown": "1s", "repair.max_rows": "1000"})
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
-	must(t, db1.SQL(t.Context(), "CREATE USER writer@'%' IDENTIFIED BY 'writes'", "GRANT INSERT ON lab.* TO writer@'%'",
+	must(t, db1.ExecSQL(t.Context(), "CREATE USER writer@'%' IDENTIFIED BY 'writes'", "GRANT INSERT ON lab.* TO writer@'%'",
 		"CREATE TABLE lab.through (id BIGINT PRIMARY KEY, server INT)"))
-	must(t, c.WaitRecorded(t.Context(), db1, time.Minute)) // nobody was the primary before
+	must(t, c.WaitRecordedAsPrimary(t.Context(), db1, time.Minute)) // nobody was the primary before
 	answers := watchPrimaryClaims(t, c)
 	writes, _ := startBalancer(t, c)
 	w := writeThrough(t, writes)
@@ -41,15 +41,15 @@ func writesFollow(t *testing.T, engine string) {
 
 	must(t, errors.Join(db1.StartServer(t.Context()), db1.StartSidecar())) // as it was: its option file lets it accept writes
 	must(t, lab.WaitFor(t.Context(), time.Minute, "db1 to be closed", func(ctx context.Context) (bool, string) {
-		closed, err := db1.Value(ctx, "SELECT @@global.read_only")
+		closed, err := db1.QueryValue(ctx, "SELECT @@global.read_only")
 		return closed == "1", fmt.Sprint(closed, err)
 	}))
 	w.awaitNode(db2)
-	must(t, db1.Attach(t.Context(), db2))
+	must(t, db1.ReplicateFrom(t.Context(), db2))
 
 	must(t, db1.WaitReplicating(t.Context(), time.Minute))
 	goOn = pauseUntilCaughtUp(t, w, db2, db1) // a planned switch loses nothing
-	must(t, c.Promote(t.Context(), db1))
+	must(t, c.PromoteWithSQL(t.Context(), db1))
 	followed = time.Now()
 	goOn()
 	w.awaitNode(db1)
@@ -64,8 +64,8 @@ func writesFollow(t *testing.T, engine string) {
 	t.Logf("db1 lives on: /primary found db2 %s after it was followed", answers.firstClaimAfter(db2, followed))
 
 	// What it has taken by itself is named once it follows: MySQL's replicates all the same.
-	must(t, db1.SQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('its own')", "SET GLOBAL read_only=ON"))
-	must(t, db1.Attach(t.Context(), db2))
+	must(t, db1.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('its own')", "SET GLOBAL read_only=ON"))
+	must(t, db1.ReplicateFrom(t.Context(), db2))
 	awaitReportedReason(t, db3, db1, map[string]state.ID{lab.MySQL: state.StoppedByErrant, lab.MariaDB: state.AheadOfSource}[engine], "")
 }
 
@@ -73,7 +73,7 @@ func writesFollow(t *testing.T, engine string) {
 func pauseUntilCaughtUp(t *testing.T, w *steadyWriter, primary *lab.Node, others ...*lab.Node) (goOn func()) {
 	t.Helper()
 	goOn = w.pause()
-	executed, err := primary.Executed(t.Context())
+	executed, err := primary.ExecutedGTIDs(t.Context())
 	must(t, err)
 	for _, n := range others {
 		must(t, n.WaitExecuted(t.Context(), executed, time.Minute))
@@ -84,14 +84,14 @@ func pauseUntilCaughtUp(t *testing.T, w *steadyWriter, primary *lab.Node, others
 // killAllPrograms kills everything that runs on a node, as a power cut does.
 func killAllPrograms(t *testing.T, n *lab.Node) {
 	t.Helper()
-	must(t, n.Die())
+	must(t, n.KillAll())
 }
 
 // promoteLikeFailoverTool promotes a replica with the statements that failover tools use, in their order, and leaves
 // the former primary untouched.
 func promoteLikeFailoverTool(t *testing.T, n *lab.Node, others ...*lab.Node) {
 	t.Helper()
-	must(t, n.TakeOver(t.Context(), others...))
+	must(t, n.PromoteExternally(t.Context(), others...))
 }
 
 // primaryWatcher records which nodes claim to be the primary.

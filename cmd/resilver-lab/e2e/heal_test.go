@@ -89,7 +89,7 @@ func killedWhileCopying(t *testing.T, engine string) {
 	requireNoOrphans(t, n)
 	before.requireUntouched(t, n)
 	for _, other := range c.Nodes {
-		must(t, other.Set(map[string]string{"donor.max_rate": `""`}))
+		must(t, other.SetConfig(map[string]string{"donor.max_rate": `""`}))
 		must(t, other.StopSidecar(t.Context()))
 		must(t, other.StartSidecar())
 	}

@@ -30,12 +30,12 @@ func identityOf(t *testing.T, n *lab.Node) identity {
 	var id identity
 	var err error
 	if n.Engine() == lab.MySQL {
-		id.uuid, err = n.Value(ctx, "SELECT @@server_uuid")
+		id.uuid, err = n.QueryValue(ctx, "SELECT @@server_uuid")
 		must(t, err)
 	}
-	id.serverID, err = n.Value(ctx, "SELECT @@server_id")
+	id.serverID, err = n.QueryValue(ctx, "SELECT @@server_id")
 	must(t, err)
-	status, err := n.Replica(ctx)
+	status, err := n.ReplicaStatus(ctx)
 	must(t, err)
 	id.source = fmt.Sprint(status["Source_Host"], status["Source_Port"], status["Source_User"], status["Connect_Retry"],
 		status["Get_Source_public_key"], status["Source_SSL_Allowed"], status["Auto_Position"], status["Channel_Name"], status["Using_Gtid"])
@@ -176,7 +176,7 @@ func watchNeverWritable(t *testing.T, n *lab.Node) (stop func()) {
 			}
 			// One under way is not broken off, which the server would log.
 			asking, answered := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-			v, err := n.Value(asking, "SELECT @@global.read_only")
+			v, err := n.QueryValue(asking, "SELECT @@global.read_only")
 			answered()
 			if err != nil {
 				continue

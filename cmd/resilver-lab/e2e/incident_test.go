@@ -178,7 +178,7 @@ func (c incident) run(t *testing.T, engine string) {
 	r.claims.checkDowntime(r.ctx, primary)
 
 	missing := r.checkRows(primary, c.want)
-	if err := r.clients.Commits().OneWriter(); err != nil && !c.want.twoWriters {
+	if err := r.clients.Commits().CheckSingleWriter(); err != nil && !c.want.twoWriters {
 		t.Error(err)
 	}
 	requireEqualData(t, r.Cluster)
@@ -188,23 +188,23 @@ func (c incident) run(t *testing.T, engine string) {
 // labOptions describe the incident's cluster.
 func (c incident) labOptions(engine string) lab.Options {
 	o := lab.Options{
-		Engine: engine, Server: c.series, Nodes: c.nodes, Binary: cmp.Or(c.binary, *incidentBinary),
-		Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Mysqld: c.serverOptions(engine),
-		LikeSetup: true, Set: map[string]string{},
+		Engine: engine, Series: c.series, Nodes: c.nodes, Binary: cmp.Or(c.binary, *incidentBinary),
+		NetworkNamespaces: !c.loopback, DataMB: 1, PoolMB: 32, MysqldOptions: c.serverOptions(engine),
+		SetupDefaults: true, SidecarConfig: map[string]string{},
 	}
 	if c.arbiter {
 		o.Nodes = cmp.Or(c.nodes, 2)
 		o.Arbiter = true
 	}
 	if c.fastLab {
-		o.LikeSetup = false
-		o.Set = unattendedPolicy()
-		o.Set["policy.failover"] = "auto"
-		o.Set["repair.max_rows"] = "1000"
+		o.SetupDefaults = false
+		o.SidecarConfig = unattendedPolicy()
+		o.SidecarConfig["policy.failover"] = "auto"
+		o.SidecarConfig["repair.max_rows"] = "1000"
 	} else if c.managed == "" {
-		o.Set["policy.semi_sync"] = string(state.SemiSyncManual)
+		o.SidecarConfig["policy.semi_sync"] = string(state.SemiSyncManual)
 	}
-	maps.Copy(o.Set, c.policy)
+	maps.Copy(o.SidecarConfig, c.policy)
 	return o
 }
 
@@ -214,7 +214,7 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 		c.managed = state.SemiSyncAuto
 	}
 	options := c.labOptions(engine)
-	policy := options.Set
+	policy := options.SidecarConfig
 
 	r := &incidentRun{failoverLab: newFailoverLab(t, c.semiSync), ctx: t.Context(), loopback: c.loopback}
 	r.managed = c.managed
@@ -223,18 +223,18 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	if !c.arbiter {
 		r.db3 = r.Node(3)
 	}
-	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
+	must(t, r.WaitRecordedAsPrimary(r.ctx, r.db1, time.Minute))
 
 	if c.ownDisks {
 		must(t, r.Stop(r.ctx))
 		for _, n := range r.Members() {
-			must(t, n.OwnDisk(r.ctx, 4<<10))
+			must(t, n.MoveToLoopDisk(r.ctx, 4<<10))
 		}
 		must(t, r.Start(r.ctx))
 	}
 	r.awaitHealthyCluster()
 	if c.semiSync {
-		must(t, r.db1.SQL(r.ctx, "SET GLOBAL "+semiSyncs[engine].source+"_enabled=ON"))
+		must(t, r.db1.ExecSQL(r.ctx, "SET GLOBAL "+semiSyncs[engine].source+"_enabled=ON"))
 	}
 	if policy["policy.failover"] != "never" {
 		r.awaitLease(r.db1)
@@ -278,7 +278,7 @@ func (r *incidentRun) restoreCluster() *lab.Node {
 	defer operator.Wait()
 	defer cancel()
 	operator.Go(func() {
-		for lab.Pause(ctx, time.Second) == nil {
+		for lab.Sleep(ctx, time.Second) == nil {
 			for _, n := range r.Nodes {
 				r.rejoinIfAdvised(ctx, n)
 			}
@@ -292,7 +292,7 @@ func (r *incidentRun) restoreCluster() *lab.Node {
 // rejoinIfAdvised decides about errant transactions, which the default policy.errant leaves to an operator.
 func (r *incidentRun) rejoinIfAdvised(ctx context.Context, n *lab.Node) {
 	status, err := n.Status(ctx)
-	self := lab.NodeIn(&status, n.Name)
+	self := lab.FindNodeStatus(&status, n.Name)
 	if err != nil || self == nil {
 		return
 	}
@@ -300,7 +300,7 @@ func (r *incidentRun) rejoinIfAdvised(ctx context.Context, n *lab.Node) {
 	lostData := slices.ContainsFunc(status.RecentFailovers, func(f admin.RecentFailover) bool { return !f.Lossless })
 	blocked := slices.ContainsFunc(self.Outlook, func(c state.Condition) bool { return c.Object == "errant" })
 	if (r.managed == "" || lostData) && blocked && strings.Contains(self.Hint, "`resilver rejoin`") {
-		r.t.Logf("ran `resilver rejoin` on %s, as status advises: %v", n.Name, n.Run(ctx, "rejoin"))
+		r.t.Logf("ran `resilver rejoin` on %s, as status advises: %v", n.Name, n.RunResilver(ctx, "rejoin"))
 	}
 }
 
@@ -320,13 +320,13 @@ func (c incident) serverOptions(engine string) []string {
 
 func (r *incidentRun) pause(d time.Duration) {
 	r.t.Helper()
-	must(r.t, lab.Pause(r.ctx, d))
+	must(r.t, lab.Sleep(r.ctx, d))
 }
 
 // sql runs statements as root.
 func (r *incidentRun) sql(n *lab.Node, statements ...string) {
 	r.t.Helper()
-	must(r.t, n.SQL(r.ctx, statements...))
+	must(r.t, n.ExecSQL(r.ctx, statements...))
 }
 
 // command runs resilver on a node, requires success, and returns the output.
@@ -353,7 +353,7 @@ func (r *incidentRun) awaitVerified() {
 	r.t.Helper()
 	must(r.t, lab.Poll(r.ctx, recoveryLimit, time.Second, "crashed servers to be verified", func(ctx context.Context) (bool, string) {
 		for _, n := range r.Nodes {
-			self, err := n.Self(ctx)
+			self, err := n.OwnStatus(ctx)
 			if err != nil {
 				return false, err.Error()
 			}
@@ -379,7 +379,7 @@ func (r *incidentRun) awaitCommits(newPrimary bool) *lab.Node {
 		}
 		return false, fmt.Sprintf("the last commit is %+v; status says %+v", last, r.writesStatus(ctx))
 	}))
-	n, err := r.Named(last.Node)
+	n, err := r.NodeNamed(last.Node)
 	must(r.t, err)
 	return n
 }
@@ -449,13 +449,13 @@ func (r *incidentRun) checkRows(primary *lab.Node, want outcome) int {
 // lossReported says that the primary warns of a possible loss, or that the history has a failover
 // that may have lost that many rows. Each of the clients' transactions has one row.
 func (r *incidentRun) lossReported(primary *lab.Node, rows int) bool {
-	self, err := primary.Self(r.ctx)
+	self, err := primary.OwnStatus(r.ctx)
 	must(r.t, err)
 	if (state.State{Conditions: self.Conditions}).Has(state.CrashPossibleLoss) {
 		return true
 	}
 
-	history, err := primary.History(r.ctx)
+	history, err := primary.RebuildHistory(r.ctx)
 	must(r.t, err)
 	var counted int64
 	for _, record := range history {

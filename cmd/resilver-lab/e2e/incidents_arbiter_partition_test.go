@@ -21,14 +21,14 @@ var arbiterPartitionIncidents = []incident{
 	},
 	{
 		name:  "arbiter-partition-replica-isolated",
-		event: func(r *incidentRun) { must(r.t, r.CutOff(r.ctx, r.db2)) },
+		event: func(r *incidentRun) { must(r.t, r.Isolate(r.ctx, r.db2)) },
 		want:  outcome{downtime: degradeDowntime},
 		after: continuesUnprotected,
 	},
 	{
 		name:   "arbiter-partition-arbiter-isolated",
 		before: arbiterLeads,
-		event:  func(r *incidentRun) { must(r.t, r.CutOff(r.ctx, r.Arbiter)) },
+		event:  func(r *incidentRun) { must(r.t, r.Isolate(r.ctx, r.Arbiter)) },
 		want:   outcome{downtime: noStall},
 		after:  continuesProtected,
 	},
@@ -76,14 +76,14 @@ var arbiterPartitionIncidents = []incident{
 	{
 		name:   "arbiter-partition-primary-arbiter",
 		before: arbiterLeads,
-		event:  func(r *incidentRun) { must(r.t, r.Cut(r.ctx, r.db1, r.Arbiter)) },
+		event:  func(r *incidentRun) { must(r.t, r.Partition(r.ctx, r.db1, r.Arbiter)) },
 		want:   outcome{downtime: noStall},
 		after:  continuesProtected,
 	},
 	{
 		name:   "arbiter-partition-replica-arbiter",
 		before: replicaLeads,
-		event:  func(r *incidentRun) { must(r.t, r.Cut(r.ctx, r.db2, r.Arbiter)) },
+		event:  func(r *incidentRun) { must(r.t, r.Partition(r.ctx, r.db2, r.Arbiter)) },
 		want:   outcome{downtime: noStall},
 		after:  continuesProtected,
 	},
@@ -98,13 +98,13 @@ var arbiterPartitionIncidents = []incident{
 // separation is how long all three machines stay apart.
 const separation = 20 * time.Second
 
-func serversAreSeparated(r *incidentRun) { must(r.t, r.Cut(r.ctx, r.db1, r.db2)) }
+func serversAreSeparated(r *incidentRun) { must(r.t, r.Partition(r.ctx, r.db1, r.db2)) }
 
 // allMachinesAreSeparatedAndRejoined leaves no quorum, so nobody may commit. Either server may be the primary
 // afterwards.
 func allMachinesAreSeparatedAndRejoined(r *incidentRun) {
 	primaryIsIsolated(r)
-	must(r.t, r.CutOff(r.ctx, r.db2))
+	must(r.t, r.Isolate(r.ctx, r.db2))
 
 	r.pause(time.Second) // for acknowledgements that were already sent
 	r.requireNoCommits(separation - time.Second)

@@ -118,7 +118,7 @@ func eachMachineLosesPower(r *incidentRun) {
 // unprotectedPrimaryDiesAndReturns leaves acknowledged writes only on db1. The replica and the arbiter then have
 // quorum, but must wait for db1.
 func unprotectedPrimaryDiesAndReturns(r *incidentRun) {
-	must(r.t, r.db2.Die())
+	must(r.t, r.db2.KillAll())
 	r.awaitSemiSyncOn(r.db1, admin.SemiSyncUnprotected)
 	r.awaitCommits(false)
 
@@ -185,7 +185,7 @@ func TestFailoverAfterRemovingAnArbiter(t *testing.T) {
 	}))
 
 	r.began = time.Now()
-	must(t, r.db1.Die())
+	must(t, r.db1.KillAll())
 	r.awaitCommits(true)
 }
 
@@ -227,7 +227,7 @@ func (r *incidentRun) requireNoFailoverRecorded() {
 		r.t.Fatal("db2 has acknowledged commits")
 	}
 
-	history, err := r.db1.History(r.ctx)
+	history, err := r.db1.RebuildHistory(r.ctx)
 	must(r.t, err)
 	for _, record := range history {
 		if record.Failover != nil {

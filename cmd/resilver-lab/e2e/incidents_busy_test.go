@@ -106,7 +106,7 @@ func keepsRole(fault busyFault) func(*incidentRun) {
 		ctx, cancel := context.WithTimeout(r.ctx, 3*time.Minute)
 		defer cancel()
 		var lasted time.Duration
-		err := r.db1.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+		err := r.db1.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 			lasted, err = fault(ctx, r, conn)
 			return err
 		})
@@ -148,7 +148,7 @@ func (r *incidentRun) loggedFencings(n *lab.Node) (lines []string) {
 // checkNoFailover returns an error if any history has a failover, or if db1 is not the recorded primary.
 func checkNoFailover(ctx context.Context, c *lab.Cluster) error {
 	for _, n := range c.Nodes {
-		history, err := n.History(ctx)
+		history, err := n.RebuildHistory(ctx)
 		if err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func checkNoFailover(ctx context.Context, c *lab.Cluster) error {
 			}
 		}
 	}
-	return c.WaitRecorded(ctx, c.Node(1), time.Minute)
+	return c.WaitRecordedAsPrimary(ctx, c.Node(1), time.Minute)
 }
 
 // stalledFor is the longest time without an acknowledged commit since the event began, up to now.
@@ -191,8 +191,8 @@ func saturateCPU(ctx context.Context, r *incidentRun, _ *sql.Conn) (time.Duratio
 	if err != nil {
 		return 0, err
 	}
-	r.clients.Hurry(true)
-	defer r.clients.Hurry(false)
+	r.clients.SetFullSpeed(true)
+	defer r.clients.SetFullSpeed(false)
 
 	var saturated time.Duration
 	err = lab.WaitFor(ctx, 2*busyFor, "db1 to be short of CPU", func(context.Context) (bool, string) {
@@ -207,7 +207,7 @@ func saturateCPU(ctx context.Context, r *incidentRun, _ *sql.Conn) (time.Duratio
 func freezeDiskRepeatedly(ctx context.Context, r *incidentRun, _ *sql.Conn) (time.Duration, error) {
 	const frozen, thawed = 3 * time.Second, 200 * time.Millisecond
 	for began := time.Now(); time.Since(began) < busyFor; {
-		if err := errors.Join(r.db1.FreezeDisk(), lab.Pause(ctx, frozen), r.db1.ThawDisk(), lab.Pause(ctx, thawed)); err != nil {
+		if err := errors.Join(r.db1.FreezeDisk(), lab.Sleep(ctx, frozen), r.db1.ThawDisk(), lab.Sleep(ctx, thawed)); err != nil {
 			return 0, err
 		}
 	}
@@ -263,14 +263,14 @@ func runOnSlowDisk(ctx context.Context, r *incidentRun, conn *sql.Conn, statemen
 }
 
 func holdGlobalReadLock(ctx context.Context, r *incidentRun, conn *sql.Conn) (time.Duration, error) {
-	err := errors.Join(execAll(ctx, conn, "FLUSH TABLES WITH READ LOCK"), lab.Pause(ctx, busyFor))
+	err := errors.Join(execAll(ctx, conn, "FLUSH TABLES WITH READ LOCK"), lab.Sleep(ctx, busyFor))
 	return r.stalledFor(), errors.Join(err, execAll(ctx, conn, "UNLOCK TABLES"))
 }
 
 // holdBackupLock takes the lock of the engine's backup tool. MariaDB's blocks commits, MySQL's only DDL.
 func holdBackupLock(ctx context.Context, r *incidentRun, conn *sql.Conn) (time.Duration, error) {
 	if r.Engine() == lab.MariaDB {
-		err := errors.Join(execAll(ctx, conn, "BACKUP STAGE START", "BACKUP STAGE BLOCK_COMMIT"), lab.Pause(ctx, busyFor))
+		err := errors.Join(execAll(ctx, conn, "BACKUP STAGE START", "BACKUP STAGE BLOCK_COMMIT"), lab.Sleep(ctx, busyFor))
 		return r.stalledFor(), errors.Join(err, execAll(ctx, conn, "BACKUP STAGE END"))
 	}
 
@@ -278,7 +278,7 @@ func holdBackupLock(ctx context.Context, r *incidentRun, conn *sql.Conn) (time.D
 		return 0, err
 	}
 	began := time.Now()
-	err := r.db1.SQL(ctx, fmt.Sprintf("SET lock_wait_timeout=%.0f", busyFor.Seconds()), "CREATE TABLE lab.blocked (id INT PRIMARY KEY)")
+	err := r.db1.ExecSQL(ctx, fmt.Sprintf("SET lock_wait_timeout=%.0f", busyFor.Seconds()), "CREATE TABLE lab.blocked (id INT PRIMARY KEY)")
 	if !hasErrno(err, errnoLockWaitTimeout) {
 		return 0, errors.Join(errors.New("DDL did not time out on the backup lock"), err)
 	}
@@ -300,10 +300,10 @@ func exhaustConnections(disconnectSidecar bool) busyFault {
 			}
 
 			for began := time.Now(); lasted < busyFor; lasted = time.Since(began) {
-				if err := r.db1.SQL(ctx, "DO 1"); !hasErrno(err, errnoTooManyConnections) {
+				if err := r.db1.ExecSQL(ctx, "DO 1"); !hasErrno(err, errnoTooManyConnections) {
 					return errors.Join(errors.New("a new connection was not refused with `Too many connections`"), err)
 				}
-				if err := lab.Pause(ctx, time.Second); err != nil {
+				if err := lab.Sleep(ctx, time.Second); err != nil {
 					return err
 				}
 			}
@@ -318,7 +318,7 @@ func withIdleSessions(ctx context.Context, n *lab.Node, count int, f func() erro
 	if count == 0 {
 		return f()
 	}
-	return n.Session(ctx, func(ctx context.Context, _ *sql.Conn) error { return withIdleSessions(ctx, n, count-1, f) })
+	return n.WithSession(ctx, func(ctx context.Context, _ *sql.Conn) error { return withIdleSessions(ctx, n, count-1, f) })
 }
 
 func killSidecarSessions(ctx context.Context, conn *sql.Conn) error {
@@ -342,10 +342,10 @@ func stopAllReceivers(ctx context.Context, r *incidentRun, _ *sql.Conn) (time.Du
 	for _, n := range r.Nodes[1:] {
 		r.sql(n, "STOP REPLICA IO_THREAD")
 	}
-	err := lab.Pause(ctx, busyFor)
+	err := lab.Sleep(ctx, busyFor)
 	stalled := r.stalledFor()
 	for _, n := range r.Nodes[1:] {
-		err = errors.Join(err, n.SQL(ctx, "START REPLICA IO_THREAD"))
+		err = errors.Join(err, n.ExecSQL(ctx, "START REPLICA IO_THREAD"))
 	}
 	return stalled, err
 }

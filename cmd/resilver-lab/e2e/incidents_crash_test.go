@@ -85,7 +85,7 @@ var crashIncidents = []incident{
 		mysqld: noFlushing,
 		policy: noFailover,
 		event: func(r *incidentRun) {
-			must(r.t, r.db1.Session(r.ctx, func(ctx context.Context, conn *sql.Conn) error {
+			must(r.t, r.db1.WithSession(r.ctx, func(ctx context.Context, conn *sql.Conn) error {
 				_, err := conn.ExecContext(ctx, "FLUSH TABLES WITH READ LOCK")
 				r.pause(3 * time.Second) // InnoDB writes its log once a second
 				primaryIsKilled(r)
@@ -95,7 +95,7 @@ var crashIncidents = []incident{
 		want: outcome{downtime: restartDowntime},
 		after: func(r *incidentRun) {
 			r.awaitVerified()
-			self, err := r.db1.Self(r.ctx)
+			self, err := r.db1.OwnStatus(r.ctx)
 			must(r.t, err)
 			if self.Role != state.RolePrimary || self.Reason != "" {
 				r.t.Errorf("a replica has confirmed the primary's rows, and it says %+v", self)
@@ -116,7 +116,7 @@ var crashIncidents = []incident{
 		event:  primaryIsKilled,
 		want:   outcome{downtime: restartDowntime},
 		after: func(r *incidentRun) {
-			self, err := r.db1.Self(r.ctx)
+			self, err := r.db1.OwnStatus(r.ctx)
 			must(r.t, err)
 			if self.Role != state.RolePrimary || (state.State{Conditions: self.Conditions}).Has(state.CrashUnverified) {
 				r.t.Errorf("a harmless crash has changed something: %+v", self)
@@ -160,7 +160,7 @@ func primaryIsKilled(r *incidentRun) { must(r.t, r.db1.Kill(r.ctx, lab.Mysqld)) 
 func (r *incidentRun) crashAndRestart(n *lab.Node) {
 	must(r.t, n.Kill(r.ctx, lab.Mysqld))
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, n.Name+" to restart", func(ctx context.Context) (bool, string) {
-		return n.SQL(ctx, "DO 1") == nil, "it does not answer"
+		return n.ExecSQL(ctx, "DO 1") == nil, "it does not answer"
 	}))
 }
 
@@ -192,7 +192,7 @@ func (r *incidentRun) powerCut(nodes ...*lab.Node) {
 func (r *incidentRun) awaitCondition(n *lab.Node, id state.ID) {
 	r.t.Helper()
 	must(r.t, lab.WaitFor(r.ctx, 90*time.Second, n.Name+" to report "+string(id), func(ctx context.Context) (bool, string) {
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		return err == nil && state.State{Conditions: self.Conditions}.Has(id), statusText(ctx, r.Cluster)
 	}))
 }
@@ -203,7 +203,7 @@ func intactReplicaKeepsItsRows(r *incidentRun) {
 	r.awaitCondition(r.db1, state.CrashPossibleLoss)
 	r.awaitCondition(r.db2, state.CrashDispute)
 
-	self, err := r.db2.Self(r.ctx)
+	self, err := r.db2.OwnStatus(r.ctx)
 	must(r.t, err)
 	if !strings.Contains(self.Hint, "`resilver switch db2`") {
 		r.t.Fatalf("db2 says %+v", self.Description)

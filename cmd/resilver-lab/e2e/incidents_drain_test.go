@@ -49,7 +49,7 @@ func (r *incidentRun) startSwitchover() (wait func() (int, string)) {
 	var stdout, stderr string
 	var code int
 	var err error
-	command.Go(func() { stdout, stderr, code, err = r.db1.Resilver(r.ctx, "switch", "db2") })
+	command.Go(func() { stdout, stderr, code, err = r.db1.RunResilverOutput(r.ctx, "switch", "db2") })
 
 	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the drain to be announced", func(context.Context) (bool, string) {
 		return r.isDraining(), ""
@@ -102,7 +102,7 @@ func switchOverAmidTransaction(r *incidentRun) {
 	if code, out := wait(); code != 0 || time.Since(began) > 9*time.Second {
 		r.t.Fatalf("the switchover took %s, exit code %d: %s", time.Since(began), code, out)
 	}
-	if body, err := r.db2.Value(r.ctx, "SELECT body FROM lab.writes WHERE id = "+drainedRow); body != "read first" {
+	if body, err := r.db2.QueryValue(r.ctx, "SELECT body FROM lab.writes WHERE id = "+drainedRow); body != "read first" {
 		r.t.Errorf("the new primary has %q, %v", body, err)
 	}
 	r.pause(2 * time.Second)
@@ -120,7 +120,7 @@ func (r *incidentRun) countDisconnects() (stop func() int) {
 	sessions := map[string]bool{}
 	var reader sync.WaitGroup
 	reader.Go(func() {
-		for lab.Pause(ctx, time.Millisecond) == nil {
+		for lab.Sleep(ctx, time.Millisecond) == nil {
 			var id string
 			if db.QueryRowContext(ctx, "SELECT CONNECTION_ID()").Scan(&id) == nil {
 				sessions[id] = true

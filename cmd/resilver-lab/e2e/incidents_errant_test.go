@@ -125,7 +125,7 @@ func runUnlogged(r *incidentRun, n *lab.Node, isPrimary bool, statements ...stri
 		r.sql(n, append([]string{"SET sql_log_bin = 0"}, statements...)...)
 		return
 	}
-	must(r.t, n.Alone(r.ctx, statements...))
+	must(r.t, n.ExecUnlogged(r.ctx, statements...))
 }
 
 func setDebianPasswords(r *incidentRun) {
@@ -137,11 +137,11 @@ func setDebianPasswords(r *incidentRun) {
 // awaitCovered waits until every node has the GTIDs that the replicas wrote.
 func awaitCovered(r *incidentRun) {
 	for _, writer := range []*lab.Node{r.db2, r.db3} {
-		uuid, err := writer.Value(r.ctx, "SELECT @@server_uuid")
+		uuid, err := writer.QueryValue(r.ctx, "SELECT @@server_uuid")
 		must(r.t, err)
 		for _, n := range r.Nodes {
 			must(r.t, lab.WaitFor(r.ctx, 15*time.Second, n.Name+" to have the GTID of "+writer.Name, func(ctx context.Context) (bool, string) {
-				executed, err := n.Executed(ctx)
+				executed, err := n.ExecutedGTIDs(ctx)
 				return state.ContainsGTID(executed, uuid+":1"), fmt.Sprint(executed, err)
 			}))
 		}

@@ -43,13 +43,13 @@ type feed struct {
 func startFeed(r *incidentRun) *feed {
 	dir, err := lab.NewDir("feed")
 	must(r.t, err)
-	release, err := lab.Tether(dir)
+	release, err := lab.StartCleanupProcess(dir)
 	must(r.t, err)
 	r.t.Cleanup(func() { must(r.t, release()) })
 
 	outside, err := lab.Up(r.ctx, lab.Options{
 		Engine: r.Engine(), Nodes: 1, Dir: dir, DataMB: 1, PoolMB: 32, Out: logWriter{r.t},
-		Mysqld: []string{"server_id=99", "loose_gtid_domain_id=9"},
+		MysqldOptions: []string{"server_id=99", "loose_gtid_domain_id=9"},
 	})
 	must(r.t, err)
 	r.t.Cleanup(func() { must(r.t, outside.Close()) })
@@ -82,7 +82,7 @@ func (f *feed) writeAndAwait(n *lab.Node) {
 	f.rows++
 	f.sql(f.server, fmt.Sprintf("INSERT INTO feed.t VALUES (%d)", f.rows))
 	must(f.t, lab.WaitFor(f.ctx, 30*time.Second, "the external rows to reach "+n.Name, func(ctx context.Context) (bool, string) {
-		count, err := n.Value(ctx, "SELECT COUNT(*) FROM feed.t")
+		count, err := n.QueryValue(ctx, "SELECT COUNT(*) FROM feed.t")
 		return count == fmt.Sprint(f.rows), fmt.Sprint(count, err)
 	}))
 }

@@ -84,7 +84,7 @@ var failoverIncidents = []incident{
 }
 
 func losePacketsWithBareQuorum(r *incidentRun) {
-	must(r.t, r.db3.Die())
+	must(r.t, r.db3.KillAll())
 	leader := r.awaitRaftLeader([]*lab.Node{r.db1, r.db2})
 	before, err := os.ReadFile(leader.SidecarLog())
 	must(r.t, err)
@@ -108,9 +108,9 @@ func startStoppedReceivers(r *incidentRun) {
 	}
 }
 
-func primaryDies(r *incidentRun) { must(r.t, r.db1.Die()) }
+func primaryDies(r *incidentRun) { must(r.t, r.db1.KillAll()) }
 
-func primaryIsIsolated(r *incidentRun) { must(r.t, r.CutOff(r.ctx, r.db1)) }
+func primaryIsIsolated(r *incidentRun) { must(r.t, r.Isolate(r.ctx, r.db1)) }
 
 // primaryDiesThenItsHost leaves the replicas' I/O threads in a connection attempt that gets no answer.
 func primaryDiesThenItsHost(r *incidentRun) {

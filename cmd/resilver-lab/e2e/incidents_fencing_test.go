@@ -85,10 +85,10 @@ var fencingIncidents = []incident{
 
 // isolateAmidGroupCommits leaves whole groups of commits waiting, of which only the leader waits for the ACK.
 func isolateAmidGroupCommits(r *incidentRun) {
-	r.clients.Hurry(true)
+	r.clients.SetFullSpeed(true)
 	r.pause(500 * time.Millisecond)
 	primaryIsIsolated(r)
-	r.clients.Hurry(false)
+	r.clients.SetFullSpeed(false)
 }
 
 // isolateThenTerminate sends SIGTERM to a program on the primary once its commits are waiting.
@@ -109,7 +109,7 @@ func stopWhileCommitsWait(r *incidentRun) {
 
 	must(r.t, r.db1.Signal(lab.Supervisor, syscall.SIGTERM))
 	must(r.t, lab.WaitFor(r.ctx, 5*time.Second, "db1 to refuse connections", func(ctx context.Context) (bool, string) {
-		return r.db1.SQL(ctx, "DO 1") != nil, "it answers"
+		return r.db1.ExecSQL(ctx, "DO 1") != nil, "it answers"
 	}))
 	for _, n := range r.Nodes[1:] {
 		r.sql(n, "START REPLICA IO_THREAD")
@@ -146,7 +146,7 @@ func replicasDetachAndReturn(r *incidentRun) {
 	r.sql(r.db2, "STOP REPLICA IO_THREAD")
 	r.sql(r.db3, "STOP REPLICA IO_THREAD")
 	r.pause(10 * time.Second)
-	self, err := r.db1.Self(r.ctx)
+	self, err := r.db1.OwnStatus(r.ctx)
 	must(r.t, err)
 	if (state.State{Conditions: self.Conditions}).Has(state.ProbeTimedOut) {
 		r.t.Fatalf("the primary counts as unreachable while commits wait: %+v", self)
@@ -159,7 +159,7 @@ func replicasDetachAndReturn(r *incidentRun) {
 func (r *incidentRun) wantLossless(want bool) {
 	r.t.Helper()
 	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the failover in the history", func(ctx context.Context) (bool, string) {
-		records, err := r.db2.History(ctx)
+		records, err := r.db2.RebuildHistory(ctx)
 		for _, record := range records {
 			if f := record.Failover; f != nil {
 				if f.Lossless != want {

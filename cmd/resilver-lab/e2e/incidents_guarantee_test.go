@@ -68,7 +68,7 @@ func requireUnloggedSchemaReported(r *incidentRun) {
 
 	// The nodes must end with equal data.
 	must(r.t, r.db1.StartServer(r.ctx))
-	must(r.t, r.db1.Alone(r.ctx, "DROP DATABASE crm"))
+	must(r.t, r.db1.ExecUnlogged(r.ctx, "DROP DATABASE crm"))
 }
 
 func switchWithDefinerRoutines(r *incidentRun) {
@@ -105,8 +105,8 @@ func timeOutInAPartition(r *incidentRun) {
 
 	// Only the first commit of a group waits for the replica, so it must be one that times out.
 	var succeeded atomic.Int64
-	r.clients.Suspend(func() {
-		must(r.t, r.CutOff(r.ctx, r.db1))
+	r.clients.WhileSuspended(func() {
+		must(r.t, r.Isolate(r.ctx, r.db1))
 
 		var clients sync.WaitGroup
 		for id := range 8 {
@@ -150,7 +150,7 @@ func requireCorrectedReport(r *incidentRun) {
 	r.wantLossless(false)
 
 	r.pause(10 * time.Second)
-	if rows, err := r.db1.Value(r.ctx, "SELECT COUNT(*) FROM lab.impatient"); rows == "0" || err != nil {
+	if rows, err := r.db1.QueryValue(r.ctx, "SELECT COUNT(*) FROM lab.impatient"); rows == "0" || err != nil {
 		r.t.Fatalf("the rows were rolled back despite policy.errant: %s are left, %v", rows, err)
 	}
 

@@ -66,7 +66,7 @@ func maintainFormerPrimary(r *incidentRun) {
 // replicateTestRow inserts row 900000, and waits until the replicas have it.
 func (r *incidentRun) replicateTestRow() {
 	r.sql(r.db1, "INSERT INTO lab.faults (id, note) VALUES (900000, 'right')")
-	executed, err := r.db1.Executed(r.ctx)
+	executed, err := r.db1.ExecutedGTIDs(r.ctx)
 	must(r.t, err)
 	for _, n := range r.Nodes[1:] {
 		must(r.t, n.WaitExecuted(r.ctx, executed, time.Minute))
@@ -77,11 +77,11 @@ func (r *incidentRun) replicateTestRow() {
 func primaryDiesDuringScan(r *incidentRun) {
 	gate := r.gateAt(r.db2, "repair.mended")
 	r.replicateTestRow()
-	must(r.t, r.db2.Alone(r.ctx, "UPDATE lab.faults SET note = 'wrong' WHERE id = 900000"))
+	must(r.t, r.db2.ExecUnlogged(r.ctx, "UPDATE lab.faults SET note = 'wrong' WHERE id = 900000"))
 	scanned := make(chan struct{})
 	go func() {
 		defer close(scanned)
-		_, _, _, _ = r.db2.Resilver(r.ctx, "scan", "lab.faults")
+		_, _, _, _ = r.db2.RunResilverOutput(r.ctx, "scan", "lab.faults")
 	}()
 	awaitGateReached(r.t, gate)
 	r.requireApplier(r.db2, "No")
@@ -100,13 +100,13 @@ func primaryDiesDuringScan(r *incidentRun) {
 func primaryDiesDuringRowRepair(r *incidentRun) {
 	gate := r.gateAt(r.db2, "repair.restored")
 	r.replicateTestRow()
-	must(r.t, r.db2.Alone(r.ctx, "DELETE FROM lab.faults WHERE id = 900000"))
+	must(r.t, r.db2.ExecUnlogged(r.ctx, "DELETE FROM lab.faults WHERE id = 900000"))
 	r.sql(r.db1, "UPDATE lab.faults SET note = 'updated' WHERE id = 900000")
 	awaitGateReached(r.t, gate)
 
 	// Otherwise db2's relay log could have the only copy of a commit, which rightly blocks the failover.
-	r.clients.Suspend(func() {
-		executed, err := r.db1.Executed(r.ctx)
+	r.clients.WhileSuspended(func() {
+		executed, err := r.db1.ExecutedGTIDs(r.ctx)
 		must(r.t, err)
 		must(r.t, r.db3.WaitExecuted(r.ctx, executed, time.Minute))
 		primaryDies(r)
@@ -114,7 +114,7 @@ func primaryDiesDuringRowRepair(r *incidentRun) {
 	r.awaitCommits(true)
 	r.requirePrimary(r.db3)
 	r.requireApplier(r.db2, "No")
-	if self, err := r.db2.Self(r.ctx); err != nil || self.ThreadHolders.Applier != string(threads.Repair) {
+	if self, err := r.db2.OwnStatus(r.ctx); err != nil || self.ThreadHolders.Applier != string(threads.Repair) {
 		r.t.Errorf("the repair has lost its hold: %+v, %v", self, err)
 	}
 
@@ -163,7 +163,7 @@ func (r *incidentRun) awaitNoHolds(n *lab.Node) {
 	r.t.Helper()
 	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the holds of "+n.Name+" to end", func(ctx context.Context) (bool, string) {
 		records, _ := os.ReadFile(filepath.Join(n.StateDir(), threads.StateFile))
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		ended := err == nil && self.ThreadHolders == state.ThreadHolders{} && len(records) == 0
 		return ended, fmt.Sprintf("%s %+v, %v", records, self, err)
 	}))

@@ -212,13 +212,13 @@ func primaryDiskHangs(r *incidentRun) {
 func diskHangsAndNetworkFails(r *incidentRun) {
 	primaryDiskHangs(r)
 	r.pause(5 * time.Second)
-	must(r.t, r.CutOff(r.ctx, r.db1))
+	must(r.t, r.Isolate(r.ctx, r.db1))
 }
 
 // idlePrimaryLosesItsDisk lets the sidecar see I/O errors while mysqld still responds. The clients then
 // resume, and their commits must make mysqld exit.
 func idlePrimaryLosesItsDisk(r *incidentRun) {
-	r.clients.Suspend(func() {
+	r.clients.WhileSuspended(func() {
 		r.pause(2 * time.Second) // InnoDB aborts at its first failed write
 		must(r.t, r.db1.FailDisk())
 		r.pause(3 * time.Second)
@@ -308,7 +308,7 @@ func primaryKeepsCrashing(r *incidentRun) {
 func forceDespiteLongWrite(r *incidentRun) {
 	r.sql(r.db1, "CREATE TABLE lab.slow (id INT PRIMARY KEY, n INT)", "INSERT INTO lab.slow VALUES (1, 0)")
 	ended := make(chan error, 1)
-	go func() { ended <- r.db1.SQL(r.ctx, "UPDATE lab.slow SET n = 1 + SLEEP(300)") }()
+	go func() { ended <- r.db1.ExecSQL(r.ctx, "UPDATE lab.slow SET n = 1 + SLEEP(300)") }()
 	r.pause(time.Second)
 
 	r.requireRefusal("`"+state.ForceCommand+"`", "switch")

@@ -82,7 +82,7 @@ func repairFuturePrimary(r *incidentRun) {
 
 // loseTestRow stops the replica with error 1032.
 func (r *incidentRun) loseTestRow(replica, primary *lab.Node) {
-	must(r.t, replica.Alone(r.ctx, "DELETE FROM lab.faults WHERE id = 900000"))
+	must(r.t, replica.ExecUnlogged(r.ctx, "DELETE FROM lab.faults WHERE id = 900000"))
 	r.sql(primary, "UPDATE lab.faults SET note = 'updated' WHERE id = 900000")
 }
 
@@ -120,7 +120,7 @@ func failRepairBesideClone(r *incidentRun) {
 	r.command(r.db3, "rebuild", "--from", "db1")
 	awaitGateReached(r.t, gate)
 
-	must(r.t, r.db2.Alone(r.ctx, "DELETE FROM lab.faults WHERE id >= 900000"))
+	must(r.t, r.db2.ExecUnlogged(r.ctx, "DELETE FROM lab.faults WHERE id >= 900000"))
 	r.sql(r.db1, "UPDATE lab.faults SET note = 'updated' WHERE id >= 900000")
 	r.requireUncharged(r.db2, "a clone needs the rebuild lease")
 

@@ -104,11 +104,11 @@ func repairTheOnlyAcknowledger(r *incidentRun) {
 
 	const query = "SELECT note FROM lab.faults WHERE id = 900000"
 	hasRow := func(ctx context.Context) (bool, string) {
-		note, err := r.db2.Value(ctx, query)
+		note, err := r.db2.QueryValue(ctx, query)
 		return note == "right", fmt.Sprint(note, err)
 	}
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, "the row", hasRow))
-	must(r.t, r.db2.Alone(r.ctx, "UPDATE lab.faults SET note = 'wrong' WHERE id = 900000"))
+	must(r.t, r.db2.ExecUnlogged(r.ctx, "UPDATE lab.faults SET note = 'wrong' WHERE id = 900000"))
 
 	_, out := runResilver(r.t, r.db2, "scan", "lab.faults")
 	r.t.Log(out)
@@ -124,7 +124,7 @@ func primaryDiesWithWaitingDDL(r *incidentRun) {
 	primaryIsIsolated(r)
 
 	result := make(chan error, 1)
-	go func() { result <- r.db1.SQL(r.ctx, "CREATE TABLE lab.waiting (id INT PRIMARY KEY)") }()
+	go func() { result <- r.db1.ExecSQL(r.ctx, "CREATE TABLE lab.waiting (id INT PRIMARY KEY)") }()
 	r.pause(time.Second)
 	primaryDies(r)
 
@@ -140,7 +140,7 @@ func (r *incidentRun) requireUnattendedRejoin(byFlashback bool) {
 	r.startStoppedPrograms()
 	r.awaitHealthyClusterWithin(recoveryLimit)
 
-	history, err := r.db1.History(r.ctx)
+	history, err := r.db1.RebuildHistory(r.ctx)
 	must(r.t, err)
 	i := slices.IndexFunc(history, func(record model.Record) bool { return record.Node == "db1" && record.Archive != nil })
 	if i < 0 {
@@ -163,7 +163,7 @@ const laterInsert = "INSERT INTO lab.faults (id, note) VALUES (900000, 'later')"
 
 func writeAfterTheRestart(r *incidentRun) {
 	must(r.t, r.db1.StartServer(r.ctx))
-	must(r.t, r.db1.Alone(r.ctx, "SET SESSION sql_log_bin=1", laterInsert))
+	must(r.t, r.db1.ExecUnlogged(r.ctx, "SET SESSION sql_log_bin=1", laterInsert))
 	must(r.t, r.db1.StartSidecar())
 	r.requireRejoinByAnOperator()
 }
@@ -173,7 +173,7 @@ func writeBetweenTwoFencings(r *incidentRun) {
 	r.pause(2 * time.Second) // db1's sidecar completes the first fencing
 
 	// The clients keep trying every server, and db1 would acknowledge their writes too.
-	r.clients.Suspend(func() {
+	r.clients.WhileSuspended(func() {
 		r.sql(r.db1, "SET GLOBAL read_only=OFF", laterInsert)
 		r.awaitVariable(r.db1, "super_read_only", "1")
 	})
@@ -186,7 +186,7 @@ func writeBetweenTwoFencings(r *incidentRun) {
 func (r *incidentRun) requireRejoinByAnOperator() {
 	awaitStatusText(r.t, r.db2, "`resilver rejoin` on db1")
 	r.pause(10 * time.Second)
-	if note, err := r.db1.Value(r.ctx, "SELECT note FROM lab.faults WHERE id = 900000"); note != "later" {
+	if note, err := r.db1.QueryValue(r.ctx, "SELECT note FROM lab.faults WHERE id = 900000"); note != "later" {
 		r.t.Fatalf("the row was rolled back without an operator: %q, %v", note, err)
 	}
 

@@ -145,7 +145,7 @@ var managedIncidents = []incident{
 		nodes:   5,
 		event: func(r *incidentRun) {
 			primaryDies(r)
-			must(r.t, r.Node(5).Die())
+			must(r.t, r.Node(5).KillAll())
 		},
 		want:  outcome{newPrimary: true, downtime: failoverDowntime},
 		after: func(r *incidentRun) { r.wantLossless(true) },
@@ -233,7 +233,7 @@ func logsRotateWhileCommitsWait(r *incidentRun) {
 	r.awaitSemiSync("blocked")
 
 	rotated := make(chan error, 1)
-	go func() { rotated <- r.db1.SQL(r.ctx, "FLUSH BINARY LOGS") }()
+	go func() { rotated <- r.db1.ExecSQL(r.ctx, "FLUSH BINARY LOGS") }()
 	r.pause(time.Second)
 
 	r.startStoppedPrograms()
@@ -262,9 +262,9 @@ func changeModesUnderWrites(r *incidentRun) {
 		r.awaitProtected()
 	}
 	for _, n := range r.Nodes[1:] {
-		self, err := n.Value(r.ctx, map[string]string{lab.MySQL: "SELECT @@server_uuid", lab.MariaDB: "SELECT CONCAT('-', @@server_id, '-')"}[r.Engine()])
+		self, err := n.QueryValue(r.ctx, map[string]string{lab.MySQL: "SELECT @@server_uuid", lab.MariaDB: "SELECT CONCAT('-', @@server_id, '-')"}[r.Engine()])
 		must(r.t, err)
-		if executed, err := n.Executed(r.ctx); err != nil || strings.Contains(executed, self) {
+		if executed, err := n.ExecutedGTIDs(r.ctx); err != nil || strings.Contains(executed, self) {
 			r.t.Errorf("%s has created a GTID: %s, %v", n.Name, executed, err)
 		}
 	}
@@ -297,7 +297,7 @@ func changeFromManualSemiSync(r *incidentRun) {
 	}
 
 	r.awaitProtected()
-	rows, err := r.db1.Rows(r.ctx, "SHOW GLOBAL STATUS LIKE '"+r.sourceVariable("no_times")+"'")
+	rows, err := r.db1.QueryRows(r.ctx, "SHOW GLOBAL STATUS LIKE '"+r.sourceVariable("no_times")+"'")
 	if err != nil || len(rows) != 1 || rows[0]["Value"] != "0" {
 		r.t.Errorf("semi-sync was off during the change: %v, %v", rows, err)
 	}
@@ -343,7 +343,7 @@ func (r *incidentRun) requireNoCommits(duration time.Duration) {
 func (r *incidentRun) awaitVariable(n *lab.Node, name, want string) {
 	r.t.Helper()
 	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, name+"="+want+" on "+n.Name, func(ctx context.Context) (bool, string) {
-		value, err := n.Value(ctx, "SELECT @@GLOBAL."+name+" + 0")
+		value, err := n.QueryValue(ctx, "SELECT @@GLOBAL."+name+" + 0")
 		return value == want, fmt.Sprint(value, err)
 	}))
 }

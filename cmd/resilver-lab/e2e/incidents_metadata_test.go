@@ -19,7 +19,7 @@ var metadataIncidents = []incident{
 		clients: 2,
 		policy:  map[string]string{"policy.broken_for": "5s"},
 		event: func(r *incidentRun) {
-			must(r.t, r.CutOff(r.ctx, r.db3))
+			must(r.t, r.Isolate(r.ctx, r.db3))
 			r.crashAndRestart(r.db3)
 			r.pause(8 * time.Second)
 			r.crashAndRestart(r.db3)
@@ -45,7 +45,7 @@ var metadataIncidents = []incident{
 			r.awaitCondition(r.db3, state.NotStarted)
 			r.sql(r.db3, "STOP REPLICA")
 			r.pause(3 * time.Second)
-			if self, err := r.db3.Self(r.ctx); err != nil || (state.State{Conditions: self.Conditions}).Has(state.NotStarted) {
+			if self, err := r.db3.OwnStatus(r.ctx); err != nil || (state.State{Conditions: self.Conditions}).Has(state.NotStarted) {
 				r.t.Fatalf("the stop is ignored: %+v, %v", self, err)
 			}
 
@@ -73,7 +73,7 @@ func (r *incidentRun) restartWithEmpty(n *lab.Node, pattern string) {
 func (r *incidentRun) awaitHealedWithoutClone(n *lab.Node) {
 	r.t.Helper()
 	must(r.t, n.WaitReplicating(r.ctx, 90*time.Second))
-	history, err := n.History(r.ctx)
+	history, err := n.RebuildHistory(r.ctx)
 	must(r.t, err)
 	for _, record := range history {
 		if record.Donor != "" {

@@ -44,7 +44,7 @@ var promotionIncidents = []incident{
 		name:     "promotion-applier-broken",
 		semiSync: true,
 		policy:   map[string]string{"policy.broken_for": "20s"},
-		before:   func(r *incidentRun) { must(r.t, r.Break(r.ctx, r.db2, "row-missing")) },
+		before:   func(r *incidentRun) { must(r.t, r.InjectFault(r.ctx, r.db2, "row-missing")) },
 		event:    primaryStallsAndDies,
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
@@ -53,7 +53,7 @@ var promotionIncidents = []incident{
 		semiSync: true,
 		policy:   map[string]string{"policy.broken_for": "20s"},
 		before: func(r *incidentRun) {
-			must(r.t, r.Break(r.ctx, r.db2, "ahead-of-source"))
+			must(r.t, r.InjectFault(r.ctx, r.db2, "ahead-of-source"))
 			r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.HasPrefix(f.Reason, "db3 would be promoted") })
 		},
 		event: func(r *incidentRun) {
@@ -89,7 +89,7 @@ var promotionIncidents = []incident{
 			primaryStallsAndDies(r)
 			must(r.t, r.db2.StartSidecar())
 			must(r.t, lab.WaitFor(r.ctx, time.Minute, "db2's sidecar to see its server", func(ctx context.Context) (bool, string) {
-				self, err := r.db2.Self(ctx)
+				self, err := r.db2.OwnStatus(ctx)
 				if err != nil {
 					return false, err.Error()
 				}
@@ -185,7 +185,7 @@ var promotionIncidents = []incident{
 			if r.Engine() == lab.MariaDB { // whose replicas go on from a position after the errant write
 				r.pause(2 * time.Second)
 				for _, n := range []*lab.Node{r.db2, r.db3} {
-					must(r.t, n.Alone(r.ctx, "DELETE FROM lab.faults WHERE note = 'errant'"))
+					must(r.t, n.ExecUnlogged(r.ctx, "DELETE FROM lab.faults WHERE note = 'errant'"))
 				}
 			}
 		},
@@ -229,7 +229,7 @@ func primaryStallsAndDies(r *incidentRun) {
 // replicaGetsAheadUnobserved has the primary refuse db2 while db2's sidecar is down.
 func replicaGetsAheadUnobserved(r *incidentRun) {
 	must(r.t, r.db2.StopSidecar(r.ctx))
-	must(r.t, r.Break(r.ctx, r.db2, "ahead-of-source"))
+	must(r.t, r.InjectFault(r.ctx, r.db2, "ahead-of-source"))
 	r.pause(5 * time.Second) // the clients commit rows that db2 lacks
 }
 
@@ -237,7 +237,7 @@ func replicaGetsAheadUnobserved(r *incidentRun) {
 func onlyAcknowledgerSkipsAndPrimaryDies(r *incidentRun, withLocalGTID bool) {
 	must(r.t, r.db2.StopSidecar(r.ctx))
 	release := r.hold(r.db1, readLock)
-	position, err := r.db1.Value(r.ctx, "SELECT @@gtid_binlog_pos")
+	position, err := r.db1.QueryValue(r.ctx, "SELECT @@gtid_binlog_pos")
 	must(r.t, err)
 
 	r.sql(r.db2, "DO MASTER_GTID_WAIT('"+position+"')")
@@ -249,7 +249,7 @@ func onlyAcknowledgerSkipsAndPrimaryDies(r *incidentRun, withLocalGTID bool) {
 
 	r.sql(r.db2, "STOP REPLICA", "SET GLOBAL gtid_slave_pos = '0-1-999999'", "START REPLICA")
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, "db1 to refuse db2", func(ctx context.Context) (bool, string) {
-		status, err := r.db2.Replica(ctx)
+		status, err := r.db2.ReplicaStatus(ctx)
 		return status["Last_IO_Errno"] == "1236", fmt.Sprint(status, err)
 	}))
 	primaryDies(r)
@@ -276,7 +276,7 @@ func (r *incidentRun) hold(n *lab.Node, statement string) (release func() error)
 	held, released, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go func() {
 		defer cancel()
-		ended <- n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		ended <- n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 			if _, err := conn.ExecContext(ctx, statement); err != nil {
 				return err
 			}
@@ -321,7 +321,7 @@ func switchoverBesideABackup(r *incidentRun) {
 	r.t.Log(r.command(r.db3, "switch"))
 	r.requirePrimary(r.db3)
 	must(r.t, lab.WaitFor(r.ctx, 10*time.Second, "db2 to replicate from db3", func(ctx context.Context) (bool, string) {
-		status, err := r.db2.Replica(ctx)
+		status, err := r.db2.ReplicaStatus(ctx)
 		return err == nil && status["Source_Host"] == r.db3.Address && status["Replica_IO_Running"] == "Yes", fmt.Sprint(status, err)
 	}))
 	must(r.t, release())
@@ -354,14 +354,14 @@ func newPrimaryDiesToo(r *incidentRun) {
 
 func errantDataOnTheOnlyCandidate(r *incidentRun) {
 	r.configure(r.db3, "node.candidate", "never")
-	must(r.t, r.db2.Alone(r.ctx, "SET SESSION sql_log_bin=1", "INSERT INTO lab.faults (id, note) VALUES (900000, 'errant')"))
+	must(r.t, r.db2.ExecUnlogged(r.ctx, "SET SESSION sql_log_bin=1", "INSERT INTO lab.faults (id, note) VALUES (900000, 'errant')"))
 	r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.Contains(f.Reason, "errant") })
 }
 
 func eventsRunOnTheNewPrimary(r *incidentRun) {
 	primary := r.awaitCommits(true)
 	must(r.t, lab.WaitFor(r.ctx, 10*time.Second, "the event to run on "+primary.Name, func(ctx context.Context) (bool, string) {
-		ticks, err := primary.Value(ctx, "SELECT COUNT(*) FROM lab.faults WHERE note = CONCAT('tick ', @@server_id)")
+		ticks, err := primary.QueryValue(ctx, "SELECT COUNT(*) FROM lab.faults WHERE note = CONCAT('tick ', @@server_id)")
 		return err == nil && ticks != "0", fmt.Sprint(ticks, err)
 	}))
 	r.sql(primary, "DROP EVENT lab.tick") // so that the tables can be compared
@@ -370,7 +370,7 @@ func eventsRunOnTheNewPrimary(r *incidentRun) {
 // configure sets a key of one node's sidecar, and restarts that.
 func (r *incidentRun) configure(n *lab.Node, key, value string) {
 	r.t.Helper()
-	must(r.t, n.Set(map[string]string{key: value}))
+	must(r.t, n.SetConfig(map[string]string{key: value}))
 	must(r.t, n.StopSidecar(r.ctx))
 	must(r.t, n.StartSidecar())
 }
@@ -410,7 +410,7 @@ func (r *incidentRun) requirePrimary(n *lab.Node) {
 
 func (r *incidentRun) requireApplier(n *lab.Node, running string) {
 	r.t.Helper()
-	if status, err := n.Replica(r.ctx); err != nil || status["Replica_SQL_Running"] != running {
+	if status, err := n.ReplicaStatus(r.ctx); err != nil || status["Replica_SQL_Running"] != running {
 		r.t.Fatalf("the applier of %s runs: %q, want %q; %v", n.Name, status["Replica_SQL_Running"], running, err)
 	}
 }

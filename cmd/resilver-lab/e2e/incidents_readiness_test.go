@@ -63,7 +63,7 @@ func (r *incidentRun) restartWithReportPort(n *lab.Node, port int) {
 func passwordIsChangedAndRestored(r *incidentRun) {
 	ready := func(f *state.Readiness) bool { return f.Ready && f.Reason == "" }
 	failedLogins := func() string {
-		rows, err := r.db2.Rows(r.ctx, "SHOW GLOBAL STATUS LIKE 'Aborted_connects'")
+		rows, err := r.db2.QueryRows(r.ctx, "SHOW GLOBAL STATUS LIKE 'Aborted_connects'")
 		must(r.t, err)
 		return fmt.Sprint(rows)
 	}

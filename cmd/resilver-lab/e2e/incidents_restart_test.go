@@ -176,7 +176,7 @@ func restartAll(r *incidentRun) {
 
 	ctx, cancel := context.WithTimeout(r.ctx, 5*time.Minute)
 	defer cancel()
-	out, errs, code, err := r.db2.Resilver(ctx, "restart", "--all", "-o", "json")
+	out, errs, code, err := r.db2.RunResilverOutput(ctx, "restart", "--all", "-o", "json")
 	must(r.t, err)
 	var result admin.RestartPlan
 	if code != 0 || json.Unmarshal([]byte(out), &result) != nil || len(result.Steps) != len(r.Nodes)+1 {
@@ -189,7 +189,7 @@ func restartAll(r *incidentRun) {
 	}
 
 	for _, n := range r.Nodes {
-		value, err := n.Value(r.ctx, "SELECT @@max_connect_errors")
+		value, err := n.QueryValue(r.ctx, "SELECT @@max_connect_errors")
 		must(r.t, err)
 		if value != "4711" || n.PID(lab.Mysqld) == pids[n] {
 			r.t.Errorf("%s was not restarted with the new option: it is %s", n.Name, value)
@@ -201,7 +201,7 @@ func restartAll(r *incidentRun) {
 
 func (r *incidentRun) requireNoHealing() {
 	r.t.Helper()
-	history, err := r.db1.History(r.ctx)
+	history, err := r.db1.RebuildHistory(r.ctx)
 	must(r.t, err)
 	for _, record := range history {
 		if record.Started.After(r.began) {
@@ -229,7 +229,7 @@ func restartHalts(r *incidentRun) {
 func (r *incidentRun) startRestart(args ...string) (*exec.Cmd, *strings.Builder) {
 	r.t.Helper()
 	out := &strings.Builder{}
-	cmd := exec.CommandContext(r.ctx, r.Binary(), append([]string{"restart", "--socket", r.db1.AdminSocket}, args...)...)
+	cmd := exec.CommandContext(r.ctx, r.ResilverBinary(), append([]string{"restart", "--socket", r.db1.AdminSocket}, args...)...)
 	cmd.Stdout, cmd.Stderr = out, out
 	must(r.t, cmd.Start())
 	return cmd, out
@@ -270,7 +270,7 @@ func (r *incidentRun) gateAt(n *lab.Node, point string) (gate string) {
 	r.t.Helper()
 	gate = filepath.Join(r.t.TempDir(), "go-on")
 	restartWithFailpoint(r.t, n, point+"=wait:"+gate)
-	n.Env()
+	n.SetSidecarEnv()
 	r.awaitRestartable(n)
 	return gate
 }
@@ -344,7 +344,7 @@ func interruptRestarts(r *incidentRun) {
 	before = r.db2.PID(lab.Mysqld)
 	cli, out = r.startRestart("db2")
 	must(r.t, lab.Poll(r.ctx, time.Minute, 5*time.Millisecond, "the shutdown", func(ctx context.Context) (bool, string) {
-		_, err := r.db2.Value(ctx, "SELECT 1")
+		_, err := r.db2.QueryValue(ctx, "SELECT 1")
 		return err != nil, ""
 	}))
 	must(r.t, r.db2.Kill(r.ctx, lab.Sidecar))
@@ -393,7 +393,7 @@ func interruptSlowStop(r *incidentRun, cancel bool) {
 	must(r.t, os.RemoveAll(accepted))
 	acceptOnly, err := json.Marshal([]string{"/usr/bin/touch", accepted})
 	must(r.t, err)
-	must(r.t, r.db2.Set(map[string]string{"mysql.service.stop": string(acceptOnly)}))
+	must(r.t, r.db2.SetConfig(map[string]string{"mysql.service.stop": string(acceptOnly)}))
 	must(r.t, r.db2.StopSidecar(r.ctx))
 	must(r.t, r.db2.StartSidecar())
 	r.awaitRestartable(r.db2)

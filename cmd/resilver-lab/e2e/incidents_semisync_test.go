@@ -93,7 +93,7 @@ func (r *incidentRun) runBlockedAdvice(ask *lab.Node, prefix string) {
 		if !strings.HasPrefix(command, prefix) {
 			continue
 		}
-		n, err := r.Named(match[2])
+		n, err := r.NodeNamed(match[2])
 		must(r.t, err)
 		if args, ok := strings.CutPrefix(command, "resilver "); ok {
 			r.t.Log(r.command(n, strings.Fields(args)...))
@@ -118,7 +118,7 @@ func replicasStopAcknowledging(r *incidentRun) {
 
 	r.pause(5 * time.Second) // longer than policy.errant_confirm
 	for _, n := range []*lab.Node{r.db2, r.db3} {
-		self, err := n.Self(r.ctx)
+		self, err := n.OwnStatus(r.ctx)
 		must(r.t, err)
 		if (state.State{Conditions: self.Conditions}).Has(state.ErrantTransactions) {
 			r.t.Errorf("%s is called errant: %s", n.Name, self.Detail)
@@ -151,14 +151,14 @@ func oldPrimaryReturnsAlone(r *incidentRun, tail ...string) {
 	r.sql(r.db1, "CREATE DATABASE tail", "CREATE TABLE tail.t (id INT PRIMARY KEY)")
 	r.clients.Stop()
 	r.pause(time.Second) // commits in flight end
-	executed, err := r.db1.Executed(r.ctx)
+	executed, err := r.db1.ExecutedGTIDs(r.ctx)
 	must(r.t, err)
 	must(r.t, r.db2.WaitExecuted(r.ctx, executed, time.Minute))
 	must(r.t, r.db3.WaitExecuted(r.ctx, executed, time.Minute))
 
 	must(r.t, r.db1.Kill(r.ctx, lab.Sidecar))
 	if len(tail) > 0 {
-		must(r.t, r.CutOff(r.ctx, r.db1))
+		must(r.t, r.Isolate(r.ctx, r.db1))
 		r.sql(r.db1, "SET GLOBAL "+semiSyncs[r.Engine()].source+"_enabled=OFF")
 		r.sql(r.db1, tail...)
 	}
@@ -172,7 +172,7 @@ func oldPrimaryReturnsAlone(r *incidentRun, tail ...string) {
 	}
 	must(r.t, other.WaitReplicating(r.ctx, time.Minute))
 	must(r.t, r.RestoreNetwork(r.ctx)) // not earlier: db1's kernel would still deliver the tail
-	if count, err := other.Value(r.ctx, "SELECT COUNT(*) FROM tail.t"); err != nil || count != "0" {
+	if count, err := other.QueryValue(r.ctx, "SELECT COUNT(*) FROM tail.t"); err != nil || count != "0" {
 		r.t.Fatalf("the tail has reached %s: %s rows, %v", other.Name, count, err)
 	}
 

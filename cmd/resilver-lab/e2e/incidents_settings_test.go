@@ -95,7 +95,7 @@ func weakenPrimarySemiSync(r *incidentRun) {
 
 func checkSaferSettingsKept(r *incidentRun) {
 	for suffix, want := range map[string]string{"enabled": "1", "timeout": "36000000", "wait_point": "AFTER_SYNC"} {
-		if got, err := r.db2.Value(r.ctx, "SELECT @@GLOBAL."+r.sourceVariable(suffix)); err != nil || got != want {
+		if got, err := r.db2.QueryValue(r.ctx, "SELECT @@GLOBAL."+r.sourceVariable(suffix)); err != nil || got != want {
 			r.t.Errorf("%s on the new primary is %s, want %s (error: %v)", r.sourceVariable(suffix), got, want, err)
 		}
 	}
@@ -176,7 +176,7 @@ func (r *incidentRun) connectAs(n *lab.Node, user string) {
 		}
 	}
 	conf.DialFunc = func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		err = r.db3.OnHost(func() error {
+		err = r.db3.InNetworkNamespace(func() error {
 			conn, err = new(net.Dialer).DialContext(ctx, network, address)
 			return err
 		})

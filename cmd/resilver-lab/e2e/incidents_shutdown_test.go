@@ -47,7 +47,7 @@ var shutdownIncidents = []incident{
 			r.awaitProtected()
 			r.command(r.db2, "rebuild", "--from", "db3")
 			awaitGateReached(r.t, gate)
-			self, err := r.db2.Self(r.ctx)
+			self, err := r.db2.OwnStatus(r.ctx)
 			must(r.t, err)
 
 			stopPrimary(r)

@@ -108,13 +108,13 @@ func skipTransactions(r *incidentRun) {
 
 // blockOneWorker blocks one of db2's workers, while the others commit later transactions.
 func blockOneWorker(r *incidentRun) {
-	must(r.t, r.db2.Session(r.ctx, func(ctx context.Context, conn *sql.Conn) error {
+	must(r.t, r.db2.WithSession(r.ctx, func(ctx context.Context, conn *sql.Conn) error {
 		must(r.t, execAll(ctx, conn, "LOCK TABLES lab.faults READ"))
 		position := insertTestRow(r.t, r.db1, 9000)
 
 		for range 25 {
 			r.pause(time.Second)
-			self, err := r.db2.Self(ctx)
+			self, err := r.db2.OwnStatus(ctx)
 			must(r.t, err)
 			if (state.State{Conditions: self.Conditions}).Has(state.TransactionsSkipped) {
 				r.t.Fatalf("db2 is said to have skipped transactions: %+v", self.Conditions)

@@ -104,13 +104,13 @@ func primaryRestartsWhileProbesFail(r *incidentRun) {
 func roleMovesBySQL(r *incidentRun) {
 	r.command(r.db1, "pause", "--reason", "manual switchover")
 	r.sql(r.db1, "SET GLOBAL read_only=ON")
-	executed, err := r.db1.Executed(r.ctx)
+	executed, err := r.db1.ExecutedGTIDs(r.ctx)
 	must(r.t, err)
 	must(r.t, r.db2.WaitExecuted(r.ctx, executed, time.Minute))
 
 	r.sql(r.db2, "STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF")
-	must(r.t, r.db1.Attach(r.ctx, r.db2))
-	must(r.t, r.db3.Attach(r.ctx, r.db2))
+	must(r.t, r.db1.ReplicateFrom(r.ctx, r.db2))
+	must(r.t, r.db3.ReplicateFrom(r.ctx, r.db2))
 	r.command(r.db1, "resume")
 	r.holdState()
 
@@ -120,7 +120,7 @@ func roleMovesBySQL(r *incidentRun) {
 // replicaBehindBrokenSource leaves db2 connected to db3, which dials a wrong port of the primary.
 func replicaBehindBrokenSource(r *incidentRun) {
 	wrongPort := map[string]string{lab.MySQL: "CHANGE REPLICATION SOURCE TO SOURCE_PORT=3399", lab.MariaDB: "CHANGE MASTER TO MASTER_PORT=3399"}
-	must(r.t, r.db2.Attach(r.ctx, r.db3))
+	must(r.t, r.db2.ReplicateFrom(r.ctx, r.db3))
 	must(r.t, r.db2.WaitReplicating(r.ctx, time.Minute))
 	r.pause(time.Second)
 	r.sql(r.db3, "STOP REPLICA", wrongPort[r.Engine()], "START REPLICA")
@@ -130,5 +130,5 @@ func replicaBehindBrokenSource(r *incidentRun) {
 	r.awaitCommits(false)
 
 	r.command(r.db2, "rejoin", "--follow")
-	must(r.t, r.db3.Attach(r.ctx, r.db1))
+	must(r.t, r.db3.ReplicateFrom(r.ctx, r.db1))
 }

@@ -75,7 +75,7 @@ var unfitReplicaIncidents = []incident{
 // failOverWithoutDB2 lets the last commits reach only db2, and requires a lossless failover to db3.
 func failOverWithoutDB2(r *incidentRun) {
 	awaitStatusText(r.t, r.db3, "ready, db3 would be promoted without data loss")
-	must(r.t, r.Cut(r.ctx, r.db1, r.db3))
+	must(r.t, r.Partition(r.ctx, r.db1, r.db3))
 	r.pause(2 * time.Second)
 	primaryDies(r)
 
@@ -90,7 +90,7 @@ func failOverBesideADump(r *incidentRun) {
 	ctx, cancel := context.WithTimeout(r.ctx, recoveryLimit)
 	defer cancel()
 
-	must(r.t, r.db2.Session(ctx, func(ctx context.Context, dump *sql.Conn) error {
+	must(r.t, r.db2.WithSession(ctx, func(ctx context.Context, dump *sql.Conn) error {
 		must(r.t, execAll(ctx, dump, "START TRANSACTION WITH CONSISTENT SNAPSHOT", "SELECT COUNT(*) FROM lab.faults"))
 		r.sql(r.db1, "ALTER TABLE lab.faults ADD COLUMN added INT")
 		r.awaitReadiness(func(forecast *state.Readiness) bool { return strings.Contains(forecast.Reason, "had reached only db2") })
@@ -106,7 +106,7 @@ func stoppedApplierLeavesAndReturns(r *incidentRun) {
 	r.sql(r.db2, stopApplier)
 	r.awaitAcknowledgers(1)
 
-	must(r.t, r.db3.Die())
+	must(r.t, r.db3.KillAll())
 	r.awaitCommits(false)
 	r.requireApplier(r.db2, "No")
 

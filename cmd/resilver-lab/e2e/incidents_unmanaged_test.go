@@ -54,7 +54,7 @@ func (r *incidentRun) removeLastSidecar() *lab.Node {
 }
 
 func (r *incidentRun) attachUnmanaged(n, source *lab.Node) {
-	must(r.t, n.Attach(r.ctx, source))
+	must(r.t, n.ReplicateFrom(r.ctx, source))
 	must(r.t, n.WaitReplicating(r.ctx, time.Minute))
 }
 
@@ -93,7 +93,7 @@ func (r *incidentRun) rejoinWithUnmanaged(reporting *lab.Node, byFlashback bool,
 	}
 
 	r.sql(reporting, strings.Split(repointAdvice.FindStringSubmatch(status)[1], "; ")...)
-	executed, err := primary.Executed(r.ctx)
+	executed, err := primary.ExecutedGTIDs(r.ctx)
 	must(r.t, err)
 	must(r.t, reporting.WaitExecuted(r.ctx, executed, time.Minute))
 	must(r.t, reporting.StopServer(r.ctx))

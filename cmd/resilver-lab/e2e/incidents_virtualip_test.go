@@ -108,7 +108,7 @@ func (r *virtualIPRun) watchForTwoHolders() {
 	var watcher sync.WaitGroup
 	r.t.Cleanup(watcher.Wait)
 	watcher.Go(func() {
-		for lab.Pause(r.ctx, 10*time.Millisecond) == nil {
+		for lab.Sleep(r.ctx, 10*time.Millisecond) == nil {
 			holders, err := r.holders()
 			if err == nil && len(holders) > 1 {
 				// The hosts are read in turn. If the first still has the address, both had it at once.
@@ -155,8 +155,8 @@ func (r *virtualIPRun) failsOver(inject func()) {
 
 	impact := r.recovery(began)
 	r.report(impact)
-	if impact.Pause > failoverDowntime {
-		r.t.Errorf("a connection was without a commit for %s", impact.Pause)
+	if impact.LongestPause > failoverDowntime {
+		r.t.Errorf("a connection was without a commit for %s", impact.LongestPause)
 	}
 }
 
@@ -173,8 +173,8 @@ func (r *virtualIPRun) switchovers() {
 
 		impact := r.recovery(began)
 		impacts = append(impacts, impact)
-		if impact.Pause > longestPause {
-			r.t.Errorf("switchover %d: a connection was without a commit for %s: %+v", i, impact.Pause, impact.Failures)
+		if impact.LongestPause > longestPause {
+			r.t.Errorf("switchover %d: a connection was without a commit for %s: %+v", i, impact.LongestPause, impact.Failures)
 		}
 		r.awaitProtected()
 	}
@@ -183,13 +183,13 @@ func (r *virtualIPRun) switchovers() {
 
 // primaryDies leaves the host's kernel running, so the address must expire.
 func (r *virtualIPRun) primaryDies() {
-	r.failsOver(func() { must(r.t, r.db1.Die()) })
+	r.failsOver(func() { must(r.t, r.db1.KillAll()) })
 }
 
 // partition leaves the clients connected to both sides. It also checks the calls of node.on_role.
 func (r *virtualIPRun) partition() {
 	calls := r.recordHookCalls(r.db1)
-	r.failsOver(func() { must(r.t, r.CutOff(r.ctx, r.db1)) })
+	r.failsOver(func() { must(r.t, r.Isolate(r.ctx, r.db1)) })
 	calls("primary start db1", "replica fenced")
 
 	successor := r.awaitCommits(true)
@@ -200,7 +200,7 @@ func (r *virtualIPRun) partition() {
 func (r *virtualIPRun) partitionWithoutSidecar() {
 	r.failsOver(func() {
 		must(r.t, r.db1.Kill(r.ctx, lab.Sidecar))
-		must(r.t, r.CutOff(r.ctx, r.db1))
+		must(r.t, r.Isolate(r.ctx, r.db1))
 	})
 }
 
@@ -225,8 +225,8 @@ func (r *virtualIPRun) freeze() {
 
 func (r *virtualIPRun) requireNoErrors(since time.Time, when string) {
 	r.t.Helper()
-	if impact := r.recovery(since); len(impact.Failures) > 0 || impact.Pause > noStall {
-		r.t.Errorf("%s, the application paused for %s and got these errors: %+v", when, impact.Pause, impact.Failures)
+	if impact := r.recovery(since); len(impact.Failures) > 0 || impact.LongestPause > noStall {
+		r.t.Errorf("%s, the application paused for %s and got these errors: %+v", when, impact.LongestPause, impact.Failures)
 	}
 }
 
@@ -288,11 +288,11 @@ func (r *virtualIPRun) withoutFailover() {
 
 	// Nothing else would remove an address that has no time limit.
 	must(r.t, r.db1.StopSidecar(r.ctx))
-	must(r.t, r.db1.Set(map[string]string{"node.virtual_ip": `""`}))
+	must(r.t, r.db1.SetConfig(map[string]string{"node.virtual_ip": `""`}))
 	must(r.t, r.db1.StartSidecar())
 	r.awaitHolders()
 	must(r.t, r.db1.StopSidecar(r.ctx))
-	must(r.t, r.db1.Set(map[string]string{"node.virtual_ip": r.address}))
+	must(r.t, r.db1.SetConfig(map[string]string{"node.virtual_ip": r.address}))
 	must(r.t, r.db1.StartSidecar())
 }
 
@@ -334,7 +334,7 @@ func (r *virtualIPRun) recordHookCalls(n *lab.Node) (await func(want ...string))
 	r.t.Helper()
 	log := filepath.Join(r.Dir, n.Name+"-hook.log")
 	script := `echo "$1" "$RESILVER_REASON" $RESILVER_PRIMARY >>"$0"`
-	must(r.t, n.Set(map[string]string{"node.on_role": fmt.Sprintf("[/bin/sh, -c, %q, %q]", script, log)}))
+	must(r.t, n.SetConfig(map[string]string{"node.on_role": fmt.Sprintf("[/bin/sh, -c, %q, %q]", script, log)}))
 	must(r.t, n.StopSidecar(r.ctx))
 	must(r.t, n.StartSidecar())
 

@@ -51,7 +51,7 @@ func persistWritableAndDie(r *incidentRun) {
 	persist := []string{"SET PERSIST super_read_only=OFF", "SET PERSIST read_only=OFF"}
 	r.sql(r.db1, append(persist, "SET PERSIST max_connect_errors=12345")...)
 	if err := lab.WaitFor(r.ctx, 10*time.Second, "RESET PERSIST", func(ctx context.Context) (bool, string) {
-		count, err := r.db1.Value(ctx, persisted)
+		count, err := r.db1.QueryValue(ctx, persisted)
 		return count == "0", fmt.Sprint(count, err)
 	}); err != nil {
 		r.t.Error(err)
@@ -64,7 +64,7 @@ func persistWritableAndDie(r *incidentRun) {
 // oldPrimaryStartsReadOnly starts mysqld without its sidecar, which would hide a writable start.
 func oldPrimaryStartsReadOnly(r *incidentRun) {
 	must(r.t, r.db1.StartServer(r.ctx))
-	got, err := r.db1.Value(r.ctx, "SELECT CONCAT(@@read_only, ' ', @@max_connect_errors)")
+	got, err := r.db1.QueryValue(r.ctx, "SELECT CONCAT(@@read_only, ' ', @@max_connect_errors)")
 	if err != nil || got != "1 12345" {
 		r.t.Fatalf("read_only and another persisted setting are %q, want 1 and 12345: %v", got, err)
 	}
@@ -77,7 +77,7 @@ func oldPrimaryStartsReadOnly(r *incidentRun) {
 // stopped meanwhile: rows that they wrote on the replica would never reach the primary.
 func replicaIsMadeWritable(r *incidentRun) {
 	isReadOnly := func(ctx context.Context) (bool, string) {
-		value, err := r.db2.Value(ctx, "SELECT @@read_only")
+		value, err := r.db2.QueryValue(ctx, "SELECT @@read_only")
 		return value == "1" || value == "ON", fmt.Sprint(value, err)
 	}
 	r.clients.Stop()

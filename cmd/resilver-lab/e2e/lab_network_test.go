@@ -18,7 +18,7 @@ import (
 // upOnHosts starts a cluster of three nodes whose network can be partitioned.
 func upOnHosts(t *testing.T, engine string, set map[string]string) *lab.Cluster {
 	t.Helper()
-	return upWith(t, lab.Options{Engine: engine, Set: set, Hosts: true})
+	return upWith(t, lab.Options{Engine: engine, SidecarConfig: set, NetworkNamespaces: true})
 }
 
 // TestLabPartitionsDropOnlyTheirPackets also checks that sidecars and replication notice a partition, and that no part
@@ -40,9 +40,9 @@ func TestLabPartitionsDropOnlyTheirPackets(t *testing.T) {
 
 	ctx := t.Context()
 	requirePacketsLostOnly(t, c)
-	must(t, c.CutOneWay(ctx, db1, db2))
+	must(t, c.PartitionOneWay(ctx, db1, db2))
 	requirePacketsLostOnly(t, c, "db1-db2")
-	must(t, c.Cut(ctx, db2, db3))
+	must(t, c.Partition(ctx, db2, db3))
 	requirePacketsLostOnly(t, c, "db1-db2", "db2-db3", "db3-db2")
 	must(t, c.RestoreNetwork(ctx))
 	requirePacketsLostOnly(t, c)
@@ -50,13 +50,13 @@ func TestLabPartitionsDropOnlyTheirPackets(t *testing.T) {
 	again, err := lab.Open(c.Dir, logWriter{t})
 	must(t, err)
 	defer again.Close()
-	must(t, again.CutOff(ctx, again.Node(3)))
+	must(t, again.Isolate(ctx, again.Node(3)))
 	requirePacketsLostOnly(t, c, "db1-db3", "db2-db3", "db3-db1", "db3-db2")
 	if text, want := c.Overview(ctx), "\ncut: db1 to db3, db2 to db3, db3 to db1, db3 to db2\n"; !strings.HasSuffix(text, want) {
 		t.Errorf("the overview does not end with %q:\n%s", want, text)
 	}
-	must(t, db1.SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('while db3 is cut off')"))
-	done, err := db1.Executed(ctx)
+	must(t, db1.ExecSQL(ctx, "INSERT INTO lab.faults (note) VALUES ('while db3 is cut off')"))
+	done, err := db1.ExecutedGTIDs(ctx)
 	must(t, err)
 	must(t, db2.WaitExecuted(ctx, done, time.Minute))
 	if err := db3.WaitExecuted(ctx, done, time.Second); err == nil {
@@ -64,7 +64,7 @@ func TestLabPartitionsDropOnlyTheirPackets(t *testing.T) {
 	}
 	must(t, c.RestoreNetwork(ctx))
 	must(t, db3.WaitExecuted(ctx, done, time.Minute))
-	must(t, c.WaitAgreed(ctx, time.Minute))
+	must(t, c.WaitAllHealthy(ctx, time.Minute))
 	if _, err := scrape(ctx, db3); err != nil {
 		t.Errorf("the metrics of a host: %v", err)
 	}
@@ -91,12 +91,12 @@ func requirePacketsLostOnly(t *testing.T, c *lab.Cluster, ways ...string) {
 func datagramArrives(t *testing.T, from, to *lab.Node) bool {
 	t.Helper()
 	var in net.PacketConn
-	must(t, to.OnHost(func() (err error) {
+	must(t, to.InNetworkNamespace(func() (err error) {
 		in, err = net.ListenPacket("udp4", to.Address+":0")
 		return err
 	}))
 	defer in.Close()
-	must(t, from.OnHost(func() error {
+	must(t, from.InNetworkNamespace(func() error {
 		out, err := net.Dial("udp4", in.LocalAddr().String())
 		if err != nil {
 			return err

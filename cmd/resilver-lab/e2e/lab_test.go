@@ -28,7 +28,7 @@ import (
 var binary string
 
 func TestMain(m *testing.M) {
-	lab.Janitor()
+	lab.RunCleanupProcessIfRequested()
 	os.Exit(run(m))
 }
 
@@ -102,7 +102,7 @@ func up(t *testing.T, set map[string]string) *lab.Cluster {
 // upOn is like up for the given engine.
 func upOn(t *testing.T, engine string, set map[string]string) *lab.Cluster {
 	t.Helper()
-	return upWith(t, lab.Options{Engine: engine, Set: set})
+	return upWith(t, lab.Options{Engine: engine, SidecarConfig: set})
 }
 
 // onReplica wraps statements so that an operator can run them on a replica, with binary logging. MariaDB needs nothing
@@ -135,17 +135,17 @@ func upWith(t *testing.T, o lab.Options) *lab.Cluster {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	release, err := lab.Tether(dir)
+	release, err := lab.StartCleanupProcess(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	set := map[string]string{}
-	if !o.LikeSetup { // most tests are about clones, and cause them with a missing row
+	if !o.SetupDefaults { // most tests are about clones, and cause them with a missing row
 		set["policy.broken_for"] = brokenFor.String()
 		set["repair.max_rows"] = "0"
 	}
-	maps.Copy(set, o.Set)
-	o.Dir, o.Binary, o.Set, o.Out = dir, cmp.Or(o.Binary, binary), set, logWriter{t}
+	maps.Copy(set, o.SidecarConfig)
+	o.Dir, o.Binary, o.SidecarConfig, o.Out = dir, cmp.Or(o.Binary, binary), set, logWriter{t}
 	if o.DataMB == 0 {
 		o.DataMB = 20
 	}
@@ -153,7 +153,7 @@ func upWith(t *testing.T, o lab.Options) *lab.Cluster {
 	if err != nil {
 		t.Fatal(errors.Join(err, release()))
 	}
-	t.Logf("servers: %s", c.Version())
+	t.Logf("servers: %s", c.EngineAndVersion())
 	t.Cleanup(func() {
 		requireNoRaces(t, c)
 		if t.Failed() {
@@ -221,13 +221,13 @@ func must(t *testing.T, err error) {
 // injectFault injects a fault by name.
 func injectFault(t *testing.T, c *lab.Cluster, n *lab.Node, fault string) {
 	t.Helper()
-	must(t, c.Break(t.Context(), n, fault))
+	must(t, c.InjectFault(t.Context(), n, fault))
 	t.Logf("%s: %s", n.Name, fault)
 }
 
 // endedRebuilds returns a node's finished rebuilds, newest first.
 func endedRebuilds(ctx context.Context, via *lab.Node, node string) ([]model.Record, error) {
-	all, err := via.History(ctx)
+	all, err := via.RebuildHistory(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +260,7 @@ func awaitRebuildEnd(t *testing.T, node *lab.Node, n int, within time.Duration) 
 
 // describeNode returns a node's state in one line.
 func describeNode(ctx context.Context, node *lab.Node) string {
-	self, err := node.Self(ctx)
+	self, err := node.OwnStatus(ctx)
 	if err != nil {
 		return err.Error()
 	}
@@ -316,7 +316,7 @@ func outageSeconds(r model.Record) float64 {
 // requireEqualData checks that all nodes have the same data, including every acknowledged row.
 func requireEqualData(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	res, err := c.Check(t.Context(), 2*time.Minute)
+	res, err := c.CheckData(t.Context(), 2*time.Minute)
 	must(t, err)
 	if !res.OK() {
 		t.Fatalf("check: %s", res)

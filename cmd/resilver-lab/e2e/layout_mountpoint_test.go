@@ -25,7 +25,7 @@ func TestMariaDBDatadirIsMountPoint(t *testing.T) { datadirIsMountPoint(t, lab.M
 // tested too.
 func datadirIsMountPoint(t *testing.T, engine string) {
 	t.Parallel()
-	c := upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutMount, Set: map[string]string{"policy.cooldown": "1s", "policy.systemic_window": "3s", "rebuild.deadlines": "{start: 1m}"}})
+	c := upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutMount, SidecarConfig: map[string]string{"policy.cooldown": "1s", "policy.systemic_window": "3s", "rebuild.deadlines": "{start: 1m}"}})
 	n := c.Node(2)
 	stopLoad := startLoad(t, c)
 	for i, on := range []*lab.Node{n, c.Node(3)} {
@@ -46,7 +46,7 @@ func datadirIsMountPoint(t *testing.T, engine string) {
 	if data := dataEntries(t, n); len(data) > 0 {
 		t.Errorf("%s: %v are in the datadir in the middle of the swap", n.Name, data)
 	}
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	requireEntriesSwapped(t, n, before, awaitHealed(t, n, 2))
 	stopLoad()
@@ -78,7 +78,7 @@ func requireEntriesSwapped(t *testing.T, n *lab.Node, before identity, r model.R
 // requireStagingAreaIgnored checks that the server treats nothing in the staging area as its own.
 func requireStagingAreaIgnored(t *testing.T, n *lab.Node) {
 	t.Helper()
-	rows, err := n.Rows(t.Context(), "SHOW DATABASES")
+	rows, err := n.QueryRows(t.Context(), "SHOW DATABASES")
 	must(t, err)
 	for _, row := range rows {
 		if strings.Contains(row["Database"], "resilver") {
@@ -132,7 +132,7 @@ func checkManualStartDuringSwap(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Logf("%s: %s", r.Outcome, r.Error)
 	awaitSettled(t, n)
 	before.requireUntouched(t, n)
-	if _, err := n.Value(t.Context(), "SELECT COUNT(*) FROM lab.bulk"); err != nil {
+	if _, err := n.QueryValue(t.Context(), "SELECT COUNT(*) FROM lab.bulk"); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(filepath.Join(n.Datadir, ".resilver", "new")); err == nil {

@@ -43,7 +43,7 @@ func healWithExternalFiles(t *testing.T, engine string) {
 		if point != "" {
 			awaitSidecarExit(t, n)
 			requireKeptDown(t, n)
-			n.Env()
+			n.SetSidecarEnv()
 			must(t, n.StartSidecar())
 		} else {
 			requireConflictRefused(t, n, c.Node(3))
@@ -111,10 +111,10 @@ func restartSidecarAndRescan(t *testing.T, n *lab.Node) {
 func execUnlogged(t *testing.T, n *lab.Node, statement string) {
 	t.Helper()
 	if n.Engine() == lab.MariaDB {
-		must(t, n.SQL(t.Context(), "SET sql_log_bin=0", statement))
+		must(t, n.ExecSQL(t.Context(), "SET sql_log_bin=0", statement))
 		return
 	}
-	must(t, n.SQL(t.Context(), "SET sql_log_bin=0", "SET GLOBAL super_read_only=0", statement, "SET GLOBAL super_read_only=1"))
+	must(t, n.ExecSQL(t.Context(), "SET sql_log_bin=0", "SET GLOBAL super_read_only=0", statement, "SET GLOBAL super_read_only=1"))
 }
 
 // awaitGuardReason waits until a guard fails with a reason that contains text.
@@ -155,7 +155,7 @@ func checkRollbackAfterFailedRestart(t *testing.T, c *lab.Cluster, n *lab.Node, 
 	before.requireUntouched(t, n)
 	old.requireRestored(t, n)
 	foreign.requireUntouched(t)
-	rows, err := n.Rows(t.Context(), "SHOW BINARY LOGS")
+	rows, err := n.QueryRows(t.Context(), "SHOW BINARY LOGS")
 	must(t, err)
 	if len(rows) == 0 {
 		t.Error("the old server has no binary log")
@@ -190,7 +190,7 @@ func checkRollbackWithExternalFiles(t *testing.T, c *lab.Cluster, n *lab.Node, f
 // upWithSplitLayout starts a cluster with LayoutSplit.
 func upWithSplitLayout(t *testing.T, engine string, set map[string]string) *lab.Cluster {
 	t.Helper()
-	return upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutSplit, Set: set})
+	return upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutSplit, SidecarConfig: set})
 }
 
 // fileContents maps paths to the text of their files.
@@ -329,13 +329,13 @@ func requireNoExternalLeftovers(t *testing.T, n *lab.Node) {
 // the log has the clone's GTID state.
 func requireBinaryLogInPlace(t *testing.T, n *lab.Node) {
 	t.Helper()
-	rows, err := n.Rows(t.Context(), "SHOW BINARY LOGS")
+	rows, err := n.QueryRows(t.Context(), "SHOW BINARY LOGS")
 	must(t, err)
 	if len(rows) == 0 || externalFiles(t, n)["log/"+rows[0]["Log_name"]] == 0 {
 		t.Errorf("%s: binary logs %v", n.Name, rows)
 	}
 	if n.Engine() == lab.MariaDB {
-		state, err := n.Value(t.Context(), "SELECT @@gtid_binlog_state")
+		state, err := n.QueryValue(t.Context(), "SELECT @@gtid_binlog_state")
 		must(t, err)
 		if !strings.Contains(state, "0-1-") {
 			t.Errorf("%s: gtid_binlog_state is %q", n.Name, state)

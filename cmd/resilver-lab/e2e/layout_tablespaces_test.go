@@ -18,8 +18,8 @@ import (
 func TestExternalTablespaces(t *testing.T) { onEngines(t, externalTablespaces) }
 
 func externalTablespaces(t *testing.T, engine string) {
-	c := upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutScattered, Set: map[string]string{"policy.cooldown": "1s"}})
-	n, ext := c.Node(2), c.ExtDir()
+	c := upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutScattered, SidecarConfig: map[string]string{"policy.cooldown": "1s"}})
+	n, ext := c.Node(2), c.SharedTablesPath()
 	createExternalTables(t, c, ext)
 	requireEqualData(t, c)
 	for _, donor := range []*lab.Node{c.Node(1), c.Node(3)} {
@@ -43,7 +43,7 @@ func externalTablespaces(t *testing.T, engine string) {
 		if point != "" {
 			awaitSidecarExit(t, n)
 			requireKeptDown(t, n)
-			n.Env()
+			n.SetSidecarEnv()
 			must(t, n.StartSidecar())
 		}
 		r := awaitHealed(t, n, i+1)
@@ -74,28 +74,28 @@ func externalTablespaces(t *testing.T, engine string) {
 		}
 		foreign.requireUntouched(t)
 		for _, table := range []string{"far", "parts"} {
-			rows, err := n.Rows(t.Context(), "SHOW CREATE TABLE lab."+table)
+			rows, err := n.QueryRows(t.Context(), "SHOW CREATE TABLE lab."+table)
 			must(t, err)
 			if !strings.Contains(rows[0]["Create Table"], ext) {
 				t.Errorf("%s: %v", n.Name, rows)
 			}
 		}
 	}
-	must(t, c.Node(1).SQL(t.Context(), "CREATE TABLE lab.mine (id INT PRIMARY KEY) DATA DIRECTORY='"+ext+"'", "INSERT INTO lab.mine VALUES (1)"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "CREATE TABLE lab.mine (id INT PRIMARY KEY) DATA DIRECTORY='"+ext+"'", "INSERT INTO lab.mine VALUES (1)"))
 	requireEqualData(t, c)
 	now := externalTableInodes(t, n, "")
 	rollBackAndForward(t, c, n, 3, func() { // it was broken then, and stays without the later table
 		if then := externalTableInodes(t, n, ""); then["lab/far.ibd"] == 0 || then["lab/mine.ibd"] != 0 {
 			t.Errorf("%s: rolled back to %v", n.Name, then)
 		}
-		if _, err := n.Value(t.Context(), "SELECT COUNT(*) FROM lab.far"); err != nil {
+		if _, err := n.QueryValue(t.Context(), "SELECT COUNT(*) FROM lab.far"); err != nil {
 			t.Error(err)
 		}
 	})
 	if again := externalTableInodes(t, n, ""); !maps.Equal(again, now) || now["lab/mine.ibd"] == 0 {
 		t.Errorf("%s: forward again to %v, from %v", n.Name, again, now)
 	}
-	must(t, c.Node(1).SQL(t.Context(), "DROP TABLE lab.far", "CREATE TABLE lab.far2 (id INT PRIMARY KEY) DATA DIRECTORY='"+ext+"'"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "DROP TABLE lab.far", "CREATE TABLE lab.far2 (id INT PRIMARY KEY) DATA DIRECTORY='"+ext+"'"))
 	requireEqualData(t, c)
 	if now := externalTableInodes(t, n, ""); now["lab/far.ibd"] != 0 || now["lab/far2.ibd"] == 0 {
 		t.Errorf("%s: after replication %v", n.Name, now)
@@ -122,7 +122,7 @@ func createExternalTables(t *testing.T, c *lab.Cluster, ext string) {
 		statements = append(statements, "CREATE TABLESPACE general ADD DATAFILE '"+ext+"/general.ibd'",
 			"CREATE TABLE lab.ingeneral (id INT PRIMARY KEY) TABLESPACE general", "INSERT INTO lab.ingeneral VALUES (7)")
 	}
-	must(t, c.Node(1).SQL(t.Context(), statements...))
+	must(t, c.Node(1).ExecSQL(t.Context(), statements...))
 }
 
 // externalTableInodes returns the inodes of a node's external tables, or of those that the rebuild quarantined. It

@@ -28,7 +28,7 @@ func lostHistory(t *testing.T, engine string) {
 	must(t, primary.StartServer(t.Context()))
 	awaitMembership(t, c)
 	for _, n := range c.Nodes[1:] {
-		must(t, n.SQL(t.Context(), "START REPLICA")) // it may have given up meanwhile
+		must(t, n.ExecSQL(t.Context(), "START REPLICA")) // it may have given up meanwhile
 		must(t, n.WaitReplicating(t.Context(), time.Minute))
 	}
 	insertRows(t, primary, 20)
@@ -41,7 +41,7 @@ func lostHistory(t *testing.T, engine string) {
 	must(t, primary.ResetLogs(t.Context()))
 	insertRows(t, primary, 300)
 	for _, n := range c.Nodes {
-		_ = n.SQL(t.Context(), "START REPLICA")
+		_ = n.ExecSQL(t.Context(), "START REPLICA")
 		must(t, n.StartSidecar())
 	}
 	requireReplicasInDoubt(t, c, "logs were reset")
@@ -63,7 +63,7 @@ func lostHistory(t *testing.T, engine string) {
 	must(t, primary.ResetLogs(t.Context()))
 	insertRows(t, primary, 300)
 	requireReplicasInDoubt(t, c, "logs were reset")
-	must(t, c.Promote(t.Context(), c.Node(2)))
+	must(t, c.PromoteWithSQL(t.Context(), c.Node(2)))
 	awaitReportedReason(t, c.Node(3), primary, state.HistoryLost, "`resilver accept db2`")
 	requireExitCode(t, c.Node(3), 0, "accept", "db2")
 	awaitHealed(t, primary, 1)
@@ -81,7 +81,7 @@ func insertRows(t *testing.T, n *lab.Node, rows int) {
 	for i := range statements {
 		statements[i] = "INSERT INTO lab.faults (note) VALUES ('x')"
 	}
-	must(t, n.SQL(t.Context(), statements...))
+	must(t, n.ExecSQL(t.Context(), statements...))
 }
 
 // requireReplicasInDoubt checks that both replicas are reported as in doubt and left alone, whether or not their
@@ -90,7 +90,7 @@ func requireReplicasInDoubt(t *testing.T, c *lab.Cluster, what string) {
 	t.Helper()
 	for _, n := range c.Nodes[1:] {
 		awaitReportedReason(t, c.Node(1), n, state.HistoryLost, what)
-		_ = n.SQL(t.Context(), "START REPLICA") // as somebody does who sees it stopped
+		_ = n.ExecSQL(t.Context(), "START REPLICA") // as somebody does who sees it stopped
 	}
 	requireNoNewRebuild(t, c, startedRebuilds(t, c), 3*brokenFor)
 	for _, n := range c.Nodes[1:] {

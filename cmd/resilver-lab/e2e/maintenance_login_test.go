@@ -57,7 +57,7 @@ func maintenanceLogin(t *testing.T, engine string) {
 	runDoctorsFix(t, n)
 
 	t.Log("the donors have another password")
-	must(t, primary.SQL(t.Context(), "CREATE USER IF NOT EXISTS "+debianAccount+" IDENTIFIED BY 'of the donor'", "GRANT ALL ON *.* TO "+debianAccount))
+	must(t, primary.ExecSQL(t.Context(), "CREATE USER IF NOT EXISTS "+debianAccount+" IDENTIFIED BY 'of the donor'", "GRANT ALL ON *.* TO "+debianAccount))
 	awaitReplicas(t, c)
 	keepsLogin("--wipe-first")
 
@@ -68,18 +68,18 @@ func maintenanceLogin(t *testing.T, engine string) {
 	keepsLogin()
 
 	t.Log("db2 is empty except for the package's account")
-	must(t, n.Empty(t.Context()))
-	must(t, n.Alone(t.Context(), "CREATE USER "+debianAccount))
+	must(t, n.ResetToEmptyServer(t.Context()))
+	must(t, n.ExecUnlogged(t.Context(), "CREATE USER "+debianAccount))
 	awaitProvisionable(t, n)
 	keepsLogin("--provision")
 
 	t.Log("the login cannot be kept, and the server validates passwords")
-	must(t, primary.SQL(t.Context(), "ALTER USER "+debianAccount+" ACCOUNT LOCK"))
+	must(t, primary.ExecSQL(t.Context(), "ALTER USER "+debianAccount+" ACCOUNT LOCK"))
 	awaitReplicas(t, c)
 	if r := rebuild(); r.Extensions == nil || !strings.Contains(r.Extensions.Replaced, "could not keep the login in "+n.DebianConfig()) {
 		t.Errorf("the history does not report the locked account: %+v", r.Extensions)
 	}
-	must(t, n.Alone(t.Context(), map[string]string{
+	must(t, n.ExecUnlogged(t.Context(), map[string]string{
 		lab.MySQL: "INSTALL COMPONENT 'file://component_validate_password'", lab.MariaDB: "INSTALL SONAME 'simple_password_check'",
 	}[engine]))
 	runDoctorsFix(t, n)
@@ -91,13 +91,13 @@ func maintenanceLogin(t *testing.T, engine string) {
 			t.Errorf("the password is in %s", path)
 		}
 	}
-	must(t, primary.SQL(t.Context(), "DROP USER "+debianAccount)) // the comparison includes accounts
+	must(t, primary.ExecSQL(t.Context(), "DROP USER "+debianAccount)) // the comparison includes accounts
 	requireEqualData(t, c)
 }
 
 func awaitReplicas(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	executed, err := c.Node(1).Executed(t.Context())
+	executed, err := c.Node(1).ExecutedGTIDs(t.Context())
 	must(t, err)
 	for _, n := range c.Nodes[1:] {
 		must(t, n.WaitExecuted(t.Context(), executed, time.Minute))
@@ -119,7 +119,7 @@ func awaitDeadServerPlan(t *testing.T, n *lab.Node) {
 
 func maintenanceFindings(t *testing.T, n *lab.Node) []admin.Finding {
 	t.Helper()
-	stdout, _, _, err := n.Resilver(t.Context(), "doctor", "-o", "json")
+	stdout, _, _, err := n.RunResilverOutput(t.Context(), "doctor", "-o", "json")
 	must(t, err)
 	if strings.Contains(stdout, maintenancePassword) {
 		t.Error("doctor prints the password")
@@ -133,7 +133,7 @@ func maintenanceFindings(t *testing.T, n *lab.Node) []admin.Finding {
 // serverClient returns a command for the server's command-line client. args[0] is its name, as an operator types it.
 func serverClient(t *testing.T, n *lab.Node, args ...string) *exec.Cmd {
 	t.Helper()
-	server, err := lab.Servers(t.Context(), n.Engine(), n.Series(), logWriter{t})
+	server, err := lab.FindOrDownloadServer(t.Context(), n.Engine(), n.Series(), logWriter{t})
 	must(t, err)
 	return exec.CommandContext(t.Context(), filepath.Join(filepath.Dir(server.Client), args[0]), args[1:]...)
 }
@@ -158,7 +158,7 @@ func runDoctorsFix(t *testing.T, n *lab.Node) {
 	}
 	t.Logf("%s: %s", found[0].Text, found[0].Hint)
 	settings := func() map[string]string {
-		rows, err := n.Rows(t.Context(), "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
+		rows, err := n.QueryRows(t.Context(), "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
 			"('read_only', 'super_read_only', 'strict_password_validation', 'gtid_executed', 'gtid_binlog_state')")
 		must(t, err)
 		values := map[string]string{}
@@ -170,7 +170,7 @@ func runDoctorsFix(t *testing.T, n *lab.Node) {
 	before := settings()
 
 	grants, client, _ := strings.Cut(strings.Split(found[0].Hint, "`")[1], " | ")
-	script, stderr, code, err := n.Resilver(t.Context(), strings.Fields(grants)[1:]...)
+	script, stderr, code, err := n.RunResilverOutput(t.Context(), strings.Fields(grants)[1:]...)
 	if err != nil || code != 0 || strings.Contains(script, maintenancePassword) {
 		t.Fatalf("%s: exit code %d, %v: %s%s", grants, code, err, script, stderr)
 	}

@@ -30,7 +30,7 @@ func TestManyTables(t *testing.T) {
 		primary, replica := c.Node(1), c.Node(2)
 		createUnlogged(t, primary, engine, tables)
 
-		_, stderr, code, err := replica.Resilver(t.Context(), "rebuild", "--from", primary.Name)
+		_, stderr, code, err := replica.RunResilverOutput(t.Context(), "rebuild", "--from", primary.Name)
 		if must(t, err); code != 0 {
 			t.Fatalf("rebuild: exit code %d: %s", code, stderr)
 		}
@@ -44,7 +44,7 @@ func TestManyTables(t *testing.T) {
 		defer cancel()
 		began := time.Now()
 		var scan model.ScanStatus
-		must(t, replica.Ask(ctx, &scan, "scan"))
+		must(t, replica.RunResilverJSON(ctx, &scan, "scan"))
 		t.Logf("the scan took %s", time.Since(began).Round(time.Second))
 		if scan.Tables < tables || scan.VerifiedAt.IsZero() {
 			t.Errorf("the scan verified %d of %d tables; least recently: %s", scan.Tables, tables, scan.Oldest)
@@ -67,7 +67,7 @@ func createUnlogged(t *testing.T, n *lab.Node, engine string, tables int) {
 	var openFiles syscall.Rlimit
 	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &openFiles))
 
-	must(t, n.SQL(t.Context(), "SET GLOBAL innodb_flush_log_at_trx_commit = 0"))
+	must(t, n.ExecSQL(t.Context(), "SET GLOBAL innodb_flush_log_at_trx_commit = 0"))
 	for first := 0; first < tables; first += perBatch {
 		schema := fmt.Sprintf("many%d", first/perSchema)
 		statements := []string{"SET SESSION sql_log_bin = 0", "CREATE DATABASE IF NOT EXISTS " + schema}
@@ -80,7 +80,7 @@ func createUnlogged(t *testing.T, n *lab.Node, engine string, tables int) {
 				"CREATE TABLE "+table+" (id INT PRIMARY KEY, a INT, b VARCHAR(40), c DATETIME, d DECIMAL(8,2), e TEXT, f BIGINT, g TINYINT, KEY (a))",
 				"INSERT INTO "+table+" (id) VALUES (1)")
 		}
-		must(t, n.SQL(t.Context(), statements...))
+		must(t, n.ExecSQL(t.Context(), statements...))
 	}
-	must(t, n.SQL(t.Context(), "SET GLOBAL innodb_flush_log_at_trx_commit = 1"))
+	must(t, n.ExecSQL(t.Context(), "SET GLOBAL innodb_flush_log_at_trx_commit = 1"))
 }

@@ -34,7 +34,7 @@ func TestMariaDBDonorWithPartialBackupOptionsIsSkipped(t *testing.T) {
 	if code, said := runResilver(t, n, "rebuild", "--from", donor.Name); code != 3 || !strings.Contains(said, "--databases-exclude") {
 		t.Errorf("rebuild --from %s: exit code %d: %s", donor.Name, code, said)
 	}
-	must(t, n.Set(map[string]string{"policy.mode": "heal"}))
+	must(t, n.SetConfig(map[string]string{"policy.mode": "heal"}))
 	restartSidecar(t, c, n)
 	if r := awaitHealed(t, n, 1); r.Donor != "db1" {
 		t.Errorf("healed from %s, want db1", r.Donor)
@@ -51,7 +51,7 @@ func TestMariaDBTwoDomains(t *testing.T) {
 	primary, n := c.Node(1), c.Node(2)
 	inDomain := func(id string) {
 		t.Helper()
-		must(t, primary.SQL(t.Context(), "SET SESSION gtid_domain_id="+id, "INSERT INTO lab.faults (note) VALUES ('domain "+id+"')"))
+		must(t, primary.ExecSQL(t.Context(), "SET SESSION gtid_domain_id="+id, "INSERT INTO lab.faults (note) VALUES ('domain "+id+"')"))
 	}
 	stopLoad := startLoad(t, c)
 	inDomain("7")
@@ -68,7 +68,7 @@ func TestMariaDBTwoDomains(t *testing.T) {
 		before.requirePreserved(t, n)
 		inDomain("7")
 		inDomain("8")
-		executed, err := primary.Executed(t.Context())
+		executed, err := primary.ExecutedGTIDs(t.Context())
 		must(t, err)
 		if strings.Count(executed, ",") != 2 {
 			t.Errorf("the primary is at %s: want three domains", executed)

@@ -29,7 +29,7 @@ func httpGet(ctx context.Context, n *lab.Node, path string) (*http.Response, err
 		return nil, err
 	}
 	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		err = n.OnHost(func() (err error) {
+		err = n.InNetworkNamespace(func() (err error) {
 			conn, err = new(net.Dialer).DialContext(ctx, network, address)
 			return err
 		})
@@ -95,7 +95,7 @@ func awaitMetric(t *testing.T, n *lab.Node, metric string, want float64) samples
 func checkMetricsMatchHistory(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
 	var history []model.Record
-	must(t, n.Ask(t.Context(), &history, "history"))
+	must(t, n.RunResilverJSON(t.Context(), &history, "history"))
 	if len(history) != 1 || history[0].OutageSeconds == nil {
 		t.Fatalf("history: %+v", history)
 	}
@@ -133,10 +133,10 @@ func checkMetricsMatchHistory(t *testing.T, c *lab.Cluster, n *lab.Node) {
 		t.Errorf("the lag is %v, %t", lag, ok)
 	}
 	var build struct{ Version, Go string }
-	must(t, n.Ask(t.Context(), &build, "version"))
+	must(t, n.RunResilverJSON(t.Context(), &build, "version"))
 	is(fmt.Sprintf("resilver_build_info{goversion=%q,version=%q}", build.Go, build.Version), 1)
 
-	donor, err := c.Named(r.Donor)
+	donor, err := c.NodeNamed(r.Donor)
 	must(t, err)
 	if m, err = scrape(t.Context(), donor); err != nil || m["resilver_donated_bytes_total"] < float64(r.Bytes)/2 {
 		t.Errorf("the donor has given %v bytes of %d: %v", m["resilver_donated_bytes_total"], r.Bytes, err)

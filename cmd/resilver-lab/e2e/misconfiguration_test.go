@@ -50,10 +50,10 @@ func misconfigurationIsExplained(t *testing.T, engine string) {
 		{"another node's server", map[string]string{"mysql.socket": c.Node(3).Socket}, `node db2 is healthy.*`,
 			"does not manage the mysqld on " + c.Node(3).Datadir + "/ (process "},
 	} {
-		must(t, n.Set(m.set))
+		must(t, n.SetConfig(m.set))
 		restartSidecarAndRescan(t, n)
 		awaitPlanHeadline(t, n, m.plan)
-		stdout, stderr, code, err := n.Resilver(t.Context(), "rebuild")
+		stdout, stderr, code, err := n.RunResilverOutput(t.Context(), "rebuild")
 		must(t, err)
 		said := stderr
 		if strings.Contains(stderr, "refused by service, server-id") { // MariaDB is known by that; two reasons stand above the line
@@ -63,7 +63,7 @@ func misconfigurationIsExplained(t *testing.T, engine string) {
 		if code != 3 || strings.Count(stderr, "\n") != 1 || !strings.Contains(said, m.why) {
 			t.Errorf("%s: exit code %d: %s%s", m.name, code, stdout, stderr)
 		}
-		must(t, n.Set(login))
+		must(t, n.SetConfig(login))
 	}
 
 	// What cannot be read at all is refused at once.
@@ -71,16 +71,16 @@ func misconfigurationIsExplained(t *testing.T, engine string) {
 		absent:              `mysql.password_file: ` + absent + ` does not exist; create it with mode 0600`,
 		file("open", 0o644): `mysql.password_file: .*/open .*; chmod 600 .*/open`,
 	} {
-		must(t, n.Set(map[string]string{"mysql.password_file": path}))
+		must(t, n.SetConfig(map[string]string{"mysql.password_file": path}))
 		for _, args := range [][]string{{"run", "--config", n.Config}, {"check-config", n.Config}} {
-			_, stderr, code, err := n.Resilver(t.Context(), args...)
+			_, stderr, code, err := n.RunResilverOutput(t.Context(), args...)
 			must(t, err)
 			if code != 2 || strings.Count(stderr, "\n") != 1 || !regexp.MustCompile(says).MatchString(stderr) {
 				t.Errorf("%v: exit code %d: %s", args, code, stderr)
 			}
 		}
 	}
-	must(t, n.Set(login))
+	must(t, n.SetConfig(login))
 	restartSidecar(t, c, n)
 
 	for _, m := range []struct {
@@ -95,7 +95,7 @@ func misconfigurationIsExplained(t *testing.T, engine string) {
 		{[]string{"resume", "--node", "db9"}, "resilver: unknown node \"db9\"; `resilver status` lists the nodes\n"},
 		{[]string{"history", "r9"}, "resilver: the history has no entry r9: `resilver history` lists them\n"},
 	} {
-		_, stderr, code, err := n.Resilver(t.Context(), m.args...)
+		_, stderr, code, err := n.RunResilverOutput(t.Context(), m.args...)
 		must(t, err)
 		if code != 2 || stderr != m.says {
 			t.Errorf("%v: exit code %d: %s", m.args, code, stderr)
@@ -104,7 +104,7 @@ func misconfigurationIsExplained(t *testing.T, engine string) {
 
 	checkDonorWithoutTool(t, c, n)
 	checkServerAndSupervisorDown(t, n)
-	if now, err := n.History(t.Context()); err != nil || len(now) != 0 {
+	if now, err := n.RebuildHistory(t.Context()); err != nil || len(now) != 0 {
 		t.Errorf("history: %+v, %v", now, err)
 	}
 	before.requireUntouched(t, n)
@@ -117,26 +117,26 @@ func checkDonorWithoutTool(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	donor := c.Node(3)
 	says := "db3: the clone plugin is not active: plugin_load_add=mysql_clone.so"
 	if n.Engine() == lab.MySQL {
-		must(t, donor.SQL(t.Context(), "SET sql_log_bin=0", "SET GLOBAL super_read_only=0", "UNINSTALL PLUGIN clone", "SET GLOBAL super_read_only=1"))
+		must(t, donor.ExecSQL(t.Context(), "SET sql_log_bin=0", "SET GLOBAL super_read_only=0", "UNINSTALL PLUGIN clone", "SET GLOBAL super_read_only=1"))
 	} else {
 		says = "db3: mariadb-backup not found in [/nowhere]: install it, or add its directory to the sidecar's PATH"
 		must(t, donor.StopSidecar(t.Context()))
-		donor.Env("PATH=/nowhere")
+		donor.SetSidecarEnv("PATH=/nowhere")
 		must(t, donor.StartSidecar())
 		awaitMembership(t, c)
 	}
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the donor to be refused", func(ctx context.Context) (bool, string) {
-		_, stderr, code, err := n.Resilver(ctx, "rebuild", "--from", donor.Name)
+		_, stderr, code, err := n.RunResilverOutput(ctx, "rebuild", "--from", donor.Name)
 		if err == nil && code != 3 {
 			t.Errorf("exit code %d", code)
 		}
 		return strings.HasPrefix(stderr, "resilver: rebuild refused by donor: "+says) && strings.Count(stderr, "\n") == 1, stderr
 	}))
 	if n.Engine() == lab.MySQL {
-		must(t, donor.SQL(t.Context(), "SET sql_log_bin=0", "SET GLOBAL super_read_only=0", "INSTALL PLUGIN clone SONAME 'mysql_clone.so'", "SET GLOBAL super_read_only=1"))
+		must(t, donor.ExecSQL(t.Context(), "SET sql_log_bin=0", "SET GLOBAL super_read_only=0", "INSTALL PLUGIN clone SONAME 'mysql_clone.so'", "SET GLOBAL super_read_only=1"))
 		return
 	}
-	donor.Env()
+	donor.SetSidecarEnv()
 	must(t, donor.StopSidecar(t.Context()))
 	must(t, donor.StartSidecar())
 	awaitMembership(t, c)
@@ -147,7 +147,7 @@ func checkServerAndSupervisorDown(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, n.StopServer(t.Context()))
 	awaitPlanHeadline(t, n, `node db2 is unreachable \(server-down\) since \S+: mysqld is not responding: connect to `+n.Socket+`: server is down: .*\n.*\n.*if it is running, correct mysql.socket`)
-	_, stderr, code, err := n.Resilver(t.Context(), "supervise", "--start", "--config", n.Config)
+	_, stderr, code, err := n.RunResilverOutput(t.Context(), "supervise", "--start", "--config", n.Config)
 	must(t, err)
 	if want := "resilver: start mysqld: the supervisor is unreachable: dial unix " + n.SuperviseSocket() + ": connect: no such file or directory; check that `resilver supervise` is running with the same state_dir\n"; code != 4 || stderr != want {
 		t.Errorf("nobody to start it: exit code %d: %s", code, stderr)
@@ -161,7 +161,7 @@ func awaitPlanHeadline(t *testing.T, n *lab.Node, line string) {
 	t.Helper()
 	want := regexp.MustCompile("^" + line + "\n")
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to say what is wrong", func(ctx context.Context) (bool, string) {
-		stdout, stderr, code, err := n.Resilver(ctx, "plan")
+		stdout, stderr, code, err := n.RunResilverOutput(ctx, "plan")
 		if err != nil {
 			return false, err.Error()
 		}

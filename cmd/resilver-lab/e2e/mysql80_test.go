@@ -24,11 +24,11 @@ func TestMySQL80(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	c := upWith(t, lab.Options{Engine: lab.MySQL, Binary: old, Set: map[string]string{
+	c := upWith(t, lab.Options{Engine: lab.MySQL, Binary: old, SidecarConfig: map[string]string{
 		"policy.cooldown": "1s", "policy.errant": "archive", "policy.errant_confirm": "2s", "repair.max_rows": "1000",
 	}})
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
-	must(t, c.WaitRecorded(t.Context(), db1, time.Minute))
+	must(t, c.WaitRecordedAsPrimary(t.Context(), db1, time.Minute))
 	if code, said := runResilver(t, db3, "doctor"); code != 0 || !strings.Contains(said, "tests do not cover MySQL 8.0") {
 		t.Errorf("doctor: exit code %d: %s", code, said)
 	}
@@ -40,9 +40,9 @@ func TestMySQL80(t *testing.T) {
 
 	for _, n := range []*lab.Node{db2, db3} {
 		awaitCaughtUpWith(t, n, db1)
-		must(t, n.SQL(t.Context(), "STOP REPLICA"))
+		must(t, n.ExecSQL(t.Context(), "STOP REPLICA"))
 	}
-	must(t, db1.SQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('only on db1')"))
+	must(t, db1.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('only on db1')"))
 	killAllPrograms(t, db1)
 	promoteLikeFailoverTool(t, db2, db3)
 	bootHost(t, db1)

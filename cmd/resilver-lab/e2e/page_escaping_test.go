@@ -33,20 +33,20 @@ const hostileText = "Duplicate entry 'x -> `rm -rf /`<img src=x onerror=\"docume
 type hostileNode struct{}
 
 func (hostileNode) Status(context.Context) (admin.Status, error) {
-	s := admin.StatusOf("orders", "db1", state.Stamp{}, model.ConsensusState{
+	s := admin.NewStatus("orders", "db1", state.Stamp{}, model.ConsensusState{
 		Pauses: []model.Pause{{By: hostileText, Reason: hostileText}}, Breaker: model.Breaker{Open: true, Reason: hostileText}})
 	progress := &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepVerify, Donor: "db3", Method: "clone", WaitingFor: hostileText}
 	s.Nodes = append(s.Nodes,
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil),
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Health: state.HealthBroken, Reason: "duplicate-key",
+		admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil),
+		admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db2", Health: state.HealthBroken, Reason: "duplicate-key",
 			Description: state.Description{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Hint: "`resilver rebuild`"}}}, state.RoleReplica, nil),
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthRebuilding, Progress: progress}}, state.RoleReplica, nil))
-	s.Nodes[2].Drill = admin.DrillOf([]model.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: model.Failed, Error: hostileText}}, "db3")
+		admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthRebuilding, Progress: progress}}, state.RoleReplica, nil))
+	s.Nodes[2].Drill = admin.LastDrillStatus([]model.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: model.Failed, Error: hostileText}}, "db3")
 	s.Verdict = admin.VerdictOf(s)
 	return s, nil
 }
 
-func (hostileNode) History(context.Context) ([]model.Record, error) {
+func (hostileNode) RebuildHistory(context.Context) ([]model.Record, error) {
 	return []model.Record{{ID: "r0", Node: "db2", Trigger: "auto", Outcome: model.Failed, Error: hostileText}}, nil
 }
 

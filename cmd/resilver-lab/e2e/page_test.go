@@ -20,14 +20,14 @@ import (
 // screenshots.
 func TestStatusPage(t *testing.T) {
 	t.Parallel()
-	c := upWith(t, lab.Options{Engine: lab.MySQL, DataMB: 150, Set: map[string]string{"donor.max_rate": "12MiB"}})
+	c := upWith(t, lab.Options{Engine: lab.MySQL, DataMB: 150, SidecarConfig: map[string]string{"donor.max_rate": "12MiB"}})
 	db2, page := c.Node(2), "http://"+c.Node(1).HTTPAddress()+"/"
 	if code, said := runResilver(t, c.Node(3), "drill", "--follow"); code != 0 {
 		t.Fatal(said)
 	}
 	injectFault(t, c, db2, "row-missing")
 	must(t, lab.WaitFor(t.Context(), time.Minute, "db2 to copy", func(ctx context.Context) (bool, string) {
-		self, err := db2.Self(ctx)
+		self, err := db2.OwnStatus(ctx)
 		if err != nil || self.Rebuild == nil {
 			return false, fmt.Sprint(err)
 		}
@@ -49,7 +49,7 @@ func TestStatusPage(t *testing.T) {
 	// Why a broken node is not healed, and what ends that.
 	injectFault(t, c, c.Node(3), "row-missing")
 	must(t, lab.WaitFor(t.Context(), time.Minute, "db3 to be refused a rebuild", func(ctx context.Context) (bool, string) {
-		self, err := c.Node(3).Self(ctx)
+		self, err := c.Node(3).OwnStatus(ctx)
 		return err == nil && strings.Contains(self.Detail, "blocked by safety check paused"), fmt.Sprint(self, err)
 	}))
 	requirePageShows(t, page, "db3 is not replicating", "blocked by safety check paused", `class="way"`, "<code>resilver resume --node db3</code>")

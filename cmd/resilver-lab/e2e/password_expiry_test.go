@@ -24,14 +24,14 @@ func TestDoctorNamesAnExpiringAccount(t *testing.T) {
 				t.Errorf("without a password policy: %+v", found)
 			}
 
-			must(t, replica.SQL(t.Context(), "SET GLOBAL default_password_lifetime = 90"))
+			must(t, replica.ExecSQL(t.Context(), "SET GLOBAL default_password_lifetime = 90"))
 			found := expiryFindings(t, replica)
 			if len(found) != 1 || !strings.Contains(found[0].Text, "repl@% on db2") {
 				t.Fatalf("with a password policy: %+v", found)
 			}
 
 			_, statement, _ := strings.Cut(found[0].Hint, ": ")
-			must(t, primary.SQL(t.Context(), strings.TrimSuffix(statement, ";")))
+			must(t, primary.ExecSQL(t.Context(), strings.TrimSuffix(statement, ";")))
 			requireEqualData(t, c)
 			if found := expiryFindings(t, replica); len(found) > 0 {
 				t.Errorf("after %s: %+v", statement, found)
@@ -42,7 +42,7 @@ func TestDoctorNamesAnExpiringAccount(t *testing.T) {
 
 func expiryFindings(t *testing.T, n *lab.Node) []admin.Finding {
 	t.Helper()
-	stdout, _, _, err := n.Resilver(t.Context(), "doctor", "-o", "json")
+	stdout, _, _, err := n.RunResilverOutput(t.Context(), "doctor", "-o", "json")
 	must(t, err)
 
 	var output struct{ Findings []admin.Finding }

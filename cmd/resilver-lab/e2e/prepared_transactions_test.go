@@ -24,10 +24,10 @@ const preparedRollbackMessage = "rolling back prepared transactions in the clone
 // start. The replica must heal and lack nothing. Clones without the lock are tested before and after.
 func TestCloneWithPreparedTransactionsHeals(t *testing.T) {
 	t.Parallel()
-	c := upWith(t, lab.Options{Engine: lab.MariaDB, Set: map[string]string{"policy.cooldown": "1s", "donor.primary": "never"},
-		Mysqld: []string{"slave_parallel_threads=4", "slave_parallel_mode=optimistic", "innodb_lock_wait_timeout=600"}})
+	c := upWith(t, lab.Options{Engine: lab.MariaDB, SidecarConfig: map[string]string{"policy.cooldown": "1s", "donor.primary": "never"},
+		MysqldOptions: []string{"slave_parallel_threads=4", "slave_parallel_mode=optimistic", "innodb_lock_wait_timeout=600"}})
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
-	must(t, db1.SQL(t.Context(), "CREATE TABLE lab.held (id INT NOT NULL PRIMARY KEY, n INT NOT NULL)", "INSERT INTO lab.held VALUES (1, 0)"))
+	must(t, db1.ExecSQL(t.Context(), "CREATE TABLE lab.held (id INT NOT NULL PRIMARY KEY, n INT NOT NULL)", "INSERT INTO lab.held VALUES (1, 0)"))
 	stop := startWriters(t, db1, 4)
 	for i := 1; i <= 3; i++ {
 		before, seen := identityOf(t, db2), preparedRollbackCount(t, db2)
@@ -72,7 +72,7 @@ func blockOneTransaction(t *testing.T, primary, n *lab.Node) (release func()) {
 	go func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		done <- n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		done <- n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 			tx, err := conn.BeginTx(ctx, nil)
 			if err != nil {
 				return err
@@ -96,9 +96,9 @@ func blockOneTransaction(t *testing.T, primary, n *lab.Node) (release func()) {
 		must(t, <-done)
 	})
 	t.Cleanup(release)
-	must(t, primary.SQL(t.Context(), "UPDATE lab.held SET n=n+1 WHERE id=1"))
+	must(t, primary.ExecSQL(t.Context(), "UPDATE lab.held SET n=n+1 WHERE id=1"))
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+"'s workers to wait for each other", func(ctx context.Context) (bool, string) {
-		waiting, err := n.Value(ctx, "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for prior transaction to commit%'")
+		waiting, err := n.QueryValue(ctx, "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for prior transaction to commit%'")
 		return err == nil && waiting != "0", fmt.Sprint(waiting, err)
 	}))
 	return release
@@ -107,7 +107,7 @@ func blockOneTransaction(t *testing.T, primary, n *lab.Node) (release func()) {
 // startWriters commits single rows on one connection per writer, until stop is called.
 func startWriters(t *testing.T, primary *lab.Node, writers int) (stop func()) {
 	t.Helper()
-	must(t, primary.SQL(t.Context(), "CREATE TABLE lab.many (id BIGINT NOT NULL AUTO_INCREMENT PRIMARY KEY, writer INT NOT NULL, body CHAR(200) NOT NULL)"))
+	must(t, primary.ExecSQL(t.Context(), "CREATE TABLE lab.many (id BIGINT NOT NULL AUTO_INCREMENT PRIMARY KEY, writer INT NOT NULL, body CHAR(200) NOT NULL)"))
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	for i := range writers {

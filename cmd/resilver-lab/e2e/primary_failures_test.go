@@ -78,14 +78,14 @@ func primaryFailures(t *testing.T, engine string) {
 			t.Fatalf("tc: %v: %s", err, out)
 		}
 	}
-	must(t, db2.SQL(ctx, "CREATE TABLE lab.large (id INT PRIMARY KEY AUTO_INCREMENT, text TEXT)"))
+	must(t, db2.ExecSQL(ctx, "CREATE TABLE lab.large (id INT PRIMARY KEY AUTO_INCREMENT, text TEXT)"))
 	shape("add", "dev", "eth0", "root", "tbf", "rate", "8mbit", "burst", "64kb", "latency", "50ms")
 	large := make(chan error, 1)
 	go func() {
-		large <- db2.SQL(ctx, "INSERT INTO lab.large (text) SELECT REPEAT('x', 8000) FROM lab.bulk a, lab.bulk b LIMIT 1000")
+		large <- db2.ExecSQL(ctx, "INSERT INTO lab.large (text) SELECT REPEAT('x', 8000) FROM lab.bulk a, lab.bulk b LIMIT 1000")
 	}()
-	must(t, lab.Pause(ctx, 3*time.Second))
-	must(t, f.CutOff(ctx, db2))
+	must(t, lab.Sleep(ctx, 3*time.Second))
+	must(t, f.Isolate(ctx, db2))
 	shape("del", "dev", "eth0", "root")
 	if err := <-large; err == nil {
 		t.Error("a commit was acknowledged that no replica has")

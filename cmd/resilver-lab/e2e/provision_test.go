@@ -31,7 +31,7 @@ func provision(t *testing.T, engine string) {
 	requireProvisionRefused(t, c.Node(1), "replicate from")
 	requireProvisionRefused(t, n, "rebuild a replica without --provision")
 
-	must(t, n.Empty(t.Context()))
+	must(t, n.ResetToEmptyServer(t.Context()))
 	open := makeWritableIfAllowed(t, n)
 	awaitProvisionable(t, n)
 	before := identityOf(t, n)
@@ -45,7 +45,7 @@ func provision(t *testing.T, engine string) {
 		return "DROP DATABASE shop"
 	}, "table shop.orders")
 	checkLateWriteCancelsProvision(t, n, "stop.closing", 3, open, func() string {
-		must(t, n.SQL(t.Context(), emptyServerStatements(n, "SET SESSION sql_log_bin=1", "CREATE DATABASE shop")...))
+		must(t, n.ExecSQL(t.Context(), emptyServerStatements(n, "SET SESSION sql_log_bin=1", "CREATE DATABASE shop")...))
 		return "DROP DATABASE shop"
 	}, ownGTIDPrefix(before))
 	resetGTIDs(t, n)
@@ -85,7 +85,7 @@ func makeWritableIfAllowed(t *testing.T, n *lab.Node) map[string]string {
 	if n.Engine() == lab.MariaDB {
 		return replicaAccessSettings
 	}
-	must(t, n.SQL(t.Context(), "SET GLOBAL super_read_only=0", "SET GLOBAL read_only=0"))
+	must(t, n.ExecSQL(t.Context(), "SET GLOBAL super_read_only=0", "SET GLOBAL read_only=0"))
 	return primaryAccessSettings
 }
 
@@ -97,7 +97,7 @@ func emptyServerStatements(n *lab.Node, statements ...string) []string {
 // createUnloggedOnEmpty creates something on an empty server without binary logging.
 func createUnloggedOnEmpty(t *testing.T, n *lab.Node, statements ...string) {
 	t.Helper()
-	must(t, n.SQL(t.Context(), emptyServerStatements(n, statements...)...))
+	must(t, n.ExecSQL(t.Context(), emptyServerStatements(n, statements...)...))
 }
 
 // awaitProvisionable waits until the node's plan allows provisioning.
@@ -105,7 +105,7 @@ func awaitProvisionable(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to be ready to be provisioned", func(ctx context.Context) (bool, string) {
 		var plan admin.Plan
-		if err := n.Ask(ctx, &plan, "plan", "--provision"); err != nil {
+		if err := n.RunResilverJSON(ctx, &plan, "plan", "--provision"); err != nil {
 			return false, err.Error()
 		}
 		return plan.WouldAct, fmt.Sprint(model.Failing(plan.Guards))
@@ -141,7 +141,7 @@ func checkAnyDataBlocksProvision(t *testing.T, n *lab.Node) {
 		requireProvisionRefused(t, n, made.why)
 		createUnloggedOnEmpty(t, n, made.drop)
 	}
-	must(t, n.SQL(t.Context(), "CREATE DATABASE shop", "DROP DATABASE shop"))
+	must(t, n.ExecSQL(t.Context(), "CREATE DATABASE shop", "DROP DATABASE shop"))
 	requireProvisionRefused(t, n, "errant transactions (if they are not needed")
 	resetGTIDs(t, n)
 	awaitProvisionable(t, n)
@@ -169,7 +169,7 @@ func checkLateWriteCancelsProvision(t *testing.T, n *lab.Node, point string, reb
 	r := awaitRebuildEnd(t, n, rebuilds, time.Minute)
 	requireStillEmptyServer(t, n, before, pid, open)
 	if strings.Contains(undo, "shop") {
-		rows, err := n.Rows(t.Context(), "SHOW DATABASES LIKE 'shop'")
+		rows, err := n.QueryRows(t.Context(), "SHOW DATABASES LIKE 'shop'")
 		must(t, err)
 		if len(rows) != 1 {
 			t.Fatalf("%s: what was made meanwhile is gone", n.Name)
@@ -192,7 +192,7 @@ func requireStillEmptyServer(t *testing.T, n *lab.Node, before identity, pid int
 	if now := n.PID(lab.Mysqld); now != pid {
 		t.Errorf("%s: mysqld is process %d, it was %d", n.Name, now, pid)
 	}
-	status, err := n.Replica(t.Context())
+	status, err := n.ReplicaStatus(t.Context())
 	must(t, err)
 	if status != nil {
 		t.Errorf("%s: it has a source: %v", n.Name, status)
@@ -209,7 +209,7 @@ func checkProvisionKilledWhileOffline(t *testing.T, c *lab.Cluster, n *lab.Node,
 	requireExitCode(t, n, 0, provisionArgs...)
 	awaitSidecarExit(t, n)
 	requireExitCode(t, c.Node(1), 0, "pause", "--reason", "so that its copy waits")
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	cancelWaitingClone(t, n, rebuilds, "the sidecar exited")
 	requireExitCode(t, n, 0, "resume")
@@ -244,7 +244,7 @@ func checkProvisionKilledAfterSwap(t *testing.T, n *lab.Node, before identity) {
 	requireExitCode(t, n, 0, provisionArgs...)
 	awaitSidecarExit(t, n)
 	requireKeptDown(t, n)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	r := awaitHealed(t, n, 6)
 	awaitSettled(t, n)
@@ -262,7 +262,7 @@ func requireProvisionedReplica(t *testing.T, n *lab.Node, before identity) {
 	}
 	requireOwner(t, n.Datadir, before.uid, before.gid)
 	requireAccessSettings(t, n, replicaAccessSettings)
-	status, err := n.Replica(t.Context())
+	status, err := n.ReplicaStatus(t.Context())
 	must(t, err)
 	if status["Source_User"] != "repl" || status["Auto_Position"] != "1" && status["Using_Gtid"] != "Slave_Pos" {
 		t.Errorf("%s: its source is %v", n.Name, status)
@@ -275,7 +275,7 @@ func requireProvisionedReplica(t *testing.T, n *lab.Node, before identity) {
 // checkUninterruptedProvision provisions a server that was never writable.
 func checkUninterruptedProvision(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
-	must(t, n.Empty(t.Context()))
+	must(t, n.ResetToEmptyServer(t.Context()))
 	awaitProvisionable(t, n)
 	before := identityOf(t, n)
 	closed := watchNeverWritable(t, n)

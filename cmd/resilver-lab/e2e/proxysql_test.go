@@ -73,12 +73,12 @@ type proxyLab struct {
 
 func upWithProxySQL(t *testing.T, engine string) *proxyLab {
 	ctx := t.Context()
-	l := &proxyLab{Cluster: upWith(t, lab.Options{Engine: engine, Hosts: true, DataMB: 1, PoolMB: 32, Set: map[string]string{
+	l := &proxyLab{Cluster: upWith(t, lab.Options{Engine: engine, NetworkNamespaces: true, DataMB: 1, PoolMB: 32, SidecarConfig: map[string]string{
 		"policy.failover": "auto", "policy.semi_sync": "auto", "policy.open_primary": "auto", "policy.former_primary": "close",
 		"policy.errant": "archive", "policy.errant_confirm": "2s", "policy.cooldown": "0s", "repair.max_rows": "1000",
 		"policy.budget.node_per_day": "1000", "policy.budget.cluster_per_hour": "1000",
 	}})}
-	must(t, l.WaitRecorded(ctx, l.Node(1), time.Minute))
+	must(t, l.WaitRecordedAsPrimary(ctx, l.Node(1), time.Minute))
 
 	page, err := os.ReadFile("../../../docs/proxysql.md")
 	must(t, err)
@@ -98,7 +98,7 @@ func upWithProxySQL(t *testing.T, engine string) *proxyLab {
 
 	// Add what resilver must leave alone: other columns, a server of the cluster in another hostgroup, and a foreign
 	// server in the cluster's hostgroup. Nothing listens at the foreign address, which is within the lab's network.
-	must(t, l.proxy.SQL(ctx,
+	must(t, l.proxy.ExecAdmin(ctx,
 		"UPDATE mysql_servers SET weight = 7, max_connections = 77, comment = 'of ' || hostname",
 		fmt.Sprintf("INSERT INTO mysql_servers (hostgroup_id, hostname, port, status) VALUES (30, '%s', 3306, 'ONLINE'), (%d, '%[1]s', 3399, 'OFFLINE_SOFT')",
 			l.Node(1).Address, lab.WriterHostgroup),
@@ -121,10 +121,10 @@ func (l *proxyLab) switchovers(t *testing.T) {
 // for an explicit value too, so the application needs no change.
 func (l *proxyLab) autoIncrement(t *testing.T) {
 	setDelay := func(statements int) {
-		must(t, l.proxy.SQL(t.Context(), fmt.Sprint("SET mysql-auto_increment_delay_multiplex = ", statements),
+		must(t, l.proxy.ExecAdmin(t.Context(), fmt.Sprint("SET mysql-auto_increment_delay_multiplex = ", statements),
 			"LOAD MYSQL VARIABLES TO RUNTIME", "SAVE MYSQL VARIABLES TO DISK"))
 	}
-	must(t, l.primary(t).SQL(t.Context(), "ALTER TABLE lab.writes MODIFY id BIGINT UNSIGNED NOT NULL AUTO_INCREMENT"))
+	must(t, l.primary(t).ExecSQL(t.Context(), "ALTER TABLE lab.writes MODIFY id BIGINT UNSIGNED NOT NULL AUTO_INCREMENT"))
 	setDelay(0)
 	l.impactSince(t, time.Now())
 	l.switchWithoutErrors(t, "switchover with AUTO_INCREMENT", 3)
@@ -153,7 +153,7 @@ func (l *proxyLab) preparedStatements(t *testing.T) {
 	failure := make(chan error, 1)
 	go func() {
 		var err error
-		for id := 1 << 30; err == nil && lab.Pause(ctx, 20*time.Millisecond) == nil; id++ {
+		for id := 1 << 30; err == nil && lab.Sleep(ctx, 20*time.Millisecond) == nil; id++ {
 			if _, err = insert.ExecContext(t.Context(), id); err == nil {
 				_, err = conn.ExecContext(t.Context(), "COMMIT")
 			}
@@ -170,10 +170,10 @@ func (l *proxyLab) preparedStatements(t *testing.T) {
 func (l *proxyLab) abortedSwitchover(t *testing.T) {
 	primary := l.primary(t)
 	drains := l.countInLog(t, "server drained")
-	must(t, primary.SQL(t.Context(), "CREATE TABLE lab.locked (id INT PRIMARY KEY)"))
+	must(t, primary.ExecSQL(t.Context(), "CREATE TABLE lab.locked (id INT PRIMARY KEY)"))
 
 	began := time.Now()
-	must(t, primary.Session(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
+	must(t, primary.WithSession(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
 		if _, err := conn.ExecContext(ctx, "LOCK TABLES lab.locked WRITE"); err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (l *proxyLab) restartDuringDrain(t *testing.T) {
 	l.awaitOnline(t, lab.WriterHostgroup)
 
 	must(t, l.proxy.StartController())
-	must(t, lab.Pause(t.Context(), 300*time.Millisecond))
+	must(t, lab.Sleep(t.Context(), 300*time.Millisecond))
 	must(t, tx.Commit())
 	must(t, <-switched)
 	l.requireNoErrors(t, "switchover with a restart of resilver proxysql", l.impactSince(t, began))
@@ -231,16 +231,16 @@ func (l *proxyLab) brokenReplica(t *testing.T) {
 	primary, replicas := l.primary(t), l.replicas(t)
 	l.command(t, primary, "mode", "observe")
 
-	must(t, replicas[0].SQL(t.Context(), "STOP REPLICA SQL_THREAD"))
+	must(t, replicas[0].ExecSQL(t.Context(), "STOP REPLICA SQL_THREAD"))
 	began := time.Now()
 	l.awaitOnline(t, lab.ReaderHostgroup, replicas[1].Name)
 	t.Logf("%s through ProxySQL: a broken replica left the reader hostgroup after %.1f s", l.Engine(), time.Since(began).Seconds())
 
-	must(t, replicas[1].SQL(t.Context(), "STOP REPLICA SQL_THREAD"))
+	must(t, replicas[1].ExecSQL(t.Context(), "STOP REPLICA SQL_THREAD"))
 	l.awaitOnline(t, lab.ReaderHostgroup, primary.Name)
 
 	for _, replica := range replicas {
-		must(t, replica.SQL(t.Context(), "START REPLICA SQL_THREAD"))
+		must(t, replica.ExecSQL(t.Context(), "START REPLICA SQL_THREAD"))
 	}
 	l.awaitOnline(t, lab.ReaderHostgroup, replicas[0].Name, replicas[1].Name)
 	l.command(t, primary, "mode", "heal")
@@ -252,7 +252,7 @@ func (l *proxyLab) sidecarsUnreachable(t *testing.T) {
 
 	began := time.Now()
 	must(t, l.proxy.BlockHealthChecks(t.Context()))
-	must(t, lab.Pause(t.Context(), 4*time.Second))
+	must(t, lab.Sleep(t.Context(), 4*time.Second))
 	if got := l.countInLog(t, "sidecar unreachable") - unreachable; got != len(l.Nodes) {
 		t.Errorf("%d sidecars became unreachable, want all", got)
 	}
@@ -267,7 +267,7 @@ func (l *proxyLab) sidecarsUnreachable(t *testing.T) {
 
 // replicationHostgroups checks that the command in the refusal works.
 func (l *proxyLab) replicationHostgroups(t *testing.T) {
-	must(t, l.proxy.SQL(t.Context(), fmt.Sprintf(
+	must(t, l.proxy.ExecAdmin(t.Context(), fmt.Sprintf(
 		"INSERT INTO mysql_replication_hostgroups (writer_hostgroup, reader_hostgroup) VALUES (%d, %d)", lab.WriterHostgroup, lab.ReaderHostgroup)))
 
 	var fix string
@@ -276,7 +276,7 @@ func (l *proxyLab) replicationHostgroups(t *testing.T) {
 		fix, _, _ = strings.Cut(advice, ";`")
 		return fix != "", "it is not in the log"
 	}))
-	must(t, l.proxy.SQL(t.Context(), strings.Split(fix, ";")...))
+	must(t, l.proxy.ExecAdmin(t.Context(), strings.Split(fix, ";")...))
 
 	must(t, l.proxy.StartController())
 	l.impactSince(t, time.Now())
@@ -286,7 +286,7 @@ func (l *proxyLab) replicationHostgroups(t *testing.T) {
 // missingRow relies on the final comparison, which shows that the new row has the columns of the server's other row.
 func (l *proxyLab) missingRow(t *testing.T) {
 	replica := l.replicas(t)[0]
-	must(t, l.proxy.SQL(t.Context(),
+	must(t, l.proxy.ExecAdmin(t.Context(),
 		fmt.Sprintf("DELETE FROM mysql_servers WHERE hostgroup_id = %d AND hostname = '%s'", lab.ReaderHostgroup, replica.Address),
 		"LOAD MYSQL SERVERS TO RUNTIME",
 		"SAVE MYSQL SERVERS TO DISK"))
@@ -304,7 +304,7 @@ func (l *proxyLab) missingRow(t *testing.T) {
 func (l *proxyLab) killedPrimary(t *testing.T) {
 	primary := l.primary(t)
 	began := time.Now()
-	must(t, primary.Die())
+	must(t, primary.KillAll())
 	l.logImpacts(t, "killed primary", l.impactSince(t, began))
 	must(t, primary.Start(t.Context()))
 }
@@ -358,7 +358,7 @@ func (l *proxyLab) runSwitch(ctx context.Context, primary *lab.Node) error {
 	defer cancel()
 
 	next := l.Nodes[(slices.Index(l.Nodes, primary)+1)%len(l.Nodes)]
-	stdout, stderr, code, err := primary.Resilver(ctx, "switch", next.Name)
+	stdout, stderr, code, err := primary.RunResilverOutput(ctx, "switch", next.Name)
 	if err == nil && code != 0 {
 		err = fmt.Errorf("resilver switch %s: exit code %d: %s%s", next.Name, code, stdout, stderr)
 	}
@@ -367,7 +367,7 @@ func (l *proxyLab) runSwitch(ctx context.Context, primary *lab.Node) error {
 
 func (l *proxyLab) command(t *testing.T, n *lab.Node, args ...string) {
 	t.Helper()
-	stdout, stderr, code, err := n.Resilver(t.Context(), args...)
+	stdout, stderr, code, err := n.RunResilverOutput(t.Context(), args...)
 	if err != nil || code != 0 {
 		t.Fatalf("resilver %v: exit code %d, %v: %s%s", args, code, err, stdout, stderr)
 	}
@@ -399,7 +399,7 @@ func (l *proxyLab) requireNoErrors(t *testing.T, event string, impacts ...lab.Im
 func (l *proxyLab) awaitHealthy(t *testing.T) {
 	t.Helper()
 	primary, replicas := l.primary(t), l.replicas(t)
-	must(t, primary.WaitLossless(t.Context(), 3*time.Minute))
+	must(t, primary.WaitReadyForLosslessFailover(t.Context(), 3*time.Minute))
 	for _, replica := range replicas {
 		awaitHealthyStatus(t, replica)
 	}
@@ -411,7 +411,7 @@ func (l *proxyLab) awaitOnline(t *testing.T, hostgroup int, want ...string) {
 	t.Helper()
 	what := fmt.Sprintf("hostgroup %d to consist of %v", hostgroup, want)
 	must(t, lab.Poll(t.Context(), time.Minute, 20*time.Millisecond, what, func(ctx context.Context) (bool, string) {
-		online, err := l.proxy.Online(ctx, hostgroup)
+		online, err := l.proxy.OnlineNodes(ctx, hostgroup)
 		return err == nil && slices.Equal(online, want), fmt.Sprint(online, err)
 	}))
 }
@@ -420,11 +420,11 @@ func (l *proxyLab) awaitOnline(t *testing.T, hostgroup int, want ...string) {
 func (l *proxyLab) primary(t *testing.T) (primary *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, "one writer", func(ctx context.Context) (bool, string) {
-		online, err := l.proxy.Online(ctx, lab.WriterHostgroup)
+		online, err := l.proxy.OnlineNodes(ctx, lab.WriterHostgroup)
 		if err != nil || len(online) != 1 {
 			return false, fmt.Sprint(online, err)
 		}
-		primary, err = l.Named(online[0])
+		primary, err = l.NodeNamed(online[0])
 		if err != nil {
 			return false, err.Error()
 		}

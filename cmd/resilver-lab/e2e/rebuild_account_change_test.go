@@ -20,23 +20,23 @@ func TestReplicationAccountChangedDuringClone(t *testing.T) {
 	t.Parallel()
 	c := up(t, map[string]string{"policy.cooldown": "1s"})
 	primary, n := c.Node(1), c.Node(2)
-	must(t, primary.SQL(t.Context(), "CREATE USER repl2@'%' IDENTIFIED BY 'in-no-error'", "GRANT REPLICATION SLAVE ON *.* TO repl2@'%'"))
+	must(t, primary.ExecSQL(t.Context(), "CREATE USER repl2@'%' IDENTIFIED BY 'in-no-error'", "GRANT REPLICATION SLAVE ON *.* TO repl2@'%'"))
 	must(t, n.WaitReplicating(t.Context(), time.Minute))
 
 	left := capturePreRebuildState(t, n)
 	gate := breakAndAwaitClone(t, c, n)
-	must(t, n.SQL(t.Context(), "STOP REPLICA", "CHANGE REPLICATION SOURCE TO SOURCE_USER='repl2', SOURCE_PASSWORD='in-no-error'", "START REPLICA"))
+	must(t, n.ExecSQL(t.Context(), "STOP REPLICA", "CHANGE REPLICATION SOURCE TO SOURCE_USER='repl2', SOURCE_PASSWORD='in-no-error'", "START REPLICA"))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	left.requireUntouched(t, awaitRebuildEnd(t, n, 1, 3*time.Minute), `replication was reconfigured: user changed from "repl" to "repl2", password changed`)
 	requireExitCode(t, n, 0, "resume")
 	awaitHealed(t, n, 2)
-	if status, err := n.Replica(t.Context()); err != nil || status["Source_User"] != "repl2" {
+	if status, err := n.ReplicaStatus(t.Context()); err != nil || status["Source_User"] != "repl2" {
 		t.Errorf("it replicates as %s, want repl2: %v", status["Source_User"], err)
 	}
 
 	left = capturePreRebuildState(t, n)
 	gate = breakAndAwaitClone(t, c, n)
-	must(t, primary.SQL(t.Context(), "ALTER USER repl2@'%' ACCOUNT LOCK"))
+	must(t, primary.ExecSQL(t.Context(), "ALTER USER repl2@'%' ACCOUNT LOCK"))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	left.requireUntouched(t, awaitWaitingClone(t, n, ""), "safety check source-account: ")
 }

@@ -46,7 +46,7 @@ func rollbackWhenCloneDoesNotStart(t *testing.T, engine string) {
 	before.requireUntouched(t, n)
 	requireAccessSettings(t, n, replicaAccessSettings)
 	awaitRefusal(t, n, "breaker", time.Minute)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StopSidecar(t.Context()))
 	must(t, n.StartSidecar())
 	awaitMembership(t, c)
@@ -75,7 +75,7 @@ func sidecarTerminatedInStopStep(t *testing.T, engine string) {
 	must(t, n.Signal(lab.Sidecar, syscall.SIGTERM))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	awaitSidecarExit(t, n)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, "db3 to be healed", func(ctx context.Context) (bool, string) {
 		rs, err := endedRebuilds(ctx, n, n.Name)
@@ -149,7 +149,7 @@ func TestInvariant12CloneThatCannotReplicateFails(t *testing.T) {
 	injectFault(t, c, n, "row-missing")
 	awaitGateReached(t, gate)
 	// Connections that are open stay open: the other replica goes on.
-	must(t, c.Node(1).SQL(t.Context(), "ALTER USER repl@'%' ACCOUNT LOCK"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "ALTER USER repl@'%' ACCOUNT LOCK"))
 	must(t, os.WriteFile(gate, nil, 0o644))
 
 	r := awaitRebuildEnd(t, n, 1, 2*time.Minute)
@@ -158,19 +158,19 @@ func TestInvariant12CloneThatCannotReplicateFails(t *testing.T) {
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)
 	requireQuarantined(t, n, before, r.ID)
-	v, err := n.Value(t.Context(), "SELECT CONCAT(@@read_only, @@super_read_only, @@offline_mode)")
+	v, err := n.QueryValue(t.Context(), "SELECT CONCAT(@@read_only, @@super_read_only, @@offline_mode)")
 	must(t, err)
 	if v != "111" {
 		t.Errorf("read_only, super_read_only, offline_mode are %s: a copy that does not replicate is open to clients", v)
 	}
-	_, stderr, code, err := n.Resilver(t.Context(), "rebuild")
+	_, stderr, code, err := n.RunResilverOutput(t.Context(), "rebuild")
 	must(t, err)
 	if code != 3 {
 		t.Errorf("rebuild beside an open breaker: exit code %d, want 3: %s", code, stderr)
 	}
 
-	must(t, c.Node(1).SQL(t.Context(), "ALTER USER repl@'%' ACCOUNT UNLOCK"))
-	must(t, n.SQL(t.Context(), "START REPLICA"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "ALTER USER repl@'%' ACCOUNT UNLOCK"))
+	must(t, n.ExecSQL(t.Context(), "START REPLICA"))
 	must(t, n.WaitReplicating(t.Context(), time.Minute))
 	must(t, lab.WaitFor(t.Context(), time.Minute, "status to say that it is left closed", func(ctx context.Context) (bool, string) {
 		s, err := c.Node(1).Status(ctx)
@@ -186,7 +186,7 @@ func TestInvariant12CloneThatCannotReplicateFails(t *testing.T) {
 	for i, want := range []string{"110", "111"} {
 		requireExitCode(t, n, 0, "rollback", "--follow")
 		awaitRollback(t, n, i+2)
-		if v, err = n.Value(t.Context(), "SELECT CONCAT(@@read_only, @@super_read_only, @@offline_mode)"); err != nil || v != want {
+		if v, err = n.QueryValue(t.Context(), "SELECT CONCAT(@@read_only, @@super_read_only, @@offline_mode)"); err != nil || v != want {
 			t.Errorf("read_only, super_read_only, offline_mode are %s, want %s, %v", v, want, err)
 		}
 		if i == 0 {
@@ -197,10 +197,10 @@ func TestInvariant12CloneThatCannotReplicateFails(t *testing.T) {
 	requireExitCode(t, c.Node(1), 0, "ack")
 	requireExitCode(t, n, 0, "rebuild", "--override", "cooldown", "--follow")
 	awaitHealed(t, n, 4)
-	if v, err = n.Value(t.Context(), "SELECT CONCAT(@@read_only, @@super_read_only, @@offline_mode)"); err != nil || v != "110" {
+	if v, err = n.QueryValue(t.Context(), "SELECT CONCAT(@@read_only, @@super_read_only, @@offline_mode)"); err != nil || v != "110" {
 		t.Errorf("read_only, super_read_only, offline_mode are %s, want 110, %v", v, err)
 	}
-	if v, err = n.Value(t.Context(), "SELECT COUNT(*) FROM performance_schema.persisted_variables"); err != nil || v != "0" {
+	if v, err = n.QueryValue(t.Context(), "SELECT COUNT(*) FROM performance_schema.persisted_variables"); err != nil || v != "0" {
 		t.Errorf("mysqld-auto.cnf says %s settings, want none, as before, %v", v, err)
 	}
 	before.requirePreserved(t, n)
@@ -219,7 +219,7 @@ func TestLogsPurgedDuringClone(t *testing.T) {
 	awaitMembership(t, c)
 	injectFault(t, c, n, "row-missing")
 	awaitGateReached(t, gate)
-	must(t, primary.SQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('after the copy')", "FLUSH BINARY LOGS"))
+	must(t, primary.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('after the copy')", "FLUSH BINARY LOGS"))
 	must(t, primary.PurgeLogs(t.Context(), time.Minute))
 	must(t, os.WriteFile(gate, nil, 0o644))
 

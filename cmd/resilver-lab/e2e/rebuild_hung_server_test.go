@@ -60,7 +60,7 @@ func serverHangsBeforeStopStep(t *testing.T, engine string) {
 	}
 	before.requireUntouched(t, n)
 	requireAccessSettings(t, n, replicaAccessSettings)
-	n.Env()
+	n.SetSidecarEnv()
 	restartSidecar(t, c, n)
 	requireExitCode(t, n, 0, "resume")
 	awaitHealed(t, n, 2)
@@ -71,11 +71,11 @@ func serverHangsBeforeStopStep(t *testing.T, engine string) {
 // killSidecarConnections kills the sidecar's sessions on its server.
 func killSidecarConnections(t *testing.T, n *lab.Node) {
 	t.Helper()
-	sessions, err := n.Rows(t.Context(), "SELECT id FROM information_schema.processlist WHERE user='resilver'")
+	sessions, err := n.QueryRows(t.Context(), "SELECT id FROM information_schema.processlist WHERE user='resilver'")
 	must(t, err)
 	for _, s := range sessions {
 		for _, id := range s {
-			_ = n.SQL(t.Context(), "KILL "+id) // it may have ended by itself
+			_ = n.ExecSQL(t.Context(), "KILL "+id) // it may have ended by itself
 		}
 	}
 }

@@ -56,7 +56,7 @@ func TestInvariant2OneAtATime(t *testing.T) {
 		{[]string{"rebuild", "--from", "db2"}, 3},
 		{[]string{"rebuild", "--from", "db1", "--override", "lease"}, 2},
 	} {
-		_, stderr, code, err := db3.Resilver(t.Context(), r.args...)
+		_, stderr, code, err := db3.RunResilverOutput(t.Context(), r.args...)
 		must(t, err)
 		if code != r.code || !strings.Contains(stderr, "lease") {
 			t.Errorf("%v: exit code %d, want %d and guard lease: %s", r.args, code, r.code, stderr)
@@ -76,7 +76,7 @@ func TestInvariant2OneAtATime(t *testing.T) {
 	if _, err := os.Stat(db2.Datadir + ".resilver/new"); err == nil {
 		t.Error("the copy was left behind")
 	}
-	db2.Env()
+	db2.SetSidecarEnv()
 	must(t, db2.StopSidecar(t.Context()))
 	must(t, db2.StartSidecar())
 	awaitMembership(t, c)
@@ -113,7 +113,7 @@ func errantIsRefused(t *testing.T, engine string) {
 		requireExitCode(t, n, 0, "resume")
 		awaitGateReached(t, gate)
 		requireExitCode(t, n, 0, "pause", "--reason", "one rebuild at a time")
-		must(t, made.on.SQL(t.Context(), onReplica(made.on, fmt.Sprintf("CREATE TABLE lab.only_here_%d (id INT PRIMARY KEY)", i))...))
+		must(t, made.on.ExecSQL(t.Context(), onReplica(made.on, fmt.Sprintf("CREATE TABLE lab.only_here_%d (id INT PRIMARY KEY)", i))...))
 		must(t, os.WriteFile(gate, nil, 0o644))
 		if made.on == n { // which somebody may yet archive
 			cancelWaitingClone(t, n, i+1, made.why)

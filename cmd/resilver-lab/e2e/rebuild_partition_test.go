@@ -26,7 +26,7 @@ type partitionCase struct {
 	checkRebuilds func(t *testing.T, c *lab.Cluster, all []model.Record) // gets the records newest first
 }
 
-func isolateRecipient(ctx context.Context, c *lab.Cluster) error { return c.CutOff(ctx, c.Node(2)) }
+func isolateRecipient(ctx context.Context, c *lab.Cluster) error { return c.Isolate(ctx, c.Node(2)) }
 
 // partitionCases are divided between the engines, because the sidecars handle partitions the same way on both.
 var partitionCases = map[string][]partitionCase{
@@ -46,14 +46,14 @@ var partitionCases = map[string][]partitionCase{
 			if i < 0 {
 				return fmt.Errorf("no node leads: %q", s.Leader)
 			}
-			return c.CutOff(ctx, c.Nodes[i])
+			return c.Isolate(ctx, c.Nodes[i])
 		}, nil},
 	},
 	lab.MariaDB: {
 		// The finished copy outlasts the lease and the wait for the primary.
 		{"RecipientAtStop", "stop.begin", 40 * time.Second, isolateRecipient, requireHealedByFirstClone},
-		{"OneWay", "", 20 * time.Second, func(ctx context.Context, c *lab.Cluster) error { return c.CutOneWay(ctx, c.Node(3), c.Node(2)) }, nil},
-		{"DonorForGood", "", 0, func(ctx context.Context, c *lab.Cluster) error { return c.CutOff(ctx, c.Node(3)) }, func(t *testing.T, c *lab.Cluster, all []model.Record) {
+		{"OneWay", "", 20 * time.Second, func(ctx context.Context, c *lab.Cluster) error { return c.PartitionOneWay(ctx, c.Node(3), c.Node(2)) }, nil},
+		{"DonorForGood", "", 0, func(ctx context.Context, c *lab.Cluster) error { return c.Isolate(ctx, c.Node(3)) }, func(t *testing.T, c *lab.Cluster, all []model.Record) {
 			first, last := all[len(all)-1], all[0]
 			if len(all) != 2 || first.DonorFault == "" || last.Donor != "db1" || last.Started.Sub(first.Started.Time) > 45*time.Second { // lease.ttl, and the time to notice
 				t.Errorf("the dead donor was given up after %s, for %q; then the copy came from %s", last.Started.Sub(first.Started.Time), first.DonorFault, last.Donor)
@@ -122,7 +122,7 @@ func partitionDuringRebuild(t *testing.T, engine string) {
 func awaitCloneProgress(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to be copying", func(ctx context.Context) (bool, string) {
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -157,7 +157,7 @@ func awaitHealedUnattended(t *testing.T, n *lab.Node, before int) []model.Record
 // requireNoOverlappingRebuilds checks that each rebuild began after the previous one had ended.
 func requireNoOverlappingRebuilds(t *testing.T, via *lab.Node) {
 	t.Helper()
-	all, err := via.History(t.Context())
+	all, err := via.RebuildHistory(t.Context())
 	must(t, err)
 	slices.SortFunc(all, func(a, b model.Record) int { return a.Started.Compare(b.Started.Time) })
 	for i := range all[1:] {

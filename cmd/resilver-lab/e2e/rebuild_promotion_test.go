@@ -30,7 +30,7 @@ func promotedDuringClone(t *testing.T, engine string) {
 	awaitStep(t, db2, state.StepStage, time.Minute)
 	awaitBytesCopied(t, db2)
 	must(t, promote(t, db2))
-	self, err := db2.Self(t.Context())
+	self, err := db2.OwnStatus(t.Context())
 	must(t, err)
 	if r := self.Rebuild; r == nil || r.Step != state.StepStage || r.Bytes >= r.BytesTotal {
 		t.Fatalf("it was not promoted in the middle of the copy: %+v", r)
@@ -38,7 +38,7 @@ func promotedDuringClone(t *testing.T, engine string) {
 	taken.requireLeftAlone(t, 1)
 
 	// Demoted, it is nobody's source or replica, and not in the way of db3.
-	must(t, db2.SQL(t.Context(), "SET GLOBAL read_only=1"))
+	must(t, db2.ExecSQL(t.Context(), "SET GLOBAL read_only=1"))
 	taken = capturePrePromotionState(t, db3)
 	gate := filepath.Join(t.TempDir(), "go-on")
 	restartWithFailpoint(t, db3, "stage.end=wait:"+gate)
@@ -73,7 +73,7 @@ func promoteWhileOffline(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	done := make(chan error, 1)
 	go func() { done <- promote(t, n) }()
 	must(t, lab.WaitFor(t.Context(), 30*time.Second, "the promotion to have begun", func(ctx context.Context) (bool, string) {
-		rows, err := n.Rows(ctx, "SHOW REPLICA STATUS")
+		rows, err := n.QueryRows(ctx, "SHOW REPLICA STATUS")
 		return err == nil && len(rows) == 0, fmt.Sprint(len(rows), err)
 	}))
 	must(t, os.WriteFile(gate, nil, 0o644))
@@ -87,7 +87,7 @@ const newPrimaryNote = "written by the new primary"
 func promote(t *testing.T, n *lab.Node) error {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	return n.SQL(ctx, "STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=0", // MySQL ends super_read_only with it
+	return n.ExecSQL(ctx, "STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=0", // MySQL ends super_read_only with it
 		"INSERT INTO lab.faults (note) VALUES ('"+newPrimaryNote+"')")
 }
 
@@ -122,7 +122,7 @@ func (p prePromotionState) requireLeftAlone(t *testing.T, rebuilds int) {
 		t.Errorf("%s: the promoted node's datadir was replaced", n.Name)
 	}
 	requireAccessSettings(t, n, primaryAccessSettings)
-	rows, err := n.Value(t.Context(), "SELECT COUNT(*) FROM lab.faults WHERE note='"+newPrimaryNote+"'")
+	rows, err := n.QueryValue(t.Context(), "SELECT COUNT(*) FROM lab.faults WHERE note='"+newPrimaryNote+"'")
 	must(t, err)
 	if rows != "1" {
 		t.Errorf("%s: %s rows %s, want 1", n.Name, rows, newPrimaryNote)
@@ -139,10 +139,10 @@ func primaryChanges(t *testing.T, engine string) {
 	restartWithFailpoint(t, db2, "stage.end=wait:"+gate)
 	injectFault(t, c, db2, "row-missing")
 	awaitGateReached(t, gate)
-	must(t, c.Promote(t.Context(), db3))
+	must(t, c.PromoteWithSQL(t.Context(), db3))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	awaitHealed(t, db2, 1)
-	status, err := db2.Replica(t.Context())
+	status, err := db2.ReplicaStatus(t.Context())
 	must(t, err)
 	if status["Source_Host"] != db3.Address {
 		t.Errorf("its source is %s, want the present primary %s", status["Source_Host"], db3.Address)
@@ -162,7 +162,7 @@ func awaitGateReached(t *testing.T, gate string) {
 func awaitStep(t *testing.T, n *lab.Node, step state.Step, within time.Duration) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), within, fmt.Sprintf("%s to be in %s", n.Name, step), func(ctx context.Context) (bool, string) {
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		return err == nil && self.Rebuild != nil && self.Rebuild.Step == step, describeNode(ctx, n)
 	}))
 }
@@ -171,7 +171,7 @@ func awaitStep(t *testing.T, n *lab.Node, step state.Step, within time.Duration)
 func awaitBytesCopied(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+"'s copy to move", func(ctx context.Context) (bool, string) {
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		return err == nil && self.Rebuild != nil && self.Rebuild.Bytes > 1<<20, describeNode(ctx, n)
 	}))
 }

@@ -74,9 +74,9 @@ func TestRecordFaults(t *testing.T) {
 			options, as = append(options, "slave_parallel_threads=4"), "-parallel"
 		}
 		t.Run(run.engine+run.server+"-"+run.locale+as, func(t *testing.T) {
-			c := upForRecording(t, lab.Options{Engine: run.engine, Server: run.server, Nodes: 2, Mysqld: options})
+			c := upForRecording(t, lab.Options{Engine: run.engine, Series: run.server, Nodes: 2, MysqldOptions: options})
 			for _, f := range lab.Faults() {
-				if f.Only != "" && f.Only != run.engine || run.faults != nil && !slices.Contains(run.faults, f.Name) {
+				if f.OnlyEngine != "" && f.OnlyEngine != run.engine || run.faults != nil && !slices.Contains(run.faults, f.Name) {
 					continue
 				}
 				line, err := recordFault(t.Context(), c, f.Name)
@@ -86,7 +86,7 @@ func TestRecordFaults(t *testing.T) {
 					line.Fault, line.Locale = f.Name+as, run.locale
 					must(t, appendLine(path, line))
 				}
-				must(t, c.Resume(t.Context(), c.Node(2)))
+				must(t, c.RepairReplica(t.Context(), c.Node(2)))
 			}
 		})
 	}
@@ -97,7 +97,7 @@ func upForRecording(t *testing.T, o lab.Options) *lab.Cluster {
 	t.Helper()
 	dir, err := lab.NewDir("record")
 	must(t, err)
-	release, err := lab.Tether(dir)
+	release, err := lab.StartCleanupProcess(dir)
 	must(t, err)
 	o.Dir, o.Out = dir, logWriter{t}
 	c, err := lab.Up(t.Context(), o)
@@ -112,7 +112,7 @@ func recordFault(ctx context.Context, c *lab.Cluster, fault string) (*observedFa
 	n := c.Node(2)
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	if err := c.Break(ctx, n, fault); err != nil {
+	if err := c.InjectFault(ctx, n, fault); err != nil {
 		return nil, err
 	}
 	self, err := user.Current()

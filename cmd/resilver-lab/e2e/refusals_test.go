@@ -46,22 +46,22 @@ func TestRestoredRowDoesNotJustifyOverwritingOthers(t *testing.T) {
 func restoredRowDoesNotJustifyOverwritingOthers(t *testing.T, engine string) {
 	c := upOn(t, engine, map[string]string{"policy.systemic_window": "10m", "policy.broken_for": "4s", "policy.cooldown": "1s"})
 	db1, replicas := c.Node(1), c.Nodes[1:]
-	must(t, db1.SQL(t.Context(), "CREATE TABLE lab.kept (id INT PRIMARY KEY, v VARCHAR(9))", "INSERT INTO lab.kept VALUES (1, 'a'), (2, 'b'), (3, 'c')"))
+	must(t, db1.ExecSQL(t.Context(), "CREATE TABLE lab.kept (id INT PRIMARY KEY, v VARCHAR(9))", "INSERT INTO lab.kept VALUES (1, 'a'), (2, 'b'), (3, 'c')"))
 	for _, n := range replicas {
 		awaitCaughtUpWith(t, n, db1)
 	}
-	must(t, replicas[1].SQL(t.Context(), "STOP REPLICA"))
+	must(t, replicas[1].ExecSQL(t.Context(), "STOP REPLICA"))
 	damageReplica(t, replicas[1], "CREATE TRIGGER lab.mine BEFORE DELETE ON lab.kept FOR EACH ROW SET @x = 1") // so that its rows cannot be repaired
-	must(t, replicas[1].SQL(t.Context(), "START REPLICA"))
-	must(t, db1.SQL(t.Context(), "SET sql_log_bin = 0", "DELETE FROM lab.kept", "SET sql_log_bin = 1",
+	must(t, replicas[1].ExecSQL(t.Context(), "START REPLICA"))
+	must(t, db1.ExecSQL(t.Context(), "SET sql_log_bin = 0", "DELETE FROM lab.kept", "SET sql_log_bin = 1",
 		"INSERT INTO lab.kept VALUES (1, 'a')", "INSERT INTO lab.kept VALUES (2, 'other')"))
 	for _, n := range replicas {
 		awaitRefusal(t, n, "not-systemic", time.Minute)
 	}
-	must(t, lab.Pause(t.Context(), 10*time.Second)) // in which nothing may begin
+	must(t, lab.Sleep(t.Context(), 10*time.Second)) // in which nothing may begin
 	for _, n := range replicas {
 		awaitRefusal(t, n, "not-systemic", time.Minute)
-		rows, err := n.Value(t.Context(), "SELECT GROUP_CONCAT(v ORDER BY id) FROM lab.kept")
+		rows, err := n.QueryValue(t.Context(), "SELECT GROUP_CONCAT(v ORDER BY id) FROM lab.kept")
 		if must(t, err); rows != "a,b,c" {
 			t.Errorf("%s has %s", n.Name, rows)
 		}
@@ -97,15 +97,15 @@ func checkWrongPasswordBlocksRebuild(t *testing.T, c *lab.Cluster, n *lab.Node) 
 	t.Helper()
 	ctx := t.Context()
 	for _, n := range c.Nodes[1:] {
-		must(t, n.Attach(ctx, c.Node(1)))
+		must(t, n.ReplicateFrom(ctx, c.Node(1)))
 		must(t, n.WaitReplicating(ctx, time.Minute))
 	}
 	requireExitCode(t, n, 0, "pause", "--reason", "until it is broken twice", "--node", n.Name)
 	injectFault(t, c, n, "row-missing")
 	// Changed at the source: another CHANGE here would drop the relay log, and
 	// the row's error with it.
-	must(t, c.Node(1).SQL(ctx, "ALTER USER repl@'%' IDENTIFIED BY 'changed'"))
-	must(t, n.SQL(ctx, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD"))
+	must(t, c.Node(1).ExecSQL(ctx, "ALTER USER repl@'%' IDENTIFIED BY 'changed'"))
+	must(t, n.ExecSQL(ctx, "STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD"))
 	requireExitCode(t, n, 0, "resume", "--node", n.Name)
 	awaitClass(t, n, state.ClassDivergent)
 	awaitRefusalReason(t, n, "source-account", "I/O thread error 1045", time.Minute)
@@ -123,15 +123,15 @@ func divergedPrimaryIsNotRebuilt(t *testing.T, engine string) {
 	db1, db2 := c.Node(1), c.Node(2)
 	before, rebuilds := datadirIdentity(t, db1), startedRebuilds(t, c)
 	ctx := t.Context()
-	must(t, db1.SQL(ctx, "CREATE TABLE lab.trap (id INT PRIMARY KEY)"))
-	gtids, err := db1.Executed(ctx)
+	must(t, db1.ExecSQL(ctx, "CREATE TABLE lab.trap (id INT PRIMARY KEY)"))
+	gtids, err := db1.ExecutedGTIDs(ctx)
 	must(t, err)
 	must(t, db2.WaitExecuted(ctx, gtids, time.Minute))
-	must(t, db1.SQL(ctx, "SET sql_log_bin=0", "INSERT INTO lab.trap VALUES (1)", "SET sql_log_bin=1"))
-	must(t, db2.SQL(ctx, "STOP REPLICA"))
-	must(t, db2.SQL(ctx, onReplica(db2, "INSERT INTO lab.trap VALUES (1)")...))
-	must(t, db2.SQL(ctx, "START REPLICA"))
-	must(t, db1.Attach(ctx, db2))
+	must(t, db1.ExecSQL(ctx, "SET sql_log_bin=0", "INSERT INTO lab.trap VALUES (1)", "SET sql_log_bin=1"))
+	must(t, db2.ExecSQL(ctx, "STOP REPLICA"))
+	must(t, db2.ExecSQL(ctx, onReplica(db2, "INSERT INTO lab.trap VALUES (1)")...))
+	must(t, db2.ExecSQL(ctx, "START REPLICA"))
+	must(t, db1.ReplicateFrom(ctx, db2))
 	awaitClass(t, db1, state.ClassDivergent)
 	awaitRefusal(t, db1, "not-primary", 30*time.Second)
 	requireNoNewRebuild(t, c, rebuilds, 3*brokenFor)
@@ -171,35 +171,35 @@ func TestEachGuardRefusesARebuild(t *testing.T) {
 
 	// A donor that does not exist, or is the node itself.
 	for _, from := range []string{"db2", "db9"} {
-		_, stderr, code, err := db2.Resilver(ctx, "rebuild", "--from", from)
+		_, stderr, code, err := db2.RunResilverOutput(ctx, "rebuild", "--from", from)
 		must(t, err)
 		if code != 2 || !strings.Contains(stderr, "--from "+from+": ") {
 			t.Errorf("--from %s: exit code %d, want 2 and the node's name: %s", from, code, stderr)
 		}
 	}
 	// Too little room: what must stay free is more than there is.
-	must(t, db2.Set(map[string]string{"rebuild.min_free": "100TiB"}))
+	must(t, db2.SetConfig(map[string]string{"rebuild.min_free": "100TiB"}))
 	restartSidecar(t, c, db2)
 	awaitRefusal(t, db2, "disk-space", time.Minute)
-	_, stderr, code, err := db2.Resilver(ctx, "rebuild", "--override", "disk-space")
+	_, stderr, code, err := db2.RunResilverOutput(ctx, "rebuild", "--override", "disk-space")
 	must(t, err)
 	if code != 2 || !strings.Contains(stderr, "safety check disk-space cannot be overridden") {
 		t.Errorf("disk-space overridden: exit code %d: %s", code, stderr)
 	}
 	// Observe: it says what it would do.
-	must(t, db2.Set(map[string]string{"rebuild.min_free": "5%", "policy.mode": "observe"}))
+	must(t, db2.SetConfig(map[string]string{"rebuild.min_free": "5%", "policy.mode": "observe"}))
 	restartSidecar(t, c, db2)
 	requireExitCode(t, db3, 0, "resume")
 	awaitRefusal(t, db2, "mode", time.Minute)
 	requireNoNewRebuild(t, c, before, brokenFor)
 
-	must(t, db2.Set(map[string]string{"policy.mode": "heal"}))
+	must(t, db2.SetConfig(map[string]string{"policy.mode": "heal"}))
 	restartSidecar(t, c, db2)
 	awaitHealed(t, db2, 1)
 	requireEqualData(t, c)
 
 	// Over its budget.
-	must(t, db2.Set(map[string]string{"policy.budget.node_per_day": "1"}))
+	must(t, db2.SetConfig(map[string]string{"policy.budget.node_per_day": "1"}))
 	restartSidecar(t, c, db2)
 	injectFault(t, c, db2, "duplicate-key")
 	awaitRefusal(t, db2, "budget-node", time.Minute)
@@ -219,7 +219,7 @@ func requireExitCode(t *testing.T, n *lab.Node, want int, args ...string) {
 
 func restartSidecar(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StopSidecar(t.Context()))
 	must(t, n.StartSidecar())
 	awaitMembership(t, c)
@@ -271,7 +271,7 @@ func awaitClass(t *testing.T, n *lab.Node, class state.Class) {
 // startedRebuilds returns the number of rebuilds so far. Call it before injecting the fault.
 func startedRebuilds(t *testing.T, c *lab.Cluster) int {
 	t.Helper()
-	rs, err := c.Node(1).History(t.Context())
+	rs, err := c.Node(1).RebuildHistory(t.Context())
 	must(t, err)
 	return len(rs)
 }
@@ -282,7 +282,7 @@ func requireNoNewRebuild(t *testing.T, c *lab.Cluster, before int, span time.Dur
 	deadline := time.Now().Add(span)
 	for time.Now().Before(deadline) {
 		for _, n := range c.Nodes {
-			now, err := n.History(t.Context())
+			now, err := n.RebuildHistory(t.Context())
 			must(t, err)
 			if len(now) > before {
 				t.Fatalf("%s was rebuilt: %+v", now[0].Node, now[0])

@@ -22,8 +22,8 @@ func formerPrimaryRejoins(t *testing.T, engine string) {
 	c := upOn(t, engine, map[string]string{"policy.cooldown": "1s", "repair.max_rows": "1000"})
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
 	before := identityOf(t, db1)
-	must(t, db1.SQL(t.Context(), sharedRowsSetup...))
-	must(t, c.WaitRecorded(t.Context(), db1, time.Minute)) // nobody was the primary before
+	must(t, db1.ExecSQL(t.Context(), sharedRowsSetup...))
+	must(t, c.WaitRecordedAsPrimary(t.Context(), db1, time.Minute)) // nobody was the primary before
 
 	// The other replica is forgotten below the dead server.
 	stopLoad := failOverManually(t, c, db1, db2)
@@ -43,7 +43,7 @@ func formerPrimaryRejoins(t *testing.T, engine string) {
 	rejoinWithErrantRows(t, c, db3, db2, db1)
 
 	stopLoad = failOverManually(t, c, db2, db1, db3)
-	must(t, db1.SQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('not on db2')", "FLUSH BINARY LOGS"))
+	must(t, db1.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('not on db2')", "FLUSH BINARY LOGS"))
 	must(t, db1.PurgeLogs(t.Context(), time.Minute))
 	bootHost(t, db2)
 	r := awaitHealedUnattended(t, db2, 1)[0]
@@ -95,10 +95,10 @@ func requireEqualDataAndGTIDs(t *testing.T, c *lab.Cluster) {
 	requireEqualData(t, c)
 	primary, err := c.Primary(t.Context())
 	must(t, err)
-	want, err := primary.Executed(t.Context())
+	want, err := primary.ExecutedGTIDs(t.Context())
 	must(t, err)
 	for _, n := range c.Nodes {
-		has, err := n.Executed(t.Context())
+		has, err := n.ExecutedGTIDs(t.Context())
 		if must(t, err); has != want {
 			t.Errorf("%s has executed %s, and %s %s", n.Name, has, primary.Name, want)
 		}
@@ -157,18 +157,18 @@ func rejoinWithErrantRows(t *testing.T, c *lab.Cluster, old, next, other *lab.No
 	statements, transactions := formerPrimaryWrites, 7
 	if old.Engine() == lab.MySQL { // which logs what a foreign key changes
 		statements, transactions = slices.Concat(formerPrimaryWrites, inOnePhase), 8
-		must(t, old.SQL(t.Context(), "CREATE TABLE lab.toys (id INT PRIMARY KEY, child INT, FOREIGN KEY (child) REFERENCES lab.children (id) ON DELETE CASCADE)",
+		must(t, old.ExecSQL(t.Context(), "CREATE TABLE lab.toys (id INT PRIMARY KEY, child INT, FOREIGN KEY (child) REFERENCES lab.children (id) ON DELETE CASCADE)",
 			"INSERT INTO lab.toys VALUES (1, 1), (2, 2), (3, 2)"))
 	}
 	for _, n := range []*lab.Node{next, other} {
 		awaitCaughtUpWith(t, n, old)
-		must(t, n.SQL(t.Context(), "STOP REPLICA"))
+		must(t, n.ExecSQL(t.Context(), "STOP REPLICA"))
 	}
-	must(t, old.SQL(t.Context(), statements...))
+	must(t, old.ExecSQL(t.Context(), statements...))
 	want := rowsOf(t, old)
 	killAllPrograms(t, old)
 	promoteLikeFailoverTool(t, next, other)
-	must(t, next.SQL(t.Context(), newPrimaryWrites...))
+	must(t, next.ExecSQL(t.Context(), newPrimaryWrites...))
 	stopLoad := startLoad(t, c)
 	ended := endedRebuildCount(t, next)
 	bootHost(t, old)
@@ -186,7 +186,7 @@ func rejoinWithErrantRows(t *testing.T, c *lab.Cluster, old, next, other *lab.No
 	stopLoad()
 	requireEqualDataAndGTIDs(t, c)
 
-	must(t, next.SQL(t.Context(), "DELETE FROM lab.children WHERE id = 4")) // it has the number of a row in the archive
+	must(t, next.ExecSQL(t.Context(), "DELETE FROM lab.children WHERE id = 4")) // it has the number of a row in the archive
 	replayArchive(t, r.Archive.Path, next, 0)
 	if has := rowsOf(t, next); has != want {
 		t.Errorf("replayed it is\n%s\nwant\n%s", has, want)
@@ -197,7 +197,7 @@ func rejoinWithErrantRows(t *testing.T, c *lab.Cluster, old, next, other *lab.No
 func rowsOf(t *testing.T, n *lab.Node) (out string) {
 	t.Helper()
 	for _, query := range formerPrimaryRowQueries {
-		rows, err := n.Rows(t.Context(), query)
+		rows, err := n.QueryRows(t.Context(), query)
 		must(t, err)
 		out += fmt.Sprintln(rows)
 	}

@@ -25,8 +25,8 @@ func TestPromotedDuringRowRepair(t *testing.T) { onEngines(t, promotedInRepair) 
 func promotedInRepair(t *testing.T, engine string) {
 	set := maps.Clone(promptRepairSettings)
 	set["verify.max_lag"] = "3s" // of others, which a comparison waits for
-	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: set})
-	must(t, c.Node(1).SQL(t.Context(), "CREATE TABLE lab.people (id INT PRIMARY KEY, mail VARCHAR(40) UNIQUE, name VARCHAR(40))",
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, SidecarConfig: set})
+	must(t, c.Node(1).ExecSQL(t.Context(), "CREATE TABLE lab.people (id INT PRIMARY KEY, mail VARCHAR(40) UNIQUE, name VARCHAR(40))",
 		"INSERT INTO lab.people (id, name) VALUES (1, 'a'), (2, 'a'), (3, 'a'), (4, 'a'), (5, 'a'), (11, 'b'), (12, 'b'), (13, 'b'), (14, 'b'), (15, 'b')"))
 	awaitCaughtUpWith(t, c.Node(2), c.Node(1))
 	awaitCaughtUpWith(t, c.Node(3), c.Node(1))
@@ -44,7 +44,7 @@ func promotedInRepair(t *testing.T, engine string) {
 	must(t, err)
 	// What a replica alone had, it has as the primary, and nobody else: an operator decides
 	// there, and where it has followed another one since.
-	must(t, now.SQL(t.Context(), "DELETE FROM lab.people WHERE id > 100", "UPDATE lab.people SET name = 'b again' WHERE id > 10"))
+	must(t, now.ExecSQL(t.Context(), "DELETE FROM lab.people WHERE id > 100", "UPDATE lab.people SET name = 'b again' WHERE id > 10"))
 	for _, n := range c.Nodes { // which stop at what they do not have, and are repaired in turn
 		if n != now {
 			awaitCaughtUpWith(t, n, now)
@@ -54,7 +54,7 @@ func promotedInRepair(t *testing.T, engine string) {
 		if n != now {
 			ended := endedRebuildCount(t, n)
 			damageReplica(t, n, "DELETE FROM lab.people WHERE id = 1")
-			must(t, now.SQL(t.Context(), "UPDATE lab.people SET name = CONCAT(name, '+') WHERE id = 1"))
+			must(t, now.ExecSQL(t.Context(), "UPDATE lab.people SET name = CONCAT(name, '+') WHERE id = 1"))
 			awaitRepair(t, n, ended+1)
 			removeExtraRowsOnceCompared(t, n)
 			awaitRepairVerified(t, n)
@@ -77,7 +77,7 @@ type repairPromotion struct {
 // promoteInRepair pauses the repair at the point.
 func (p *repairPromotion) promoteInRepair(t *testing.T) {
 	t.Helper()
-	must(t, p.other.SQL(t.Context(), "STOP REPLICA"))
+	must(t, p.other.ExecSQL(t.Context(), "STOP REPLICA"))
 	gate := filepath.Join(t.TempDir(), "go-on")
 	restartWithFailpoint(t, p.n, p.point+"=wait:"+gate)
 	p.diverge(t)
@@ -91,14 +91,14 @@ func (p *repairPromotion) promoteInRepair(t *testing.T) {
 func (p *repairPromotion) promoteDuringComparison(t *testing.T) {
 	t.Helper()
 	withReadLock(t, p.other, func() {
-		must(t, p.primary.SQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('to be applied')"))
+		must(t, p.primary.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('to be applied')"))
 		must(t, lab.WaitFor(t.Context(), time.Minute, p.other.Name+" to be behind", func(ctx context.Context) (bool, string) {
-			self, err := p.other.Self(ctx)
+			self, err := p.other.OwnStatus(ctx)
 			return err == nil && self.LagSeconds != nil && *self.LagSeconds > 4, describeNode(ctx, p.other)
 		}))
 		p.diverge(t)
 		must(t, lab.WaitFor(t.Context(), time.Minute, p.n.Name+" to serve while its table is compared", func(ctx context.Context) (bool, string) {
-			self, err := p.n.Self(ctx)
+			self, err := p.n.OwnStatus(ctx)
 			return err == nil && self.Rebuild == nil && self.Reason == state.RowsUnverified, describeNode(ctx, p.n)
 		}))
 		p.switchOver(t)
@@ -111,14 +111,14 @@ func (p *repairPromotion) diverge(t *testing.T) {
 	t.Helper()
 	damageReplica(t, p.n, fmt.Sprintf("DELETE FROM lab.people WHERE id = %d", p.row), fmt.Sprintf("UPDATE lab.people SET name = 'changed here' WHERE id = %d", 10+p.row),
 		fmt.Sprintf("INSERT INTO lab.people VALUES (%d, 'mail %[1]d', 'only here')", 100+p.row))
-	must(t, p.primary.SQL(t.Context(), fmt.Sprintf("UPDATE lab.people SET name = '%s' WHERE id = %d", p.point, p.row)))
+	must(t, p.primary.ExecSQL(t.Context(), fmt.Sprintf("UPDATE lab.people SET name = '%s' WHERE id = %d", p.point, p.row)))
 }
 
 // switchOver performs a planned switchover. The replica must apply everything in strict mode, without help.
 func (p *repairPromotion) switchOver(t *testing.T) {
 	t.Helper()
-	must(t, p.primary.SQL(t.Context(), map[string]string{lab.MySQL: "SET GLOBAL super_read_only=ON", lab.MariaDB: "SET GLOBAL read_only=ON"}[p.n.Engine()]))
-	must(t, p.n.SQL(t.Context(), "START REPLICA SQL_THREAD"))
+	must(t, p.primary.ExecSQL(t.Context(), map[string]string{lab.MySQL: "SET GLOBAL super_read_only=ON", lab.MariaDB: "SET GLOBAL read_only=ON"}[p.n.Engine()]))
+	must(t, p.n.ExecSQL(t.Context(), "START REPLICA SQL_THREAD"))
 	awaitCaughtUpWith(t, p.n, p.primary)
 	promoteLikeFailoverTool(t, p.n)
 	p.rowsAtPromotion = p.rows(t, p.n)
@@ -126,13 +126,13 @@ func (p *repairPromotion) switchOver(t *testing.T) {
 
 func (p *repairPromotion) attach(t *testing.T) {
 	t.Helper()
-	must(t, p.primary.Attach(t.Context(), p.n))
-	must(t, p.other.Attach(t.Context(), p.n))
+	must(t, p.primary.ReplicateFrom(t.Context(), p.n))
+	must(t, p.other.ReplicateFrom(t.Context(), p.n))
 }
 
 func (p *repairPromotion) rows(t *testing.T, n *lab.Node) []map[string]string {
 	t.Helper()
-	all, err := n.Rows(t.Context(), "SELECT * FROM lab.people ORDER BY id")
+	all, err := n.QueryRows(t.Context(), "SELECT * FROM lab.people ORDER BY id")
 	must(t, err)
 	return all
 }
@@ -141,7 +141,7 @@ func (p *repairPromotion) rows(t *testing.T, n *lab.Node) []map[string]string {
 func (p *repairPromotion) requireIntact(t *testing.T) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, p.n.Name+" to be a primary like any", func(ctx context.Context) (bool, string) {
-		self, err := p.n.Self(ctx)
+		self, err := p.n.OwnStatus(ctx)
 		return err == nil && self.Rebuild == nil && self.Role == state.RolePrimary && self.Health == state.HealthHealthy && self.Reason == "" && !hasRepairMarker(p.n), describeNode(ctx, p.n)
 	}))
 	all, err := endedRebuilds(t.Context(), p.n, p.n.Name)
@@ -155,11 +155,11 @@ func (p *repairPromotion) requireIntact(t *testing.T) {
 	if now := p.rows(t, p.n); !reflect.DeepEqual(now, p.rowsAtPromotion) {
 		t.Errorf("%s has, as the primary\n%v\nand had\n%v", p.n.Name, now, p.rowsAtPromotion)
 	}
-	must(t, p.n.SQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('"+newPrimaryNote+"')"))
+	must(t, p.n.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('"+newPrimaryNote+"')"))
 	for _, n := range []*lab.Node{p.primary, p.other} {
 		awaitCaughtUpWith(t, n, p.n)
 		awaitHealthyStatus(t, n)
-		name, err := n.Value(t.Context(), fmt.Sprintf("SELECT name FROM lab.people WHERE id = %d", p.row))
+		name, err := n.QueryValue(t.Context(), fmt.Sprintf("SELECT name FROM lab.people WHERE id = %d", p.row))
 		if must(t, err); name != p.point {
 			t.Errorf("%s has %q of the transaction that had failed, want %q", n.Name, name, p.point)
 		}

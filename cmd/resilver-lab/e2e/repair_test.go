@@ -23,11 +23,11 @@ import (
 func TestRowRepairUnderWrites(t *testing.T) { onEngines(t, rowRepairUnderWrites) }
 
 func rowRepairUnderWrites(t *testing.T, engine string) {
-	c := upWith(t, lab.Options{Engine: engine, DataMB: 5, Set: promptRepairSettings})
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 5, SidecarConfig: promptRepairSettings})
 	db1, n := c.Node(1), c.Node(2)
 	before := identityOf(t, n)
 	stopLoad := startLoad(t, c)
-	must(t, db1.SQL(t.Context(), "CREATE TABLE lab.volatile (id INT PRIMARY KEY) ENGINE=MEMORY",
+	must(t, db1.ExecSQL(t.Context(), "CREATE TABLE lab.volatile (id INT PRIMARY KEY) ENGINE=MEMORY",
 		"CREATE TABLE lab.people (id INT PRIMARY KEY, mail VARCHAR(40) UNIQUE, name VARCHAR(40))",
 		"CREATE TABLE lab.orders (id INT PRIMARY KEY, note VARCHAR(40))",
 		"INSERT INTO lab.people VALUES (1, 'a', 'a'), (2, 'b', 'b'), (3, 'c', 'c'), (4, 'd', 'd')",
@@ -47,11 +47,11 @@ func rowRepairUnderWrites(t *testing.T, engine string) {
 	stopLoad()
 	requireEqualData(t, c)
 
-	must(t, db1.SQL(t.Context(), "DROP TABLE lab.volatile", "CREATE TABLE lab.keyless (id INT)", "INSERT INTO lab.keyless VALUES (1), (2)"))
+	must(t, db1.ExecSQL(t.Context(), "DROP TABLE lab.volatile", "CREATE TABLE lab.keyless (id INT)", "INSERT INTO lab.keyless VALUES (1), (2)"))
 	awaitCaughtUpWith(t, n, db1)
 	ended := endedRebuildCount(t, n)
 	damageReplica(t, n, "DELETE FROM lab.keyless WHERE id = 1")
-	must(t, db1.SQL(t.Context(), "UPDATE lab.keyless SET id = 3 WHERE id = 1"))
+	must(t, db1.ExecSQL(t.Context(), "UPDATE lab.keyless SET id = 3 WHERE id = 1"))
 	r := awaitHealed(t, n, ended+1)
 	requireClonedBecause(t, &r, "primary key")
 	awaitRepairVerified(t, n)
@@ -64,7 +64,7 @@ func repairSeveralTables(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	ended := endedRebuildCount(t, n)
 	damageReplica(t, n, "DELETE FROM lab.people WHERE id = 1", "INSERT INTO lab.people VALUES (100, 'x', 'only here')",
 		"UPDATE lab.people SET name = 'changed here' WHERE id = 4", "DELETE FROM lab.orders WHERE id = 2", "INSERT INTO lab.orders VALUES (50, 'here as well')")
-	must(t, c.Node(1).SQL(t.Context(), "BEGIN", "UPDATE lab.people SET name = 'a2' WHERE id = 1", "UPDATE lab.people SET mail = 'x' WHERE id = 2",
+	must(t, c.Node(1).ExecSQL(t.Context(), "BEGIN", "UPDATE lab.people SET name = 'a2' WHERE id = 1", "UPDATE lab.people SET mail = 'x' WHERE id = 2",
 		"DELETE FROM lab.orders WHERE id = 2", "INSERT INTO lab.orders VALUES (50, 'of the primary')", "COMMIT"))
 	r := awaitRepair(t, n, ended+1)
 	requireSavedRows(t, &r, "'only here'", "'here as well'")
@@ -80,10 +80,10 @@ func repairManyDuplicates(t *testing.T, c *lab.Cluster, n *lab.Node) {
 		here = append(here, fmt.Sprintf("(%d, 'twice')", id))
 		there = append(there, fmt.Sprintf("INSERT INTO lab.orders VALUES (%d, 'once')", id))
 	}
-	must(t, n.SQL(t.Context(), "STOP REPLICA")) // or the first are repaired before the last are written
+	must(t, n.ExecSQL(t.Context(), "STOP REPLICA")) // or the first are repaired before the last are written
 	damageReplica(t, n, "INSERT INTO lab.orders VALUES "+strings.Join(here, ", "))
-	must(t, c.Node(1).SQL(t.Context(), there...))
-	must(t, n.SQL(t.Context(), "START REPLICA"))
+	must(t, c.Node(1).ExecSQL(t.Context(), there...))
+	must(t, n.ExecSQL(t.Context(), "START REPLICA"))
 	r := awaitRepair(t, n, ended+1)
 	awaitCaughtUpWith(t, n, c.Node(1))
 	if now := endedRebuildCount(t, n); r.Repaired.Removed != rows || now != ended+1 {
@@ -103,7 +103,7 @@ func repairSilentDifference(t *testing.T, n *lab.Node) {
 	r := all[at]
 	requireRepairMethod(t, &r)
 	requireSavedRows(t, &r, "'changed here'")
-	name, err := n.Value(t.Context(), "SELECT name FROM lab.people WHERE id = 4")
+	name, err := n.QueryValue(t.Context(), "SELECT name FROM lab.people WHERE id = 4")
 	if must(t, err); name != "d" {
 		t.Errorf("the row that differed has %q, want the primary's", name)
 	}
@@ -115,7 +115,7 @@ func repairChainedUniqueValues(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
 	ended := endedRebuildCount(t, n)
 	damageReplica(t, n, "UPDATE lab.people SET mail = 'y' WHERE id = 3", "UPDATE lab.people SET mail = 'c' WHERE id = 4")
-	must(t, c.Node(1).SQL(t.Context(), "UPDATE lab.people SET mail = 'y' WHERE id = 1"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "UPDATE lab.people SET mail = 'y' WHERE id = 1"))
 	awaitRepair(t, n, ended+1)
 	awaitRepairVerified(t, n)
 }
@@ -126,12 +126,12 @@ func killSidecarDuringRepair(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
 	restartWithFailpoint(t, n, "repair.restored=kill")
 	damageReplica(t, n, "DELETE FROM lab.people WHERE id = 1", "UPDATE lab.people SET name = 'changed again' WHERE id = 3")
-	must(t, c.Node(1).SQL(t.Context(), "UPDATE lab.people SET name = 'a3' WHERE id = 1"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "UPDATE lab.people SET name = 'a3' WHERE id = 1"))
 	awaitSidecarExit(t, n)
-	n.Env("RESILVER_FAILPOINT=repair.mending=kill")
+	n.SetSidecarEnv("RESILVER_FAILPOINT=repair.mending=kill")
 	must(t, n.StartSidecar())
 	awaitSidecarExit(t, n)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	awaitRepairVerified(t, n)
 	all, err := endedRebuilds(t.Context(), n, n.Name)
@@ -144,7 +144,7 @@ func withReadLock(t *testing.T, n *lab.Node, f func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	must(t, n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	must(t, n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		if _, err := conn.ExecContext(ctx, "FLUSH TABLES WITH READ LOCK"); err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func damageReplica(t *testing.T, n *lab.Node, statements ...string) {
 // awaitCaughtUpWith waits until a replica has applied everything that the primary has now.
 func awaitCaughtUpWith(t *testing.T, n, primary *lab.Node) {
 	t.Helper()
-	done, err := primary.Executed(t.Context())
+	done, err := primary.ExecutedGTIDs(t.Context())
 	must(t, err)
 	must(t, n.WaitExecuted(t.Context(), done, time.Minute))
 }
@@ -224,7 +224,7 @@ func requireSavedRows(t *testing.T, r *model.Record, values ...string) {
 func awaitRepairVerified(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 3*time.Minute, n.Name+"'s tables to be the primary's", func(ctx context.Context) (bool, string) {
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		if err != nil {
 			return false, err.Error()
 		}

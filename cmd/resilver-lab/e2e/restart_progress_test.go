@@ -20,20 +20,20 @@ func restartWatchesProgress(t *testing.T, engine string) {
 	const stallTimeout = 10 * time.Second
 	ctx := t.Context()
 	c := upWith(t, lab.Options{Engine: engine, DataMB: 1, PoolMB: 32,
-		Set: map[string]string{"policy.drain_timeout": "0s", "rebuild.stall_timeout": stallTimeout.String()}})
+		SidecarConfig: map[string]string{"policy.drain_timeout": "0s", "rebuild.stall_timeout": stallTimeout.String()}})
 	db1, db2 := c.Node(1), c.Node(2)
-	must(t, c.WaitRecorded(ctx, db1, time.Minute))
+	must(t, c.WaitRecordedAsPrimary(ctx, db1, time.Minute))
 	await := func(what string, done func(context.Context) bool) {
 		must(t, lab.Poll(ctx, time.Minute, 2*time.Millisecond, what, func(ctx context.Context) (bool, string) { return done(ctx), "" }))
 	}
 
 	restarted := startRestartCommand(t, db1, db2.Name)
 	await("the shutdown", func(ctx context.Context) bool {
-		_, err := db2.Value(ctx, "SELECT 1")
+		_, err := db2.QueryValue(ctx, "SELECT 1")
 		return err != nil
 	})
 	written := time.Now()
-	must(t, db1.SQL(ctx, "SET SESSION binlog_format=STATEMENT", // it takes 16 s, and only on the replicas
+	must(t, db1.ExecSQL(ctx, "SET SESSION binlog_format=STATEMENT", // it takes 16 s, and only on the replicas
 		"UPDATE lab.bulk SET touched = touched + 1 + SLEEP(0.02 * @@GLOBAL.read_only) WHERE id <= 800"))
 	must(t, <-restarted)
 	if took := time.Since(written); took < stallTimeout {

@@ -128,7 +128,7 @@ func (r *incidentRun) restoreBackup() {
 func (r *incidentRun) awaitBehind() {
 	r.t.Helper()
 	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "db1 to stay read-only", func(ctx context.Context) (bool, string) {
-		self, err := r.db1.Self(ctx)
+		self, err := r.db1.OwnStatus(ctx)
 		return err == nil && state.State{Conditions: self.Conditions}.Has(state.PrimaryBehind), statusText(ctx, r.Cluster)
 	}))
 	r.t.Log(statusText(r.ctx, r.Cluster))
@@ -157,7 +157,7 @@ func (r *incidentRun) requireRestoreSurvives() {
 	r.awaitProtected()
 	r.awaitLease(r.db1)
 
-	must(r.t, r.db1.Die())
+	must(r.t, r.db1.KillAll())
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, "a failover", func(ctx context.Context) (bool, string) {
 		status, err := r.db2.Status(ctx)
 		return err == nil && status.Writes.Node != "" && status.Writes.Node != "db1", fmt.Sprintf("%+v", status.Writes)
@@ -168,7 +168,7 @@ func (r *incidentRun) requireRestoreSurvives() {
 
 func (r *incidentRun) requireKeptRows(n *lab.Node, want string) {
 	r.t.Helper()
-	if rows, err := n.Value(r.ctx, "SELECT COUNT(*) FROM lab.kept"); err != nil || rows != want {
+	if rows, err := n.QueryValue(r.ctx, "SELECT COUNT(*) FROM lab.kept"); err != nil || rows != want {
 		r.t.Fatalf("%s has %s rows, want %s: %v", n.Name, rows, want, err)
 	}
 }

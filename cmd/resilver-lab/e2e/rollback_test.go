@@ -89,10 +89,10 @@ func rollBackAndForward(t *testing.T, c *lab.Cluster, n *lab.Node, nth int, ther
 // requireRollbackRefused checks that the guard refuses a rollback, and that none has started.
 func requireRollbackRefused(t *testing.T, n *lab.Node, guard string) {
 	t.Helper()
-	before, err := n.History(t.Context())
+	before, err := n.RebuildHistory(t.Context())
 	must(t, err)
 	code, said := runResilver(t, n, "rollback")
-	after, err := n.History(t.Context())
+	after, err := n.RebuildHistory(t.Context())
 	must(t, err)
 	if code != 3 || !strings.Contains(said, guard) || len(after) != len(before) {
 		t.Fatalf("%s: rollback: exit code %d, want 3 and guard %s: %s", n.Name, code, guard, said)
@@ -110,7 +110,7 @@ func killSidecarDuringRollback(t *testing.T, c *lab.Cluster, n *lab.Node, point 
 	if away {
 		requireKeptDown(t, n)
 	}
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 }
 
@@ -164,20 +164,20 @@ func checkLossyRollbackIsRefused(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	requireRollbackRefused(t, n, "local-objects")
 	execUnlogged(t, n, "DROP TABLE lab.mine")
 
-	must(t, primary.SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('after it')", "FLUSH BINARY LOGS"))
-	gtids, err := primary.Executed(ctx)
+	must(t, primary.ExecSQL(ctx, "INSERT INTO lab.faults (note) VALUES ('after it')", "FLUSH BINARY LOGS"))
+	gtids, err := primary.ExecutedGTIDs(ctx)
 	must(t, err)
 	must(t, n.WaitExecuted(ctx, gtids, time.Minute))
 	must(t, c.Node(3).WaitExecuted(ctx, gtids, time.Minute))
 	must(t, lab.WaitFor(ctx, time.Minute, "the primary to purge its logs", func(ctx context.Context) (bool, string) {
-		logs, err := primary.Rows(ctx, "SHOW BINARY LOGS")
+		logs, err := primary.QueryRows(ctx, "SHOW BINARY LOGS")
 		if err == nil && len(logs) > 1 {
-			err = primary.SQL(ctx, "PURGE BINARY LOGS TO '"+logs[len(logs)-1]["Log_name"]+"'")
+			err = primary.ExecSQL(ctx, "PURGE BINARY LOGS TO '"+logs[len(logs)-1]["Log_name"]+"'")
 		}
 		return err == nil && len(logs) == 1, "there are more"
 	}))
 	requireRollbackRefused(t, n, "retention")
 
-	must(t, n.SQL(ctx, onReplica(n, "INSERT INTO lab.faults (id, note) VALUES (987654321, 'here alone')")...))
+	must(t, n.ExecSQL(ctx, onReplica(n, "INSERT INTO lab.faults (id, note) VALUES (987654321, 'here alone')")...))
 	requireRollbackRefused(t, n, "errant")
 }

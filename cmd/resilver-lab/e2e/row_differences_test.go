@@ -31,11 +31,11 @@ func randomRowDifferences(t *testing.T, engine string) {
 	for k, v := range promptRepairSettings {
 		set[k] = v
 	}
-	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: set})
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, SidecarConfig: set})
 	seed := intFromEnv(t, "RESILVER_SEED", 1)
 	r := &rowDifferenceLab{Cluster: c, r: rand.New(rand.NewPCG(uint64(seed), uint64(len(engine))))} //nolint:gosec // cases to try, no secret
 	t.Logf("RESILVER_SEED=%d", seed)
-	must(t, c.Node(1).SQL(t.Context(), "CREATE DATABASE ruled"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "CREATE DATABASE ruled"))
 	for n := range 2 {
 		r.round(t, n)
 	}
@@ -48,12 +48,12 @@ func randomRowDifferences(t *testing.T, engine string) {
 func (r *rowDifferenceLab) restoreLostRows(t *testing.T) {
 	t.Helper()
 	db1, replicas := r.Node(1), r.Nodes[1:]
-	must(t, db1.SQL(t.Context(), "CREATE TABLE ruled.lost (id INT PRIMARY KEY, at TIMESTAMP(3) NULL, name VARCHAR(20) UNIQUE, note TEXT)",
+	must(t, db1.ExecSQL(t.Context(), "CREATE TABLE ruled.lost (id INT PRIMARY KEY, at TIMESTAMP(3) NULL, name VARCHAR(20) UNIQUE, note TEXT)",
 		"INSERT INTO ruled.lost VALUES (1, '2026-01-02 03:04:05.678', 'Ä', 'ein Text'), (2, NULL, NULL, ''), (3, NULL, 'c', 'x')"))
 	for _, n := range replicas {
 		awaitCaughtUpWith(t, n, db1)
 	}
-	must(t, db1.Session(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
+	must(t, db1.WithSession(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
 		_, err := conn.ExecContext(ctx, "SET sql_log_bin = 0")
 		if err == nil {
 			_, err = conn.ExecContext(ctx, "DELETE FROM ruled.lost WHERE id < 3")
@@ -63,23 +63,23 @@ func (r *rowDifferenceLab) restoreLostRows(t *testing.T) {
 	if code, said := runResilver(t, replicas[0], "scan", "ruled.lost"); code != 1 {
 		t.Fatalf("%d, %s", code, said)
 	}
-	is, err := replicas[0].Scan(t.Context())
+	is, err := replicas[0].ScanStatus(t.Context())
 	must(t, err)
 	at := slices.IndexFunc(is.Diffs, func(d model.TableDiff) bool { return d.Table == "lost" && d.Extra == 2 })
 	if at < 0 {
 		t.Fatalf("%+v", is.Diffs)
 	}
 	replayFile(t, db1, is.Diffs[at].File, quoted("ruled.lost"), quoted("ruled.lost"))
-	want, err := db1.Rows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
+	want, err := db1.QueryRows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
 	if must(t, err); len(want) != 3 {
 		t.Errorf("the primary has %v", want)
 	}
 	for _, n := range replicas {
 		awaitCaughtUpWith(t, n, db1)
 		runResilver(t, n, "scan", "ruled.lost") // whose code is for all tables that differ
-		is, err := n.Scan(t.Context())
+		is, err := n.ScanStatus(t.Context())
 		must(t, err)
-		now, err := n.Rows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
+		now, err := n.QueryRows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
 		must(t, err)
 		if slices.ContainsFunc(is.Diffs, func(d model.TableDiff) bool { return d.Table == "lost" }) || !reflect.DeepEqual(now, want) {
 			t.Errorf("%s: %v, want %v; %+v", n.Name, now, want, is.Diffs)
@@ -99,7 +99,7 @@ type valuesByKey map[int]int
 
 func (r *rowDifferenceLab) rows(t *testing.T, n *lab.Node, table string) valuesByKey {
 	t.Helper()
-	all, err := n.Rows(t.Context(), "SELECT id, v FROM "+table)
+	all, err := n.QueryRows(t.Context(), "SELECT id, v FROM "+table)
 	must(t, err)
 	out := valuesByKey{}
 	for _, row := range all {
@@ -119,7 +119,7 @@ func (r *rowDifferenceLab) round(t *testing.T, n int) {
 	for id := 1; id <= 200; id++ {
 		values = append(values, fmt.Sprintf("(%d, %d, 'text')", id, id))
 	}
-	must(t, db1.SQL(t.Context(), "CREATE TABLE "+r.table+" (id INT PRIMARY KEY, v INT, note TEXT)", "INSERT INTO "+r.table+" VALUES "+strings.Join(values, ", ")))
+	must(t, db1.ExecSQL(t.Context(), "CREATE TABLE "+r.table+" (id INT PRIMARY KEY, v INT, note TEXT)", "INSERT INTO "+r.table+" VALUES "+strings.Join(values, ", ")))
 	for _, n := range []*lab.Node{db2, db3} {
 		awaitCaughtUpWith(t, n, db1)
 	}
@@ -141,7 +141,7 @@ func (r *rowDifferenceLab) round(t *testing.T, n int) {
 	}))
 	was := map[*lab.Node]valuesByKey{db2: r.rows(t, db2, r.table), db3: r.rows(t, db3, r.table)}
 	ended := endedRebuildCount(t, db2)
-	must(t, db1.SQL(t.Context(), fmt.Sprintf("UPDATE %s SET v = 7777 WHERE id = %d", r.table, broken)))
+	must(t, db1.ExecSQL(t.Context(), fmt.Sprintf("UPDATE %s SET v = 7777 WHERE id = %d", r.table, broken)))
 	awaitHealed(t, db2, ended+1)
 	there := r.rows(t, db1, r.table)
 	want := func(n, other *lab.Node) valuesByKey {
@@ -198,7 +198,7 @@ func (r *rowDifferenceLab) damage(t *testing.T, nodes []*lab.Node, times int) {
 			return nil
 		}
 		if n == r.Node(1) {
-			must(t, n.Session(t.Context(), change))
+			must(t, n.WithSession(t.Context(), change))
 		} else {
 			must(t, withUnloggedSession(t.Context(), n, change))
 		}
@@ -220,7 +220,7 @@ func (r *rowDifferenceLab) awaitRows(t *testing.T, n *lab.Node, want valuesByKey
 				differ = fmt.Sprintf(" %d is missing", id)
 			}
 		}
-		is, err := n.Scan(ctx)
+		is, err := n.ScanStatus(ctx)
 		return differ == "" && err == nil && !hasRepairMarker(n), fmt.Sprintf("%s:%s; %+v, %v", r.table, differ, is.Diffs, err)
 	}))
 }
@@ -231,11 +231,11 @@ func (r *rowDifferenceLab) requireSaved(t *testing.T, n *lab.Node, before, now v
 	files, err := filepath.Glob(filepath.Join(stagingArea(t, n), "repairs", "2*.sql"))
 	must(t, err)
 	const again = "ruled.again" // without a key, so that all of them stay
-	must(t, r.Node(1).SQL(t.Context(), "DROP TABLE IF EXISTS "+again, "CREATE TABLE "+again+" (id INT, v INT, note TEXT)"))
+	must(t, r.Node(1).ExecSQL(t.Context(), "DROP TABLE IF EXISTS "+again, "CREATE TABLE "+again+" (id INT, v INT, note TEXT)"))
 	for _, f := range files {
 		replayFile(t, r.Node(1), f, quoted(r.table), quoted(again))
 	}
-	all, err := r.Node(1).Rows(t.Context(), "SELECT id, v FROM "+again)
+	all, err := r.Node(1).QueryRows(t.Context(), "SELECT id, v FROM "+again)
 	must(t, err)
 	back := map[string]bool{}
 	for _, row := range all {
@@ -260,7 +260,7 @@ func replayFile(t *testing.T, n *lab.Node, file, of, in string) {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	must(t, err)
-	must(t, n.Session(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
+	must(t, n.WithSession(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
 		for line := range strings.Lines(string(text)) {
 			if strings.HasPrefix(line, "--") || !strings.HasPrefix(line, "SET ") && !strings.Contains(line, of) {
 				continue

@@ -24,15 +24,15 @@ func TestScan(t *testing.T) { onEngines(t, scans) }
 
 func scans(t *testing.T, engine string) {
 	minutes, seed := intFromEnv(t, "RESILVER_DIVERGENCE_MINUTES", 0), intFromEnv(t, "RESILVER_SEED", 1)
-	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: map[string]string{
+	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, SidecarConfig: map[string]string{
 		"scan.every": "10s", "repair.max_rows": "20000", "policy.broken_for": "10m", "policy.systemic_window": "20m", "policy.errant_confirm": "500ms"}})
 	s := &scanLab{Cluster: c}
 	alarms := s.watchFalseReports(t)
 	end := time.Now().Add(time.Duration(minutes) * time.Minute)
 	for n := 0; !t.Failed() && (n < 2 || time.Now().Before(end)); n++ {
 		s.runRound(t, seed+n)
-		must(t, c.Promote(t.Context(), c.Node(2+n%2)))
-		must(t, c.WaitAgreed(t.Context(), time.Minute))
+		must(t, c.PromoteWithSQL(t.Context(), c.Node(2+n%2)))
+		must(t, c.WaitAllHealthy(t.Context(), time.Minute))
 	}
 	s.checkSharedDifferenceIsLeft(t)
 	s.checkExcludedTableIsLeft(t)
@@ -44,17 +44,17 @@ func scans(t *testing.T, engine string) {
 func (s *scanLab) checkSharedDifferenceIsLeft(t *testing.T) {
 	t.Helper()
 	primary, replicas := s.roles(t)
-	must(t, primary.SQL(t.Context(), "CREATE DATABASE still", "CREATE TABLE still.rows (id INT PRIMARY KEY, v VARCHAR(20))", "INSERT INTO still.rows VALUES (1, 'a'), (2, 'b'), (3, 'c')"))
+	must(t, primary.ExecSQL(t.Context(), "CREATE DATABASE still", "CREATE TABLE still.rows (id INT PRIMARY KEY, v VARCHAR(20))", "INSERT INTO still.rows VALUES (1, 'a'), (2, 'b'), (3, 'c')"))
 	for _, n := range replicas {
 		awaitCaughtUpWith(t, n, primary)
 		damageReplica(t, n, "UPDATE still.rows SET v = 'theirs' WHERE id = 2")
 	}
 	for i, n := range replicas {
 		code, said := runResilver(t, n, "scan", "still.rows")
-		if v, err := n.Value(t.Context(), "SELECT v FROM still.rows WHERE id = 2"); code != 1 || !strings.Contains(said, "also differ from the primary on "+replicas[1-i].Name) || v != "theirs" || err != nil {
+		if v, err := n.QueryValue(t.Context(), "SELECT v FROM still.rows WHERE id = 2"); code != 1 || !strings.Contains(said, "also differ from the primary on "+replicas[1-i].Name) || v != "theirs" || err != nil {
 			t.Errorf("%s: %d, %s; the row has %q, %v", n.Name, code, said, v, err)
 		}
-		is, err := n.Scan(t.Context())
+		is, err := n.ScanStatus(t.Context())
 		if must(t, err); len(is.Diffs) != 1 {
 			t.Fatalf("%+v", is)
 		}
@@ -63,7 +63,7 @@ func (s *scanLab) checkSharedDifferenceIsLeft(t *testing.T) {
 			t.Errorf("both versions are not in %s:\n%s", is.Diffs[0].File, kept)
 		}
 	}
-	must(t, primary.SQL(t.Context(), "UPDATE still.rows SET v = 'theirs' WHERE id = 2")) // he finds that they are right
+	must(t, primary.ExecSQL(t.Context(), "UPDATE still.rows SET v = 'theirs' WHERE id = 2")) // he finds that they are right
 	for _, n := range replicas {
 		if code, said := runResilver(t, n, "scan"); code != 0 {
 			t.Errorf("%s: %d, %s", n.Name, code, said)
@@ -76,7 +76,7 @@ func (s *scanLab) checkSharedDifferenceIsLeft(t *testing.T) {
 func (s *scanLab) checkExcludedTableIsLeft(t *testing.T) {
 	t.Helper()
 	primary, replicas := s.roles(t)
-	must(t, primary.SQL(t.Context(), "CREATE DATABASE percona", "CREATE TABLE percona.checksums (chunk INT PRIMARY KEY, this_crc BIGINT)",
+	must(t, primary.ExecSQL(t.Context(), "CREATE DATABASE percona", "CREATE TABLE percona.checksums (chunk INT PRIMARY KEY, this_crc BIGINT)",
 		"SET SESSION binlog_format = STATEMENT", "REPLACE INTO percona.checksums SELECT 1, CRC32(@@datadir)"))
 	for _, n := range replicas {
 		awaitCaughtUpWith(t, n, primary)
@@ -86,11 +86,11 @@ func (s *scanLab) checkExcludedTableIsLeft(t *testing.T) {
 		if code, said := runResilver(t, n, "scan", "percona.checksums"); code != 3 || !strings.Contains(said, "resilver config verify.exclude") {
 			t.Errorf("%s: %d, %s", n.Name, code, said)
 		}
-		if own, err := n.Value(t.Context(), "SELECT this_crc = CRC32(@@datadir) FROM percona.checksums"); own != "1" || err != nil {
+		if own, err := n.QueryValue(t.Context(), "SELECT this_crc = CRC32(@@datadir) FROM percona.checksums"); own != "1" || err != nil {
 			t.Errorf("%s: it has another server's sum: %s, %v", n.Name, own, err)
 		}
 	}
-	must(t, primary.SQL(t.Context(), "DROP DATABASE percona"))
+	must(t, primary.ExecSQL(t.Context(), "DROP DATABASE percona"))
 }
 
 // checkKilledSidecarResumesApplier kills a sidecar while it has the applier stopped. The next one must start it again.
@@ -101,13 +101,13 @@ func (s *scanLab) checkKilledSidecarResumesApplier(t *testing.T) {
 	restartWithFailpoint(t, n, "repair.mending=kill")
 	damageReplica(t, n, "DELETE FROM still.rows WHERE id = 1")
 	awaitSidecarExit(t, n)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	awaitHealthyStatus(t, n)
 	if code, said := runResilver(t, n, "scan"); code != 0 {
 		t.Errorf("%d, %s", code, said)
 	}
-	if v, err := n.Value(t.Context(), "SELECT v FROM still.rows WHERE id = 1"); v != "a" || err != nil {
+	if v, err := n.QueryValue(t.Context(), "SELECT v FROM still.rows WHERE id = 1"); v != "a" || err != nil {
 		t.Errorf("the row has %q, %v", v, err)
 	}
 	requireStrictAndReadOnly(t, n)
@@ -134,7 +134,7 @@ func (s *scanLab) runRound(t *testing.T, seed int) {
 		still.tables = append(still.tables, newRandomTable(r, s.Engine(), fmt.Sprintf("still%d", seed), i))
 		busy.tables = append(busy.tables, newRandomTable(r, s.Engine(), fmt.Sprintf("busy%d", seed), i))
 	}
-	must(t, primary.SQL(t.Context(), fmt.Sprintf("CREATE DATABASE still%d", seed), fmt.Sprintf("CREATE DATABASE busy%d", seed)))
+	must(t, primary.ExecSQL(t.Context(), fmt.Sprintf("CREATE DATABASE still%d", seed), fmt.Sprintf("CREATE DATABASE busy%d", seed)))
 	must(t, still.fill(t.Context(), r))
 	must(t, busy.fill(t.Context(), r))
 	stop, changes := busy.start(t.Context(), rand.New(rand.NewPCG(r.Uint64(), 1))), startRandomDDL(t, primary) //nolint:gosec // as above
@@ -159,7 +159,7 @@ func (s *scanLab) runRound(t *testing.T, seed int) {
 	for _, n := range replicas {
 		awaitCaughtUpWith(t, n, primary)
 	}
-	res, err := s.Check(t.Context(), time.Minute)
+	res, err := s.CheckData(t.Context(), time.Minute)
 	if must(t, err); !res.OK() {
 		for _, table := range busy.tables {
 			busy.logDifferences(t, n, table)
@@ -167,7 +167,7 @@ func (s *scanLab) runRound(t *testing.T, seed int) {
 		t.Logf("%s", res) // of MariaDB's by more than the values
 	}
 	t.Logf("RESILVER_SEED=%d: %s is the primary's again after %.1f s, beside %d commits and %d changes of tables", seed, n.Name, time.Since(began).Seconds(), busy.commits, ddl)
-	must(t, primary.SQL(t.Context(), fmt.Sprintf("DROP DATABASE still%d", seed), fmt.Sprintf("DROP DATABASE busy%d", seed)))
+	must(t, primary.ExecSQL(t.Context(), fmt.Sprintf("DROP DATABASE still%d", seed), fmt.Sprintf("DROP DATABASE busy%d", seed)))
 	for _, n := range replicas { // one of them is the next primary
 		awaitCaughtUpWith(t, n, primary)
 	}
@@ -178,7 +178,7 @@ func (s *scanLab) awaitRepaired(t *testing.T, n *lab.Node, w *randomWriter) {
 	t.Helper()
 	var held []string
 	must(t, lab.WaitFor(t.Context(), 6*time.Minute, n.Name+" to have all rows of the primary", func(ctx context.Context) (bool, string) {
-		is, err := n.Scan(ctx)
+		is, err := n.ScanStatus(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -209,9 +209,9 @@ func (s *scanLab) awaitRepaired(t *testing.T, n *lab.Node, w *randomWriter) {
 // missingRows counts the primary's rows that a replica does not have.
 func (w *randomWriter) missingRows(t *testing.T, n *lab.Node, table *randomTable) (lacks int) {
 	t.Helper()
-	there, err := w.primary.Rows(t.Context(), table.selectExact())
+	there, err := w.primary.QueryRows(t.Context(), table.selectExact())
 	must(t, err)
-	here, err := n.Rows(t.Context(), table.selectExact())
+	here, err := n.QueryRows(t.Context(), table.selectExact())
 	must(t, err)
 	has := map[string]bool{}
 	for _, r := range here {
@@ -231,9 +231,9 @@ func (s *scanLab) watchFalseReports(t *testing.T) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for lab.Pause(ctx, 100*time.Millisecond) == nil {
+		for lab.Sleep(ctx, 100*time.Millisecond) == nil {
 			for _, n := range s.Nodes {
-				is, err := n.Scan(ctx)
+				is, err := n.ScanStatus(ctx)
 				for _, d := range is.Diffs {
 					if err == nil && d.Any() && !strings.HasPrefix(d.Schema, "still") {
 						t.Errorf("%s: %s: %s", n.Name, &d, d.Reason)

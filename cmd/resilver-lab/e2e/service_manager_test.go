@@ -45,7 +45,7 @@ func TestUnreachableServiceManager(t *testing.T) {
 		awaitWaitingClone(t, n, "")
 		requireServingAsBefore(t, n, before)
 		awaitRefusal(t, n, "service", time.Minute)
-		n.Env()
+		n.SetSidecarEnv()
 		must(t, n.StopSidecar(t.Context()))
 		must(t, os.Rename(sock+".away", sock))
 	}
@@ -62,7 +62,7 @@ func requireServingAsBefore(t *testing.T, n *lab.Node, before identity) {
 	before.requireUntouched(t, n)
 	requireAccessSettings(t, n, replicaAccessSettings)
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the receiver to be connected", func(ctx context.Context) (bool, string) {
-		status, err := n.Replica(ctx)
+		status, err := n.ReplicaStatus(ctx)
 		return err == nil && status["Replica_IO_Running"] == "Yes", fmt.Sprint(status["Replica_IO_Running"], err)
 	}))
 	s, err := n.Status(t.Context())
@@ -106,7 +106,7 @@ func readOnlyAtRunTimeOnly(t *testing.T, engine string) {
 		must(t, n.Kill(t.Context(), p))
 	}
 	must(t, lab.WaitFor(t.Context(), time.Minute, "mysqld to end with its supervisor", func(context.Context) (bool, string) { return n.PID(lab.Mysqld) == 0, "" }))
-	n.Env()
+	n.SetSidecarEnv()
 	bootHost(t, n)
 	awaitHealed(t, n, 2)
 	before.requirePreserved(t, n)
@@ -123,7 +123,7 @@ func readOnlyAtRunTimeOnly(t *testing.T, engine string) {
 	must(t, n.StopSidecar(t.Context()))
 	must(t, n.StopServer(t.Context()))
 	must(t, n.StartServer(t.Context()))
-	if v, err := n.Value(t.Context(), "SELECT @@global.read_only"); err != nil || v != "0" {
+	if v, err := n.QueryValue(t.Context(), "SELECT @@global.read_only"); err != nil || v != "0" {
 		t.Errorf("read_only is %s against its option file, %v", v, err)
 	}
 }
@@ -131,7 +131,7 @@ func readOnlyAtRunTimeOnly(t *testing.T, engine string) {
 // startUnprivilegedWriter tries to write to a node whenever it can connect, until stop is called.
 func startUnprivilegedWriter(t *testing.T, c *lab.Cluster, n *lab.Node) (stop func()) {
 	t.Helper()
-	must(t, c.Node(1).SQL(t.Context(), "CREATE USER app@localhost", "GRANT INSERT ON lab.* TO app@localhost"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "CREATE USER app@localhost", "GRANT INSERT ON lab.* TO app@localhost"))
 	db, err := sql.Open("mysql", "app@unix("+n.Socket+")/")
 	must(t, err)
 	db.SetMaxIdleConns(0)
@@ -227,7 +227,7 @@ func useForeignManager(t *testing.T, c *lab.Cluster, n *lab.Node) (start, stop, 
 
 	must(t, n.StopSidecar(t.Context()))
 	must(t, n.StopServer(t.Context()))
-	must(t, n.OnHost(exec.CommandContext(t.Context(), start[0], start[1:]...).Run))
+	must(t, n.InNetworkNamespace(exec.CommandContext(t.Context(), start[0], start[1:]...).Run))
 	t.Cleanup(func() { runManagerCommand(t, stop) })
 	set := map[string]string{"mysql.service.kind": "command"}
 	for name, words := range map[string][]string{"start": start, "stop": stop, "status": status} {
@@ -235,9 +235,9 @@ func useForeignManager(t *testing.T, c *lab.Cluster, n *lab.Node) (start, stop, 
 		must(t, err)
 		set["mysql.service."+name] = string(text)
 	}
-	must(t, n.Set(set))
+	must(t, n.SetConfig(set))
 	must(t, lab.WaitFor(t.Context(), time.Minute, "mysqld to answer", func(ctx context.Context) (bool, string) {
-		_, err := n.Value(ctx, "SELECT 1")
+		_, err := n.QueryValue(ctx, "SELECT 1")
 		return err == nil, fmt.Sprint(err)
 	}))
 	must(t, n.StartSidecar())
@@ -267,7 +267,7 @@ func TestOperatorStopsServerDuringClone(t *testing.T) {
 	awaitMembership(t, c)
 	injectFault(t, c, n, "row-missing")
 	awaitGateReached(t, gate)
-	must(t, n.SQL(t.Context(), "SHUTDOWN"))
+	must(t, n.ExecSQL(t.Context(), "SHUTDOWN"))
 	must(t, lab.WaitFor(t.Context(), time.Minute, "mysqld to be down", func(context.Context) (bool, string) {
 		return n.PID(lab.Mysqld) == 0, ""
 	}))

@@ -41,7 +41,7 @@ func TestSlowTestStart(t *testing.T) {
 		server.runFor(t, portion)
 		time.Sleep(pause)
 
-		self, err := n.Self(t.Context())
+		self, err := n.OwnStatus(t.Context())
 		must(t, err)
 		if self.Rebuild == nil || !strings.HasPrefix(self.Rebuild.Activity, "startup and recovery") {
 			t.Fatalf("after %s the clone is not recovering: %+v", time.Since(began), self.Rebuild)
@@ -156,22 +156,22 @@ func TestRecoveryOfMuchRedo(t *testing.T) { onEngines(t, recoveryOfMuchRedo) }
 func recoveryOfMuchRedo(t *testing.T, engine string) {
 	c := upOn(t, engine, map[string]string{"donor.max_rate": "4MiB"})
 	primary, n := c.Node(1), c.Node(2)
-	must(t, primary.SQL(t.Context(), "CREATE DATABASE redo", "CREATE TABLE redo.t (id INT PRIMARY KEY, v LONGBLOB)"))
+	must(t, primary.ExecSQL(t.Context(), "CREATE DATABASE redo", "CREATE TABLE redo.t (id INT PRIMARY KEY, v LONGBLOB)"))
 	injectFault(t, c, n, "row-missing")
 	awaitBytesCopied(t, n)
 
 	for id := range 16 {
-		must(t, primary.SQL(t.Context(), fmt.Sprintf("INSERT INTO redo.t VALUES (%d, REPEAT('a', 1 << 20))", id)))
+		must(t, primary.ExecSQL(t.Context(), fmt.Sprintf("INSERT INTO redo.t VALUES (%d, REPEAT('a', 1 << 20))", id)))
 	}
 
 	// CLONE copies the changed pages at its end, and needs redo only for the changes during that phase.
 	for turn := 0; engine == lab.MySQL; turn++ {
-		self, err := n.Self(t.Context())
+		self, err := n.OwnStatus(t.Context())
 		must(t, err)
 		if self.Rebuild == nil || self.Rebuild.Step != state.StepStage {
 			break
 		}
-		must(t, primary.SQL(t.Context(), fmt.Sprintf("UPDATE redo.t SET v = REPEAT('%d', 1 << 20) WHERE id = 0", turn%10)))
+		must(t, primary.ExecSQL(t.Context(), fmt.Sprintf("UPDATE redo.t SET v = REPEAT('%d', 1 << 20) WHERE id = 0", turn%10)))
 		time.Sleep(200 * time.Millisecond)
 	}
 	awaitHealed(t, n, 1)

@@ -27,7 +27,7 @@ func TestHeal(t *testing.T) {
 		t.Run(server.engine+server.series, func(t *testing.T) {
 			t.Parallel()
 			says := map[string]string{lab.MySQL: "log_error_verbosity=3", lab.MariaDB: "log_warnings=4"}[server.engine]
-			c := upWith(t, lab.Options{Engine: server.engine, Server: server.series, Mysqld: []string{says}, Set: map[string]string{"policy.systemic_window": "3s"}})
+			c := upWith(t, lab.Options{Engine: server.engine, Series: server.series, MysqldOptions: []string{says}, SidecarConfig: map[string]string{"policy.systemic_window": "3s"}})
 			checkRefusals(t, c)
 			checkDoctor(t, c)
 			checkAutomaticHeal(t, c)
@@ -79,7 +79,7 @@ func configureLeftoverSource(t *testing.T, c *lab.Cluster) {
 		lab.MySQL:   "CHANGE REPLICATION SOURCE TO SOURCE_HOST='%s', SOURCE_PORT=3306, SOURCE_USER='repl'",
 		lab.MariaDB: "CHANGE MASTER TO MASTER_HOST='%s', MASTER_PORT=3306, MASTER_USER='repl'",
 	}[c.Engine()]
-	must(t, c.Node(1).SQL(t.Context(), fmt.Sprintf(change, c.Node(2).Address)))
+	must(t, c.Node(1).ExecSQL(t.Context(), fmt.Sprintf(change, c.Node(2).Address)))
 }
 
 // setAtRunTime sets a replication variable, and returns a function that checks the rebuilt server for that variable and
@@ -88,9 +88,9 @@ func setAtRunTime(t *testing.T, n *lab.Node) func(model.Record) {
 	t.Helper()
 	name := map[string]string{lab.MySQL: "replica_max_allowed_packet", lab.MariaDB: "slave_max_allowed_packet"}[n.Engine()]
 	const value = "33554432"
-	must(t, n.SQL(t.Context(), "SET GLOBAL "+name+"="+value))
+	must(t, n.ExecSQL(t.Context(), "SET GLOBAL "+name+"="+value))
 	return func(r model.Record) {
-		if now, err := n.Value(t.Context(), "SELECT @@global."+name); err != nil || now != value {
+		if now, err := n.QueryValue(t.Context(), "SELECT @@global."+name); err != nil || now != value {
 			t.Errorf("%s: %s is %s, it was set to %s: %v", n.Name, name, now, value, err)
 		}
 		if !slices.Contains(r.LostSettings, "slow_query_log_file") || slices.Contains(r.LostSettings, name) {
@@ -108,7 +108,7 @@ func logIntoDatadirSubdirectory(t *testing.T, n *lab.Node) string {
 	must(t, err)
 	owner := st.Sys().(*syscall.Stat_t)
 	must(t, errors.Join(os.Mkdir(dir, 0o750), os.Chown(dir, int(owner.Uid), int(owner.Gid))))
-	must(t, n.SQL(t.Context(), "SET GLOBAL slow_query_log_file='"+filepath.Join(dir, "slow.log")+"'"))
+	must(t, n.ExecSQL(t.Context(), "SET GLOBAL slow_query_log_file='"+filepath.Join(dir, "slow.log")+"'"))
 	return dir
 }
 
@@ -142,19 +142,19 @@ func checkRefusals(t *testing.T, c *lab.Cluster) {
 		{[]string{"rebuild", "--override", "keep-serving"}, 3},
 		{[]string{"rebuild", "--override", "not-primary", "--override", "role-known"}, 2},
 	} {
-		_, stderr, code, err := c.Node(1).Resilver(t.Context(), r.args...)
+		_, stderr, code, err := c.Node(1).RunResilverOutput(t.Context(), r.args...)
 		must(t, err)
 		if code != r.code || !strings.Contains(stderr, "not-primary") {
 			t.Errorf("%v: exit code %d, want %d and the guard not-primary: %s", r.args, code, r.code, stderr)
 		}
 	}
 	other := map[string]string{lab.MySQL: "mariabackup", lab.MariaDB: "clone"}[c.Engine()]
-	_, stderr, code, err := c.Node(2).Resilver(t.Context(), "rebuild", "--method", other)
+	_, stderr, code, err := c.Node(2).RunResilverOutput(t.Context(), "rebuild", "--method", other)
 	must(t, err)
 	if code != 3 || !strings.Contains(stderr, "versions") {
 		t.Errorf("by %s: exit code %d, want 3 with guard versions: %s", other, code, stderr)
 	}
-	rs, err := c.Node(1).History(t.Context())
+	rs, err := c.Node(1).RebuildHistory(t.Context())
 	must(t, err)
 	if len(rs) != 0 {
 		t.Errorf("history has %d rebuilds, want none", len(rs))
@@ -177,14 +177,14 @@ func checkSidecarKilledAfterSwap(t *testing.T, c *lab.Cluster) {
 	awaitSidecarExit(t, n)
 	requireKeptDown(t, n)
 	// Nor does a person start it, by the way that is there for one.
-	stdout, stderr, code, err := n.Resilver(t.Context(), "supervise", "--start", "--config", n.Config, "-o", "json")
+	stdout, stderr, code, err := n.RunResilverOutput(t.Context(), "supervise", "--start", "--config", n.Config, "-o", "json")
 	must(t, err)
 	if code != 3 || !strings.Contains(stderr, "is keeping mysqld stopped") || !strings.Contains(stdout, `"code": "refused"`) {
 		t.Errorf("supervise --start in mid-swap: exit code %d: %s%s", code, stderr, stdout)
 	}
 	requireKeptDown(t, n)
 
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	r := awaitHealed(t, n, 1)
 	stopPolls()
@@ -198,7 +198,7 @@ func checkSidecarKilledAfterSwap(t *testing.T, c *lab.Cluster) {
 // checkStartAfterShutdown checks that the supervisor starts a server on request after SHUTDOWN.
 func checkStartAfterShutdown(t *testing.T, n *lab.Node) {
 	t.Helper()
-	must(t, n.SQL(t.Context(), "SHUTDOWN"))
+	must(t, n.ExecSQL(t.Context(), "SHUTDOWN"))
 	must(t, lab.WaitFor(t.Context(), 3*time.Minute, n.Name+"'s mysqld to end", func(context.Context) (bool, string) {
 		return n.PID(lab.Mysqld) == 0, "it runs"
 	}))
@@ -208,7 +208,7 @@ func checkStartAfterShutdown(t *testing.T, n *lab.Node) {
 		Running bool
 		PID     int
 	}
-	must(t, n.Ask(t.Context(), &said, "supervise", "--start", "--config", n.Config))
+	must(t, n.RunResilverJSON(t.Context(), &said, "supervise", "--start", "--config", n.Config))
 	if pid := n.PID(lab.Mysqld); pid == 0 || n.PID(lab.Supervisor) != supervisor || !said.Running || said.PID == 0 {
 		t.Errorf("%s: mysqld %d under supervisor %d, was %d; it says %+v", n.Name, pid, n.PID(lab.Supervisor), supervisor, said)
 	}
@@ -225,7 +225,7 @@ func datadirIdentity(t *testing.T, n *lab.Node) uint64 {
 func restartWithFailpoint(t *testing.T, n *lab.Node, failpoint string) {
 	t.Helper()
 	must(t, n.StopSidecar(t.Context()))
-	n.Env("RESILVER_FAILPOINT=" + failpoint)
+	n.SetSidecarEnv("RESILVER_FAILPOINT=" + failpoint)
 	must(t, n.StartSidecar())
 }
 
@@ -246,7 +246,7 @@ func requireKeptDown(t *testing.T, n *lab.Node) {
 			t.Fatalf("%s: mysqld %d runs in the middle of the swap", n.Name, pid)
 		}
 		if _, err := os.Stat(n.Socket); err == nil {
-			if _, err := n.Value(t.Context(), "SELECT 1"); err == nil {
+			if _, err := n.QueryValue(t.Context(), "SELECT 1"); err == nil {
 				t.Fatalf("%s: mysqld answers in the middle of the swap", n.Name)
 			}
 		}

@@ -30,7 +30,7 @@ func (r *soakRound) checkRecovered() error {
 	// An errant transaction need not stop replication, and is only reported after policy.errant_confirm.
 	counts := map[string]bool{}
 	for _, n := range r.Nodes {
-		count, err := n.Value(r.ctx, "SELECT COUNT(*) FROM lab.faults WHERE note = 'errant'")
+		count, err := n.QueryValue(r.ctx, "SELECT COUNT(*) FROM lab.faults WHERE note = 'errant'")
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func verdictWithoutCrashLoop(status admin.Status) admin.ClusterState {
 func (r *soakRound) verify(primary *lab.Node) {
 	r.checkRows(primary, outcome{})
 	must(r.t, primary.CheckTransfers(r.ctx))
-	must(r.t, r.clients.Commits().OneWriter())
+	must(r.t, r.clients.Commits().CheckSingleWriter())
 	requireEqualData(r.t, r.Cluster)
 
 	r.claims.mu.Lock() // its watchers are still running

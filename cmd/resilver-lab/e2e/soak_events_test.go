@@ -68,13 +68,13 @@ func anytimeEvents() []soakEvent {
 		machineEvents(classStall, stallFaults...),
 		[]soakEvent{
 			operationEvent("switchover", targetReplica, func(ctx context.Context, _ *soakRound, n *lab.Node) error {
-				return n.Run(ctx, "switch", n.Name)
+				return n.RunResilver(ctx, "switch", n.Name)
 			}),
 			operationEvent("restart", targetServer, func(ctx context.Context, _ *soakRound, n *lab.Node) error {
-				return n.Run(ctx, "restart", n.Name)
+				return n.RunResilver(ctx, "restart", n.Name)
 			}),
 			operationEvent("restart-all", targetServer, func(ctx context.Context, _ *soakRound, n *lab.Node) error {
-				return n.Run(ctx, "restart", "--all")
+				return n.RunResilver(ctx, "restart", "--all")
 			}),
 			operationEvent("shutdown", targetServer, func(ctx context.Context, _ *soakRound, n *lab.Node) error {
 				return n.StopServer(ctx)
@@ -136,7 +136,7 @@ var unsuitableFaults = []string{
 
 func replicationEvent(fault lab.Fault) soakEvent {
 	start := func(r *soakRound, n *lab.Node) func() {
-		lift, err := r.BreakTemporarily(r.ctx, n, fault.Name)
+		lift, err := r.InjectTemporaryFault(r.ctx, n, fault.Name)
 		must(r.t, err)
 		r.brokenAt[n] = time.Now()
 
@@ -147,5 +147,5 @@ func replicationEvent(fault lab.Fault) soakEvent {
 			}))
 		}
 	}
-	return soakEvent{name: fault.Name, class: classReplication, target: targetReplica, engine: fault.Only, start: start}
+	return soakEvent{name: fault.Name, class: classReplication, target: targetReplica, engine: fault.OnlyEngine, start: start}
 }

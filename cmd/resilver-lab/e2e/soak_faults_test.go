@@ -33,7 +33,7 @@ func cutHostPower(f *failoverLab, n *lab.Node) func() {
 
 func cutSitePower(f *failoverLab, _ *lab.Node) func() {
 	for _, n := range f.Members() { // unmounting is slow, and no node may outlive another
-		must(f.t, n.Die())
+		must(f.t, n.KillAll())
 	}
 	for _, n := range f.Members() {
 		must(f.t, n.PowerCut(f.t.Context()))

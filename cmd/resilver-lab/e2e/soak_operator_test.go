@@ -28,9 +28,9 @@ var soakLimits = map[string]struct{ key, raised string }{
 
 // operate intervenes where that is allowed, until ctx ends.
 func (r *soakRound) operate(ctx context.Context) {
-	for lab.Pause(ctx, time.Second) == nil {
+	for lab.Sleep(ctx, time.Second) == nil {
 		for _, n := range r.Nodes {
-			if self, err := n.Self(ctx); err == nil && self.Rebuild == nil {
+			if self, err := n.OwnStatus(ctx); err == nil && self.Rebuild == nil {
 				r.intervene(ctx, n, self)
 			}
 		}
@@ -77,7 +77,7 @@ func (r *soakRound) brokeSeveral(n *lab.Node) bool {
 
 // decide runs the command that status advises. If that is refused, the next pass tries again.
 func (r *soakRound) decide(ctx context.Context, n *lab.Node, decision string, command ...string) {
-	if err := n.Run(r.ctx, command...); err != nil {
+	if err := n.RunResilver(r.ctx, command...); err != nil {
 		r.logStep(n.Name + ": " + err.Error())
 		r.raiseLimits(ctx, n)
 		return
@@ -104,7 +104,7 @@ func (r *soakRound) raiseLimits(ctx context.Context, n *lab.Node) {
 		if !isLimit || guard.Verdict != model.Fail || slices.Contains(r.raised, guard.ID) {
 			continue
 		}
-		if err := n.Run(r.ctx, "config", "set", limit.key+"="+limit.raised); err != nil {
+		if err := n.RunResilver(r.ctx, "config", "set", limit.key+"="+limit.raised); err != nil {
 			r.logStep(n.Name + ": " + err.Error())
 			continue
 		}

@@ -69,7 +69,7 @@ func (r *soakRound) report(totals *soakCounts) {
 
 // countHistory counts the round's failovers, and its successful remedies by method.
 func (r *soakRound) countHistory() {
-	history, _ := r.db1.History(r.ctx) // its sidecar may be down after a failed round
+	history, _ := r.db1.RebuildHistory(r.ctx) // its sidecar may be down after a failed round
 	for _, record := range history {
 		switch {
 		case record.Ended.Before(r.began):
@@ -123,7 +123,7 @@ func (r *soakRound) saveOutput(n *lab.Node, file string, args ...string) string 
 	ctx, cancel := context.WithTimeout(r.ctx, 10*time.Second)
 	defer cancel()
 
-	stdout, stderr, _, err := n.Resilver(ctx, args...)
+	stdout, stderr, _, err := n.RunResilverOutput(ctx, args...)
 	if err != nil {
 		stderr += err.Error()
 	}

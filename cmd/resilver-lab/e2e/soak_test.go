@@ -76,12 +76,12 @@ func (c soakCell) startServers(t *testing.T) *incidentRun {
 	r := &incidentRun{failoverLab: newFailoverLab(t, false), ctx: t.Context()}
 	r.Cluster = upWith(t, setup.labOptions(c.engine))
 	r.db1, r.db2 = r.Node(1), r.Node(2)
-	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
+	must(t, r.WaitRecordedAsPrimary(r.ctx, r.db1, time.Minute))
 
 	must(t, r.Stop(r.ctx))
 	for _, n := range r.Members() {
 		must(t, n.SetReplicationAccount())
-		must(t, n.OwnDisk(r.ctx, 8<<10))
+		must(t, n.MoveToLoopDisk(r.ctx, 8<<10))
 	}
 	must(t, r.Start(r.ctx))
 

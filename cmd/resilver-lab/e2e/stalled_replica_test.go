@@ -62,13 +62,13 @@ func stalledReplicaIsExplained(t *testing.T, engine string) {
 func awaitExplanation(t *testing.T, n *lab.Node, reason state.ID, detail, cure string, also ...string) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to be "+string(reason), func(ctx context.Context) (bool, string) {
-		self, err := n.Self(ctx)
+		self, err := n.OwnStatus(ctx)
 		return err == nil && self.Reason == reason && strings.Contains(self.Detail, detail), describeNode(ctx, n)
 	}))
 	// A server that its manager starts again and again is another for moments.
 	for _, command := range append([]string{"status", "plan"}, also...) {
 		must(t, lab.WaitFor(t.Context(), 30*time.Second, fmt.Sprintf("%s to say %q and %q", command, detail, cure), func(ctx context.Context) (bool, string) {
-			out, errs, code, err := n.Resilver(ctx, command)
+			out, errs, code, err := n.RunResilverOutput(ctx, command)
 			t.Logf("%s, exit code %d:\n%s%s", command, code, out, errs)
 			text := strings.Join(strings.Fields(out), " ")
 			return err == nil && strings.Contains(text, detail) && strings.Contains(text, cure), out

@@ -76,9 +76,9 @@ func (w *steadyWriter) pause() (goOn func()) {
 }
 
 func (w *steadyWriter) acknowledged(n *lab.Node) ledger.Commits {
-	id, err := n.Value(w.t.Context(), "SELECT @@server_id")
+	id, err := n.QueryValue(w.t.Context(), "SELECT @@server_id")
 	must(w.t, err)
-	return w.writes.Commits().By(id)
+	return w.writes.Commits().AcknowledgedBy(id)
 }
 
 // awaitNode waits until the node acknowledges a new row.

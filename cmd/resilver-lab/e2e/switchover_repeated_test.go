@@ -32,25 +32,25 @@ type switchoverLab struct {
 func upSwitchoverLab(t *testing.T, engine string, semi bool, set map[string]string) *switchoverLab {
 	t.Helper()
 	s := &switchoverLab{t: t}
-	o := lab.Options{Engine: engine, DataMB: 1, Mysqld: []string{"event_scheduler=ON"}, Set: map[string]string{"policy.broken_for": "10m", "policy.systemic_window": "20m"}}
+	o := lab.Options{Engine: engine, DataMB: 1, MysqldOptions: []string{"event_scheduler=ON"}, SidecarConfig: map[string]string{"policy.broken_for": "10m", "policy.systemic_window": "20m"}}
 	if semi {
 		s.semiSync = new(semiSyncs[engine])
-		o.Mysqld, o.Set["policy.open_primary"] = append(o.Mysqld, s.semiSync.lines...), "auto"
+		o.MysqldOptions, o.SidecarConfig["policy.open_primary"] = append(o.MysqldOptions, s.semiSync.lines...), "auto"
 	}
 	for key, value := range set {
-		o.Set[key] = value
+		o.SidecarConfig[key] = value
 	}
 	s.Cluster = upWith(t, o)
 	db1, ctx := s.Node(1), t.Context()
 	if semi {
-		must(t, db1.SQL(ctx, "SET GLOBAL "+s.semiSync.source+"_timeout=3600000", "SET GLOBAL "+s.semiSync.source+"_enabled=ON"))
+		must(t, db1.ExecSQL(ctx, "SET GLOBAL "+s.semiSync.source+"_timeout=3600000", "SET GLOBAL "+s.semiSync.source+"_enabled=ON"))
 	}
-	must(t, db1.SQL(ctx, "CREATE TABLE lab.ticks (at DATETIME PRIMARY KEY, text VARCHAR(9) CHARACTER SET utf8mb4)", "SET NAMES latin1",
+	must(t, db1.ExecSQL(ctx, "CREATE TABLE lab.ticks (at DATETIME PRIMARY KEY, text VARCHAR(9) CHARACTER SET utf8mb4)", "SET NAMES latin1",
 		"CREATE EVENT lab.ticking ON SCHEDULE EVERY 1 SECOND DO INSERT IGNORE INTO lab.ticks VALUES (NOW(), '\xe4')",
 		"CREATE EVENT lab.resting ON SCHEDULE EVERY 1 SECOND DISABLE DO DELETE FROM lab.ticks", "SET NAMES utf8mb4"))
-	must(t, s.WaitRecorded(ctx, db1, time.Minute))
+	must(t, s.WaitRecordedAsPrimary(ctx, db1, time.Minute))
 	var err error
-	s.client, err = s.StartClient(ctx, 50, s.Addresses()...)
+	s.client, err = s.StartClientLoad(ctx, 50, s.Addresses()...)
 	must(t, err)
 	watching, stop := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
@@ -60,13 +60,13 @@ func upSwitchoverLab(t *testing.T, engine string, semi bool, set map[string]stri
 }
 
 func isWritable(ctx context.Context, n *lab.Node) bool {
-	closed, err := n.Value(ctx, "SELECT @@global.read_only + 0")
+	closed, err := n.QueryValue(ctx, "SELECT @@global.read_only + 0")
 	return err == nil && closed == "0"
 }
 
 // watchSplitBrain fails the test if a server is writable both before and after another one is.
 func (s *switchoverLab) watchSplitBrain(ctx context.Context) {
-	for lab.Pause(ctx, 20*time.Millisecond) == nil {
+	for lab.Sleep(ctx, 20*time.Millisecond) == nil {
 		open := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *lab.Node) bool { return !isWritable(ctx, n) })
 		if len(open) > 1 && isWritable(ctx, open[0]) {
 			s.t.Errorf("%s and %s are open", open[0].Name, open[1].Name)
@@ -95,16 +95,16 @@ func (s *switchoverLab) awaitHealthyCluster() (primary *lab.Node) {
 }
 
 func (s *switchoverLab) describeProblem(ctx context.Context, n, primary *lab.Node) string {
-	source, err := n.Replica(ctx)
-	if runs, _ := n.Replicating(ctx); err != nil || n == primary && source != nil || n != primary && (!runs || source["Source_Host"] != primary.Address) {
+	source, err := n.ReplicaStatus(ctx)
+	if runs, _ := n.IsReplicating(ctx); err != nil || n == primary && source != nil || n != primary && (!runs || source["Source_Host"] != primary.Address) {
 		return fmt.Sprintf("its source is %q, replicates %t, %v", source["Source_Host"], runs, err)
 	}
-	events, err := n.Value(ctx, "SELECT COALESCE(GROUP_CONCAT(EVENT_NAME), '') FROM information_schema.EVENTS WHERE STATUS = 'ENABLED'")
+	events, err := n.QueryValue(ctx, "SELECT COALESCE(GROUP_CONCAT(EVENT_NAME), '') FROM information_schema.EVENTS WHERE STATUS = 'ENABLED'")
 	if err != nil || events != map[bool]string{true: "ticking"}[n == primary] {
 		return fmt.Sprintf("it runs the events %q, %v", events, err)
 	}
 	if is := s.semiSync; is != nil {
-		waits, err := n.Value(ctx, fmt.Sprintf("SELECT @@global.%[1]s_enabled * @@global.%[1]s_timeout", is.source))
+		waits, err := n.QueryValue(ctx, fmt.Sprintf("SELECT @@global.%[1]s_enabled * @@global.%[1]s_timeout", is.source))
 		if err != nil || waits != map[bool]string{true: "3600000", false: "0"}[n == primary] {
 			return fmt.Sprintf("it waits %s ms for acknowledgements, %v", waits, err)
 		}
@@ -130,12 +130,12 @@ func (s *switchoverLab) requireNothingLost() {
 	_, err = s.client.Stop()
 	must(s.t, err)
 	requireEqualData(s.t, s.Cluster)
-	if history, err := primary.History(ctx); err != nil || len(history) > 0 {
+	if history, err := primary.RebuildHistory(ctx); err != nil || len(history) > 0 {
 		s.t.Errorf("the history has %+v, %v", history, err)
 	}
 	const event = "SELECT CONCAT_WS(' ', DEFINER, CHARACTER_SET_CLIENT, (SELECT GROUP_CONCAT(DISTINCT HEX(text)) FROM lab.ticks)) FROM information_schema.EVENTS WHERE EVENT_NAME = 'ticking'"
 	for _, n := range s.Nodes {
-		if is, err := n.Value(ctx, event); err != nil || is != "root@localhost latin1 C3A4" {
+		if is, err := n.QueryValue(ctx, event); err != nil || is != "root@localhost latin1 C3A4" {
 			s.t.Errorf("the event on %s is of %q, %v", n.Name, is, err)
 		}
 	}
@@ -166,7 +166,7 @@ func (s *switchoverLab) switchHundredTimes() {
 			next = s.nextNode(next)
 		}
 		var out model.SwitchoverResult
-		must(s.t, s.Nodes[i%len(s.Nodes)].Ask(s.t.Context(), &out, "switch", next.Name))
+		must(s.t, s.Nodes[i%len(s.Nodes)].RunResilverJSON(s.t.Context(), &out, "switch", next.Name))
 		if out.WriteDowntimeSeconds == nil || len(out.Pending) > 0 || !isWritable(s.t.Context(), next) {
 			s.t.Fatalf("switch %d: %+v", i, out)
 		}
@@ -197,7 +197,7 @@ func (s *switchoverLab) killAtEachStep() {
 			points = append(points, step.point+"=wait:"+gate(n, step.point))
 			must(s.t, os.WriteFile(gate(n, step.point), nil, 0o600))
 		}
-		n.Env("RESILVER_FAILPOINT=" + strings.Join(points, ","))
+		n.SetSidecarEnv("RESILVER_FAILPOINT=" + strings.Join(points, ","))
 		must(s.t, n.StopSidecar(s.t.Context()))
 		must(s.t, n.StartSidecar())
 		s.awaitHealthyCluster()
@@ -224,7 +224,7 @@ func (s *switchoverLab) killAt(gate string, old, next, victim *lab.Node, program
 	said := make(chan string, 1)
 	go func() {
 		for began := time.Now(); ; time.Sleep(time.Second) {
-			out, errs, code, err := old.Resilver(ctx, "switch", next.Name)
+			out, errs, code, err := old.RunResilverOutput(ctx, "switch", next.Name)
 			if code != 3 || time.Since(began) > 30*time.Second { // what was started a moment ago is not known to be well
 				said <- strings.TrimSpace(fmt.Sprint(out, errs, err))
 				return

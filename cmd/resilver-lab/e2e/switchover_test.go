@@ -31,14 +31,14 @@ func switchoverCommand(t *testing.T, engine string) {
 		}
 	}
 	s.awaitHealthyCluster()
-	must(t, db2.SQL(ctx, "STOP REPLICA SQL_THREAD"))
+	must(t, db2.ExecSQL(ctx, "STOP REPLICA SQL_THREAD"))
 	says(db3, 3, "FAIL  candidate: the SQL thread on db2 is stopped", "switch", "db2")
 	says(db3, 0, "db3 would become the primary", "switch", "--plan")
-	must(t, db2.SQL(ctx, "START REPLICA"))
+	must(t, db2.ExecSQL(ctx, "START REPLICA"))
 	s.awaitHealthyCluster()
 	awaitHealthyStatus(t, db2)
 
-	must(t, db1.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	must(t, db1.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		_, err := conn.ExecContext(ctx, "LOCK TABLES lab.faults WRITE")
 		says(db3, 1, "the switchover was aborted, and db1 is writable again: set db1 read-only", "switch", "db2")
 		if _, still := conn.ExecContext(ctx, "UNLOCK TABLES"); still != nil {
@@ -50,7 +50,7 @@ func switchoverCommand(t *testing.T, engine string) {
 		t.Fatalf("the primary is %s", primary.Name)
 	}
 	must(t, lab.WaitFor(ctx, time.Minute, "its event", func(ctx context.Context) (bool, string) {
-		events, _, _, _ := db3.Resilver(ctx, "events")
+		events, _, _, _ := db3.RunResilverOutput(ctx, "events")
 		return strings.Contains(events, "was aborted"), events
 	}))
 
@@ -61,7 +61,7 @@ func switchoverCommand(t *testing.T, engine string) {
 	s.awaitHealthyCluster()
 	must(t, lab.WaitFor(ctx, time.Minute, "the programs and the events", func(ctx context.Context) (bool, string) {
 		lines, _ := os.ReadFile(told)
-		events, _, _, _ := db3.Resilver(ctx, "events")
+		events, _, _, _ := db3.RunResilverOutput(ctx, "events")
 		said, all := string(lines)+events, true
 		for _, words := range []string{"db1 primary db1", "db1 replica db2", "db2 primary db2", "switchover from db1, requested by", "hook ran for role replica"} {
 			all = all && strings.Contains(said, words)

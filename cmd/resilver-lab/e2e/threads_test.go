@@ -27,7 +27,7 @@ func TestThreadOwnerOnRealServers(t *testing.T) {
 // insertBehindALock inserts a row that the replica cannot apply until do returns. do gets the primary's position.
 func insertBehindALock(t *testing.T, primary, replica *lab.Node, id int, do func(position string)) {
 	t.Helper()
-	must(t, replica.Session(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
+	must(t, replica.WithSession(t.Context(), func(ctx context.Context, conn *sql.Conn) error {
 		_, err := conn.ExecContext(ctx, "LOCK TABLES lab.faults READ")
 		must(t, err)
 		do(insertTestRow(t, primary, id))
@@ -38,8 +38,8 @@ func insertBehindALock(t *testing.T, primary, replica *lab.Node, id int, do func
 
 func insertTestRow(t *testing.T, primary *lab.Node, id int) (position string) {
 	t.Helper()
-	must(t, primary.SQL(t.Context(), fmt.Sprintf("INSERT INTO lab.faults (id, note) VALUES (%d, 'held')", id)))
-	position, err := primary.Executed(t.Context())
+	must(t, primary.ExecSQL(t.Context(), fmt.Sprintf("INSERT INTO lab.faults (id, note) VALUES (%d, 'held')", id)))
+	position, err := primary.ExecutedGTIDs(t.Context())
 	must(t, err)
 	return position
 }
@@ -79,7 +79,7 @@ func holdKeepsTheRelayLog(t *testing.T, primary, replica *lab.Node) {
 	insertBehindALock(t, primary, replica, 900004, func(string) {
 		last = insertTestRow(t, primary, 900005) // a STOP would still apply the transaction that waits for the lock
 		must(t, replica.WaitReceived(ctx, last))
-		must(t, primary.Die())
+		must(t, primary.KillAll())
 		go func() { paused <- hold.ApplyUntil(ctx, "", last, 30*time.Second) }()
 		time.Sleep(time.Second) // the pause finds the relay log unapplied
 	})

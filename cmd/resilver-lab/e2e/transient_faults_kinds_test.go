@@ -71,7 +71,7 @@ func shortenOutages(faults []transientFault) {
 }
 
 func injectPartition(ctx context.Context, h *transientFaultLab, n *lab.Node, lasts time.Duration) error {
-	return errors.Join(h.CutOff(ctx, n), lab.Pause(ctx, lasts), h.RestoreNetwork(ctx))
+	return errors.Join(h.Isolate(ctx, n), lab.Sleep(ctx, lasts), h.RestoreNetwork(ctx))
 }
 
 func injectKill(ctx context.Context, _ *transientFaultLab, n *lab.Node, _ time.Duration) error {
@@ -79,40 +79,40 @@ func injectKill(ctx context.Context, _ *transientFaultLab, n *lab.Node, _ time.D
 }
 
 func injectShutdown(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
-	err := errors.Join(n.SQL(ctx, "SHUTDOWN"), lab.WaitFor(ctx, time.Minute, n.Name+" to end", func(context.Context) (bool, string) {
+	err := errors.Join(n.ExecSQL(ctx, "SHUTDOWN"), lab.WaitFor(ctx, time.Minute, n.Name+" to end", func(context.Context) (bool, string) {
 		return n.PID(lab.Mysqld) == 0, "it runs"
-	}), lab.Pause(ctx, lasts))
+	}), lab.Sleep(ctx, lasts))
 	return errors.Join(err, n.StartServer(ctx))
 }
 
 // injectOperatorStop stops replication as an operator would. Nothing else may start it.
 func injectOperatorStop(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
-	if err := errors.Join(n.SQL(ctx, "STOP REPLICA"), lab.Pause(ctx, lasts)); err != nil {
+	if err := errors.Join(n.ExecSQL(ctx, "STOP REPLICA"), lab.Sleep(ctx, lasts)); err != nil {
 		return err
 	}
-	status, err := n.Replica(ctx)
+	status, err := n.ReplicaStatus(ctx)
 	if err == nil && (status["Replica_IO_Running"] != "No" || status["Replica_SQL_Running"] != "No") {
 		err = errors.New("it was started against the operator's will")
 	}
-	return errors.Join(err, n.SQL(ctx, "START REPLICA"))
+	return errors.Join(err, n.ExecSQL(ctx, "START REPLICA"))
 }
 
 // injectRowLock locks the end of the load's table for longer than the applier retries.
 func injectRowLock(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) (err error) {
 	statements := []string{"BEGIN", "SELECT id FROM lab.writes ORDER BY id DESC LIMIT 1 FOR UPDATE"}
 	if n.Engine() == lab.MySQL { // which lets nobody lock a row while this is on
-		if err := n.SQL(ctx, "SET GLOBAL super_read_only = OFF"); err != nil {
+		if err := n.ExecSQL(ctx, "SET GLOBAL super_read_only = OFF"); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, n.SQL(ctx, "SET GLOBAL super_read_only = ON")) }()
+		defer func() { err = errors.Join(err, n.ExecSQL(ctx, "SET GLOBAL super_read_only = ON")) }()
 	}
-	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	return n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		for _, statement := range statements {
 			if _, err := conn.ExecContext(ctx, statement); err != nil {
 				return fmt.Errorf("%s: %w", statement, err)
 			}
 		}
-		err := lab.Pause(ctx, 8*time.Second+lasts)
+		err := lab.Sleep(ctx, 8*time.Second+lasts)
 		_, end := conn.ExecContext(ctx, "ROLLBACK")
 		return errors.Join(err, end)
 	})
@@ -128,35 +128,35 @@ func injectThreadKill(thread string) func(context.Context, *transientFaultLab, *
 			"mariadb applier":  "SELECT ID FROM information_schema.processlist WHERE COMMAND = 'Slave_SQL'",
 			"mariadb receiver": "SELECT ID FROM information_schema.processlist WHERE COMMAND = 'Slave_IO'",
 		}[n.Engine()+" "+thread]
-		id, err := n.Value(ctx, find)
+		id, err := n.QueryValue(ctx, find)
 		if err != nil {
 			return err
 		}
-		if err := n.SQL(ctx, "KILL "+id); err != nil || n.Engine() == lab.MySQL && thread == "applier" {
+		if err := n.ExecSQL(ctx, "KILL "+id); err != nil || n.Engine() == lab.MySQL && thread == "applier" {
 			return err
 		}
-		return errors.Join(lab.Pause(ctx, lasts), n.SQL(ctx, "START REPLICA"))
+		return errors.Join(lab.Sleep(ctx, lasts), n.ExecSQL(ctx, "START REPLICA"))
 	}
 }
 
 func injectSidecarLoss(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
-	return errors.Join(n.Kill(ctx, lab.Sidecar), lab.Pause(ctx, lasts), n.StartSidecar())
+	return errors.Join(n.Kill(ctx, lab.Sidecar), lab.Sleep(ctx, lasts), n.StartSidecar())
 }
 
 // injectConnectionShortage lets clients take all connections while the replicas have to reconnect.
 func injectConnectionShortage(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
-	dumps, err := n.Rows(ctx, "SELECT ID AS id FROM information_schema.processlist WHERE COMMAND LIKE 'Binlog Dump%'")
+	dumps, err := n.QueryRows(ctx, "SELECT ID AS id FROM information_schema.processlist WHERE COMMAND LIKE 'Binlog Dump%'")
 	if err != nil {
 		return err
 	}
-	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	return n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		statements := []string{"SET GLOBAL max_connections = 10"}
 		for _, dump := range dumps {
 			statements = append(statements, "KILL "+dump["id"])
 		}
 		var clients sync.WaitGroup
 		for range 12 {
-			clients.Go(func() { _, _ = n.Value(ctx, fmt.Sprintf("SELECT SLEEP(%f)", lasts.Seconds())) }) // the last ones are refused
+			clients.Go(func() { _, _ = n.QueryValue(ctx, fmt.Sprintf("SELECT SLEEP(%f)", lasts.Seconds())) }) // the last ones are refused
 		}
 		var errs []error
 		for _, statement := range statements {

@@ -58,13 +58,13 @@ func TestTransientFaultsCauseNoRebuild(t *testing.T) {
 		}
 		for _, n := range h.Nodes {
 			awaitHealthyStatus(t, n)
-			rebuilds, err := n.History(t.Context())
+			rebuilds, err := n.RebuildHistory(t.Context())
 			must(t, err)
 			for _, r := range rebuilds {
 				t.Errorf("%s was rebuilt for nothing: %+v", r.Node, r)
 			}
 		}
-		cures, err := h.Node(1).Cures(t.Context())
+		cures, err := h.Node(1).LightweightFixes(t.Context())
 		must(t, err)
 		for _, r := range cures {
 			t.Logf("%s %s: %s for %s, %s %s", r.Started, r.Node, r.Method, r.Cause.Reason, r.Outcome, r.Error)
@@ -98,11 +98,11 @@ func upWithShortRetries(t *testing.T, engine string, failover bool) *transientFa
 		policy["policy.failover"] = "auto"
 		policy["policy.open_primary"] = "auto" // failover requires servers that start read-only
 	}
-	c := upWith(t, lab.Options{Engine: engine, Hosts: true, Mysqld: options, Set: policy})
+	c := upWith(t, lab.Options{Engine: engine, NetworkNamespaces: true, MysqldOptions: options, SidecarConfig: policy})
 	for _, n := range c.Nodes[1:] {
-		must(t, n.SQL(t.Context(), "STOP REPLICA", change, "START REPLICA"))
+		must(t, n.ExecSQL(t.Context(), "STOP REPLICA", change, "START REPLICA"))
 	}
-	must(t, c.WaitAgreed(t.Context(), time.Minute))
+	must(t, c.WaitAllHealthy(t.Context(), time.Minute))
 	h := &transientFaultLab{Cluster: c, failover: failover}
 	if failover {
 		must(t, h.awaitLease(t.Context()))
@@ -177,16 +177,16 @@ func (h *transientFaultLab) runRound(t *testing.T) bool {
 
 // awaitCaughtUp waits a second, so that a killed thread has exited, and then until every replica has caught up.
 func (h *transientFaultLab) awaitCaughtUp(ctx context.Context) error {
-	if err := lab.Pause(ctx, time.Second); err != nil {
+	if err := lab.Sleep(ctx, time.Second); err != nil {
 		return err
 	}
-	done, err := h.Node(1).Executed(ctx)
+	done, err := h.Node(1).ExecutedGTIDs(ctx)
 	if err != nil {
 		return err
 	}
 	for _, n := range h.Nodes[1:] {
 		if err := n.WaitExecuted(ctx, done, time.Minute); err != nil {
-			_, seen := n.Replicating(ctx)
+			_, seen := n.IsReplicating(ctx)
 			return fmt.Errorf("%w; %s; %s", err, seen, describeNode(ctx, n))
 		}
 	}

@@ -108,13 +108,13 @@ func TestUnauthenticatedClientsCostLittle(t *testing.T) { // not beside others, 
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	c := upWith(t, lab.Options{Engine: lab.MariaDB, DataMB: 1, Binary: plain, Set: map[string]string{"log.level": "info"}})
+	c := upWith(t, lab.Options{Engine: lab.MariaDB, DataMB: 1, Binary: plain, SidecarConfig: map[string]string{"log.level": "info"}})
 	n := c.Node(2)
 	floodNode(t, c, n, "http", unauthenticatedClients())
 
 	web, cert := filepath.Join(c.Dir, "web.yaml"), filepath.Join(c.Dir, "certs", n.Name)
 	must(t, os.WriteFile(web, fmt.Appendf(nil, "tls_server_config: {cert_file: %[1]s.crt, key_file: %[1]s.key}\n", cert), 0o600))
-	must(t, n.Set(map[string]string{"http.web_config": web}))
+	must(t, n.SetConfig(map[string]string{"http.web_config": web}))
 	restartWithFailpoint(t, n, "")
 	floodNode(t, c, n, "https", slices.DeleteFunc(unauthenticatedClients(), func(s unauthenticatedClient) bool { return s.port != "7375" }))
 
@@ -155,7 +155,7 @@ func floodNode(t *testing.T, c *lab.Cluster, n *lab.Node, scheme string, all []u
 func requireStillServed(t *testing.T, name, scheme string, member, n *lab.Node) {
 	t.Helper()
 	var said admin.Doctor
-	must(t, member.Ask(t.Context(), &said, "doctor"))
+	must(t, member.RunResilverJSON(t.Context(), &said, "doctor"))
 	if !slices.ContainsFunc(said.Findings, func(f admin.Finding) bool {
 		return f.ID == "ports" && f.Node == n.Name && f.Verdict == model.Pass
 	}) {

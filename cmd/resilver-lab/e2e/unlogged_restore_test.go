@@ -18,10 +18,10 @@ import (
 func TestUnloggedRestoreOnThePrimary(t *testing.T) {
 	t.Parallel()
 	c := upOn(t, lab.MySQL, map[string]string{"policy.cooldown": "1s"})
-	must(t, c.Node(1).SQL(t.Context(), // as in the dump, in its order
+	must(t, c.Node(1).ExecSQL(t.Context(), // as in the dump, in its order
 		"SET @@SESSION.SQL_LOG_BIN=0", "SET @@GLOBAL.GTID_PURGED='+530aeefd-fe20-11f1-9680-02fc00000001:1-7'",
 		"CREATE DATABASE shop", "CREATE TABLE shop.item (id INT PRIMARY KEY)", "INSERT INTO shop.item VALUES (1), (2), (3)"))
-	must(t, c.Node(1).SQL(t.Context(), "INSERT INTO shop.item VALUES (4)"))
+	must(t, c.Node(1).ExecSQL(t.Context(), "INSERT INTO shop.item VALUES (4)"))
 	must(t, lab.WaitFor(t.Context(), time.Minute, "the cause to be named", func(ctx context.Context) (bool, string) {
 		plan, err := c.Node(3).Plan(ctx)
 		if err != nil {

@@ -85,7 +85,7 @@ func (r *incidentRun) upgradeSidecar(n *lab.Node) {
 // unprotectedCommits returns the server's count of commits that no replica acknowledged.
 func (r *incidentRun) unprotectedCommits(primary *lab.Node) string {
 	r.t.Helper()
-	rows, err := primary.Rows(r.ctx, "SHOW GLOBAL STATUS LIKE '"+semiSyncs[r.Engine()].source+"_no_tx'")
+	rows, err := primary.QueryRows(r.ctx, "SHOW GLOBAL STATUS LIKE '"+semiSyncs[r.Engine()].source+"_no_tx'")
 	must(r.t, err)
 	if len(rows) == 0 {
 		r.t.Fatalf("%s has no semi-sync status", primary.Name)
@@ -103,7 +103,7 @@ func (r *incidentRun) requireReadOnlyRestart(n *lab.Node) {
 	must(r.t, n.StopServer(r.ctx))
 	must(r.t, n.StartServer(r.ctx))
 
-	readOnly, err := n.Value(r.ctx, "SELECT @@global.read_only + 0")
+	readOnly, err := n.QueryValue(r.ctx, "SELECT @@global.read_only + 0")
 	must(r.t, err)
 	if readOnly == "0" {
 		r.t.Fatalf("the former primary %s restarted writable", n.Name)
@@ -125,7 +125,7 @@ func (r *incidentRun) switchOverProtected(to *lab.Node) {
 func (r *incidentRun) failOverAndRejoin(primary, replica *lab.Node) {
 	r.t.Helper()
 	began := time.Now()
-	must(r.t, primary.Die())
+	must(r.t, primary.KillAll())
 	r.pause(time.Second) // commits that were under way are no proof that writes have resumed
 
 	r.requireCommitsOn(replica)
@@ -159,7 +159,7 @@ func (r *incidentRun) awaitLosslessFailovers(n *lab.Node, want int) {
 	r.t.Helper()
 	what := fmt.Sprintf("%d lossless failovers in the history", want)
 	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, what, func(ctx context.Context) (bool, string) {
-		history, err := n.History(ctx)
+		history, err := n.RebuildHistory(ctx)
 		if err != nil {
 			return false, err.Error()
 		}

@@ -38,7 +38,7 @@ func buildRelease(t *testing.T, commit string) string {
 func restartWithBinary(t *testing.T, n *lab.Node, program string) {
 	t.Helper()
 	must(t, n.StopSidecar(t.Context()))
-	n.Install(program)
+	n.UseResilverBinary(program)
 	must(t, n.StartSidecar())
 }
 
@@ -47,7 +47,7 @@ func restartWithBinary(t *testing.T, n *lab.Node, program string) {
 func renewSupervisor(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to refuse", func(ctx context.Context) (bool, string) {
-		out, said, code, err := n.Resilver(ctx, "rebuild")
+		out, said, code, err := n.RunResilverOutput(ctx, "rebuild")
 		if err == nil && code == 0 {
 			t.Fatal("a rebuild has begun under the earlier supervisor")
 		}
@@ -61,7 +61,7 @@ func renewSupervisor(t *testing.T, n *lab.Node) {
 func awaitStatusText(t *testing.T, n *lab.Node, want string) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to say "+want, func(ctx context.Context) (bool, string) {
-		out, said, _, err := n.Resilver(ctx, "status")
+		out, said, _, err := n.RunResilverOutput(ctx, "status")
 		if i := slices.IndexFunc(strings.Split(out, "\n"), func(line string) bool { return strings.Contains(line, want) }); i >= 0 {
 			t.Logf("%s: %s", n.Name, strings.Split(out, "\n")[i])
 			return true, ""
@@ -93,14 +93,14 @@ type consensusState struct {
 }
 
 func readConsensusState(ctx context.Context, n *lab.Node) (a consensusState, err error) {
-	history, err := n.History(ctx)
+	history, err := n.RebuildHistory(ctx)
 	if err != nil {
 		return a, err
 	}
 	for _, r := range history {
 		a.History = append(a.History, fmt.Sprint(r.ID, r.Node, r.Donor, r.Token, r.Outcome, r.Cause.Reason, r.Started, r.Ended, r.Bytes, len(r.Steps), len(r.Guards)))
 	}
-	return a, n.Ask(ctx, &a.Lease, "lease")
+	return a, n.RunResilverJSON(ctx, &a.Lease, "lease")
 }
 
 // awaitSameConsensusState waits until all nodes have the state that the first one has now, and returns it.
@@ -141,7 +141,7 @@ func awaitFormatMigration(t *testing.T, c *lab.Cluster) {
 func TestUpgradeUnderRebuilds(t *testing.T) {
 	before := buildRelease(t, "9dedbcf")
 	onEngines(t, func(t *testing.T, engine string) {
-		c := upWith(t, lab.Options{Engine: engine, Binary: before, Set: map[string]string{"policy.cooldown": "1s", "donor.max_rate": "4MiB"}})
+		c := upWith(t, lab.Options{Engine: engine, Binary: before, SidecarConfig: map[string]string{"policy.cooldown": "1s", "donor.max_rate": "4MiB"}})
 		stopLoad := startLoad(t, c)
 		db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
 		requireExitCode(t, db1, 0, "pause", "--node", "db1", "--reason", "racks")
@@ -151,12 +151,12 @@ func TestUpgradeUnderRebuilds(t *testing.T) {
 			t.Helper()
 			awaitMembership(t, c)
 			must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to begin", func(ctx context.Context) (bool, string) {
-				out, said, code, err := n.Resilver(ctx, "rebuild", "--from", from.Name)
+				out, said, code, err := n.RunResilverOutput(ctx, "rebuild", "--from", from.Name)
 				return err == nil && code == 0, out + said
 			}))
 			awaitCloneProgress(t, n)
 			meanwhile()
-			if self, err := n.Self(t.Context()); err != nil || self.Rebuild == nil {
+			if self, err := n.OwnStatus(t.Context()); err != nil || self.Rebuild == nil {
 				t.Fatalf("the rebuild has ended too soon to show anything: %v", err)
 			}
 			count[n]++
@@ -206,7 +206,7 @@ func TestUpgradeUnderRebuilds(t *testing.T) {
 		if _, out := runResilver(t, db3, "config", "scan.max_rate"); !strings.Contains(out, "77MiB") {
 			t.Errorf("what was set for all nodes: %s", out)
 		}
-		must(t, c.WaitRecorded(t.Context(), db1, time.Minute))
+		must(t, c.WaitRecordedAsPrimary(t.Context(), db1, time.Minute))
 		requireNoOverlappingRebuilds(t, db3)
 		stopLoad()
 		requireEqualData(t, c)
@@ -221,11 +221,11 @@ func TestUpgradeOpensStoredState(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []string{"6f51567", "04993f3"} {
 		t.Run(commit, func(t *testing.T) {
-			c := upWith(t, lab.Options{Engine: lab.MySQL, Set: map[string]string{"policy.cooldown": "1s"}})
+			c := upWith(t, lab.Options{Engine: lab.MySQL, SidecarConfig: map[string]string{"policy.cooldown": "1s"}})
 			stopAll := func(next string) {
 				for _, n := range c.Nodes {
 					must(t, n.StopSidecar(t.Context()))
-					n.Install(next)
+					n.UseResilverBinary(next)
 				}
 			}
 			stopAll(buildRelease(t, commit))

@@ -22,8 +22,8 @@ func rebuildLoadsTheDonorsPages(t *testing.T, engine string) {
 	const dataMB = 16
 	ctx := t.Context()
 	c := upWith(t, lab.Options{Engine: engine, Layout: lab.LayoutSplit, DataMB: dataMB, PoolMB: 64,
-		Set:    map[string]string{"policy.cooldown": "0s"},
-		Mysqld: []string{"innodb_buffer_pool_filename=pages", "innodb_buffer_pool_dump_pct=100"}})
+		SidecarConfig: map[string]string{"policy.cooldown": "0s"},
+		MysqldOptions: []string{"innodb_buffer_pool_filename=pages", "innodb_buffer_pool_dump_pct=100"}})
 	db2, db3 := c.Node(2), c.Node(3)
 	rebuild := func(n int) string {
 		must(t, lab.WaitFor(ctx, time.Minute, "the rebuild to begin", func(context.Context) (bool, string) {
@@ -38,18 +38,18 @@ func rebuildLoadsTheDonorsPages(t *testing.T, engine string) {
 	const tablePages = dataMB * 1_000_000 / (16 << 10)
 
 	// Only the donor has read the table, and it has not dumped its pool since.
-	must(t, db3.SQL(ctx, "SELECT SUM(touched) FROM lab.bulk"))
+	must(t, db3.ExecSQL(ctx, "SELECT SUM(touched) FROM lab.bulk"))
 	if lines := strings.Count(rebuild(1), "\n"); lines < tablePages {
 		t.Errorf("the rebuilt server's dump lists %d pages, but the table has %d", lines, tablePages)
 	}
 	before := pagesRead(t, db2)
-	must(t, db2.SQL(ctx, "SELECT SUM(touched) FROM lab.bulk"))
+	must(t, db2.ExecSQL(ctx, "SELECT SUM(touched) FROM lab.bulk"))
 	if read := pagesRead(t, db2) - before; read > tablePages/10 {
 		t.Errorf("the first scan read %d of %d pages from disk", read, tablePages)
 	}
 
 	// A donor that does not dump keeps its file, and passes that on.
-	must(t, db3.SQL(ctx, "SET GLOBAL innodb_buffer_pool_dump_at_shutdown=OFF"))
+	must(t, db3.ExecSQL(ctx, "SET GLOBAL innodb_buffer_pool_dump_at_shutdown=OFF"))
 	donorsDump := filepath.Join(db3.InnoDBDir(), "pages")
 	must(t, os.WriteFile(donorsDump, []byte("0,5\n"), 0o640))
 	if dump := rebuild(2); dump != "0,5\n" {
@@ -69,7 +69,7 @@ func rebuildLoadsTheDonorsPages(t *testing.T, engine string) {
 
 func pagesRead(t *testing.T, n *lab.Node) int {
 	t.Helper()
-	rows, err := n.Rows(t.Context(), "SHOW GLOBAL STATUS LIKE 'Innodb_pages_read'")
+	rows, err := n.QueryRows(t.Context(), "SHOW GLOBAL STATUS LIKE 'Innodb_pages_read'")
 	must(t, err)
 	pages, err := strconv.Atoi(rows[0]["Value"])
 	must(t, err)
@@ -80,11 +80,11 @@ func pagesRead(t *testing.T, n *lab.Node) int {
 // on which mysqld waits as it would on a slow disk.
 func blockBufferPoolLoad(t *testing.T, c *lab.Cluster, n *lab.Node) (release func()) {
 	t.Helper()
-	must(t, n.SQL(t.Context(), "SET GLOBAL innodb_buffer_pool_dump_at_shutdown=OFF"))
+	must(t, n.ExecSQL(t.Context(), "SET GLOBAL innodb_buffer_pool_dump_at_shutdown=OFF"))
 	path := filepath.Join(n.Datadir, "ib_buffer_pool")
 	must(t, os.RemoveAll(path))
 	must(t, syscall.Mkfifo(path, 0o600))
-	must(t, c.Own(path))
+	must(t, c.ChownToServerUser(path))
 
 	release = func() {
 		if fifo, err := os.OpenFile(path, os.O_WRONLY|syscall.O_NONBLOCK, 0); err == nil {
@@ -101,9 +101,9 @@ func TestRestartWaitsForWarmUp(t *testing.T) { onEngines(t, restartWaitsForWarmU
 func restartWaitsForWarmUp(t *testing.T, engine string) {
 	ctx := t.Context()
 	c := upWith(t, lab.Options{Engine: engine, DataMB: 1, PoolMB: 32,
-		Set: map[string]string{"policy.drain_timeout": "0s", "policy.open_primary": "auto"}})
+		SidecarConfig: map[string]string{"policy.drain_timeout": "0s", "policy.open_primary": "auto"}})
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
-	must(t, c.WaitRecorded(ctx, db1, time.Minute))
+	must(t, c.WaitRecordedAsPrimary(ctx, db1, time.Minute))
 	releaseDB2 := blockBufferPoolLoad(t, c, db2)
 	blockBufferPoolLoad(t, c, db3)
 	db3PID := db3.PID(lab.Mysqld)
@@ -118,9 +118,9 @@ func restartWaitsForWarmUp(t *testing.T, engine string) {
 	}))
 
 	// The only replica that can serve does so, warm or not.
-	must(t, db3.SQL(ctx, "STOP REPLICA"))
+	must(t, db3.ExecSQL(ctx, "STOP REPLICA"))
 	awaitHealthCheck(t, db2, "/replica", 200, `"reason":null`)
-	must(t, db3.SQL(ctx, "START REPLICA"))
+	must(t, db3.ExecSQL(ctx, "START REPLICA"))
 	awaitHealthCheck(t, db2, "/replica", 503, "warming-up")
 	if db3.PID(lab.Mysqld) != db3PID {
 		t.Fatal("db3 was restarted while db2 was warming up")
@@ -132,7 +132,7 @@ func restartWaitsForWarmUp(t *testing.T, engine string) {
 	awaitHealthCheck(t, db1, "/primary", 200, `"reason":null`)
 
 	// db3 never finishes, so only the timeout lets the command go on.
-	must(t, db1.Run(ctx, "config", "set", "policy.warmup_timeout=5s"))
+	must(t, db1.RunResilver(ctx, "config", "set", "policy.warmup_timeout=5s"))
 	must(t, <-restarted)
 	awaitHealthCheck(t, db1, "/replica", 200, `"reason":null`)
 	requireEqualData(t, c)
@@ -150,7 +150,7 @@ func startRestartCommand(t *testing.T, n *lab.Node, target string) <-chan error 
 	go func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		done <- n.Run(ctx, "restart", target)
+		done <- n.RunResilver(ctx, "restart", target)
 	}()
 	return done
 }

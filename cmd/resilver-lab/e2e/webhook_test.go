@@ -130,10 +130,10 @@ func TestWebhookReportsSemiSyncTimeout(t *testing.T) {
 // breakWithPrivateValue stops a replica at a duplicate key, and checks the text that a lasting fault would be sent with.
 func (r *incidentRun) breakWithPrivateValue(replica *lab.Node) {
 	r.sql(r.db1, "CREATE TABLE lab.users (name VARCHAR(40) PRIMARY KEY, n INT)")
-	executed, err := r.db1.Executed(r.ctx)
+	executed, err := r.db1.ExecutedGTIDs(r.ctx)
 	must(r.t, err)
 	must(r.t, replica.WaitExecuted(r.ctx, executed, time.Minute))
-	must(r.t, replica.Alone(r.ctx, "INSERT INTO lab.users VALUES ('"+privateValue+"', 1)"))
+	must(r.t, replica.ExecUnlogged(r.ctx, "INSERT INTO lab.users VALUES ('"+privateValue+"', 1)"))
 	r.sql(r.db1, "INSERT INTO lab.users VALUES ('"+privateValue+"', 2)")
 
 	var problems string
@@ -179,9 +179,9 @@ func startWebhookReceiver(r *incidentRun, senders ...*lab.Node) *webhookReceiver
 
 	file := filepath.Join(r.Dir, "webhook.url")
 	must(r.t, os.WriteFile(file, []byte("\ufeff"+server.URL+"/"+webhookToken+"\r\n\r\n"), 0o600))
-	must(r.t, r.Own(file))
+	must(r.t, r.ChownToServerUser(file))
 	for _, n := range senders {
-		must(r.t, n.Set(map[string]string{"notify.webhook_file": file}))
+		must(r.t, n.SetConfig(map[string]string{"notify.webhook_file": file}))
 		must(r.t, n.StopSidecar(r.ctx))
 		must(r.t, n.StartSidecar())
 		r.awaitHealthyCluster()

@@ -73,10 +73,10 @@ func wipeFirst(t *testing.T, engine string) {
 	requireNoNewRebuild(t, c, startedRebuilds(t, c), brokenFor+2*time.Second) // policy.mode is observe
 
 	// As it goes on by itself: killed in the middle of the copy.
-	must(t, n.Set(map[string]string{"policy.mode": "heal"}))
+	must(t, n.SetConfig(map[string]string{"policy.mode": "heal"}))
 	killSidecarDuringTransfer(t, n)
 	requireWiped(t, n)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	if r := awaitRebuildEnd(t, n, 5, 2*time.Minute); r.Outcome != model.Cancelled || r.Trigger != "auto" {
 		t.Fatalf("killed in the copy: %s, outcome %s: %s", r.Trigger, r.Outcome, r.Error)
@@ -94,14 +94,14 @@ func wipeFirst(t *testing.T, engine string) {
 	checkUninterruptedWipe(t, c, n)
 	checkBadCloneAfterWipe(t, c, n)
 
-	must(t, n.SQL(t.Context(), onReplica(n, "INSERT INTO lab.faults (note) VALUES ('nobody else has this')")...))
+	must(t, n.ExecSQL(t.Context(), onReplica(n, "INSERT INTO lab.faults (note) VALUES ('nobody else has this')")...))
 	requireWipeRefused(t, n, "errant transactions that would be lost")
 }
 
 // checkUninterruptedWipe checks that a single rebuild wipes and heals the node.
 func checkUninterruptedWipe(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
-	must(t, n.Set(map[string]string{"policy.mode": "observe"}))
+	must(t, n.SetConfig(map[string]string{"policy.mode": "observe"}))
 	restartSidecar(t, c, n)
 	awaitServerFactsSaved(t, n)
 	before := identityOf(t, n)
@@ -148,7 +148,7 @@ func checkWipeWithSeveralRenames(t *testing.T, c *lab.Cluster, n *lab.Node, nth 
 
 	wipeUntilKilled(t, c, n, "wipe.removing")
 	requireManualStartFails(t, n)
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 	wiped := awaitRebuildEnd(t, n, nth+1, 2*time.Minute)
 	// With the breaker closed any earlier, an automatic rebuild could take the lease before the wipe.
@@ -186,12 +186,12 @@ var wipeArgs = []string{"rebuild", "--wipe-first", "--override", "budget-node", 
 // starts automatically.
 func checkBadCloneAfterWipe(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
-	must(t, n.Set(map[string]string{"policy.mode": "heal"}))
+	must(t, n.SetConfig(map[string]string{"policy.mode": "heal"}))
 	awaitServerFactsSaved(t, n)
 	before := identityOf(t, n)
 	wipeUntilKilled(t, c, n, "wipe.removing")
 	gate := filepath.Join(t.TempDir(), "go-on")
-	n.Env("RESILVER_FAILPOINT=swap.exchanged=wait:" + gate)
+	n.SetSidecarEnv("RESILVER_FAILPOINT=swap.exchanged=wait:" + gate)
 	must(t, n.StartSidecar())
 	closed := watchNeverWritableOnceStarted(t, n)
 	awaitGateReached(t, gate)
@@ -222,7 +222,7 @@ func watchNeverWritableOnceStarted(t *testing.T, n *lab.Node) (stop func()) {
 	answered, open := 0, 0
 	done.Go(func() {
 		for ctx.Err() == nil {
-			if v, err := n.Value(ctx, "SELECT @@global.read_only"); err == nil {
+			if v, err := n.QueryValue(ctx, "SELECT @@global.read_only"); err == nil {
 				answered++
 				if v != "1" {
 					open++
@@ -252,7 +252,7 @@ func killSidecarDuringWipe(t *testing.T, c *lab.Cluster, n *lab.Node, point stri
 	if point == "wipe.exchanged" {
 		requireWiped(t, n)
 	}
-	n.Env()
+	n.SetSidecarEnv()
 	must(t, n.StartSidecar())
 }
 

@@ -36,8 +36,8 @@ type Application struct {
 // applicationFirstRow keeps the application's rows apart from those of [Clients].
 const applicationFirstRow = 1 << 40
 
-// ClientAccount creates the account of the lab's clients if necessary, for a proxy that must know it.
-func (c *Cluster) ClientAccount(ctx context.Context) (user, password string, err error) {
+// EnsureClientAccount creates the account of the lab's clients if necessary, for a proxy that must know it.
+func (c *Cluster) EnsureClientAccount(ctx context.Context) (user, password string, err error) {
 	password, err = c.createClientAccount(ctx)
 	return clientAccount, password, err
 }
@@ -69,7 +69,7 @@ func (c *Cluster) StartApplication(ctx context.Context, address string) (*Applic
 	app.StartAt(next + applicationFirstRow)
 	for index := range uint64(applicationConnections) {
 		app.running.Go(func() {
-			for Pause(ctx, applicationRetryPause) == nil {
+			for Sleep(ctx, applicationRetryPause) == nil {
 				app.writeUntilError(ctx, db, index)
 			}
 		})
@@ -89,7 +89,7 @@ func (a *Application) writeUntilError(ctx context.Context, db *sql.DB, index uin
 	}
 	defer func() { _ = conn.Close() }() // it may be broken already
 
-	for Pause(ctx, applicationPause) == nil {
+	for Sleep(ctx, applicationPause) == nil {
 		write := a.Begin()
 		write.Session = index
 		err := execAll(ctx, conn,
@@ -116,8 +116,8 @@ func (a *Application) Stop() {
 // Impact describes the errors and the write downtime that an event, such as a switchover, caused for an [Application].
 type Impact struct {
 	Failures []ledger.Failure
-	// Pause is the longest time that any one connection went without a commit.
-	Pause time.Duration
+	// LongestPause is the longest time that any one connection went without a commit.
+	LongestPause time.Duration
 }
 
 // Errors counts the failed transactions and the failed logins.
@@ -160,7 +160,7 @@ func (a *Application) AwaitRecovery(ctx context.Context, since time.Time, within
 }
 
 func (a *Application) impactSince(since time.Time) Impact {
-	return Impact{Failures: a.Failures(since), Pause: a.Commits().LongestSessionGap(since)}
+	return Impact{Failures: a.Failures(since), LongestPause: a.Commits().LongestSessionGap(since)}
 }
 
 // Impacts are the impacts of several events of the same kind.
@@ -177,7 +177,7 @@ func (all Impacts) String() string {
 		failed, refused := impact.Errors()
 		transactions = append(transactions, failed)
 		logins = append(logins, refused)
-		pauses = append(pauses, impact.Pause)
+		pauses = append(pauses, impact.LongestPause)
 	}
 	slices.Sort(pauses)
 	return fmt.Sprintf("%d times: %d to %d failed transactions, %d to %d failed logins, pause %.2f s (median), %.2f s (longest)",

@@ -76,7 +76,7 @@ func (c *Cluster) ReinstallArbiter(ctx context.Context) error {
 
 	// The removal has rotated the gossip key.
 	var current admin.KeyResponse
-	if err := c.Node(1).Ask(ctx, &current, "node", "key"); err != nil {
+	if err := c.Node(1).RunResilverJSON(ctx, &current, "node", "key"); err != nil {
 		return err
 	}
 	key, err := os.ReadFile(current.File)
@@ -87,7 +87,7 @@ func (c *Cluster) ReinstallArbiter(ctx context.Context) error {
 	if err := os.WriteFile(keyFile, key, 0o600); err != nil {
 		return err
 	}
-	return arbiter.Set(map[string]string{"cluster.gossip_key_file": keyFile})
+	return arbiter.SetConfig(map[string]string{"cluster.gossip_key_file": keyFile})
 }
 
 // isHealthyArbiterIn reports whether a status lists the node as a healthy arbiter.

@@ -33,17 +33,17 @@ func TestArbiterIsAMemberButNotAServer(t *testing.T) {
 	if len(c.Nodes) != 2 || len(c.Members()) != 3 {
 		t.Fatalf("%d servers and %d members, want 2 and 3", len(c.Nodes), len(c.Members()))
 	}
-	arbiter, err := c.Named("arbiter")
+	arbiter, err := c.NodeNamed("arbiter")
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	ctx := t.Context()
 	for operation, err := range map[string]error{
-		"SQL":          arbiter.SQL(ctx, "DO 1"),
+		"SQL":          arbiter.ExecSQL(ctx, "DO 1"),
 		"StartServer":  arbiter.StartServer(ctx),
-		"Break":        c.Break(ctx, arbiter, "row-missing"),
-		"Resume":       c.Resume(ctx, arbiter),
+		"Break":        c.InjectFault(ctx, arbiter, "row-missing"),
+		"Resume":       c.RepairReplica(ctx, arbiter),
 		"BlockSQLPort": c.BlockSQLPort(ctx, arbiter),
 	} {
 		if !errors.Is(err, errNoServer) {

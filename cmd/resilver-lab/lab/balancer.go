@@ -46,7 +46,7 @@ func (n *Node) StartHAProxy(configFile string, args ...string) (*HAProxy, error)
 	exited := make(chan struct{})
 	go func() {
 		defer close(exited)
-		// Pdeathsig fires when the parent thread exits, so keep OnHost from taking this thread and ending it.
+		// Pdeathsig fires when the parent thread exits, so keep InNetworkNamespace from taking this thread and ending it.
 		runtime.LockOSThread()
 		err := cmd.Start()
 		started <- err
@@ -76,12 +76,12 @@ func (c *Cluster) StartBalancer(ctx context.Context) (writeAddress string, stop 
 	if err != nil {
 		return "", nil, err
 	}
-	return c.StartBalancerWith(ctx, string(config))
+	return c.StartBalancerWithConfig(ctx, string(config))
 }
 
-// StartBalancerWith is like StartBalancer, but takes the text of either shipped configuration. It replaces only
+// StartBalancerWithConfig is like StartBalancer, but takes the text of either shipped configuration. It replaces only
 // the addresses.
-func (c *Cluster) StartBalancerWith(ctx context.Context, config string) (writeAddress string, stop func(), err error) {
+func (c *Cluster) StartBalancerWithConfig(ctx context.Context, config string) (writeAddress string, stop func(), err error) {
 	host := c.clientHost()
 	var servers []string
 	for i, address := range c.Addresses() {

@@ -21,7 +21,7 @@ import (
 	"resilver/config/quote"
 )
 
-// CheckResult is the outcome of [Cluster.Check].
+// CheckResult is the outcome of [Cluster.CheckData].
 type CheckResult struct {
 	Nodes        int
 	Tables       int
@@ -41,10 +41,10 @@ func (r *CheckResult) String() string {
 	return fmt.Sprintf("the nodes differ:\n  %s", strings.Join(r.Differences, "\n  "))
 }
 
-// Check verifies that all nodes have the primary's data. It waits for the replicas to catch up, briefly blocks writes
+// CheckData verifies that all nodes have the primary's data. It waits for the replicas to catch up, briefly blocks writes
 // on the primary, compares the checksum and definition of every table, and looks up every acknowledged row on every
 // node. A replica that does not catch up in time is reported as a difference.
-func (c *Cluster) Check(ctx context.Context, within time.Duration) (*CheckResult, error) {
+func (c *Cluster) CheckData(ctx context.Context, within time.Duration) (*CheckResult, error) {
 	primary, err := c.Primary(ctx)
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func (c *Cluster) Check(ctx context.Context, within time.Duration) (*CheckResult
 
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	err = primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	err = primary.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		if err := execAll(ctx, conn, "FLUSH TABLES WITH READ LOCK"); err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func (c *Cluster) Check(ctx context.Context, within time.Duration) (*CheckResult
 // waitForReplicas waits until every replica has executed what the primary has executed so far. It returns one message
 // for each replica that is still behind when the time is up.
 func (c *Cluster) waitForReplicas(ctx context.Context, primary *Node, within time.Duration) (behind []string, err error) {
-	gtids, err := primary.Executed(ctx)
+	gtids, err := primary.ExecutedGTIDs(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +198,7 @@ func checksumStoredColumns(ctx context.Context, conn *sql.Conn, table string) (s
 // includes only the account tables, because the others legitimately differ between nodes.
 func (n *Node) tableFingerprints(ctx context.Context) (map[string]string, error) {
 	fingerprints := map[string]string{}
-	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	err := n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		rows, err := queryAll(ctx, conn,
 			"SELECT table_schema AS s, table_name AS t FROM information_schema.tables WHERE table_type = 'BASE TABLE'"+
 				" AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')")
@@ -244,9 +244,9 @@ func tableFingerprint(ctx context.Context, conn *sql.Conn, table string) (string
 	return checksum + " " + dataDirectorySlash.ReplaceAllString(definition, "$1'"), nil
 }
 
-// ForgetArchived removes from the list of acknowledged rows those that the primary lacks but that are saved in one of
-// the archive directories. It returns their number. Check still reports any other missing row.
-func (c *Cluster) ForgetArchived(ctx context.Context, archives []string) (forgotten int, err error) {
+// ForgetArchivedRows removes from the list of acknowledged rows those that the primary lacks but that are saved in one of
+// the archive directories. It returns their number. CheckData still reports any other missing row.
+func (c *Cluster) ForgetArchivedRows(ctx context.Context, archives []string) (forgotten int, err error) {
 	acknowledged, err := ledger.ReadFile(c.ledgerFile())
 	if err != nil {
 		return 0, err

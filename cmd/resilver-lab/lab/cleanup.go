@@ -15,9 +15,9 @@ import (
 // janitorEnv is set, to the lab's directory, in the environment of the cleanup process.
 const janitorEnv = "RESILVER_LAB_JANITOR"
 
-// Janitor must be the first call in a program that uses Tether, which starts a copy of the program as its cleanup
+// RunCleanupProcessIfRequested must be the first call in a program that uses StartCleanupProcess, which starts a copy of the program as its cleanup
 // process. In that copy it waits for the original to exit, removes the lab and exits. Otherwise it does nothing.
-func Janitor() {
+func RunCleanupProcessIfRequested() {
 	dir := os.Getenv(janitorEnv)
 	if dir == "" {
 		return
@@ -54,9 +54,9 @@ func removeLab(dir string) error {
 	return c.Down(ctx)
 }
 
-// Tether starts a cleanup process that destroys the lab in dir when this process exits, even by SIGKILL. The lab need
-// not exist yet. Calling cleanUp makes the cleanup process do that at once, and waits for it. See also [Janitor].
-func Tether(dir string) (cleanUp func() error, err error) {
+// StartCleanupProcess starts a cleanup process that destroys the lab in dir when this process exits, even by SIGKILL. The lab need
+// not exist yet. Calling cleanUp makes the cleanup process do that at once, and waits for it. See also [RunCleanupProcessIfRequested].
+func StartCleanupProcess(dir string) (cleanUp func() error, err error) {
 	executable, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("start the lab's cleanup process: %w", err)

@@ -39,7 +39,7 @@ type Clients struct {
 	sessions   atomic.Uint64
 	skipPauses atomic.Bool
 	stopped    atomic.Bool
-	writing    sync.RWMutex // shared by the running inserts; see Suspend
+	writing    sync.RWMutex // shared by the running inserts; see WhileSuspended
 }
 
 // workload is what clients write, and how fast.
@@ -122,7 +122,7 @@ type clientServer struct {
 func (c *Clients) run(ctx context.Context, servers []clientServer, index int) {
 	roams := index%roamingShare == roamingShare-1
 	commit := c.workload.writes[index%len(c.workload.writes)]
-	for turn := index; Pause(ctx, c.workload.retryPause) == nil; turn++ {
+	for turn := index; Sleep(ctx, c.workload.retryPause) == nil; turn++ {
 		c.writeUntilError(ctx, servers[turn%len(servers)], commit, roams)
 	}
 }
@@ -131,7 +131,7 @@ func (c *Clients) run(ctx context.Context, servers []clientServer, index int) {
 // The other clients then wait up to clientCommitTimeout on the old primary, which would count as
 // write downtime although a new primary is available.
 func (c *Clients) runStandbyClient(ctx context.Context, server clientServer, needed *atomic.Bool) {
-	for Pause(ctx, c.workload.retryPause) == nil {
+	for Sleep(ctx, c.workload.retryPause) == nil {
 		if needed.Load() {
 			c.writeUntilError(ctx, server, insertRow, true)
 		}
@@ -161,7 +161,7 @@ func (c *Clients) writeUntilError(ctx context.Context, server clientServer, comm
 			return
 		}
 
-		if !c.skipPauses.Load() && Pause(ctx, c.workload.pause) != nil {
+		if !c.skipPauses.Load() && Sleep(ctx, c.workload.pause) != nil {
 			return
 		}
 	}
@@ -173,11 +173,11 @@ func insertRow(ctx context.Context, conn *sql.Conn, id uint64) error {
 	return execAll(ctx, conn, fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'row %[1]d of a client')", id))
 }
 
-// Hurry makes the clients write without pauses, which causes group commits. Passing false restores the pauses.
-func (c *Clients) Hurry(on bool) { c.skipPauses.Store(on) }
+// SetFullSpeed makes the clients write without pauses, which causes group commits. Passing false restores the pauses.
+func (c *Clients) SetFullSpeed(on bool) { c.skipPauses.Store(on) }
 
-// Suspend waits for the running inserts, and lets no other begin while do runs.
-func (c *Clients) Suspend(do func()) {
+// WhileSuspended waits for the running inserts, and lets no other begin while do runs.
+func (c *Clients) WhileSuspended(do func()) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	do()

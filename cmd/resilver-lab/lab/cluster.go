@@ -132,8 +132,8 @@ func (c *Cluster) Close() error {
 // Node returns the server with that number, counting from 1, so Node(2) is db2. It panics if there is none.
 func (c *Cluster) Node(i int) *Node { return c.Nodes[i-1] }
 
-// Named returns the server or arbiter of that name.
-func (c *Cluster) Named(name string) (*Node, error) {
+// NodeNamed returns the server or arbiter of that name.
+func (c *Cluster) NodeNamed(name string) (*Node, error) {
 	var names []string
 	for _, n := range c.Members() {
 		if n.Name == name {
@@ -152,22 +152,22 @@ func (c *Cluster) Series() string {
 	return strings.Join(strings.SplitN(c.setup.Version, ".", 3)[:2], ".")
 }
 
-// Version returns the engine and its version, for a test's output.
-func (c *Cluster) Version() string { return c.setup.Engine + " " + c.setup.Version }
+// EngineAndVersion returns the engine and its version, for a test's output.
+func (c *Cluster) EngineAndVersion() string { return c.setup.Engine + " " + c.setup.Version }
 
-// Binary returns the path of resilver, or "" in a lab without sidecars.
-func (c *Cluster) Binary() string { return c.setup.Resilver }
+// ResilverBinary returns the path of resilver, or "" in a lab without sidecars.
+func (c *Cluster) ResilverBinary() string { return c.setup.Resilver }
 
-// Tool returns the path of a program that comes with the lab's server, such as mariadb-backup.
-func (c *Cluster) Tool(name string) string {
+// ToolPath returns the path of a program that comes with the lab's server, such as mariadb-backup.
+func (c *Cluster) ToolPath(name string) string {
 	return filepath.Join(filepath.Dir(c.setup.Mysqld), name)
 }
 
 // ServerUser returns the system user as which the lab's mysqlds run.
 func (c *Cluster) ServerUser() string { return c.users.server }
 
-// Mysqld returns the path of the server binary, and the user and group as which it runs.
-func (c *Cluster) Mysqld() (program string, uid, gid int) {
+// MysqldBinaryAndOwner returns the path of the server binary, and the user and group as which it runs.
+func (c *Cluster) MysqldBinaryAndOwner() (program string, uid, gid int) {
 	return c.setup.Mysqld, c.users.uid, c.users.gid
 }
 
@@ -182,8 +182,10 @@ func (c *Cluster) serversExcept(n *Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(other *Node) bool { return other == n })
 }
 
-// JSON returns the content of lab.json.
-func (c *Cluster) JSON() ([]byte, error) { return os.ReadFile(filepath.Join(c.Dir, descriptionFile)) }
+// DescriptionJSON returns the content of lab.json.
+func (c *Cluster) DescriptionJSON() ([]byte, error) {
+	return os.ReadFile(filepath.Join(c.Dir, descriptionFile))
+}
 
 // writeDescription writes lab.json.
 func (c *Cluster) writeDescription() error {

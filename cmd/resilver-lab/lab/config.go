@@ -52,7 +52,7 @@ func (n *Node) ServerCommand() []string {
 		"user=" + c.users.server,
 		// The nodes' addresses have no DNS names.
 		"skip_name_resolve=ON",
-		// Acknowledged writes must survive a power cut, because Check looks for them.
+		// Acknowledged writes must survive a power cut, because CheckData looks for them.
 		"sync_binlog=1",
 		// Keep the server small and quick. With these table caches, the performance schema chooses its smallest size.
 		fmt.Sprintf("innodb_buffer_pool_size=%dM", c.setup.PoolMB),
@@ -172,9 +172,9 @@ func (m yamlMap) setPath(path, text string) error {
 	return nil
 }
 
-// Set sets configuration keys, such as "policy.mode": "observe", for this node only. They take effect when its sidecar
+// SetConfig sets configuration keys, such as "policy.mode": "observe", for this node only. They take effect when its sidecar
 // is next started.
-func (n *Node) Set(keys map[string]string) error {
+func (n *Node) SetConfig(keys map[string]string) error {
 	maps.Copy(n.configOverrides, keys)
 	return n.writeConfig()
 }
@@ -182,13 +182,13 @@ func (n *Node) Set(keys map[string]string) error {
 // DebianConfig is the file that the node's sidecar reads instead of the machine's debian.cnf. The lab does not create it.
 func (n *Node) DebianConfig() string { return filepath.Join(n.dir, "debian.cnf") }
 
-// Env sets extra environment variables, such as RESILVER_FAILPOINT=swap, for the next start of the sidecar. It replaces
+// SetSidecarEnv sets extra environment variables, such as RESILVER_FAILPOINT=swap, for the next start of the sidecar. It replaces
 // those of an earlier call.
-func (n *Node) Env(env ...string) { n.sidecarEnv = env }
+func (n *Node) SetSidecarEnv(env ...string) { n.sidecarEnv = env }
 
-// Install makes the node use another resilver binary. Commands use it at once, and the sidecar and the supervisor when
+// UseResilverBinary makes the node use another resilver binary. Commands use it at once, and the sidecar and the supervisor when
 // they are next started.
-func (n *Node) Install(program string) { n.resilverOverride = program }
+func (n *Node) UseResilverBinary(program string) { n.resilverOverride = program }
 
 // resilverBinary returns the path of the resilver binary that this node runs.
 func (n *Node) resilverBinary() string { return cmp.Or(n.resilverOverride, n.cluster.setup.Resilver) }

@@ -95,7 +95,7 @@ func TestFailedDownloadNamesTheFixAndLeavesNoFiles(t *testing.T) {
 
 // TestServerIsSelectedBySeries also checks that the error for a series that Debian lacks names the available ones.
 func TestServerIsSelectedBySeries(t *testing.T) {
-	if _, err := Servers(t.Context(), MariaDB, "11.4", io.Discard); err == nil || !strings.Contains(err.Error(), "10.11 and 11.8") {
+	if _, err := FindOrDownloadServer(t.Context(), MariaDB, "11.4", io.Discard); err == nil || !strings.Contains(err.Error(), "10.11 and 11.8") {
 		t.Errorf("MariaDB 11.4: %v", err)
 	}
 	for series, want := range map[string]bool{"": true, "11.8": true, "11": true, "1": false, "11.8.9": false, "10.11": false} {

@@ -28,9 +28,9 @@ mkfs.ext4 -q -F -E lazy_itable_init=1,lazy_journal_init=1 "$1"
 mount -o ` + diskMountOptions + ` "$1" "$0"
 cp -a "$0.aside/." "$0" && sync --file-system "$0" && rm -r "$0.aside"`
 
-// OwnDisk moves the files of a stopped node to a loopback disk of mb megabytes, which tests can then freeze, throttle
+// MoveToLoopDisk moves the files of a stopped node to a loopback disk of mb megabytes, which tests can then freeze, throttle
 // or cut the power to. It needs root.
-func (n *Node) OwnDisk(ctx context.Context, mb int64) error {
+func (n *Node) MoveToLoopDisk(ctx context.Context, mb int64) error {
 	if _, err := runCommand(ctx, "sh", "-ec", moveToLoopDiskScript, n.dir, n.diskImage(), fmt.Sprint(mb)); err != nil {
 		return fmt.Errorf("%s: create a loopback disk: %w", n.Name, err)
 	}
@@ -130,7 +130,7 @@ const (
 	ioctlThaw   = 0xc0045878
 )
 
-var errNoOwnDisk = errors.New("the node's directory is not its own loop mount: call OwnDisk first")
+var errNoOwnDisk = errors.New("the node's directory is not its own loop mount: call MoveToLoopDisk first")
 
 // FreezeDisk blocks every write to the node's loopback disk until ThawDisk. Reads and Unix sockets keep working. The
 // disk holds all files of the node, including state_dir and the sidecar's log. A blocked process cannot be killed, so

@@ -1,5 +1,5 @@
 // Package lab runs real clusters on this machine for resilver-lab and the end-to-end tests. Each node is a mysqld
-// with its sidecar on an address in 127.0.0.0/8. In a lab "with hosts" ([Options.Hosts]), each node has its own network
+// with its sidecar on an address in 127.0.0.0/8. In a lab "with hosts" ([Options.NetworkNamespaces]), each node has its own network
 // namespace instead. The receiver is the replication I/O thread, and the applier is the SQL thread. Start reading with
 // cluster.go and up.go.
 //
@@ -25,7 +25,7 @@
 //   - load.go, clients.go, transfers.go, application.go, writes.go: write workloads
 //   - check.go: the check that the nodes have equal data and no write was lost
 //   - balancer.go, proxysql.go, proxysql_setup.go: HAProxy and ProxySQL in front of the cluster
-//   - faults.go: [Cluster.Break], and the steps that faults share
+//   - faults.go: [Cluster.InjectFault], and the steps that faults share
 //   - faults_data.go, faults_objects.go, faults_replication.go, faults_logs.go: the tables of faults; add new ones here
 //   - faults_temporary.go: removing the cause of a fault
 //   - resume.go: fixing a replica without resilver, to prepare for the next fault

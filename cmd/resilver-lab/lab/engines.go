@@ -194,7 +194,7 @@ func mysqlEngine() *engine {
 			return strings.Trim(status["Executed_Gtid_Set"]+","+status["Retrieved_Gtid_Set"], ",")
 		},
 		missingGTIDs: func(ctx context.Context, n *Node, want, have string) (string, error) {
-			return n.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", want, have)
+			return n.QueryValue(ctx, "SELECT GTID_SUBTRACT(?, ?)", want, have)
 		},
 		purgedErrno:        "13114",
 		workerStoppedErrno: "3030", // ER_REPLICA_WORKER_STOPPED_PREVIOUS_THD_ERROR

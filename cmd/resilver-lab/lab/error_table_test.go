@@ -31,7 +31,7 @@ func loadServerBinaries(t *testing.T) []serverBinary {
 	testtier.Integration(t)
 	var all []serverBinary
 	for _, want := range [][2]string{{MySQL, ""}, {MariaDB, "10.11"}, {MariaDB, "11.8"}} {
-		s, err := Servers(t.Context(), want[0], want[1], testWriter{t})
+		s, err := FindOrDownloadServer(t.Context(), want[0], want[1], testWriter{t})
 		if err != nil {
 			t.Fatal(err)
 		}

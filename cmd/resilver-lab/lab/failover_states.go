@@ -11,38 +11,38 @@ import (
 // promoteStatements turn a replica into a primary. Turning read_only off also turns super_read_only off.
 var promoteStatements = []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF"}
 
-// Promote makes n the primary with plain SQL, as an operator would in a forced switchover. It does not wait for n to
+// PromoteWithSQL makes n the primary with plain SQL, as an operator would in a forced switchover. It does not wait for n to
 // catch up. It sets the old primary read-only, and repoints all other nodes to n, including the old primary.
-func (c *Cluster) Promote(ctx context.Context, n *Node) error {
+func (c *Cluster) PromoteWithSQL(ctx context.Context, n *Node) error {
 	previous, err := c.Primary(ctx)
 	if err != nil {
 		return err
 	}
-	if err := previous.SQL(ctx, "SET GLOBAL "+c.engine.readOnlyOption); err != nil {
+	if err := previous.ExecSQL(ctx, "SET GLOBAL "+c.engine.readOnlyOption); err != nil {
 		return err
 	}
 
-	if err := n.SQL(ctx, promoteStatements...); err != nil {
+	if err := n.ExecSQL(ctx, promoteStatements...); err != nil {
 		return err
 	}
 
 	for _, other := range c.serversExcept(n) {
-		if err := other.Attach(ctx, n); err != nil {
+		if err := other.ReplicateFrom(ctx, n); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// TakeOver promotes a replica as external failover tools do: it first repoints the other nodes to it, and then makes it
+// PromoteExternally promotes a replica as external failover tools do: it first repoints the other nodes to it, and then makes it
 // writable. It does not touch the old primary.
-func (n *Node) TakeOver(ctx context.Context, others ...*Node) error {
+func (n *Node) PromoteExternally(ctx context.Context, others ...*Node) error {
 	for _, other := range others {
-		if err := other.Attach(ctx, n); err != nil {
+		if err := other.ReplicateFrom(ctx, n); err != nil {
 			return err
 		}
 	}
-	return n.SQL(ctx, promoteStatements...)
+	return n.ExecSQL(ctx, promoteStatements...)
 }
 
 // FailoverState is a state that an incomplete failover by an operator or an external tool can leave a cluster in.
@@ -204,9 +204,9 @@ func FailoverStates() []FailoverState {
 	}
 }
 
-// Failover puts a healthy cluster into the [FailoverState] with that name. It returns a description of the steps that
+// SetUpFailoverState puts a healthy cluster into the [FailoverState] with that name. It returns a description of the steps that
 // it took.
-func (c *Cluster) Failover(ctx context.Context, stateName string) (string, error) {
+func (c *Cluster) SetUpFailoverState(ctx context.Context, stateName string) (string, error) {
 	states := FailoverStates()
 	index := slices.IndexFunc(states, func(s FailoverState) bool { return s.Name == stateName })
 	switch {
@@ -236,7 +236,7 @@ func (c *Cluster) Failover(ctx context.Context, stateName string) (string, error
 // assignFailoverRoles waits until the cluster is healthy and has recorded its primary. It chooses the first replica as
 // the new primary.
 func (c *Cluster) assignFailoverRoles(ctx context.Context) (*failoverRoles, error) {
-	if err := c.WaitAgreed(ctx, settleTimeout); err != nil {
+	if err := c.WaitAllHealthy(ctx, settleTimeout); err != nil {
 		return nil, err
 	}
 	primary, err := c.Primary(ctx)
@@ -253,7 +253,7 @@ func (c *Cluster) assignFailoverRoles(ctx context.Context) (*failoverRoles, erro
 			otherReplicas: replicas[1:],
 		},
 	}
-	return roles, c.WaitRecorded(ctx, primary, settleTimeout)
+	return roles, c.WaitRecordedAsPrimary(ctx, primary, settleTimeout)
 }
 
 // The actions from which the failover states are built.
@@ -279,13 +279,13 @@ var (
 	setReadOnly = nodeAction{
 		description: "enabled read-only on",
 		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
-			return n.SQL(ctx, "SET GLOBAL "+roles.cluster.engine.readOnlyOption)
+			return n.ExecSQL(ctx, "SET GLOBAL "+roles.cluster.engine.readOnlyOption)
 		},
 	}
 	repointToNewPrimary = nodeAction{
 		description: "repointed",
 		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
-			return n.Attach(ctx, roles.nodes[newPrimary][0])
+			return n.ReplicateFrom(ctx, roles.nodes[newPrimary][0])
 		},
 	}
 	awaitCatchUp = nodeAction{
@@ -297,13 +297,13 @@ var (
 	awaitRecordedAsPrimary = nodeAction{
 		description: "waited for the sidecars to record primary",
 		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
-			return roles.cluster.WaitRecorded(ctx, n, settleTimeout)
+			return roles.cluster.WaitRecordedAsPrimary(ctx, n, settleTimeout)
 		},
 	}
 	acceptAsPrimary = nodeAction{
 		description: "accepted",
 		run: func(ctx context.Context, _ *failoverRoles, n *Node) error {
-			return n.Run(ctx, "accept", "--role-only", n.Name)
+			return n.RunResilver(ctx, "accept", "--role-only", n.Name)
 		},
 	}
 	rejoinAsReplica = nodeAction{
@@ -311,7 +311,7 @@ var (
 		run: func(ctx context.Context, _ *failoverRoles, n *Node) error {
 			// The command fails until the node's sidecar has noticed that there is a new primary.
 			err := Poll(ctx, settleTimeout, time.Second, n.Name+" to rejoin", func(ctx context.Context) (bool, string) {
-				err := n.Run(ctx, "rejoin", "--follow")
+				err := n.RunResilver(ctx, "rejoin", "--follow")
 				return err == nil, fmt.Sprint(err)
 			})
 			if err != nil {
@@ -323,10 +323,10 @@ var (
 	failBack = nodeAction{
 		description: "repointed the replicas and failed back to",
 		run: func(ctx context.Context, roles *failoverRoles, n *Node) error {
-			if err := n.TakeOver(ctx, roles.nodes[otherReplicas]...); err != nil {
+			if err := n.PromoteExternally(ctx, roles.nodes[otherReplicas]...); err != nil {
 				return err
 			}
-			return roles.cluster.WaitRecorded(ctx, n, settleTimeout)
+			return roles.cluster.WaitRecordedAsPrimary(ctx, n, settleTimeout)
 		},
 	}
 )
@@ -335,6 +335,6 @@ var (
 func sqlAction(description string, statements ...string) nodeAction {
 	return nodeAction{
 		description: description,
-		run:         func(ctx context.Context, _ *failoverRoles, n *Node) error { return n.SQL(ctx, statements...) },
+		run:         func(ctx context.Context, _ *failoverRoles, n *Node) error { return n.ExecSQL(ctx, statements...) },
 	}
 }

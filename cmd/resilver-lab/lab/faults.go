@@ -11,12 +11,12 @@ import (
 )
 
 // Fault is one way to break replication on a real replica. Each fault creates its own tables and accounts, so the
-// transactions that Resume skips do not affect other faults.
+// transactions that RepairReplica skips do not affect other faults.
 type Fault struct {
-	Name    string
-	Summary string // one line
-	Only    string // the only engine on which the fault works; empty if it works on both
-	inject  step
+	Name       string
+	Summary    string // one line
+	OnlyEngine string // the only engine on which the fault works; empty if it works on both
+	inject     step
 }
 
 // Faults returns all faults, in the order in which `resilver-lab list-faults` shows them.
@@ -59,8 +59,8 @@ func (c *Cluster) newInjection(primary, n *Node) *injection {
 	return &injection{cluster: c, engine: c.engine, primary: primary, replica: n}
 }
 
-// Break injects the named fault into a replica, and waits until the fault has taken effect.
-func (c *Cluster) Break(ctx context.Context, n *Node, fault string) error {
+// InjectFault injects the named fault into a replica, and waits until the fault has taken effect.
+func (c *Cluster) InjectFault(ctx context.Context, n *Node, fault string) error {
 	_, err := c.inject(ctx, n, fault)
 	return err
 }
@@ -74,7 +74,7 @@ func (c *Cluster) inject(ctx context.Context, n *Node, faultName string) (*injec
 	if err != nil {
 		return nil, err
 	}
-	if fault.Only != "" && fault.Only != c.Engine() {
+	if fault.OnlyEngine != "" && fault.OnlyEngine != c.Engine() {
 		return nil, fmt.Errorf("cannot break %s: fault %s is not available on %s", n.Name, faultName, c.engine.title)
 	}
 
@@ -145,14 +145,14 @@ func (inj *injection) expandStatements(text string) []string {
 // onPrimary returns a step that runs SQL text on the primary.
 func onPrimary(text string) step {
 	return func(ctx context.Context, inj *injection) error {
-		return inj.primary.SQL(ctx, inj.expandStatements(text)...)
+		return inj.primary.ExecSQL(ctx, inj.expandStatements(text)...)
 	}
 }
 
 // onReplica returns a step that runs SQL text on the replica.
 func onReplica(text string) step {
 	return func(ctx context.Context, inj *injection) error {
-		return inj.replica.SQL(ctx, inj.expandStatements(text)...)
+		return inj.replica.ExecSQL(ctx, inj.expandStatements(text)...)
 	}
 }
 
@@ -160,7 +160,7 @@ func onReplica(text string) step {
 // log.
 func onReplicaUnlogged(text string) step {
 	return func(ctx context.Context, inj *injection) error {
-		return inj.replica.Alone(ctx, inj.expandStatements(text)...)
+		return inj.replica.ExecUnlogged(ctx, inj.expandStatements(text)...)
 	}
 }
 
@@ -189,7 +189,7 @@ func (inj *injection) runAroundStep(ctx context.Context, conn *sql.Conn, first s
 // insertFaultRow inserts a row into lab.faults on the primary, and waits until the replica has it. Later steps replace
 // %d in their SQL with its id.
 func insertFaultRow(ctx context.Context, inj *injection) error {
-	err := inj.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	err := inj.primary.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		result, err := conn.ExecContext(ctx, "INSERT INTO lab.faults (note) VALUES ('new')")
 		if err != nil {
 			return wrapSQLError("INSERT INTO lab.faults", err)
@@ -205,7 +205,7 @@ func insertFaultRow(ctx context.Context, inj *injection) error {
 
 // awaitReplicaCaughtUp waits until the replica has executed everything that the primary has executed so far.
 func awaitReplicaCaughtUp(ctx context.Context, inj *injection) error {
-	gtids, err := inj.primary.Executed(ctx)
+	gtids, err := inj.primary.ExecutedGTIDs(ctx)
 	if err != nil {
 		return err
 	}
@@ -236,7 +236,7 @@ func awaitStatus(column string, values ...string) step {
 	return func(ctx context.Context, inj *injection) error {
 		what := fmt.Sprintf("%s of %s to be %s", column, inj.replica.Name, strings.Join(values, " or "))
 		return WaitFor(ctx, settleTimeout, what, func(ctx context.Context) (bool, string) {
-			status, err := inj.replica.Replica(ctx)
+			status, err := inj.replica.ReplicaStatus(ctx)
 			if err != nil {
 				return false, err.Error()
 			}

@@ -36,9 +36,9 @@ func (d divergence) fault() Fault {
 
 	switch {
 	case d.mariadbErrno == "":
-		fault.Only = MySQL
+		fault.OnlyEngine = MySQL
 	case d.mysqlErrno == "":
-		fault.Only = MariaDB
+		fault.OnlyEngine = MariaDB
 	}
 	return fault
 }

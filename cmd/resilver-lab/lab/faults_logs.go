@@ -62,7 +62,7 @@ func overwriteAt(path string, position int64) (err error) {
 	return err
 }
 
-// logBackupSuffix is appended to the name of the intact copy of a binary log that a fault damages. Resume restores that
+// logBackupSuffix is appended to the name of the intact copy of a binary log that a fault damages. RepairReplica restores that
 // copy.
 const logBackupSuffix = ".away"
 
@@ -74,7 +74,7 @@ func damageSourceLog(damage func(path string) error) step {
 		if err != nil {
 			return err
 		}
-		basename, err := inj.primary.Value(ctx, "SELECT @@global.log_bin_basename")
+		basename, err := inj.primary.QueryValue(ctx, "SELECT @@global.log_bin_basename")
 		if err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func damageSourceLog(damage func(path string) error) step {
 		if _, err := runCommand(ctx, "cp", "-a", path, path+logBackupSuffix); err != nil {
 			return fmt.Errorf("back up a binary log: %w", err)
 		}
-		if err := errors.Join(damage(path), inj.replica.SQL(ctx, "START REPLICA")); err != nil {
+		if err := errors.Join(damage(path), inj.replica.ExecSQL(ctx, "START REPLICA")); err != nil {
 			return err
 		}
 
@@ -104,10 +104,10 @@ func damageSourceLog(damage func(path string) error) step {
 // rotatePrimaryLog makes the primary start a new binary log, and returns the name of the previous one. It waits until
 // all replicas except the one being broken have received that log.
 func (inj *injection) rotatePrimaryLog(ctx context.Context) (string, error) {
-	if err := inj.primary.SQL(ctx, "FLUSH BINARY LOGS"); err != nil {
+	if err := inj.primary.ExecSQL(ctx, "FLUSH BINARY LOGS"); err != nil {
 		return "", err
 	}
-	logs, err := inj.primary.Rows(ctx, "SHOW BINARY LOGS")
+	logs, err := inj.primary.QueryRows(ctx, "SHOW BINARY LOGS")
 	if err != nil {
 		return "", err
 	}
@@ -115,7 +115,7 @@ func (inj *injection) rotatePrimaryLog(ctx context.Context) (string, error) {
 		return "", errors.New("the primary has only one binary log")
 	}
 
-	executed, err := inj.primary.Executed(ctx) // includes every transaction in the previous logs
+	executed, err := inj.primary.ExecutedGTIDs(ctx) // includes every transaction in the previous logs
 	if err != nil {
 		return "", err
 	}
@@ -153,7 +153,7 @@ var relayFaults = []Fault{
 
 // applierRelayPosition returns the relay log and the offset at which the replica's applier reads next.
 func (inj *injection) applierRelayPosition(ctx context.Context) (path string, position int64, err error) {
-	status, err := inj.replica.Replica(ctx)
+	status, err := inj.replica.ReplicaStatus(ctx)
 	if err != nil {
 		return "", 0, err
 	}
@@ -173,7 +173,7 @@ func (inj *injection) applierRelayPosition(ctx context.Context) (path string, po
 // the relay log and offset that the applier reads next. It then starts the applier again.
 func damageRelayLog(damage func(path string, position int64) error) step {
 	damageOnceReceived := func(ctx context.Context, inj *injection) error {
-		executed, err := inj.primary.Executed(ctx)
+		executed, err := inj.primary.ExecutedGTIDs(ctx)
 		if err != nil {
 			return err
 		}
@@ -185,7 +185,7 @@ func damageRelayLog(damage func(path string, position int64) error) step {
 		if err != nil {
 			return err
 		}
-		return errors.Join(inj.replica.SQL(ctx, "FLUSH RELAY LOGS"), damage(path, position))
+		return errors.Join(inj.replica.ExecSQL(ctx, "FLUSH RELAY LOGS"), damage(path, position))
 	}
 
 	return sequence(

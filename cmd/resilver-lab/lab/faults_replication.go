@@ -88,14 +88,14 @@ func killThread(idQuery func(*engine) string) step {
 		if err != nil {
 			return err
 		}
-		return inj.replica.SQL(ctx, "KILL "+id)
+		return inj.replica.ExecSQL(ctx, "KILL "+id)
 	}
 }
 
 // waitForThread waits until the query returns the id of a thread on the replica.
 func (inj *injection) waitForThread(ctx context.Context, query string) (id string, err error) {
 	err = WaitFor(ctx, settleTimeout, "the thread to appear", func(ctx context.Context) (bool, string) {
-		id, err = inj.replica.Value(ctx, query)
+		id, err = inj.replica.QueryValue(ctx, query)
 		return err == nil && id != "", fmt.Sprint(id, err)
 	})
 	return id, err
@@ -114,7 +114,7 @@ func awaitLockWait(ctx context.Context, inj *injection) error {
 // retries disabled.
 func limitApplierLockWait(seconds int) step {
 	return func(ctx context.Context, inj *injection) error {
-		return inj.replica.SQL(ctx,
+		return inj.replica.ExecSQL(ctx,
 			"STOP REPLICA SQL_THREAD",
 			fmt.Sprintf("SET GLOBAL innodb_lock_wait_timeout=%d", seconds),
 			"SET GLOBAL "+inj.engine.replicaVarPrefix+"transaction_retries=0",
@@ -155,9 +155,9 @@ var sourceFaults = []Fault{
 		inject:  misconfigureSource("SSL=1, SSL_VERIFY_SERVER_CERT=1, SSL_CA='/nowhere.pem'", "2026", "2026"),
 	},
 	{
-		Name:    "source-full",
-		Summary: "the source has reached max_connections",
-		Only:    MySQL, // MariaDB's max_connections cannot be less than 10
+		Name:       "source-full",
+		Summary:    "the source has reached max_connections",
+		OnlyEngine: MySQL, // MariaDB's max_connections cannot be less than 10
 		inject: sequence(
 			limitConnections,
 			onReplica("STOP REPLICA IO_THREAD; START REPLICA IO_THREAD"),
@@ -165,9 +165,9 @@ var sourceFaults = []Fault{
 		),
 	},
 	{
-		Name:    "receiver-gave-up",
-		Summary: "the I/O thread runs out of retries before the source comes back",
-		Only:    MySQL,
+		Name:       "receiver-gave-up",
+		Summary:    "the I/O thread runs out of retries before the source comes back",
+		OnlyEngine: MySQL,
 		inject: sequence(
 			onReplica("STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_RETRY_COUNT=2; START REPLICA"),
 			func(ctx context.Context, inj *injection) error {
@@ -179,9 +179,9 @@ var sourceFaults = []Fault{
 		),
 	},
 	{
-		Name:    "password-gave-up",
-		Summary: "the I/O thread runs out of retries with a wrong password",
-		Only:    MySQL,
+		Name:       "password-gave-up",
+		Summary:    "the I/O thread runs out of retries with a wrong password",
+		OnlyEngine: MySQL,
 		inject: sequence(
 			misconfigureSource("PASSWORD='wrong', RETRY_COUNT=2", "1045", ""),
 			awaitStatus("Replica_IO_Running", "No"),
@@ -218,7 +218,7 @@ var sourceFaults = []Fault{
 // limitConnections lowers max_connections on the primary to the number of replicas. The server still accepts one extra
 // connection from the lab's administrative account.
 func limitConnections(ctx context.Context, inj *injection) error {
-	return inj.primary.SQL(ctx, fmt.Sprintf("SET GLOBAL max_connections=%d", len(inj.cluster.Nodes)-1))
+	return inj.primary.ExecSQL(ctx, fmt.Sprintf("SET GLOBAL max_connections=%d", len(inj.cluster.Nodes)-1))
 }
 
 // misconfigureSource returns a step that changes the replica's connection options, and waits for the receiver to fail
@@ -263,7 +263,7 @@ var settingFaults = []Fault{
 		inject: sequence(
 			func(ctx context.Context, inj *injection) error {
 				setServerID := fmt.Sprintf("SET GLOBAL server_id=%d", inj.primary.index)
-				return inj.replica.SQL(ctx, "STOP REPLICA", setServerID, "START REPLICA")
+				return inj.replica.ExecSQL(ctx, "STOP REPLICA", setServerID, "START REPLICA")
 			},
 			awaitReceiverError("13117", "1593"),
 		),
@@ -274,7 +274,7 @@ var settingFaults = []Fault{
 		inject: sequence(
 			func(ctx context.Context, inj *injection) error {
 				limitPackets := "SET GLOBAL " + inj.engine.replicaVarPrefix + "max_allowed_packet=1024"
-				return inj.replica.SQL(ctx, "STOP REPLICA", limitPackets, "START REPLICA")
+				return inj.replica.ExecSQL(ctx, "STOP REPLICA", limitPackets, "START REPLICA")
 			},
 			insertFaultRow,
 			onPrimary("CREATE TABLE lab.large_%d (id INT NOT NULL PRIMARY KEY, body BLOB); INSERT INTO lab.large_%d VALUES (1, REPEAT('x', 20000))"),
@@ -307,9 +307,9 @@ var settingFaults = []Fault{
 		),
 	},
 	{
-		Name:    "positions-missing",
-		Summary: "mysql.gtid_slave_pos is missing on the replica",
-		Only:    MariaDB,
+		Name:       "positions-missing",
+		Summary:    "mysql.gtid_slave_pos is missing on the replica",
+		OnlyEngine: MariaDB,
 		inject: sequence(
 			onReplicaUnlogged("RENAME TABLE mysql.gtid_slave_pos TO "+hiddenPositionsTable),
 			onPrimary("INSERT INTO lab.faults (note) VALUES ('no position')"),
@@ -375,7 +375,7 @@ func loseTemporaryTable(ctx context.Context, inj *injection) error {
 		return errors.Join(inj.replica.StopServer(ctx), inj.replica.StartServer(ctx))
 	}
 
-	return inj.primary.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	return inj.primary.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		err := inj.runAroundStep(ctx, conn, createTemporary, sequence(awaitReplicaCaughtUp, restartReplica), readTemporary)
 		if err != nil {
 			return err
@@ -393,7 +393,7 @@ func moveAheadOfSource(ctx context.Context, inj *injection) error {
 		return onReplicaUnlogged(enableBinlog+setPosition)(ctx, inj)
 	}
 
-	uuid, err := inj.primary.Value(ctx, "SELECT @@server_uuid")
+	uuid, err := inj.primary.QueryValue(ctx, "SELECT @@server_uuid")
 	if err != nil {
 		return err
 	}

@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// This file removes the cause of a fault, such as a wrong setting. Unlike Resume, it leaves the damage to resilver.
+// This file removes the cause of a fault, such as a wrong setting. Unlike RepairReplica, it leaves the damage to resilver.
 
-// BreakTemporarily is like Break, and returns a function that removes the fault's cause. That function needs the
+// InjectTemporaryFault is like InjectFault, and returns a function that removes the fault's cause. That function needs the
 // servers to be running. It may be repeated after an error, and the primary may have changed meanwhile.
-func (c *Cluster) BreakTemporarily(ctx context.Context, n *Node, fault string) (removeCause func(context.Context) error, err error) {
-	healthyStatus, err := n.Replica(ctx)
+func (c *Cluster) InjectTemporaryFault(ctx context.Context, n *Node, fault string) (removeCause func(context.Context) error, err error) {
+	healthyStatus, err := n.ReplicaStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (inj *injection) removeCause(ctx context.Context, fault string, before map[
 	case "applier-killed": // on MariaDB, a killed applier looks as if an operator had stopped it
 		return unlessPromoted(inj.engine.choose("", "START REPLICA SQL_THREAD"))(ctx, inj)
 	case "worker-killed", "lock-wait", "deadlock":
-		return inj.replica.SQL(ctx, "SET GLOBAL innodb_lock_wait_timeout=DEFAULT", setReplicaVar+"transaction_retries=DEFAULT")
+		return inj.replica.ExecSQL(ctx, "SET GLOBAL innodb_lock_wait_timeout=DEFAULT", setReplicaVar+"transaction_retries=DEFAULT")
 	case "wrong-password", "password-gave-up", "source-unreachable", "source-unknown", "source-untrusted",
 		"account-dropped", "account-locked", "account-expired", "account-tls", "right-revoked":
 		return inj.restoreConnection(ctx, before)
@@ -63,7 +63,7 @@ func (inj *injection) removeCause(ctx context.Context, fault string, before map[
 	}
 
 	if strings.HasPrefix(fault, "strict-") {
-		return inj.replica.SQL(ctx, "SET GLOBAL slave_ddl_exec_mode=DEFAULT")
+		return inj.replica.ExecSQL(ctx, "SET GLOBAL slave_ddl_exec_mode=DEFAULT")
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func (inj *injection) removeCause(ctx context.Context, fault string, before map[
 // any more.
 func unlessPromoted(text string) step {
 	return func(ctx context.Context, inj *injection) error {
-		status, err := inj.replica.Replica(ctx)
+		status, err := inj.replica.ReplicaStatus(ctx)
 		if err != nil || status == nil {
 			return err
 		}
@@ -82,7 +82,7 @@ func unlessPromoted(text string) step {
 
 // restoreConnection restores the replica's connection settings. It keeps a source that resilver has chosen since.
 func (inj *injection) restoreConnection(ctx context.Context, before map[string]string) error {
-	current, err := inj.replica.Replica(ctx)
+	current, err := inj.replica.ReplicaStatus(ctx)
 	if err != nil || current == nil {
 		return err
 	}
@@ -108,5 +108,5 @@ func (inj *injection) restoreConnection(ctx context.Context, before map[string]s
 	for _, setting := range settings {
 		change += ", " + inj.engine.sourcePrefix + setting
 	}
-	return inj.replica.SQL(ctx, "STOP REPLICA", change, "START REPLICA")
+	return inj.replica.ExecSQL(ctx, "STOP REPLICA", change, "START REPLICA")
 }

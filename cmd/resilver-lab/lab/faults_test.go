@@ -12,8 +12,8 @@ func TestFaultsHaveUniqueNamesAndSummaries(t *testing.T) {
 			t.Errorf("fault %q: known already, or without a summary", f.Name)
 		}
 		seen[f.Name] = true
-		if f.Only != "" {
-			if _, err := engineNamed(f.Only); err != nil {
+		if f.OnlyEngine != "" {
+			if _, err := engineNamed(f.OnlyEngine); err != nil {
 				t.Errorf("fault %s: %v", f.Name, err)
 			}
 		}
@@ -25,7 +25,7 @@ func TestFaultsHaveUniqueNamesAndSummaries(t *testing.T) {
 
 func TestAFaultOfTheOtherEngineIsRefused(t *testing.T) {
 	c := &Cluster{engine: mariadbEngine()}
-	err := c.Break(t.Context(), &Node{Description: Description{Name: "db2"}}, "tablespace-missing")
+	err := c.InjectFault(t.Context(), &Node{Description: Description{Name: "db2"}}, "tablespace-missing")
 	if err == nil || !strings.Contains(err.Error(), "is not available on MariaDB") {
 		t.Errorf("it says %v", err)
 	}

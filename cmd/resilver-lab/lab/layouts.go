@@ -27,7 +27,7 @@ const LayoutSplit = "split"
 const LayoutMount = "mount"
 
 // LayoutScattered is the layout in which tables can have a DATA DIRECTORY with the same path on every node, as on
-// separate machines. Each node's programs run in a mount namespace in which the node's TablesDir is mounted on ExtDir.
+// separate machines. Each node's programs run in a mount namespace in which the node's TablesDir is mounted on SharedTablesPath.
 // It needs root.
 const LayoutScattered = "scattered"
 
@@ -42,11 +42,11 @@ func checkLayout(name string, users systemUsers) error {
 	return nil
 }
 
-// ExtDir returns the path under which every server of LayoutScattered sees its own TablesDir.
-func (c *Cluster) ExtDir() string { return filepath.Join(c.Dir, "ext") }
+// SharedTablesPath returns the path under which every server of LayoutScattered sees its own TablesDir.
+func (c *Cluster) SharedTablesPath() string { return filepath.Join(c.Dir, "ext") }
 
 // wrapInNamespaces returns a command line that runs argv like the node's own programs: in its network namespace and,
-// with LayoutScattered, in a mount namespace that has the node's TablesDir mounted on ExtDir.
+// with LayoutScattered, in a mount namespace that has the node's TablesDir mounted on SharedTablesPath.
 func (n *Node) wrapInNamespaces(argv []string) []string {
 	if n.cluster.setup.Layout != LayoutScattered {
 		return n.wrapInNetwork(argv)
@@ -55,7 +55,7 @@ func (n *Node) wrapInNamespaces(argv []string) []string {
 	const bindAndExec = `mount --bind "$0" "$1" && shift && exec "$@"`
 	wrapper := []string{
 		"unshare", "--mount", "--propagation", "private",
-		"sh", "-c", bindAndExec, n.TablesDir(), n.cluster.ExtDir(),
+		"sh", "-c", bindAndExec, n.TablesDir(), n.cluster.SharedTablesPath(),
 	}
 	return n.wrapInNetwork(append(wrapper, argv...))
 }
@@ -67,7 +67,7 @@ func (n *Node) LogDir() string { return filepath.Join(n.dir, "log") }
 func (n *Node) InnoDBDir() string { return filepath.Join(n.dir, "ib") }
 
 // TablesDir returns the directory that the node's tables can use as their DATA DIRECTORY. With LayoutScattered, the
-// server sees it as ExtDir.
+// server sees it as SharedTablesPath.
 func (n *Node) TablesDir() string { return filepath.Join(n.dir, "tables") }
 
 // layoutOptions returns the my.cnf lines that tell the server where the lab's layout puts its files.
@@ -79,7 +79,7 @@ func (n *Node) layoutOptions() []string {
 	case LayoutMount:
 		return engine.mountOptions
 	case LayoutScattered:
-		return engine.dataDirectoryOptions(n.cluster.ExtDir())
+		return engine.dataDirectoryOptions(n.cluster.SharedTablesPath())
 	default: // LayoutSplit
 		common := []string{
 			"log_bin=" + filepath.Join(n.LogDir(), "binlog"),
@@ -98,7 +98,7 @@ func (n *Node) applyLayout() error {
 	case LayoutMount:
 		return n.makeDatadirMountPoint()
 	case LayoutScattered:
-		return errors.Join(os.MkdirAll(n.cluster.ExtDir(), 0o755), n.cluster.users.mkdirOwned(n.TablesDir(), 0o755))
+		return errors.Join(os.MkdirAll(n.cluster.SharedTablesPath(), 0o755), n.cluster.users.mkdirOwned(n.TablesDir(), 0o755))
 	case LayoutFlat:
 		return nil
 	default:

@@ -26,12 +26,12 @@ const writeTimeout = 10 * time.Second
 // LoadResult counts the writes of a [Load].
 type LoadResult struct {
 	Acknowledged int64 // rows whose commit the primary confirmed
-	Refused      int64 // attempts that failed or got no response
+	Failed       int64 // attempts that failed or got no response
 	LastError    string
 }
 
 // Load writes at a steady rate to the current primary until it is stopped or its context is cancelled. It records each
-// acknowledged row in the lab's directory, so that Check can look for it.
+// acknowledged row in the lab's directory, so that CheckData can look for it.
 type Load struct {
 	file    *os.File // the list of acknowledged rows; its lock keeps a second load from starting
 	cancel  context.CancelFunc
@@ -70,9 +70,9 @@ func (c *Cluster) connectToPrimary(ctx context.Context) (*sql.Conn, error) {
 	return conn, nil
 }
 
-// Write runs a statement on the current primary, rate times per second, until ctx is cancelled. It records nothing, and
+// WriteRepeatedly runs a statement on the current primary, rate times per second, until ctx is cancelled. It records nothing, and
 // reconnects after an error without repeating the failed write.
-func (c *Cluster) Write(ctx context.Context, rate int, statement string) {
+func (c *Cluster) WriteRepeatedly(ctx context.Context, rate int, statement string) {
 	ticker := time.NewTicker(time.Second / time.Duration(rate))
 	defer ticker.Stop()
 
@@ -101,7 +101,7 @@ func (c *Cluster) createClientAccount(ctx context.Context) (password string, err
 		return "", err
 	}
 
-	return password, primary.SQL(ctx,
+	return password, primary.ExecSQL(ctx,
 		fmt.Sprintf("CREATE USER IF NOT EXISTS %s IDENTIFIED BY '%s'", clientAccount, password),
 		"GRANT SELECT, INSERT, UPDATE ON lab.* TO "+clientAccount)
 }
@@ -119,9 +119,9 @@ func (c *Cluster) clientConfig(password string) *mysql.Config {
 	return conf
 }
 
-// StartClient is like StartLoad, but writes as an ordinary client that does not know which node is the primary. It
+// StartClientLoad is like StartLoad, but writes as an ordinary client that does not know which node is the primary. It
 // tries the addresses, which may be those of the servers or of a load balancer, in turn until one accepts its writes.
-func (c *Cluster) StartClient(ctx context.Context, rate int, addresses ...string) (*Load, error) {
+func (c *Cluster) StartClientLoad(ctx context.Context, rate int, addresses ...string) (*Load, error) {
 	password, err := c.createClientAccount(ctx)
 	if err != nil {
 		return nil, err
@@ -200,7 +200,7 @@ func (c *Cluster) nextWriteID(ctx context.Context) (id uint64, err error) {
 		return 0, err
 	}
 
-	text, err := primary.Value(ctx, "SELECT COALESCE(MAX(id), 0) + 1 FROM lab.writes")
+	text, err := primary.QueryValue(ctx, "SELECT COALESCE(MAX(id), 0) + 1 FROM lab.writes")
 	if err != nil {
 		return 0, err
 	}
@@ -213,7 +213,7 @@ func (c *Cluster) nextWriteID(ctx context.Context) (id uint64, err error) {
 // Progress returns the counts of the load's writes so far.
 func (l *Load) Progress() LoadResult {
 	totals := l.writes.Totals()
-	result := LoadResult{Acknowledged: int64(totals.Acknowledged), Refused: int64(totals.Errors)}
+	result := LoadResult{Acknowledged: int64(totals.Acknowledged), Failed: int64(totals.Errors)}
 	if totals.LastError != nil {
 		result.LastError = totals.LastError.Error()
 	}
@@ -273,7 +273,7 @@ func (l *Load) run(ctx context.Context, interval time.Duration) (err error) {
 }
 
 // write inserts one row and updates an old one. It returns an error only if it cannot save an acknowledged row for
-// Check. Errors that Stop causes are not recorded.
+// CheckData. Errors that Stop causes are not recorded.
 func (l *Load) write(ctx context.Context) error {
 	timeoutCtx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()

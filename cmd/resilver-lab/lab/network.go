@@ -113,7 +113,7 @@ func (c *Cluster) clientHost() *Node {
 
 // dial opens a connection from the clients' host.
 func (c *Cluster) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	err = c.clientHost().OnHost(func() error {
+	err = c.clientHost().InNetworkNamespace(func() error {
 		conn, err = new(net.Dialer).DialContext(ctx, network, address)
 		return err
 	})
@@ -160,9 +160,9 @@ func (n *Node) wrapInNetwork(argv []string) []string {
 	return append([]string{"nsenter", "--net=" + n.Namespace, "--"}, argv...)
 }
 
-// OnHost runs f in the node's network namespace, or directly if it has none. Sockets that f opens stay in that
+// InNetworkNamespace runs f in the node's network namespace, or directly if it has none. Sockets that f opens stay in that
 // namespace after f returns. This does not apply to sockets that f opens in another goroutine.
-func (n *Node) OnHost(f func() error) error {
+func (n *Node) InNetworkNamespace(f func() error) error {
 	if n.Namespace == "" {
 		return f()
 	}

@@ -46,7 +46,7 @@ func (n *Node) statusCells(ctx context.Context) []string {
 	defer cancel()
 
 	writable := "?"
-	if readOnly, err := n.Value(ctx, "SELECT @@global.read_only"); err == nil {
+	if readOnly, err := n.QueryValue(ctx, "SELECT @@global.read_only"); err == nil {
 		writable = map[string]string{"0": "yes", "1": "no"}[readOnly]
 	}
 	return []string{writable, n.replicationCell(ctx), n.sidecarCell(ctx)}
@@ -54,7 +54,7 @@ func (n *Node) statusCells(ctx context.Context) []string {
 
 // replicationCell describes the node's replication threads and their errors for the status table.
 func (n *Node) replicationCell(ctx context.Context) string {
-	status, err := n.Replica(ctx)
+	status, err := n.ReplicaStatus(ctx)
 	if err != nil {
 		return "?"
 	}
@@ -73,7 +73,7 @@ func (n *Node) replicationCell(ctx context.Context) string {
 
 // sidecarCell describes the node's role and health, as its own sidecar reports them, for the status table.
 func (n *Node) sidecarCell(ctx context.Context) string {
-	self, err := n.Self(ctx)
+	self, err := n.OwnStatus(ctx)
 	if err != nil {
 		return "-"
 	}

@@ -57,19 +57,19 @@ func (c *Cluster) listPartitions(ctx context.Context) ([]string, error) {
 	return slices.Compact(directions), err
 }
 
-// Cut drops all packets between two nodes, until RestoreNetwork. Earlier partitions stay in effect. It needs a lab with
+// Partition drops all packets between two nodes, until RestoreNetwork. Earlier partitions stay in effect. It needs a lab with
 // hosts.
-func (c *Cluster) Cut(ctx context.Context, a, b *Node) error {
+func (c *Cluster) Partition(ctx context.Context, a, b *Node) error {
 	return c.updateFirewall(ctx, dropRule(a, b), dropRule(b, a))
 }
 
-// CutOneWay drops the packets from a to b, until RestoreNetwork. Those from b to a still arrive.
-func (c *Cluster) CutOneWay(ctx context.Context, a, b *Node) error {
+// PartitionOneWay drops the packets from a to b, until RestoreNetwork. Those from b to a still arrive.
+func (c *Cluster) PartitionOneWay(ctx context.Context, a, b *Node) error {
 	return c.updateFirewall(ctx, dropRule(a, b))
 }
 
-// CutOff drops all packets between a node and the other nodes, including the arbiter, until RestoreNetwork.
-func (c *Cluster) CutOff(ctx context.Context, n *Node) error {
+// Isolate drops all packets between a node and the other nodes, including the arbiter, until RestoreNetwork.
+func (c *Cluster) Isolate(ctx context.Context, n *Node) error {
 	var rules []string
 	for _, other := range c.Members() {
 		if other != n {

@@ -175,9 +175,9 @@ func (n *Node) Kill(ctx context.Context, program Program) error {
 	return n.stopProgram(ctx, program, 0)
 }
 
-// Die sends SIGKILL to the node's sidecar, supervisor and mysqld, as if the host had crashed. It does not wait for them
+// KillAll sends SIGKILL to the node's sidecar, supervisor and mysqld, as if the host had crashed. It does not wait for them
 // to exit.
-func (n *Node) Die() error {
+func (n *Node) KillAll() error {
 	for _, program := range []Program{Sidecar, Supervisor, Mysqld} {
 		pid := n.PID(program)
 		if pid == 0 { // mysqld may have exited with its supervisor

@@ -129,7 +129,7 @@ func (p *ProxySQL) exampleFile(name string) (string, error) {
 
 // setUp runs the shipped setup.sql with the manual's command, and adds the accounts that an operator would.
 func (p *ProxySQL) setUp(ctx context.Context, command string) error {
-	user, password, err := p.cluster.ClientAccount(ctx)
+	user, password, err := p.cluster.EnsureClientAccount(ctx)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (p *ProxySQL) setUp(ctx context.Context, command string) error {
 		return err
 	}
 
-	return p.SQL(ctx,
+	return p.ExecAdmin(ctx,
 		fmt.Sprintf("INSERT INTO mysql_users (username, password, default_hostgroup, default_schema) VALUES ('%s', '%s', %d, 'lab')",
 			user, password, WriterHostgroup),
 		"LOAD MYSQL USERS TO RUNTIME",
@@ -158,8 +158,8 @@ func (p *ProxySQL) setUp(ctx context.Context, command string) error {
 		"SAVE MYSQL VARIABLES TO DISK")
 }
 
-// SQL runs statements in the admin interface.
-func (p *ProxySQL) SQL(ctx context.Context, statements ...string) error {
+// ExecAdmin runs statements in the admin interface.
+func (p *ProxySQL) ExecAdmin(ctx context.Context, statements ...string) error {
 	for _, statement := range statements {
 		if _, err := p.Admin.ExecContext(ctx, strings.TrimSpace(statement)); err != nil {
 			return fmt.Errorf("configure ProxySQL: %w", err)
@@ -179,8 +179,8 @@ func (p *ProxySQL) OpenClient() (*sql.DB, error) {
 	return sql.OpenDB(connector), nil
 }
 
-// Online returns the names of the nodes that are ONLINE in a hostgroup at runtime.
-func (p *ProxySQL) Online(ctx context.Context, hostgroup int) ([]string, error) {
+// OnlineNodes returns the names of the nodes that are ONLINE in a hostgroup at runtime.
+func (p *ProxySQL) OnlineNodes(ctx context.Context, hostgroup int) ([]string, error) {
 	var hosts string
 	query := fmt.Sprintf("SELECT COALESCE(GROUP_CONCAT(hostname), '') FROM runtime_mysql_servers WHERE hostgroup_id = %d AND status = 'ONLINE'", hostgroup)
 	if err := p.Admin.QueryRowContext(ctx, query).Scan(&hosts); err != nil {
@@ -220,7 +220,7 @@ func (p *ProxySQL) StartProxy(ctx context.Context) error {
 	return WaitFor(ctx, settleTimeout, "ProxySQL to listen", func(ctx context.Context) (bool, string) {
 		conn, err := p.cluster.dial(ctx, "tcp", p.Address)
 		if err == nil {
-			err = errors.Join(conn.Close(), p.SQL(ctx, "SELECT 1"))
+			err = errors.Join(conn.Close(), p.ExecAdmin(ctx, "SELECT 1"))
 		}
 		return err == nil, fmt.Sprint(err)
 	})
@@ -229,7 +229,7 @@ func (p *ProxySQL) StartProxy(ctx context.Context) error {
 // StartController starts `resilver proxysql`, after killing it if it runs.
 func (p *ProxySQL) StartController() error {
 	p.stopController()
-	stop, err := p.startProcess(p.ControllerLog(), p.cluster.Binary(), "proxysql", "--config", filepath.Join(p.dir, "proxysql.yaml"))
+	stop, err := p.startProcess(p.ControllerLog(), p.cluster.ResilverBinary(), "proxysql", "--config", filepath.Join(p.dir, "proxysql.yaml"))
 	if err != nil {
 		return err
 	}

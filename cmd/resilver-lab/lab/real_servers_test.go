@@ -26,7 +26,7 @@ func (w testWriter) Write(p []byte) (int, error) {
 const childLabDirEnv = "RESILVER_LAB_TETHERED"
 
 func TestMain(m *testing.M) {
-	Janitor()
+	RunCleanupProcessIfRequested()
 	if dir := os.Getenv(childLabDirEnv); dir != "" {
 		runLabUntilKilled(dir)
 	}
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 
 // runLabUntilKilled is the main function of the child process in TestLabIsRemovedWhenItsOwnerIsKilled.
 func runLabUntilKilled(dir string) {
-	_, err := Tether(dir)
+	_, err := StartCleanupProcess(dir)
 	if err == nil {
 		_, err = Up(context.Background(), Options{Nodes: 1, Dir: dir, Out: os.Stderr})
 	}
@@ -78,7 +78,7 @@ func startBareLab(t *testing.T, engine string) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	release, err := Tether(dir)
+	release, err := StartCleanupProcess(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func startBareLab(t *testing.T, engine string) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("server: %s", c.Version())
+	t.Logf("server: %s", c.EngineAndVersion())
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -109,7 +109,7 @@ func startBareLab(t *testing.T, engine string) *Cluster {
 func undoFault(t *testing.T, c *Cluster, n *Node, fault string) {
 	t.Helper()
 	inj := c.newInjection(c.Node(1), n)
-	last, err := c.Node(1).Value(t.Context(), "SELECT MAX(id) FROM lab.faults")
+	last, err := c.Node(1).QueryValue(t.Context(), "SELECT MAX(id) FROM lab.faults")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,11 +119,11 @@ func undoFault(t *testing.T, c *Cluster, n *Node, fault string) {
 		"table-missing": "CREATE TABLE lab.missing_" + last + " (id BIGINT NOT NULL PRIMARY KEY)",
 	}
 	if statement, ok := local[fault]; ok {
-		if err := inj.replica.Alone(t.Context(), statement); err != nil {
+		if err := inj.replica.ExecUnlogged(t.Context(), statement); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := n.Attach(t.Context(), c.Node(1)); err != nil {
+	if err := n.ReplicateFrom(t.Context(), c.Node(1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := awaitReplicaCaughtUp(t.Context(), inj); err != nil {
@@ -131,7 +131,7 @@ func undoFault(t *testing.T, c *Cluster, n *Node, fault string) {
 	}
 }
 
-// testFaultsBreakReplication injects faults under load, and checks the replica's status and the result of Check.
+// testFaultsBreakReplication injects faults under load, and checks the replica's status and the result of CheckData.
 func testFaultsBreakReplication(t *testing.T, c *Cluster) {
 	ctx := t.Context()
 	load, err := c.StartLoad(ctx, 50)
@@ -141,13 +141,13 @@ func testFaultsBreakReplication(t *testing.T, c *Cluster) {
 	if _, err := c.StartLoad(ctx, 50); err == nil {
 		t.Error("a second load was started")
 	}
-	if err := c.Break(ctx, c.Node(1), "row-missing"); err == nil {
+	if err := c.InjectFault(ctx, c.Node(1), "row-missing"); err == nil {
 		t.Error("the primary was broken")
 	}
-	if err := c.Break(ctx, c.Node(2), "gremlins"); err == nil {
+	if err := c.InjectFault(ctx, c.Node(2), "gremlins"); err == nil {
 		t.Error("an unknown fault was injected")
 	}
-	if err := c.Cut(ctx, c.Node(1), c.Node(2)); err == nil {
+	if err := c.Partition(ctx, c.Node(1), c.Node(2)); err == nil {
 		t.Error("the network was cut, and the nodes have no hosts of their own")
 	}
 	faults := map[string]string{ // the expected replicationSymptoms of each fault
@@ -161,7 +161,7 @@ func testFaultsBreakReplication(t *testing.T, c *Cluster) {
 		if !ok || f.Name == "purged" {
 			continue // "purged" is tested last, below
 		}
-		if err := c.Break(ctx, n, f.Name); err != nil {
+		if err := c.InjectFault(ctx, n, f.Name); err != nil {
 			t.Fatal(err)
 		}
 		got := replicationSymptoms(t, n)
@@ -171,33 +171,33 @@ func testFaultsBreakReplication(t *testing.T, c *Cluster) {
 		if got != want {
 			t.Errorf("%s shows itself as %q, want %q", f.Name, got, want)
 		}
-		if got, err := n.Value(ctx, readOnlyQuery[c.Engine()]); got != "1" {
+		if got, err := n.QueryValue(ctx, readOnlyQuery[c.Engine()]); got != "1" {
 			t.Errorf("after %s the replica is open to writers: %s, %v", f.Name, got, err)
 		}
 		undoFault(t, c, n, f.Name)
 	}
-	r, err := c.Check(ctx, 30*time.Second)
+	r, err := c.CheckData(ctx, 30*time.Second)
 	if err != nil || !r.OK() || r.Acknowledged == 0 || r.Tables < 4 {
 		t.Errorf("check of a mended lab under load: %v, %v", r, err)
 	}
 	t.Log(r)
 
-	if err := c.Break(ctx, c.Node(3), "purged"); err != nil {
+	if err := c.InjectFault(ctx, c.Node(3), "purged"); err != nil {
 		t.Fatal(err)
 	}
 	if got := replicationSymptoms(t, c.Node(3)); got != faults["purged"] {
 		t.Errorf("purged shows itself as %q", got)
 	}
-	if ok, seen := c.Node(2).Replicating(ctx); !ok {
+	if ok, seen := c.Node(2).IsReplicating(ctx); !ok {
 		t.Errorf("the bystander broke too: %s", seen)
 	}
-	if result, err := load.Stop(); err != nil || result.Refused != 0 {
+	if result, err := load.Stop(); err != nil || result.Failed != 0 {
 		t.Errorf("load: %+v, %v", result, err)
 	}
-	if r, err := c.Check(ctx, 2*time.Second); err != nil || r.OK() {
+	if r, err := c.CheckData(ctx, 2*time.Second); err != nil || r.OK() {
 		t.Errorf("check of a broken lab: %v, %v", r, err)
 	}
-	if err := c.Resume(ctx, c.Node(3)); err != nil {
+	if err := c.RepairReplica(ctx, c.Node(3)); err != nil {
 		t.Error(err)
 	}
 }
@@ -211,7 +211,7 @@ var readOnlyQuery = map[string]string{
 // replicationSymptoms returns the states of the receiver and the applier, and then their error numbers.
 func replicationSymptoms(t *testing.T, n *Node) string {
 	t.Helper()
-	s, err := n.Replica(t.Context())
+	s, err := n.ReplicaStatus(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -235,18 +235,18 @@ func testCheckFindsSilentDivergence(t *testing.T, c *Cluster) {
 	if _, err := load.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := c.Check(ctx, 30*time.Second); err != nil || !r.OK() {
+	if r, err := c.CheckData(ctx, 30*time.Second); err != nil || !r.OK() {
 		t.Fatalf("check before: %v, %v", r, err)
 	}
 	inj := c.newInjection(c.Node(1), c.Node(2))
-	lost, err := c.Node(1).Value(ctx, "SELECT GROUP_CONCAT('(', id, ',', sum, ',', QUOTE(body), ')') FROM lab.writes WHERE id IN (3, 5)")
+	lost, err := c.Node(1).QueryValue(ctx, "SELECT GROUP_CONCAT('(', id, ',', sum, ',', QUOTE(body), ')') FROM lab.writes WHERE id IN (3, 5)")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := inj.replica.Alone(ctx, "DELETE FROM lab.writes WHERE id IN (3, 5)"); err != nil {
+	if err := inj.replica.ExecUnlogged(ctx, "DELETE FROM lab.writes WHERE id IN (3, 5)"); err != nil {
 		t.Fatal(err)
 	}
-	r, err := c.Check(ctx, 30*time.Second)
+	r, err := c.CheckData(ctx, 30*time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func testCheckFindsSilentDivergence(t *testing.T, c *Cluster) {
 	if want := "db2 differs from db1 in table `lab`.`writes`; db2 lacks 2 of"; !strings.HasPrefix(text, want) {
 		t.Errorf("differences: %s, want %s", text, want)
 	}
-	if err := inj.replica.Alone(ctx, "INSERT INTO lab.writes VALUES "+lost); err != nil {
+	if err := inj.replica.ExecUnlogged(ctx, "INSERT INTO lab.writes VALUES "+lost); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -264,16 +264,16 @@ func testCheckFindsSilentDivergence(t *testing.T, c *Cluster) {
 func testPromoteRepointsAllNodes(t *testing.T, c *Cluster) {
 	ctx := t.Context()
 	for rows, number := range []int{1, 2, 3, 1} {
-		if err := c.Promote(ctx, c.Node(number)); err != nil {
+		if err := c.PromoteWithSQL(ctx, c.Node(number)); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.Node(number).SQL(ctx, fmt.Sprintf("INSERT INTO lab.faults (note) VALUES ('row %d')", rows)); err != nil {
+		if err := c.Node(number).ExecSQL(ctx, fmt.Sprintf("INSERT INTO lab.faults (note) VALUES ('row %d')", rows)); err != nil {
 			t.Fatal(err)
 		}
 		if primary, err := c.Primary(ctx); err != nil || primary != c.Node(number) {
 			t.Errorf("primary is %v, %v, want db%d", primary, err, number)
 		}
-		r, err := c.Check(ctx, 30*time.Second)
+		r, err := c.CheckData(ctx, 30*time.Second)
 		if err != nil || !r.OK() {
 			t.Fatalf("with db%d as the primary: %v, %v", number, r, err)
 		}
@@ -284,7 +284,7 @@ func testStartRestartsKilledServer(t *testing.T, c *Cluster) {
 	ctx := t.Context()
 	// Let the replica catch up first. MariaDB does not commit DDL and the replica's position atomically, so a server
 	// that is killed between the two stops with error 1950 at its next start. That would not be the lab's fault.
-	done, err := c.Node(1).Executed(ctx)
+	done, err := c.Node(1).ExecutedGTIDs(ctx)
 	if err == nil {
 		err = c.Node(3).WaitExecuted(ctx, done, time.Minute)
 	}

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Attach makes the node replicate from source with the lab's account, replacing any previous source.
-func (n *Node) Attach(ctx context.Context, source *Node) error {
+// ReplicateFrom makes the node replicate from source with the lab's account, replacing any previous source.
+func (n *Node) ReplicateFrom(ctx context.Context, source *Node) error {
 	password, err := n.cluster.readPassword(replicationPasswordFile)
 	if err != nil {
 		return err
 	}
-	status, err := n.Replica(ctx)
+	status, err := n.ReplicaStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (n *Node) Attach(ctx context.Context, source *Node) error {
 		statements = append(statements, engine.beforeFirstSource...)
 	}
 	statements = append(statements, engine.changeSource+options, "START REPLICA")
-	return n.SQL(ctx, statements...)
+	return n.ExecSQL(ctx, statements...)
 }
 
 // Primary returns the writable node. It returns an error unless exactly one reachable node is writable.
@@ -36,7 +36,7 @@ func (c *Cluster) Primary(ctx context.Context) (*Node, error) {
 	var writable []*Node
 	details := make([]string, 0, len(c.Nodes))
 	for _, n := range c.Nodes {
-		readOnly, err := n.Value(ctx, "SELECT @@global.read_only")
+		readOnly, err := n.QueryValue(ctx, "SELECT @@global.read_only")
 		switch {
 		case err != nil:
 			details = append(details, err.Error())
@@ -55,10 +55,10 @@ func (c *Cluster) Primary(ctx context.Context) (*Node, error) {
 // toMySQLColumnName translates the column names of MariaDB's SHOW REPLICA STATUS into those of MySQL.
 var toMySQLColumnName = strings.NewReplacer("Slave", "Replica", "Master", "Source")
 
-// Replica returns SHOW REPLICA STATUS by column name, or nil if the node has no source. It uses MySQL's column names on
+// ReplicaStatus returns SHOW REPLICA STATUS by column name, or nil if the node has no source. It uses MySQL's column names on
 // MariaDB too.
-func (n *Node) Replica(ctx context.Context) (map[string]string, error) {
-	rows, err := n.Rows(ctx, "SHOW REPLICA STATUS")
+func (n *Node) ReplicaStatus(ctx context.Context) (map[string]string, error) {
+	rows, err := n.QueryRows(ctx, "SHOW REPLICA STATUS")
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
@@ -69,9 +69,9 @@ func (n *Node) Replica(ctx context.Context) (map[string]string, error) {
 	return status, nil
 }
 
-// Replicating reports whether both replication threads are running, and describes their state for an error message.
-func (n *Node) Replicating(ctx context.Context) (bool, string) {
-	status, err := n.Replica(ctx)
+// IsReplicating reports whether both replication threads are running, and describes their state for an error message.
+func (n *Node) IsReplicating(ctx context.Context) (bool, string) {
+	status, err := n.ReplicaStatus(ctx)
 	switch {
 	case err != nil:
 		return false, err.Error()
@@ -88,13 +88,13 @@ func (n *Node) Replicating(ctx context.Context) (bool, string) {
 
 // WaitReplicating waits until both of the node's replication threads are running.
 func (n *Node) WaitReplicating(ctx context.Context, within time.Duration) error {
-	return WaitFor(ctx, within, n.Name+" to replicate", n.Replicating)
+	return WaitFor(ctx, within, n.Name+" to replicate", n.IsReplicating)
 }
 
-// Executed returns the transactions that the node has executed. On MySQL that is gtid_executed. On MariaDB it is
+// ExecutedGTIDs returns the transactions that the node has executed. On MySQL that is gtid_executed. On MariaDB it is
 // gtid_current_pos, the last transaction of each domain.
-func (n *Node) Executed(ctx context.Context) (string, error) {
-	return n.Value(ctx, n.cluster.engine.executedGTIDsQuery)
+func (n *Node) ExecutedGTIDs(ctx context.Context) (string, error) {
+	return n.QueryValue(ctx, n.cluster.engine.executedGTIDsQuery)
 }
 
 // WaitExecuted waits until the node has executed a set of transactions.
@@ -107,7 +107,7 @@ func (n *Node) WaitExecuted(ctx context.Context, gtids string, within time.Durat
 // hasExecuted reports whether the node has executed a set of transactions. It also describes what is missing and the
 // state of the replication threads.
 func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
-	have, err := n.Executed(ctx)
+	have, err := n.ExecutedGTIDs(ctx)
 	if err != nil {
 		return false, err.Error()
 	}
@@ -115,7 +115,7 @@ func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
 	if err != nil {
 		return false, err.Error()
 	}
-	_, threads := n.Replicating(ctx)
+	_, threads := n.IsReplicating(ctx)
 	return missing == "", "missing " + missing + ", " + threads
 }
 
@@ -123,7 +123,7 @@ func (n *Node) hasExecuted(ctx context.Context, gtids string) (bool, string) {
 // at once if the node has no source or its receiver is stopped, because such a node will receive nothing.
 func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
 	return WaitFor(ctx, settleTimeout, n.Name+" to receive "+gtids, func(ctx context.Context) (bool, string) {
-		status, err := n.Replica(ctx)
+		status, err := n.ReplicaStatus(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -142,9 +142,9 @@ func (n *Node) WaitReceived(ctx context.Context, gtids string) error {
 // them.
 func (n *Node) PurgeLogs(ctx context.Context, within time.Duration) error {
 	return WaitFor(ctx, within, n.Name+" to purge all but its last binary log", func(ctx context.Context) (bool, string) {
-		logs, err := n.Rows(ctx, "SHOW BINARY LOGS")
+		logs, err := n.QueryRows(ctx, "SHOW BINARY LOGS")
 		if err == nil && len(logs) > 1 {
-			err = n.SQL(ctx, "PURGE BINARY LOGS TO '"+logs[len(logs)-1]["Log_name"]+"'")
+			err = n.ExecSQL(ctx, "PURGE BINARY LOGS TO '"+logs[len(logs)-1]["Log_name"]+"'")
 		}
 		return err == nil && len(logs) == 1, fmt.Sprint(len(logs), " logs ", err)
 	})

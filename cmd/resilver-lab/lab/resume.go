@@ -25,10 +25,10 @@ const (
 // resumeTimeout limits how long the repair of a replica may take.
 const resumeTimeout = 2 * time.Minute
 
-// Resume repairs a replica after any fault, without resilver and without a clone. It restores the lab's settings,
+// RepairReplica repairs a replica after any fault, without resilver and without a clone. It restores the lab's settings,
 // discards the relay logs, and skips the transactions that the replica cannot apply. Afterwards the replica's rows may
 // differ from the primary's, and its binary logs have been reset. `resilver-lab repair` calls it.
-func (c *Cluster) Resume(ctx context.Context, n *Node) error {
+func (c *Cluster) RepairReplica(ctx context.Context, n *Node) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, resumeTimeout, fmt.Errorf("timed out after %s", resumeTimeout))
 	defer cancel()
 
@@ -44,7 +44,7 @@ func (c *Cluster) Resume(ctx context.Context, n *Node) error {
 	}
 
 	inj := c.newInjection(primary, n)
-	if err := errors.Join(inj.restoreBinaryLogs(ctx), primary.SQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
+	if err := errors.Join(inj.restoreBinaryLogs(ctx), primary.ExecSQL(ctx, "SET GLOBAL max_connections=DEFAULT")); err != nil {
 		return fmt.Errorf("repair %s: %w", n.Name, err)
 	}
 
@@ -63,7 +63,7 @@ func (c *Cluster) Resume(ctx context.Context, n *Node) error {
 
 // restoreBinaryLogs puts back the intact copies of the primary's binary logs that a fault has damaged or deleted.
 func (inj *injection) restoreBinaryLogs(ctx context.Context) error {
-	basename, err := inj.primary.Value(ctx, "SELECT @@global.log_bin_basename")
+	basename, err := inj.primary.QueryValue(ctx, "SELECT @@global.log_bin_basename")
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (inj *injection) reattach(ctx context.Context, skip skipCount) error {
 	}
 	if skip == skipAll {
 		// MariaDB sends a LOST_EVENTS incident to every replica that continues in the binary log that contains it.
-		if err := inj.primary.SQL(ctx, "FLUSH BINARY LOGS"); err != nil {
+		if err := inj.primary.ExecSQL(ctx, "FLUSH BINARY LOGS"); err != nil {
 			return err
 		}
 	}
@@ -105,12 +105,12 @@ func (inj *injection) reattach(ctx context.Context, skip skipCount) error {
 	if err != nil {
 		return err
 	}
-	statements := append(slices.Clone(inj.engine.forgetSource), seriestest.ResetLogs(inj.engine.name, version), setPosition)
-	if err := inj.replica.SQL(ctx, statements...); err != nil {
+	statements := append(slices.Clone(inj.engine.forgetSource), seriestest.ResetLogsStatement(inj.engine.name, version), setPosition)
+	if err := inj.replica.ExecSQL(ctx, statements...); err != nil {
 		return err
 	}
 
-	return inj.replica.Attach(ctx, inj.primary)
+	return inj.replica.ReplicateFrom(ctx, inj.primary)
 }
 
 // resetReplicaSettings restores every setting that a fault may have changed on the replica.
@@ -120,35 +120,35 @@ func (inj *injection) resetReplicaSettings(ctx context.Context) error {
 		"SET GLOBAL innodb_lock_wait_timeout=DEFAULT",
 		"SET GLOBAL "+inj.engine.replicaVarPrefix+"transaction_retries=DEFAULT",
 		"SET GLOBAL "+inj.engine.replicaVarPrefix+"max_allowed_packet=DEFAULT")
-	return inj.replica.Alone(ctx, statements...)
+	return inj.replica.ExecUnlogged(ctx, statements...)
 }
 
 // forceStopReplication kills the applier and then stops both threads. An applier that has only part of a transaction
 // would make STOP REPLICA wait a minute for the rest.
 func (inj *injection) forceStopReplication(ctx context.Context) error {
-	applierID, err := inj.replica.Value(ctx, inj.engine.applierIDQuery)
+	applierID, err := inj.replica.QueryValue(ctx, inj.engine.applierIDQuery)
 	if err != nil {
 		return err
 	}
 	if applierID != "" {
-		_ = inj.replica.SQL(ctx, "KILL "+applierID) // it may have exited already
+		_ = inj.replica.ExecSQL(ctx, "KILL "+applierID) // it may have exited already
 	}
-	return inj.replica.SQL(ctx, "STOP REPLICA")
+	return inj.replica.ExecSQL(ctx, "STOP REPLICA")
 }
 
 // nextSkip writes a row on the primary, and waits until the replica has applied it or has stopped with an error. It
 // returns skipNone in the first case, and otherwise how much the replica must skip to get past the error.
 func (inj *injection) nextSkip(ctx context.Context) (skip skipCount, err error) {
-	if err := inj.primary.SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('repaired')"); err != nil {
+	if err := inj.primary.ExecSQL(ctx, "INSERT INTO lab.faults (note) VALUES ('repaired')"); err != nil {
 		return skipNone, err
 	}
-	want, err := inj.primary.Executed(ctx)
+	want, err := inj.primary.ExecutedGTIDs(ctx)
 	if err != nil {
 		return skipNone, err
 	}
 
 	err = WaitFor(ctx, resumeTimeout, inj.replica.Name+" to catch up", func(ctx context.Context) (bool, string) {
-		status, err := inj.replica.Replica(ctx)
+		status, err := inj.replica.ReplicaStatus(ctx)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -157,7 +157,7 @@ func (inj *injection) nextSkip(ctx context.Context) (skip skipCount, err error) 
 			return true, ""
 		}
 
-		replicating, _ := inj.replica.Replicating(ctx)
+		replicating, _ := inj.replica.IsReplicating(ctx)
 		caughtUp, description := inj.replica.hasExecuted(ctx, want)
 		return replicating && caughtUp, description
 	})
@@ -185,15 +185,15 @@ func (e *engine) requiredSkip(status map[string]string) skipCount {
 // The new set has those of the primary's transactions that the replica has executed, that the primary has purged, or
 // that are to be skipped.
 func mysqlSetPositionStatement(ctx context.Context, primary, replica *Node, skip skipCount) (string, error) {
-	primaryExecuted, err := primary.Executed(ctx)
+	primaryExecuted, err := primary.ExecutedGTIDs(ctx)
 	if err != nil {
 		return "", err
 	}
-	primaryPurged, err := primary.Value(ctx, "SELECT @@global.gtid_purged")
+	primaryPurged, err := primary.QueryValue(ctx, "SELECT @@global.gtid_purged")
 	if err != nil {
 		return "", err
 	}
-	toApply, err := replica.Value(ctx, "SELECT GTID_SUBTRACT(?, CONCAT(@@global.gtid_executed, ',', ?))",
+	toApply, err := replica.QueryValue(ctx, "SELECT GTID_SUBTRACT(?, CONCAT(@@global.gtid_executed, ',', ?))",
 		primaryExecuted, primaryPurged)
 	if err != nil {
 		return "", err
@@ -203,12 +203,12 @@ func mysqlSetPositionStatement(ctx context.Context, primary, replica *Node, skip
 	case skipAll:
 		toApply = ""
 	case skipOne:
-		if toApply, err = replica.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", toApply, firstGTID(toApply)); err != nil {
+		if toApply, err = replica.QueryValue(ctx, "SELECT GTID_SUBTRACT(?, ?)", toApply, firstGTID(toApply)); err != nil {
 			return "", err
 		}
 	}
 
-	position, err := replica.Value(ctx, "SELECT GTID_SUBTRACT(?, ?)", primaryExecuted, toApply)
+	position, err := replica.QueryValue(ctx, "SELECT GTID_SUBTRACT(?, ?)", primaryExecuted, toApply)
 	return "SET GLOBAL gtid_purged='" + position + "'", err
 }
 
@@ -223,11 +223,11 @@ func firstGTID(set string) string {
 // mariadbSetPositionStatement returns the statement that sets a replica's gtid_slave_pos to its current position plus
 // the transactions to skip. A replica that is ahead of the primary gets the primary's position.
 func mariadbSetPositionStatement(ctx context.Context, primary, replica *Node, skip skipCount) (string, error) {
-	position, err := replica.Value(ctx, "SELECT @@global.gtid_slave_pos")
+	position, err := replica.QueryValue(ctx, "SELECT @@global.gtid_slave_pos")
 	if err != nil {
 		return "", err
 	}
-	primaryPosition, err := primary.Executed(ctx)
+	primaryPosition, err := primary.ExecutedGTIDs(ctx)
 	if err != nil {
 		return "", err
 	}

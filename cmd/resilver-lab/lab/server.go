@@ -39,10 +39,10 @@ type Server struct {
 	cacheDir string // holds the template datadirs
 }
 
-// Servers returns the binaries of an engine. It prefers a server on the PATH. Otherwise it uses an unpacked one in
+// FindOrDownloadServer returns the binaries of an engine. It prefers a server on the PATH. Otherwise it uses an unpacked one in
 // .servers, which it downloads if necessary, writing the progress to out. wantSeries is a release series such as 11.8,
 // or "" for any. Concurrent calls are safe, even from different processes.
-func Servers(ctx context.Context, engineName, wantSeries string, out io.Writer) (*Server, error) {
+func FindOrDownloadServer(ctx context.Context, engineName, wantSeries string, out io.Writer) (*Server, error) {
 	engine, err := engineNamed(engineName)
 	if err != nil {
 		return nil, err
@@ -220,7 +220,7 @@ func readVersion(ctx context.Context, e *engine, program string) (string, error)
 	}
 
 	version := match[1]
-	if reason := series.UnsupportedReason(e.name, seriestest.Number(version)); reason != "" {
+	if reason := series.UnsupportedReason(e.name, seriestest.ParseVersion(version)); reason != "" {
 		return "", fmt.Errorf("%s is %s %s: %s", program, e.title, version, reason)
 	}
 	return version, nil

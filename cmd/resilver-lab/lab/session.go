@@ -35,8 +35,8 @@ func OpenSocket(socket, user string) (*sql.DB, error) {
 	return db, nil
 }
 
-// Session calls f with a new connection as root, and closes it afterwards. If ctx has no deadline, it adds one.
-func (n *Node) Session(ctx context.Context, f func(context.Context, *sql.Conn) error) (err error) {
+// WithSession calls f with a new connection as root, and closes it afterwards. If ctx has no deadline, it adds one.
+func (n *Node) WithSession(ctx context.Context, f func(context.Context, *sql.Conn) error) (err error) {
 	if err := n.requireServer(); err != nil {
 		return err
 	}
@@ -58,16 +58,16 @@ func (n *Node) Session(ctx context.Context, f func(context.Context, *sql.Conn) e
 	return nil
 }
 
-// SQL runs statements as root, one after the other in one session.
-func (n *Node) SQL(ctx context.Context, statements ...string) error {
-	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+// ExecSQL runs statements as root, one after the other in one session.
+func (n *Node) ExecSQL(ctx context.Context, statements ...string) error {
+	return n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		return execAll(ctx, conn, statements...)
 	})
 }
 
-// Alone runs statements directly on a replica, without writing them to its binary log. read_only stays on, so
+// ExecUnlogged runs statements directly on a replica, without writing them to its binary log. read_only stays on, so
 // unprivileged clients cannot write meanwhile, and the sidecars see no writable server.
-func (n *Node) Alone(ctx context.Context, statements ...string) error {
+func (n *Node) ExecUnlogged(ctx context.Context, statements ...string) error {
 	return n.unloggedSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		return execAll(ctx, conn, statements...)
 	})
@@ -76,7 +76,7 @@ func (n *Node) Alone(ctx context.Context, statements ...string) error {
 // unloggedSession calls f with a connection that can write to a read-only replica, and whose writes do not go to the
 // binary log.
 func (n *Node) unloggedSession(ctx context.Context, f func(context.Context, *sql.Conn) error) error {
-	return n.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+	return n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		engine := n.cluster.engine
 		if err := execAll(ctx, conn, engine.beginUnlogged...); err != nil {
 			return err
@@ -87,19 +87,19 @@ func (n *Node) unloggedSession(ctx context.Context, f func(context.Context, *sql
 	})
 }
 
-// Value runs a query as root and returns the single column of its first row. NULL becomes the empty string.
-func (n *Node) Value(ctx context.Context, query string, args ...any) (string, error) {
+// QueryValue runs a query as root and returns the single column of its first row. NULL becomes the empty string.
+func (n *Node) QueryValue(ctx context.Context, query string, args ...any) (string, error) {
 	var value sql.NullString
-	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	err := n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		return wrapSQLError(query, conn.QueryRowContext(ctx, query, args...).Scan(&value))
 	})
 	return value.String, err
 }
 
-// Rows runs a query as root and returns each row as a map from column name to value. NULL becomes the empty string.
-func (n *Node) Rows(ctx context.Context, query string, args ...any) ([]map[string]string, error) {
+// QueryRows runs a query as root and returns each row as a map from column name to value. NULL becomes the empty string.
+func (n *Node) QueryRows(ctx context.Context, query string, args ...any) ([]map[string]string, error) {
 	var rows []map[string]string
-	err := n.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+	err := n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		rows, err = queryAll(ctx, conn, query, args...)
 		return err
 	})
@@ -108,8 +108,8 @@ func (n *Node) Rows(ctx context.Context, query string, args ...any) ([]map[strin
 
 // Version queries the server's version, and returns it as the number that package series uses, such as 90704 for 9.7.4.
 func (n *Node) Version(ctx context.Context) (int, error) {
-	text, err := n.Value(ctx, "SELECT VERSION()")
-	return seriestest.Number(text), err
+	text, err := n.QueryValue(ctx, "SELECT VERSION()")
+	return seriestest.ParseVersion(text), err
 }
 
 // ResetLogs deletes the node's binary logs and clears its GTID history.
@@ -118,7 +118,7 @@ func (n *Node) ResetLogs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return n.SQL(ctx, seriestest.ResetLogs(n.Engine(), version))
+	return n.ExecSQL(ctx, seriestest.ResetLogsStatement(n.Engine(), version))
 }
 
 // execer is a database connection or a pool of connections.

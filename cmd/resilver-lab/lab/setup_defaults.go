@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 )
 
-// This file has the differences between an ordinary lab and one with [Options.LikeSetup].
+// This file has the differences between an ordinary lab and one with [Options.SetupDefaults].
 
 // withSetupPolicy returns the configuration keys that `resilver setup --failover auto` writes, overridden by those in
 // set.
@@ -24,7 +24,7 @@ func withSetupPolicy(set map[string]string) map[string]string {
 // SetReplicationAccount sets mysql.replication, as `resilver setup --primary` does. It takes effect when the sidecar
 // is next started.
 func (n *Node) SetReplicationAccount() error {
-	return n.Set(map[string]string{
+	return n.SetConfig(map[string]string{
 		"mysql.replication.user":          replicationUser,
 		"mysql.replication.password_file": filepath.Join(n.cluster.Dir, replicationPasswordFile),
 	})

@@ -18,9 +18,9 @@ import (
 // commandTimeout limits a resilver command or a request to a sidecar.
 const commandTimeout = 30 * time.Second
 
-// Resilver runs a resilver command against the node's sidecar, and returns its output and exit code. A non-zero exit
+// RunResilverOutput runs a resilver command against the node's sidecar, and returns its output and exit code. A non-zero exit
 // code is not an error. An error means that the command could not be started, or was killed.
-func (n *Node) Resilver(ctx context.Context, args ...string) (stdout, stderr string, code int, err error) {
+func (n *Node) RunResilverOutput(ctx context.Context, args ...string) (stdout, stderr string, code int, err error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, commandTimeout)
@@ -41,9 +41,9 @@ func (n *Node) Resilver(ctx context.Context, args ...string) (stdout, stderr str
 	return stdoutText.String(), stderrText.String(), cmd.ProcessState.ExitCode(), nil
 }
 
-// Run runs a resilver command against the node's sidecar, and returns an error unless it exits with 0.
-func (n *Node) Run(ctx context.Context, args ...string) error {
-	_, stderr, code, err := n.Resilver(ctx, args...)
+// RunResilver runs a resilver command against the node's sidecar, and returns an error unless it exits with 0.
+func (n *Node) RunResilver(ctx context.Context, args ...string) error {
+	_, stderr, code, err := n.RunResilverOutput(ctx, args...)
 	if err != nil {
 		return err
 	}
@@ -53,9 +53,9 @@ func (n *Node) Run(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// Ask runs a resilver command with `-o json`, and decodes its output into the value that into points to.
-func (n *Node) Ask(ctx context.Context, into any, args ...string) error {
-	stdout, stderr, code, err := n.Resilver(ctx, append(args, "-o", "json")...)
+// RunResilverJSON runs a resilver command with `-o json`, and decodes its output into the value that into points to.
+func (n *Node) RunResilverJSON(ctx context.Context, into any, args ...string) error {
+	stdout, stderr, code, err := n.RunResilverOutput(ctx, append(args, "-o", "json")...)
 	if err != nil {
 		return err
 	}
@@ -78,20 +78,20 @@ func (n *Node) Plan(ctx context.Context) (admin.Plan, error) {
 	return callAdminAPI(ctx, n, (*admin.Client).Plan)
 }
 
-// History returns the past rebuilds that the node's sidecar knows of, newest first. It leaves out lightweight fixes.
-func (n *Node) History(ctx context.Context) ([]model.Record, error) {
-	all, err := callAdminAPI(ctx, n, (*admin.Client).History)
+// RebuildHistory returns the past rebuilds that the node's sidecar knows of, newest first. It leaves out lightweight fixes.
+func (n *Node) RebuildHistory(ctx context.Context) ([]model.Record, error) {
+	all, err := callAdminAPI(ctx, n, (*admin.Client).RebuildHistory)
 	return slices.DeleteFunc(all, isLightweightFix), err
 }
 
-// Cures returns the past recovery actions without a clone that the node's sidecar knows of.
-func (n *Node) Cures(ctx context.Context) ([]model.Record, error) {
-	all, err := callAdminAPI(ctx, n, (*admin.Client).History)
+// LightweightFixes returns the past recovery actions without a clone that the node's sidecar knows of.
+func (n *Node) LightweightFixes(ctx context.Context) ([]model.Record, error) {
+	all, err := callAdminAPI(ctx, n, (*admin.Client).RebuildHistory)
 	return slices.DeleteFunc(all, func(r model.Record) bool { return !isLightweightFix(r) }), err
 }
 
-// Scan returns the progress of the scan that compares the node's rows with the primary's.
-func (n *Node) Scan(ctx context.Context) (model.ScanStatus, error) {
+// ScanStatus returns the progress of the scan that compares the node's rows with the primary's.
+func (n *Node) ScanStatus(ctx context.Context) (model.ScanStatus, error) {
 	return callAdminAPI(ctx, n, (*admin.Client).Scan)
 }
 
@@ -126,9 +126,9 @@ func callAdminAPI[T any](ctx context.Context, n *Node, method func(*admin.Client
 	return response, nil
 }
 
-// WaitAgreed waits until every sidecar knows a Raft leader and reports all nodes as healthy, with the writable server
+// WaitAllHealthy waits until every sidecar knows a Raft leader and reports all nodes as healthy, with the writable server
 // as the primary and all others as replicas.
-func (c *Cluster) WaitAgreed(ctx context.Context, within time.Duration) error {
+func (c *Cluster) WaitAllHealthy(ctx context.Context, within time.Duration) error {
 	return WaitFor(ctx, within, "the sidecars to agree", func(ctx context.Context) (bool, string) {
 		primary, err := c.Primary(ctx)
 		if err != nil {
@@ -161,7 +161,7 @@ func (c *Cluster) describeDisagreement(status *admin.Status, primary *Node) stri
 			wantRole = state.RolePrimary
 		}
 
-		reported := NodeIn(status, n.Name)
+		reported := FindNodeStatus(status, n.Name)
 		switch {
 		case reported == nil:
 			return n.Name + " is missing"
@@ -178,8 +178,8 @@ func (c *Cluster) describeDisagreement(status *admin.Status, primary *Node) stri
 	return ""
 }
 
-// NodeIn returns the entry of the named node in a status, or nil if there is none.
-func NodeIn(status *admin.Status, name string) *admin.NodeStatus {
+// FindNodeStatus returns the entry of the named node in a status, or nil if there is none.
+func FindNodeStatus(status *admin.Status, name string) *admin.NodeStatus {
 	i := slices.IndexFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Name == name })
 	if i < 0 {
 		return nil
@@ -187,21 +187,21 @@ func NodeIn(status *admin.Status, name string) *admin.NodeStatus {
 	return &status.Nodes[i]
 }
 
-// Self returns the node's own entry in the status that its sidecar reports.
-func (n *Node) Self(ctx context.Context) (*admin.NodeStatus, error) {
+// OwnStatus returns the node's own entry in the status that its sidecar reports.
+func (n *Node) OwnStatus(ctx context.Context) (*admin.NodeStatus, error) {
 	status, err := n.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	self := NodeIn(&status, n.Name)
+	self := FindNodeStatus(&status, n.Name)
 	if self == nil {
 		return nil, fmt.Errorf("%s is missing from its own sidecar's status", n.Name)
 	}
 	return self, nil
 }
 
-// WaitRecorded waits until the Raft leader reports n as the recorded primary.
-func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duration) error {
+// WaitRecordedAsPrimary waits until the Raft leader reports n as the recorded primary.
+func (c *Cluster) WaitRecordedAsPrimary(ctx context.Context, n *Node, within time.Duration) error {
 	return WaitFor(ctx, within, n.Name+" to be recorded as the primary", func(ctx context.Context) (bool, string) {
 		for _, node := range c.Members() {
 			status, err := node.Status(ctx)
@@ -215,8 +215,8 @@ func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duratio
 	})
 }
 
-// WaitLossless waits until all replicas take part in managed semi-sync, and a failover would lose nothing.
-func (n *Node) WaitLossless(ctx context.Context, within time.Duration) error {
+// WaitReadyForLosslessFailover waits until all replicas take part in managed semi-sync, and a failover would lose nothing.
+func (n *Node) WaitReadyForLosslessFailover(ctx context.Context, within time.Duration) error {
 	return WaitFor(ctx, within, "readiness for a lossless failover", func(ctx context.Context) (bool, string) {
 		status, err := n.Status(ctx)
 		complete := status.SemiSync.Is(admin.SemiSyncProtected) && len(status.SemiSync.Replicas) == len(status.Nodes)-1

@@ -195,7 +195,7 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := c.WaitAgreed(ctx, time.Minute); err != nil {
+	if err := c.WaitAllHealthy(ctx, time.Minute); err != nil {
 		logs := ""
 		for _, n := range c.Members() {
 			logs += fmt.Sprintf("\n%s: %s", n.Name, tailFile(n.SidecarLog(), 6))

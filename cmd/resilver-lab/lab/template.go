@@ -18,7 +18,7 @@ var schema = []string{
 	"CREATE DATABASE lab",
 	// lab.bulk provides the data volume. A load updates its rows one at a time.
 	"CREATE TABLE lab.bulk (id BIGINT UNSIGNED NOT NULL PRIMARY KEY, touched INT UNSIGNED NOT NULL DEFAULT 0, body VARBINARY(1000) NOT NULL)",
-	// lab.writes has the rows that a load inserts and that Check looks for.
+	// lab.writes has the rows that a load inserts and that CheckData looks for.
 	"CREATE TABLE lab.writes (id BIGINT UNSIGNED NOT NULL PRIMARY KEY, sum INT UNSIGNED NOT NULL, body VARCHAR(255) NOT NULL)",
 	// lab.faults has the rows that faults write.
 	"CREATE TABLE lab.faults (id BIGINT UNSIGNED NOT NULL PRIMARY KEY AUTO_INCREMENT, note VARCHAR(64) NOT NULL)",
@@ -186,9 +186,9 @@ func (s *Server) fillBulkTable(ctx context.Context, db *sql.DB, dataMB int) erro
 	return nil
 }
 
-// Empty deletes the node's data and restarts it as a freshly initialised server, ready to be provisioned as a replica.
+// ResetToEmptyServer deletes the node's data and restarts it as a freshly initialised server, ready to be provisioned as a replica.
 // It then has only the accounts of `resilver grants` and no GTIDs, and its option file keeps it read-only.
-func (n *Node) Empty(ctx context.Context) error {
+func (n *Node) ResetToEmptyServer(ctx context.Context) error {
 	if err := n.StopServer(ctx); err != nil {
 		return err
 	}
@@ -203,13 +203,13 @@ func (n *Node) Empty(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return n.Alone(ctx, append(n.cluster.engine.socketLoginStatements(n.cluster.users), grants...)...)
+	return n.ExecUnlogged(ctx, append(n.cluster.engine.socketLoginStatements(n.cluster.users), grants...)...)
 }
 
 // reinitialiseDatadir replaces the datadir of the stopped node with an empty one that the server's own tool creates.
 func (n *Node) reinitialiseDatadir(ctx context.Context) error {
 	c := n.cluster
-	server, err := Servers(ctx, c.setup.Engine, c.Series(), c.out)
+	server, err := FindOrDownloadServer(ctx, c.setup.Engine, c.Series(), c.out)
 	if err != nil {
 		return err
 	}

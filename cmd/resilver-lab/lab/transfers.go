@@ -31,7 +31,7 @@ func (c *Cluster) StartTransferClients(ctx context.Context, count int) (*Clients
 	for id := range rows {
 		rows[id] = fmt.Sprintf("(%d, 0, 0)", id)
 	}
-	err = primary.SQL(ctx,
+	err = primary.ExecSQL(ctx,
 		"CREATE TABLE lab.accounts (id INT NOT NULL PRIMARY KEY, balance BIGINT NOT NULL, debits BIGINT NOT NULL)",
 		"INSERT INTO lab.accounts VALUES "+strings.Join(rows, ", "),
 		"GRANT ALTER ON lab.* TO "+clientAccount)
@@ -60,7 +60,7 @@ func transfer(ctx context.Context, conn *sql.Conn, id uint64) error {
 
 // CheckTransfers returns an error if the node has only a part of a transfer.
 func (n *Node) CheckTransfers(ctx context.Context) error {
-	rows, err := n.Rows(ctx, "SELECT SUM(balance) AS balance, SUM(debits) AS debits,"+
+	rows, err := n.QueryRows(ctx, "SELECT SUM(balance) AS balance, SUM(debits) AS debits,"+
 		" (SELECT COUNT(*) FROM lab.writes WHERE body = 'transfer') AS transfers FROM lab.accounts")
 	if err != nil {
 		return err

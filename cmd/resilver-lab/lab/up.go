@@ -17,21 +17,21 @@ import (
 
 // Options describe the lab that [Up] creates.
 type Options struct {
-	Nodes  int    // the number of servers; the default is 3
-	Engine string // MySQL (the default) or MariaDB
-	Server string // the server's release series, such as 11.8; empty for any
-	Layout string // one of the Layout constants; the default is LayoutFlat
-	Hosts  bool   // gives each node its own network namespace, which allows partitions; needs root
-	Dir    string // must not exist, or be empty
+	Nodes             int    // the number of servers; the default is 3
+	Engine            string // MySQL (the default) or MariaDB
+	Series            string // the server's release series, such as 11.8; empty for any
+	Layout            string // one of the Layout constants; the default is LayoutFlat
+	NetworkNamespaces bool   // gives each node its own network namespace, which allows partitions; needs root
+	Dir               string // must not exist, or be empty
 	// Arbiter adds a sidecar without a mysqld, which does not count in Nodes.
 	Arbiter bool
-	// LikeSetup gives sidecars and servers the settings of `resilver setup --failover auto`, with the default delays,
-	// budgets and scans instead of the lab's faster ones. Set and Mysqld override them.
-	LikeSetup bool
-	// Set has configuration keys for all sidecars, such as "policy.broken_for": "10s". The values are parsed as YAML.
-	Set map[string]string
-	// Mysqld has lines to append to every server's option file, such as "slave_parallel_threads=4".
-	Mysqld []string
+	// SetupDefaults gives sidecars and servers the settings of `resilver setup --failover auto`, with the default delays,
+	// budgets and scans instead of the lab's faster ones. SidecarConfig and MysqldOptions override them.
+	SetupDefaults bool
+	// SidecarConfig has configuration keys for all sidecars, such as "policy.broken_for": "10s". The values are parsed as YAML.
+	SidecarConfig map[string]string
+	// MysqldOptions has lines to append to every server's option file, such as "slave_parallel_threads=4".
+	MysqldOptions []string
 	// DataMB is how many megabytes of rows every node starts with.
 	DataMB int
 	// PoolMB is the size of each server's buffer pool. The default is 128.
@@ -54,8 +54,8 @@ func (opts *Options) normalise() error {
 	opts.Engine = cmp.Or(opts.Engine, MySQL)
 	opts.Layout = cmp.Or(opts.Layout, LayoutFlat)
 	opts.PoolMB = cmp.Or(opts.PoolMB, 128)
-	if opts.LikeSetup {
-		opts.Set = withSetupPolicy(opts.Set)
+	if opts.SetupDefaults {
+		opts.SidecarConfig = withSetupPolicy(opts.SidecarConfig)
 	}
 
 	var errs []error
@@ -111,13 +111,13 @@ func Up(ctx context.Context, opts Options) (_ *Cluster, err error) {
 	if err := checkLayout(opts.Layout, users); err != nil {
 		return nil, err
 	}
-	if opts.Hosts {
+	if opts.NetworkNamespaces {
 		if err := checkHostsSupported(users); err != nil {
 			return nil, err
 		}
 	}
 
-	server, err := Servers(ctx, opts.Engine, opts.Server, opts.Out)
+	server, err := FindOrDownloadServer(ctx, opts.Engine, opts.Series, opts.Out)
 	if err != nil {
 		return nil, err
 	}
@@ -168,12 +168,12 @@ func newCluster(opts Options, server *Server, users systemUsers) *Cluster {
 			Resilver:  opts.Binary,
 			Nodes:     opts.Nodes,
 			Layout:    opts.Layout,
-			Hosts:     opts.Hosts,
+			Hosts:     opts.NetworkNamespaces,
 			PoolMB:    opts.PoolMB,
-			Set:       opts.Set,
-			Options:   opts.Mysqld,
+			Set:       opts.SidecarConfig,
+			Options:   opts.MysqldOptions,
 			Arbiter:   opts.Arbiter,
-			LikeSetup: opts.LikeSetup,
+			LikeSetup: opts.SetupDefaults,
 		},
 	}
 }
@@ -264,7 +264,7 @@ func (c *Cluster) issueCert(ctx context.Context, n *Node) error {
 	return nil
 }
 
-// checkConfig runs `resilver check-config`, to report an invalid key in Options.Set before anything is started.
+// checkConfig runs `resilver check-config`, to report an invalid key in Options.SidecarConfig before anything is started.
 // Checking db1 is enough, because all nodes have these keys.
 func (c *Cluster) checkConfig(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
@@ -309,7 +309,7 @@ func (c *Cluster) startReplication(ctx context.Context) error {
 		return err
 	}
 	if c.setup.startsReadOnly() {
-		if err := primary.SQL(ctx, "SET GLOBAL read_only=OFF"); err != nil {
+		if err := primary.ExecSQL(ctx, "SET GLOBAL read_only=OFF"); err != nil {
 			return err
 		}
 	}
@@ -318,7 +318,7 @@ func (c *Cluster) startReplication(ctx context.Context) error {
 	}
 
 	for _, replica := range replicas {
-		if err := replica.Attach(ctx, primary); err != nil {
+		if err := replica.ReplicateFrom(ctx, primary); err != nil {
 			return err
 		}
 	}
@@ -357,7 +357,7 @@ func (c *Cluster) createAccounts(ctx context.Context) error {
 		}
 		statements = append(statements, grants...)
 	}
-	return c.Node(1).SQL(ctx, statements...)
+	return c.Node(1).ExecSQL(ctx, statements...)
 }
 
 // grantStatements returns the statements that `resilver grants` prints for the node's server version.

@@ -121,9 +121,9 @@ func (users systemUsers) serverCanTraverse(stat syscall.Stat_t) bool {
 	}
 }
 
-// AsServer prepares a command that runs as mysqld's user. It has its own process group, which is killed when ctx is
+// CommandAsServerUser prepares a command that runs as mysqld's user. It has its own process group, which is killed when ctx is
 // cancelled.
-func (c *Cluster) AsServer(ctx context.Context, program string, args ...string) *exec.Cmd {
+func (c *Cluster) CommandAsServerUser(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := newCommand(ctx, program, args...)
 	if c.users.isRoot {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(c.users.uid), Gid: uint32(c.users.gid)}
@@ -131,11 +131,11 @@ func (c *Cluster) AsServer(ctx context.Context, program string, args ...string) 
 	return cmd
 }
 
-// Area creates a subdirectory of the lab's directory that belongs to mysqld's user, and returns its path.
-func (c *Cluster) Area(name string) (string, error) {
+// MkdirForServerUser creates a subdirectory of the lab's directory that belongs to mysqld's user, and returns its path.
+func (c *Cluster) MkdirForServerUser(name string) (string, error) {
 	dir := filepath.Join(c.Dir, name)
 	return dir, c.users.mkdirOwned(dir, 0o755)
 }
 
-// Own makes mysqld's user the owner of a directory and its contents.
-func (c *Cluster) Own(dir string) error { return c.users.chownTree(dir) }
+// ChownToServerUser makes mysqld's user the owner of a directory and its contents.
+func (c *Cluster) ChownToServerUser(dir string) error { return c.users.chownTree(dir) }

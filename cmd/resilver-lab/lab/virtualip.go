@@ -29,7 +29,7 @@ func joinVirtualSubnets(namespace, device string, number int) [][]string {
 // HasAddress reports whether the node's host has an IP address.
 func (n *Node) HasAddress(address string) (has bool, err error) {
 	want := netip.MustParseAddr(address)
-	err = n.OnHost(func() error {
+	err = n.InNetworkNamespace(func() error {
 		all, err := net.InterfaceAddrs()
 		has = slices.ContainsFunc(all, func(a net.Addr) bool {
 			prefix, err := netip.ParsePrefix(a.String())

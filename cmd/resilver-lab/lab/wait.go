@@ -30,14 +30,14 @@ func Poll(ctx context.Context, within, interval time.Duration, what string, cond
 		if ok {
 			return nil
 		}
-		if err := Pause(ctx, interval); err != nil {
+		if err := Sleep(ctx, interval); err != nil {
 			return fmt.Errorf("wait for %s: %w; last seen: %s", what, err, seen)
 		}
 	}
 }
 
-// Pause sleeps for d. It returns early, with an error, if ctx is cancelled.
-func Pause(ctx context.Context, d time.Duration) error { return retry.Wait(ctx, d) }
+// Sleep sleeps for d. It returns early, with an error, if ctx is cancelled.
+func Sleep(ctx context.Context, d time.Duration) error { return retry.Wait(ctx, d) }
 
 // withLock runs f while this process holds an exclusive lock on the file at path.
 func withLock(ctx context.Context, path string, f func() error) (err error) {
@@ -63,7 +63,7 @@ func flock(ctx context.Context, file *os.File) error {
 			return fmt.Errorf("lock %s: %w", file.Name(), err)
 		}
 
-		if err := Pause(ctx, 100*time.Millisecond); err != nil {
+		if err := Sleep(ctx, 100*time.Millisecond); err != nil {
 			return fmt.Errorf("wait for the lock %s: %w", file.Name(), err)
 		}
 	}

@@ -14,7 +14,7 @@ const writesQuery = "SELECT id, CRC32(body) FROM lab.writes"
 
 // LedgerRows runs [ledger.QueryRows] as root.
 func (n *Node) LedgerRows(ctx context.Context, query string) (rows ledger.Rows, err error) {
-	err = n.Session(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+	err = n.WithSession(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		rows, err = ledger.QueryRows(ctx, conn, query)
 		return err
 	})
@@ -40,7 +40,7 @@ func (n *Node) TimeCommits(ctx context.Context, timeout time.Duration, statement
 	var writes ledger.Ledger
 	detached := context.WithoutCancel(ctx)
 
-	err := n.Session(detached, func(_ context.Context, conn *sql.Conn) error {
+	err := n.WithSession(detached, func(_ context.Context, conn *sql.Conn) error {
 		for turn := 0; ctx.Err() == nil; turn++ {
 			text := statement(turn)
 			timeoutCtx, cancel := context.WithTimeout(detached, timeout)
@@ -53,7 +53,7 @@ func (n *Node) TimeCommits(ctx context.Context, timeout time.Duration, statement
 				return fmt.Errorf("commit a row: %w", err)
 			}
 
-			_ = Pause(ctx, timedCommitPause) // the loop checks ctx
+			_ = Sleep(ctx, timedCommitPause) // the loop checks ctx
 		}
 		return nil
 	})

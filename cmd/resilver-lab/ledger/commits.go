@@ -26,8 +26,8 @@ func (commits Commits) filter(keep func(Commit) bool) Commits {
 	return slices.DeleteFunc(slices.Clone(commits), func(c Commit) bool { return !keep(c) })
 }
 
-// By returns the commits that one server acknowledged.
-func (commits Commits) By(node string) Commits {
+// AcknowledgedBy returns the commits that one server acknowledged.
+func (commits Commits) AcknowledgedBy(node string) Commits {
 	return commits.filter(func(c Commit) bool { return c.Node == node })
 }
 
@@ -66,9 +66,9 @@ func (commits Commits) LongestSessionGap(since time.Time) (longest time.Duration
 // acknowledgementDelay is how late a client on a busy machine may notice an acknowledgement.
 const acknowledgementDelay = time.Second
 
-// OneWriter returns an error if two servers acknowledged writes at the same time. That is the case if one server ran a
+// CheckSingleWriter returns an error if two servers acknowledged writes at the same time. That is the case if one server ran a
 // whole commit between the first and the last acknowledgement that another server gave to one session.
-func (commits Commits) OneWriter() error {
+func (commits Commits) CheckSingleWriter() error {
 	firstIndex := map[uint64]int{} // by session
 	lastIndex := map[uint64]int{}
 	for i, c := range commits {

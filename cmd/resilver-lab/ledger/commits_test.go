@@ -20,7 +20,7 @@ func TestOverlappingWritersAreDetected(t *testing.T) {
 		"two servers acknowledge alternately":             {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 10, 15), commitAt("db1", 1, 20, 25)}, true},
 		"the old primary acknowledges after the failover": {Commits{commitAt("db1", 1, 0, 5), commitAt("db2", 2, 9000, 9005), commitAt("db1", 1, 10, 12000)}, true},
 	} {
-		if err := c.commits.OneWriter(); (err != nil) != c.overlap {
+		if err := c.commits.CheckSingleWriter(); (err != nil) != c.overlap {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -42,7 +42,7 @@ func TestStallOfOneSessionIsMeasured(t *testing.T) {
 	if latency := commits.LongestLatency(); latency != 800*time.Millisecond {
 		t.Errorf("the longest latency is %s", latency)
 	}
-	if got := commits.By("db2"); len(got) != 1 || got[0] != commits[3] {
+	if got := commits.AcknowledgedBy("db2"); len(got) != 1 || got[0] != commits[3] {
 		t.Errorf("db2 acknowledged %+v", got)
 	}
 }

@@ -87,8 +87,8 @@ func (m *Machine) Run(ctx context.Context, argv ...string) (string, error) {
 	return out, nil
 }
 
-// Write creates a file and its parent directories in the machine, as root. mode is an argument for chmod.
-func (m *Machine) Write(ctx context.Context, path, mode, text string) error {
+// WriteFile creates a file and its parent directories in the machine, as root. mode is an argument for chmod.
+func (m *Machine) WriteFile(ctx context.Context, path, mode, text string) error {
 	cmd := newCommand(ctx, "docker", "exec", "--interactive", m.containerID, "sh", "-c",
 		`mkdir -p "$(dirname "$1")" && cat > "$1" && chmod "$2" "$1"`, "sh", path, mode)
 	cmd.Stdin = strings.NewReader(text)
@@ -98,18 +98,18 @@ func (m *Machine) Write(ctx context.Context, path, mode, text string) error {
 	return nil
 }
 
-// Copy copies a file from the host into the machine.
-func (m *Machine) Copy(ctx context.Context, from, to string) error {
+// CopyFromHost copies a file from the host into the machine.
+func (m *Machine) CopyFromHost(ctx context.Context, from, to string) error {
 	return runDocker(ctx, "copy "+from, "cp", from, m.containerID+":"+to)
 }
 
-// Cut simulates a power failure by killing the container.
-func (m *Machine) Cut(ctx context.Context) error {
+// CutPower simulates a power failure by killing the container.
+func (m *Machine) CutPower(ctx context.Context) error {
 	return runDocker(ctx, "cut the power", "kill", m.containerID)
 }
 
-// Wait waits until the machine has shut itself down.
-func (m *Machine) Wait(ctx context.Context) error {
+// WaitForShutdown waits until the machine has shut itself down.
+func (m *Machine) WaitForShutdown(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
 	return runDocker(ctx, "the machine is not down", "wait", m.containerID)
@@ -198,8 +198,8 @@ func (n *Network) Start(ctx context.Context, image, host string) (*Machine, erro
 	return startContainer(ctx, image, host, append(args, "--security-opt", "seccomp="+profile.Name())...)
 }
 
-// Move replaces the IP address of a running machine with another address in the network.
-func (n *Network) Move(ctx context.Context, m *Machine, address string) error {
+// ChangeAddress replaces the IP address of a running machine with another address in the network.
+func (n *Network) ChangeAddress(ctx context.Context, m *Machine, address string) error {
 	if err := runDocker(ctx, "remove the address", "network", "disconnect", n.name, m.containerID); err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 // systemdBinary can parse units and dump their settings, with --test.
 const systemdBinary = "/lib/systemd/systemd"
 
-// Unit returns a unit's settings as systemd has parsed them. A command has one argument per line.
-func Unit(t *testing.T, unit string) map[string][]string {
+// ParseUnit returns a unit's settings as systemd has parsed them. A command has one argument per line.
+func ParseUnit(t *testing.T, unit string) map[string][]string {
 	t.Helper()
 	if _, err := os.Stat(systemdBinary); err != nil {
 		t.Fatalf("systemd reads the units of this test: %v", err)

@@ -4,11 +4,11 @@ package peertest
 
 import "time"
 
-// Everybody is a peer.Membership that admits every node with a valid certificate.
-type Everybody struct{}
+// AdmitAll is a peer.Membership that admits every node with a valid certificate.
+type AdmitAll struct{}
 
 // CheckRevoked treats no certificate as revoked.
-func (Everybody) CheckRevoked(string, time.Time) error { return nil }
+func (AdmitAll) CheckRevoked(string, time.Time) error { return nil }
 
 // IsMember treats every node as a member.
-func (Everybody) IsMember(string) bool { return true }
+func (AdmitAll) IsMember(string) bool { return true }

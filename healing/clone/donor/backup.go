@@ -133,12 +133,12 @@ func endStream(conn net.Conn, recipientClosed <-chan struct{}) error {
 // stream runs the tool. If the tool may stop a running SQL thread, stream first takes a hold on that thread. A failover
 // revokes the hold, which cancels the backup.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
-	if !b.mayStopApplier || !b.server.Applying {
+	if !b.mayStopApplier || !b.server.ApplierRunning {
 		return b.runTool(ctx, conn)
 	}
 
 	var hold *threads.Hold
-	err := threads.WhileHeld(ctx, func() (err error) {
+	err := threads.RetryWhileHeld(ctx, func() (err error) {
 		hold, err = b.donor.opts.Threads.Take(threads.Donor)
 		return err
 	})

@@ -37,7 +37,7 @@ type scriptDonor struct {
 
 // replicaInfo describes a running replica that belongs to the test's user.
 func replicaInfo() ServerInfo {
-	return ServerInfo{Flavor: "mariadb", VersionNumber: 101118, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Replica: true, Applying: true}
+	return ServerInfo{Flavor: "mariadb", VersionNumber: 101118, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), IsReplica: true, ApplierRunning: true}
 }
 
 // installToolScript installs script as mariadb-backup, and returns the search path for the tools.

@@ -52,7 +52,7 @@ func backupArgv(name tool.Name, program string, settings Settings, server Server
 		argv = append(argv, "--parallel="+strconv.Itoa(parallel))
 	}
 
-	if server.Replica {
+	if server.IsReplica {
 		argv = append(argv, "--slave-info")
 	}
 	return append(argv, settings.Args...)

@@ -99,7 +99,7 @@ func TestApplierIsRestartedIfOptionFileStopsIt(t *testing.T) {
 
 // TestBackupCommandLineComesFromDonorConfig checks that a request can only lower the thread count.
 func TestBackupCommandLineComesFromDonorConfig(t *testing.T) {
-	live := ServerInfo{Flavor: "mariadb", Socket: "/run/s", Datadir: "/d", Args: []string{"--defaults-file=/etc/my.cnf", "--port=1"}, Replica: true}
+	live := ServerInfo{Flavor: "mariadb", Socket: "/run/s", Datadir: "/d", Args: []string{"--defaults-file=/etc/my.cnf", "--port=1"}, IsReplica: true}
 	own := Settings{Parallel: 4, Args: []string{"--throttle=50"}}
 	got := backupArgv(tool.Mariabackup, "/b", own, live, 9)
 	want := []string{"/b", "--defaults-file=/etc/my.cnf", "--backup", "--stream=mbstream", "--host=localhost", "--socket=/run/s", tool.OpenFilesOption(),
@@ -107,7 +107,7 @@ func TestBackupCommandLineComesFromDonorConfig(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
-	live.Replica, live.Args = false, nil
+	live.IsReplica, live.Args = false, nil
 	got = backupArgv(tool.Xtrabackup, "/x", own, live, 2)
 	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFilesOption(),
 		"--datadir=/d", "--loose-no-version-check", "--user=root", "--parallel=2", "--throttle=50"}; !slices.Equal(got, want) {

@@ -24,16 +24,16 @@ const CloneAccount = "resilver_clone"
 
 // ServerInfo describes the server at the start of a backup.
 type ServerInfo struct {
-	Flavor        string // mysql | mariadb
-	VersionNumber int    // 10.11.18 is 101118
-	Socket        string
-	Datadir       string
-	Args          []string // mysqld's command line
-	UID, GID      uint32   // the datadir's owner, as whom the tool runs
-	Replica       bool     // the server has a replication source
-	Writable      bool
-	Applying      bool  // the SQL thread is running
-	Bytes         int64 // the estimated size of the data; 0 if unknown
+	Flavor         string // mysql | mariadb
+	VersionNumber  int    // 10.11.18 is 101118
+	Socket         string
+	Datadir        string
+	Args           []string // mysqld's command line
+	UID, GID       uint32   // the datadir's owner, as whom the tool runs
+	IsReplica      bool     // the server has a replication source
+	Writable       bool
+	ApplierRunning bool  // the SQL thread is running
+	Bytes          int64 // the estimated size of the data; 0 if unknown
 }
 
 // Mysqld implements [Server] for the local mysqld.
@@ -81,7 +81,7 @@ func (m *Mysqld) Info(ctx context.Context) (ServerInfo, error) {
 // checkPrivilegesAndLocks finds two problems that mariadb-backup would notice late. A missing privilege would fail the
 // backup only at its end, and another session's lock would block it midway.
 func (m *Mysqld) checkPrivilegesAndLocks(ctx context.Context, obs state.Observation) error {
-	missing, err := m.SQL.MissingForDonor(ctx, Account(obs))
+	missing, err := m.SQL.MissingForDonor(ctx, AccountName(obs))
 	if err != nil {
 		return err
 	}
@@ -101,17 +101,17 @@ func (m *Mysqld) checkPrivilegesAndLocks(ctx context.Context, obs state.Observat
 
 // serverInfo combines an observation with the owner and command line of the mysqld process.
 func (m *Mysqld) serverInfo(ctx context.Context, obs state.Observation) (ServerInfo, error) {
-	paths, err := m.SQL.Paths(ctx)
+	paths, err := m.SQL.PathVariables(ctx)
 	if err != nil {
 		return ServerInfo{}, err
 	}
 
 	process, err := service.FindProcess(ctx, service.ProcessLocator{
-		Datadir:  obs.Datadir,
-		Home:     service.DataHomeDir(obs.Datadir, paths),
-		Socket:   m.Socket,
-		PIDFile:  paths["pid_file"],
-		Listener: m.SQL.ListenerPID,
+		Datadir:     obs.Datadir,
+		DataHomeDir: service.DataHomeDir(obs.Datadir, paths),
+		Socket:      m.Socket,
+		PIDFile:     paths["pid_file"],
+		Listener:    m.SQL.ListenerPID,
 	})
 	if err != nil {
 		return ServerInfo{}, err
@@ -124,24 +124,24 @@ func (m *Mysqld) serverInfo(ctx context.Context, obs state.Observation) (ServerI
 
 	source := obs.Source()
 	return ServerInfo{
-		Flavor:        obs.Flavor,
-		VersionNumber: obs.VersionNumber,
-		Socket:        m.Socket,
-		Datadir:       obs.Datadir,
-		Args:          commandLine.Args,
-		UID:           process.UID,
-		GID:           process.GID,
-		Replica:       len(obs.Sources) > 0,
-		Writable:      obs.Writable(),
-		Bytes:         m.Bytes(),
-		Applying:      source != nil && source.Applier.Running == state.ThreadRunning,
+		Flavor:         obs.Flavor,
+		VersionNumber:  obs.VersionNumber,
+		Socket:         m.Socket,
+		Datadir:        obs.Datadir,
+		Args:           commandLine.Args,
+		UID:            process.UID,
+		GID:            process.GID,
+		IsReplica:      len(obs.Sources) > 0,
+		Writable:       obs.Writable(),
+		Bytes:          m.Bytes(),
+		ApplierRunning: source != nil && source.Applier.Running == state.ThreadRunning,
 	}, nil
 }
 
 // MissingPrerequisites lists why the server cannot be a donor: missing privileges, a missing tool, or option files that
 // would spoil a backup. The tool's version is checked only when a backup is requested.
 func (m *Mysqld) MissingPrerequisites(ctx context.Context, obs state.Observation) []string {
-	missing, err := m.SQL.MissingForDonor(ctx, Account(obs))
+	missing, err := m.SQL.MissingForDonor(ctx, AccountName(obs))
 	if err != nil {
 		missing = append(missing, "cannot determine whether it supports CLONE: "+err.Error())
 	}
@@ -168,9 +168,9 @@ func checkMariabackup(ctx context.Context, tools *tool.Finder, server ServerInfo
 	return err
 }
 
-// Account returns the database account that a clone uses on this donor. On MariaDB it is named after the datadir's
+// AccountName returns the database account that a clone uses on this donor. On MariaDB it is named after the datadir's
 // owner, as whom the tool runs, and is "" if that user is unknown.
-func Account(obs state.Observation) string {
+func AccountName(obs state.Observation) string {
 	if obs.Flavor != "mariadb" {
 		return CloneAccount
 	}

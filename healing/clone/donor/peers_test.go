@@ -55,7 +55,7 @@ func connectSidecarsWithDial(t *testing.T, dial func(context.Context) (net.Conn,
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = p.Close() })
-		p.SetMembership(peertest.Everybody{})
+		p.SetMembership(peertest.AdmitAll{})
 		return p
 	}
 	recipient, d := open("db1"), &donorNode{port: open("db2")}

@@ -31,7 +31,7 @@ func (d *Donor) Tunnel(ctx context.Context, lease Lease) (func(context.Context, 
 		defer cancel(nil)
 		watcher.Go(func() { gate.watch(ctx, cancel) })
 
-		flow := transfer.Flow{Throttle: gate.pace, OnBytes: d.opts.OnBytesSent, Chunk: chunkSizeFor(d.opts.Limit)}
+		flow := transfer.Flow{Throttle: gate.pace, OnBytes: d.opts.OnBytesSent, MaxWriteSize: chunkSizeFor(d.opts.Limit)}
 		return transfer.Proxy(ctx, mysqld, conn, flow)
 	}, nil
 }

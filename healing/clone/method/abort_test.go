@@ -140,7 +140,7 @@ func testCancelledCloneFreesDonor(t *testing.T, job func(dialFunc) method.Job, p
 	if err != nil {
 		t.Fatal(err)
 	}
-	if copied.Bytes < 30<<20 || !exists(filepath.Join(second.Staging, "ibdata1")) {
+	if copied.Bytes < 30<<20 || !exists(filepath.Join(second.CloneDir, "ibdata1")) {
 		t.Errorf("copy: %+v", copied)
 	}
 	if err := <-ended; !errors.Is(err, lost) {

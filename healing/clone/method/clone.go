@@ -66,7 +66,7 @@ func (c *Clone) Eligible(_ context.Context, facts Facts) (bool, string) {
 	if reason := series.UnsupportedReason(facts.Flavor, facts.VersionNumber); reason != "" {
 		return false, reason
 	}
-	if err := sandbox.CheckScratch(facts.VersionNumber); err != nil {
+	if err := sandbox.CheckScratchIsolation(facts.VersionNumber); err != nil {
 		return false, err.Error()
 	}
 
@@ -137,7 +137,7 @@ func (r *cloneRun) cloneWithRetries(ctx context.Context) error {
 		err := r.attempt(ctx)
 		switch {
 		case err == nil:
-			return checkCloneComplete(r.job.Staging)
+			return checkCloneComplete(r.job.CloneDir)
 		case ctx.Err() != nil:
 			return r.wrapWithCause(context.Cause(ctx), err)
 		case r.adoptDonorSetting(err):
@@ -177,7 +177,7 @@ func (r *cloneRun) removeStaging() error {
 		return fmt.Errorf("discard a refused clone: %w", err)
 	}
 	defer area.Close()
-	if err := area.Remove(filepath.Base(r.job.Staging)); err != nil {
+	if err := area.Remove(filepath.Base(r.job.CloneDir)); err != nil {
 		return fmt.Errorf("discard a refused clone: %w", err)
 	}
 	return nil
@@ -225,7 +225,7 @@ func (r *cloneRun) runClone(ctx context.Context, scratch *sandbox.Server) error 
 		Host: "127.0.0.1",
 		Port: r.relay.Port(),
 		User: r.method.opts.Account,
-		Dir:  r.job.Staging,
+		Dir:  r.job.CloneDir,
 	})
 	cause := context.Cause(ctx)
 	if err != nil && cause != nil {

@@ -95,7 +95,7 @@ func (s *testServer) paths(t *testing.T) map[string]string {
 	t.Helper()
 	db := s.sidecar(t, s.socket)
 	defer func() { _ = db.Disconnect() }()
-	paths, err := db.Paths(t.Context())
+	paths, err := db.PathVariables(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestClone(t *testing.T) {
 	paths := node.paths(t)
 	area := node.data + ".resilver"
 	job := func(tunnel func(context.Context) (net.Conn, error)) method.Job {
-		return method.Job{ID: "r1", StagingArea: area, Staging: area + "/new", CommandLine: node.commandLine(), Paths: paths, Tunnel: tunnel}
+		return method.Job{ID: "r1", StagingArea: area, CloneDir: area + "/new", CommandLine: node.commandLine(), Paths: paths, Tunnel: tunnel}
 	}
 	plain := source.tunnel(cloneUser(t))
 	run := func(name string, test func(*testing.T)) {
@@ -189,7 +189,7 @@ func TestClone(t *testing.T) {
 	run("cancelled midway", func(t *testing.T) {
 		other := job(plain)
 		other.StagingArea = ownedTempDir(t)
-		other.Staging = other.StagingArea + "/new"
+		other.CloneDir = other.StagingArea + "/new"
 		installTemplate(t, other.StagingArea, node.read("SELECT VERSION()"))
 		testCancelledCloneFreesDonor(t, job, plain, other)
 	})
@@ -217,7 +217,7 @@ func testReplace(t *testing.T, source, node *testServer, job method.Job) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if copied.Bytes < 30<<20 || copied.Bytes != last || total < last || reports < 2 || copied.Reported != "" {
+	if copied.Bytes < 30<<20 || copied.Bytes != last || total < last || reports < 2 || copied.ReportedGTIDs != "" {
 		t.Errorf("copy %+v after %d reports, the last %d of %d", copied, reports, last, total)
 	}
 	if left := leftoverProcesses(t, job.StagingArea); len(left) > 0 {
@@ -236,19 +236,19 @@ func testReplace(t *testing.T, source, node *testServer, job method.Job) {
 	unchanged("the copy")
 	rehearsed, err := sandbox.TestStart(t.Context(), sandbox.TestStartOptions{
 		Options: sandbox.Options{CommandLine: job.CommandLine, Paths: job.Paths, StagingArea: job.StagingArea, BootTimeout: time.Minute, Logger: logger(t)},
-		Datadir: job.Staging, DonorExecuted: donorExecuted,
+		Datadir: job.CloneDir, DonorExecuted: donorExecuted,
 		Connect: func(socket string) (*mysql.Server, error) { return node.sidecar(t, socket), nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rehearsed.GTIDsRestored || rehearsed.Events != 1 || rehearsed.Executed == "" {
+	if rehearsed.GTIDsRestored || rehearsed.DisabledEvents != 1 || rehearsed.Executed == "" {
 		t.Errorf("rehearsed: %+v", rehearsed)
 	}
 	unchanged("the rehearsal")
-	checkOwner(t, job.Staging)
+	checkOwner(t, job.CloneDir)
 
-	swapAndStart(t, node, job.Staging)
+	swapAndStart(t, node, job.CloneDir)
 	if got := node.read("SELECT CONCAT(@@GLOBAL.super_read_only, @@GLOBAL.read_only, @@GLOBAL.offline_mode)"); got != "111" {
 		t.Errorf("super_read_only, read_only, offline_mode are %s, want 111", got)
 	}

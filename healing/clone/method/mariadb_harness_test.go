@@ -268,7 +268,7 @@ func newJob(t *testing.T, open func(context.Context, method.BackupRequest) (net.
 	t.Helper()
 	uid, gid := serverOwner(t)
 	area := mkdir(t, ownedTempDir(t)+"/data.resilver")
-	return method.Job{ID: "r1", StagingArea: area, Staging: area + "/new", CommandLine: sandbox.CommandLine{UID: uid, GID: gid}, Backup: open}
+	return method.Job{ID: "r1", StagingArea: area, CloneDir: area + "/new", CommandLine: sandbox.CommandLine{UID: uid, GID: gid}, Backup: open}
 }
 
 // recordedPID returns the process id in the record of the running backup.
@@ -308,7 +308,7 @@ func overPeers(t *testing.T, d *testDonor) func(context.Context, method.BackupRe
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = p.Close() })
-		p.SetMembership(peertest.Everybody{})
+		p.SetMembership(peertest.AdmitAll{})
 		return p
 	}
 	recipient, giver := port("db1"), port("db2")

@@ -44,7 +44,7 @@ type Facts struct {
 type Job struct {
 	ID          string // the rebuild's id
 	StagingArea string // next to the live datadir, on the same file system
-	Staging     string // the clone's directory, directly in StagingArea; it must not exist yet
+	CloneDir    string // the clone's directory, directly in StagingArea; it must not exist yet
 	CommandLine sandbox.CommandLine
 	// BindMounts redirect the external tablespaces, for a method that writes them to their original paths.
 	BindMounts []sandbox.BindMount
@@ -68,8 +68,8 @@ type BackupRequest struct {
 
 // Copy describes a staged clone.
 type Copy struct {
-	Reported string // the clone's GTID set, or "" if the method reports none
-	// Replicated is set if Reported is the position that the donor had replicated from its source. It then excludes
+	ReportedGTIDs string // the clone's GTID set, or "" if the method reports none
+	// Replicated is set if ReportedGTIDs is the position that the donor had replicated from its source. It then excludes
 	// any transactions that the donor wrote itself.
 	Replicated bool
 	Bytes      int64 // the number of bytes copied
@@ -77,11 +77,11 @@ type Copy struct {
 
 // checkStaging checks that the staging directory is directly in the staging area, and does not exist yet.
 func (j *Job) checkStaging() error {
-	if !filepath.IsAbs(j.StagingArea) || filepath.Dir(j.Staging) != filepath.Clean(j.StagingArea) {
-		return fmt.Errorf("staging directory %q is not in the staging area %q", j.Staging, j.StagingArea)
+	if !filepath.IsAbs(j.StagingArea) || filepath.Dir(j.CloneDir) != filepath.Clean(j.StagingArea) {
+		return fmt.Errorf("staging directory %q is not in the staging area %q", j.CloneDir, j.StagingArea)
 	}
-	if _, err := os.Lstat(j.Staging); !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the staging directory %s must not exist", j.Staging)
+	if _, err := os.Lstat(j.CloneDir); !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("the staging directory %s must not exist", j.CloneDir)
 	}
 	return nil
 }

@@ -113,7 +113,7 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 		return Copy{}, err
 	}
 
-	dir, err := asuser.Open(job.Staging)
+	dir, err := asuser.Open(job.CloneDir)
 	if err != nil {
 		return Copy{}, err
 	}
@@ -127,13 +127,13 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 	}
 
 	gtids, replicated, err := readPosition(dir, p.name)
-	return Copy{Reported: gtids, Replicated: replicated, Bytes: received}, err
+	return Copy{ReportedGTIDs: gtids, Replicated: replicated, Bytes: received}, err
 }
 
 // makeStaging creates the staging directory, accessible only to the datadir's owner.
 func makeStaging(job Job) error {
 	return asuser.With(job.StagingArea, func(area *asuser.Dir) error {
-		dir, err := area.Mkdir(filepath.Base(job.Staging), 0o700, job.CommandLine.Owner())
+		dir, err := area.Mkdir(filepath.Base(job.CloneDir), 0o700, job.CommandLine.Owner())
 		dir.Close()
 		return err
 	})

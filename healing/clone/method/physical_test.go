@@ -94,19 +94,19 @@ func TestMariabackupCloneStartsAtReportedPosition(t *testing.T) {
 	if entries, _ := os.ReadDir(d.state); len(entries) != 0 {
 		t.Errorf("left in the state directory: %v", entries)
 	}
-	for _, path := range []string{job.Staging, job.Staging + "/ibdata1", job.Staging + "/t/bulk.ibd"} {
+	for _, path := range []string{job.CloneDir, job.CloneDir + "/ibdata1", job.CloneDir + "/t/bulk.ibd"} {
 		info, err := os.Stat(path)
 		if uid, _ := serverOwner(t); err != nil || info.Sys().(*syscall.Stat_t).Uid != uid {
 			t.Errorf("%s: %v, %v", path, info, err)
 		}
 	}
-	copied := mariaOn(t, job.Staging).start()
+	copied := mariaOn(t, job.CloneDir).start()
 	rows, err := strconv.Atoi(copied.read("SELECT COUNT(*) FROM t.w"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := sequence(t, got.Reported) - sequence(t, before); rows != want {
-		t.Errorf("position %s after %s: %d rows, want %d", got.Reported, before, rows, want)
+	if want := sequence(t, got.ReportedGTIDs) - sequence(t, before); rows != want {
+		t.Errorf("position %s after %s: %d rows, want %d", got.ReportedGTIDs, before, rows, want)
 	}
 	for _, table := range []string{"t.aria", "t.bulk"} {
 		if a, b := donor.read("SELECT SUM(CRC32(b)) FROM "+table), copied.read("SELECT SUM(CRC32(b)) FROM "+table); a != b {
@@ -127,7 +127,7 @@ func TestMariabackupIgnoresTheDonorsPluginsAndPaths(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	path := job.Staging + "/backup-my.cnf"
+	path := job.CloneDir + "/backup-my.cnf"
 	received, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestMariabackupOfReplicaReportsSourcePosition(t *testing.T) {
 		return nil
 	})
 	live := replica.serverInfo("mariadb", replica.version())
-	live.Replica, live.Applying = true, true
+	live.IsReplica, live.ApplierRunning = true, true
 	d := newTestDonor(t, live, func(o *options) {
 		o.Backups[tool.Mariabackup] = settings{Args: []string{"--safe-slave-backup"}}
 	})
@@ -182,13 +182,13 @@ func TestMariabackupOfReplicaReportsSourcePosition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := primary.read("SELECT @@gtid_binlog_pos"); got.Reported != want {
-		t.Errorf("reported %q, want %q", got.Reported, want)
+	if want := primary.read("SELECT @@gtid_binlog_pos"); got.ReportedGTIDs != want {
+		t.Errorf("reported %q, want %q", got.ReportedGTIDs, want)
 	}
 	if err := d.served(); err != nil {
 		t.Error(err)
 	}
-	if _, err := os.Stat(filepath.Join(job.Staging, "xtrabackup_slave_info")); err != nil {
+	if _, err := os.Stat(filepath.Join(job.CloneDir, "xtrabackup_slave_info")); err != nil {
 		t.Error(err)
 	}
 

@@ -28,7 +28,7 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	if err != nil {
 		return err
 	}
-	dir, err := asuser.Open(job.Staging)
+	dir, err := asuser.Open(job.CloneDir)
 	if err != nil {
 		return err
 	}
@@ -69,12 +69,12 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 
 // prepareArgv returns the command line that runs --prepare on the staged clone.
 func (p *Physical) prepareArgv(program string, job Job, pluginArgs []string) []string {
-	argv := []string{program, "--no-defaults", "--prepare", "--target-dir=" + job.Staging, tool.OpenFilesOption()}
+	argv := []string{program, "--no-defaults", "--prepare", "--target-dir=" + job.CloneDir, tool.OpenFilesOption()}
 	argv = append(argv, pluginArgs...)
 
 	memory := p.opts.UseMemory
 	if memory == 0 {
-		memory = sandbox.RecoveryMemory(job.Staging, job.SpareMemory)
+		memory = sandbox.RecoveryMemory(job.CloneDir, job.SpareMemory)
 	}
 	argv = append(argv, "--use-memory="+strconv.FormatInt(memory, 10))
 	return append(argv, p.opts.Args...)

@@ -28,20 +28,20 @@ func TestCloneRedirectsExternalTablespaces(t *testing.T) {
 	live := inodesOf(t, ext)
 	areas := ownedTempDir(t)
 	covers := []sandbox.BindMount{{Target: ext, Source: mkdir(t, areas+"/a")}, {Target: ext + "/d", Source: mkdir(t, areas+"/b")}}
-	job := method.Job{ID: "r1", StagingArea: node.data + ".resilver", Staging: node.data + ".resilver/new", CommandLine: node.commandLine(),
+	job := method.Job{ID: "r1", StagingArea: node.data + ".resilver", CloneDir: node.data + ".resilver/new", CommandLine: node.commandLine(),
 		Paths: node.paths(t), Tunnel: source.tunnel(cloneUser(t))}
 	clone := newClone(t, time.Minute)
 	if fits, why := clone.Eligible(t.Context(), method.Facts{Flavor: "mysql", VersionNumber: 90704, HasExternalTablespaces: true}); fits != (os.Geteuid() == 0) {
 		t.Fatalf("fits %v as user %d: %s", fits, os.Geteuid(), why)
 	}
 	wantRefused(t, job, "that was unknown when the rebuild began")
-	must(t, os.RemoveAll(job.Staging))
+	must(t, os.RemoveAll(job.CloneDir))
 	if os.Geteuid() != 0 {
 		return // only root can create bind mounts
 	}
 	job.BindMounts = covers[1:]
 	wantRefused(t, job, "that was unknown when the rebuild began")
-	must(t, os.RemoveAll(job.Staging))
+	must(t, os.RemoveAll(job.CloneDir))
 	for _, c := range covers {
 		emptyDir(t, c.Source)
 	}
@@ -54,7 +54,7 @@ func TestCloneRedirectsExternalTablespaces(t *testing.T) {
 	}
 	rehearsed, err := sandbox.TestStart(t.Context(), sandbox.TestStartOptions{
 		Options: sandbox.Options{CommandLine: job.CommandLine, Paths: job.Paths, StagingArea: job.StagingArea, BindMounts: covers, BootTimeout: time.Minute, Logger: logger(t)},
-		Datadir: job.Staging, DonorExecuted: source.read("SELECT @@GLOBAL.gtid_executed"),
+		Datadir: job.CloneDir, DonorExecuted: source.read("SELECT @@GLOBAL.gtid_executed"),
 		Connect: func(socket string) (*mysql.Server, error) { return node.sidecar(t, socket), nil },
 	})
 	if err != nil {
@@ -78,7 +78,7 @@ func TestCloneRedirectsExternalTablespaces(t *testing.T) {
 	// A test start without the bind mounts rejects the clone.
 	_, err = sandbox.TestStart(t.Context(), sandbox.TestStartOptions{
 		Options: sandbox.Options{CommandLine: job.CommandLine, Paths: job.Paths, StagingArea: job.StagingArea, BindMounts: covers[:1], BootTimeout: time.Minute, Logger: logger(t)},
-		Datadir: job.Staging, DonorExecuted: source.read("SELECT @@GLOBAL.gtid_executed"),
+		Datadir: job.CloneDir, DonorExecuted: source.read("SELECT @@GLOBAL.gtid_executed"),
 		Connect: func(socket string) (*mysql.Server, error) { return node.sidecar(t, socket), nil },
 	})
 	if err == nil {
@@ -106,12 +106,12 @@ func TestMariabackupLeavesExternalTablespacePathsAlone(t *testing.T) {
 	if err := m.Prepare(t.Context(), job); err != nil {
 		t.Fatal(err)
 	}
-	link := filepath.Join(job.Staging, "d", "far.isl")
+	link := filepath.Join(job.CloneDir, "d", "far.isl")
 	if text, err := os.ReadFile(link); err != nil || strings.TrimSpace(string(text)) != ext+"/d/far.ibd" {
 		t.Fatalf("the link is %q, %v", text, err)
 	}
 	must(t, os.Rename(link, link+".resilver"))
-	copied := mariaOn(t, job.Staging).start()
+	copied := mariaOn(t, job.CloneDir).start()
 	if got := copied.read("SELECT v FROM d.far"); got != "copied" {
 		t.Errorf("the copy has %q", got)
 	}

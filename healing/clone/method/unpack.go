@@ -31,7 +31,7 @@ func (p *Physical) unpack(
 	}
 	defer func() { _ = w.Close() }()
 
-	argv := []string{program, "-x", "-C", job.Staging}
+	argv := []string{program, "-x", "-C", job.CloneDir}
 	if p.opts.Parallel > 1 {
 		argv = append(argv, "--parallel="+strconv.Itoa(p.opts.Parallel)) // only mbstream has -p
 	}

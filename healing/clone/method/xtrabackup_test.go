@@ -74,14 +74,14 @@ func TestXtrabackupByItsStandIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, binlog := filepath.Split(donor.read("SELECT @@log_bin_basename"))
-	if logs, err := filepath.Glob(filepath.Join(job.Staging, binlog+".*")); err != nil || len(logs) != 0 {
+	if logs, err := filepath.Glob(filepath.Join(job.CloneDir, binlog+".*")); err != nil || len(logs) != 0 {
 		t.Errorf("the clone has the donor's binary logs: %v, %v", logs, err)
 	}
 	if temp, err := filepath.Glob(filepath.Join(os.TempDir(), "resilver-backup-*")); err != nil || len(temp) != 0 {
 		t.Errorf("temporary files are left: %v, %v", temp, err)
 	}
 	copied := newTestServer(t)
-	if err := errors.Join(os.RemoveAll(copied.data), os.Rename(job.Staging, copied.data)); err != nil {
+	if err := errors.Join(os.RemoveAll(copied.data), os.Rename(job.CloneDir, copied.data)); err != nil {
 		t.Fatal(err)
 	}
 	copied.start()
@@ -89,7 +89,7 @@ func TestXtrabackupByItsStandIn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := sequence(t, got.Reported) - sequence(t, before); rows != want || rows == 0 {
-		t.Errorf("position %s after %s: %d rows, want %d", got.Reported, before, rows, want)
+	if want := sequence(t, got.ReportedGTIDs) - sequence(t, before); rows != want || rows == 0 {
+		t.Errorf("position %s after %s: %d rows, want %d", got.ReportedGTIDs, before, rows, want)
 	}
 }

@@ -19,8 +19,8 @@ type Flow struct {
 	Throttle func(ctx context.Context, n int) error
 	// OnBytes, if set, is called with the size of each write.
 	OnBytes func(n int64)
-	// Chunk is the largest write, in bytes. 0 means the size of the buffer.
-	Chunk int
+	// MaxWriteSize is the largest write, in bytes. 0 means the size of the buffer.
+	MaxWriteSize int
 
 	dst, src net.Conn
 }
@@ -57,8 +57,8 @@ func Proxy(ctx context.Context, from, to net.Conn, forward Flow) error {
 // copyUntilEOF copies the source to the destination, and then half-closes the destination.
 func (f *Flow) copyUntilEOF(ctx context.Context) error {
 	size := bufferSize
-	if f.Chunk > 0 {
-		size = min(size, f.Chunk)
+	if f.MaxWriteSize > 0 {
+		size = min(size, f.MaxWriteSize)
 	}
 	buf := make([]byte, size)
 

@@ -20,8 +20,8 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// File describes one file of a backup in its manifest.
-type File struct {
+// BackupFile describes one file of a backup in its manifest.
+type BackupFile struct {
 	Path   string `json:"path"` // relative to the backup's data directory
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
@@ -32,11 +32,11 @@ type File struct {
 type BackupOptions struct {
 	Dir       Ref // the result of ResolveBackupDir
 	ID        string
-	Copy      Ref                          // the clone in the staging area
-	Exclude   []string                     // files to leave out, in the pattern syntax of ApplyOwnership
-	Manifest  func([]File) ([]byte, error) // returns the content of manifest.json
-	MinFree   func(total int64) int64      // bytes to keep free on a file system of that size
-	Failpoint func(point string)           // for crash tests
+	Clone     Ref                                // the clone in the staging area
+	Exclude   []string                           // files to leave out, in the pattern syntax of ApplyOwnership
+	Manifest  func([]BackupFile) ([]byte, error) // returns the content of manifest.json
+	MinFree   func(total int64) int64            // bytes to keep free on a file system of that size
+	Failpoint func(point string)                 // for crash tests
 }
 
 // ResolveBackupDir validates the directory that the operator has named for backups. After resolving symbolic links,
@@ -45,7 +45,7 @@ func ResolveBackupDir(path string, allowed []string) (backupDir Ref, err error) 
 	err = withResolvedDir(path, func(dir *asuser.Dir) error {
 		containsDir := func(root string) bool {
 			resolved, err := filepath.EvalSymlinks(root)
-			return err == nil && Within(dir.Path, resolved)
+			return err == nil && IsWithin(dir.Path, resolved)
 		}
 		if !slices.ContainsFunc(allowed, containsDir) {
 			return fmt.Errorf("%s is outside the allowed directories: %s", path, strings.Join(allowed, ", "))
@@ -63,7 +63,7 @@ func ResolveBackupDir(path string, allowed []string) (backupDir Ref, err error) 
 // CheckBackupDir returns an error if backupDir is inside the datadir or the staging area.
 func (s StagingArea) CheckBackupDir(backupDir Ref) error {
 	for _, reserved := range []string{s.Live.Path, s.Root} {
-		if Within(backupDir.Path, reserved) {
+		if IsWithin(backupDir.Path, reserved) {
 			return fmt.Errorf("%s is inside %s", backupDir.Path, reserved)
 		}
 	}
@@ -85,17 +85,17 @@ func (s StagingArea) SaveBackup(ctx context.Context, opts BackupOptions) (_ stri
 	defer wrapError(&err, "save the backup")
 
 	live, err := RefOf(s.Live.Path)
-	if err != nil || live.Same(opts.Copy) || opts.Copy.Path != s.Path(NameNew) {
-		return "", errors.Join(fmt.Errorf("%s is not a staged clone", opts.Copy.Path), err)
+	if err != nil || live.Same(opts.Clone) || opts.Clone.Path != s.Path(NameNew) {
+		return "", errors.Join(fmt.Errorf("%s is not a staged clone", opts.Clone.Path), err)
 	}
 	if err := errors.Join(CheckID(opts.ID), s.CheckBackupDir(opts.Dir)); err != nil {
 		return "", err
 	}
-	if err := opts.Copy.With(checkNotInUse); err != nil {
+	if err := opts.Clone.With(checkNotInUse); err != nil {
 		return "", err
 	}
 
-	err = opts.Copy.With(func(clone *asuser.Dir) error { return removeMatching(clone, opts.Exclude) })
+	err = opts.Clone.With(func(clone *asuser.Dir) error { return removeMatching(clone, opts.Exclude) })
 	if err != nil {
 		return "", err
 	}
@@ -135,7 +135,7 @@ func (opts BackupOptions) writeContents(ctx context.Context, staging, backup *as
 	err := staging.Rename(NameNew, backup, copyOpts.As)
 	switch {
 	case err == nil:
-		// Without a destination, Copy only reads the files, which computes their checksums.
+		// Without a destination, Clone only reads the files, which computes their checksums.
 		err = errors.Join(staging.Sync(), backup.Copy(ctx, copyOpts.As, copyOpts))
 	case errors.Is(err, unix.EXDEV):
 		if err := CheckSpace(staging, []string{NameNew}, backup.Path, opts.MinFree); err != nil {
@@ -148,9 +148,9 @@ func (opts BackupOptions) writeContents(ctx context.Context, staging, backup *as
 		return err
 	}
 
-	var files []File
+	var files []BackupFile
 	for _, file := range hashed {
-		files = append(files, File{Path: file.path, Bytes: file.bytes, SHA256: hex.EncodeToString(file.Sum(nil))})
+		files = append(files, BackupFile{Path: file.path, Bytes: file.bytes, SHA256: hex.EncodeToString(file.Sum(nil))})
 	}
 	manifest, err := opts.Manifest(files)
 	if err != nil {

@@ -37,10 +37,10 @@ func setUpBackup(t *testing.T, otherFileSystem bool) (StagingArea, BackupOptions
 	return staging, BackupOptions{
 		Dir:       ref,
 		ID:        "r1",
-		Copy:      clone,
+		Clone:     clone,
 		Exclude:   []string{"auto.cnf", "*.pem", "d?"},
 		MinFree:   func(int64) int64 { return 0 },
-		Manifest:  func([]File) ([]byte, error) { return []byte("{}"), nil },
+		Manifest:  func([]BackupFile) ([]byte, error) { return []byte("{}"), nil },
 		Failpoint: func(string) {},
 	}
 }
@@ -48,12 +48,12 @@ func setUpBackup(t *testing.T, otherFileSystem bool) (StagingArea, BackupOptions
 func TestSaveBackupWritesDataAndManifest(t *testing.T) {
 	for _, elsewhere := range []bool{false, true} {
 		p, k := setUpBackup(t, elsewhere)
-		want := snapshot(t, k.Copy.Path)
-		writeFile(t, filepath.Join(k.Copy.Path, "auto.cnf"), "uuid")
-		writeFile(t, filepath.Join(k.Copy.Path, "private_key.pem"), "secret")
+		want := snapshot(t, k.Clone.Path)
+		writeFile(t, filepath.Join(k.Clone.Path, "auto.cnf"), "uuid")
+		writeFile(t, filepath.Join(k.Clone.Path, "private_key.pem"), "secret")
 		live := snapshot(t, p.Live.Path)
-		var files []File
-		k.Manifest = func(fs []File) ([]byte, error) { files = fs; return []byte("manifest"), nil }
+		var files []BackupFile
+		k.Manifest = func(fs []BackupFile) ([]byte, error) { files = fs; return []byte("manifest"), nil }
 		named := filepath.Join(k.Dir.Path, k.ID)
 		k.Failpoint = func(string) {
 			if exists(named) {
@@ -75,7 +75,7 @@ func TestSaveBackupWritesDataAndManifest(t *testing.T) {
 		if got := snapshot(t, p.Live.Path); got != live {
 			t.Error("the live datadir has changed")
 		}
-		must(t, p.Discard(k.Copy))
+		must(t, p.Discard(k.Clone))
 		must(t, RemovePartialBackup(k.Dir, k.ID)) // must not remove the completed backup
 		if !exists(filepath.Join(path, "manifest.json")) {
 			t.Error("the backup is gone")
@@ -93,7 +93,7 @@ func TestFailedBackupLeavesNothingAfterCleanup(t *testing.T) {
 	gone := errors.New("no manifest")
 	for name, spoil := range map[string]func(*testing.T, *BackupOptions) context.Context{
 		"no manifest": func(t *testing.T, k *BackupOptions) context.Context {
-			k.Manifest = func([]File) ([]byte, error) { return nil, gone }
+			k.Manifest = func([]BackupFile) ([]byte, error) { return nil, gone }
 			return t.Context()
 		},
 		"cancelled": func(t *testing.T, _ *BackupOptions) context.Context {
@@ -102,11 +102,11 @@ func TestFailedBackupLeavesNothingAfterCleanup(t *testing.T) {
 			return ctx
 		},
 		"symbolic link in the clone": func(t *testing.T, k *BackupOptions) context.Context {
-			must(t, os.Symlink("/etc/passwd", filepath.Join(k.Copy.Path, "zz")))
+			must(t, os.Symlink("/etc/passwd", filepath.Join(k.Clone.Path, "zz")))
 			return t.Context()
 		},
 		"FIFO in the clone": func(t *testing.T, k *BackupOptions) context.Context {
-			must(t, mkfifo(filepath.Join(k.Copy.Path, "zz")))
+			must(t, mkfifo(filepath.Join(k.Clone.Path, "zz")))
 			return t.Context()
 		},
 	} {
@@ -122,7 +122,7 @@ func TestFailedBackupLeavesNothingAfterCleanup(t *testing.T) {
 			if len(left) != 0 {
 				t.Errorf("%s: %s is left", name, left[0].Name())
 			}
-			must(t, p.Discard(k.Copy))
+			must(t, p.Discard(k.Clone))
 		}
 	}
 }
@@ -166,8 +166,8 @@ func TestSaveBackupRefusesLiveDatadir(t *testing.T) {
 	live := snapshot(t, p.Live.Path)
 	disguised := p.Live.Ref
 	disguised.Path = p.Path(NameNew)
-	for _, copied := range []Ref{p.Live.Ref, disguised, {Path: p.Path(NameNew), Dev: k.Copy.Dev, Ino: k.Copy.Ino + 1000000}, {}} {
-		k.Copy = copied
+	for _, copied := range []Ref{p.Live.Ref, disguised, {Path: p.Path(NameNew), Dev: k.Clone.Dev, Ino: k.Clone.Ino + 1000000}, {}} {
+		k.Clone = copied
 		if path, err := p.SaveBackup(t.Context(), k); err == nil {
 			t.Errorf("%s: kept in %s", copied, path)
 		}

@@ -35,7 +35,7 @@ func Inspect(datadir string) (info Dir, err error) {
 			return fmt.Errorf("%s does not look like a datadir: it contains neither mysql.ibd nor mysql/", dir.Path)
 		}
 
-		info = Dir{Ref: RefOfDir(dir), Mode: dir.Mode & 0o7777, ParentWritable: Writable(filepath.Dir(dir.Path))}
+		info = Dir{Ref: RefOfDir(dir), Mode: dir.Mode & 0o7777, ParentWritable: IsWritable(filepath.Dir(dir.Path))}
 		if info.Owner, err = dir.OwnerOf("."); err != nil {
 			return err
 		}
@@ -48,8 +48,8 @@ func Inspect(datadir string) (info Dir, err error) {
 	return info, err
 }
 
-// Writable reports whether this process may create entries in dir.
-func Writable(dir string) bool {
+// IsWritable reports whether this process may create entries in dir.
+func IsWritable(dir string) bool {
 	return unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS) == nil
 }
 
@@ -82,7 +82,7 @@ func filterMounts(mounts []proc.Mount, path string) (isMountPoint bool, below []
 		switch {
 		case mount.Point == path:
 			isMountPoint = true
-		case Within(mount.Point, path):
+		case IsWithin(mount.Point, path):
 			below = append(below, mount.Point)
 		}
 	}

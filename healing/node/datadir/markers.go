@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// MarkerName is the no-start marker: no mysqld may start on a datadir that contains this file. It is in the
+	// NoStartMarkerName is the no-start marker: no mysqld may start on a datadir that contains this file. It is in the
 	// datadir so that it also works if the state directory is lost. MySQL ignores ordinary files there.
-	MarkerName = "resilver.no-start"
+	NoStartMarkerName = "resilver.no-start"
 	// RepairMarkerName is the file that marks a datadir with an unfinished row repair, whose rows may therefore differ
 	// from the primary's. It is in the datadir so that it moves with the data.
 	RepairMarkerName = "resilver.repair"
@@ -26,7 +26,7 @@ func MarkNoStart(datadir, reason string) (err error) {
 	defer wrapError(&err, "write the datadir's marker file")
 
 	return asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error {
-		f, err := dir.Create(MarkerName, 0o640)
+		f, err := dir.Create(NoStartMarkerName, 0o640)
 		if errors.Is(err, fs.ErrExist) {
 			return dir.Sync()
 		}
@@ -48,24 +48,24 @@ func UnmarkNoStart(datadir string) (err error) {
 	defer wrapError(&err, "remove the datadir's marker file")
 
 	return asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error {
-		return errors.Join(dir.Remove(MarkerName), dir.Sync())
+		return errors.Join(dir.Remove(NoStartMarkerName), dir.Sync())
 	})
 }
 
-// MarkedNoStart reports whether a datadir contains the no-start marker, and returns the reason in it. Any entry with
+// ReadNoStartMarker reports whether a datadir contains the no-start marker, and returns the reason in it. Any entry with
 // the marker's name counts, even an unreadable one.
-func MarkedNoStart(datadir string) (marked bool, reason string, err error) {
+func ReadNoStartMarker(datadir string) (marked bool, reason string, err error) {
 	defer wrapError(&err, "check for the marker file")
 
 	err = withResolvedDir(datadir, func(dir *asuser.Dir) error {
-		_, statErr := dir.Stat(MarkerName)
+		_, statErr := dir.Stat(NoStartMarkerName)
 		if errors.Is(statErr, fs.ErrNotExist) {
 			return nil
 		}
 
 		marked = statErr == nil
 		reason = "the marker file cannot be read"
-		if text, err := dir.Read(MarkerName, MaxSmallFileBytes); err == nil {
+		if text, err := dir.Read(NoStartMarkerName, MaxSmallFileBytes); err == nil {
 			reason = strings.TrimSuffix(string(text), "\n")
 		}
 		return statErr

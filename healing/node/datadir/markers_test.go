@@ -70,12 +70,12 @@ func TestPersistedWritableFindsDisabledReadOnly(t *testing.T) {
 		if text != "" {
 			writeFile(t, path, text)
 		}
-		if got, err := PersistedWritable(p.Live.Ref); err != nil || got != want {
+		if got, err := FindPersistedWritable(p.Live.Ref); err != nil || got != want {
 			t.Errorf("%s: %q %v, want %q", text, got, err, want)
 		}
 	}
 	writeFile(t, path, "not JSON")
-	if _, err := PersistedWritable(p.Live.Ref); err == nil {
+	if _, err := FindPersistedWritable(p.Live.Ref); err == nil {
 		t.Error("a damaged file says nothing")
 	}
 }
@@ -83,13 +83,13 @@ func TestPersistedWritableFindsDisabledReadOnly(t *testing.T) {
 // A directory with the marker's name must not block starts forever.
 func TestUnmarkNoStartRemovesDirectory(t *testing.T) {
 	dir := t.TempDir()
-	writeFile(t, filepath.Join(dir, MarkerName, "x", "y"), "")
+	writeFile(t, filepath.Join(dir, NoStartMarkerName, "x", "y"), "")
 	must(t, MarkNoStart(dir, "r1"))
-	if marked, _, err := MarkedNoStart(dir); err != nil || !marked {
+	if marked, _, err := ReadNoStartMarker(dir); err != nil || !marked {
 		t.Fatalf("marked: %t, %v", marked, err)
 	}
 	must(t, UnmarkNoStart(dir))
-	if marked, _, err := MarkedNoStart(dir); err != nil || marked {
+	if marked, _, err := ReadNoStartMarker(dir); err != nil || marked {
 		t.Errorf("marked: %t, %v", marked, err)
 	}
 }

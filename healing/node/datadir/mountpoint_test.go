@@ -70,7 +70,7 @@ func newMountedDatadir(t testingT, d string) StagingArea {
 	writeFile(t, filepath.Join(d, ".snapshot", "daily"), "not the server's")
 	p, err := StagingAreaFor(d, "")
 	must(t, err)
-	if !p.Live.MountPoint || !p.Inside() {
+	if !p.Live.MountPoint || !p.IsInsideDatadir() {
 		t.Fatalf("the place of a mount point is %+v", p)
 	}
 	must(t, p.Prepare())
@@ -103,7 +103,7 @@ func TestMountPointLayoutsAreAcceptedOrRefused(t *testing.T) {
 	for _, name := range []string{"mysql", "bound"} {
 		p, err := StagingAreaFor(at(name), "")
 		must(t, err)
-		if !p.Inside() || p.Root != at(name+"/.resilver") {
+		if !p.IsInsideDatadir() || p.Root != at(name+"/.resilver") {
 			t.Errorf("%s: %+v", name, p)
 		}
 		before := snapshot(t, at(name))

@@ -87,10 +87,10 @@ func copyPreserved(from, to *asuser.Dir, preserve []string, seLinuxLabel string)
 	return walkMatching(from, preserve, copyFile, copySubdir)
 }
 
-// CanPreserve returns an error if ApplyOwnership would refuse one of the files that match preserve, so that a rebuild
+// CheckPreservedFiles returns an error if ApplyOwnership would refuse one of the files that match preserve, so that a rebuild
 // does not fail there after hours of cloning. It changes nothing. For an unsuitable file, the error is a *LayoutError
 // that says how to fix it.
-func CanPreserve(live Dir, preserve []string) error {
+func CheckPreservedFiles(live Dir, preserve []string) error {
 	return live.With(func(dir *asuser.Dir) error { return checkPreserved(dir, preserve) })
 }
 
@@ -157,7 +157,7 @@ func walkMatching(
 		return err
 	}
 	for _, name := range names {
-		if name == MarkerName || !matchesAny(patterns, name) {
+		if name == NoStartMarkerName || !matchesAny(patterns, name) {
 			continue
 		}
 		if err := visitFile(name); err != nil {

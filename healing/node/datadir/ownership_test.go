@@ -127,7 +127,7 @@ func TestApplyOwnershipPreservesSmallFiles(t *testing.T) {
 	writeFile(t, filepath.Join(staged, "auto.cnf"), "the donor's")
 	must(t, MarkNoStart(live, "not to be copied"))
 	preserve := []string{"auto.cnf", "mysqld-auto.cnf", "*.pem", "mysql_upgrade_info", "resilver.*"}
-	must(t, CanPreserve(p.Live, preserve))
+	must(t, CheckPreservedFiles(p.Live, preserve))
 	must(t, ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, preserve))
 	must(t, ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, preserve)) // again after a crash
 	for name, want := range map[string]string{"auto.cnf": "uuid", "server-key.pem": "key", "mysqld-auto.cnf": "{}"} {
@@ -136,7 +136,7 @@ func TestApplyOwnershipPreservesSmallFiles(t *testing.T) {
 			t.Errorf("%s is %q, %v", name, got, err)
 		}
 	}
-	for _, name := range []string{"other.cnf", "x.pem", "db/x.pem", MarkerName} {
+	for _, name := range []string{"other.cnf", "x.pem", "db/x.pem", NoStartMarkerName} {
 		if exists(filepath.Join(staged, name)) {
 			t.Errorf("%s was copied", name)
 		}
@@ -182,9 +182,9 @@ func TestApplyOwnershipRefusesUnsafeFiles(t *testing.T) {
 			writeFile(t, victim, "precious")
 			before := snapshot(t, victim)
 			c.plant(t, p, victim)
-			// CanPreserve reports the problems in the live datadir in advance.
+			// CheckPreservedFiles reports the problems in the live datadir in advance.
 			live := snapshot(t, p.Live.Path)
-			if early := CanPreserve(p.Live, c.preserve); c.preserve == nil {
+			if early := CheckPreservedFiles(p.Live, c.preserve); c.preserve == nil {
 				must(t, early)
 			} else {
 				wantError(t, early, c.text)
@@ -243,7 +243,7 @@ func TestApplyOwnershipPreservesSubdirectories(t *testing.T) {
 	writeFile(t, filepath.Join(live, "tmp", "big"), "no")
 	writeFile(t, filepath.Join(live, "certs", "a.pem"), "a")
 	preserve := []string{"tls/server.crt", "tmp/", "certs/", "certs/*", "none/x", "none/"}
-	must(t, CanPreserve(p.Live, preserve))
+	must(t, CheckPreservedFiles(p.Live, preserve))
 	for range 2 { // again after a crash
 		must(t, ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, preserve))
 	}
@@ -260,7 +260,7 @@ func TestApplyOwnershipPreservesSubdirectories(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(live, "tls")))
 	must(t, os.Symlink(base, filepath.Join(live, "tls")))
 	for _, bad := range [][]string{{"tls/server.crt"}, {"../x"}, {"certs/../x"}, {"/etc/x"}, {"certs//a"}} {
-		if err := CanPreserve(p.Live, bad); err == nil {
+		if err := CheckPreservedFiles(p.Live, bad); err == nil {
 			t.Errorf("%q can be preserved", bad)
 		}
 		if err := ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, bad); err == nil {

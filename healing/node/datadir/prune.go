@@ -15,8 +15,8 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// Limits determine which old datadirs Prune deletes.
-type Limits struct {
+// PruneLimits determine which old datadirs Prune deletes.
+type PruneLimits struct {
 	Now       time.Time
 	Retention time.Duration // datadirs that have been in quarantine for longer are deleted
 	// MinFree returns how many bytes should be free on a file system of that size. It applies to the file systems of
@@ -27,7 +27,7 @@ type Limits struct {
 // Prune deletes old datadirs from the quarantine. It first completes the deletions that have already begun. Then,
 // oldest first, it deletes those that exceed the retention, and as many more as it takes to free MinFree bytes. It
 // keeps the newest, unless MarkForDeletion was called for it. It returns what it has deleted, even with an error.
-func (s StagingArea) Prune(limits Limits) ([]Quarantined, error) {
+func (s StagingArea) Prune(limits PruneLimits) ([]Quarantined, error) {
 	all, unfinished, err := s.listQuarantine()
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (s StagingArea) isLowOnSpace(old Quarantined, minFree func(total int64) int
 	}
 
 	for _, path := range paths {
-		free, total, err := Free(path)
+		free, total, err := FreeSpace(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -137,7 +137,7 @@ func (s StagingArea) markDeleting(old Quarantined) error {
 // current Ref. The device number may have changed since the metadata was written, but the inode must be the same.
 // The datadir's owner can write anything into the metadata, so the directory must belong to that same user.
 func FindExternalQuarantine(recorded Ref, id string, ownerUID uint32) (current Ref, err error) {
-	wantSuffix := filepath.Join("/", NameExternalArea, NameOld, id)
+	wantSuffix := filepath.Join("/", NameInnerStagingArea, NameOld, id)
 	if CheckID(id) != nil || CheckPath(recorded.Path) != nil || !strings.HasSuffix(recorded.Path, wantSuffix) {
 		return current, fmt.Errorf("%s is not a directory of old files from rebuild %s", recorded.Path, id)
 	}
@@ -192,7 +192,7 @@ func (q Quarantined) UniqueDataReason() string {
 func (s StagingArea) MarkForDeletion(old Quarantined, now time.Time, minAge time.Duration) (err error) {
 	defer wrapError(&err, "remove the newest old datadir")
 
-	all, err := s.Quarantined()
+	all, err := s.ListQuarantined()
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ func quarantineLiveDatadir(t *testing.T, p StagingArea, id string, serverState *
 	_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchangeDatadirs(t, p), ServerState: serverState})
 	must(t, err)
 	setQuarantinedSince(t, p, id, begin)
-	kept, err := p.Quarantined()
+	kept, err := p.ListQuarantined()
 	must(t, err)
 	return kept[0]
 }
@@ -45,7 +45,7 @@ func TestMarkForDeletionRefusesDatadirThatMayBeNeeded(t *testing.T) {
 			newDatadir(t, k.Ref.Path, "the operator's")
 		}, "not the newest"},
 		"with an archive": {checked(""), 9 * day, func(p StagingArea, k *Quarantined) {
-			a, err := p.Archive(k.ID)
+			a, err := p.EnsureArchive(k.ID)
 			must(t, err)
 			shelf := openDir(t, p.Path(NameOld))
 			k.Archive = &a.Ref
@@ -62,7 +62,7 @@ func TestMarkForDeletionRefusesDatadirThatMayBeNeeded(t *testing.T) {
 			if err := p.MarkForDeletion(k, now, day); err == nil || !strings.Contains(err.Error(), c.why) {
 				t.Errorf("given up: %v, want %q", err, c.why)
 			}
-			_, err := p.Prune(Limits{Now: now, Retention: 100 * day})
+			_, err := p.Prune(PruneLimits{Now: now, Retention: 100 * day})
 			must(t, err)
 			for _, file := range []string{"old/r1/ibdata1", "old/r2/ibdata1"} {
 				if !exists(p.Path(file)) {
@@ -82,7 +82,7 @@ func TestPruneDeletesMarkedDatadir(t *testing.T) {
 	k := quarantineLiveDatadir(t, p, "r2", &ServerState{UniqueDataChecked: true}, now.Add(-2*day))
 	must(t, p.MarkForDeletion(k, now, day))
 	must(t, os.Remove(filepath.Join(k.Ref.Path, "ibdata1"))) // a deletion that a crash has interrupted
-	removed, err := p.Prune(Limits{Now: now, Retention: time.Hour})
+	removed, err := p.Prune(PruneLimits{Now: now, Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || removed[0].ID != "r2" || exists(k.Ref.Path) || exists(k.Ref.Path+".json") || !exists(p.Path("old/r1/ibdata1")) {
 		t.Errorf("removed %+v", removed)
@@ -94,7 +94,7 @@ func TestMetadataOfOlderReleaseImpliesUniqueData(t *testing.T) {
 	p, _ := setUp(t)
 	k := quarantineLiveDatadir(t, p, "r1", nil, time.Now())
 	writeFile(t, k.Ref.Path+".json", `{"id":"r1","ref":{"path":"/x","dev":1,"ino":`+fmt.Sprint(k.Ref.Ino)+`},"since":"2026-01-01T00:00:00Z","served":{"executed":"a:1","server_uuid":"a","source":"h:1","version":"9.7.4"}}`)
-	kept, err := p.Quarantined()
+	kept, err := p.ListQuarantined()
 	must(t, err)
 	if len(kept) != 1 || kept[0].ServerState == nil || kept[0].UniqueDataReason() == "" {
 		t.Errorf("kept %+v", kept)
@@ -106,7 +106,7 @@ func TestMetadataOwnedByRootIsReadable(t *testing.T) {
 	p, _ := setUp(t)
 	k := quarantineLiveDatadir(t, p, "r1", nil, time.Now())
 	must(t, os.Chown(k.Ref.Path+".json", os.Geteuid(), os.Getegid()))
-	if kept, err := p.Quarantined(); err != nil || len(kept) != 1 {
+	if kept, err := p.ListQuarantined(); err != nil || len(kept) != 1 {
 		t.Errorf("kept %+v, %v", kept, err)
 	}
 }

@@ -138,9 +138,9 @@ func moveToQuarantine(old Ref, quarantine *asuser.Dir, id string) error {
 	})
 }
 
-// Quarantined lists the old datadirs that have a metadata file, newest first. It omits those whose directory is
+// ListQuarantined lists the old datadirs that have a metadata file, newest first. It omits those whose directory is
 // missing or has been replaced. A directory without metadata is therefore never pruned or restored by a rollback.
-func (s StagingArea) Quarantined() ([]Quarantined, error) {
+func (s StagingArea) ListQuarantined() ([]Quarantined, error) {
 	present, _, err := s.listQuarantine()
 	return present, err
 }
@@ -221,8 +221,8 @@ const archiveSuffix = ".archive"
 // replayed. It is deleted with the datadir, unless KeepForever was called. Only the datadir's owner can read its files.
 type Archive struct{ Ref Ref }
 
-// Archive returns the archive of a rebuild, and creates it if it does not exist.
-func (s StagingArea) Archive(id string) (_ Archive, err error) {
+// EnsureArchive returns the archive of a rebuild, and creates it if it does not exist.
+func (s StagingArea) EnsureArchive(id string) (_ Archive, err error) {
 	defer wrapError(&err, "create the archive")
 
 	ref, err := s.ensureDir(s.Path(archiveName(id)), 0o750)

@@ -42,12 +42,12 @@ func TestQuarantineAndPrune(t *testing.T) {
 		t.Error("an id with a path was accepted")
 	}
 	must(t, os.Mkdir(p.Path("old/by-hand"), 0o750)) // not created by resilver
-	kept, err := p.Quarantined()
+	kept, err := p.ListQuarantined()
 	must(t, err)
 	if len(kept) != 3 || kept[0].ID != "r3" || kept[2].ID != "r1" {
 		t.Fatalf("kept %+v", kept)
 	}
-	prune := func(l Limits, want ...string) {
+	prune := func(l PruneLimits, want ...string) {
 		t.Helper()
 		removed, err := p.Prune(l)
 		must(t, err)
@@ -62,11 +62,11 @@ func TestQuarantineAndPrune(t *testing.T) {
 	}
 	now := begin.Add(4 * time.Hour)
 	wanted := func(n int64) func(int64) int64 { return func(int64) int64 { return n } }
-	prune(Limits{Now: now, Retention: 10 * time.Hour})
-	prune(Limits{Now: now, Retention: 10 * time.Hour, MinFree: wanted(1)})
-	prune(Limits{Now: now, Retention: 3*time.Hour + time.Minute}, "r1")
-	prune(Limits{Now: now, Retention: 10 * time.Hour, MinFree: wanted(1 << 62)}, "r2")
-	prune(Limits{Now: now, Retention: time.Second, MinFree: wanted(1 << 62)}) // never the newest
+	prune(PruneLimits{Now: now, Retention: 10 * time.Hour})
+	prune(PruneLimits{Now: now, Retention: 10 * time.Hour, MinFree: wanted(1)})
+	prune(PruneLimits{Now: now, Retention: 3*time.Hour + time.Minute}, "r1")
+	prune(PruneLimits{Now: now, Retention: 10 * time.Hour, MinFree: wanted(1 << 62)}, "r2")
+	prune(PruneLimits{Now: now, Retention: time.Second, MinFree: wanted(1 << 62)}) // never the newest
 	if !exists(p.Path("old/by-hand")) {
 		t.Error("removed what is not ours")
 	}
@@ -81,7 +81,7 @@ func TestPruneRefusesReplacedDirectory(t *testing.T) {
 	must(t, err)
 	must(t, os.Rename(p.Path("old/r1"), p.Path("old/saved")))
 	newDatadir(t, p.Path("old/r1"), "the operator's")
-	kept, err := p.Quarantined()
+	kept, err := p.ListQuarantined()
 	must(t, err)
 	if len(kept) != 0 {
 		t.Errorf("kept %+v", kept)
@@ -97,7 +97,7 @@ func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 	p, base := setUp(t)
 	keep := func(id string) Archive {
 		t.Helper()
-		a, err := p.Archive(id)
+		a, err := p.EnsureArchive(id)
 		must(t, err)
 		must(t, a.Create("log", func(f *os.File) error { _, err := f.WriteString("events"); return err }))
 		must(t, a.Replace("manifest.json", []byte("{}")))
@@ -128,7 +128,7 @@ func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 		must(t, err)
 		setQuarantinedSince(t, p, id, begin.Add(time.Duration(i)*time.Hour))
 	}
-	kept, err := p.Quarantined()
+	kept, err := p.ListQuarantined()
 	must(t, err)
 	if len(kept) != 2 || kept[1].Archive == nil || !kept[1].Archive.Same(a.Ref) || kept[1].Note == "" || kept[0].Archive != nil {
 		t.Fatalf("kept %+v", kept)
@@ -141,7 +141,7 @@ func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 	}
 	must(t, os.Remove(p.Path("old/r1")))
 	must(t, os.Rename(p.Path("old/saved"), p.Path("old/r1")))
-	removed, err := p.Prune(Limits{Now: begin.Add(10 * time.Hour), Retention: time.Hour})
+	removed, err := p.Prune(PruneLimits{Now: begin.Add(10 * time.Hour), Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || exists(a.Ref.Path) || exists(p.Path("old/r1")) || exists(p.Path("old/r1.json")) || !exists(filepath.Join(base, "outside")) {
 		t.Errorf("removed %+v", removed)
@@ -152,14 +152,14 @@ func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 	gone := Quarantined{ID: "r2", Ref: kept[0].Ref, Since: begin, Archive: &left.Ref}
 	must(t, writeMetadata(quarantine, gone))
 	must(t, p.Discard(kept[0].Ref))
-	removed, err = p.Prune(Limits{Now: begin.Add(10 * time.Hour), Retention: time.Hour})
+	removed, err = p.Prune(PruneLimits{Now: begin.Add(10 * time.Hour), Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 0 || !exists(left.Ref.Path) || !exists(p.Path("old/r2.json")) {
 		t.Errorf("what the operator left was removed: %+v", removed)
 	}
 	// The process crashed after deleting the datadir, but before deleting its archive.
 	must(t, p.markDeleting(gone))
-	removed, err = p.Prune(Limits{Now: begin, Retention: time.Hour})
+	removed, err = p.Prune(PruneLimits{Now: begin, Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || exists(left.Ref.Path) || exists(p.Path("old/r2.json")) {
 		t.Errorf("what a death in the middle left is still there: %+v", removed)
@@ -176,7 +176,7 @@ func TestArchiveIsDeletedWithItsDatadir(t *testing.T) {
 func TestArchiveStaysInQuarantineAfterRollback(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
-	a, err := p.Archive("r1")
+	a, err := p.EnsureArchive("r1")
 	must(t, err)
 	must(t, a.Replace("manifest.json", []byte("{}")))
 	back, err := p.Quarantine(QuarantineRequest{ID: "r1", Old: exchangeDatadirs(t, p)})
@@ -189,7 +189,7 @@ func TestArchiveStaysInQuarantineAfterRollback(t *testing.T) {
 		_, err = p.Quarantine(leaving)
 		must(t, err)
 	}
-	kept, err := p.Quarantined()
+	kept, err := p.ListQuarantined()
 	must(t, err)
 	if len(kept) != 1 || kept[0].ID != "r2" || kept[0].Archive == nil || !exists(filepath.Join(kept[0].Archive.Path, "manifest.json")) || exists(back.Path+".json") {
 		t.Errorf("kept %+v", kept)
@@ -198,7 +198,7 @@ func TestArchiveStaysInQuarantineAfterRollback(t *testing.T) {
 
 func TestPermanentArchiveOutlastsItsDatadir(t *testing.T) {
 	p, _ := setUp(t)
-	archive, err := p.Archive("r1")
+	archive, err := p.EnsureArchive("r1")
 	must(t, err)
 	must(t, archive.Replace("manifest.json", []byte("{}")))
 	must(t, archive.KeepForever())
@@ -212,7 +212,7 @@ func TestPermanentArchiveOutlastsItsDatadir(t *testing.T) {
 	}
 
 	for range 2 { // the second time, the archive has no metadata
-		_, err := p.Prune(Limits{Now: begin.AddDate(10, 0, 0), Retention: time.Hour})
+		_, err := p.Prune(PruneLimits{Now: begin.AddDate(10, 0, 0), Retention: time.Hour})
 		must(t, err)
 	}
 	if exists(p.Path("old/r1")) || !exists(filepath.Join(archive.Ref.Path, "manifest.json")) {

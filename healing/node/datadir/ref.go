@@ -153,8 +153,8 @@ func trimTrailingSlashes(path string) string {
 	return trimmed
 }
 
-// Within reports whether path is dir or a path below dir. It compares only the strings.
-func Within(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
+// IsWithin reports whether path is dir or a path below dir. It compares only the strings.
+func IsWithin(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
 
 // wrapError prefixes *err, unless it is nil, with the operation that failed. Use it with defer and a named result:
 //

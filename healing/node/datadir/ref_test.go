@@ -87,7 +87,7 @@ func TestDiscardRefusesDatadirInUse(t *testing.T) {
 // An external quarantine is deleted only if its path, inode and owner match the metadata.
 func TestDiscardExternalQuarantineRefusesOtherDirs(t *testing.T) {
 	_, base := setUp(t)
-	shelf := filepath.Join(base, "ext", NameExternalArea, NameOld, "r1")
+	shelf := filepath.Join(base, "ext", NameInnerStagingArea, NameOld, "r1")
 	writeFile(t, filepath.Join(shelf, "bin.1"), "old")
 	ref, owner := mustRef(t, shelf), uint32(os.Geteuid())
 	for _, wrong := range []struct {

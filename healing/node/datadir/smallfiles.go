@@ -53,9 +53,9 @@ func EditFile(datadir Ref, name string, edit func([]byte) []byte) (err error) {
 	})
 }
 
-// Sync flushes the whole file system that contains dir to disk. Without it, a power failure after the swap would
+// SyncFileSystem flushes the whole file system that contains dir to disk. Without it, a power failure after the swap would
 // lose the files of a clone that were received but never synced.
-func Sync(dir string) error { return asuser.With(dir, (*asuser.Dir).SyncAll) }
+func SyncFileSystem(dir string) error { return asuser.With(dir, (*asuser.Dir).SyncAll) }
 
 // SyncFiles flushes the files at the top of a datadir that match pattern to disk. It is for files that the server
 // never syncs itself. A match that is not a regular file is skipped, and reported in the error.
@@ -84,10 +84,10 @@ func SyncFiles(datadir, pattern string) (err error) {
 // readOnlyVariables are the server variables that block writes.
 var readOnlyVariables = []string{"read_only", "super_read_only"}
 
-// PersistedWritable returns the name of a variable in mysqld-auto.cnf that would make the server start writable. It
+// FindPersistedWritable returns the name of a variable in mysqld-auto.cnf that would make the server start writable. It
 // returns "" if there is none, or if the datadir has no such file.
-func PersistedWritable(datadir Ref) (string, error) {
-	values, err := PersistedOf(datadir, readOnlyVariables...)
+func FindPersistedWritable(datadir Ref) (string, error) {
+	values, err := ReadPersistedVariables(datadir, readOnlyVariables...)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if values[name] != "ON" {
 			return name, err
@@ -96,8 +96,8 @@ func PersistedWritable(datadir Ref) (string, error) {
 	return "", err
 }
 
-// PersistedOf returns the values of the named variables in mysqld-auto.cnf, or of all variables if none is named.
-func PersistedOf(datadir Ref, names ...string) (values map[string]string, err error) {
+// ReadPersistedVariables returns the values of the named variables in mysqld-auto.cnf, or of all variables if none is named.
+func ReadPersistedVariables(datadir Ref, names ...string) (values map[string]string, err error) {
 	defer wrapError(&err, "read mysqld-auto.cnf in %s", datadir.Path)
 
 	err = datadir.With(func(dir *asuser.Dir) error {

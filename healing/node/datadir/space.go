@@ -13,9 +13,9 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// Free returns how many bytes an ordinary user can still write to the file system that contains path, and the size
+// FreeSpace returns how many bytes an ordinary user can still write to the file system that contains path, and the size
 // of that file system in bytes.
-func Free(path string) (free, total uint64, err error) {
+func FreeSpace(path string) (free, total uint64, err error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(path, &stat); err != nil {
 		return 0, 0, fmt.Errorf("read free space: %w", &os.PathError{Op: "statfs", Path: path, Err: err})
@@ -61,9 +61,9 @@ func ReclaimableSize(file asuser.Info) int64 {
 // CopySize returns how many bytes a copy of the file needs.
 func CopySize(file asuser.Info) int64 { return file.Size }
 
-// Measure returns the total size of the named entries of dir, including the contents of directories. sizeOf is
+// TotalSize returns the total size of the named entries of dir, including the contents of directories. sizeOf is
 // ReclaimableSize or CopySize.
-func Measure(dir *asuser.Dir, names []string, sizeOf func(asuser.Info) int64) (sum int64, err error) {
+func TotalSize(dir *asuser.Dir, names []string, sizeOf func(asuser.Info) int64) (sum int64, err error) {
 	err = walkFiles(dir, names, func(file asuser.Info) error {
 		sum += sizeOf(file)
 		return nil
@@ -74,8 +74,8 @@ func Measure(dir *asuser.Dir, names []string, sizeOf func(asuser.Info) int64) (s
 // CheckSpace returns an error unless a copy of the named entries of from fits on the file system of the path to, and
 // leaves minFree(size of that file system) bytes free.
 func CheckSpace(from *asuser.Dir, names []string, to string, minFree func(total int64) int64) error {
-	needed, measureErr := Measure(from, names, CopySize)
-	free, total, freeErr := Free(to)
+	needed, measureErr := TotalSize(from, names, CopySize)
+	free, total, freeErr := FreeSpace(to)
 	if err := errors.Join(measureErr, freeErr); err != nil {
 		return err
 	}

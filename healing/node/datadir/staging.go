@@ -25,9 +25,9 @@ const (
 	NameDeleting  = "going"    // takes the place of NameNew in a wipe that an earlier release has begun
 )
 
-// NameExternalArea is the name of the staging area inside a directory whose entries are swapped one by one. It is
+// NameInnerStagingArea is the name of the staging area inside a directory whose entries are swapped one by one. It is
 // hidden because MySQL skips hidden directories when it scans for tablespaces.
-const NameExternalArea = ".resilver"
+const NameInnerStagingArea = ".resilver"
 
 // StagingArea is the directory in which clones are prepared and old datadirs are kept, with the datadir it serves.
 type StagingArea struct {
@@ -40,11 +40,13 @@ type StagingArea struct {
 // StagingAreaInside returns the staging area of a datadir that is a mount point. Files cannot be renamed across
 // mounts, so the staging area is inside the datadir, and a swap moves the datadir's entries one by one.
 func StagingAreaInside(live Dir) StagingArea {
-	return StagingArea{Live: live, Root: filepath.Join(live.Path, NameExternalArea)}
+	return StagingArea{Live: live, Root: filepath.Join(live.Path, NameInnerStagingArea)}
 }
 
-// Inside reports whether the staging area is inside the datadir; see StagingAreaInside.
-func (s StagingArea) Inside() bool { return s.Root == filepath.Join(s.Live.Path, NameExternalArea) }
+// IsInsideDatadir reports whether the staging area is inside the datadir; see StagingAreaInside.
+func (s StagingArea) IsInsideDatadir() bool {
+	return s.Root == filepath.Join(s.Live.Path, NameInnerStagingArea)
+}
 
 // Path returns the path of name in the staging area.
 func (s StagingArea) Path(name string) string { return filepath.Join(s.Root, name) }
@@ -110,7 +112,7 @@ func (s StagingArea) checkLayout() error {
 
 	if live.MountPoint {
 		switch {
-		case !s.Inside():
+		case !s.IsInsideDatadir():
 			return fmt.Errorf("the datadir %s is a mount point, so the staging area must be inside it: leave rebuild.staging_dir empty", live.Path)
 		case live.Mode&0o002 != 0:
 			return fmt.Errorf("%s is world-writable", live.Path)
@@ -119,22 +121,22 @@ func (s StagingArea) checkLayout() error {
 		switch {
 		case !live.ParentWritable:
 			return fmt.Errorf("no write permission on %s, the datadir's parent directory", filepath.Dir(live.Path))
-		case Within(s.Root, live.Path):
+		case IsWithin(s.Root, live.Path):
 			return fmt.Errorf("%s is inside the datadir %s", s.Root, live.Path)
-		case Within(live.Path, s.Root):
+		case IsWithin(live.Path, s.Root):
 			return fmt.Errorf("the datadir %s is inside %s", live.Path, s.Root)
 		}
 	}
 
 	return asuser.With(filepath.Dir(s.Root), func(parent *asuser.Dir) error {
-		return CheckArea(parent, filepath.Base(s.Root), live.Ref, live.UID)
+		return CheckStagingDir(parent, filepath.Base(s.Root), live.Ref, live.UID)
 	})
 }
 
-// CheckArea returns an error unless the entry name in parent is suitable as the staging area for liveDir. It must be
+// CheckStagingDir returns an error unless the entry name in parent is suitable as the staging area for liveDir. It must be
 // a directory on the same file system. So that no other user can put files there, it must not be world-writable, and
 // must belong to ownerUID, root or this process's user. If it does not exist yet, only parent's file system is checked.
-func CheckArea(parent *asuser.Dir, name string, liveDir Ref, ownerUID uint32) error {
+func CheckStagingDir(parent *asuser.Dir, name string, liveDir Ref, ownerUID uint32) error {
 	path := parent.Join(name)
 	area, err := parent.Stat(name)
 	switch {
@@ -168,13 +170,13 @@ func (s StagingArea) Prepare() error {
 // ensureBaseDirs creates the directories that every staging area has, or corrects their owner and mode.
 func (s StagingArea) ensureBaseDirs() error {
 	rootMode, subdirMode := uint32(0o755), uint32(0o750)
-	if s.Inside() {
+	if s.IsInsideDatadir() {
 		rootMode, subdirMode = 0o700, 0o700 // like the staging areas in external directories
 	}
 
 	// A staging_dir that an administrator has created keeps its owner and mode.
 	_, statErr := os.Lstat(s.Root)
-	isDefaultLocation := s.Inside() || s.Root == s.Live.Path+".resilver"
+	isDefaultLocation := s.IsInsideDatadir() || s.Root == s.Live.Path+".resilver"
 	if statErr != nil || isDefaultLocation {
 		if _, err := s.ensureDir(s.Root, rootMode); err != nil {
 			return err
@@ -242,13 +244,13 @@ func (s StagingArea) Find(name string) (Ref, error) {
 	return RefOf(s.Path(name))
 }
 
-// Adopt returns the Ref of a staging directory that the current rebuild has created, but whose inode is not in the
+// FindUnjournaled returns the Ref of a staging directory that the current rebuild has created, but whose inode is not in the
 // journal. That happens because CLONE creates new/ itself, and because a crash can come between creating a directory
 // and recording it.
 //
 // recordedLive is the live datadir as the journal recorded it before anything was created. Adopt refuses if another
 // directory is live now, because the staging area could then hold the formerly live data.
-func (s StagingArea) Adopt(name string, recordedLive Ref) (_ Ref, err error) {
+func (s StagingArea) FindUnjournaled(name string, recordedLive Ref) (_ Ref, err error) {
 	defer wrapError(&err, "adopt a staging directory")
 
 	currentLive, err := RefOf(s.Live.Path)
@@ -286,7 +288,7 @@ func (s StagingArea) VerifyExchange() error {
 	if _, err := os.Lstat(stagingPath); err != nil {
 		stagingPath = filepath.Dir(stagingPath)
 	}
-	if s.Inside() {
+	if s.IsInsideDatadir() {
 		return WrapLayoutError(VerifyMove(s.Live.Path, stagingPath))
 	}
 
@@ -325,7 +327,7 @@ func VerifyMove(dir, stagingDir string) error {
 // before it clones anything. The test uses an empty directory next to the datadir. Any error is a *LayoutError.
 func (s StagingArea) VerifyMode() error {
 	mode := s.Live.Mode
-	if mode&^0o777 == 0 || s.Inside() { // a mount point is never replaced, so it keeps its mode
+	if mode&^0o777 == 0 || s.IsInsideDatadir() { // a mount point is never replaced, so it keeps its mode
 		return nil
 	}
 

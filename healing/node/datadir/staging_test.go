@@ -168,12 +168,12 @@ func TestAdoptAcceptsOnlyStagingDirsBeforeSwap(t *testing.T) {
 		must(t, os.Mkdir(p.Path(dir), 0o750))
 	}
 	for _, bad := range []string{"", "..", "other", "template-", "new/x"} {
-		if _, err := p.Adopt(bad, p.Live.Ref); err == nil {
+		if _, err := p.FindUnjournaled(bad, p.Live.Ref); err == nil {
 			t.Errorf("adopted %q", bad)
 		}
 	}
 	made := mustRef(t, p.Path(NameNew))
-	adopted, err := p.Adopt(NameNew, p.Live.Ref)
+	adopted, err := p.FindUnjournaled(NameNew, p.Live.Ref)
 	must(t, err)
 	if adopted != made {
 		t.Fatalf("adopted %v, made %v", adopted, made)
@@ -181,7 +181,7 @@ func TestAdoptAcceptsOnlyStagingDirsBeforeSwap(t *testing.T) {
 	// After the exchange the old data is in new/, and must not be adopted.
 	newDatadir(t, p.Path(NameNew), "new")
 	exchangeDatadirs(t, p)
-	if _, err := p.Adopt(NameNew, p.Live.Ref); !errors.Is(err, ErrDirReplaced) {
+	if _, err := p.FindUnjournaled(NameNew, p.Live.Ref); !errors.Is(err, ErrDirReplaced) {
 		t.Fatalf("the old data was adopted as a staged copy: %v", err)
 	}
 }
@@ -206,12 +206,12 @@ func TestVerifyExchangeNeedsSameMount(t *testing.T) {
 
 func TestFreeReportsAvailableSpace(t *testing.T) {
 	p, base := setUp(t)
-	free, total, err := Free(p.Live.Path)
+	free, total, err := FreeSpace(p.Live.Path)
 	must(t, err)
 	if free == 0 || free > total {
 		t.Errorf("free %d of %d", free, total)
 	}
-	if _, _, err := Free(filepath.Join(base, "no")); err == nil {
+	if _, _, err := FreeSpace(filepath.Join(base, "no")); err == nil {
 		t.Error("free space of nothing")
 	}
 }
@@ -221,7 +221,7 @@ func TestNoStartMarkerIsSetAndRemoved(t *testing.T) {
 	d := p.Live.Path
 	check := func(want bool, wantReason string) {
 		t.Helper()
-		marked, reason, err := MarkedNoStart(d)
+		marked, reason, err := ReadNoStartMarker(d)
 		must(t, err)
 		if marked != want || reason != wantReason {
 			t.Fatalf("marked %v %q", marked, reason)
@@ -232,7 +232,7 @@ func TestNoStartMarkerIsSetAndRemoved(t *testing.T) {
 	must(t, MarkNoStart(d, "again")) // stays as it is
 	check(true, "rebuild 7")
 	var st unix.Stat_t
-	must(t, unix.Lstat(filepath.Join(d, MarkerName), &st))
+	must(t, unix.Lstat(filepath.Join(d, NoStartMarkerName), &st))
 	if uid, _ := datadirOwner(); st.Uid != uint32(uid) {
 		t.Errorf("the marker belongs to %d", st.Uid)
 	}
@@ -241,7 +241,7 @@ func TestNoStartMarkerIsSetAndRemoved(t *testing.T) {
 	check(false, "")
 	// A planted link is not written through, and counts as a marker.
 	victim := filepath.Join(base, "victim")
-	must(t, os.Symlink(victim, filepath.Join(d, MarkerName)))
+	must(t, os.Symlink(victim, filepath.Join(d, NoStartMarkerName)))
 	must(t, MarkNoStart(d, "x"))
 	if exists(victim) {
 		t.Fatal("wrote through a link")
@@ -249,18 +249,18 @@ func TestNoStartMarkerIsSetAndRemoved(t *testing.T) {
 	check(true, "the marker file cannot be read")
 	// So does a socket.
 	must(t, UnmarkNoStart(d))
-	lis, err := net.Listen("unix", filepath.Join(d, MarkerName))
+	lis, err := net.Listen("unix", filepath.Join(d, NoStartMarkerName))
 	must(t, err)
 	check(true, "the marker file cannot be read")
 	must(t, lis.Close())
 	// A missing datadir is not an unmarked one.
-	if _, _, err := MarkedNoStart(filepath.Join(base, "no")); err == nil {
+	if _, _, err := ReadNoStartMarker(filepath.Join(base, "no")); err == nil {
 		t.Error("a missing datadir is not marked")
 	}
 	// The start guard may be given a path with a link in it.
 	must(t, MarkNoStart(d, "y"))
 	must(t, os.Symlink(d, filepath.Join(base, "link")))
-	if marked, _, err := MarkedNoStart(filepath.Join(base, "link") + "/"); err != nil || !marked {
+	if marked, _, err := ReadNoStartMarker(filepath.Join(base, "link") + "/"); err != nil || !marked {
 		t.Errorf("through a link: %v %v", marked, err)
 	}
 }

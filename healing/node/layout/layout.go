@@ -199,11 +199,11 @@ func ExternalDirs(staging datadir.StagingArea, paths map[string]string, channel 
 	}
 
 	var dirs []swap.ManagedDir
-	if staging.Inside() {
+	if staging.IsInsideDatadir() {
 		if err := checkStagingAreaIgnored(paths); err != nil {
 			return nil, err
 		}
-		dirs = append(dirs, swap.WholeDatadir(staging))
+		dirs = append(dirs, swap.DatadirAsManagedDir(staging))
 	}
 
 	for _, kind := range fileKinds(paths, channel) {
@@ -216,7 +216,7 @@ func ExternalDirs(staging datadir.StagingArea, paths map[string]string, channel 
 				kind.variable, path, channel)}
 		}
 
-		dir, err := swap.Find(staging, path, kind.patterns)
+		dir, err := swap.InspectExternalDir(staging, path, kind.patterns)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", kind.variable, err)
 		}
@@ -233,9 +233,9 @@ func ExternalDirs(staging datadir.StagingArea, paths map[string]string, channel 
 func checkStagingAreaIgnored(paths map[string]string) error {
 	const variable = "ignore_db_dirs"
 	ignored, hasVariable := paths[variable]
-	if hasVariable && !slices.Contains(strings.Split(ignored, ","), datadir.NameExternalArea) {
+	if hasVariable && !slices.Contains(strings.Split(ignored, ","), datadir.NameInnerStagingArea) {
 		return &datadir.LayoutError{Reason: fmt.Sprintf("the datadir is a mount point, so clones are staged in its subdirectory %s, which mysqld would treat as a schema: add %s=%s to the option file and restart mysqld",
-			datadir.NameExternalArea, variable, datadir.NameExternalArea)}
+			datadir.NameInnerStagingArea, variable, datadir.NameInnerStagingArea)}
 	}
 	return nil
 }
@@ -306,7 +306,7 @@ func SpaceRequirements(staging datadir.StagingArea, paths map[string]string, cha
 			continue
 		}
 
-		dir, err := swap.Find(staging, path, kind.patterns)
+		dir, err := swap.InspectExternalDir(staging, path, kind.patterns)
 		if err != nil {
 			return nil, err
 		}
@@ -322,6 +322,6 @@ func AddSpaceRequirement(requirements []SpaceRequirement, staging datadir.Stagin
 	if dir.Dir.Dev == staging.Live.Dev {
 		return requirements, nil
 	}
-	size, err := dir.Bytes(datadir.CopySize)
+	size, err := dir.TotalSize(datadir.CopySize)
 	return append(requirements, SpaceRequirement{dir.Dir, size}), err
 }

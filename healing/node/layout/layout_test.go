@@ -81,7 +81,7 @@ func TestExternalDirsMatchOnlyServerFiles(t *testing.T) {
 	}
 	// MySQL's doublewrite files go where the system tablespace is.
 	split["innodb_doublewrite_dir"] = ""
-	if got, err = ExternalDirs(p, split, "ch_1"); err != nil || !got[0].Owns("#ib_16384_0.dblwr") || got[0].Dir.Path != at("home") {
+	if got, err = ExternalDirs(p, split, "ch_1"); err != nil || !got[0].IsServerFile("#ib_16384_0.dblwr") || got[0].Dir.Path != at("home") {
 		t.Errorf("doublewrite files beside the system tablespace: %+v, %v", got, err)
 	}
 }

@@ -96,7 +96,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 		return nil
 	}
 
-	paths, err := d.server.Paths(ctx)
+	paths, err := d.server.PathVariables(ctx)
 	if err != nil {
 		return err
 	}

@@ -58,10 +58,10 @@ func (m *Instance) checkStopped(ctx context.Context, last *LastSeen) error {
 // checkNoProcess returns nil if no process holds the datadir's lock, the socket or the pid file.
 func (m *Instance) checkNoProcess(ctx context.Context, last *LastSeen) error {
 	locator := service.ProcessLocator{
-		Datadir: last.Datadir,
-		Home:    service.DataHomeDir(last.Datadir, last.Paths),
-		Socket:  m.Socket,
-		PIDFile: last.Paths["pid_file"],
+		Datadir:     last.Datadir,
+		DataHomeDir: service.DataHomeDir(last.Datadir, last.Paths),
+		Socket:      m.Socket,
+		PIDFile:     last.Paths["pid_file"],
 	}
 	if errors.Is(service.MayConnect(ctx, m.Service), service.ErrWouldSocketActivate) {
 		locator.Socket = "" // the service manager listens on the socket, not mysqld

@@ -27,16 +27,16 @@ type Instance struct {
 // The caller must close the result.
 func (m *Instance) Identify(ctx context.Context, obs state.Observation, pidFile string, paths map[string]string) (*service.Process, error) {
 	return m.Machine.Find(ctx, service.ProcessLocator{
-		Datadir: obs.Datadir,
-		Home:    service.DataHomeDir(obs.Datadir, paths),
-		Socket:  m.Socket,
-		PIDFile: pidFile,
+		Datadir:     obs.Datadir,
+		DataHomeDir: service.DataHomeDir(obs.Datadir, paths),
+		Socket:      m.Socket,
+		PIDFile:     pidFile,
 	})
 }
 
 // Find is like Identify, but queries the server for its paths and pid file.
 func (m *Instance) Find(ctx context.Context, obs state.Observation) (*service.Process, error) {
-	paths, err := m.Server.Paths(ctx)
+	paths, err := m.Server.PathVariables(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -75,10 +75,10 @@ func (m *Instance) Process(ctx context.Context, obs state.Observation) (proc.Ide
 	return process.Identity(), nil
 }
 
-// OtherNetwork reports whether the server is in another network namespace than this process, or whether that is
+// MayBeInOtherNetNamespace reports whether the server is in another network namespace than this process, or whether that is
 // unknown. Its source may then accept a login from the server that it refuses from the sidecar. For a server that is
 // down, the answer comes from its last known state.
-func (m *Instance) OtherNetwork(ctx context.Context, obs state.Observation, isDown bool) bool {
+func (m *Instance) MayBeInOtherNetNamespace(ctx context.Context, obs state.Observation, isDown bool) bool {
 	if isDown {
 		last, err := m.LastSeen()
 		return err != nil || !last.SameNetNamespace

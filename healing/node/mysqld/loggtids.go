@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/mysql/binlog"
 )
 
-// LogsTimeout limits the time for reading the logs of a server that is down. By default, one log file has at most 1 GiB.
-const LogsTimeout = 2 * time.Minute
+// ReadLogsTimeout limits the time for reading the logs of a server that is down. By default, one log file has at most 1 GiB.
+const ReadLogsTimeout = 2 * time.Minute
 
 // GTIDsFromLogs returns two GTID sets of a server that is down: what it has executed, and what it has executed or
 // received. It starts from the last known sets, and adds what the binary logs and relay logs contain.
@@ -22,7 +22,7 @@ func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen) (executed,
 	if last.Wiped {
 		return "", "", nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, LogsTimeout, fmt.Errorf("timed out after %s", LogsTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, ReadLogsTimeout, fmt.Errorf("timed out after %s", ReadLogsTimeout))
 	defer cancel()
 
 	obs := last.Observation

@@ -13,7 +13,7 @@ import (
 // ReadOnlyAtStart returns the places that make the live server start read-only next time, such as lines of option
 // files (FILE:LINE). It returns nil if the server would start writable.
 func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
-	return m.startOptionOrigins(ctx, obs, sandbox.ReadOnly)
+	return m.startOptionOrigins(ctx, obs, sandbox.SetsReadOnly)
 }
 
 // CanStartReadOnly reports whether mysqld would start read-only after HoldReadOnlyStart, through
@@ -25,7 +25,7 @@ func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) 
 		extraArgs = []string{"--read_only=ON"}
 	}
 
-	origins, err := m.startOptionOrigins(ctx, obs, sandbox.ReadOnly, extraArgs...)
+	origins, err := m.startOptionOrigins(ctx, obs, sandbox.SetsReadOnly, extraArgs...)
 	return len(origins) > 0, err
 }
 

@@ -20,7 +20,7 @@ func TestReadOnlyAtStart(t *testing.T) {
 		"the command line":                  {nil, []string{"--super-read-only"}, nil, []string{"mysqld's command line"}},
 		"persisted":                         {nil, nil, []string{"--super_read_only=ON"}, []string{"mysqld-auto.cnf (SET PERSIST)"}},
 	} {
-		if got := (StartOptions{c.files, c.args, c.persisted}).Origins(sandbox.ReadOnly); !slices.Equal(got, c.want) {
+		if got := (StartOptions{c.files, c.args, c.persisted}).Origins(sandbox.SetsReadOnly); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}

@@ -110,7 +110,7 @@ func (p *Prober) serviceStatus(ctx context.Context, last *LastSeen) *state.Servi
 			// The server may have run for months, and logged unrelated errors in that time.
 			result.LoggedErrors = sandbox.LastError(log)
 		} else {
-			result.LoggedErrors = sandbox.Errors(log)
+			result.LoggedErrors = sandbox.FirstErrors(log)
 		}
 	}
 	return result

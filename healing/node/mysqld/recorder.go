@@ -188,15 +188,15 @@ func (r *Recorder) refreshDetails(ctx context.Context) {
 // takes the external tablespaces from before if they are recent enough.
 func (r *Recorder) readDetails(ctx context.Context, before LastSeen) (details LastSeen, err error) {
 	server := r.opts.Server
-	if details.Paths, err = server.Paths(ctx); err != nil {
+	if details.Paths, err = server.PathVariables(ctx); err != nil {
 		return LastSeen{}, err
 	}
 
 	process, err := r.opts.Machine.Find(ctx, service.ProcessLocator{
-		Datadir: before.Datadir,
-		Home:    service.DataHomeDir(before.Datadir, details.Paths),
-		Socket:  r.opts.Socket,
-		PIDFile: details.Paths["pid_file"],
+		Datadir:     before.Datadir,
+		DataHomeDir: service.DataHomeDir(before.Datadir, details.Paths),
+		Socket:      r.opts.Socket,
+		PIDFile:     details.Paths["pid_file"],
 	})
 	if err != nil {
 		return LastSeen{}, err
@@ -211,7 +211,7 @@ func (r *Recorder) readDetails(ctx context.Context, before LastSeen) (details La
 	if details.Durability, err = readDurability(ctx, server); err != nil {
 		return LastSeen{}, err
 	}
-	if details.StartsWritableReason, err = server.StartsReadOnly(ctx); err != nil {
+	if details.StartsWritableReason, err = server.WhyNotReadOnlyAtStart(ctx); err != nil {
 		return LastSeen{}, err
 	}
 	extensions, err := server.Extensions(ctx)

@@ -12,14 +12,14 @@ import (
 // Server is the set of operations that a rebuild performs on the live server. [mysql.Server] documents most of them.
 type Server interface {
 	Observe(ctx context.Context) state.Observation
-	Paths(ctx context.Context) (map[string]string, error)
+	PathVariables(ctx context.Context) (map[string]string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 	ExternalTablespaces(ctx context.Context) ([]string, error)
-	StartsReadOnly(ctx context.Context) (string, error)
+	WhyNotReadOnlyAtStart(ctx context.Context) (string, error)
 	Objects(ctx context.Context) ([]mysql.Object, error)
 	Extensions(ctx context.Context) (mysql.Extensions, error)
 	UserObjects(ctx context.Context, accounts []string) ([]mysql.Object, error)
-	Definition(ctx context.Context, object mysql.Object) (string, error)
+	ObjectDefinition(ctx context.Context, object mysql.Object) (string, error)
 
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	Blockers(ctx context.Context) ([]mysql.Blocker, error)
@@ -71,11 +71,11 @@ type Repairer interface {
 	ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
 	RepairRows(ctx context.Context, position string, want []model.Chunk, extraRows mysql.ExtraRowPolicy, record func(rows mysql.RepairCounts, text string) error) (mysql.RepairCounts, error)
 	RestoreSuperReadOnly(ctx context.Context) error
-	Tracer
+	TableTracker
 }
 
-// Tracer finds the table that holds some rows after their table was renamed, exchanged or rebuilt. See [mysql.Server].
-type Tracer interface {
+// TableTracker finds the table that holds some rows after their table was renamed, exchanged or rebuilt. See [mysql.Server].
+type TableTracker interface {
 	TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error)
 	FindTrackedTables(ctx context.Context, tracked []model.TrackedTable) (found, newer []model.TableName, err error)
 }
@@ -106,7 +106,7 @@ func (l LiveServer) SourceConfig(ctx context.Context) (mysql.SourceConfig, error
 		return source, err
 	}
 
-	paths, err := l.Paths(ctx)
+	paths, err := l.PathVariables(ctx)
 	if err != nil {
 		return source, err
 	}

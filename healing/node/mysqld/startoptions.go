@@ -34,7 +34,7 @@ func ReadStartOptions(ctx context.Context, machine Machine, command sandbox.Comm
 		return options, nil
 	}
 
-	persisted, err := datadir.PersistedOf(dir)
+	persisted, err := datadir.ReadPersistedVariables(dir)
 	for _, name := range slices.Sorted(maps.Keys(persisted)) {
 		options.Persisted = append(options.Persisted, "--"+name+"="+persisted[name])
 	}
@@ -50,8 +50,8 @@ func (o StartOptions) Values() map[string]string { return sandbox.ParseOptions(o
 // gtidsByDefault is the first MySQL version that is known to have GTIDs on by default.
 const gtidsByDefault = 90700
 
-// Defaults returns the server's defaults for the settings that resilver needs, as [sandbox.ParseOptions] would.
-func Defaults(obs state.Observation) map[string]string {
+// ServerDefaults returns the server's defaults for the settings that resilver needs, as [sandbox.ParseOptions] would.
+func ServerDefaults(obs state.Observation) map[string]string {
 	if obs.Flavor == "mariadb" {
 		return map[string]string{"log_bin": "OFF", "log_slave_updates": "OFF", "binlog_format": "MIXED", "sync_binlog": "OFF"}
 	}
@@ -94,7 +94,7 @@ func (m *Instance) LostSettings(ctx context.Context, obs state.Observation) ([]m
 func (o StartOptions) LostSettings(obs state.Observation, variables map[string]string) (lost []model.LostSetting) {
 	running := map[string]bool{"log_bin": obs.LogBin, "log_slave_updates": obs.LogBin && obs.LogUpdates}
 	values := o.Values()
-	defaults := Defaults(obs)
+	defaults := ServerDefaults(obs)
 	persisted := sandbox.ParseOptions(o.Persisted)
 
 	for _, setting := range neededSettings {

@@ -20,7 +20,7 @@ func (m *Instance) StartupErrors(ctx context.Context, datadir, logError string, 
 	if exited {
 		return sandbox.FailureSummary(log)
 	}
-	return sandbox.Errors(log)
+	return sandbox.FirstErrors(log)
 }
 
 // logTailer is a service manager that captures mysqld's standard error.
@@ -37,7 +37,7 @@ func (m *Instance) logSinceLastStart(ctx context.Context, datadir, logError stri
 		if !filepath.IsAbs(logError) {
 			logError = filepath.Join(datadir, logError)
 		}
-		return afterLastStart(service.Tail(logError))
+		return afterLastStart(service.ReadLogTail(logError))
 	}
 
 	if tailer, ok := m.Service.(logTailer); ok {

@@ -73,7 +73,7 @@ func CheckIsolation(paths map[string]string) error {
 	if _, err := IsolationArgs(paths, example); err != nil {
 		return err
 	}
-	if CheckConfined() == nil {
+	if CheckLandlock() == nil {
 		return nil
 	}
 	return checkUnknownPaths(paths)

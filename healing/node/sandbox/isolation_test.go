@@ -68,8 +68,8 @@ func TestIsolationRefusesUnknownPathsWithoutLandlock(t *testing.T) {
 		if err := checkUnknownPaths(paths); !errors.As(err, &unknown) || unknown.Variable != name {
 			t.Errorf("%s=%s: got %v", name, value, err)
 		}
-		if err := CheckIsolation(paths); (err == nil) != (CheckConfined() == nil) {
-			t.Errorf("%s=%s: the kernel seals: %v, and the check says %v", name, value, CheckConfined(), err)
+		if err := CheckIsolation(paths); (err == nil) != (CheckLandlock() == nil) {
+			t.Errorf("%s=%s: the kernel seals: %v, and the check says %v", name, value, CheckLandlock(), err)
 		}
 	}
 	paths := livePaths()

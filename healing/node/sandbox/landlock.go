@@ -28,12 +28,12 @@ var landlockWriteRights = []struct {
 // landlockFileRights are the write rights that can be granted on a file. The others apply only to directories.
 const landlockFileRights = unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_TRUNCATE
 
-// ErrNoConfinement means that the kernel offers no usable version of Landlock.
-var ErrNoConfinement = errors.New("the temporary mysqld is isolated only by its options (a kernel sandbox requires Linux 5.19 or later and a sidecar unit that allows Landlock)")
+// ErrNoLandlock means that the kernel offers no usable version of Landlock.
+var ErrNoLandlock = errors.New("the temporary mysqld is isolated only by its options (a kernel sandbox requires Linux 5.19 or later and a sidecar unit that allows Landlock)")
 
-// CheckConfined returns nil if Landlock can keep a temporary mysqld from writing outside the staging area. That needs
+// CheckLandlock returns nil if Landlock can keep a temporary mysqld from writing outside the staging area. That needs
 // Linux 5.19, and a unit or container that allows the Landlock system calls.
-func CheckConfined() error {
+func CheckLandlock() error {
 	checkLandlockOnce.Do(func() {
 		checkLandlockErr = proc.OnDisposableThread(func() error { return restrictWrites(nil) })
 	})
@@ -48,19 +48,19 @@ const firstVersionWithSafeClone = 90700
 // NeedsKernelSandbox reports whether CLONE in a MySQL version, such as 80043, may write outside the staging area.
 func NeedsKernelSandbox(version int) bool { return version < firstVersionWithSafeClone }
 
-// CheckScratch returns nil if a scratch server of a MySQL version, such as 80043, cannot write outside the staging area.
+// CheckScratchIsolation returns nil if a scratch server of a MySQL version, such as 80043, cannot write outside the staging area.
 // Either that version's CLONE is safe, or Landlock or a mount namespace is available.
-func CheckScratch(version int) error {
-	if !NeedsKernelSandbox(version) || CheckConfined() == nil || CheckBindMount() == nil {
+func CheckScratchIsolation(version int) error {
+	if !NeedsKernelSandbox(version) || CheckLandlock() == nil || CheckBindMount() == nil {
 		return nil
 	}
 	return fmt.Errorf("in this MySQL release series, CLONE may write tablespaces to the donor's paths, among the live server's files, and %w: "+
 		"boot Linux 5.19 or later with landlock in /sys/kernel/security/lsm, and allow the landlock_* system calls in the sidecar's unit or container; "+
-		"or give the sidecar CAP_SYS_ADMIN for a mount namespace (with systemd, run `sudo resilver install --grant-sys-admin`); or set up the xtrabackup method (docs/rebuild.md)", ErrUnconfined)
+		"or give the sidecar CAP_SYS_ADMIN for a mount namespace (with systemd, run `sudo resilver install --grant-sys-admin`); or set up the xtrabackup method (docs/rebuild.md)", ErrNoKernelSandbox)
 }
 
-// ErrUnconfined means that a scratch server needs a kernel sandbox, and none is available; see [CheckScratch].
-var ErrUnconfined = errors.New("no kernel sandbox is available to prevent that")
+// ErrNoKernelSandbox means that a scratch server needs a kernel sandbox, and none is available; see [CheckScratchIsolation].
+var ErrNoKernelSandbox = errors.New("no kernel sandbox is available to prevent that")
 
 var (
 	checkLandlockOnce sync.Once
@@ -99,14 +99,14 @@ func restrictWrites(writableDirs []string) error {
 	return nil
 }
 
-// supportedWriteRights returns the write rights that this kernel's Landlock can restrict, or [ErrNoConfinement].
+// supportedWriteRights returns the write rights that this kernel's Landlock can restrict, or [ErrNoLandlock].
 func supportedWriteRights() (uint64, error) {
 	version, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION)
 	if errno != 0 {
-		return 0, fmt.Errorf("%w: query the Landlock version: %w", ErrNoConfinement, errno)
+		return 0, fmt.Errorf("%w: query the Landlock version: %w", ErrNoLandlock, errno)
 	}
 	if version < 2 {
-		return 0, fmt.Errorf("%w: Landlock version %d blocks operations that mysqld needs", ErrNoConfinement, version)
+		return 0, fmt.Errorf("%w: Landlock version %d blocks operations that mysqld needs", ErrNoLandlock, version)
 	}
 
 	rights := uint64(0)

@@ -23,7 +23,7 @@ import (
 // can only read all others.
 func TestInvariant16LandlockRestrictsWrites(t *testing.T) {
 	testtier.Integration(t)
-	if err := CheckConfined(); err != nil {
+	if err := CheckLandlock(); err != nil {
 		t.Fatal(err) // the kernels that this is tested on have it
 	}
 	base := t.TempDir()
@@ -79,7 +79,7 @@ func TestInvariant16KernelBlocksUnknownPathOption(t *testing.T) {
 		mySQL.outputPaths = maps.Clone(known)
 		delete(mySQL.outputPaths, c.variable) // its line in the option files names a live path
 		before := listFiles(t, live)
-		s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
+		s, err := StartOnClone(t.Context(), o.Options, o.Datadir)
 		if err == nil {
 			err = s.Shutdown(t.Context())
 		}
@@ -157,11 +157,11 @@ func TestInvariant16ScratchIsConfinedWithoutRoot(t *testing.T) {
 // either, a scratch server whose CLONE may write anywhere is not started.
 func TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock(t *testing.T) {
 	o := withTemplate(t, newArea(t, "area"))
-	confined, covered := CheckConfined(), CheckBindMount()
+	confined, covered := CheckLandlock(), CheckBindMount()
 	defer func() { checkLandlockErr, checkBindMountErr = confined, covered }()
-	checkLandlockErr = ErrNoConfinement
+	checkLandlockErr = ErrNoLandlock
 	if covered == nil {
-		if err := CheckScratch(80043); err != nil {
+		if err := CheckScratchIsolation(80043); err != nil {
 			t.Error(err)
 		}
 		s := mustStartScratch(t, o)
@@ -171,7 +171,7 @@ func TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock(t *testing.T) {
 		}
 	}
 	checkBindMountErr = syscall.EPERM
-	if err := CheckScratch(90704); err != nil {
+	if err := CheckScratchIsolation(90704); err != nil {
 		t.Error(err)
 	}
 	for _, version := range []string{"8.0.43", "8.4.6-6", "9.6.0", "next"} {
@@ -181,7 +181,7 @@ func TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.CommandLine.Prefix = []string{program}
-		if _, err := StartScratch(t.Context(), o, nil); !errors.Is(err, ErrUnconfined) {
+		if _, err := StartScratch(t.Context(), o, nil); !errors.Is(err, ErrNoKernelSandbox) {
 			t.Errorf("%s: %v", version, err)
 		}
 		if _, err := os.Stat(program + ".ran"); err == nil {

@@ -100,7 +100,7 @@ func TestMariaDBClonePositionIsChosenOrRejected(t *testing.T) {
 		"not a position reported":         {"", "0-1-40x", "0-1-50", "not a GTID set", "not a GTID set"},
 	} {
 		for replicated, want := range map[bool]string{false: c.primary, true: c.replica} {
-			got, err := PositionRule(GTIDSets{Executed: c.executed, Reported: c.reported, Replicated: replicated, Donor: c.donor})
+			got, err := MariaDBClonePosition(GTIDSets{Executed: c.executed, Reported: c.reported, DonorIsReplica: replicated, Donor: c.donor})
 			if err != nil && !strings.Contains(err.Error(), want) || err == nil && got != want {
 				t.Errorf("%s, of a replica %v: %q, %v, want %q", name, replicated, got, err, want)
 			}
@@ -327,8 +327,8 @@ func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 		"CREATE EVENT t.e ON SCHEDULE EVERY 1 SECOND DO INSERT INTO t.a VALUES (NULL)")
 	donor.shutdown()
 	before := listFiles(t, live)
-	o.Reported, o.DonorExecuted = "0-1-40", "0-1-50,0-3-9,0-4-45"
-	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
+	o.ReportedGTIDs, o.DonorExecuted = "0-1-40", "0-1-50,0-3-9,0-4-45"
+	s, err := StartOnClone(t.Context(), o.Options, o.Datadir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -348,7 +348,7 @@ func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Executed != "0-1-40,0-3-9" || !got.GTIDsRestored || got.Events != 1 {
+	if got.Executed != "0-1-40,0-3-9" || !got.GTIDsRestored || got.DisabledEvents != 1 {
 		t.Errorf("%+v", got)
 	}
 	if now := listFiles(t, live); !slices.Equal(now, before) {
@@ -368,11 +368,11 @@ func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 	}
 	final.shutdown()
 	// A replica's table may be ahead of what the backup tool reported.
-	o.Reported, o.Replicated = "0-1-39", true
+	o.ReportedGTIDs, o.DonorIsReplica = "0-1-39", true
 	if got, err := TestStart(t.Context(), o); err != nil || got.Executed != "0-1-40,0-3-9" {
 		t.Errorf("ahead of what was reported: %+v, %v", got, err)
 	}
-	o.Replicated = false
+	o.DonorIsReplica = false
 	if _, err := TestStart(t.Context(), o); err == nil || !strings.Contains(err.Error(), "not within") {
 		t.Errorf("ahead of what a primary reported: %v", err)
 	}
@@ -384,7 +384,7 @@ func TestMariaDBCloneIsIsolatedAndPrepared(t *testing.T) {
 	if err := os.WriteFile(live+"/my.cnf", []byte(strings.Replace(string(text), "read_only=ON\n", "", 1)), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	o.Reported = "0-1-40"
+	o.ReportedGTIDs = "0-1-40"
 	if _, err := TestStart(t.Context(), o); err == nil || !strings.Contains(err.Error(), "would start writable") {
 		t.Errorf("open to writers: %v", err)
 	}
@@ -428,7 +428,7 @@ func TestPreparedTransactionsAreRolledBack(t *testing.T) {
 		t.Fatalf("it boots, or fails for something else: %v", err)
 	}
 	t.Log(err)
-	o.Reported, o.DonorExecuted = "0-1-40", "0-1-40"
+	o.ReportedGTIDs, o.DonorExecuted = "0-1-40", "0-1-40"
 	if got, err := TestStart(t.Context(), o); err != nil || got.Executed != "0-1-40" {
 		t.Fatalf("%+v, %v", got, err)
 	}

@@ -42,9 +42,9 @@ func OptionFiles(ctx context.Context, commandLine CommandLine) ([]string, error)
 	return options, nil
 }
 
-// ReadOnly reports whether a server with these options starts with read_only or super_read_only ON. MariaDB 12's
+// SetsReadOnly reports whether a server with these options starts with read_only or super_read_only ON. MariaDB 12's
 // read_only=NO_LOCK counts as writable.
-func ReadOnly(options []string) bool {
+func SetsReadOnly(options []string) bool {
 	values := ParseOptions(options)
 	return values["read_only"] == "ON" || values["super_read_only"] == "ON"
 }

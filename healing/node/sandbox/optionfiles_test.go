@@ -23,7 +23,7 @@ func TestLastReadOnlyOptionWins(t *testing.T) {
 		"--read_only=NO_LOCK":                      false,
 		"--read_only_compressed":                   false,
 	} {
-		if got := ReadOnly(strings.Fields(options)); got != want {
+		if got := SetsReadOnly(strings.Fields(options)); got != want {
 			t.Errorf("%s: %t, want %t", options, got, want)
 		}
 	}
@@ -41,7 +41,7 @@ func TestOptionFilesAreReadByTheServerBinary(t *testing.T) {
 	for _, program := range []string{mysql, filepath.Join(maria, "mariadbd")} {
 		p := CommandLine{Prefix: []string{program}, Args: []string{"--defaults-file=" + file, "--datadir=/nowhere"}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 		options, err := OptionFiles(t.Context(), p)
-		if err != nil || !slices.Contains(options, "--port=1") || !slices.Contains(options, "--tmpdir=/srv/my data - it's/50%h $$/tmp") || !ReadOnly(options) {
+		if err != nil || !slices.Contains(options, "--port=1") || !slices.Contains(options, "--tmpdir=/srv/my data - it's/50%h $$/tmp") || !SetsReadOnly(options) {
 			t.Errorf("%s: %q %v", program, options, err)
 		}
 		p.Args = []string{"--no-defaults", "--datadir=/nowhere"}

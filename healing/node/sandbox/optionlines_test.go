@@ -25,7 +25,7 @@ func TestMatchingLinesFollowsIncludesAndGroups(t *testing.T) {
 		}
 	}
 	lines := func(args ...string) []string {
-		out := MatchingLines(append([]string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}, args...), ReadOnly)
+		out := MatchingLines(append([]string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}, args...), SetsReadOnly)
 		for i := range out {
 			out[i] = strings.TrimPrefix(out[i], dir+"/")
 		}

@@ -147,7 +147,7 @@ func statWorkingDir(pid int) (info fs.FileInfo, err error) {
 		return nil, err
 	}
 
-	err = asuser.As(owner.Uid, owner.Gid, func() error {
+	err = asuser.RunAs(owner.Uid, owner.Gid, func() error {
 		info, err = os.Stat(procDir + "/cwd")
 		return err
 	})

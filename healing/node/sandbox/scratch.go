@@ -21,7 +21,7 @@ const pageSizeVariable = "innodb_page_size"
 // password. The server reads no option file, and its datadir is removed when it exits. settings are the variables that
 // must match the donor's.
 //
-// StartScratch fails if [CheckScratch] does. The caller must stop the server; cancelling ctx afterwards does not.
+// StartScratch fails if [CheckScratchIsolation] does. The caller must stop the server; cancelling ctx afterwards does not.
 func StartScratch(ctx context.Context, opts Options, settings map[string]string) (*Server, error) {
 	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
@@ -30,7 +30,7 @@ func StartScratch(ctx context.Context, opts Options, settings map[string]string)
 	if err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	if err := CheckScratch(VersionNumber(version)); err != nil {
+	if err := CheckScratchIsolation(VersionNumber(version)); err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
 

@@ -68,8 +68,8 @@ func startProcess(spec launchSpec) (*Server, error) {
 	}
 	s.child = child
 
-	spec.logger.Info("temporary mysqld started", "server", spec.role, "pid", s.child.PID, "confined", CheckConfined() == nil)
-	if err := CheckConfined(); err != nil {
+	spec.logger.Info("temporary mysqld started", "server", spec.role, "pid", s.child.PID, "confined", CheckLandlock() == nil)
+	if err := CheckLandlock(); err != nil {
 		spec.logger.Warn("the temporary mysqld runs without a kernel sandbox", "error", err)
 	}
 	return s, nil
@@ -96,15 +96,15 @@ func (s *Server) isolateThread() error {
 
 	// The donor decides where CLONE writes, so options cannot restrict a scratch server. Without Landlock, it gets a mount
 	// namespace instead.
-	needsNamespace := len(s.bindMounts) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckBindMount() == nil
+	needsNamespace := len(s.bindMounts) > 0 || s.role == roleScratch && CheckLandlock() != nil && CheckBindMount() == nil
 	if needsNamespace {
 		if err := enterMountNamespace(s.bindMounts, writableDirs); err != nil {
 			return err
 		}
 	}
 
-	if CheckConfined() != nil {
-		return nil // CheckIsolation and CheckScratch have refused any server that options alone cannot isolate
+	if CheckLandlock() != nil {
+		return nil // CheckIsolation and CheckScratchIsolation have refused any server that options alone cannot isolate
 	}
 	for _, mount := range s.bindMounts {
 		writableDirs = append(writableDirs, mount.Target)

@@ -84,15 +84,15 @@ var errorLine = regexp.MustCompile(`\[ERROR\] (?:\[(MY-\d+)\] )?(?:\[\w+\] )?(.*
 
 // FailureSummary returns the first [ERROR] lines of a mysqld log, joined. If there are none, it returns the last line.
 func FailureSummary(log string) string {
-	if summary := Errors(log); summary != "" {
+	if summary := FirstErrors(log); summary != "" {
 		return summary
 	}
 	log = strings.TrimSpace(log)
 	return strings.TrimSpace(log[strings.LastIndex(log, "\n")+1:])
 }
 
-// Errors returns the first [ERROR] lines of a mysqld log, joined into one line. It leaves out "Aborting".
-func Errors(log string) string {
+// FirstErrors returns the first [ERROR] lines of a mysqld log, joined into one line. It leaves out "Aborting".
+func FirstErrors(log string) string {
 	var lines []string
 	for _, match := range errorLine.FindAllStringSubmatch(log, -1) {
 		code := match[1]
@@ -111,7 +111,7 @@ func LastError(log string) string {
 		if i < 0 {
 			return ""
 		}
-		if line := Errors(log[i:]); line != "" {
+		if line := FirstErrors(log[i:]); line != "" {
 			return line
 		}
 		log = log[:i]

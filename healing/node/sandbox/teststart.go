@@ -22,10 +22,10 @@ type TestStartOptions struct {
 	Datadir string
 	// Connect logs in to a temporary mysqld with the sidecar's account.
 	Connect func(socket string) (*mysql.Server, error)
-	// Reported is the GTID set that the backup tool reported. It is empty for CLONE, and required for MariaDB.
-	Reported string
-	// Replicated is set if the donor is a replica. Reported is then its position in its source's history.
-	Replicated bool
+	// ReportedGTIDs is the GTID set that the backup tool reported. It is empty for CLONE, and required for MariaDB.
+	ReportedGTIDs string
+	// DonorIsReplica is set if the donor is a replica. Reported is then its position in its source's history.
+	DonorIsReplica bool
 	// DonorExecuted is what the donor had executed after the clone was taken.
 	DonorExecuted string
 	// Compare, if set, compares the clone's data with the primary's. It may let the clone replicate for that (see
@@ -33,8 +33,8 @@ type TestStartOptions struct {
 	Compare func(ctx context.Context, db *mysql.Server) error
 	// CheckSchema, if set, compares the clone's schema objects with the primary's.
 	CheckSchema func(ctx context.Context, db *mysql.Server) error
-	// AnyEngine accepts non-InnoDB tables, which were cloned without their rows.
-	AnyEngine bool
+	// AllowNonInnoDB accepts non-InnoDB tables, which were cloned without their rows.
+	AllowNonInnoDB bool
 	// ReadOnlyByManager is set if the service manager will start the clone read-only, whatever the option files say.
 	ReadOnlyByManager bool
 }
@@ -45,16 +45,16 @@ type TestStartResult struct {
 	Executed string
 	// GTIDsRestored is set if that set had to be restored from the reported one.
 	GTIDsRestored bool
-	// Events is the number of the primary's scheduled events that were enabled in the clone, and are now disabled.
-	Events int
+	// DisabledEvents is the number of the primary's scheduled events that were enabled in the clone, and are now disabled.
+	DisabledEvents int
 	// ExternalTablespaces are the tablespaces inside the bind mounts, by the paths at which the server sees them.
 	ExternalTablespaces []string
 	// Persisted is what mysqld-auto.cnf contained before the clone was configured to start read-only.
 	Persisted mysql.Persisted
-	// Kept lists the entries of Options.Extensions that the clone now has.
-	Kept []string
-	// Foreign lists the tables of the mysql schema that still differ from Options.Extensions.
-	Foreign []string
+	// KeptExtensions lists the entries of Options.Extensions that the clone now has.
+	KeptExtensions []string
+	// DifferingTables lists the tables of the mysql schema that still differ from Options.Extensions.
+	DifferingTables []string
 	// MaintenanceErr is why Options.Maintenance cannot log in to the clone. It does not fail the test-start.
 	MaintenanceErr error
 }
@@ -69,7 +69,7 @@ func TestStart(ctx context.Context, opts TestStartOptions) (TestStartResult, err
 		return TestStartResult{}, errors.New("test-start: Connect is required")
 	}
 
-	server, err := StartOnCopy(ctx, opts.Options, opts.Datadir)
+	server, err := StartOnClone(ctx, opts.Options, opts.Datadir)
 	if err != nil {
 		return TestStartResult{}, err
 	}
@@ -90,7 +90,7 @@ func TestStart(ctx context.Context, opts TestStartOptions) (TestStartResult, err
 // prepareClone removes the donor's settings from the running clone, corrects its GTID state, and configures it to start
 // read-only.
 func (o *TestStartOptions) prepareClone(ctx context.Context, db *mysql.Server) (TestStartResult, error) {
-	executed, err := db.Executed(ctx)
+	executed, err := db.ExecutedGTIDs(ctx)
 	if errors.Is(err, mysql.ErrDenied) {
 		return TestStartResult{}, fmt.Errorf("the sidecar cannot log in to the clone, which has the donor's accounts: %w", err)
 	}
@@ -106,12 +106,12 @@ func (o *TestStartOptions) prepareClone(ctx context.Context, db *mysql.Server) (
 	}
 
 	var result TestStartResult
-	result.Kept, result.Foreign = o.checkExtensions(ctx, db)
+	result.KeptExtensions, result.DifferingTables = o.checkExtensions(ctx, db)
 	if result.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
 		return TestStartResult{}, err
 	}
 
-	if result.Events, err = db.DisableEvents(ctx); err != nil {
+	if result.DisabledEvents, err = db.DisableEvents(ctx); err != nil {
 		return TestStartResult{}, err
 	}
 	if executed, result.GTIDsRestored, err = o.restoreGTIDs(ctx, db, executed); err != nil {
@@ -169,13 +169,13 @@ func (o *TestStartOptions) compareWithPrimary(ctx context.Context, server *Serve
 	if err != nil {
 		return err
 	}
-	result.Events += disabled
+	result.DisabledEvents += disabled
 	if result.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
 		return err
 	}
 
 	executedBefore := result.Executed
-	if result.Executed, err = db.Executed(ctx); err != nil {
+	if result.Executed, err = db.ExecutedGTIDs(ctx); err != nil {
 		return err
 	}
 	lost, err := gtidset.Subtract(executedBefore, result.Executed)
@@ -196,9 +196,9 @@ func (o *TestStartOptions) checkTables(ctx context.Context, db *mysql.Server) (e
 	if err != nil {
 		return nil, err
 	}
-	if len(contents.Engines) > 0 && !o.AnyEngine {
+	if len(contents.UnclonableTables) > 0 && !o.AllowNonInnoDB {
 		return nil, fmt.Errorf("non-InnoDB tables were cloned without their rows: %s: convert them to InnoDB, or pass --override engines",
-			strings.Join(contents.Engines, ", "))
+			strings.Join(contents.UnclonableTables, ", "))
 	}
 
 	for _, path := range contents.ExternalTablespaces {
@@ -217,7 +217,7 @@ func (o *TestStartOptions) checkStartsReadOnly(ctx context.Context, db *mysql.Se
 		return nil
 	}
 
-	whyWritable, err := db.StartsReadOnly(ctx)
+	whyWritable, err := db.WhyNotReadOnlyAtStart(ctx)
 	if err != nil {
 		return err
 	}

@@ -15,15 +15,15 @@ type GTIDSets struct {
 	Executed string
 	// Reported is the set that the backup tool reported. It is empty if the clone method reports none.
 	Reported string
-	// Replicated is set if a MariaDB donor is a replica. Reported is then what it had applied from its source.
-	Replicated bool
+	// DonorIsReplica is set if a MariaDB donor is a replica. Reported is then what it had applied from its source.
+	DonorIsReplica bool
 	// Donor is what the donor had executed after the clone was taken.
 	Donor string
 }
 
-// GTIDRule reports whether the GTID state of a MySQL clone must be set to the set that the backup reported. An error
+// NeedsGTIDRestore reports whether the GTID state of a MySQL clone must be set to the set that the backup reported. An error
 // means that the clone cannot be shown to be a past state of the donor.
-func GTIDRule(sets GTIDSets) (bool, error) {
+func NeedsGTIDRestore(sets GTIDSets) (bool, error) {
 	if sets.Executed == "" && sets.Reported == "" {
 		return false, errors.New("GTID check: the clone's GTID set is empty")
 	}
@@ -56,7 +56,7 @@ func GTIDRule(sets GTIDSets) (bool, error) {
 	return false, checkDonorHas("the clone has executed", sets.Executed, sets.Donor)
 }
 
-// PositionRule returns the GTID position of a MariaDB clone. That is normally the position that the backup reported,
+// MariaDBClonePosition returns the GTID position of a MariaDB clone. That is normally the position that the backup reported,
 // which the donor must have executed. sets.Executed comes from the clone's gtid_slave_pos table.
 //
 // In a clone of a primary, that table is empty or out of date. It only must not be ahead of the reported position.
@@ -65,7 +65,7 @@ func GTIDRule(sets GTIDSets) (bool, error) {
 // from the server's memory instead, which is updated a moment after the commit (under load, MariaDB 10.11 was seen one
 // transaction behind). So a table that is ahead is authoritative, provided the donor has executed that much. A table
 // that is behind means that the clone lacks transactions.
-func PositionRule(sets GTIDSets) (string, error) {
+func MariaDBClonePosition(sets GTIDSets) (string, error) {
 	switch {
 	case sets.Reported == "":
 		return "", errors.New("GTID check: the backup reported no position")
@@ -86,12 +86,12 @@ func PositionRule(sets GTIDSets) (string, error) {
 	}
 
 	switch {
-	case sets.Replicated && !hasReached(executed, reported):
+	case sets.DonorIsReplica && !hasReached(executed, reported):
 		return "", fmt.Errorf("GTID check: the clone has executed %s, which is behind the reported %s",
 			sets.Executed, sets.Reported)
 	case hasReached(reported, executed):
 		return sets.Reported, nil
-	case !sets.Replicated:
+	case !sets.DonorIsReplica:
 		return "", fmt.Errorf("GTID check: the clone has executed %s, which is not within the reported %s",
 			sets.Executed, sets.Reported)
 	}
@@ -138,12 +138,12 @@ func lastSequenceByDomain(set string) (map[uint32]uint64, error) {
 // restoreGTIDs validates the clone's executed GTID set, and corrects it if necessary. It returns the resulting set, and
 // whether it was written, which on MariaDB it always is.
 func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
-	wanted := o.Reported
+	wanted := o.ReportedGTIDs
 	needsRestore := true
 	if detectEngine(o.Paths).alwaysRestoresGTIDs {
 		wanted, err = o.mariaDBGTIDState(executed)
 	} else {
-		needsRestore, err = GTIDRule(GTIDSets{Executed: executed, Reported: o.Reported, Donor: o.DonorExecuted})
+		needsRestore, err = NeedsGTIDRestore(GTIDSets{Executed: executed, Reported: o.ReportedGTIDs, Donor: o.DonorExecuted})
 	}
 	if err != nil || !needsRestore {
 		return executed, false, err
@@ -152,26 +152,26 @@ func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, e
 	if err := db.SetGTIDExecuted(ctx, wanted); err != nil {
 		return "", false, err
 	}
-	set, err = db.Executed(ctx)
+	set, err = db.ExecutedGTIDs(ctx)
 	return set, true, err
 }
 
 // mariaDBGTIDState returns the GTID state that a MariaDB clone must get: its position, and the donor's GTIDs that
 // precede that position.
 func (o *TestStartOptions) mariaDBGTIDState(executed string) (string, error) {
-	position, err := PositionRule(GTIDSets{
-		Executed:   executed,
-		Reported:   o.Reported,
-		Replicated: o.Replicated,
-		Donor:      o.DonorExecuted,
+	position, err := MariaDBClonePosition(GTIDSets{
+		Executed:       executed,
+		Reported:       o.ReportedGTIDs,
+		DonorIsReplica: o.DonorIsReplica,
+		Donor:          o.DonorExecuted,
 	})
 	if err != nil {
 		return "", err
 	}
 
-	if position != o.Reported {
+	if position != o.ReportedGTIDs {
 		o.Logger.Info("the clone is ahead of the position that the backup reported",
-			"position", position, "reported", o.Reported)
+			"position", position, "reported", o.ReportedGTIDs)
 	}
 	return gtidset.At(o.DonorExecuted, position)
 }
@@ -179,7 +179,7 @@ func (o *TestStartOptions) mariaDBGTIDState(executed string) (string, error) {
 // checkGTIDsUnchanged returns the clone's executed GTID set, and fails unless it equals want. Preparing the clone must
 // not create errant transactions.
 func checkGTIDsUnchanged(ctx context.Context, db *mysql.Server, want string) (string, error) {
-	executed, err := db.Executed(ctx)
+	executed, err := db.ExecutedGTIDs(ctx)
 	if err != nil {
 		return "", err
 	}

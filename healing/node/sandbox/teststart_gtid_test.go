@@ -29,7 +29,7 @@ func TestMySQLCloneGTIDsAreAcceptedRestoredOrRejected(t *testing.T) {
 		{"malformed", GTIDSets{Executed: modeltest.GTIDs("u:1"), Reported: "?", Donor: modeltest.GTIDs("u:1-2")}, false, "not a GTID set"},
 		{"donor malformed", GTIDSets{Executed: modeltest.GTIDs("u:1"), Donor: "?"}, false, "not a GTID set"},
 	} {
-		restore, err := GTIDRule(c.sets)
+		restore, err := NeedsGTIDRestore(c.sets)
 		if restore != c.restore || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
 			t.Errorf("%s: got %v, %v", c.name, restore, err)
 		}

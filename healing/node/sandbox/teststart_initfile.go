@@ -27,7 +27,7 @@ func (o *Options) writeInitFile(work *workDir) ([]string, error) {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
 	// The option files may turn autocommit off, which would leave these changes in an open transaction.
-	_, err = file.WriteString("SET SESSION autocommit = 1;\n" + o.Extensions.Script() + o.maintenanceScript())
+	_, err = file.WriteString("SET SESSION autocommit = 1;\n" + o.Extensions.InitFileSQL() + o.maintenanceScript())
 	if err := errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}

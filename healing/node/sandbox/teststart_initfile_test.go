@@ -16,7 +16,7 @@ type extensionsCase struct {
 	options       string   // option file lines that keep a server without the plugins from starting
 	installLocal  []string // statements that create this node's extensions
 	installDonors []string // statements that replace them with the donor's
-	kept          []string // the expected TestStartResult.Kept
+	kept          []string // the expected TestStartResult.KeptExtensions
 	functions     int      // the expected number of loadable functions, including those that only the donor has
 }
 
@@ -24,7 +24,7 @@ type extensionsCase struct {
 func execInClone(t *testing.T, o TestStartOptions, user string, list ...string) mysql.Extensions {
 	t.Helper()
 	o.Extensions = nil
-	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
+	s, err := StartOnClone(t.Context(), o.Options, o.Datadir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,8 +78,8 @@ func checkKeepsLocalExtensions(t *testing.T, o TestStartOptions, live string, c 
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(got.Kept, c.kept) || len(got.Foreign) > 0 {
-		t.Errorf("kept %q, not %q", got.Kept, got.Foreign)
+	if !slices.Equal(got.KeptExtensions, c.kept) || len(got.DifferingTables) > 0 {
+		t.Errorf("kept %q, not %q", got.KeptExtensions, got.DifferingTables)
 	}
 	if left, err := filepath.Glob(filepath.Join(o.StagingArea, workDirName, "*", initFileName)); err != nil || len(left) > 0 {
 		t.Errorf("left: %v, %v", left, err)
@@ -93,7 +93,7 @@ func checkKeepsLocalExtensions(t *testing.T, o TestStartOptions, live string, c 
 
 func TestMySQLCloneGetsLocalExtensions(t *testing.T) {
 	o, live := stageMySQLClone(t)
-	o.Reported = uuidA + ":1-4"
+	o.ReportedGTIDs = uuidA + ":1-4"
 	checkKeepsLocalExtensions(t, o, live, extensionsCase{
 		user:    "root",
 		options: "rpl-semi-sync-replica-enabled=ON\nloose-validate_password.policy=LOW\n",
@@ -122,7 +122,7 @@ func TestMySQLCloneGetsLocalExtensions(t *testing.T) {
 
 func TestMariaDBCloneGetsLocalExtensions(t *testing.T) {
 	o, live := stageMariaDBClone(t)
-	o.Reported, o.DonorExecuted = "0-1-1", "0-1-1"
+	o.ReportedGTIDs, o.DonorExecuted = "0-1-1", "0-1-1"
 	checkKeepsLocalExtensions(t, o, live, extensionsCase{
 		user:    whoami(t),
 		options: "simple_password_check_minimal_length=9\n",

@@ -38,8 +38,8 @@ func TestMaintenancePasswordReplacesTheDonors(t *testing.T) {
 		}))
 
 		got := c.asMaintenance(t, "SHOW GRANTS", c.executed)
-		if !strings.HasPrefix(got[0], "GRANT RELOAD ON") || got[1] != c.options.Reported {
-			t.Errorf("privileges %s, GTIDs %s; want only RELOAD and %s", got[0], got[1], c.options.Reported)
+		if !strings.HasPrefix(got[0], "GRANT RELOAD ON") || got[1] != c.options.ReportedGTIDs {
+			t.Errorf("privileges %s, GTIDs %s; want only RELOAD and %s", got[0], got[1], c.options.ReportedGTIDs)
 		}
 	})
 }
@@ -56,7 +56,7 @@ func TestDeniedMaintenanceLoginDoesNotFailTheTestStart(t *testing.T) {
 // asMaintenance starts the clone without changing it, and returns the results of queries that the host's login runs.
 func (c maintenanceCase) asMaintenance(t *testing.T, queries ...string) []string {
 	t.Helper()
-	s, err := StartOnCopy(t.Context(), c.options.Options, c.options.Datadir)
+	s, err := StartOnClone(t.Context(), c.options.Options, c.options.Datadir)
 	check(t, err)
 	defer func() { _ = s.Kill() }()
 	db, err := sql.Open("mysql", "debian-sys-maint:"+hostPassword+"@unix("+s.Socket()+")/")

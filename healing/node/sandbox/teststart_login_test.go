@@ -22,12 +22,12 @@ type maintenanceCase struct {
 func onBothEngines(t *testing.T, test func(*testing.T, maintenanceCase)) {
 	t.Run("mysql", func(t *testing.T) {
 		o, _ := stageMySQLClone(t)
-		o.Reported = uuidA + ":1-4"
+		o.ReportedGTIDs = uuidA + ":1-4"
 		test(t, maintenanceCase{o, "root", "INSTALL COMPONENT 'file://component_validate_password'", "SELECT @@GLOBAL.gtid_executed"})
 	})
 	t.Run("mariadb", func(t *testing.T) {
 		o, _ := stageMariaDBClone(t)
-		o.Reported, o.DonorExecuted = "0-1-1", "0-1-1"
+		o.ReportedGTIDs, o.DonorExecuted = "0-1-1", "0-1-1"
 		test(t, maintenanceCase{o, whoami(t), "INSTALL SONAME 'simple_password_check'", "SELECT @@GLOBAL.gtid_binlog_state"})
 	})
 }

@@ -11,13 +11,13 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// StartOnCopy starts a temporary mysqld on a clone, which must be directly inside the staging area. The server gets the
+// StartOnClone starts a temporary mysqld on a clone, which must be directly inside the staging area. The server gets the
 // live server's option files and options, with overrides that let it write only to the clone and its work directory. The
 // caller must stop the server; cancelling ctx afterwards does not.
 //
 // If the clone does not start with this node's plugins, it is started with the donor's. If prepared transactions keep a
 // MariaDB clone from starting, they are rolled back first; replication will deliver them again.
-func StartOnCopy(ctx context.Context, opts Options, datadir string) (*Server, error) {
+func StartOnClone(ctx context.Context, opts Options, datadir string) (*Server, error) {
 	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}

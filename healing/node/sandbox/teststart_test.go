@@ -106,7 +106,7 @@ secure-file-priv=
 func TestInvariant16TestStartTouchesNoLiveFile(t *testing.T) {
 	o, live := stageMySQLClone(t)
 	before := listFiles(t, live)
-	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
+	s, err := StartOnClone(t.Context(), o.Options, o.Datadir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func TestInvariant16TestStartTouchesNoLiveFile(t *testing.T) {
 			t.Errorf("it has %s open", fd)
 		}
 	}
-	paths, err := db.Paths(t.Context())
+	paths, err := db.PathVariables(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +212,7 @@ func countTCPListeners(t *testing.T, pid int) int {
 func TestMySQLCloneGTIDsAreCheckedAndRestored(t *testing.T) {
 	o, _ := stageMySQLClone(t)
 	testStart := func(reported, donor string) (TestStartResult, error) {
-		o.Reported, o.DonorExecuted = reported, donor
+		o.ReportedGTIDs, o.DonorExecuted = reported, donor
 		return TestStart(t.Context(), o)
 	}
 	got, err := testStart(uuidA+":1-40,"+uuidB+":x:1-2", "")

@@ -54,7 +54,7 @@ func TryWrite(ctx context.Context, opts Options) error {
 	}
 	for line := range strings.Lines(string(output)) {
 		if strings.Contains(line, work.paths.Work) && strings.Contains(line, "Permission denied") {
-			return &DeniedError{Area: opts.StagingArea, Binary: opts.CommandLine.binary(), Output: strings.TrimSpace(line)}
+			return &DeniedError{StagingArea: opts.StagingArea, Binary: opts.CommandLine.binary(), Output: strings.TrimSpace(line)}
 		}
 	}
 
@@ -89,14 +89,14 @@ func lastLine(out []byte) string {
 
 // DeniedError means that mysqld is not permitted to write to the staging area.
 type DeniedError struct {
-	Area   string // the staging area
-	Binary string
-	Output string // the line in which mysqld reported the denial
+	StagingArea string // the staging area
+	Binary      string
+	Output      string // the line in which mysqld reported the denial
 }
 
 func (e *DeniedError) Error() string {
 	return fmt.Sprintf("%s cannot write to %s (%s); if AppArmor confines it, run `sudo resilver install`, or add the following rule to /etc/apparmor.d/local/%s and run `systemctl reload apparmor`: %s rwk,",
-		e.Binary, e.Area, e.Output, AppArmorProfile("", e.Binary), quote.AppArmor(e.Area))
+		e.Binary, e.StagingArea, e.Output, AppArmorProfile("", e.Binary), quote.AppArmor(e.StagingArea))
 }
 
 // AppArmorProfile returns the file name of a program's profile, which is derived from its name or its whole path. root

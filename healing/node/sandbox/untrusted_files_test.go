@@ -89,7 +89,7 @@ func TestFIFOsDoNotBlock(t *testing.T) {
 	check(t, os.WriteFile(file, []byte("!include fifo\n!include /dev/zero\n[mysqld]\nread_only\n"), 0o600))
 	check(t, unix.Mkfifo(filepath.Join(dir, "fifo"), 0o600))
 	var lines []string
-	check(t, withoutBlocking(t, func() error { lines = MatchingLines([]string{"--defaults-file=" + file}, ReadOnly); return nil }))
+	check(t, withoutBlocking(t, func() error { lines = MatchingLines([]string{"--defaults-file=" + file}, SetsReadOnly); return nil }))
 	if len(lines) != 1 || lines[0] != file+":4" {
 		t.Errorf("the option files say %q", lines)
 	}

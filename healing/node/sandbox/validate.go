@@ -77,7 +77,7 @@ func ValidateOptions(ctx context.Context, commandLine CommandLine, flavor string
 
 // forbidWrites keeps the calling thread and its children from changing any file, if the kernel can.
 func forbidWrites() error {
-	if CheckConfined() != nil {
+	if CheckLandlock() != nil {
 		return nil //nolint:nilerr // the options alone keep mysqld away from the live files
 	}
 	return restrictWrites(nil)

@@ -186,9 +186,9 @@ func (c *Command) run(ctx context.Context, name string, argv []string, timeout t
 	return nil
 }
 
-// Run runs a program that the operator has configured, with env added to a minimal environment. The program gets its own
+// RunProgram runs a program that the operator has configured, with env added to a minimal environment. The program gets its own
 // process group, which is killed at the timeout or if this process dies. An error includes the last line of its output.
-func Run(ctx context.Context, argv, env []string, timeout time.Duration) error {
+func RunProgram(ctx context.Context, argv, env []string, timeout time.Duration) error {
 	return runWithTimeout(ctx, argv, env, timeout, (*exec.Cmd).Start)
 }
 

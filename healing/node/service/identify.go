@@ -27,10 +27,10 @@ const dialTimeout = 2 * time.Second
 // Socket and PIDFile.
 type ProcessLocator struct {
 	Datadir string
-	// Home is the directory of the system tablespace (innodb_data_home_dir). It defaults to Datadir.
-	Home    string
-	Socket  string
-	PIDFile string
+	// DataHomeDir is the directory of the system tablespace (innodb_data_home_dir). It defaults to Datadir.
+	DataHomeDir string
+	Socket      string
+	PIDFile     string
 	// Listener, if set, returns the process that listens on Socket. Otherwise a new connection is made to find that out,
 	// which mysqld reports in its error log, and which starts a socket-activated server.
 	Listener func(context.Context) (int, error)
@@ -83,7 +83,7 @@ func FindProcess(ctx context.Context, locator ProcessLocator) (*Process, error) 
 
 // identifyPID reads mysqld's pid from the datadir lock, the socket and the pid file, and returns it if they agree.
 func identifyPID(ctx context.Context, locator ProcessLocator) (int, error) {
-	pid, err := findTablespaceLockHolder(cmp.Or(locator.Home, locator.Datadir))
+	pid, err := findTablespaceLockHolder(cmp.Or(locator.DataHomeDir, locator.Datadir))
 	evidence := []pidEvidence{{"lock on the datadir", pid, err}}
 	if locator.Socket != "" {
 		pid, err := findSocketListener(ctx, locator)

@@ -117,8 +117,8 @@ func TestFindProcessChecksTheLockInDataHomeDir(t *testing.T) {
 	cmd := s.run(t)
 	must(t, os.Remove(space))
 	for _, id := range []ProcessLocator{
-		{Datadir: s.datadir, Home: home, Socket: s.locator.Socket},
-		{Datadir: s.datadir, Home: home, PIDFile: s.locator.PIDFile},
+		{Datadir: s.datadir, DataHomeDir: home, Socket: s.locator.Socket},
+		{Datadir: s.datadir, DataHomeDir: home, PIDFile: s.locator.PIDFile},
 	} {
 		p, err := FindProcess(t.Context(), id)
 		must(t, err)
@@ -126,7 +126,7 @@ func TestFindProcessChecksTheLockInDataHomeDir(t *testing.T) {
 			t.Errorf("found %d, want %d", p.PID, cmd.Process.Pid)
 		}
 		must(t, p.Close())
-		id.Home = ""
+		id.DataHomeDir = ""
 		if _, err := FindProcess(t.Context(), id); !errors.Is(err, ErrAmbiguousProcess) {
 			t.Errorf("without its home: %v", err)
 		}

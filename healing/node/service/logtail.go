@@ -16,8 +16,8 @@ const (
 	journalLines = "200"
 )
 
-// Tail returns the end of a log file, or "" if it cannot be read.
-func Tail(path string) string {
+// ReadLogTail returns the end of a log file, or "" if it cannot be read.
+func ReadLogTail(path string) string {
 	f, err := safefile.OpenFollowingLinks(path)
 	if err != nil {
 		return ""
@@ -31,7 +31,7 @@ func (s Supervised) LogTail(ctx context.Context, _ time.Time) string {
 	if err != nil || status.Log == "" {
 		return ""
 	}
-	return Tail(status.Log)
+	return ReadLogTail(status.Log)
 }
 
 // LogTail returns the last lines that the unit has written to the systemd journal since the given time.

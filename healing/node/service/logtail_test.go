@@ -14,7 +14,7 @@ func TestTailDoesNotBlockOnAFIFO(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := make(chan string, 1)
-	go func() { done <- Tail(path) }()
+	go func() { done <- ReadLogTail(path) }()
 	select {
 	case text := <-done:
 		if text != "" {

@@ -85,7 +85,7 @@ func (s Supervised) call(ctx context.Context, timeout time.Duration, action, met
 }
 
 func (s Supervised) roundTrip(ctx context.Context, method, op string, body any) (Status, error) {
-	code, response, err := unixhttp.Ask(ctx, s.Socket, method, "/v1/"+op, body)
+	code, response, err := unixhttp.Request(ctx, s.Socket, method, "/v1/"+op, body)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return Status{}, err

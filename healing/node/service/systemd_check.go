@@ -20,8 +20,8 @@ type UnitState struct {
 	Text    string // such as failed/failed (exit-code)
 }
 
-// StateOf returns the state of a systemd unit. An error usually means that the host has no systemd.
-func StateOf(ctx context.Context, name string) (UnitState, error) {
+// QueryUnitState returns the state of a systemd unit. An error usually means that the host has no systemd.
+func QueryUnitState(ctx context.Context, name string) (UnitState, error) {
 	var u unit
 	err := withSystemd(ctx, requestTimeout, "inspect "+name, func(ctx context.Context, conn *dbus.Conn) (err error) {
 		u, err = queryUnit(ctx, conn, name)

@@ -176,7 +176,7 @@ func newSwap(t testingT, staging datadir.StagingArea, dirs ...ManagedDir) *Swap 
 	return &Swap{
 		ID:        "r1",
 		Live:      staging.Live.Ref,
-		Copy:      mustRef(t, staging.Path(datadir.NameNew)),
+		Incoming:  mustRef(t, staging.Path(datadir.NameNew)),
 		Dirs:      dirs,
 		SavePlan:  func(RenamePlan) error { return nil },
 		Failpoint: func(string) {},

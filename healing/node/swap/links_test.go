@@ -26,7 +26,7 @@ type canary struct {
 	before string // a snapshot, for later comparison
 }
 
-var canaryNames = []string{"secret", "ibdata1", "mysql.ibd", "auto.cnf", datadir.MarkerName, "t.ibd", "bin.1", "bin.index", "r1.json", "manifest.json",
+var canaryNames = []string{"secret", "ibdata1", "mysql.ibd", "auto.cnf", datadir.NoStartMarkerName, "t.ibd", "bin.1", "bin.index", "r1.json", "manifest.json",
 	"db/t.ibd", "new/ibdata1", "new/bin.1", "old/r1/ibdata1", "old/r1.json", "old/r1.archive/manifest.json", "rehearse/x", "#redo/1", "scratch/x", ".resilver/old/r1/bin.1", "r1/ibdata1"}
 
 func newCanary(t testingT, base string) *canary {
@@ -121,10 +121,10 @@ func rebuildSteps(t testingT, base string) []func() error {
 	writeFile(t, staging.Path(filepath.Join(datadir.NameScratch, "x")), "scratch")
 	newDatadir(t, staging.Path(datadir.NameNew), "new")
 
-	external, err := Find(staging, ext, serverPatterns)
+	external, err := InspectExternalDir(staging, ext, serverPatterns)
 	must(t, err)
 	s := newSwap(t, staging, external)
-	staged := s.Copy
+	staged := s.Incoming
 	discard := func(name string) error {
 		ref, err := staging.Find(name)
 		return errors.Join(err, staging.Discard(ref))
@@ -144,9 +144,9 @@ func rebuildSteps(t testingT, base string) []func() error {
 		},
 		func() error { return external.StageFrom(staged, noReserve) },
 		func() error { _, err := HideLinks(staged); return err },
-		func() error { return datadir.Sync(staged.Path) },
+		func() error { return datadir.SyncFileSystem(staged.Path) },
 		func() error {
-			a, err := staging.Archive("r1")
+			a, err := staging.EnsureArchive("r1")
 			return errors.Join(err, a.Create("bin.1", func(f *os.File) error { _, err := f.WriteString("x"); return err }), a.Replace("manifest.json", []byte("{}")))
 		},
 		func() error {
@@ -162,7 +162,7 @@ func rebuildSteps(t testingT, base string) []func() error {
 		s.Apply,
 		func() error { return s.Quarantine(staging, nil) },
 		func() error { return discard(datadir.NameOld + "/r1") },
-		func() error { _, err := staging.Prune(datadir.Limits{Now: time.Now().Add(time.Hour)}); return err },
+		func() error { _, err := staging.Prune(datadir.PruneLimits{Now: time.Now().Add(time.Hour)}); return err },
 		func() error { return errors.Join(s.Abandon(), s.Discard(staging), staging.DiscardArchive("r1")) },
 	}
 }
@@ -178,8 +178,8 @@ func unlockIfLocked(unlock func() error) error {
 var plantedPaths = []string{
 	"mysql.resilver", "mysql.resilver/rehearse", "mysql.resilver/old", "mysql.resilver/scratch", "mysql.resilver/new",
 	"mysql.resilver/old/r1", "mysql.resilver/old/r1.json", "mysql.resilver/old/r1.archive", "mysql.resilver/old/r1.archive/manifest.json", "mysql.resilver/old/r1.archive/bin.1",
-	"mysql.resilver/new/" + datadir.MarkerName, "mysql.resilver/new/auto.cnf", "mysql.resilver/new/bin.1", "mysql.resilver/new/bin.index", "mysql.resilver/new/#redo", "mysql.resilver/new/db", "mysql.resilver/new/db/t.ibd", "mysql.resilver/new/db/t.isl", "mysql.resilver/new/ibdata1",
-	"mysql", "mysql/" + datadir.MarkerName, "mysql/auto.cnf", "mysql/ibdata1", "mysql/db", "mysql/x.info",
+	"mysql.resilver/new/" + datadir.NoStartMarkerName, "mysql.resilver/new/auto.cnf", "mysql.resilver/new/bin.1", "mysql.resilver/new/bin.index", "mysql.resilver/new/#redo", "mysql.resilver/new/db", "mysql.resilver/new/db/t.ibd", "mysql.resilver/new/db/t.isl", "mysql.resilver/new/ibdata1",
+	"mysql", "mysql/" + datadir.NoStartMarkerName, "mysql/auto.cnf", "mysql/ibdata1", "mysql/db", "mysql/x.info",
 	"ext", "ext/.resilver", "ext/.resilver/new", "ext/.resilver/old", "ext/.resilver/old/r1", "ext/.resilver/new/bin.1", "ext/bin.1", "ext/#redo", "ext/.resilver/old/found-r1",
 }
 

@@ -41,8 +41,8 @@ type ManagedDir struct {
 	Files []string `json:"files,omitempty"`
 }
 
-// WholeDatadir returns the live datadir as a ManagedDir. The staging area must be inside the datadir.
-func WholeDatadir(staging datadir.StagingArea) ManagedDir {
+// DatadirAsManagedDir returns the live datadir as a ManagedDir. The staging area must be inside the datadir.
+func DatadirAsManagedDir(staging datadir.StagingArea) ManagedDir {
 	return ManagedDir{
 		Dir:          staging.Live.Ref,
 		IsDatadir:    true,
@@ -52,18 +52,18 @@ func WholeDatadir(staging datadir.StagingArea) ManagedDir {
 	}
 }
 
-// ByEntry returns the element of dirs that is the datadir, which is then swapped entry by entry. It returns nil if
+// ManagedDatadir returns the element of dirs that is the datadir, which is then swapped entry by entry. It returns nil if
 // the datadir is not among dirs, and is therefore exchanged atomically.
-func ByEntry(dirs []ManagedDir) *ManagedDir {
+func ManagedDatadir(dirs []ManagedDir) *ManagedDir {
 	if len(dirs) > 0 && dirs[0].IsDatadir {
 		return &dirs[0]
 	}
 	return nil
 }
 
-// Find inspects a directory outside the datadir, in which the entries that match patterns belong to the server. It
+// InspectExternalDir inspects a directory outside the datadir, in which the entries that match patterns belong to the server. It
 // changes nothing on disk. It returns a *datadir.LayoutError if those entries cannot be identified or moved.
-func Find(staging datadir.StagingArea, path string, patterns []string) (_ ManagedDir, err error) {
+func InspectExternalDir(staging datadir.StagingArea, path string, patterns []string) (_ ManagedDir, err error) {
 	defer func() { err = datadir.WrapLayoutError(err) }()
 
 	managed := ManagedDir{Patterns: patterns, UID: staging.Live.UID, GID: staging.Live.GID}
@@ -88,11 +88,11 @@ func checkLocation(staging datadir.StagingArea, dir datadir.Ref) error {
 	switch {
 	case dir.Same(staging.Live.Ref):
 		return fmt.Errorf("%s is another path to the datadir %s", dir.Path, staging.Live.Path)
-	case datadir.Within(dir.Path, staging.Live.Path):
+	case datadir.IsWithin(dir.Path, staging.Live.Path):
 		return fmt.Errorf("%s is a subdirectory of the datadir that a clone would not contain", dir.Path)
-	case datadir.Within(dir.Path, staging.Root):
+	case datadir.IsWithin(dir.Path, staging.Root):
 		return fmt.Errorf("%s is in the staging area %s", dir.Path, staging.Root)
-	case strings.Contains(dir.Path+"/", "/"+datadir.NameExternalArea+"/"):
+	case strings.Contains(dir.Path+"/", "/"+datadir.NameInnerStagingArea+"/"):
 		return fmt.Errorf("%s is inside a directory reserved for resilver", dir.Path)
 	}
 	return nil
@@ -121,7 +121,7 @@ func (m *ManagedDir) inspect() error {
 			}
 		}
 
-		return errors.Join(err, datadir.CheckArea(dir, datadir.NameExternalArea, m.Dir, m.UID))
+		return errors.Join(err, datadir.CheckStagingDir(dir, datadir.NameInnerStagingArea, m.Dir, m.UID))
 	})
 }
 
@@ -150,7 +150,7 @@ func checkWritable(dir *asuser.Dir) error {
 	switch {
 	case dir.Mode&0o002 != 0:
 		return fmt.Errorf("%s is world-writable", dir.Path)
-	case !datadir.Writable(dir.Path):
+	case !datadir.IsWritable(dir.Path):
 		return fmt.Errorf("no write permission on %s", dir.Path)
 	}
 	return nil
@@ -160,8 +160,8 @@ func (m ManagedDir) owner() asuser.Owner {
 	return asuser.Owner{UID: m.UID, GID: m.GID, SELinuxLabel: m.SELinuxLabel}
 }
 
-// Owns reports whether a file with this name in the directory belongs to the server.
-func (m ManagedDir) Owns(name string) bool { return m.serverEntryMatcher()(name) }
+// IsServerFile reports whether a file with this name in the directory belongs to the server.
+func (m ManagedDir) IsServerFile(name string) bool { return m.serverEntryMatcher()(name) }
 
 // serverEntryMatcher returns a function that reports whether an entry belongs to the server. Pass it the name of a
 // directory with a trailing slash.
@@ -179,10 +179,10 @@ func (m ManagedDir) serverEntryMatcher() func(name string) bool {
 	return func(name string) bool {
 		base := strings.TrimSuffix(name, "/")
 		switch {
-		case base == datadir.NameExternalArea:
+		case base == datadir.NameInnerStagingArea:
 			return false
 		case m.IsDatadir:
-			return !strings.HasPrefix(base, ".") && base != "lost+found" && base != datadir.MarkerName
+			return !strings.HasPrefix(base, ".") && base != "lost+found" && base != datadir.NoStartMarkerName
 		}
 		return isTablespace[name] || compileErr == nil && pattern.MatchString(name)
 	}
@@ -245,7 +245,7 @@ func (m ManagedDir) planIncomingMoves(incomingDir string) ([]Rename, error) {
 
 // QuarantineDir returns the directory that keeps the entries which rebuild id has replaced.
 func (m ManagedDir) QuarantineDir(id string) string {
-	return filepath.Join(m.Dir.Path, datadir.NameExternalArea, datadir.NameOld, id)
+	return filepath.Join(m.Dir.Path, datadir.NameInnerStagingArea, datadir.NameOld, id)
 }
 
 // IncomingDir returns the directory that holds the new entries before the swap. That is the quarantine directory of
@@ -254,14 +254,14 @@ func (m ManagedDir) IncomingDir(restoredID string) string {
 	if restoredID != "" {
 		return m.QuarantineDir(restoredID)
 	}
-	return filepath.Join(m.Dir.Path, datadir.NameExternalArea, datadir.NameNew)
+	return filepath.Join(m.Dir.Path, datadir.NameInnerStagingArea, datadir.NameNew)
 }
 
 // ensureStagingDir creates the directory with these path components in the staging area, including any missing
 // parents. Only the server's user can access them.
 func (m ManagedDir) ensureStagingDir(components ...string) (datadir.Ref, error) {
 	current := m.Dir
-	for _, name := range append([]string{datadir.NameExternalArea}, components...) {
+	for _, name := range append([]string{datadir.NameInnerStagingArea}, components...) {
 		err := current.With(func(parent *asuser.Dir) error {
 			dir, err := parent.Ensure(name, 0o700, m.owner())
 			if err != nil {
@@ -417,14 +417,14 @@ func (m ManagedDir) cleanStagingArea(hasClone bool, quarantineID string) error {
 	return err
 }
 
-// Bytes returns the total size of the server's entries. sizeOf is datadir.ReclaimableSize or datadir.CopySize.
-func (m ManagedDir) Bytes(sizeOf func(asuser.Info) int64) (sum int64, err error) {
+// TotalSize returns the total size of the server's entries. sizeOf is datadir.ReclaimableSize or datadir.CopySize.
+func (m ManagedDir) TotalSize(sizeOf func(asuser.Info) int64) (sum int64, err error) {
 	err = m.Dir.With(func(dir *asuser.Dir) error {
 		names, err := m.listServerEntries(dir)
 		if err != nil {
 			return err
 		}
-		sum, err = datadir.Measure(dir, names, sizeOf)
+		sum, err = datadir.TotalSize(dir, names, sizeOf)
 		return err
 	})
 	return sum, err

@@ -19,7 +19,7 @@ var serverPatterns = []string{`bin\.\d+`, `bin\.index`, `#redo/`}
 // stageExternalDir prepares dir as an external directory, and stages the clone's entries for it.
 func stageExternalDir(t testingT, staging datadir.StagingArea, dir string) ManagedDir {
 	t.Helper()
-	external, err := Find(staging, dir, serverPatterns)
+	external, err := InspectExternalDir(staging, dir, serverPatterns)
 	must(t, err)
 	must(t, external.Prepare("r0"))
 	must(t, external.StageFrom(mustRef(t, staging.Path(datadir.NameNew)), noReserve))
@@ -31,7 +31,7 @@ func snapshotWithoutStaging(t testingT, dir string) string {
 	t.Helper()
 	var out []string
 	for line := range strings.Lines(snapshot(t, dir)) {
-		if !strings.HasPrefix(line, datadir.NameExternalArea) && !strings.HasPrefix(line, ". ") {
+		if !strings.HasPrefix(line, datadir.NameInnerStagingArea) && !strings.HasPrefix(line, ". ") {
 			out = append(out, line)
 		}
 	}
@@ -72,7 +72,7 @@ func TestStageFromCopiesAcrossFileSystems(t *testing.T) {
 	writeFile(t, filepath.Join(ext, "bin.1"), "old")
 	uid, gid := otherUser()
 	must(t, os.Chown(filepath.Join(ext, "bin.1"), uid, gid))
-	o, err := Find(p, ext, serverPatterns)
+	o, err := InspectExternalDir(p, ext, serverPatterns)
 	must(t, err)
 	must(t, o.Prepare("r0"))
 	staged := mustRef(t, p.Path(datadir.NameNew))
@@ -82,7 +82,7 @@ func TestStageFromCopiesAcrossFileSystems(t *testing.T) {
 		t.Fatalf("placed without room: %v", err)
 	}
 	must(t, o.StageFrom(staged, noReserve))
-	placed := snapshot(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew))
+	placed := snapshot(t, filepath.Join(ext, datadir.NameInnerStagingArea, datadir.NameNew))
 	for _, name := range []string{"bin.1", "#redo/sub/2"} {
 		want := fmt.Sprintf("%s 100640 %d:%d %q", name, uid, gid, "new "+name)
 		if !strings.Contains(placed, want+"\n") {
@@ -109,8 +109,8 @@ func TestUnsuitableExternalDirIsRefused(t *testing.T) {
 		"inside the datadir":      func(_ *testing.T, p datadir.StagingArea, _ string) string { return filepath.Join(p.Live.Path, "db") },
 		"inside the staging area": func(_ *testing.T, p datadir.StagingArea, _ string) string { return p.Path(datadir.NameOld) },
 		"a reserved directory": func(t *testing.T, _ datadir.StagingArea, ext string) string {
-			must(t, os.Mkdir(filepath.Join(ext, datadir.NameExternalArea), 0o700))
-			return filepath.Join(ext, datadir.NameExternalArea)
+			must(t, os.Mkdir(filepath.Join(ext, datadir.NameInnerStagingArea), 0o700))
+			return filepath.Join(ext, datadir.NameInnerStagingArea)
 		},
 		"world-writable": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			must(t, os.Chmod(ext, 0o777))
@@ -125,12 +125,12 @@ func TestUnsuitableExternalDirIsRefused(t *testing.T) {
 			return ext
 		},
 		"staging area is a link": func(t *testing.T, _ datadir.StagingArea, ext string) string {
-			must(t, os.Symlink("/tmp", filepath.Join(ext, datadir.NameExternalArea)))
+			must(t, os.Symlink("/tmp", filepath.Join(ext, datadir.NameInnerStagingArea)))
 			return ext
 		},
 		"world-writable staging area": func(t *testing.T, _ datadir.StagingArea, ext string) string {
-			must(t, os.Mkdir(filepath.Join(ext, datadir.NameExternalArea), 0o700))
-			must(t, os.Chmod(filepath.Join(ext, datadir.NameExternalArea), 0o777))
+			must(t, os.Mkdir(filepath.Join(ext, datadir.NameInnerStagingArea), 0o700))
+			must(t, os.Chmod(filepath.Join(ext, datadir.NameInnerStagingArea), 0o777))
 			return ext
 		},
 	} {
@@ -140,7 +140,7 @@ func TestUnsuitableExternalDirIsRefused(t *testing.T) {
 			must(t, os.Mkdir(ext, 0o755))
 			path := spoil(t, p, ext)
 			before := snapshot(t, base)
-			_, err := Find(p, path, serverPatterns)
+			_, err := InspectExternalDir(p, path, serverPatterns)
 			var place *datadir.LayoutError
 			if !errors.As(err, &place) {
 				t.Errorf("got %v", err)
@@ -163,7 +163,7 @@ func TestLinksInExternalDirAreNotFollowed(t *testing.T) {
 	precious := snapshot(t, victim)
 	o := stageExternalDir(t, p, ext)
 	s := newSwap(t, p, o)
-	for at, do := range map[string]func() error{o.QuarantineDir(""): s.Apply, o.IncomingDir(""): s.Abandon, filepath.Join(ext, datadir.NameExternalArea): s.Apply} {
+	for at, do := range map[string]func() error{o.QuarantineDir(""): s.Apply, o.IncomingDir(""): s.Abandon, filepath.Join(ext, datadir.NameInnerStagingArea): s.Apply} {
 		must(t, os.Rename(at, at+".away"))
 		must(t, os.Symlink(victim, at))
 		if err := do(); err == nil {
@@ -206,18 +206,18 @@ func TestPrepareSetsAsideUnknownFiles(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
 	must(t, os.Mkdir(ext, 0o755))
-	o, err := Find(p, ext, serverPatterns)
+	o, err := InspectExternalDir(p, ext, serverPatterns)
 	must(t, err)
 	must(t, o.Prepare("r1"))
-	if exists(filepath.Join(ext, datadir.NameExternalArea, datadir.NameOld, "found-r1")) {
+	if exists(filepath.Join(ext, datadir.NameInnerStagingArea, datadir.NameOld, "found-r1")) {
 		t.Error("nothing was set aside")
 	}
-	writeFile(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew, "bin.1"), "of whom?")
+	writeFile(t, filepath.Join(ext, datadir.NameInnerStagingArea, datadir.NameNew, "bin.1"), "of whom?")
 	must(t, o.Prepare("r2"))
-	if b, err := os.ReadFile(filepath.Join(ext, datadir.NameExternalArea, datadir.NameOld, "found-r2", "bin.1")); err != nil || string(b) != "of whom?" {
+	if b, err := os.ReadFile(filepath.Join(ext, datadir.NameInnerStagingArea, datadir.NameOld, "found-r2", "bin.1")); err != nil || string(b) != "of whom?" {
 		t.Errorf("%q, %v", b, err)
 	}
-	if left := snapshotWithoutStaging(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew)); left != "" {
+	if left := snapshotWithoutStaging(t, filepath.Join(ext, datadir.NameInnerStagingArea, datadir.NameNew)); left != "" {
 		t.Errorf("left: %s", left)
 	}
 }

@@ -14,14 +14,14 @@ import (
 // placeholderText is the whole content of a placeholder's system tablespace. InnoDB does not create a system
 // tablespace if the file exists, and rejects one of this size or without a redo log. So even a server that is started
 // despite all safeguards does not come up with an empty database (tested on 9.7.4 and 10.11.18).
-const placeholderText = "resilver: there are no data here, see " + datadir.MarkerName + "\n"
+const placeholderText = "resilver: there are no data here, see " + datadir.NoStartMarkerName + "\n"
 
-// Placeholder creates the datadir that a wipe swaps in instead of a clone, and stages it like a clone. It contains:
+// CreatePlaceholder creates the datadir that a wipe swaps in instead of a clone, and stages it like a clone. It contains:
 //   - the no-start marker, with reason
 //   - the files of the live datadir that match preserve
 //   - an empty directory mysql, so that scripts which initialise a missing datadir leave it alone
 //   - an invalid system tablespace; see placeholderText
-func Placeholder(staging datadir.StagingArea, dirs []ManagedDir, reason string, preserve []string) (ref datadir.Ref, err error) {
+func CreatePlaceholder(staging datadir.StagingArea, dirs []ManagedDir, reason string, preserve []string) (ref datadir.Ref, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("create the placeholder datadir: %w", err)
@@ -102,6 +102,6 @@ func (s *Swap) DropPlaceholder(staging datadir.StagingArea) error {
 // mayBeQuarantined reports whether the newest quarantined datadir is that of rebuild id. It also returns true if the
 // quarantine cannot be listed.
 func mayBeQuarantined(staging datadir.StagingArea, id string) bool {
-	all, err := staging.Quarantined()
+	all, err := staging.ListQuarantined()
 	return err != nil || len(all) > 0 && all[0].ID == id
 }

@@ -82,7 +82,7 @@ func (s *Swap) planEvictions() (evictions []Rename, err error) {
 
 	for _, dir := range s.Dirs {
 		isServerEntry := dir.serverEntryMatcher()
-		present, err := dir.withNewTablespaces(newEntries).planMoves(StageOut, dir.Dir.Path, dir.IncomingDir(s.From))
+		present, err := dir.withNewTablespaces(newEntries).planMoves(StageOut, dir.Dir.Path, dir.IncomingDir(s.RestoredID))
 		if err != nil {
 			return nil, err
 		}
@@ -136,7 +136,7 @@ func (m ManagedDir) withNewTablespaces(newEntries map[liveEntry]bool) ManagedDir
 func ForRollback(
 	staging datadir.StagingArea, old datadir.Quarantined, liveDirs []ManagedDir, liveTablespaces []string,
 ) (s Swap, err error) {
-	s = Swap{Live: staging.Live.Ref, Copy: old.Ref, From: old.ID}
+	s = Swap{Live: staging.Live.Ref, Incoming: old.Ref, RestoredID: old.ID}
 
 	for _, dir := range liveDirs {
 		isQuarantineOfDir := func(quarantine datadir.Ref) bool { return quarantine.Path == dir.QuarantineDir(old.ID) }

@@ -12,13 +12,13 @@ import (
 
 // Swap describes the replacement of a server's live files by new ones.
 type Swap struct {
-	ID   string      // of the rebuild; the old files are quarantined under this id
-	Live datadir.Ref // the live datadir before the swap
-	Copy datadir.Ref // the new datadir: a clone, a quarantined datadir or a placeholder
-	// From is the id of the quarantined datadir that a rollback restores. It is empty if the new files are in new/ in
+	ID       string      // of the rebuild; the old files are quarantined under this id
+	Live     datadir.Ref // the live datadir before the swap
+	Incoming datadir.Ref // the new datadir: a clone, a quarantined datadir or a placeholder
+	// RestoredID is the id of the quarantined datadir that a rollback restores. It is empty if the new files are in new/ in
 	// the staging areas.
-	From string
-	Dirs []ManagedDir
+	RestoredID string
+	Dirs       []ManagedDir
 	// Tablespaces are the paths of the external tablespaces that the new files must include. MySQL would start even if
 	// one were missing.
 	Tablespaces []string
@@ -69,8 +69,8 @@ func (s *Swap) Apply() error {
 	if err := s.markNoStart(s.Live); err != nil {
 		return err
 	}
-	if ByEntry(s.Dirs) == nil {
-		if err := s.markNoStart(s.Copy); err != nil {
+	if ManagedDatadir(s.Dirs) == nil {
+		if err := s.markNoStart(s.Incoming); err != nil {
 			return err
 		}
 	}
@@ -101,7 +101,7 @@ func (s *Swap) planRenames() ([]Rename, error) {
 		if err != nil {
 			return nil, err
 		}
-		incoming, err := dir.planIncomingMoves(dir.IncomingDir(s.From))
+		incoming, err := dir.planIncomingMoves(dir.IncomingDir(s.RestoredID))
 		if err != nil {
 			return nil, err
 		}
@@ -114,15 +114,15 @@ func (s *Swap) planRenames() ([]Rename, error) {
 		}
 	}
 
-	if err := errors.Join(s.Copy.Verify(), s.Live.Verify()); err != nil {
+	if err := errors.Join(s.Incoming.Verify(), s.Live.Verify()); err != nil {
 		return nil, err
 	}
-	if ByEntry(s.Dirs) == nil {
+	if ManagedDatadir(s.Dirs) == nil {
 		dataStage = []Rename{{
 			Stage:       StageData,
-			From:        s.Copy.Path,
+			From:        s.Incoming.Path,
 			To:          s.Live.Path,
-			Ino:         s.Copy.Ino,
+			Ino:         s.Incoming.Ino,
 			ExchangeIno: s.Live.Ino,
 		}}
 	}
@@ -155,7 +155,7 @@ func (s *Swap) PlanBytes() (sum int, err error) {
 
 	for _, dir := range s.Dirs {
 		outgoing, listErr := dir.planMoves(StageOut, dir.Dir.Path, dir.QuarantineDir(s.ID))
-		incoming, _ := dir.planIncomingMoves(dir.IncomingDir(s.From)) // a placeholder does not exist yet
+		incoming, _ := dir.planIncomingMoves(dir.IncomingDir(s.RestoredID)) // a placeholder does not exist yet
 		for _, r := range slices.Concat(outgoing, incoming) {
 			sum += len(r.From) + len(r.To) + overheadPerRename
 		}
@@ -236,9 +236,9 @@ func (s *Swap) Begun() (bool, error) {
 	return s.RenamePlan.Begun()
 }
 
-// Done reports whether new data has replaced the old. It also returns true if only some of the new files are in
+// IsApplied reports whether new data has replaced the old. It also returns true if only some of the new files are in
 // place, because an operator may have put a server on them into service.
-func (s *Swap) Done() (bool, error) {
+func (s *Swap) IsApplied() (bool, error) {
 	if s.Completed {
 		return true, nil
 	}
@@ -259,11 +259,11 @@ func (s *Swap) DataHomeDir() string { return s.systemTablespaceDirs()[0] }
 func (s *Swap) systemTablespaceDirs() []string {
 	// The datadir comes first in s.Dirs and claims every name, so an external directory must take precedence.
 	for _, dir := range slices.Backward(s.Dirs) {
-		if dir.Owns(datadir.SystemTablespace) {
-			return []string{dir.Dir.Path, dir.IncomingDir(s.From), dir.QuarantineDir(s.ID)}
+		if dir.IsServerFile(datadir.SystemTablespace) {
+			return []string{dir.Dir.Path, dir.IncomingDir(s.RestoredID), dir.QuarantineDir(s.ID)}
 		}
 	}
-	return []string{s.Live.Path, s.Copy.Path}
+	return []string{s.Live.Path, s.Incoming.Path}
 }
 
 // Locks prevent any mysqld from opening the old or the new data, wherever the swap moves it. The map holds the unlock
@@ -348,12 +348,12 @@ func (s *Swap) Quarantine(staging datadir.StagingArea, serverState *datadir.Serv
 
 	req := datadir.QuarantineRequest{
 		ID:                  s.ID,
-		Old:                 s.Live.At(s.Copy.Path), // where the exchange has put it
+		Old:                 s.Live.At(s.Incoming.Path), // where the exchange has put it
 		ExternalQuarantines: quarantines,
 		ServerState:         serverState,
-		RestoredID:          s.From,
+		RestoredID:          s.RestoredID,
 	}
-	if ByEntry(s.Dirs) != nil {
+	if ManagedDatadir(s.Dirs) != nil {
 		// There was no exchange. The datadir's entries were moved to the first quarantine directory.
 		req.Old = quarantines[0]
 		req.ExternalQuarantines = quarantines[1:]
@@ -367,7 +367,7 @@ func (s *Swap) Quarantine(staging datadir.StagingArea, serverState *datadir.Serv
 	if _, err := staging.Quarantine(req); err != nil {
 		return err
 	}
-	return s.cleanUp(staging, s.From)
+	return s.cleanUp(staging, s.RestoredID)
 }
 
 // Discard deletes the files that the swap has replaced, instead of quarantining them. It then cleans up the staging
@@ -383,8 +383,8 @@ func (s *Swap) Discard(staging datadir.StagingArea) error {
 		}
 	}
 
-	if ByEntry(s.Dirs) == nil {
-		if err := staging.Discard(s.Live.At(s.Copy.Path)); err != nil {
+	if ManagedDatadir(s.Dirs) == nil {
+		if err := staging.Discard(s.Live.At(s.Incoming.Path)); err != nil {
 			return err
 		}
 	}
@@ -395,8 +395,8 @@ func (s *Swap) Discard(staging datadir.StagingArea) error {
 // of quarantineID.
 func (s *Swap) cleanUp(staging datadir.StagingArea, quarantineID string) error {
 	// A clone whose entries were moved out one by one leaves its directory behind.
-	if ByEntry(s.Dirs) != nil && s.From == "" {
-		if err := staging.Discard(s.Copy); err != nil {
+	if ManagedDatadir(s.Dirs) != nil && s.RestoredID == "" {
+		if err := staging.Discard(s.Incoming); err != nil {
 			return err
 		}
 	}
@@ -410,7 +410,7 @@ func (s *Swap) Abandon() error { return s.cleanStagingAreas(s.ID) }
 // cleanStagingAreas deletes the staged files of a clone in all external directories, and removes the quarantine
 // directories of quarantineID that are empty.
 func (s *Swap) cleanStagingAreas(quarantineID string) (err error) {
-	hasClone := s.From == ""
+	hasClone := s.RestoredID == ""
 	for _, dir := range s.Dirs {
 		err = errors.Join(err, dir.cleanStagingArea(hasClone, quarantineID))
 	}

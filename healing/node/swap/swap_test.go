@@ -63,7 +63,7 @@ func newNode(t *testing.T, l layout) *node {
 	n.staging = datadir.StagingArea{Live: dir, Root: live + ".resilver"}
 	if l.mountPoint {
 		n.staging = datadir.StagingAreaInside(dir)
-		n.dirs = []ManagedDir{WholeDatadir(n.staging)}
+		n.dirs = []ManagedDir{DatadirAsManagedDir(n.staging)}
 		n.replaceFile("mysql/lost+found/1", foreign)
 		n.replaceFile("mysql/.snapshot", foreign)
 	}
@@ -86,7 +86,7 @@ func newNode(t *testing.T, l layout) *node {
 		must(t, os.Rename(n.path("mysql/ibdata1"), n.path("logs/ibdata1")))
 	}
 	if l.externalLogs {
-		managed, err := Find(n.staging, n.path("logs"), patterns)
+		managed, err := InspectExternalDir(n.staging, n.path("logs"), patterns)
 		must(t, err)
 		n.dirs = append(n.dirs, managed)
 	}
@@ -97,7 +97,7 @@ func newNode(t *testing.T, l layout) *node {
 		n.replaceFile("far/a/theirs.ibd", foreign)
 		n.replaceFile("far/b/gone.ibd", "old")
 		incoming = []string{n.path("far/a/both.ibd"), n.path("far/a/fresh.ibd"), n.path("far/c/made.ibd")}
-		must(t, MakeDirs(n.staging, incoming))
+		must(t, MakeTablespaceDirs(n.staging, incoming))
 		n.dirs, err = AddTablespaceDirs(n.staging, n.dirs, n.tablespaces(), incoming)
 		must(t, err)
 	}
@@ -139,7 +139,7 @@ type journaledSwap struct {
 
 func (n *node) saveJournal(s *Swap) {
 	var err error
-	n.journal, err = json.Marshal(journaledSwap{s.ID, s.From, s.Live, s.Copy, s.Dirs, s.Tablespaces, s.RenamePlan})
+	n.journal, err = json.Marshal(journaledSwap{s.ID, s.RestoredID, s.Live, s.Incoming, s.Dirs, s.Tablespaces, s.RenamePlan})
 	must(n.t, err)
 }
 
@@ -147,7 +147,7 @@ func (n *node) saveJournal(s *Swap) {
 func (n *node) loadSwap() *Swap {
 	var w journaledSwap
 	must(n.t, json.Unmarshal(n.journal, &w))
-	s := &Swap{ID: w.ID, From: w.From, Live: w.Live, Copy: w.Copy, Dirs: w.Parts, Tablespaces: w.Tablespaces, RenamePlan: w.List}
+	s := &Swap{ID: w.ID, RestoredID: w.From, Live: w.Live, Incoming: w.Copy, Dirs: w.Parts, Tablespaces: w.Tablespaces, RenamePlan: w.List}
 	s.Failpoint = func(string) { n.atCrashPoint() }
 	s.SavePlan = func(RenamePlan) error {
 		n.atCrashPoint()
@@ -193,7 +193,7 @@ func (n *node) runUntilCrash(point int, operation func(*Swap) error) (crashed bo
 func (n *node) files(live bool) map[string]string {
 	out := map[string]string{}
 	must(n.t, filepath.WalkDir(n.base, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || d.Name() == datadir.MarkerName || filepath.Ext(path) == ".json" {
+		if err != nil || d.IsDir() || d.Name() == datadir.NoStartMarkerName || filepath.Ext(path) == ".json" {
 			return err
 		}
 		isLive := !strings.Contains(path, ".resilver")
@@ -228,7 +228,7 @@ func (n *node) tablespaces() (out []string) {
 // the datadir has the no-start marker.
 func (n *node) assertNotMixed() {
 	n.t.Helper()
-	if len(n.liveDataSets()) > 1 || !exists(filepath.Join(n.staging.Live.Path, datadir.MarkerName)) {
+	if len(n.liveDataSets()) > 1 || !exists(filepath.Join(n.staging.Live.Path, datadir.NoStartMarkerName)) {
 		n.t.Fatalf("mixed, or not marked: %v", n.files(true))
 	}
 }
@@ -277,14 +277,14 @@ func (n *node) completeSwap() {
 
 // prepareRollback journals the swap that restores the quarantined data.
 func (n *node) prepareRollback(id string) {
-	kept, err := n.staging.Quarantined()
+	kept, err := n.staging.ListQuarantined()
 	must(n.t, err)
 	if len(kept) != 1 {
 		n.t.Fatalf("in quarantine: %+v", kept)
 	}
 	parts := slices.DeleteFunc(slices.Clone(n.dirs), func(p ManagedDir) bool { return p.HasTablespaces })
-	if ByEntry(parts) != nil {
-		parts[0] = WholeDatadir(n.staging)
+	if ManagedDatadir(parts) != nil {
+		parts[0] = DatadirAsManagedDir(n.staging)
 	}
 	s, err := ForRollback(n.staging, kept[0], parts, n.tablespaces())
 	must(n.t, err)
@@ -296,9 +296,9 @@ func (n *node) prepareRollback(id string) {
 // clone.
 func (n *node) prepareWipe() {
 	s := n.loadSwap()
-	must(n.t, errors.Join(n.staging.Discard(s.Copy), s.Abandon()))
+	must(n.t, errors.Join(n.staging.Discard(s.Incoming), s.Abandon()))
 	var err error
-	s.Copy, err = Placeholder(n.staging, s.Dirs, "no data here", nil)
+	s.Incoming, err = CreatePlaceholder(n.staging, s.Dirs, "no data here", nil)
 	must(n.t, err)
 	s.Tablespaces = nil
 	n.saveJournal(s)
@@ -343,7 +343,7 @@ func TestInvariant5ApplyResumesAfterAnyCrash(t *testing.T) {
 			died = n.runUntilCrash(point, (*Swap).Apply)
 			n.runUntilCrash(0, (*Swap).Apply)
 			n.assertLiveFiles(fmt.Sprint("point ", point), whole.files(true))
-			if done, err := n.loadSwap().Done(); !done || len(n.files(true))+len(n.files(false)) != files {
+			if done, err := n.loadSwap().IsApplied(); !done || len(n.files(true))+len(n.files(false)) != files {
 				t.Fatalf("point %d: done %t, %v, beside it %v", point, done, err, n.files(false))
 			}
 			if !died && operation != "wipe" {
@@ -377,7 +377,7 @@ func TestInvariant5RevertRestoresOldFilesAfterAnyCrash(t *testing.T) {
 				died = n.runUntilCrash(back, (*Swap).Revert)
 				n.runUntilCrash(0, (*Swap).Revert)
 				n.assertLiveFiles(fmt.Sprint("points ", point, " ", back), was)
-				if done, err := n.loadSwap().Done(); done || err != nil || n.countFiles(other) != files {
+				if done, err := n.loadSwap().IsApplied(); done || err != nil || n.countFiles(other) != files {
 					t.Fatalf("points %d %d: done %t, %v; beside it %v", point, back, done, err, n.files(false))
 				}
 			}
@@ -447,7 +447,7 @@ func TestRepeatedRollbacksAlternateDataSets(t *testing.T) {
 			n.completeSwap()
 			n.assertLiveFiles(fmt.Sprintf("%+v, rollback %d", l, i), want)
 		}
-		kept, err := n.staging.Quarantined()
+		kept, err := n.staging.ListQuarantined()
 		must(t, err)
 		for _, shelf := range kept[0].ExternalQuarantines {
 			must(t, datadir.DiscardExternalQuarantine(shelf, kept[0].ID, n.staging.Live.UID))
@@ -468,7 +468,7 @@ func TestRollbackRefusesIncompleteQuarantine(t *testing.T) {
 		"gone.ibd already exists":               func(n *node) { n.replaceFile("far/b/gone.ibd", foreign) },
 		"old datadir r1 has no files in": func(n *node) {
 			n.replaceFile("undo/bin.1", "new")
-			part, err := Find(n.staging, n.path("undo"), serverPatterns)
+			part, err := InspectExternalDir(n.staging, n.path("undo"), serverPatterns)
 			must(t, err)
 			n.dirs = append(n.dirs, part)
 		},
@@ -477,7 +477,7 @@ func TestRollbackRefusesIncompleteQuarantine(t *testing.T) {
 		n.completeSwap()
 		n.dirs = n.dirs[:1]
 		spoil(n)
-		kept, err := n.staging.Quarantined()
+		kept, err := n.staging.ListQuarantined()
 		must(t, err)
 		_, err = ForRollback(n.staging, kept[0], n.dirs, n.tablespaces())
 		if _, is := errors.AsType[*datadir.LayoutError](err); !is || !strings.Contains(err.Error(), text) {
@@ -509,7 +509,7 @@ func TestInvariant5WipeLeavesAPlaceholder(t *testing.T) {
 		newDatadir(t, n.staging.Path(datadir.NameNew), "new")
 		s = newSwap(t, n.staging, s.Dirs...)
 		for _, part := range s.Dirs {
-			must(t, part.StageFrom(s.Copy, noReserve))
+			must(t, part.StageFrom(s.Incoming, noReserve))
 		}
 		must(t, s.Apply())
 		for range 2 {
@@ -530,7 +530,7 @@ func TestDropPlaceholderQuarantinesRealData(t *testing.T) {
 		for range 2 {
 			must(t, n.loadSwap().DropPlaceholder(n.staging))
 		}
-		if kept, err := n.staging.Quarantined(); len(kept) != 1 || n.countFiles("old") != files {
+		if kept, err := n.staging.ListQuarantined(); len(kept) != 1 || n.countFiles("old") != files {
 			t.Errorf("%+v: kept %+v, %v: %v", l, kept, err, n.files(false))
 		}
 	}

@@ -23,7 +23,7 @@ const tablespaceSuffix = ".ibd"
 
 // AddTablespaceDirs returns dirs plus the directories of external tablespaces. live holds the paths of the live
 // server's tablespaces, and incoming those that the new data needs. It changes nothing on disk. A missing directory
-// that only incoming tablespaces need is left out; MakeDirs creates it.
+// that only incoming tablespaces need is left out; MakeTablespaceDirs creates it.
 //
 // It returns a *datadir.LayoutError if the tablespaces cannot be identified or moved, or if an unrelated file
 // occupies the path of an incoming one.
@@ -37,7 +37,7 @@ func AddTablespaceDirs(staging datadir.StagingArea, dirs []ManagedDir, live, inc
 			return nil, err
 		}
 		// A temporary mysqld must be kept out of this directory, which is impossible if it needs a path below it.
-		if datadir.Within(filepath.Dir(staging.Live.Path), file.dir) || datadir.Within(staging.Root, file.dir) {
+		if datadir.IsWithin(filepath.Dir(staging.Live.Path), file.dir) || datadir.IsWithin(staging.Root, file.dir) {
 			return nil, fmt.Errorf("%s contains both external tablespaces and the datadir %s", file.dir, staging.Live.Path)
 		}
 		if !file.dirExists && !slices.Contains(live, path) {
@@ -49,7 +49,7 @@ func AddTablespaceDirs(staging datadir.StagingArea, dirs []ManagedDir, live, inc
 			continue
 		}
 
-		found, err := Find(staging, file.dir, nil)
+		found, err := InspectExternalDir(staging, file.dir, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -112,9 +112,9 @@ func ClaimTablespaces(dirs []ManagedDir, live, incoming []string) (_ []ManagedDi
 	return dirs, nil
 }
 
-// MakeDirs creates the missing directories of the incoming tablespaces, in the way that MySQL creates a schema's
+// MakeTablespaceDirs creates the missing directories of the incoming tablespaces, in the way that MySQL creates a schema's
 // directory. Any error is a *datadir.LayoutError.
-func MakeDirs(staging datadir.StagingArea, incoming []string) error {
+func MakeTablespaceDirs(staging datadir.StagingArea, incoming []string) error {
 	for _, path := range incoming {
 		file, err := locateTablespace(path)
 		if err != nil {
@@ -136,7 +136,7 @@ func MakeDirs(staging datadir.StagingArea, incoming []string) error {
 	return nil
 }
 
-// checkCanCreateDir returns an error if MakeDirs would refuse to create the missing directory of a tablespace.
+// checkCanCreateDir returns an error if MakeTablespaceDirs would refuse to create the missing directory of a tablespace.
 func checkCanCreateDir(staging datadir.StagingArea, file tablespaceFile) error {
 	return withParentOfMissingDir(staging, file, func(*asuser.Dir) error { return nil })
 }
@@ -187,10 +187,10 @@ func locateTablespace(path string) (tablespaceFile, error) {
 	return tablespaceFile{dir: resolvedDir, name: filepath.Base(path), dirExists: true}, err
 }
 
-// Adopt accepts the files that a temporary mysqld has written to new/ in the staging area as the clone's tablespaces,
+// AcceptStagedTablespaces accepts the files that a temporary mysqld has written to new/ in the staging area as the clone's tablespaces,
 // and gives them the server's owner. It fails if new/ holds anything that is not in tablespaces. Empty directories
 // are the exception, and are removed: the staging areas of nested directories were mounted on them.
-func (m ManagedDir) Adopt(tablespaces []string) error {
+func (m ManagedDir) AcceptStagedTablespaces(tablespaces []string) error {
 	var expected []string
 	for _, path := range tablespaces {
 		file, err := locateTablespace(path)

@@ -40,7 +40,7 @@ func newTablespaceFixture(t *testing.T) *tablespaceFixture {
 	}
 
 	newDatadir(t, p.Path(datadir.NameNew), "new")
-	must(t, MakeDirs(p, f.incoming))
+	must(t, MakeTablespaceDirs(p, f.incoming))
 	var err error
 	f.dirs, err = AddTablespaceDirs(p, nil, f.live, f.incoming)
 	must(t, err)
@@ -56,7 +56,7 @@ func newTablespaceFixture(t *testing.T) *tablespaceFixture {
 			}
 		}
 		must(t, os.MkdirAll(filepath.Join(dir.IncomingDir(""), "lab"), 0o755)) // a nested directory's staging area was mounted here
-		must(t, dir.Adopt(f.incoming))
+		must(t, dir.AcceptStagedTablespaces(f.incoming))
 	}
 	return f
 }
@@ -66,7 +66,7 @@ func (f *tablespaceFixture) listFiles(t *testing.T) string {
 	t.Helper()
 	var out []string
 	for line := range strings.Lines(snapshot(t, f.ext)) {
-		if !strings.Contains(line, datadir.NameExternalArea) && strings.Contains(line, `"`) {
+		if !strings.Contains(line, datadir.NameInnerStagingArea) && strings.Contains(line, `"`) {
 			path, _, _ := strings.Cut(line, " ")
 			_, text, _ := strings.Cut(line, `"`)
 			out = append(out, path+" "+strings.TrimSuffix(strings.TrimSpace(text), `"`))
@@ -193,12 +193,12 @@ func TestAdoptRefusesForeignFiles(t *testing.T) {
 	must(t, o.Prepare("r0"))
 	writeFile(t, filepath.Join(o.IncomingDir(""), "far.ibd"), "new")
 	writeFile(t, filepath.Join(o.IncomingDir(""), "other.ibd"), "of whom?")
-	wantError(t, o.Adopt(at("far.ibd")), "other.ibd in")
+	wantError(t, o.AcceptStagedTablespaces(at("far.ibd")), "other.ibd in")
 	must(t, os.Remove(filepath.Join(o.IncomingDir(""), "other.ibd")))
-	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "no such file")
+	wantError(t, o.AcceptStagedTablespaces(append(at("far.ibd"), at("lost.ibd")...)), "no such file")
 	must(t, os.Symlink("/etc/passwd", filepath.Join(o.IncomingDir(""), "lost.ibd")))
-	wantError(t, o.Adopt(at("lost.ibd")), "far.ibd in")
-	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "is a symbolic link")
+	wantError(t, o.AcceptStagedTablespaces(at("lost.ibd")), "far.ibd in")
+	wantError(t, o.AcceptStagedTablespaces(append(at("far.ibd"), at("lost.ibd")...)), "is a symbolic link")
 }
 
 // A tablespace is moved out of the clone to the directory that its link file names. A table with the same name in

@@ -122,7 +122,7 @@ func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stallTi
 	if err != nil {
 		return err
 	}
-	if o.Wanted(obs) != Both {
+	if o.WantedRunning(obs) != Both {
 		return ErrStoppedByOperator
 	}
 
@@ -163,9 +163,9 @@ func (h *Hold) Release(ctx context.Context) error {
 // Close is [Hold.Release] without the error. If the threads cannot be started, the owner keeps trying.
 func (h *Hold) Close(ctx context.Context) { _ = h.Release(ctx) }
 
-// Cycle runs statements that stop the threads and start them again, under a hold of their own. If they fail or the
+// StopAndRestart runs statements that stop the threads and start them again, under a hold of their own. If they fail or the
 // sidecar dies, the owner starts the threads that an operator had not stopped.
-func (o *Owner) Cycle(ctx context.Context, holder Holder, statements func(context.Context) error) error {
+func (o *Owner) StopAndRestart(ctx context.Context, holder Holder, statements func(context.Context) error) error {
 	h, err := o.Take(holder)
 	if err != nil {
 		return err

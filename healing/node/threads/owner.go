@@ -121,8 +121,8 @@ func (o *Owner) Import(holder Holder, stopped Set) {
 	o.update(func(r Records) { r.add(holder, record) })
 }
 
-// WhileHeld repeats try for a few seconds while it fails with [ErrHeld].
-func WhileHeld(ctx context.Context, try func() error) error {
+// RetryWhileHeld repeats try for a few seconds while it fails with [ErrHeld].
+func RetryWhileHeld(ctx context.Context, try func() error) error {
 	return retry.Until(ctx, heldTimeout, pollInterval, func() (bool, error) {
 		err := try()
 		return !errors.Is(err, ErrHeld), err
@@ -236,8 +236,10 @@ func (o *Owner) Stopped() (stopped Set) {
 	return stopped
 }
 
-// Wanted returns the observed server's threads that no operator has stopped.
-func (o *Owner) Wanted(obs *state.Observation) Set { return startedThreads(obs).union(o.Stopped()) }
+// WantedRunning returns the observed server's threads that no operator has stopped.
+func (o *Owner) WantedRunning(obs *state.Observation) Set {
+	return startedThreads(obs).union(o.Stopped())
+}
 
 // Busy reports whether threads are stopped for a moment, in which case probe results must be ignored.
 func (o *Owner) Busy() bool {

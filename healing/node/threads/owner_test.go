@@ -227,7 +227,7 @@ func TestOperatorsStopIsRespected(t *testing.T) {
 			r.wantError(r.owner.RestartReceiver(r.t.Context(), threads.Reconnect, nil), nil)
 
 			stopAndFail := func(ctx context.Context) error { return errors.Join(r.StopReplica(ctx), os.ErrClosed) }
-			r.wantError(r.owner.Cycle(r.t.Context(), threads.Password, stopAndFail), os.ErrClosed)
+			r.wantError(r.owner.StopAndRestart(r.t.Context(), threads.Password, stopAndFail), os.ErrClosed)
 			r.wantEventuallyRunning(running)
 			r.wantNoHolds()
 		})

@@ -233,12 +233,12 @@ func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
 	if err := o.opts.CheckRefetch(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrRelayLog, err)
 	}
-	return o.CheckNotLeaving(ctx)
+	return o.CheckNotLeavingSemiSync(ctx)
 }
 
-// CheckNotLeaving fails with [ErrRelayLog] while the receiver is stopped to leave semi-sync, and other replicas may still
+// CheckNotLeavingSemiSync fails with [ErrRelayLog] while the receiver is stopped to leave semi-sync, and other replicas may still
 // lack what it has acknowledged. The owner then starts no thread for any holder.
-func (o *Owner) CheckNotLeaving(ctx context.Context) error {
+func (o *Owner) CheckNotLeavingSemiSync(ctx context.Context) error {
 	if _, stopped := o.Record(SemiSync); stopped && o.opts.CheckReleased(ctx) != nil {
 		return errNotReleased
 	}

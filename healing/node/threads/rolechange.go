@@ -41,7 +41,7 @@ func (o *Owner) recordRoleChange(primary string, obs *state.Observation) {
 
 // ApplierStoppedByOperator reports whether the observed applier was stopped on purpose, and not by resilver.
 func (o *Owner) ApplierStoppedByOperator(obs *state.Observation) bool {
-	return obs.Source() != nil && !o.Wanted(obs).Applier
+	return obs.Source() != nil && !o.WantedRunning(obs).Applier
 }
 
 // PrepareFailover pre-empts a scan's or a donor's hold, and reports whether there was one. No failover begins while every
@@ -80,7 +80,7 @@ func (o *Owner) StopForFailover(ctx context.Context) error {
 // StopForPromotion stops both threads of a server that is about to become writable. The role change holds them, because
 // another node may still become the primary. It fails with [ErrHeld] during a row repair or a rebuild.
 func (o *Owner) StopForPromotion(ctx context.Context) error {
-	return o.Force(ctx, RoleChange, func(ctx context.Context) error {
+	return o.RunWithSeizedHold(ctx, RoleChange, func(ctx context.Context) error {
 		obs, err := o.observe(ctx)
 		if err != nil {
 			return err
@@ -92,8 +92,8 @@ func (o *Owner) StopForPromotion(ctx context.Context) error {
 	})
 }
 
-// Force runs statements under a hold from [Owner.Seize]. Threads that they stop stay stopped.
-func (o *Owner) Force(ctx context.Context, holder Holder, statements func(context.Context) error) error {
+// RunWithSeizedHold runs statements under a hold from [Owner.Seize]. Threads that they stop stay stopped.
+func (o *Owner) RunWithSeizedHold(ctx context.Context, holder Holder, statements func(context.Context) error) error {
 	h, err := o.Seize(ctx, holder)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (o *Owner) AbandonRoleChange(ctx context.Context) error {
 		return nil
 	}
 
-	err := o.Force(ctx, RoleChange, func(ctx context.Context) error { return o.startRecorded(ctx, RoleChange) })
+	err := o.RunWithSeizedHold(ctx, RoleChange, func(ctx context.Context) error { return o.startRecorded(ctx, RoleChange) })
 	if errors.Is(err, ErrRelayLog) {
 		o.Forget(RoleChange)
 		return nil

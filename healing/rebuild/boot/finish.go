@@ -73,7 +73,7 @@ func needsRecovery(j *journal.Journal) (bool, error) {
 		return true, nil
 	case action == journal.Revert, action == journal.RollForward && j.At(state.StepStart):
 		// A datadir without the no-start marker may be in use, and only the sidecar can tell.
-		marked, _, err := datadir.MarkedNoStart(j.Live.Path)
+		marked, _, err := datadir.ReadNoStartMarker(j.Live.Path)
 		return marked, err
 	}
 	return false, nil
@@ -133,7 +133,7 @@ func (f *finisher) finish() error {
 		return nil // there is no old data to start on
 	}
 
-	marked, _, err := datadir.MarkedNoStart(j.Live.Path)
+	marked, _, err := datadir.ReadNoStartMarker(j.Live.Path)
 	if err != nil {
 		return err
 	}

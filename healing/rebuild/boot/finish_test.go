@@ -65,7 +65,7 @@ func TestFinishLeavesCompleteDataAfterACrashInAnyStep(t *testing.T) {
 			for range 2 { // the second time there is nothing left to do
 				h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 				j := h.Load(t)
-				if got := h.Live(t); got != c.live || j.Step != c.wantStep || j.Reverting != c.wantReverting {
+				if got := h.LiveData(t); got != c.live || j.Step != c.wantStep || j.Reverting != c.wantReverting {
 					t.Errorf("the %s data are live, the journal is in step %s, reverting %v", got, j.Step, j.Reverting)
 				}
 				if err := StartGuard(h.StateDir, ""); err != nil {
@@ -91,8 +91,8 @@ func TestFinishAcceptsARenumberedDevice(t *testing.T) {
 		if j := h.Load(t); j.Live.Dev != dev || j.Staged.Dev != dev || j.DatadirInfo.Dev != dev {
 			t.Errorf("%s: the journal has devices %d and %d, want %d", step, j.Live.Dev, j.Staged.Dev, dev)
 		}
-		if want := map[bool]string{true: "new", false: "old"}[step == state.StepSwap]; h.Live(t) != want {
-			t.Errorf("%s: the %s data are live", step, h.Live(t))
+		if want := map[bool]string{true: "new", false: "old"}[step == state.StepSwap]; h.LiveData(t) != want {
+			t.Errorf("%s: the %s data are live", step, h.LiveData(t))
 		}
 	}
 	// A different inode is never accepted, whatever the device number.
@@ -101,7 +101,7 @@ func TestFinishAcceptsARenumberedDevice(t *testing.T) {
 	h.Journal.Staged.Dev++
 	h.Journal.Staged.Ino += 1 << 40
 	h.Save(t)
-	if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); err == nil || h.Live(t) != "old" {
+	if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); err == nil || h.LiveData(t) != "old" {
 		t.Errorf("an unknown copy was taken: %v", err)
 	}
 	if StartGuard(h.StateDir, "") == nil {
@@ -117,8 +117,8 @@ func TestFinishDoesNotActWhileASidecarRuns(t *testing.T) {
 	if _, err := statedir.Lock(h.StateDir, 30*time.Millisecond); !errors.Is(err, statedir.ErrInUse) {
 		t.Errorf("locked twice: %v", err)
 	}
-	if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); !errors.Is(err, statedir.ErrInUse) || h.Live(t) != "old" {
-		t.Errorf("finish beside a sidecar: %v, the %s data are live", err, h.Live(t))
+	if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); !errors.Is(err, statedir.ErrInUse) || h.LiveData(t) != "old" {
+		t.Errorf("finish beside a sidecar: %v, the %s data are live", err, h.LiveData(t))
 	}
 	// If there is nothing to do, Finish succeeds while a sidecar runs, because that sidecar is starting mysqld.
 	h.Journal.Step = state.StepAttach
@@ -127,7 +127,7 @@ func TestFinishDoesNotActWhileASidecarRuns(t *testing.T) {
 	h.Journal.Step = state.StepSwap
 	h.Save(t)
 	h.Must(t, unlock(), Finish(h.StateDir, slog.New(slog.DiscardHandler)))
-	if h.Live(t) != "new" {
+	if h.LiveData(t) != "new" {
 		t.Error("not finished once the sidecar is gone")
 	}
 }
@@ -141,7 +141,7 @@ func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 		unlock, err := datadir.LockSystemTablespace([]string{h.Journal.Live.Path, h.Journal.Staged.Path}[which])
 		h.Must(t, err)
 		var busy *datadir.InUseError
-		if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); !errors.As(err, &busy) || h.Live(t) != "old" {
+		if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); !errors.As(err, &busy) || h.LiveData(t) != "old" {
 			t.Errorf("directory %d in use: %v", which, err)
 		}
 		h.Must(t, unlock(), Finish(h.StateDir, slog.New(slog.DiscardHandler)))
@@ -183,7 +183,7 @@ func TestFinishCompletesOrRevertsAnInterruptedRollback(t *testing.T) {
 		h.Journal.RollbackID, h.Journal.RollbackState, h.Journal.Record.Trigger = "r0", &datadir.ServerState{}, state.TriggerRollback
 		h.Save(t)
 		h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
-		if got := h.Live(t); got != c.want {
+		if got := h.LiveData(t); got != c.want {
 			t.Errorf("%s, done %t: the %s data are live", c.step, c.done, got)
 		}
 		if _, err := os.Stat(filepath.Join(quarantine, "r0", "which")); err != nil {

@@ -15,9 +15,9 @@ import (
 
 // layouts create a rebuild that is about to swap. In each of them the binary logs are outside the datadir.
 var layouts = map[string]func(*testing.T) (journaltest.Interrupted, string){
-	"flat":                           journaltest.WithLogs,
-	"mount point":                    func(t *testing.T) (journaltest.Interrupted, string) { return journaltest.MountPoint(t, false) },
-	"mount point, ibdata1 elsewhere": func(t *testing.T) (journaltest.Interrupted, string) { return journaltest.MountPoint(t, true) },
+	"flat":                           journaltest.NewWithExternalLogs,
+	"mount point":                    func(t *testing.T) (journaltest.Interrupted, string) { return journaltest.NewOnMountPoint(t, false) },
+	"mount point, ibdata1 elsewhere": func(t *testing.T) (journaltest.Interrupted, string) { return journaltest.NewOnMountPoint(t, true) },
 }
 
 // crashAtNthFailpoint runs a swap operation and simulates a crash at its nth failpoint. It reports whether the
@@ -77,7 +77,7 @@ func TestInvariant5FinishCompletesAnInterruptedRevert(t *testing.T) {
 // TestRevertFailsWhileTheLogDirIsNotMounted checks that the old server does not start without its binary logs, which
 // may be only temporarily missing.
 func TestRevertFailsWhileTheLogDirIsNotMounted(t *testing.T) {
-	h, logs := journaltest.WithLogs(t)
+	h, logs := journaltest.NewWithExternalLogs(t)
 	h.SwapUntil(t, "moved-out")
 	h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.Rename(logs, logs+".away"), os.Mkdir(logs, 0o700))
 	if Finish(h.StateDir, slog.New(slog.DiscardHandler)) == nil {
@@ -89,7 +89,7 @@ func TestRevertFailsWhileTheLogDirIsNotMounted(t *testing.T) {
 
 // TestSwapMovesOnlyJournaledEntries also checks that a binary log that appears during the swap stops it.
 func TestSwapMovesOnlyJournaledEntries(t *testing.T) {
-	h, logs := journaltest.WithLogs(t)
+	h, logs := journaltest.NewWithExternalLogs(t)
 	broken := errors.New("the disk is full")
 	if err := h.Journal.JournaledSwap(func(func(*journal.Journal)) error { return broken }, func(string) {}).Apply(); !errors.Is(err, broken) {
 		t.Errorf("got %v", err)
@@ -99,20 +99,20 @@ func TestSwapMovesOnlyJournaledEntries(t *testing.T) {
 	}
 	h.SwapUntil(t, "moved-out")
 	h.Must(t, os.WriteFile(filepath.Join(logs, "binlog.000009"), nil, 0o600))
-	if err := h.Journal.JournaledSwap(h.Update, func(string) {}).Apply(); err == nil || h.Live(t) != "old" {
-		t.Errorf("exchanged despite an unknown log: %v, the %s data are live", err, h.Live(t))
+	if err := h.Journal.JournaledSwap(h.Update, func(string) {}).Apply(); err == nil || h.LiveData(t) != "old" {
+		t.Errorf("exchanged despite an unknown log: %v, the %s data are live", err, h.LiveData(t))
 	}
 }
 
 func TestFinishAcceptsARenumberedDeviceOfAnExternalDir(t *testing.T) {
-	h, logs := journaltest.WithLogs(t)
+	h, logs := journaltest.NewWithExternalLogs(t)
 	h.Journal.ManagedDirs[0].Dir.Dev++
 	h.Save(t)
 	assertFinishLeaves(t, h, logs, "new data, new logs", "renumbered")
 }
 
 func TestJournalIsRefusedIfAnotherVolumeIsMounted(t *testing.T) {
-	h, _ := journaltest.MountPoint(t, false)
+	h, _ := journaltest.NewOnMountPoint(t, false)
 	h.Journal.Live.Ino++
 	if _, err := h.Journal.StagingArea(); err == nil {
 		t.Error("another directory is taken for the datadir")

@@ -28,7 +28,7 @@ func EnsureReadOnlyStart(stateDir, datadirArg string, log *slog.Logger) error {
 	}
 
 	file := filepath.Join(dir.Path, "mysqld-auto.cnf")
-	variable, err := datadir.PersistedWritable(dir.Ref)
+	variable, err := datadir.FindPersistedWritable(dir.Ref)
 	if variable == "" {
 		if err != nil {
 			log.Warn("cannot check for a persisted read_only=OFF", "error", err)

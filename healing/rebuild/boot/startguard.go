@@ -79,12 +79,12 @@ func StartGuardWithoutConfig(stateDirs []string, datadirArg string) error {
 
 // checkNoMarker returns an error if dir contains the no-start marker or cannot be checked.
 func checkNoMarker(dir string) error {
-	marked, reason, err := datadir.MarkedNoStart(dir)
+	marked, reason, err := datadir.ReadNoStartMarker(dir)
 	if err != nil {
 		return fmt.Errorf("check for the start guard's marker file: %w", err)
 	}
 	if marked {
-		return fmt.Errorf("a marker file blocks mysqld from starting on %s (%s): run `resilver status`; if no rebuild is in progress on this host, check the data and remove %s", dir, reason, filepath.Join(dir, datadir.MarkerName))
+		return fmt.Errorf("a marker file blocks mysqld from starting on %s (%s): run `resilver status`; if no rebuild is in progress on this host, check the data and remove %s", dir, reason, filepath.Join(dir, datadir.NoStartMarkerName))
 	}
 	return nil
 }

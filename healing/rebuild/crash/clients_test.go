@@ -32,7 +32,7 @@ func (s serverClient) Observe(context.Context) state.Observation {
 	return obs
 }
 
-func (s serverClient) Paths(context.Context) (map[string]string, error) {
+func (s serverClient) PathVariables(context.Context) (map[string]string, error) {
 	return callFor[map[string]string](s.rpcClient, "Paths")
 }
 
@@ -40,7 +40,7 @@ func (s serverClient) ExternalTablespaces(context.Context) ([]string, error) {
 	return callFor[[]string](s.rpcClient, "Scattered")
 }
 
-func (s serverClient) StartsReadOnly(context.Context) (string, error) {
+func (s serverClient) WhyNotReadOnlyAtStart(context.Context) (string, error) {
 	return "", call(s.rpcClient, "Answer")
 }
 
@@ -52,7 +52,7 @@ func (s serverClient) Extensions(context.Context) (mysql.Extensions, error) { re
 
 func (s serverClient) UserObjects(context.Context, []string) ([]mysql.Object, error) { return nil, nil }
 
-func (s serverClient) Definition(context.Context, mysql.Object) (string, error) { return "", nil }
+func (s serverClient) ObjectDefinition(context.Context, mysql.Object) (string, error) { return "", nil }
 
 func (s serverClient) Blockers(context.Context) ([]mysql.Blocker, error) { return nil, nil }
 
@@ -167,10 +167,10 @@ func (fakeCloneMethod) Name() string { return "clone" }
 func (fakeCloneMethod) Eligible(context.Context, method.Facts) (bool, string) { return true, "" }
 
 func (c fakeCloneMethod) Stage(_ context.Context, job method.Job, report func(done, total int64)) (method.Copy, error) {
-	if err := os.Mkdir(job.Staging, 0o700); err != nil {
+	if err := os.Mkdir(job.CloneDir, 0o700); err != nil {
 		return method.Copy{}, err
 	}
-	if err := os.WriteFile(filepath.Join(job.Staging, "ibdata1"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(job.CloneDir, "ibdata1"), nil, 0o600); err != nil {
 		return method.Copy{}, err
 	}
 	for _, mount := range job.BindMounts {
@@ -181,7 +181,7 @@ func (c fakeCloneMethod) Stage(_ context.Context, job method.Job, report func(do
 
 	report(1, 2)
 	c.failpoint("stage.half")
-	return method.Copy{Bytes: 2}, initDatadir(job.Staging, job.Staging, newData, primaryGTIDs, nil, 0)
+	return method.Copy{Bytes: 2}, initDatadir(job.CloneDir, job.CloneDir, newData, primaryGTIDs, nil, 0)
 }
 
 func (fakeCloneMethod) Prepare(context.Context, method.Job) error { return nil }

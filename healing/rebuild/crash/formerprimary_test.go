@@ -101,7 +101,7 @@ func (m *fakeMysqld) requireDetachedAt(executed string) error {
 	case !m.access.ReadOnly:
 		return errWritable
 	case m.source != nil || m.executed != executed:
-		return mysql.ErrPosition
+		return mysql.ErrWrongPosition
 	}
 	return nil
 }
@@ -261,7 +261,7 @@ func (s serverClient) StopReplica(context.Context) error { return errors.New("no
 
 func (s serverClient) RestartReplica(context.Context) error { return errors.New("not modelled") }
 
-func (s serverClient) Refetch(context.Context, string, func(context.Context) error) error {
+func (s serverClient) RefetchRelayLogs(context.Context, string, func(context.Context) error) error {
 	return errors.New("not modelled")
 }
 

@@ -119,7 +119,7 @@ func (m *fakeMysqld) Sums(chunks []model.Chunk) ([]model.Chunk, error) {
 	if m.data != oldData {
 		return nil, errors.New("other data are compared than those that are repaired")
 	}
-	return tableContents(m.rowState()).Sums(chunks), nil
+	return tableContents(m.rowState()).Checksums(chunks), nil
 }
 
 // tableContents returns the tables of a server whose rowsFile contains row.

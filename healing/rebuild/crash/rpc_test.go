@@ -45,7 +45,7 @@ var sentinelErrors = []error{
 	model.ErrLeaseLost,
 	model.ErrNoQuorum,
 	mysql.ErrApplierRunning,
-	mysql.ErrPosition,
+	mysql.ErrWrongPosition,
 }
 
 // sidecarTimeLimit is how long one sidecar may run, by its own clock.

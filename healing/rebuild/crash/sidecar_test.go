@@ -119,16 +119,16 @@ func preflightOptions(client *rpcClient, stateDir string, recorder *mysqld.Recor
 			LastSeenReader: recorder,
 			Logger:         log,
 		},
-		Node:     "db2",
-		Policy:   func() policy.Policy { return testPolicy },
-		Peers:    peersClient{client},
-		Methods:  []method.Method{fakeCloneMethod{client}},
-		Accounts: func(state.Observation) []string { return nil },
-		MinFree:  noReservedSpace,
-		Preserve: []string{"auto.cnf"},
-		User:     "repl",
-		Password: func() secret.Secret { return secret.New(cmp.Or(os.Getenv("CRASH_PASSWORD"), "x")) },
-		Account: func(context.Context, string) (model.ReplicationAccount, error) {
+		Node:            "db2",
+		Policy:          func() policy.Policy { return testPolicy },
+		Peers:           peersClient{client},
+		Methods:         []method.Method{fakeCloneMethod{client}},
+		OwnAccountNames: func(state.Observation) []string { return nil },
+		MinFree:         noReservedSpace,
+		Preserve:        []string{"auto.cnf"},
+		User:            "repl",
+		Password:        func() secret.Secret { return secret.New(cmp.Or(os.Getenv("CRASH_PASSWORD"), "x")) },
+		FetchAccount: func(context.Context, string) (model.ReplicationAccount, error) {
 			return model.ReplicationAccount{}, nil
 		},
 	}

@@ -82,8 +82,8 @@ func (j *Journal) Swap() *swap.Swap {
 	s := &swap.Swap{
 		ID:         j.Record.ID,
 		Live:       j.Live,
-		Copy:       j.Staged,
-		From:       j.RollbackID,
+		Incoming:   j.Staged,
+		RestoredID: j.RollbackID,
 		Dirs:       j.ManagedDirs,
 		RenamePlan: j.Renames,
 	}
@@ -134,7 +134,7 @@ func (j *Journal) RefreshDeviceNumbers() (changed bool) {
 // StagingArea returns the staging area that preflight chose. For a datadir that is swapped entry by
 // entry it relies on the journal, because such a datadir cannot be inspected in the middle of a swap.
 func (j *Journal) StagingArea() (datadir.StagingArea, error) {
-	if swap.ByEntry(j.ManagedDirs) == nil {
+	if swap.ManagedDatadir(j.ManagedDirs) == nil {
 		return datadir.StagingAreaFor(j.Live.Path, j.StagingDir)
 	}
 

@@ -75,7 +75,7 @@ func (j *Journal) upgradeLegacy(data []byte) error {
 // not listed the old entries yet.
 func (j *Journal) legacyRenames(legacy legacyJournal) []swap.Rename {
 	var outgoing, data, incoming []swap.Rename
-	if swap.ByEntry(j.ManagedDirs) == nil {
+	if swap.ManagedDatadir(j.ManagedDirs) == nil {
 		data = []swap.Rename{{
 			Stage:       swap.StageData,
 			From:        j.Staged.Path,

@@ -22,15 +22,15 @@ type Options struct {
 	StagingDir string               // if empty, clones are staged next to the datadir
 	Policy     func() policy.Policy // returns the current policy
 	Peers      model.Peers
-	// Accounts returns the names of resilver's own accounts at localhost on the observed server.
-	Accounts func(state.Observation) []string
-	Methods  []method.Method
-	MinFree  func(total int64) int64 // returns the bytes to keep free on a file system of that size
-	Preserve []string                // the files of the live datadir that are copied into the clone
-	// Account asks another node's sidecar for the account with which its server replicates.
-	Account func(ctx context.Context, node string) (model.ReplicationAccount, error)
-	// Origin asks another node when a transaction in its binary logs was written.
-	Origin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)
+	// OwnAccountNames returns the names of resilver's own accounts at localhost on the observed server.
+	OwnAccountNames func(state.Observation) []string
+	Methods         []method.Method
+	MinFree         func(total int64) int64 // returns the bytes to keep free on a file system of that size
+	Preserve        []string                // the files of the live datadir that are copied into the clone
+	// FetchAccount asks another node's sidecar for the account with which its server replicates.
+	FetchAccount func(ctx context.Context, node string) (model.ReplicationAccount, error)
+	// FetchOrigin asks another node when a transaction in its binary logs was written.
+	FetchOrigin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)
 	// Dataless returns this server's errant GTIDs that are known to change no data. It may be nil.
 	Dataless func() model.DatalessGTIDs
 	// NeverAcknowledged, if set, is as in [state.TailEvidence].
@@ -84,7 +84,7 @@ type Checker struct {
 // files in and next to the staging area, with which it tests the swap, and on MariaDB the record of errant GTIDs in
 // state_dir.
 func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.RebuildRequest) policy.Facts {
-	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.LogsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.ReadLogsTimeout)
 	defer cancel()
 
 	collector := factCollector{

@@ -229,8 +229,8 @@ func (c *factCollector) checkPrimaryContents() {
 // PeerTimeout limits one request to another sidecar.
 const PeerTimeout = 10 * time.Second
 
-// ExecutedAt returns the current executed GTID set of a node's server.
-func ExecutedAt(ctx context.Context, peers model.Peers, node string) (string, error) {
+// FetchExecutedGTIDs returns the current executed GTID set of a node's server.
+func FetchExecutedGTIDs(ctx context.Context, peers model.Peers, node string) (string, error) {
 	state, err := FetchPeerState(ctx, peers, node)
 	return state.Observation.Executed, err
 }

@@ -223,7 +223,7 @@ func (c *factCollector) cachedTrace(logs binlog.Logs, newestLog string) (cached 
 // readErrantFromLogs finds the transactions of set, except those already traced, in the binary and relay logs. It
 // stores in trace what they change and when they were written.
 func (c *factCollector) readErrantFromLogs(paths map[string]string, set, alreadyTraced string, trace *cachedErrantTrace) error {
-	ctx, cancel := context.WithTimeoutCause(c.ctx, mysqld.LogsTimeout, fmt.Errorf("timed out after %s", mysqld.LogsTimeout))
+	ctx, cancel := context.WithTimeoutCause(c.ctx, mysqld.ReadLogsTimeout, fmt.Errorf("timed out after %s", mysqld.ReadLogsTimeout))
 	defer cancel()
 
 	lastSeen, err := c.checker.LastSeen()
@@ -274,7 +274,7 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, set, already
 // FindErrant returns the transactions that this replica has and its primary lacks, and what they do. known is the
 // previous result. It is returned unchanged on an error, or if it was complete and the set is still the same.
 func (c *Checker) FindErrant(ctx context.Context, view state.View, known model.ErrantTransactions) (model.ErrantTransactions, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.LogsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.ReadLogsTimeout)
 	defer cancel()
 
 	collector := factCollector{

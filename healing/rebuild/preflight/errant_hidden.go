@@ -14,13 +14,13 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Errant is the stored record of a MariaDB node's errant GTIDs.
+// ErrantRecord is the stored record of a MariaDB node's errant GTIDs.
 //
 // A MariaDB GTID set holds only the highest sequence number of each server_id. Once the primary has written past an
 // errant GTID under the same server_id, that GTID is hidden: no comparison finds it, and a rebuild would discard it
 // silently. So the record stays in state_dir until the data is replaced, the transactions are rolled back, or the
 // primary turns out to have them. MySQL needs no record, because its GTIDs name the server that assigned them.
-type Errant struct {
+type ErrantRecord struct {
 	GTIDs string `json:"gtids"`
 	Log   string `json:"log"` // the newest local binary log at the time, which reveals a later reset of the logs
 	// Executed, Replicated and ServerID describe the primary at the first detection. The transactions in the local
@@ -38,13 +38,13 @@ func (o *Options) errantRecordPath() string { return filepath.Join(o.StateDir, "
 
 // loadErrantRecord returns the errant record of the current datadir, which is zero if there is none. It also returns
 // that datadir's id, and all records by id. It deletes the record if an operator has reset the binary logs since.
-func (o *Options) loadErrantRecord() (record Errant, dataID string, records map[string]Errant, err error) {
+func (o *Options) loadErrantRecord() (record ErrantRecord, dataID string, records map[string]ErrantRecord, err error) {
 	lastSeen, err := o.LastSeenReader.LastSeen()
 	if err == nil {
 		_, err = statedir.Load(o.errantRecordPath(), &records)
 	}
 	if err != nil {
-		return Errant{}, "", nil, fmt.Errorf("read the record of errant transactions: %w", err)
+		return ErrantRecord{}, "", nil, fmt.Errorf("read the record of errant transactions: %w", err)
 	}
 
 	dataID = lastSeen.DataID()
@@ -52,13 +52,13 @@ func (o *Options) loadErrantRecord() (record Errant, dataID string, records map[
 	newestLog, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Newest()
 	if found && err == nil && binlog.WasReset(record.Log, newestLog) {
 		delete(records, dataID)
-		return Errant{}, dataID, records, statedir.Store(o.errantRecordPath(), records)
+		return ErrantRecord{}, dataID, records, statedir.Store(o.errantRecordPath(), records)
 	}
 	return record, dataID, records, nil
 }
 
 // AddHiddenErrant extends the errant GTIDs that a comparison has just found by the recorded ones that the primary's
-// sequence numbers now hide; see [Errant].
+// sequence numbers now hide; see [ErrantRecord].
 func (o *Options) AddHiddenErrant(visible string, primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
 		return visible, nil
@@ -77,7 +77,7 @@ func (o *Options) AddHiddenErrant(visible string, primary state.Observation) (st
 
 // hiddenBy returns the recorded GTIDs that no longer appear errant, because the primary's sequence numbers have
 // reached them.
-func (e Errant) hiddenBy(primary state.Observation) (string, error) {
+func (e ErrantRecord) hiddenBy(primary state.Observation) (string, error) {
 	visible, err := gtidset.Subtract(e.GTIDs, primary.Executed)
 	if err != nil {
 		return "", err
@@ -115,7 +115,7 @@ func (o *Options) recordErrant(set string, primary state.Observation) error {
 	}
 
 	if records == nil {
-		records = map[string]Errant{}
+		records = map[string]ErrantRecord{}
 	}
 	for id := range records {
 		if len(records) >= maxErrantRecords && id != dataID {
@@ -194,7 +194,7 @@ func (o *Options) hasSameTransaction(ctx context.Context, node, gtid string) (bo
 		return false, err
 	}
 
-	remote, err := o.Origin(ctx, node, gtid)
+	remote, err := o.FetchOrigin(ctx, node, gtid)
 	if err != nil {
 		return false, err
 	}

@@ -32,16 +32,16 @@ type LoginLimiter struct {
 	servers map[string]*limitedTester // by node
 }
 
-// Check returns a [LoginCheck] that is safe to call repeatedly, because it does not repeat harmful logins.
-func (l *LoginLimiter) Check(opts *Options) LoginCheck {
+// LimitedCheck returns a [LoginCheck] that is safe to call repeatedly, because it does not repeat harmful logins.
+func (l *LoginLimiter) LimitedCheck(opts *Options) LoginCheck {
 	return func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
 		testerFor := func(candidate *model.PeerState) loginTester { return l.testerFor(candidate, opts.Server) }
 		return opts.loginCheck(ctx, self, view, testerFor)
 	}
 }
 
-// CheckNow returns a [LoginCheck] that always logs in. A successful login resets the limits for that server.
-func (l *LoginLimiter) CheckNow(opts *Options) LoginCheck {
+// UnlimitedCheck returns a [LoginCheck] that always logs in. A successful login resets the limits for that server.
+func (l *LoginLimiter) UnlimitedCheck(opts *Options) LoginCheck {
 	return func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
 		testLogin := opts.ReplicationLoginCheck(ctx, self, view)
 		return func(candidate *model.PeerState) model.LoginResult {

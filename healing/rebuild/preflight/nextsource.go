@@ -102,7 +102,7 @@ type replicaAccounts struct {
 // still has a source and is not yet writable also counts as a replica.
 func (o *Options) fetchReplicaAccounts(ctx context.Context, view state.View, primary string) replicaAccounts {
 	var accounts replicaAccounts
-	accounts.promoted, accounts.promotedErr = o.Account(ctx, primary)
+	accounts.promoted, accounts.promotedErr = o.FetchAccount(ctx, primary)
 
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
 		node := view.Nodes[name]
@@ -113,7 +113,7 @@ func (o *Options) fetchReplicaAccounts(ctx context.Context, view state.View, pri
 
 		account, err := accounts.promoted, accounts.promotedErr
 		if name != primary {
-			account, err = o.Account(ctx, name)
+			account, err = o.FetchAccount(ctx, name)
 		}
 		accounts.queryErr = errors.Join(accounts.queryErr, err)
 		if err == nil {

@@ -76,7 +76,7 @@ func TestNextSourceUsesFirstAcceptedAccount(t *testing.T) {
 		"no known account works":           {user: "other", password: "4", configured: true, fails: "set mysql.replication"},
 		"none, and nothing was configured": {user: "other", password: "4", fails: "set mysql.replication"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: c.user, password: c.password, stored: own}, LastSeenReader: lastSeenTLS{}}, Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {
+		o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: c.user, password: c.password, stored: own}, LastSeenReader: lastSeenTLS{}}, FetchAccount: func(_ context.Context, node string) (model.ReplicationAccount, error) {
 			if node != "db4" && node != "db2" {
 				t.Errorf("%s: %s was asked, which replicates from nobody", name, node)
 			}
@@ -106,14 +106,14 @@ func TestFormerPrimaryGetsTheAccountFromTheNewPrimary(t *testing.T) {
 	primary, view := afterFailover()
 	delete(view.Nodes, "db4") // the only replica
 	o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: "repl", password: "1"}, LastSeenReader: lastSeenTLS{}},
-		Account: func(context.Context, string) (model.ReplicationAccount, error) {
+		FetchAccount: func(context.Context, string) (model.ReplicationAccount, error) {
 			return model.ReplicationAccount{User: "repl", Password: "1"}, nil
 		}}
 	if got, err := o.NextSource(t.Context(), state.Observation{}, primary, view); err != nil || got.User != "repl" {
 		t.Errorf("got %+v, %v", got, err)
 	}
 
-	o.Account = func(context.Context, string) (model.ReplicationAccount, error) {
+	o.FetchAccount = func(context.Context, string) (model.ReplicationAccount, error) {
 		return model.ReplicationAccount{}, context.DeadlineExceeded
 	}
 	if _, err := o.NextSource(t.Context(), state.Observation{}, primary, view); !errors.Is(err, context.DeadlineExceeded) {
@@ -151,7 +151,7 @@ func TestUntestableAccountsAreLeftToMysqld(t *testing.T) {
 		tries := 0
 		server := scriptedLoginServer{oneAccountServer{stored: mysql.SourceConfig{User: "own", Password: secret.New("1")}}, map[string]error{"own": c.own, "repl": c.configured, "peer": c.peer}, &tries}
 		s := &Checker{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: fixedPassword("2"),
-			Account: func(context.Context, string) (model.ReplicationAccount, error) {
+			FetchAccount: func(context.Context, string) (model.ReplicationAccount, error) {
 				return model.ReplicationAccount{User: "peer", Password: "3"}, nil
 			}}}
 		for range 2 {
@@ -213,7 +213,7 @@ func TestFormerPrimaryKeepsStrongestTLS(t *testing.T) {
 		"their CA is not here":       {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which is missing"},
 	} {
 		o := &Options{Instance: mysqld.Instance{Server: oneAccountServer{user: "peer", password: "3"}, LastSeenReader: lastSeenTLS{c.own}}, User: "peer", Password: fixedPassword("3"),
-			Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {
+			FetchAccount: func(_ context.Context, node string) (model.ReplicationAccount, error) {
 				if node == "db4" && c.silent != nil {
 					return model.ReplicationAccount{}, c.silent
 				}

@@ -145,7 +145,7 @@ func (c *factCollector) checkUserObjects() {
 	if !c.facts.Self.Reachable {
 		return
 	}
-	objects, err := c.checker.Server.UserObjects(c.ctx, c.checker.Accounts(c.facts.Self))
+	objects, err := c.checker.Server.UserObjects(c.ctx, c.checker.OwnAccountNames(c.facts.Self))
 	var names []string
 	for _, o := range objects {
 		names = append(names, o.String())

@@ -68,7 +68,7 @@ func (c *factCollector) checkCrashRisk(errantSet string) (problem string, err er
 	}
 
 	logs := binlog.LogsOf(c.facts.Self.Datadir, paths, "log_bin", false)
-	restartedAt, err := logs.Crashed(c.ctx, isErrant, c.checker.Server.BinlogClosedCleanly)
+	restartedAt, err := logs.RestartAfterCrash(c.ctx, isErrant, c.checker.Server.BinlogClosedCleanly)
 	logsEncrypted := errors.Is(err, rowlog.ErrEncrypted)
 	if (err != nil && !logsEncrypted) || restartedAt.IsZero() {
 		return "", err

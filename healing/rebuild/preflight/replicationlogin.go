@@ -29,7 +29,7 @@ func (o *Options) ReplicationLoginCheck(
 func (o *Options) loginCheck(
 	ctx context.Context, self state.Observation, view state.View, testerFor func(*model.PeerState) loginTester,
 ) func(candidate *model.PeerState) model.LoginResult {
-	if o.OtherNetwork(ctx, self, false) {
+	if o.MayBeInOtherNetNamespace(ctx, self, false) {
 		return func(*model.PeerState) model.LoginResult {
 			return model.LoginResult{
 				Outcome: model.LoginUntested,
@@ -54,8 +54,8 @@ func (o *Options) withMemoizedAccounts(ctx context.Context) *Options {
 	}
 
 	var fetchers sync.Map // by node
-	memoized.Account = func(ctx context.Context, node string) (model.ReplicationAccount, error) {
-		fetchOnce := sync.OnceValues(func() (model.ReplicationAccount, error) { return o.Account(ctx, node) })
+	memoized.FetchAccount = func(ctx context.Context, node string) (model.ReplicationAccount, error) {
+		fetchOnce := sync.OnceValues(func() (model.ReplicationAccount, error) { return o.FetchAccount(ctx, node) })
 		fetch, _ := fetchers.LoadOrStore(node, fetchOnce)
 		return fetch.(func() (model.ReplicationAccount, error))()
 	}

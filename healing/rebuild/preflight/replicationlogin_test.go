@@ -30,7 +30,7 @@ func TestLoginIsRefusedOnlyIfNoAccountCanWork(t *testing.T) {
 		"a password that cannot be read": {"", refused, refused, model.LoginUntested, ""},
 	} {
 		server := scriptedLoginServer{oneAccountServer{stored: mysql.SourceConfig{User: "own", Password: secret.New(c.stored)}}, map[string]error{"own": c.own, "peer": c.peer}, new(int)}
-		o := &Options{Instance: mysqld.Instance{Server: server}, Account: func(context.Context, string) (model.ReplicationAccount, error) {
+		o := &Options{Instance: mysqld.Instance{Server: server}, FetchAccount: func(context.Context, string) (model.ReplicationAccount, error) {
 			return model.ReplicationAccount{User: "peer", Password: c.stored}, nil
 		}}
 		got := o.testReplicationLogin(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, next, view, o.Server)

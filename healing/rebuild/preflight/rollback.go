@@ -80,7 +80,7 @@ func PlanRollback(
 		return datadir.Quarantined{}, swap.Swap{}, &rollbackError{fmt.Sprintf(format, args...)}
 	}
 
-	quarantined, err := area.Quarantined()
+	quarantined, err := area.ListQuarantined()
 	if err != nil {
 		return datadir.Quarantined{}, swap.Swap{}, err
 	}
@@ -118,7 +118,7 @@ func PlanRollback(
 // checkOldDatadirStartsReadOnly checks that mysqld would start read-only on a quarantined datadir. Unlike a clone, that
 // datadir cannot be modified beforehand to ensure it.
 func (c *factCollector) checkOldDatadirStartsReadOnly(old datadir.Quarantined) error {
-	variable, err := datadir.PersistedWritable(old.Ref)
+	variable, err := datadir.FindPersistedWritable(old.Ref)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (c *factCollector) checkOldDatadirStartsReadOnly(old datadir.Quarantined) e
 	if err != nil {
 		return err
 	}
-	if !sandbox.ReadOnly(append(options, commandLine.Args...)) && !c.serviceStartsReadOnly() {
+	if !sandbox.SetsReadOnly(append(options, commandLine.Args...)) && !c.serviceStartsReadOnly() {
 		return &rollbackError{"no option file sets super_read_only=ON (MariaDB: read_only=ON), so mysqld would start writable on the old datadir"}
 	}
 	return nil

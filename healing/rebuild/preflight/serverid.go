@@ -61,7 +61,7 @@ func (c *factCollector) readNextServerID(dir datadir.Ref, usePersisted bool) (po
 
 	var persisted map[string]string
 	if usePersisted {
-		persisted, err = datadir.PersistedOf(dir, "server_id")
+		persisted, err = datadir.ReadPersistedVariables(dir, "server_id")
 		if err != nil {
 			return policy.NextServerID{}, err
 		}

@@ -67,7 +67,7 @@ func (c *factCollector) recheckInOptionFiles(writableReason string) (string, err
 		return "", err
 	}
 	options, err := c.checker.Machine.OptionFiles(c.ctx, commandLine)
-	if err != nil || sandbox.ReadOnly(append(options, commandLine.Args...)) {
+	if err != nil || sandbox.SetsReadOnly(append(options, commandLine.Args...)) {
 		return "", err
 	}
 	return writableReason, nil
@@ -80,7 +80,7 @@ func (c *factCollector) startsWritableReason() (reason string, args []string, er
 		return c.lastSeen.StartsWritableReason, c.lastSeen.CommandLine.Args, nil
 	}
 
-	reason, err = c.checker.Server.StartsReadOnly(c.ctx)
+	reason, err = c.checker.Server.WhyNotReadOnlyAtStart(c.ctx)
 	if err != nil {
 		return reason, nil, err
 	}

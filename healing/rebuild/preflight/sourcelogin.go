@@ -117,7 +117,7 @@ func (o *Options) WithPassword(source mysql.SourceConfig) mysql.SourceConfig {
 func (c *Checker) LoginFailure(
 	ctx context.Context, source mysql.SourceConfig, self state.Observation, isDown, bypassCache bool,
 ) string {
-	if c.OtherNetwork(ctx, self, isDown) {
+	if c.MayBeInOtherNetNamespace(ctx, self, isDown) {
 		return ""
 	}
 

@@ -19,7 +19,7 @@ func (c *factCollector) checkSpace() {
 	if c.datadirPath == "" {
 		return // checkStaging has recorded the reason
 	}
-	free, total, err := datadir.Free(c.datadirPath)
+	free, total, err := datadir.FreeSpace(c.datadirPath)
 	if err != nil {
 		c.facts.SpaceErr = err.Error()
 		return
@@ -55,7 +55,7 @@ func (c *factCollector) checkSpace() {
 // replaces the space facts with those of the tightest one, and returns that. Otherwise it returns nil.
 func (c *factCollector) checkExternalSpace(requirements []layout.SpaceRequirement) (tightest *layout.SpaceRequirement) {
 	for _, requirement := range requirements {
-		free, total, err := datadir.Free(requirement.Dir.Path)
+		free, total, err := datadir.FreeSpace(requirement.Dir.Path)
 		if err != nil {
 			c.facts.SpaceErr = err.Error()
 			return nil
@@ -97,7 +97,7 @@ type cachedDiskUsage struct {
 
 // listOldDatadirs records the quarantined directories on a device, with their sizes.
 func (c *factCollector) listOldDatadirs(device uint64) {
-	quarantined, err := c.area.Quarantined()
+	quarantined, err := c.area.ListQuarantined()
 	if err != nil {
 		c.checker.Logger.Warn("cannot list old datadirs", "error", err)
 		return

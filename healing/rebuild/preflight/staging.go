@@ -147,7 +147,7 @@ func (c *factCollector) checkPreservedFiles(area datadir.StagingArea, paths map[
 	if err != nil {
 		return err
 	}
-	return datadir.CanPreserve(area.Live, files)
+	return datadir.CheckPreservedFiles(area.Live, files)
 }
 
 // stagingResult reports an error that shows an unsuitable layout as a problem, and any other as an inconclusive check.
@@ -206,7 +206,7 @@ func (c *factCollector) readPathVariables() (map[string]string, error) {
 	if c.isDown() {
 		return c.lastSeen.Paths, nil
 	}
-	return c.checker.Server.Paths(c.ctx)
+	return c.checker.Server.PathVariables(c.ctx)
 }
 
 // PreservedFiles returns the files of the live datadir that must be copied into a clone, in the form that

@@ -18,7 +18,7 @@ import (
 // TestTightestFileSystemDecidesSpaceCheck also checks that the requirements on one file system are added up.
 func TestTightestFileSystemDecidesSpaceCheck(t *testing.T) {
 	dir := t.TempDir()
-	free, total, err := datadir.Free(dir)
+	free, total, err := datadir.FreeSpace(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

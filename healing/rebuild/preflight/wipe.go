@@ -25,7 +25,7 @@ func (c *factCollector) checkWipe() {
 
 	stateDir, err := filepath.EvalSymlinks(c.checker.StateDir)
 	problem := ""
-	if datadir.Within(stateDir, c.area.Live.Path) {
+	if datadir.IsWithin(stateDir, c.area.Live.Path) {
 		problem = "state_dir is inside the datadir"
 	}
 	if err == nil {
@@ -46,7 +46,7 @@ func (c *factCollector) bytesFreedByWipe() (total int64, err error) {
 	}
 
 	// If the staging area is inside the datadir, the datadir's entries are counted as one of dirs.
-	if !c.area.Inside() {
+	if !c.area.IsInsideDatadir() {
 		total, err = datadir.DiskUsage(c.area.Live.Ref)
 		if err != nil {
 			return total, err
@@ -57,7 +57,7 @@ func (c *factCollector) bytesFreedByWipe() (total int64, err error) {
 		if dir.Dir.Dev != c.area.Live.Dev {
 			continue
 		}
-		bytes, err := dir.Bytes(datadir.ReclaimableSize)
+		bytes, err := dir.TotalSize(datadir.ReclaimableSize)
 		total += bytes
 		if err != nil {
 			return total, err
@@ -74,7 +74,7 @@ func (c *factCollector) verifySourceLogin() policy.CheckResult {
 	if err != nil {
 		return policy.CheckResultOf("", err)
 	}
-	if c.checker.OtherNetwork(c.ctx, c.facts.Self, c.isDown()) {
+	if c.checker.MayBeInOtherNetNamespace(c.ctx, c.facts.Self, c.isDown()) {
 		return policy.CheckResultOf("", errors.New("the sidecar cannot test the login: mysqld is in a different network namespace"))
 	}
 

@@ -182,7 +182,7 @@ func (f *Finder) checkComplete(set, known string, list []binlog.Transaction) err
 	if f.Self.LogBin && f.Self.LogUpdates {
 		logged = f.Self.Replicated
 	}
-	if err := binlog.Contiguous(strings.Join(foreign, ","), known, logged, list); err != nil {
+	if err := binlog.CheckContiguous(strings.Join(foreign, ","), known, logged, list); err != nil {
 		return &NotArchivableError{err.Error()}
 	}
 	return nil

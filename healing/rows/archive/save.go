@@ -137,7 +137,7 @@ func (e *ErrantTransactions) writeSegment(dir datadir.Archive, name string, segm
 	if err != nil {
 		return file, err
 	}
-	file.GTIDs, file.Transactions, err = binlog.Check(flavor, filepath.Join(dir.Ref.Path, name))
+	file.GTIDs, file.Transactions, err = binlog.CheckExtracted(flavor, filepath.Join(dir.Ref.Path, name))
 	if err == nil && file.Transactions != len(segment.transactions) {
 		err = fmt.Errorf("it contains %d transactions, expected %d", file.Transactions, len(segment.transactions))
 	}

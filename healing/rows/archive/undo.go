@@ -51,7 +51,7 @@ func (u *Undo) Tables() (tables []mysql.ChangedTable) {
 		i := slices.IndexFunc(tables, func(t mysql.ChangedTable) bool { return t.TableName == name })
 		if i < 0 {
 			i = len(tables)
-			tables = append(tables, mysql.ChangedTable{TableName: name, Cascades: true})
+			tables = append(tables, mysql.ChangedTable{TableName: name, CascadesLogged: true})
 		}
 		tables[i].Add(change)
 	}

@@ -96,8 +96,8 @@ func (d *Difference) Range() model.TableRange {
 	return model.TableRange{TableName: d.Primary.TableName, After: d.Primary.After, Upto: d.Primary.Upto, SingleChunk: true}
 }
 
-// Compared returns a summary of what has been compared so far.
-func (c *Comparison) Compared() model.ChecksumSummary {
+// Summary returns a summary of what has been compared so far.
+func (c *Comparison) Summary() model.ChecksumSummary {
 	c.summary.Tables = len(c.seen)
 	return c.summary
 }
@@ -299,5 +299,5 @@ func isUnresponsive(err error) bool {
 
 // isTransient reports whether a later batch may succeed after this error.
 func isTransient(err error) bool {
-	return errors.Is(err, mysql.ErrPosition) || errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown)
+	return errors.Is(err, mysql.ErrWrongPosition) || errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown)
 }

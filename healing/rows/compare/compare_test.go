@@ -99,7 +99,7 @@ func TestRangesResumeAfterLastKey(t *testing.T) {
 		chunkOf("a", model.Key{"9"}), chunkOf("a", nil), chunkOf("b", model.Key{"5"}), next}})
 	want := []model.TableRange{wholeTable("b"), random}
 	want[0].After = model.Key{"7"}
-	if !reflect.DeepEqual(left, want) || c.summary.Chunks != 4 || c.summary.Rows != 40 || c.Compared().Tables != 2 {
+	if !reflect.DeepEqual(left, want) || c.summary.Chunks != 4 || c.summary.Rows != 40 || c.Summary().Tables != 2 {
 		t.Fatalf("%+v, %+v", left, c.summary)
 	}
 	if left = c.finishBatch(left, model.Checksums{}); !reflect.DeepEqual(left, want) {
@@ -136,7 +136,7 @@ func TestNoRangeIsLost(t *testing.T) {
 			})
 			c.opts.SyncTo = func(context.Context, string) error { return nil }
 			c.opts.Checksums = func(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
-				return here.Sums(chunks), nil
+				return here.Checksums(chunks), nil
 			}
 			found, _, err := c.CompareInChunks(t.Context(), walks, 0)
 			if err != nil {
@@ -201,7 +201,7 @@ func TestExcludedTablesAreLeftOut(t *testing.T) {
 			t.Errorf("%+v, %v", tables, err)
 		}
 	}
-	if out := c.Compared(); out.SkippedCount != 2 || out.Skipped[1] != (model.SkippedTable{Table: "s.tmp_1", Reason: "matches the verify.exclude pattern s.tmp_*"}) {
+	if out := c.Summary(); out.SkippedCount != 2 || out.Skipped[1] != (model.SkippedTable{Table: "s.tmp_1", Reason: "matches the verify.exclude pattern s.tmp_*"}) {
 		t.Errorf("%+v", out)
 	}
 }
@@ -217,7 +217,7 @@ func TestCancelledComparisonIsNoSuccess(t *testing.T) {
 	c.opts.SyncTo = func(context.Context, string) error { return nil }
 	c.opts.Checksums = func(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 		cancel()
-		return replica.Sums(chunks), nil
+		return replica.Checksums(chunks), nil
 	}
 
 	if found, _, err := c.CompareInChunks(ctx, []model.TableRange{wholeTable("a")}, 0); err == nil && len(found) == 0 {

@@ -10,13 +10,13 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// ErrRebuilt means that the server's data is about to be replaced.
-var ErrRebuilt = errors.New("the node is being rebuilt")
+// ErrRebuilding means that the server's data is about to be replaced.
+var ErrRebuilding = errors.New("the node is being rebuilt")
 
 // LiveReplica is a replica that is compared while it serves, and its applier runs.
 type LiveReplica struct {
 	Server interface {
-		Executed(ctx context.Context) (string, error)
+		ExecutedGTIDs(ctx context.Context) (string, error)
 	}
 	Idle         func() bool // it is not being rebuilt
 	StallTimeout func() time.Duration
@@ -28,7 +28,7 @@ func (l LiveReplica) WaitForPosition(ctx context.Context, position string) error
 	stall := l.StallTimeout()
 	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, 10*time.Millisecond) {
-		if executed, err := l.Server.Executed(ctx); err == nil { // a server that does not respond is waited for
+		if executed, err := l.Server.ExecutedGTIDs(ctx); err == nil { // a server that does not respond is waited for
 			left, err := gtidset.Subtract(position, executed)
 			if err != nil || left == "" {
 				return err
@@ -37,7 +37,7 @@ func (l LiveReplica) WaitForPosition(ctx context.Context, position string) error
 
 		switch {
 		case !l.Idle():
-			return &BlockedError{ErrRebuilt}
+			return &BlockedError{ErrRebuilding}
 		case time.Since(began) > stall:
 			return &BlockedError{fmt.Errorf("the replica did not catch up with the primary within %s", stall)}
 		}

@@ -131,7 +131,7 @@ var errHasData = errors.New("errant transactions change data")
 // inspect reads the unchecked transactions from the binary logs, by the rule that rebuilds use. It
 // returns a verdict without its GTIDs, and the kinds of the statements.
 func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, what []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, mysqld.LogsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, mysqld.ReadLogsTimeout)
 	defer cancel()
 
 	last, err := t.opts.LastSeen()

@@ -100,7 +100,7 @@ func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.D
 // RestoreRows ensures that the change's old row exists, and that no other row has the new row's unique values.
 func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.RestoredRows, string) error) (done mysql.RestoredRows, err error) {
 	if m.started && m.r.IntN(4) == 0 {
-		return done, mysql.ErrPosition
+		return done, mysql.ErrWrongPosition
 	}
 	if m.applied == len(m.log) || m.log[m.applied].applyTo(maps.Clone(m.here)) == nil {
 		return done, mysql.ErrApplierRunning
@@ -134,7 +134,7 @@ func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.Re
 // singleRowRange returns the range that ends with key and contains no other local row.
 func (m *fakeCluster) singleRowRange(key int) model.TableRange {
 	w := model.TableRange{TableName: theTable, SingleChunk: true, Upto: model.Key{strconv.Itoa(key)}}
-	if before := m.here.In(nil, model.Key{strconv.Itoa(key - 1)}); len(before) > 0 {
+	if before := m.here.KeysIn(nil, model.Key{strconv.Itoa(key - 1)}); len(before) > 0 {
 		w.After = model.Key{strconv.Itoa(before[len(before)-1])}
 	}
 	return w
@@ -146,7 +146,7 @@ func (m *fakeCluster) InsertMissingRows(_ context.Context, want []model.Chunk, r
 			return done, errors.New("the row is gone at the primary")
 		}
 		row := c.Data[len(c.Data)-1]
-		key, value := comparetest.Row(row)
+		key, value := comparetest.DecodeRow(row)
 		if change := (change{toKey: key, to: value}); change.applyTo(m.here) != nil {
 			return done, errRow
 		}
@@ -171,7 +171,7 @@ func (m *fakeCluster) Observe(ctx context.Context) state.Observation {
 }
 
 func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
-	return comparetest.Tables{theTable: m.here}.Sums(chunks), nil
+	return comparetest.Tables{theTable: m.here}.Checksums(chunks), nil
 }
 
 // queryPrimary answers in chunks of a few rows, while the primary keeps writing.
@@ -188,7 +188,7 @@ func (m *fakeCluster) queryPrimary(_ context.Context, order model.ChecksumReques
 	if order.WithRows && m.large {
 		order.Ranges = order.Ranges[:min(len(order.Ranges), 1)]
 		for _, w := range order.Ranges {
-			if len(m.there.In(w.After, w.Upto)) > 1 {
+			if len(m.there.KeysIn(w.After, w.Upto)) > 1 {
 				return out, model.ErrChunkTooLarge
 			}
 		}
@@ -204,7 +204,7 @@ func (m *fakeCluster) RepairRows(_ context.Context, _ string, want []model.Chunk
 	}
 	if m.started && m.r.IntN(4) == 0 {
 		_ = m.ApplyUntil(context.Background(), "", modeltest.Position(len(m.log)), 0)
-		return done, mysql.ErrPosition
+		return done, mysql.ErrWrongPosition
 	}
 	before := maps.Clone(m.here)
 	done, err = comparetest.Tables{theTable: m.here}.Repair(want, surplus, record)

@@ -84,7 +84,7 @@ func (m *marker) save(dir string) error {
 // Unverified lists the tables that a repair or its failed transactions have changed, and that have not been compared
 // with the primary's since.
 type Unverified struct {
-	Traced []model.TrackedTable
+	Tracked []model.TrackedTable
 	// Tables is for the caller to fill in with the tables that may hold those rows now.
 	Tables []model.TableName
 	// At is the time after which a comparison must have begun to count.
@@ -111,7 +111,7 @@ func LoadUnverified(dir string) (*Unverified, error) {
 			return nil, err
 		}
 	}
-	return &Unverified{Traced: m.Tables, At: m.At, marker: *m, dir: dir}, nil
+	return &Unverified{Tracked: m.Tables, At: m.At, marker: *m, dir: dir}, nil
 }
 
 var errRepairedAgain = errors.New("another row repair ran in the meantime")
@@ -122,7 +122,7 @@ func (u *Unverified) MarkCompared() error {
 	if err != nil {
 		return err
 	}
-	if current == nil || current.Rebuild != u.marker.Rebuild || !slices.Equal(namesOf(current.Tables), namesOf(u.Traced)) {
+	if current == nil || current.Rebuild != u.marker.Rebuild || !slices.Equal(namesOf(current.Tables), namesOf(u.Tracked)) {
 		return errRepairedAgain
 	}
 	return datadir.RemoveRepairMarker(u.dir)

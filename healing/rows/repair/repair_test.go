@@ -137,7 +137,7 @@ func checkOnlyNeededRowsChange(t *testing.T, times int, with func(*fakeCluster))
 					stayed++
 				}
 			}
-			if left, err := LoadUnverified(dir); err != nil || left == nil || changed > 0 && len(left.Traced) == 0 {
+			if left, err := LoadUnverified(dir); err != nil || left == nil || changed > 0 && len(left.Tracked) == 0 {
 				t.Fatalf("seed %d, %d: nothing is left to be compared: %+v, %v", seed, n, left, err)
 			}
 		})
@@ -256,7 +256,7 @@ func TestEarlierReleasesMarkerIsVerified(t *testing.T) {
 		t.Fatal(err)
 	}
 	left, err := LoadUnverified(dir)
-	if d := DataCondition(dir); err != nil || len(left.Traced) != 1 || left.At.IsZero() || d == nil || d.ID != state.RowsUnverified {
+	if d := DataCondition(dir); err != nil || len(left.Tracked) != 1 || left.At.IsZero() || d == nil || d.ID != state.RowsUnverified {
 		t.Errorf("%+v, %v, %+v", left, err, d)
 	}
 }

@@ -64,7 +64,7 @@ func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) 
 	for range maxReplaceAttempts {
 		changedBefore := r.summary.Removed + r.summary.Added
 		err = r.replace(ctx, ranges)
-		if errors.Is(err, mysql.ErrPosition) {
+		if errors.Is(err, mysql.ErrWrongPosition) {
 			continue
 		}
 		if err != nil || r.opts.ExtraRows == mysql.KeepExtra || r.summary.Removed+r.summary.Added == changedBefore {

@@ -16,9 +16,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Copy is a temporary mysqld on a clone that is to be compared before it goes into service. No client writes to it,
+// Clone is a temporary mysqld on a clone that is to be compared before it goes into service. No client writes to it,
 // so it can be stopped at exactly the primary's position.
-type Copy struct {
+type Clone struct {
 	Server  *mysql.Server // already configured to replicate
 	Channel string
 	Primary string
@@ -33,9 +33,9 @@ type Copy struct {
 	Replaces bool
 }
 
-// CompareCopy compares a clone's rows with the primary's, and returns a *DiffersError at the first difference. It
+// CompareClone compares a clone's rows with the primary's, and returns a *DiffersError at the first difference. It
 // records and repairs nothing, and does not apply the scan's additional throttling.
-func (s *Scanner) CompareCopy(ctx context.Context, clone Copy) (model.ChecksumSummary, error) {
+func (s *Scanner) CompareClone(ctx context.Context, clone Clone) (model.ChecksumSummary, error) {
 	settings := s.opts.Settings()
 
 	var c *compare.Comparison
@@ -62,14 +62,14 @@ func (s *Scanner) CompareCopy(ctx context.Context, clone Copy) (model.ChecksumSu
 
 	tables, err := c.Tables(ctx)
 	if err != nil {
-		return c.Compared(), err
+		return c.Summary(), err
 	}
 	if clone.Sample > 0 {
 		err = clone.compareSample(ctx, c, tables)
 	} else {
 		err = compareAllTables(ctx, c, tables)
 	}
-	return c.Compared(), err
+	return c.Summary(), err
 }
 
 // compareAllTables compares the given tables, and then those that were created meanwhile.
@@ -108,7 +108,7 @@ const smallTableBytes = 1 << 20
 
 // compareSample compares the tables that First selects in full. Until the sampling time is over, it then compares one
 // chunk of every other table in random order, and further chunks of the large tables.
-func (clone *Copy) compareSample(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
+func (clone *Clone) compareSample(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
 	var inFull, sampled []model.TableRange
 	var totalBytes int64
 	for _, t := range tables {

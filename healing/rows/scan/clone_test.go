@@ -49,7 +49,7 @@ func TestCloneComparisonSkipsExcludedTables(t *testing.T) {
 		}
 		return model.Checksums{Tables: []model.TableSize{{TableName: model.TableName{Schema: "percona", Table: "checksums"}}}}, nil
 	}
-	if out, err := s.CompareCopy(t.Context(), Copy{Primary: "db1", Mode: "full"}); err != nil || out.SkippedCount != 1 || out.Mode != "full" || out.Primary != "db1" {
+	if out, err := s.CompareClone(t.Context(), Clone{Primary: "db1", Mode: "full"}); err != nil || out.SkippedCount != 1 || out.Mode != "full" || out.Primary != "db1" {
 		t.Errorf("%+v, %v", out, err)
 	}
 }

@@ -221,7 +221,7 @@ func (s *Scanner) examineDifferences(ctx context.Context, primary string) error 
 	for _, d := range s.dueDifferences() {
 		updated, err := s.examine(ctx, primary, *d)
 		affectsAllTables := lastErr != nil || ctx.Err() != nil ||
-			errors.Is(err, model.ErrNotPrimary) || errors.Is(err, compare.ErrRebuilt)
+			errors.Is(err, model.ErrNotPrimary) || errors.Is(err, compare.ErrRebuilding)
 		if err != nil && affectsAllTables {
 			return err
 		}

@@ -54,7 +54,7 @@ func TestDifferenceStaysWhileItCannotBeExamined(t *testing.T) {
 			recheckTransient + time.Minute,
 		},
 		"a row repair of another table runs": {
-			func(*fakeCluster) error { return compare.ErrRebuilt },
+			func(*fakeCluster) error { return compare.ErrRebuilding },
 			time.Minute,
 		},
 		"the row changes during every check": {

@@ -166,7 +166,7 @@ func (m *fakeCluster) Observe(context.Context) state.Observation {
 	return obs
 }
 
-func (m *fakeCluster) Executed(context.Context) (string, error) {
+func (m *fakeCluster) ExecutedGTIDs(context.Context) (string, error) {
 	return modeltest.Position(locked(m, &m.position)), nil
 }
 
@@ -190,19 +190,19 @@ func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([
 	if m.r.IntN(3) > 0 {
 		m.write()
 	}
-	return m.nodes["db2"].Sums(chunks), nil
+	return m.nodes["db2"].Checksums(chunks), nil
 }
 
 func (m *fakeCluster) DiffRows(_ context.Context, want []model.Chunk) ([]model.RowDiff, string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.nodes["db2"].Hold(want), "-- rows\n", nil
+	return m.nodes["db2"].Diff(want), "-- rows\n", nil
 }
 
 func (m *fakeCluster) LastKey(_ context.Context, t model.TableName) (model.Key, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	keys := m.nodes["db2"][t].In(nil, nil)
+	keys := m.nodes["db2"][t].KeysIn(nil, nil)
 	return model.Key{strconv.Itoa(keys[len(keys)-1])}, nil
 }
 
@@ -213,10 +213,10 @@ func (m *fakeCluster) DumpExtraRows(_ context.Context, there []model.Chunk, writ
 	for _, c := range there {
 		has := map[int]bool{}
 		for _, row := range c.Data {
-			key, _ := comparetest.Row(row)
+			key, _ := comparetest.DecodeRow(row)
 			has[key] = true
 		}
-		for _, key := range m.nodes["db2"][c.TableName].In(c.After, c.Upto) {
+		for _, key := range m.nodes["db2"][c.TableName].KeysIn(c.After, c.Upto) {
 			if has[key] {
 				continue
 			}
@@ -263,7 +263,7 @@ func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.D
 	if was := m.stopped; !was {
 		m.stopped = true
 		m.write()
-		return mysql.ErrPosition
+		return mysql.ErrWrongPosition
 	}
 	if position != modeltest.Position(m.position) {
 		m.t.Errorf("it is sent to %s, the primary is at %d", position, m.position)

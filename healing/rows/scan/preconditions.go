@@ -76,7 +76,7 @@ func (s *Scanner) currentPrimary() (string, error) {
 // checkConflicts returns an error if a scan would interfere with a rebuild, or if an earlier repair is unfinished.
 func (s *Scanner) checkConflicts() error {
 	if !s.opts.Idle() {
-		return compare.ErrRebuilt
+		return compare.ErrRebuilding
 	}
 	if lease := s.opts.Leases.State().ActiveLease(); lease != nil && !s.urgent() && !s.repairsBesideRebuild() {
 		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", lease.Holder, lease.Trigger)

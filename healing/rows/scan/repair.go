@@ -96,7 +96,7 @@ func (d *difference) recordRepairError(a *diffAnalysis, err error) {
 		d.Reason, d.Hint = errAcknowledges.Error(), model.LastAcknowledgerFix
 		d.Transient = true
 
-	case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrPosition), errors.Is(err, errAcknowledges),
+	case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrWrongPosition), errors.Is(err, errAcknowledges),
 		errors.Is(err, threads.ErrHeld), errors.Is(err, threads.ErrRelayLog), errors.Is(err, threads.ErrStoppedByOperator):
 		d.Reason, d.Hint = err.Error(), waitForRetry
 		d.Transient = true

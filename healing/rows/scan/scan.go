@@ -36,7 +36,7 @@ type Settings struct {
 // Server is the part of [mysql.Server] that a Scanner uses.
 type Server interface {
 	mysqld.Repairer
-	Executed(ctx context.Context) (string, error)
+	ExecutedGTIDs(ctx context.Context) (string, error)
 	SampleChunks(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) bool) error
 	DiffRows(ctx context.Context, want []model.Chunk) ([]model.RowDiff, string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)

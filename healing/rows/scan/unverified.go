@@ -34,7 +34,7 @@ func (s *Scanner) loadUnverified(ctx context.Context) error {
 
 	var found, newer []model.TableName
 	if unverified != nil {
-		if found, newer, err = s.opts.Server.FindTrackedTables(ctx, unverified.Traced); err != nil {
+		if found, newer, err = s.opts.Server.FindTrackedTables(ctx, unverified.Tracked); err != nil {
 			return err
 		}
 		unverified.Tables = slices.Concat(found, newer)
@@ -206,7 +206,7 @@ func (s *Scanner) closeDifference(ctx context.Context, d *difference, keyChanged
 	}
 
 	if !s.opts.Idle() {
-		return d, compare.ErrRebuilt
+		return d, compare.ErrRebuilding
 	}
 	s.opts.Logger.Info("the differing rows may have moved to another table", "table", d.String())
 	if err := repair.MarkUnverified(s.opts.Datadir(), d.trackedTables()); err != nil {

@@ -109,7 +109,7 @@ func (c *Checker) check(ctx context.Context) error {
 			snapshot, err := c.opts.Peers.Structure(ctx, role.Primary)
 			return snapshot.Without(c.opts.PrimaryOnly()), err
 		},
-		Replica: c.opts.Server.Structure,
+		Replica: c.opts.Server.SchemaSnapshot,
 		Observe: c.observe,
 	}
 	first, err := comparison.Primary(ctx)

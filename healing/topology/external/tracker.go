@@ -25,7 +25,7 @@ const passTimeout = time.Minute
 // Server is the local mysqld; see mysql.Server.
 type Server interface {
 	Observe(ctx context.Context) state.Observation
-	StartExternal(ctx context.Context) error
+	StartExternalReplication(ctx context.Context) error
 	StopReplica(ctx context.Context) error
 	ResetSource(ctx context.Context) error
 }
@@ -201,7 +201,7 @@ func (t *Tracker) follow(ctx context.Context, obs *state.Observation, src *state
 
 	restore := t.opts.Server.StopReplica
 	if before.Started {
-		restore = t.opts.Server.StartExternal
+		restore = t.opts.Server.StartExternalReplication
 	}
 	if err := t.opts.Exclusively(ctx, restore); err != nil {
 		return fmt.Errorf("restore the state of the channel from %s: %w", now.address(), err)

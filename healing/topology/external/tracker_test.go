@@ -49,7 +49,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 func (n *fakeNode) Primary() *state.PrimaryRecord     { return n.consensus.Primary }
 func (n *fakeNode) State() model.ConsensusState       { return n.consensus }
 func (n *fakeNode) ReadBarrier(context.Context) error { return n.quorumErr }
-func (n *fakeNode) StartExternal(context.Context) error {
+func (n *fakeNode) StartExternalReplication(context.Context) error {
 	n.setThreads(state.ThreadRunning)
 	return nil
 }

@@ -204,7 +204,7 @@ func (d *Detector) holdsLostTransactions(
 		return false, nil // the primary learns of a loss from its replicas: see trackReportedLoss
 	}
 
-	executed, err := d.opts.Server.Executed(ctx)
+	executed, err := d.opts.Server.ExecutedGTIDs(ctx)
 	if err != nil {
 		return false, err
 	}

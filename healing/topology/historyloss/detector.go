@@ -46,7 +46,7 @@ type Options struct {
 
 // Server is this node's mysqld.
 type Server interface {
-	Executed(ctx context.Context) (string, error)
+	ExecutedGTIDs(ctx context.Context) (string, error)
 }
 
 // Detector saves the primary's GTID set in state_dir/witness.json and detects a primary that lacks
@@ -206,13 +206,13 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 // requireServer fails while this node's mysqld is down. Its last observation may then lack transactions, so a
 // conclusion from it must not be saved.
 func (d *Detector) requireServer(ctx context.Context) error {
-	_, err := d.opts.Server.Executed(ctx)
+	_, err := d.opts.Server.ExecutedGTIDs(ctx)
 	return err
 }
 
 // recordLoss saves a loss together with this node's position, which clearLossIfReset needs.
 func (d *Detector) recordLoss(ctx context.Context, loss *model.HistoryLoss, localBinlog string) error {
-	executed, err := d.opts.Server.Executed(ctx)
+	executed, err := d.opts.Server.ExecutedGTIDs(ctx)
 	if err != nil {
 		return err
 	}
@@ -367,7 +367,7 @@ func (d *Detector) clearLossIfReset(ctx context.Context, loss *model.HistoryLoss
 	}
 	d.comparedAt = time.Now()
 
-	executed, err := d.opts.Server.Executed(ctx)
+	executed, err := d.opts.Server.ExecutedGTIDs(ctx)
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ type fakeServer struct {
 	err      error
 }
 
-func (s *fakeServer) Executed(context.Context) (string, error) { return s.executed, s.err }
+func (s *fakeServer) ExecutedGTIDs(context.Context) (string, error) { return s.executed, s.err }
 
 // fixture is the Detector of db2, with fakes for everything that it reads about db1, db2 and db3.
 type fixture struct {

@@ -86,7 +86,7 @@ func (d *Detector) discardedHere(ctx context.Context, accepted *model.Acceptance
 	}
 
 	// This node was down, or ran an older release and may have been rebuilt since.
-	if local.Observation.Executed, err = d.opts.Server.Executed(ctx); err != nil {
+	if local.Observation.Executed, err = d.opts.Server.ExecutedGTIDs(ctx); err != nil {
 		return nil, err
 	}
 	gtid, found, err := d.divergedBefore(ctx, accepted, local)

@@ -89,7 +89,7 @@ func (d *Detector) sameOrigin(ctx context.Context, primary state.NodeView, local
 		return true, nil // a replication filter may drop the first event of a transaction
 	}
 
-	ours, err := logs.First(ctx, func(gtid string) bool { return state.LastGTIDsOf(gtid, primary.ServerUUID) != "" })
+	ours, err := logs.FirstOfServer(ctx, func(gtid string) bool { return state.LastGTIDsOf(gtid, primary.ServerUUID) != "" })
 	if err != nil {
 		return false, err
 	}

@@ -26,7 +26,7 @@ func TestGTIDsReusedBeforeTheFirstCheckAreDetected(t *testing.T) {
 		t.Fatal(err)
 	}
 	paths := map[string]string{"log_bin_basename": filepath.Join(dir, "binlog"), "log_bin_index": filepath.Join(dir, "binlog.index")}
-	own, err := binlog.LogsOf(dir, paths, "log_bin", false).First(t.Context(), func(gtid string) bool { return state.LastGTIDsOf(gtid, "server-id:1") != "" })
+	own, err := binlog.LogsOf(dir, paths, "log_bin", false).FirstOfServer(t.Context(), func(gtid string) bool { return state.LastGTIDsOf(gtid, "server-id:1") != "" })
 	if err != nil || own.GTID == "" {
 		t.Fatal(own, err)
 	}

@@ -97,7 +97,7 @@ func TestResetWithinOneSecondIsDetectedByDigest(t *testing.T) {
 		s, dir := newFixture(t), t.TempDir()
 		s.paths, s.originScope = writeLog(t, t.TempDir(), []byte("old")), historyScope{}
 		primary := binlog.LogsOf(dir, writeLog(t, dir, []byte(row)), "log_bin", false)
-		if !primary.BeganAt(loggedAt*1e6) || primary.BeganAt((loggedAt+1)*1e6) {
+		if !primary.OldestCreatedAt(loggedAt*1e6) || primary.OldestCreatedAt((loggedAt+1)*1e6) {
 			t.Fatal("wrong creation time of the log")
 		}
 		s.primaryOrigin = func(gtid string) (model.TransactionOrigin, error) {

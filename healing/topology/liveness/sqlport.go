@@ -249,7 +249,7 @@ func (p *PrimaryProbe) login(ctx context.Context, address string) (readOnly bool
 	source.Port, _ = strconv.Atoi(port)
 
 	p.mu.Lock()
-	rejected := p.rejected != nil && len(source.Changes(*p.rejected)) == 0
+	rejected := p.rejected != nil && len(source.ChangesSince(*p.rejected)) == 0
 	p.mu.Unlock()
 	if rejected {
 		return false, errNoLogin

@@ -22,7 +22,7 @@ type Server interface {
 	TryLogin(ctx context.Context, source mysql.SourceConfig) error
 	StartReplica(ctx context.Context) error
 	RestartReplica(ctx context.Context) error
-	Refetch(ctx context.Context, channel string, covered func(context.Context) error) error
+	RefetchRelayLogs(ctx context.Context, channel string, covered func(context.Context) error) error
 	ReplicateFrom(ctx context.Context, source mysql.SourceConfig) error
 	Repoint(ctx context.Context, source mysql.SourceConfig, o mysql.RepointOptions) error
 	InjectEmptyTransactions(ctx context.Context, set string) error
@@ -104,10 +104,10 @@ func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, sour
 		}
 	}
 
-	err = r.Threads.Cycle(ctx, threads.Remedy, func(ctx context.Context) error {
+	err = r.Threads.StopAndRestart(ctx, threads.Remedy, func(ctx context.Context) error {
 		switch {
 		case refetch:
-			return r.Server.Refetch(ctx, src.Channel, checkSafe)
+			return r.Server.RefetchRelayLogs(ctx, src.Channel, checkSafe)
 		case restart:
 			return r.Server.RestartReplica(ctx)
 		}

@@ -35,7 +35,7 @@ func (s *fakeServer) SourceConfig(context.Context) (mysql.SourceConfig, error) {
 func (s *fakeServer) TryLogin(context.Context, mysql.SourceConfig) error { return s.loginErr }
 func (s *fakeServer) StartReplica(context.Context) error                 { s.actions += "start"; return nil }
 func (s *fakeServer) RestartReplica(context.Context) error               { s.actions += "restart"; return nil }
-func (s *fakeServer) Refetch(ctx context.Context, _ string, covered func(context.Context) error) error {
+func (s *fakeServer) RefetchRelayLogs(ctx context.Context, _ string, covered func(context.Context) error) error {
 	if err := covered(ctx); err != nil {
 		return err
 	}

@@ -156,7 +156,7 @@ func (m *Manager) stopsReceiver() bool {
 
 // holdThreads has the threads started again, however the restart ends. A role change pre-empts the hold.
 func (m *Manager) holdThreads(ctx context.Context) error {
-	err := threads.WhileHeld(ctx, func() (err error) {
+	err := threads.RetryWhileHeld(ctx, func() (err error) {
 		m.hold, err = m.opts.Threads.Take(threads.Restart)
 		return err
 	})
@@ -169,7 +169,7 @@ func (m *Manager) holdThreads(ctx context.Context) error {
 	if !obs.Reachable {
 		return errors.New("it does not respond: " + obs.Err)
 	}
-	wanted := m.opts.Threads.Wanted(&obs)
+	wanted := m.opts.Threads.WantedRunning(&obs)
 	m.note(func(j *job) {
 		j.Receiving, j.Applying = wanted.Receiver, wanted.Applier
 		j.Replicating = j.Replicating && wanted == threads.Both

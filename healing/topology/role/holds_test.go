@@ -360,7 +360,7 @@ func TestThreadsStoppedByAnEarlierReleaseAreRestarted(t *testing.T) {
 
 // Repoint takes the hold that package replication takes.
 func (s *sidecar) Repoint(ctx context.Context, primary string, opts model.RepointOptions) error {
-	err := s.threads.Force(ctx, threads.Repoint, func(context.Context) error { return s.changeSource(primary, opts) })
+	err := s.threads.RunWithSeizedHold(ctx, threads.Repoint, func(context.Context) error { return s.changeSource(primary, opts) })
 	if errors.Is(err, threads.ErrHeld) {
 		return errors.Join(model.ErrCausePersists, err)
 	}

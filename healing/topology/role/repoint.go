@@ -146,7 +146,7 @@ func (r *Reconciler) repoint(
 	r.opts.Failpoint("switch-follows")
 
 	// A row repair keeps its hold, but ends as soon as it notices the new primary.
-	err := threads.WhileHeld(ctx, func() error { return r.opts.Repointer.Repoint(ctx, record.Node, options) })
+	err := threads.RetryWhileHeld(ctx, func() error { return r.opts.Repointer.Repoint(ctx, record.Node, options) })
 	if err != nil {
 		return fmt.Errorf("repoint to %s: %w", record.Node, err)
 	}

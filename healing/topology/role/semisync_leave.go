@@ -66,7 +66,7 @@ func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.opts.Threads.CheckNotLeaving(ctx); err != nil {
+	if err := r.opts.Threads.CheckNotLeavingSemiSync(ctx); err != nil {
 		return fmt.Errorf("%w; wait until another replica has caught up", err)
 	}
 

@@ -159,7 +159,7 @@ func (r *Reconciler) activatePrimary(
 	r.opts.Failpoint("switch-opened")
 
 	if len(obs.Sources) > 0 {
-		err = r.opts.Threads.Force(ctx, threads.RoleChange, r.opts.Server.ResetSource)
+		err = r.opts.Threads.RunWithSeizedHold(ctx, threads.RoleChange, r.opts.Server.ResetSource)
 	}
 	return record, writableAt, err
 }
@@ -227,7 +227,7 @@ func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryR
 	defer r.markBusy()()
 	if len(obs.Sources) > 0 {
 		// A leftover source is configured, and replication has started with the server.
-		if err := r.opts.Threads.Force(ctx, threads.RoleChange, r.opts.Server.StopReplica); err != nil {
+		if err := r.opts.Threads.RunWithSeizedHold(ctx, threads.RoleChange, r.opts.Server.StopReplica); err != nil {
 			return err
 		}
 	}

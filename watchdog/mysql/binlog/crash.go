@@ -16,13 +16,13 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// Crashed returns when the server restarted after a crash, or zero if there was none. It looks for an unclosed binary
+// RestartAfterCrash returns when the server restarted after a crash, or zero if there was none. It looks for an unclosed binary
 // log after the last transaction that other nodes also have. isErrant identifies the transactions that they lack, and
 // askServer reports whether an encrypted log was closed.
 //
 // The transactions in an encrypted log are unknown, so a crash before such a log may no longer matter. Its time is then
 // returned together with rowlog.ErrEncrypted.
-func (l Logs) Crashed(ctx context.Context, isErrant func(gtid string) bool, askServer func(ctx context.Context, log string) (bool, error)) (restartedAt time.Time, err error) {
+func (l Logs) RestartAfterCrash(ctx context.Context, isErrant func(gtid string) bool, askServer func(ctx context.Context, log string) (bool, error)) (restartedAt time.Time, err error) {
 	files, err := l.files()
 	if err != nil {
 		return time.Time{}, fmt.Errorf("list logs: %w", err)

@@ -59,7 +59,7 @@ func TestCrashCountsUntilASharedTransactionFollows(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "binlog.index"), []byte(strings.Join(index, "\n")), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := l.Crashed(t.Context(), own, nil); err != nil || again.IsZero() == c.crashed {
+		if again, err := l.RestartAfterCrash(t.Context(), own, nil); err != nil || again.IsZero() == c.crashed {
 			t.Errorf("%s: %s, %v", name, again, err)
 		}
 	}
@@ -79,7 +79,7 @@ func TestCrashBeforeEncryptedLogIsUncertain(t *testing.T) {
 		t.Fatal(err)
 	}
 	for open, want := range map[string]error{"": nil, names[1]: nil, names[0]: rowlog.ErrEncrypted} {
-		again, err := l.Crashed(t.Context(), func(string) bool { return false }, func(_ context.Context, log string) (bool, error) { return log != open, nil })
+		again, err := l.RestartAfterCrash(t.Context(), func(string) bool { return false }, func(_ context.Context, log string) (bool, error) { return log != open, nil })
 		if !errors.Is(err, want) || again.IsZero() != (open == "") {
 			t.Errorf("with %q left open: %s, %v", open, again, err)
 		}

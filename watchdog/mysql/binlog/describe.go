@@ -111,7 +111,7 @@ func (c *effectCollector) addEvent(e event) {
 		c.inTransaction = e.kind == rowlog.MariaDBGTIDEvent && !isStandalone(e)
 	case rowlog.XIDEvent: // a commit has no effect of its own
 	case rowlog.XAPrepareEvent:
-		if !rowlog.OnePhase(e.body) {
+		if !rowlog.IsOnePhaseCommit(e.body) {
 			c.markDataChange()
 			c.describe("XA PREPARE")
 		}
@@ -122,7 +122,7 @@ func (c *effectCollector) addEvent(e event) {
 		c.describe("rows in " + mappedTableName(e.body))
 	case rowlog.PayloadEvent, rowlog.QueryCompressedEvent:
 		c.markDataChange()
-		c.describe(rowlog.Compressed(e.kind))
+		c.describe(rowlog.DescribeCompressed(e.kind))
 	default: // row events, and any type that a later server version adds
 		c.markDataChange()
 	}

@@ -58,8 +58,8 @@ func assembleTransactions(summaries []fileSummary, relay bool) ([]Transaction, e
 	return assembler.found, nil
 }
 
-// Check verifies that every transaction in a file from [Extract] is complete, and returns their GTID set and number.
-func Check(flavor, path string) (set string, n int, err error) {
+// CheckExtracted verifies that every transaction in a file from [Extract] is complete, and returns their GTID set and number.
+func CheckExtracted(flavor, path string) (set string, n int, err error) {
 	summary, err := summarizeFile(path, true, nil, func(string) bool { return true })
 	if err != nil {
 		return "", 0, err

@@ -44,13 +44,13 @@ func requireExtractReadsBack(t *testing.T, flavor, path string, list []Transacti
 	if err != nil {
 		t.Fatal(err)
 	}
-	if set, n, err := Check(flavor, path); err != nil || set != want || n != len(list) {
+	if set, n, err := CheckExtracted(flavor, path); err != nil || set != want || n != len(list) {
 		t.Errorf("%d transactions, %q, %v, want %d, %q", n, set, err, len(list), want)
 	}
 	// Not a byte less, and nothing that is not a transaction of its own.
 	for _, less := range []int{1, 31, out.Len() - 4, out.Len()} {
 		write(t, path, out.Bytes()[:out.Len()-less])
-		if set, n, err := Check(flavor, path); err == nil {
+		if set, n, err := CheckExtracted(flavor, path); err == nil {
 			t.Errorf("%d bytes less: %d transactions, %q", less, n, set)
 		}
 	}
@@ -152,7 +152,7 @@ func TestContiguousFindsGaps(t *testing.T) {
 		"a domain from its beginning":     {"1-1-2", "", "0-1-15", list("1-1-1", "1-1-2"), true},
 		"nothing was received for itself": {"", "", "", nil, true},
 	} {
-		if err := Contiguous(c.set, c.known, c.applied, c.found); (err == nil) != c.ok {
+		if err := CheckContiguous(c.set, c.known, c.applied, c.found); (err == nil) != c.ok {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -53,11 +53,11 @@ func mariaDBMatcher(set, except string) (func(gtid string) bool, error) {
 	}, nil
 }
 
-// Contiguous verifies that found has all transactions of a MariaDB GTID set without a gap. For each server, these start
+// CheckContiguous verifies that found has all transactions of a MariaDB GTID set without a gap. For each server, these start
 // after its last GTID in known or, if known has none, after the domain's position in applied.
 //
 // Another server may have written the numbers in a gap, so an error means only that completeness cannot be shown.
-func Contiguous(set, known, applied string, found []Transaction) error {
+func CheckContiguous(set, known, applied string, found []Transaction) error {
 	want, err := lastSequenceNumbers(set)
 	if err != nil {
 		return err

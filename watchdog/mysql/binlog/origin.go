@@ -17,9 +17,9 @@ import (
 // ownerSampleSize is how many transactions at the start of a log are read to see which server wrote it.
 const ownerSampleSize = 20
 
-// First returns the first transaction of a server's latest period as the primary, as far back as the logs go, or the
+// FirstOfServer returns the first transaction of a server's latest period as the primary, as far back as the logs go, or the
 // zero Origin if there is none. fromServer identifies that server's GTIDs.
-func (l Logs) First(ctx context.Context, fromServer func(gtid string) bool) (rowlog.Origin, error) {
+func (l Logs) FirstOfServer(ctx context.Context, fromServer func(gtid string) bool) (rowlog.Origin, error) {
 	return l.searchBackward(ctx, fromServer, func(rowlog.Origin) bool { return true }, fromServer)
 }
 
@@ -71,9 +71,9 @@ func (l Logs) findByPreviousGTIDs(ctx context.Context, gtid string) (rowlog.Orig
 	return rowlog.Origin{}, nil
 }
 
-// BeganAt reports whether the oldest log was created at the given time, in microseconds. MariaDB logs whole seconds, so
+// OldestCreatedAt reports whether the oldest log was created at the given time, in microseconds. MariaDB logs whole seconds, so
 // a transaction with that time may share both its GTID and its time with one from just before a RESET MASTER.
-func (l Logs) BeganAt(at int64) bool {
+func (l Logs) OldestCreatedAt(at int64) bool {
 	files, err := l.files()
 	if err != nil || len(files) == 0 {
 		return false

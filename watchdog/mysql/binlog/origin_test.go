@@ -64,7 +64,7 @@ func TestOriginSearchesAllLogsAndPrimaries(t *testing.T) {
 		}
 	}
 	for server, want := range map[string]string{"0-1-": "0-1-5", "0-2-": "", "0-3-": "0-3-13", "0-9-": "", "0-8-": ""} {
-		if got, err := l.First(t.Context(), func(gtid string) bool { return strings.HasPrefix(gtid, server) }); err != nil || got.GTID != want {
+		if got, err := l.FirstOfServer(t.Context(), func(gtid string) bool { return strings.HasPrefix(gtid, server) }); err != nil || got.GTID != want {
 			t.Errorf("the first of %s: %+v, %v; want %s", server, got, err, want)
 		}
 	}

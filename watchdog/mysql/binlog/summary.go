@@ -115,7 +115,7 @@ func parseMySQLGTIDSet(b []byte) string {
 
 	text, lastUUID := "", ""
 	for range entries {
-		uuid := rowlog.UUID(b)
+		uuid := rowlog.FormatUUID(b)
 		b = b[16:]
 		if uuid != lastUUID {
 			text += "," + uuid

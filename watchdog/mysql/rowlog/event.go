@@ -60,8 +60,8 @@ const (
 	lastCompressedRows   = 171 // the types after QueryCompressedEvent are compressed row events
 )
 
-// Compressed describes a compressed event type and the option that produces it. It returns "" for any other type.
-func Compressed(kind byte) string {
+// DescribeCompressed describes a compressed event type and the option that produces it. It returns "" for any other type.
+func DescribeCompressed(kind byte) string {
 	switch {
 	case kind == PayloadEvent:
 		return "a compressed transaction (binlog_transaction_compression)"

@@ -102,12 +102,12 @@ func (r *reader) addEvent(e event) error {
 	}
 	switch e.kind {
 	case XIDEvent, XAPrepareEvent:
-		r.current.Prepared = e.kind == XAPrepareEvent && !OnePhase(e.body)
+		r.current.Prepared = e.kind == XAPrepareEvent && !IsOnePhaseCommit(e.body)
 		return r.finishTransaction()
 	case QueryEvent:
 		return r.addStatement(e)
 	case PayloadEvent: // it contains the whole transaction, including the commit
-		r.current.TruncatedReason = Compressed(e.kind)
+		r.current.TruncatedReason = DescribeCompressed(e.kind)
 		return r.finishTransaction()
 	}
 
@@ -119,9 +119,9 @@ func (r *reader) addEvent(e event) error {
 	return nil
 }
 
-// OnePhase reports whether the body of an XAPrepareEvent also commits. MySQL logs XA COMMIT ... ONE PHASE that way,
+// IsOnePhaseCommit reports whether the body of an XAPrepareEvent also commits. MySQL logs XA COMMIT ... ONE PHASE that way,
 // whereas MariaDB logs an ordinary commit.
-func OnePhase(body []byte) bool { return len(body) > 0 && body[0] != 0 }
+func IsOnePhaseCommit(body []byte) bool { return len(body) > 0 && body[0] != 0 }
 
 // finishTransaction passes the current transaction, if any, to visit.
 func (r *reader) finishTransaction() error {
@@ -162,7 +162,7 @@ func (r *reader) addRows(e event) error {
 		r.current.Changes = append(r.current.Changes, changes...)
 		return err
 	}
-	return errors.New(cmp.Or(Compressed(e.kind), fmt.Sprintf("an event of type %d", e.kind)))
+	return errors.New(cmp.Or(DescribeCompressed(e.kind), fmt.Sprintf("an event of type %d", e.kind)))
 }
 
 // addStatement handles a query event. Anything but transaction control truncates the transaction. That includes XA
@@ -210,7 +210,7 @@ func ParseGTID(kind byte, serverID uint32, body []byte) (gtid string) {
 	switch kind {
 	case GTIDEvent:
 		c.take(1) // flags
-		uuid := UUID(c.take(16))
+		uuid := FormatUUID(c.take(16))
 		number := binary.LittleEndian.Uint64(c.take(8))
 		gtid = fmt.Sprintf("%s:%d", uuid, number)
 	case TaggedGTIDEvent:
@@ -227,8 +227,8 @@ func ParseGTID(kind byte, serverID uint32, body []byte) (gtid string) {
 	return gtid
 }
 
-// UUID formats 16 bytes as a server_uuid.
-func UUID(id []byte) string {
+// FormatUUID formats 16 bytes as a server_uuid.
+func FormatUUID(id []byte) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
 }
 
@@ -250,5 +250,5 @@ func parseTaggedGTID(c *cursor) string {
 	}
 	number := nextField() >> 1 // the lowest bit is the sign
 	tag := c.take(int(nextField()))
-	return fmt.Sprintf("%s:%s:%d", UUID(uuid), tag, number)
+	return fmt.Sprintf("%s:%s:%d", FormatUUID(uuid), tag, number)
 }

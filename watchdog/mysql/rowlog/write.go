@@ -129,5 +129,5 @@ func encode(whole []byte) string {
 // MariaDB runs the replica's only if that is enforced. MySQL ignores it, and never runs triggers for row events.
 const triggersRan = 1 << 14
 
-// WithoutTriggers marks the table so that applying its [Statements] fires no triggers.
-func (t *Table) WithoutTriggers() { t.mapEvent.body[7] |= triggersRan >> 8 } // flags follow an id of 6 bytes
+// DisableTriggers marks the table so that applying its [Statements] fires no triggers.
+func (t *Table) DisableTriggers() { t.mapEvent.body[7] |= triggersRan >> 8 } // flags follow an id of 6 bytes

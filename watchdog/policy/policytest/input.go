@@ -82,8 +82,8 @@ func Broken() policy.Input {
 	}
 }
 
-// Dead changes the input from [Broken] so that db2's mysqld is confirmed dead.
-func Dead(in *policy.Input) {
+// MakeDead changes the input from [Broken] so that db2's mysqld is confirmed dead.
+func MakeDead(in *policy.Input) {
 	in.Facts.Down = &policy.DownServer{Since: Now.Add(-time.Minute), Dead: NoProblem}
 	in.Facts.Self.Reachable, in.Facts.Self.Err = false, "connection refused"
 	in.State = InState(state.ServerDown)

@@ -13,9 +13,9 @@ import (
 
 // Refusal is a test case that changes one thing in [Broken]. Exactly the guards in Want must then fail.
 type Refusal struct {
-	Name  string
-	Spoil func(*policy.Input)
-	Want  string
+	Name   string
+	Change func(*policy.Input)
+	Want   string
 }
 
 // Refusals returns the test cases for the guards of a rebuild.
@@ -174,51 +174,51 @@ func Refusals() []Refusal {
 		{"configured to acknowledge, and broken", func(in *policy.Input) {
 			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, RequiredAcks: 1}
 		}, ""},
-		{"dead, manual rebuild", func(in *policy.Input) { Dead(in); in.Manual = true }, ""},
-		{"dead, by policy", Dead, "fixable-by-rebuild"},
+		{"dead, manual rebuild", func(in *policy.Input) { MakeDead(in); in.Manual = true }, ""},
+		{"dead, by policy", MakeDead, "fixable-by-rebuild"},
 		{"dead by policy, its class still the one of a moment ago", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.State = InState(state.RowMissing)
 		}, "fixable-by-rebuild"},
 		{"died during the clone", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.State, in.PastPreflight = InState(state.RowMissing), true
 		}, ""},
 		{"died during the clone, or was stopped on purpose", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.State, in.PastPreflight, in.Facts.Down.StopCauseUnknown = InState(state.RowMissing), true, true
 		}, "server"},
 		{"dead for a reason unknown to its service manager, manual rebuild", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.Manual, in.Facts.Down.StopCauseUnknown = true, true
 		}, ""},
 		{"down and not certainly dead", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.Manual, in.Facts.Down.Dead.Err = true, "its manager runs it"
 			in.Facts.Errant, in.Facts.Staging, in.Facts.Account = policy.CheckResult{}, policy.CheckResult{}, policy.CheckResult{} // mysqld cannot be queried
 		}, "server"},
 		{"dead, and was writable", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.Manual, in.Facts.Down.Dead.Problem = true, "it was writable when it was last seen"
 		}, "server"},
 		{"not checked whether it is dead", func(in *policy.Input) { in.Manual, in.Facts.Down = true, &policy.DownServer{} }, "server"},
 		{"dead with errant transactions", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.Manual, in.Facts.Errant.Problem = true, "uuid-db2:1"
 		}, "errant"},
 		{"dead with two channels", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.Manual, in.Facts.Self.Sources = true, append(in.Facts.Self.Sources, state.SourceStatus{})
 		}, "single-source"},
 		{"dead, last seen as the primary", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.Manual = true
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels = 0 })
 			Change(in.View, "db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "uuid-db2" })
 			Change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID = "uuid-db2" })
 		}, "not-primary"},
 		{"dead, last seen as the primary, and another promoted", func(in *policy.Input) {
-			Dead(in)
+			MakeDead(in)
 			in.Manual = true
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels = 0 })
 		}, "role-known not-primary"},

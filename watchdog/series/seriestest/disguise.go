@@ -84,7 +84,7 @@ var taggedGTID = regexp.MustCompile(`(?i)(-[0-9a-f]{12}(:[0-9-]+)*|'AUTOMATIC):[
 
 // translate rejects a statement that MySQL 8.0 would reject, and otherwise rewrites it for the real server.
 func translate(text string, args []driver.NamedValue) (string, error) {
-	if unknown := Newer(oldNumber, text); len(unknown) > 0 {
+	if unknown := NewerWords(oldNumber, text); len(unknown) > 0 {
 		return "", &mysql.MySQLError{Number: 1064, Message: oldVersion + " does not know " + unknown[0] + " in: " + text}
 	}
 	if strings.Contains(strings.ToLower(text), "gtid") {

@@ -17,7 +17,7 @@ func TestNewer(t *testing.T) {
 		"SHOW BINARY LOGS /* SHOW BINARY LOG STATUS */": nil,
 	} {
 		for _, version := range []int{80042, 80406, 90500, 90704} {
-			if got := Newer(version, text); (len(got) > 0) != slices.Contains(lack, version) {
+			if got := NewerWords(version, text); (len(got) > 0) != slices.Contains(lack, version) {
 				t.Errorf("%s, to %d: %q", text, version, got)
 			}
 		}

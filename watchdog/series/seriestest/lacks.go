@@ -35,9 +35,9 @@ var statements = func() map[string]bool {
 	return out
 }()
 
-// Head returns the leading keywords that identify a statement, such as "SHOW GLOBAL VARIABLES", or "" if text does not
+// StatementKind returns the leading keywords that identify a statement, such as "SHOW GLOBAL VARIABLES", or "" if text does not
 // begin with a known one.
-func Head(text string) string {
+func StatementKind(text string) string {
 	m := leadingKeywords.FindStringSubmatch(strings.Join(strings.Fields(text), " "))
 	if m == nil {
 		return ""
@@ -50,8 +50,8 @@ func Head(text string) string {
 	return ""
 }
 
-// Names returns the aliases and common table expressions that a statement defines.
-func Names(text string) []string {
+// Aliases returns the aliases and common table expressions that a statement defines.
+func Aliases(text string) []string {
 	var out []string
 	for _, m := range aliasPattern.FindAllStringSubmatch(text, -1) {
 		out = append(out, word.FindAllString(strings.ToLower(m[1]+" "+m[2]), -1)...)
@@ -62,15 +62,15 @@ func Names(text string) []string {
 	return out
 }
 
-// Lacks returns the words of a statement or fragment that a server version does not know according to words.txt. It
+// UnknownWords returns the words of a statement or fragment that a server version does not know according to words.txt. It
 // ignores quoted text and the given names.
-func Lacks(flavor string, version int, text string, names ...string) []string {
+func UnknownWords(flavor string, version int, text string, names ...string) []string {
 	if isPrivilegeList(flavor, version, text) {
 		return nil
 	}
 
 	text = quoted.ReplaceAllString(comment.ReplaceAllString(text, " "), " ")
-	names = append(Names(text), names...)
+	names = append(Aliases(text), names...)
 	kinds := []string{series.Syntax, series.Function, series.Variable, series.Privilege}
 
 	var out []string
@@ -85,7 +85,7 @@ func Lacks(flavor string, version int, text string, names ...string) []string {
 		kinds = append(kinds, series.Tables()...)
 	}
 
-	if h := Head(text); h != "" {
+	if h := StatementKind(text); h != "" {
 		if !series.Has(flavor, version, series.Statement, h) {
 			out = append(out, h)
 		}
@@ -102,9 +102,9 @@ func Lacks(flavor string, version int, text string, names ...string) []string {
 	return out
 }
 
-// Newer returns the words of a statement that only later MySQL versions know. It ignores words that are not in
+// NewerWords returns the words of a statement that only later MySQL versions know. It ignores words that are not in
 // words.txt at all, because tests use more SQL than the product.
-func Newer(version int, text string) []string {
+func NewerWords(version int, text string) []string {
 	text = " " + strings.Join(word.FindAllString(strings.ToLower(quoted.ReplaceAllString(comment.ReplaceAllString(text, " "), " ")), -1), " ") + " "
 	return slices.DeleteFunc(slices.Clone(newerWordsBySeries()[version/100]), func(w string) bool { return !strings.Contains(text, " "+w+" ") })
 }
@@ -122,18 +122,18 @@ var newerWordsBySeries = sync.OnceValue(func() map[int][]string {
 	return out
 })
 
-// Tags reports whether a server version supports tagged GTIDs.
-func Tags(flavor string, version int) bool {
+// SupportsTags reports whether a server version supports tagged GTIDs.
+func SupportsTags(flavor string, version int) bool {
 	return series.Has(flavor, version, series.Privilege, "TRANSACTION_GTID_TAG")
 }
 
-// ResetLogs returns the statement that resets a server version's binary logs and GTIDs.
-func ResetLogs(flavor string, version int) string {
+// ResetLogsStatement returns the statement that resets a server version's binary logs and GTIDs.
+func ResetLogsStatement(flavor string, version int) string {
 	return series.FirstSupported(flavor, version, "RESET BINARY LOGS AND GTIDS", "RESET MASTER")
 }
 
-// Number parses a version such as "9.7.4-2" as 90704. It returns 0 for anything else.
-func Number(version string) int {
+// ParseVersion parses a version such as "9.7.4-2" as 90704. It returns 0 for anything else.
+func ParseVersion(version string) int {
 	var major, minor, patch int
 	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
 		return 0

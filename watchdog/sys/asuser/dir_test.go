@@ -74,7 +74,7 @@ func TestThreadIDsAreRestored(t *testing.T) {
 	defer runtime.UnlockOSThread()
 	groups, err := unix.Getgroups()
 	must(t, err, unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGWINCH), 0, 0, 0))
-	must(t, As(mysql, mysql, func() error {
+	must(t, RunAs(mysql, mysql, func() error {
 		if _, err := os.ReadFile(secret); err == nil && os.Geteuid() == 0 {
 			t.Error("it has root's rights")
 		}

@@ -43,8 +43,8 @@ func (u *user) groups() (gids []int) {
 	return gids
 }
 
-// As runs work with a user's file permissions. Goroutines that work starts do not inherit them.
-func As(uid, gid uint32, work func() error) error { return userOf(uid, gid).do(work) }
+// RunAs runs work with a user's file permissions. Goroutines that work starts do not inherit them.
+func RunAs(uid, gid uint32, work func() error) error { return userOf(uid, gid).do(work) }
 
 // do runs work with the user's file system ids on this thread, which drops root's file privileges. Without CAP_SETUID,
 // as in the units of earlier releases, the ids do not change, but os.Root still confines the work to the directory.

@@ -70,7 +70,7 @@ func readIO(process procfs.Proc) (int64, error) {
 		if ownerErr != nil {
 			return 0, ownerErr
 		}
-		err = asuser.As(uid, gid, func() (err error) {
+		err = asuser.RunAs(uid, gid, func() (err error) {
 			counters, err = process.IO()
 			return err
 		})

@@ -11,12 +11,12 @@ import (
 	"net/url"
 )
 
-// maxResponseBytes limits what Ask reads.
+// maxResponseBytes limits what Request reads.
 const maxResponseBytes = 32 << 20
 
-// Ask sends a request to the server on a Unix socket, with in as its JSON body unless that is nil. It returns the
+// Request sends a request to the server on a Unix socket, with in as its JSON body unless that is nil. It returns the
 // response's status and body. An error means that no complete response arrived.
-func Ask(ctx context.Context, socket, method, route string, in any) (status int, response []byte, err error) {
+func Request(ctx context.Context, socket, method, route string, in any) (status int, response []byte, err error) {
 	var body io.Reader
 	if in != nil {
 		data, err := json.Marshal(in)

@@ -47,17 +47,17 @@ func TestRequestOverSocket(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- ServeUntil(ctx, h, func() error { return h.Serve(l) }, func() {}) }()
 
-	if status, body, err := Ask(t.Context(), path, http.MethodGet, "/", nil); err != nil || status != http.StatusAccepted || string(body) != "true\n" {
+	if status, body, err := Request(t.Context(), path, http.MethodGet, "/", nil); err != nil || status != http.StatusAccepted || string(body) != "true\n" {
 		t.Errorf("status %d, %q, %v", status, body, err)
 	}
-	if status, body, err := Ask(t.Context(), path, http.MethodPost, "/nan", 1); err != nil || status != http.StatusInternalServerError || !strings.Contains(string(body), "failed") {
+	if status, body, err := Request(t.Context(), path, http.MethodPost, "/nan", 1); err != nil || status != http.StatusInternalServerError || !strings.Contains(string(body), "failed") {
 		t.Errorf("no JSON: status %d, %q, %v", status, body, err)
 	}
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	if _, _, err := Ask(t.Context(), path, http.MethodGet, "/", nil); !errors.Is(err, syscall.ECONNREFUSED) {
+	if _, _, err := Request(t.Context(), path, http.MethodGet, "/", nil); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("after the end: %v", err)
 	}
 }

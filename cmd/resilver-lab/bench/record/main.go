@@ -32,12 +32,12 @@ func storeResults(args []string) error {
 	if err != nil {
 		return err
 	}
-	results, err := bench.Read(input)
+	results, err := bench.ParseResults(input)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", inputPath, err)
 	}
 
-	output, err := bench.Record(results)
+	output, err := bench.EncodeForStorage(results)
 	if err != nil {
 		return err
 	}

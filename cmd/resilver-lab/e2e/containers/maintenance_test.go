@@ -37,7 +37,7 @@ func maintain(t *testing.T, engine string) {
 
 	for _, verb := range []string{"stop", "restart"} {
 		old := m.primary()
-		clients.Expect("docker "+verb, func() { m.docker(verb, m.container(old)) })
+		clients.ExpectShortDowntime("docker "+verb, func() { m.docker(verb, m.container(old)) })
 		m.docker("start", m.container(old))
 		if m.settle(); m.primary() == old {
 			t.Errorf("docker %s: %s is still the primary", verb, old)
@@ -45,7 +45,7 @@ func maintain(t *testing.T, engine string) {
 	}
 
 	m.write("options/own.cnf", "[mysqld]\nmax_connections=321\n")
-	clients.Expect("resilver restart --all", func() { t.Log(m.run("restart", "--all")) })
+	clients.ExpectShortDowntime("resilver restart --all", func() { t.Log(m.run("restart", "--all")) })
 	for _, node := range m.nodes {
 		if got := m.sql(node, "SELECT @@max_connections"); got != "321" {
 			t.Errorf("max_connections is %s on %s", got, node)

@@ -130,9 +130,9 @@ func (c *Clients) Calibrate(switchover, waitUntilSettled func()) {
 	c.t.Logf("write downtime of resilver switch: %v", downtimes)
 }
 
-// Expect fails the test if action stops writes for longer than two switchovers plus noiseAllowance. Call
+// ExpectShortDowntime fails the test if action stops writes for longer than two switchovers plus noiseAllowance. Call
 // [Clients.Calibrate] first.
-func (c *Clients) Expect(name string, action func()) {
+func (c *Clients) ExpectShortDowntime(name string, action func()) {
 	c.t.Helper()
 	got := c.Measure(action).Round(time.Millisecond)
 	c.t.Logf("write downtime of %s: %s, %.1f times a switchover", name, got, got.Seconds()/c.switchoverDowntime.Seconds())

@@ -26,7 +26,7 @@ func addAndReplaceNodes(f *fleet, l *ledger.Writer) {
 	f.join(db4, "--provision")
 	f.join(db5, "")
 	f.awaitNodeCount(5)
-	db5.must(db5.Cut(f.t.Context()))
+	db5.must(db5.CutPower(f.t.Context()))
 	f.nodes[0].wait("the lost node can be removed", func() bool {
 		_, code := f.nodes[0].try("resilver node remove db5")
 		return code == 0
@@ -75,7 +75,7 @@ func (f *fleet) newStockMachine(name string) *machine {
 	m.awaitServer()
 	f.rerunSetup("--add", name+"="+f.net.Address(name))
 	for _, file := range []string{filepath.Join(f.bin, "resilver"), filepath.Join(f.authority, name+".bundle")} {
-		m.must(m.Copy(f.t.Context(), file, "/root/"))
+		m.must(m.CopyFromHost(f.t.Context(), file, "/root/"))
 	}
 	return m
 }
@@ -125,7 +125,7 @@ func (f *fleet) checkMissingBackupTool(m *machine) {
 func (f *fleet) checkDuplicateNodeRefused(m *machine) {
 	f.t.Helper()
 	f.rerunSetup("--renew", "db1")
-	m.must(m.Copy(f.t.Context(), filepath.Join(f.authority, "db1.bundle"), "/root/"))
+	m.must(m.CopyFromHost(f.t.Context(), filepath.Join(f.authority, "db1.bundle"), "/root/"))
 	before := m.sh("ls -lR /etc | md5sum")
 	if out, code := m.try("cd /root && ./resilver install db1.bundle"); code == 0 || !strings.Contains(out, "db4.bundle") {
 		f.t.Errorf("the bundle of a node that lives elsewhere: %d %s", code, out)

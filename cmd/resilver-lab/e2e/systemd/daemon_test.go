@@ -23,9 +23,9 @@ donor: {os_user: nobody}
 // on request.
 func checkDaemon(m *machine) {
 	m.sh("mkdir -p /etc/resilver && resilver certs init --cluster one --dir /etc/resilver && resilver certs issue --cluster one --dir /etc/resilver --node db1 --host 127.0.0.1")
-	m.must(m.Write(m.t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
+	m.must(m.WriteFile(m.t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
 	// The time of the watchdog is shorter than what probe.interval allows.
-	m.must(m.Write(m.t.Context(), "/etc/systemd/system/resilver.service.d/test.conf", "644", "[Service]\nWatchdogSec=2s\n"))
+	m.must(m.WriteFile(m.t.Context(), "/etc/systemd/system/resilver.service.d/test.conf", "644", "[Service]\nWatchdogSec=2s\n"))
 	m.sh("systemctl daemon-reload && systemctl start resilver.service")
 	before := m.show("resilver.service", "WatchdogTimestampMonotonic")
 	m.wait("the watchdog is fed", func() bool { return m.show("resilver.service", "WatchdogTimestampMonotonic") != before })

@@ -33,7 +33,7 @@ func (m *machine) fakeInterruptedRebuild(step state.Step, done bool) {
 
 func (m *machine) mark(dir string) {
 	m.t.Helper()
-	m.sh("echo rebuild r1 > " + dir + "/" + datadir.MarkerName)
+	m.sh("echo rebuild r1 > " + dir + "/" + datadir.NoStartMarkerName)
 }
 
 func (m *machine) ref(dir string) datadir.Ref {
@@ -48,7 +48,7 @@ func (m *machine) save(j journal.Journal) {
 	m.t.Helper()
 	text, err := json.Marshal(j)
 	m.must(err)
-	m.must(m.Write(m.t.Context(), stateDir+"/journal.json", "600", string(text)))
+	m.must(m.WriteFile(m.t.Context(), stateDir+"/journal.json", "600", string(text)))
 }
 
 func (m *machine) journal() journal.Journal {
@@ -61,7 +61,7 @@ func (m *machine) journal() journal.Journal {
 // removeFakeRebuild cleans up after fakeInterruptedRebuild.
 func (m *machine) removeFakeRebuild() {
 	m.t.Helper()
-	m.sh(fmt.Sprintf("rm -rf %s/journal.json %s %s/%s", stateDir, staging, live, datadir.MarkerName))
+	m.sh(fmt.Sprintf("rm -rf %s/journal.json %s %s/%s", stateDir, staging, live, datadir.NoStartMarkerName))
 }
 
 // checkRebootDuringSwap cuts the power between `stop` and `swap`. The server must start automatically on the new data.
@@ -69,7 +69,7 @@ func (m *machine) removeFakeRebuild() {
 func checkRebootDuringSwap(m *machine) {
 	m.fakeInterruptedRebuild(state.StepStop, true)
 	m.sh("sync")
-	m.must(m.Cut(m.t.Context()))
+	m.must(m.CutPower(m.t.Context()))
 	m.must(m.Boot(m.t.Context()))
 	m.awaitServer()
 	if got := m.sql("SELECT w FROM t.w"); got != "copy" {

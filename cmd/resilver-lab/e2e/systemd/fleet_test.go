@@ -124,7 +124,7 @@ func (f *fleet) configureServers() {
 		if i == 1 && f.suite == "trixie" {
 			options += m.moveDatadir("/srv/my data/50%h $$ it's")
 		}
-		m.must(m.Write(f.t.Context(), f.engine.file, "644", options))
+		m.must(m.WriteFile(f.t.Context(), f.engine.file, "644", options))
 		db, err := sql.Open("mysql", fmt.Sprintf("tester:%s@tcp(%s:3306)/?timeout=2s&readTimeout=2m", f.pass, f.net.Address(m.name)))
 		m.must(err)
 		f.t.Cleanup(func() { _ = db.Close() })
@@ -186,7 +186,7 @@ func (f *fleet) configure(r manualCommands, i int, ca string) {
 	m := f.nodes[i]
 	m.sh(r.block(f.t, "useradd"))
 	for _, from := range []string{filepath.Join(ca, m.name) + "/.", filepath.Join(ca, "gossip.key")} {
-		m.must(m.Copy(f.t.Context(), from, "/etc/resilver/"))
+		m.must(m.CopyFromHost(f.t.Context(), from, "/etc/resilver/"))
 	}
 	f.set(m, fastSettings, r)
 	if out := m.sh("resilver check-config /etc/resilver/resilver.yaml 2>&1"); out != "/etc/resilver/resilver.yaml: ok" {
@@ -202,7 +202,7 @@ func (f *fleet) set(m *machine, changes map[string]any, r manualCommands) {
 	merge(conf, changes)
 	text, err := yaml.Marshal(conf)
 	m.must(err)
-	m.must(m.Write(f.t.Context(), "/etc/resilver/resilver.yaml", "644", string(text)))
+	m.must(m.WriteFile(f.t.Context(), "/etc/resilver/resilver.yaml", "644", string(text)))
 }
 
 // merge merges one YAML mapping into another.
@@ -247,7 +247,7 @@ func (f *fleet) addServerOptions(r manualCommands) {
 		if i > 0 {
 			options += "read_only=ON\nlog_bin=binlog\n"
 		}
-		m.must(m.Write(f.t.Context(), "/etc/mysql/conf.d/resilver.cnf", "644", options))
+		m.must(m.WriteFile(f.t.Context(), "/etc/mysql/conf.d/resilver.cnf", "644", options))
 	}
 	f.restart(f.nodes[1:])
 	f.restart(f.nodes[:1])
@@ -269,7 +269,7 @@ func (f *fleet) createAccounts(r manualCommands) {
 		f.t.Errorf("the password has %d letters, and the grants print %q", len(password), out)
 	}
 	for _, m := range f.nodes[1:] {
-		m.must(m.Write(f.t.Context(), "/etc/resilver/mysql.password", "600", password+"\n"))
+		m.must(m.WriteFile(f.t.Context(), "/etc/resilver/mysql.password", "600", password+"\n"))
 	}
 }
 

@@ -84,7 +84,7 @@ func interruptSidecarDuringClone(f *fleet, l *ledger.Writer) {
 func (m *machine) powerCycle() {
 	m.t.Helper()
 	m.sh("sync")
-	m.must(m.Cut(m.t.Context()))
+	m.must(m.CutPower(m.t.Context()))
 	m.must(m.Boot(m.t.Context()))
 	m.awaitServer()
 }
@@ -98,7 +98,7 @@ func (m *machine) setFailpoint(point string) {
 		m.sh("rm -r " + failpoint[:strings.LastIndex(failpoint, "/")])
 		return
 	}
-	m.must(m.Write(m.t.Context(), failpoint, "644", "[Service]\nEnvironment=RESILVER_FAILPOINT="+point+"=wait:/run/resilver/go\n"))
+	m.must(m.WriteFile(m.t.Context(), failpoint, "644", "[Service]\nEnvironment=RESILVER_FAILPOINT="+point+"=wait:/run/resilver/go\n"))
 }
 
 // awaitFailpoint waits until the sidecar has reached its failpoint.
@@ -170,7 +170,7 @@ func shutDownAfterSwap(f *fleet, l *ledger.Writer) {
 	m.sh("systemctl poweroff --no-block")
 	m.wait("systemd shuts down", func() bool { out, _ := m.try("systemctl is-system-running"); return out == "stopping" })
 	m.sh("touch /run/resilver/go")
-	m.must(m.Wait(m.t.Context()))
+	m.must(m.WaitForShutdown(m.t.Context()))
 	m.must(m.Boot(m.t.Context()))
 	m.awaitServer()
 	if got := m.inode(); got == old {

@@ -105,7 +105,7 @@ func machineOf(t *testing.T, b *testmachine.Machine, name string, e engine) *mac
 func (m *machine) copyPrograms(bin string) {
 	m.t.Helper()
 	for from, to := range map[string]string{filepath.Join(bin, "resilver"): "/usr/bin/resilver", filepath.Join(bin, "driver"): "/usr/bin/driver", deploy: "/root/systemd"} {
-		m.must(m.Copy(m.t.Context(), from, to))
+		m.must(m.CopyFromHost(m.t.Context(), from, to))
 	}
 }
 
@@ -209,7 +209,7 @@ func (m *machine) setServerDropIn(dropIn string) {
 	if dropIn == "" {
 		m.sh("rm -f " + path)
 	} else {
-		m.must(m.Write(m.t.Context(), path, "644", dropIn))
+		m.must(m.WriteFile(m.t.Context(), path, "644", dropIn))
 	}
 	m.sh("systemctl daemon-reload")
 }

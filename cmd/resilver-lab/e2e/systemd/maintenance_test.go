@@ -58,7 +58,7 @@ func (m *maintenance) settle() {
 func (m *maintenance) handsOver(name string, stop, start func(*machine)) {
 	m.t.Helper()
 	old := m.primary
-	m.clients.Expect(name, func() { stop(old) })
+	m.clients.ExpectShortDowntime(name, func() { stop(old) })
 	start(old)
 	if m.settle(); m.primary == old {
 		m.t.Errorf("%s: %s is still the primary", name, old.name)
@@ -67,7 +67,7 @@ func (m *maintenance) handsOver(name string, stop, start func(*machine)) {
 
 func (m *maintenance) powerOff(host *machine) {
 	host.sh("systemctl poweroff --no-block")
-	m.must(host.Wait(m.t.Context()))
+	m.must(host.WaitForShutdown(m.t.Context()))
 }
 
 func (m *maintenance) boot(host *machine) { m.must(host.Boot(m.t.Context())) }
@@ -89,7 +89,7 @@ func (m *maintenance) plannedStops(serverPackage string) {
 	m.handsOver("systemctl restart of both units", m.systemctl("restart resilver.service"), nothing)
 	m.handsOver("a reboot", m.powerOff, m.boot)
 
-	m.clients.Expect("a reboot of the replica", func() { m.powerOff(m.replica) })
+	m.clients.ExpectShortDowntime("a reboot of the replica", func() { m.powerOff(m.replica) })
 	m.boot(m.replica)
 	m.settle()
 
@@ -126,15 +126,15 @@ func (m *maintenance) rollingRestart() {
 	}
 
 	before := pids()
-	m.must(m.primary.Write(m.t.Context(), file, "644", "[mysqld]\nmax_conections=321\n"))
+	m.must(m.primary.WriteFile(m.t.Context(), file, "644", "[mysqld]\nmax_conections=321\n"))
 	if out, code := m.replica.try("resilver restart --all"); code == 0 || !strings.Contains(out, "max_conections") || pids() != before {
 		m.t.Errorf("with a misspelt option: exit code %d, pids %s, before %s:\n%s", code, pids(), before, out)
 	}
 
 	for _, host := range servers {
-		m.must(host.Write(m.t.Context(), file, "644", "[mysqld]\nmax_connections=321\n"))
+		m.must(host.WriteFile(m.t.Context(), file, "644", "[mysqld]\nmax_connections=321\n"))
 	}
-	m.clients.Expect("resilver restart --all", func() { m.t.Log(m.replica.sh("resilver restart --all 2>&1")) })
+	m.clients.ExpectShortDowntime("resilver restart --all", func() { m.t.Log(m.replica.sh("resilver restart --all 2>&1")) })
 	for _, host := range servers {
 		if got := host.sql("SELECT @@max_connections"); got != "321" {
 			m.t.Errorf("max_connections is %s on %s", got, host.name)
@@ -181,7 +181,7 @@ func (m *maintenance) stopsWithoutSwitchover() {
 				time.Sleep(replicaDelay)
 			}
 			_, _ = host.Run(m.t.Context(), "systemctl", "poweroff", "--no-block") // the machine may end the command
-			return host.Wait(m.t.Context())
+			return host.WaitForShutdown(m.t.Context())
 		})
 		stopped := time.Now()
 		m.onAll(func(host *machine) error { return host.Boot(m.t.Context()) })

@@ -62,8 +62,8 @@ func TestPackage(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := machineOf(t, b, "db1", mariadb)
-	m.must(m.Copy(t.Context(), first, "/root/first.deb"))
-	m.must(m.Copy(t.Context(), next, "/root/next.deb"))
+	m.must(m.CopyFromHost(t.Context(), first, "/root/first.deb"))
+	m.must(m.CopyFromHost(t.Context(), next, "/root/next.deb"))
 
 	const server = "systemctl show --property MainPID,NRestarts,DropInPaths,NeedDaemonReload mariadb.service mariadb.socket; find /etc/mysql /etc/systemd ! -type d | xargs ls -ld"
 	before := m.sh(server)
@@ -84,7 +84,7 @@ func TestPackage(t *testing.T) {
 	}
 
 	m.sh("mkdir -p /etc/resilver && resilver certs init --cluster one --dir /etc/resilver && resilver certs issue --cluster one --dir /etc/resilver --node db1 --host 127.0.0.1")
-	m.must(m.Write(t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
+	m.must(m.WriteFile(t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
 	m.sh("systemctl start resilver.service && resilver status")
 	m.sh("dpkg --install /root/next.deb")
 	m.wait("the sidecar is the new one", func() bool {
@@ -105,7 +105,7 @@ func TestPackage(t *testing.T) {
 // checkPackageRemoval checks that removal first takes away mysqld's dependency on resilver, and is refused during a
 // rebuild.
 func checkPackageRemoval(m *machine) {
-	m.must(m.Copy(m.t.Context(), deploy+"/mysql.service.d", "/etc/systemd/system/"))
+	m.must(m.CopyFromHost(m.t.Context(), deploy+"/mysql.service.d", "/etc/systemd/system/"))
 	m.sh("systemctl enable --now resilver.service; touch /var/lib/resilver/journal.json")
 	if out, code := m.try("dpkg --remove resilver"); code == 0 || !strings.Contains(out, "has an unfinished rebuild") {
 		m.t.Errorf("removed in the middle of a rebuild: %s", out)

@@ -72,7 +72,7 @@ func TestOracleRPM(t *testing.T) {
 		temporary := m.sh(suggested(t, problems, m.name, "grep") + " | sed 's/.*localhost: //'")
 		change := strings.NewReplacer(" -p ", " "+quote.Shell("-p"+temporary)+" ", "NEW", password)
 		m.sh(change.Replace(suggested(t, problems, m.name, "ALTER USER")))
-		m.must(m.Write(t.Context(), "/root/.my.cnf", "600", "[client]\npassword="+password+"\n"))
+		m.must(m.WriteFile(t.Context(), "/root/.my.cnf", "600", "[client]\npassword="+password+"\n"))
 		m.sh(suggested(t, problems, m.name, "firewall-cmd"))
 	}
 	s.setup(0, []string{"--ssh", "--grant-sys-admin"}, "root's password becomes the primary's", "cluster orders is ready")
@@ -192,7 +192,7 @@ func (s *site) rebuildsAndFailsOver() {
 	})
 	s.awaitProtection()
 
-	s.db1.must(s.db1.Cut(s.t.Context()))
+	s.db1.must(s.db1.CutPower(s.t.Context()))
 	s.await(s.db2, "db2 is promoted", func(status admin.Status) bool { return status.Writes != nil && status.Writes.Node == "db2" })
 	s.awaitWrites(w)
 	s.db1.must(s.db1.Boot(s.t.Context()))
@@ -245,7 +245,7 @@ func survivesFailedRestart(s *site) {
 	s.db1.sql("CREATE DATABASE precious")
 	s.db1.sh("systemd-run --unit other /usr/sbin/sshd -D -o ListenAddress=" + s.net.Address("db1") + ":3306 2>&1")
 	s.db2.sql("ALTER USER root@localhost IDENTIFIED BY 'Secret-1'; FLUSH PRIVILEGES")
-	s.db2.must(s.db2.Write(s.t.Context(), "/root/.my.cnf", "600", "[client]\npassword=Secret-1\n"))
+	s.db2.must(s.db2.WriteFile(s.t.Context(), "/root/.my.cnf", "600", "[client]\npassword=Secret-1\n"))
 	s.db1.wait("the other program listens", func() bool {
 		return strings.Contains(s.db1.sh("journalctl --unit other"), "port 3306")
 	})

@@ -200,7 +200,7 @@ func (p *procedures) movesPrimary() {
 	p.db1.sh("resilver switch")
 	p.requirePrimary(p.db2)
 	p.db1.sh("systemctl stop " + p.engine.unit + " resilver")
-	p.must(p.net.Move(p.t.Context(), p.db1.Machine, p.newAddress))
+	p.must(p.net.ChangeAddress(p.t.Context(), p.db1.Machine, p.newAddress))
 	p.db1.sh("systemctl start " + p.engine.unit)
 	p.awaitWrites(p.writer)
 	p.interrupt(p.command(p.t.Context(), strings.Fields("setup --cluster orders --renew --ssh --restart db1="+p.newAddress)...), "installing on", 0)

@@ -30,7 +30,7 @@ func replaceCA(f *fleet, l *ledger.Writer) {
 			continue
 		}
 		for _, m := range f.nodes {
-			m.must(m.Copy(f.t.Context(), filepath.Join(f.authority, m.name+".bundle"), "/root/"))
+			m.must(m.CopyFromHost(f.t.Context(), filepath.Join(f.authority, m.name+".bundle"), "/root/"))
 			m.sh("resilver install /root/" + m.name + ".bundle --no-doctor")
 			f.awaitMembership()
 		}

@@ -155,7 +155,7 @@ func checkDependentUnits(m *machine) {
 		"bound": "BindsTo=" + unit + "\nAfter=" + unit, "requires": "Requires=" + unit, "part": "PartOf=" + unit,
 		"further": "Requires=bound.service\nAfter=bound.service", "idle": "Requires=" + unit,
 	} {
-		m.must(m.Write(m.t.Context(), "/etc/systemd/system/"+name+".service", "644", "[Unit]\n"+needs+service))
+		m.must(m.WriteFile(m.t.Context(), "/etc/systemd/system/"+name+".service", "644", "[Unit]\n"+needs+service))
 	}
 	m.sh("systemctl daemon-reload && systemctl start bound requires part further")
 	m.runDriver("kill")
@@ -232,7 +232,7 @@ func checkExitReports(m *machine) {
 	if st := m.runDriver("status").Status; !st.Running || st.Crashes != 1 || st.GaveUp {
 		m.t.Errorf("after the restart: %+v", st)
 	}
-	m.must(m.Write(m.t.Context(), "/etc/mysql/mariadb.conf.d/99-test.cnf", "644", "[mariadbd]\nno_such_option=1\n"))
+	m.must(m.WriteFile(m.t.Context(), "/etc/mysql/mariadb.conf.d/99-test.cnf", "644", "[mariadbd]\nno_such_option=1\n"))
 	m.runDriver("kill")
 	m.tryDriver("start") // the process exists for a moment, which may be missed
 	m.wait("it gave up", func() bool { return m.show(unit, "ActiveState") == "failed" })
@@ -265,7 +265,7 @@ func checkOperatorActivity(m *machine) {
 	}
 	m.sh("systemctl unmask " + unit)
 	// What package scripts do: new unit files, and the server is down for a while.
-	m.must(m.Write(m.t.Context(), "/etc/systemd/system/mariadb.service.d/new.conf", "644", "[Service]\nNice=0\n"))
+	m.must(m.WriteFile(m.t.Context(), "/etc/systemd/system/mariadb.service.d/new.conf", "644", "[Service]\nNice=0\n"))
 	says("changed on disk")
 	m.sh("rm /etc/systemd/system/mariadb.service.d/new.conf; systemctl daemon-reload; systemctl start " + unit)
 	m.awaitServer()
@@ -294,7 +294,7 @@ chmod 755 DEBIAN/postinst; dpkg-deb --build /root/p /root/slow.deb; systemd-run 
 // checkUnitSandbox repeats the operations, including the swap, under the restrictions of resilver.service.
 func checkUnitSandbox(m *machine) {
 	const dropIn = "/etc/systemd/system/resilver.service.d/test.conf"
-	m.must(m.Write(m.t.Context(), dropIn, "644", "[Unit]\nConditionPathExists=\n[Service]\nType=oneshot\nRestart=no\nWatchdogSec=0\nExecStart=\n"+
+	m.must(m.WriteFile(m.t.Context(), dropIn, "644", "[Unit]\nConditionPathExists=\n[Service]\nType=oneshot\nRestart=no\nWatchdogSec=0\nExecStart=\n"+
 		"ExecStart=/usr/bin/driver check prove status kill status start status\nStandardOutput=truncate:/run/driver.json\n"))
 	pid := m.show(unit, "MainPID")
 	m.sh("rm -rf " + staging + "; install -d -o mysql -g mysql " + staging)

@@ -71,7 +71,7 @@ func installAndUninstall(t *testing.T, w installMethod) {
 func (f *fleet) send(from, to string) {
 	f.t.Helper()
 	for _, m := range f.nodes {
-		m.must(m.Copy(f.t.Context(), from, to))
+		m.must(m.CopyFromHost(f.t.Context(), from, to))
 	}
 }
 
@@ -128,7 +128,7 @@ func (f *fleet) setup(program string) {
 		f.t.Fatalf("setup: %v\n%s", err, out)
 	}
 	for _, m := range f.nodes {
-		m.must(m.Copy(f.t.Context(), filepath.Join(dir, m.name+".bundle"), "/root/"))
+		m.must(m.CopyFromHost(f.t.Context(), filepath.Join(dir, m.name+".bundle"), "/root/"))
 	}
 	f.checkBadInputRefused(program, dir)
 	for i, m := range f.nodes {
@@ -165,7 +165,7 @@ func (f *fleet) checkBadInputRefused(program, dir string) {
 	f.t.Helper()
 	m := f.nodes[1]
 	before := m.sh("ls -lR /etc | md5sum")
-	m.must(m.Copy(f.t.Context(), filepath.Join(dir, "db3.bundle"), "/root/"))
+	m.must(m.CopyFromHost(f.t.Context(), filepath.Join(dir, "db3.bundle"), "/root/"))
 	m.sh("head -c 900 /root/db2.bundle > /root/cut.bundle")
 	for args, want := range map[string]string{
 		"db3.bundle":                         "install db2.bundle instead",
@@ -225,7 +225,7 @@ func (f *fleet) changeConfig(m *machine, more map[string]any) {
 	delete(conf["policy"].(map[string]any), "mode")
 	text, err := yaml.Marshal(conf)
 	m.must(err)
-	m.must(m.Write(f.t.Context(), path, "644", string(text)))
+	m.must(m.WriteFile(f.t.Context(), path, "644", string(text)))
 }
 
 func lostRow(f *fleet, l *ledger.Writer) {

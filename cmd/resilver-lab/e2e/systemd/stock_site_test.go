@@ -91,8 +91,8 @@ func (s *site) start(name string) *machine {
 	key, err := os.ReadFile(filepath.Join(s.bin, "key.pub"))
 	s.must(err)
 	m.sh("useradd --create-home --password '*' admin")
-	m.must(m.Write(s.t.Context(), "/home/admin/.ssh/authorized_keys", "644", string(key)))
-	m.must(m.Write(s.t.Context(), sudoers, "440", "admin ALL=(ALL) NOPASSWD: ALL\n"))
+	m.must(m.WriteFile(s.t.Context(), "/home/admin/.ssh/authorized_keys", "644", string(key)))
+	m.must(m.WriteFile(s.t.Context(), sudoers, "440", "admin ALL=(ALL) NOPASSWD: ALL\n"))
 	return m
 }
 
@@ -166,8 +166,8 @@ func (s *site) interrupt(cmd *exec.Cmd, prefix string, after time.Duration) {
 // install copies the binary and the machine's bundle, and installs it as Ansible would: without a terminal.
 func (s *site) install(m *machine, flags string) (out string, code int) {
 	s.t.Helper()
-	m.must(m.Copy(s.t.Context(), filepath.Join(s.bin, "resilver"), "/root/"))
-	m.must(m.Copy(s.t.Context(), filepath.Join(s.dir, m.name+".bundle"), "/root/"))
+	m.must(m.CopyFromHost(s.t.Context(), filepath.Join(s.bin, "resilver"), "/root/"))
+	m.must(m.CopyFromHost(s.t.Context(), filepath.Join(s.dir, m.name+".bundle"), "/root/"))
 
 	out, code = m.try("cd /root && timeout 120 ./resilver install " + m.name + ".bundle " + flags)
 	s.t.Logf("install on %s:\n%s", m.name, out)

@@ -72,7 +72,7 @@ func (s *site) formsAndSurvives() {
 
 	for _, m := range []*machine{s.arb, replica, primary, replica} {
 		s.t.Logf("cutting the power of %s", m.name)
-		m.must(m.Cut(s.t.Context()))
+		m.must(m.CutPower(s.t.Context()))
 		s.awaitWrites(w)
 		m.must(m.Boot(s.t.Context()))
 		s.awaitProtection()
@@ -155,7 +155,7 @@ func TestExistingPairMariaDB(t *testing.T) {
 	s := newSite(t, "bookworm", mariadb)
 	for i, m := range []*machine{s.db1, s.db2} {
 		options := fmt.Sprintf("[mariadbd]\nbind_address=%s\nserver_id=%d\nlog_bin=binlog\n", s.net.Address(m.name), i+1)
-		m.must(m.Write(t.Context(), "/etc/mysql/mariadb.conf.d/90-replication.cnf", "644", options))
+		m.must(m.WriteFile(t.Context(), "/etc/mysql/mariadb.conf.d/90-replication.cnf", "644", options))
 		m.sh("systemctl disable --now mariadb.socket 2>&1; systemctl restart mariadb.service")
 	}
 	s.db1.sql("CREATE USER repl@'%' IDENTIFIED BY 'secret'; GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
@@ -171,7 +171,7 @@ func TestExistingPairMariaDB(t *testing.T) {
 	primary, _ := s.awaitProtection()
 	w := s.startWriter(primary)
 	s.awaitWrites(w)
-	primary.must(primary.Cut(t.Context()))
+	primary.must(primary.CutPower(t.Context()))
 	s.awaitWrites(w)
 	primary.must(primary.Boot(t.Context()))
 	s.awaitProtection()
@@ -239,7 +239,7 @@ func (s *site) keepsLateData() {
 // it the first primary, but makes it a replica.
 func (s *site) reinstallsWipedFirstPrimary() {
 	s.t.Helper()
-	s.must(s.db1.Cut(s.t.Context())) // a stopped container releases its address
+	s.must(s.db1.CutPower(s.t.Context())) // a stopped container releases its address
 	s.db1 = s.start("db1")
 
 	s.mustInstall(s.db1, "", "provided that db1 is still empty")

@@ -82,8 +82,8 @@ func (r Interrupted) Load(t *testing.T) *journal.Journal {
 	return j
 }
 
-// Live returns which data is at the datadir's path: old or new.
-func (r Interrupted) Live(t *testing.T) string {
+// LiveData returns which data is at the datadir's path: old or new.
+func (r Interrupted) LiveData(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(r.Journal.Live.Path, "which"))
 	if err != nil {

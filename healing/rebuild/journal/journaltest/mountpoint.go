@@ -11,10 +11,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// MountPoint is [New] for a datadir that is a mount point, with the binary logs in the separate
+// NewOnMountPoint is [New] for a datadir that is a mount point, with the binary logs in the separate
 // directory logs. With externalDataHome, the system tablespace is there too. Nothing is really mounted,
 // which makes no difference once the staging area has been chosen.
-func MountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string) {
+func NewOnMountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string) {
 	t.Helper()
 	r = New(t, state.StepSwap, false)
 	live := r.Journal.Live.Path
@@ -44,7 +44,7 @@ func MountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string
 	r.Must(t, staging.Prepare())
 	r.Journal.ManagedDirs, err = layout.ExternalDirs(staging, paths, "")
 	r.Must(t, err)
-	if len(r.Journal.ManagedDirs) != 2 || swap.ByEntry(r.Journal.ManagedDirs) == nil {
+	if len(r.Journal.ManagedDirs) != 2 || swap.ManagedDatadir(r.Journal.ManagedDirs) == nil {
 		t.Fatalf("external directories: %+v", r.Journal.ManagedDirs)
 	}
 

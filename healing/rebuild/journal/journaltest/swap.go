@@ -14,9 +14,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// WithLogs is [New] with the binary logs in the separate directory logs. The old logs are live and the
+// NewWithExternalLogs is [New] with the binary logs in the separate directory logs. The old logs are live and the
 // new ones staged. The directory also holds an unrelated file, which a swap must not move.
-func WithLogs(t *testing.T) (r Interrupted, logs string) {
+func NewWithExternalLogs(t *testing.T) (r Interrupted, logs string) {
 	t.Helper()
 	r = New(t, state.StepSwap, false)
 	logs = filepath.Join(filepath.Dir(r.Journal.Live.Path), "logs")
@@ -51,7 +51,7 @@ func (r Interrupted) LiveDataAndLogs(t *testing.T, logs string) string {
 	if err != nil {
 		text = []byte("none")
 	}
-	return fmt.Sprintf("%s data, %s logs", r.Live(t), text)
+	return fmt.Sprintf("%s data, %s logs", r.LiveData(t), text)
 }
 
 // Update applies change to the journal and saves it.

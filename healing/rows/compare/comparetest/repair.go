@@ -5,13 +5,13 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// Hold compares the local rows with those of each chunk, like mysql.Server.DiffRows.
-func (ts Tables) Hold(want []model.Chunk) (diffs []model.RowDiff) {
+// Diff compares the local rows with those of each chunk, like mysql.Server.DiffRows.
+func (ts Tables) Diff(want []model.Chunk) (diffs []model.RowDiff) {
 	for _, chunk := range want {
 		table := ts[chunk.TableName]
 		var diff model.RowDiff
 		for _, row := range chunk.Data {
-			key, value := Row(row)
+			key, value := DecodeRow(row)
 			local, exists := table[key]
 			switch {
 			case !exists:
@@ -25,7 +25,7 @@ func (ts Tables) Hold(want []model.Chunk) (diffs []model.RowDiff) {
 			diff.Rows = append(diff.Rows, row)
 		}
 
-		diff.Extra = len(table.In(chunk.After, chunk.Upto)) - len(chunk.Data) + diff.Missing
+		diff.Extra = len(table.KeysIn(chunk.After, chunk.Upto)) - len(chunk.Data) + diff.Missing
 		diffs = append(diffs, diff)
 	}
 	return diffs
@@ -33,7 +33,7 @@ func (ts Tables) Hold(want []model.Chunk) (diffs []model.RowDiff) {
 
 // Repair passes the number of changes to record, and then writes the chunks' rows, like mysql.Server.RepairRows.
 func (ts Tables) Repair(want []model.Chunk, extra mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (counts mysql.RepairCounts, err error) {
-	for _, diff := range ts.Hold(want) {
+	for _, diff := range ts.Diff(want) {
 		counts.Added += diff.Missing + diff.Changed
 		counts.Removed += diff.Changed
 		if extra == mysql.RemoveExtra {
@@ -49,12 +49,12 @@ func (ts Tables) Repair(want []model.Chunk, extra mysql.ExtraRowPolicy, record f
 	for _, chunk := range want {
 		table := ts[chunk.TableName]
 		if extra == mysql.RemoveExtra {
-			for _, key := range table.In(chunk.After, chunk.Upto) {
+			for _, key := range table.KeysIn(chunk.After, chunk.Upto) {
 				delete(table, key)
 			}
 		}
 		for _, row := range chunk.Data {
-			key, value := Row(row)
+			key, value := DecodeRow(row)
 			table[key] = value
 		}
 	}

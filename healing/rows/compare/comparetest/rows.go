@@ -17,8 +17,8 @@ type Rows map[int]int
 
 func keyOf(key int) model.Key { return model.Key{strconv.Itoa(key)} }
 
-// In returns the sorted keys in the range (after, upto].
-func (t Rows) In(after, upto model.Key) []int {
+// KeysIn returns the sorted keys in the range (after, upto].
+func (t Rows) KeysIn(after, upto model.Key) []int {
 	bound := func(k model.Key, none int) int {
 		if k == nil {
 			return none
@@ -33,7 +33,7 @@ func (t Rows) In(after, upto model.Key) []int {
 // Chunk returns the checksum of a range, and with data also its rows.
 func (t Rows) Chunk(name model.TableName, after, upto model.Key, data bool) model.Chunk {
 	c := model.Chunk{TableName: name, After: after, Upto: upto}
-	for _, k := range t.In(after, upto) {
+	for _, k := range t.KeysIn(after, upto) {
 		c.Rows++
 		c.Sum += fmt.Sprintf("%d=%d ", k, t[k])
 		if data {
@@ -43,8 +43,8 @@ func (t Rows) Chunk(name model.TableName, after, upto model.Key, data bool) mode
 	return c
 }
 
-// Row decodes a row of a Chunk.
-func Row(r model.Row) (key, value int) {
+// DecodeRow decodes a row of a Chunk.
+func DecodeRow(r model.Row) (key, value int) {
 	key, _ = strconv.Atoi(*r[0])
 	value, _ = strconv.Atoi(*r[1])
 	return key, value
@@ -53,8 +53,8 @@ func Row(r model.Row) (key, value int) {
 // Tables are the tables of one server.
 type Tables map[model.TableName]Rows
 
-// Sums returns the local checksums of the chunks' ranges, like mysql.Server.ChecksumChunks.
-func (ts Tables) Sums(chunks []model.Chunk) (local []model.Chunk) {
+// Checksums returns the local checksums of the chunks' ranges, like mysql.Server.ChecksumChunks.
+func (ts Tables) Checksums(chunks []model.Chunk) (local []model.Chunk) {
 	for _, chunk := range chunks {
 		table, exists := ts[chunk.TableName]
 		own := table.Chunk(chunk.TableName, chunk.After, chunk.Upto, false)
@@ -82,7 +82,7 @@ func (ts Tables) Answer(request model.ChecksumRequest, maxRows int, shouldStop f
 	for _, r := range request.Ranges {
 		table, exists := ts[r.TableName]
 		for after := r.After; exists; {
-			keys := table.In(after, r.Upto)
+			keys := table.KeysIn(after, r.Upto)
 			upto := r.Upto
 			isLast := r.SingleChunk || len(keys) < maxRows
 			if !isLast {
