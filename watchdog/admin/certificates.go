@@ -22,12 +22,12 @@ const (
 
 // CertificateWarning describes certificates of one kind that have expired, or will soon.
 type CertificateWarning struct {
-	Kind     CertificateKind `json:"kind" tell:"all"`
-	Nodes    []string        `json:"nodes" tell:"all"` // the nodes that use them
-	NotAfter state.Stamp     `json:"not_after"`        // the earliest
+	Kind     CertificateKind `json:"kind" api:"public"`
+	Nodes    []string        `json:"nodes" api:"public"` // the nodes that use them
+	NotAfter state.Stamp     `json:"not_after"`          // the earliest
 	Expired  bool            `json:"expired"`
-	Text     string          `json:"text" tell:"all"`
-	Fix      string          `json:"fix" tell:"all"`
+	Text     string          `json:"text" api:"public"`
+	Fix      string          `json:"fix" api:"public"`
 }
 
 // Renewal describes how a cluster gets new certificates.

@@ -9,14 +9,14 @@ import (
 // Config lists each node's values of the keys that can be set cluster-wide.
 type Config struct {
 	Node  string       `json:"node"` // the responding node
-	Nodes []NodeConfig `json:"nodes" tell:"always"`
+	Nodes []NodeConfig `json:"nodes" api:"always"`
 }
 
 // NodeConfig holds the settings that are in effect on one node.
 type NodeConfig struct {
 	Name string `json:"name"`
 	// Unknown says why the node's settings are not known. It is empty if Settings is complete.
-	Unknown string `json:"unknown" tell:"always"`
+	Unknown string `json:"unknown" api:"always"`
 	model.Settings
 }
 

@@ -101,8 +101,8 @@ type RebuildRequest struct {
 // RebuildResponse describes the operation for which the lease was granted.
 type RebuildResponse struct {
 	ID     string `json:"id"`
-	Donor  string `json:"donor" tell:"always"`
-	Method string `json:"method" tell:"always"`
+	Donor  string `json:"donor" api:"always"`
+	Method string `json:"method" api:"always"`
 	Token  uint64 `json:"token"`
 	// UsesPendingCopy means that nothing is cloned, because a finished clone was waiting to be swapped in.
 	UsesPendingCopy bool `json:"waited,omitempty"`
@@ -112,7 +112,7 @@ type RebuildResponse struct {
 type CancelResponse struct {
 	// InProgress is false if there was nothing to cancel, and nil if the sidecar is too old to report that.
 	InProgress *bool  `json:"under_way"`
-	ID         string `json:"id" tell:"always"` // of the rebuild
+	ID         string `json:"id" api:"always"` // of the rebuild
 	// Restart means that the cancelled operation was a `resilver restart`.
 	Restart bool `json:"restart,omitempty"`
 }

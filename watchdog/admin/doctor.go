@@ -9,18 +9,18 @@ type Doctor struct {
 	Node string `json:"node"`
 	OK   bool   `json:"ok"` // nothing prevents healing the node
 	// Config is the path of the file that the sidecar was started with.
-	Config   string    `json:"config" tell:"always"`
-	Findings []Finding `json:"findings" tell:"always"`
+	Config   string    `json:"config" api:"always"`
+	Findings []Finding `json:"findings" api:"always"`
 	Report   *Report   `json:"report"` // nil if the server does not respond
 }
 
 // Finding is the outcome of one check.
 type Finding struct {
 	ID      string        `json:"id"`
-	Verdict model.Verdict `json:"verdict"`            // pass | warn | fail
-	Node    string        `json:"node" tell:"always"` // the peer concerned; empty for this node or the cluster
+	Verdict model.Verdict `json:"verdict"`           // pass | warn | fail
+	Node    string        `json:"node" api:"always"` // the peer concerned; empty for this node or the cluster
 	Text    string        `json:"text"`
-	Hint    string        `json:"cure" tell:"always"` // how to fix it; empty if nothing needs fixing
+	Hint    string        `json:"cure" api:"always"` // how to fix it; empty if nothing needs fixing
 }
 
 // Warn is the verdict for a problem that deserves attention, but does not prevent healing.
@@ -42,8 +42,8 @@ type Report struct {
 // ReportedCopy summarizes a drill, backup or rebuild for a [Report].
 type ReportedCopy struct {
 	Trigger string           `json:"trigger"`
-	Method  string           `json:"method" tell:"always"`
+	Method  string           `json:"method" api:"always"`
 	Outcome model.Result     `json:"outcome"`
 	Bytes   int64            `json:"bytes"`
-	Steps   []model.StepTime `json:"steps" tell:"always"` // in order; the last may have failed
+	Steps   []model.StepTime `json:"steps" api:"always"` // in order; the last may have failed
 }

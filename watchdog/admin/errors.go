@@ -30,7 +30,7 @@ const (
 type Error struct {
 	Code    Code          `json:"code"`
 	Message string        `json:"error"`
-	Guards  []model.Guard `json:"guards" tell:"always"` // for a refusal: the safety checks that did not pass
+	Guards  []model.Guard `json:"guards" api:"always"` // for a refusal: the safety checks that did not pass
 }
 
 func (e *Error) Error() string { return e.Message }

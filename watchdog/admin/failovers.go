@@ -14,18 +14,18 @@ const recentFailoverAge = 24 * time.Hour
 
 // RecentFailover is a failover that status shows.
 type RecentFailover struct {
-	ID                   string      `json:"id" tell:"all"` // in the history
-	To                   string      `json:"to" tell:"all"`
+	ID                   string      `json:"id" api:"public"` // in the history
+	To                   string      `json:"to" api:"public"`
 	Time                 state.Stamp `json:"time"` // when To became writable
 	WriteDowntimeSeconds float64     `json:"write_downtime_seconds"`
 	model.FailoverSummary
 	NeedsAck bool   `json:"needs_ack"`
-	Fix      string `json:"fix" tell:"always,all"`
+	Fix      string `json:"fix" api:"always,public"`
 }
 
 // AckDataLossResponse lists the failovers whose data loss was acknowledged.
 type AckDataLossResponse struct {
-	Failovers []model.Record `json:"failovers" tell:"always"`
+	Failovers []model.Record `json:"failovers" api:"always"`
 }
 
 // recentFailovers returns the last failover, if it is recent, and all failovers with an unacknowledged data loss.

@@ -12,12 +12,12 @@ import (
 	"resilver/watchdog/state"
 )
 
-// API responses reuse the types that are stored or sent between sidecars. The options in a field's `tell` tag say how
+// API responses reuse the types that are stored or sent between sidecars. The options in a field's `api` tag say how
 // its encoding in the API differs:
 //
 //   - always: the field is included even if it is empty, as null, or as [] for a list.
 //   - "-": the field is omitted.
-//   - all: unauthenticated clients may read the field. Without this option they see only numbers, times and
+//   - public: unauthenticated clients may read the field. Without this option they see only numbers, times and
 //     booleans, because text from a server may quote rows and statements. A new string field is thus private.
 //   - status, history, record: unauthenticated clients get a placeholder that says where the details are.
 //   - plain: unauthenticated clients get the struct's Plain field, followed by the "status" placeholder.
@@ -109,7 +109,7 @@ func (view jsonView) marshalStruct() ([]byte, error) {
 // encodeField applies a struct field's tags. It returns the JSON member, or false if the field is omitted.
 func (view jsonView) encodeField(field reflect.StructField) (_ jsonField, included bool) {
 	name, omitOption, _ := strings.Cut(field.Tag.Get("json"), ",")
-	options := strings.Split(field.Tag.Get("tell"), ",")
+	options := strings.Split(field.Tag.Get("api"), ",")
 	v, err := view.value.FieldByIndexErr(field.Index)
 	if err != nil || field.Anonymous || !field.IsExported() || name == "-" || options[0] == "-" {
 		return jsonField{}, false
@@ -146,7 +146,7 @@ func (view jsonView) redact(v reflect.Value, options []string) reflect.Value {
 
 	visibility := options[len(options)-1]
 	switch {
-	case visibility == "all", v.IsZero():
+	case visibility == "public", v.IsZero():
 		return v
 
 	case visibility == "plain":

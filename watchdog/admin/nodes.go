@@ -9,20 +9,20 @@ import (
 
 // Nodes lists the sidecars of the cluster, and those that were removed from it.
 type Nodes struct {
-	Nodes   []Member        `json:"nodes" tell:"always"`
-	Removed []model.Removal `json:"removed" tell:"always"` // oldest first
+	Nodes   []Member        `json:"nodes" api:"always"`
+	Removed []model.Removal `json:"removed" api:"always"` // oldest first
 }
 
 // Member describes one sidecar.
 type Member struct {
 	Name    string      `json:"name"`
-	Address string      `json:"address" tell:"always"` // host:port of its peer port
+	Address string      `json:"address" api:"always"` // host:port of its peer port
 	Alive   bool        `json:"alive"`
 	Since   state.Stamp `json:"since"`   // when this node last saw Alive change
 	Joined  bool        `json:"joined"`  // it is a member of the Raft cluster
 	Voter   bool        `json:"votes"`   // it counts towards the quorum
 	Arbiter bool        `json:"arbiter"` // it has no mysqld
-	Release string      `json:"release" tell:"always"`
+	Release string      `json:"release" api:"always"`
 	// CertificateExpiry is zero if this sidecar has had no connection with it since it started.
 	CertificateExpiry state.Stamp `json:"certificate_ends"`
 }

@@ -9,17 +9,17 @@ import (
 type Plan struct {
 	Node      string            `json:"node"`
 	Diagnosis state.Diagnosis   `json:"diagnosis"`
-	Remedy    state.Remedy      `json:"rung" tell:"always"`
+	Remedy    state.Remedy      `json:"rung" api:"always"`
 	WouldAct  bool              `json:"would_act"`
-	Guards    []model.Guard     `json:"guards" tell:"always"`
-	Donors    []model.Candidate `json:"donors" tell:"always"`
-	Method    string            `json:"method" tell:"always"`
+	Guards    []model.Guard     `json:"guards" api:"always"`
+	Donors    []model.Candidate `json:"donors" api:"always"`
+	Method    string            `json:"method" api:"always"`
 	// RepairRows means that row repair is tried first, which may make a clone unnecessary.
 	RepairRows bool `json:"repairs"`
 	// Flashback means that the errant transactions are archived and rolled back instead of cloning.
 	Flashback bool     `json:"rewinds"`
 	Estimate  Estimate `json:"estimate"`
-	Warnings  []string `json:"warnings" tell:"always"`
+	Warnings  []string `json:"warnings" api:"always"`
 }
 
 // Estimate is the expected cost of a rebuild; nil fields are unknown. The clone time is based on the cluster's last

@@ -4,8 +4,8 @@ import "context"
 
 // Secrets lists the cluster secrets that each container has, by fingerprint.
 type Secrets struct {
-	Nodes    []NodeSecrets `json:"nodes" tell:"always"` // the responding node is first
-	Findings []Finding     `json:"findings" tell:"always"`
+	Nodes    []NodeSecrets `json:"nodes" api:"always"` // the responding node is first
+	Findings []Finding     `json:"findings" api:"always"`
 }
 
 // NodeSecrets lists the cluster secrets of one node.
@@ -14,11 +14,11 @@ type NodeSecrets struct {
 	Arbiter   bool   `json:"arbiter,omitempty"`
 	Reachable bool   `json:"there"` // its sidecar has just presented a certificate
 	// Active is the secret that it uses; empty if it is unreachable, or uses one that this node does not accept.
-	Active string `json:"uses" tell:"always"`
+	Active string `json:"uses" api:"always"`
 	// Valid are the secrets that it is known to accept, oldest first.
-	Valid []string `json:"valid" tell:"always"`
+	Valid []string `json:"valid" api:"always"`
 	// Pending lists the credentials on that node that are still derived from a revoked secret.
-	Pending []string `json:"pending" tell:"always"`
+	Pending []string `json:"pending" api:"always"`
 }
 
 // RevokeSecretsRequest revokes all cluster secrets but the newest.

@@ -22,16 +22,16 @@ const (
 
 // SemiSync is the status of managed semi-sync; see [state.ManagedSemiSync].
 type SemiSync struct {
-	Mode       state.SemiSyncMode `json:"mode" tell:"all"`
-	State      SemiSyncState      `json:"state" tell:"all"`
-	Replicas   []string           `json:"replicas" tell:"always,all"`
-	Leaving    []string           `json:"leaving" tell:"always,all"`
+	Mode       state.SemiSyncMode `json:"mode" api:"public"`
+	State      SemiSyncState      `json:"state" api:"public"`
+	Replicas   []string           `json:"replicas" api:"always,public"`
+	Leaving    []string           `json:"leaving" api:"always,public"`
 	WaitFor    int                `json:"wait_for"`
 	Guaranteed int                `json:"guaranteed"`
 	// Since is when protection last began or ended.
 	Since state.Stamp `json:"since"`
 	// Summary is the line that `resilver status` prints.
-	Summary string `json:"summary" tell:"all"`
+	Summary string `json:"summary" api:"public"`
 }
 
 // NewSemiSync returns the status of managed semi-sync, or nil in manual mode. blocked says that commits are waiting.

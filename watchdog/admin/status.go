@@ -15,46 +15,46 @@ import (
 
 // Status is the cluster as one sidecar sees it.
 type Status struct {
-	Cluster  string           `json:"cluster" tell:"all"`
-	Node     string           `json:"node" tell:"all"` // the responding node
+	Cluster  string           `json:"cluster" api:"public"`
+	Node     string           `json:"node" api:"public"` // the responding node
 	Time     state.Stamp      `json:"time"`
-	Leader   string           `json:"leader" tell:"always,all"` // the Raft leader
-	Nodes    []NodeStatus     `json:"nodes" tell:"always,all"`  // the data nodes
-	Arbiters []ArbiterStatus  `json:"arbiters" tell:"always,all"`
-	Lease    *model.LeaseInfo `json:"lease" tell:"all"`
+	Leader   string           `json:"leader" api:"always,public"` // the Raft leader
+	Nodes    []NodeStatus     `json:"nodes" api:"always,public"`  // the data nodes
+	Arbiters []ArbiterStatus  `json:"arbiters" api:"always,public"`
+	Lease    *model.LeaseInfo `json:"lease" api:"public"`
 	// RepairLease is held by a node that repairs rows while another holds Lease; absent otherwise.
-	RepairLease *model.LeaseInfo `json:"repair_lease,omitempty" tell:"all"`
+	RepairLease *model.LeaseInfo `json:"repair_lease,omitempty" api:"public"`
 	// Paused is the most relevant of Pauses: the cluster's, else this node's, else another node's.
-	Paused  *model.Pause  `json:"paused" tell:"all"`
-	Pauses  []model.Pause `json:"pauses" tell:"always,all"`
-	Breaker model.Breaker `json:"breaker" tell:"all"`
+	Paused  *model.Pause  `json:"paused" api:"public"`
+	Pauses  []model.Pause `json:"pauses" api:"always,public"`
+	Breaker model.Breaker `json:"breaker" api:"public"`
 	Quorum  bool          `json:"quorum"` // without it nothing can be rebuilt
 	// NeverSeen are the gossip addresses of nodes that have not responded since this sidecar started.
 	// Until the cluster has formed, they are the addresses in cluster.join.
-	NeverSeen []string `json:"unheard" tell:"always,all"`
+	NeverSeen []string `json:"unheard" api:"always,public"`
 	// IsolatedSince is when this node lost contact with the leader or with all other nodes; null while it has contact.
 	// Reachable and Unreachable list the other nodes while it is set.
 	IsolatedSince state.Stamp `json:"cut_off_since"`
-	Reachable     []string    `json:"reached" tell:"always,all"`
-	Unreachable   []string    `json:"unreached" tell:"always,all"`
+	Reachable     []string    `json:"reached" api:"always,public"`
+	Unreachable   []string    `json:"unreached" api:"always,public"`
 	// LeaseUnknownSince is when the last known lease must have expired. It is set while no leader can say whether
 	// another lease has followed.
 	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
 	// Refused says why the other nodes reject this one, for example after its removal, or why its Raft log is
 	// unusable. It is null for a working member.
-	Refused string `json:"refused" tell:"always"`
+	Refused string `json:"refused" api:"always"`
 	// AwaitingUpgrade are the nodes whose sidecars do not know the rules of this release yet.
-	AwaitingUpgrade []string `json:"awaited" tell:"always"`
+	AwaitingUpgrade []string `json:"awaited" api:"always"`
 	// Downgraded are the nodes that went back to an earlier release, and are therefore excluded from Raft.
-	Downgraded []string `json:"kept_out" tell:"always"`
+	Downgraded []string `json:"kept_out" api:"always"`
 	// Writes is where load balancers send writes; null in the response of an older sidecar.
-	Writes *state.Writes `json:"writes" tell:"all"`
+	Writes *state.Writes `json:"writes" api:"public"`
 	// FailoverSeconds is how long the primary must be unreachable before a failover; null if failover is off.
 	FailoverSeconds *float64 `json:"failover_seconds"`
 	// Failover is the primary's assessment of whether a failover would succeed; null without automatic failover, or without a primary.
-	Failover *state.Readiness `json:"failover" tell:"all"`
+	Failover *state.Readiness `json:"failover" api:"public"`
 	// SemiSync is null with policy.semi_sync: manual.
-	SemiSync *SemiSync `json:"semi_sync" tell:"all"`
+	SemiSync *SemiSync `json:"semi_sync" api:"public"`
 	// Exceptions qualify what Failover and SemiSync promise; absent if there are none.
 	Exceptions state.Exceptions `json:"exceptions,omitzero"`
 	// FirstStart says what will happen to this node's server if it has no data yet, or data that are not known to
@@ -62,49 +62,49 @@ type Status struct {
 	FirstStart *policy.FirstStart `json:"first_start"`
 	// Secret lists problems with the secret of a cluster of containers, and a rotation in progress. A failing
 	// finding means that this node's secret is not the cluster's.
-	Secret []Finding `json:"secret" tell:"always"`
+	Secret []Finding `json:"secret" api:"always"`
 	// Certificates are the certificates and CAs that have expired or soon will; absent if there are none.
-	Certificates []CertificateWarning `json:"certificates,omitempty" tell:"all"`
+	Certificates []CertificateWarning `json:"certificates,omitempty" api:"public"`
 	// RecentFailovers are the last failover, for a day, and all with an unacknowledged data loss.
-	RecentFailovers []RecentFailover `json:"recent_failovers" tell:"always,all"`
+	RecentFailovers []RecentFailover `json:"recent_failovers" api:"always,public"`
 	// Retry is set if the last clone that an operator requested on this node was interrupted.
 	Retry *model.Retry `json:"retry,omitempty"`
 	// Verdict sums up the other fields.
-	Verdict Verdict `json:"verdict" tell:"all"`
+	Verdict Verdict `json:"verdict" api:"public"`
 }
 
 // NodeStatus is one node of a Status.
 type NodeStatus struct {
-	Name    string       `json:"name" tell:"all"`
-	Address string       `json:"address" tell:"always,all"` // of its mysqld, host:port
-	Role    state.Role   `json:"role" tell:"all"`
-	Source  string       `json:"source" tell:"always,all"` // the node that it replicates from, or the address of an external source
-	Health  state.Health `json:"health" tell:"all"`
-	Reason  state.ID     `json:"reason" tell:"always,all"`
+	Name    string       `json:"name" api:"public"`
+	Address string       `json:"address" api:"always,public"` // of its mysqld, host:port
+	Role    state.Role   `json:"role" api:"public"`
+	Source  string       `json:"source" api:"always,public"` // the node that it replicates from, or the address of an external source
+	Health  state.Health `json:"health" api:"public"`
+	Reason  state.ID     `json:"reason" api:"always,public"`
 	// Description sums up Conditions and Outlook in a line each. A node of an earlier release may report nothing
 	// else.
 	state.Description
-	Conditions   []state.Condition `json:"conditions" tell:"always,all"` // most severe first
-	Outlook      []state.Condition `json:"outlook" tell:"always,all"`    // what will happen next; its hint takes precedence
-	LagSeconds   *float64          `json:"lag_seconds"`                  // the age of its data; null if unknown
-	GTIDExecuted string            `json:"gtid_executed" tell:"always,all"`
-	Version      string            `json:"version" tell:"always,all"`
-	DonorState   DonorState        `json:"donor_state" tell:"all"`
-	Rebuild      *state.Progress   `json:"rebuild" tell:"all"`
-	Drill        *DrillStatus      `json:"drill" tell:"all"` // the last that passed or failed
+	Conditions   []state.Condition `json:"conditions" api:"always,public"` // most severe first
+	Outlook      []state.Condition `json:"outlook" api:"always,public"`    // what will happen next; its hint takes precedence
+	LagSeconds   *float64          `json:"lag_seconds"`                    // the age of its data; null if unknown
+	GTIDExecuted string            `json:"gtid_executed" api:"always,public"`
+	Version      string            `json:"version" api:"always,public"`
+	DonorState   DonorState        `json:"donor_state" api:"public"`
+	Rebuild      *state.Progress   `json:"rebuild" api:"public"`
+	Drill        *DrillStatus      `json:"drill" api:"public"` // the last that passed or failed
 	// RowsVerifiedAt is the time as of which all of a replica's rows, except in skipped tables, are verified to match
 	// the primary's. It is null if they are not verified.
 	RowsVerifiedAt state.Stamp `json:"rows_proven"`
-	Rows           *RowsStatus `json:"rows" tell:"all"` // only for the responding node, if scanning is enabled
+	Rows           *RowsStatus `json:"rows" api:"public"` // only for the responding node, if scanning is enabled
 	// ThreadHolders names the operation for which resilver has stopped each replication thread.
-	ThreadHolders state.ThreadHolders `json:"threads_held_for" tell:"all"`
+	ThreadHolders state.ThreadHolders `json:"threads_held_for" api:"public"`
 }
 
 // ArbiterStatus describes an arbiter, a node without a mysqld.
 type ArbiterStatus struct {
-	Name    string       `json:"name" tell:"all"`
-	Address string       `json:"address" tell:"always,all"` // of its gossip port
-	Health  state.Health `json:"health" tell:"all"`
+	Name    string       `json:"name" api:"public"`
+	Address string       `json:"address" api:"always,public"` // of its gossip port
+	Health  state.Health `json:"health" api:"public"`
 	// Description says why it is not healthy.
 	state.Description
 }
@@ -130,20 +130,20 @@ const (
 
 // RowsStatus summarizes the comparison of a replica's rows with the primary's.
 type RowsStatus struct {
-	Oldest       string               `json:"oldest" tell:"always"` // the table that was compared longest ago, or never
+	Oldest       string               `json:"oldest" api:"always"` // the table that was compared longest ago, or never
 	Overdue      bool                 `json:"overdue"`
-	Skipped      []model.SkippedTable `json:"left_out" tell:"always"` // the first ten tables that are not compared
-	SkippedCount int                  `json:"omitted"`                // the number of such tables
+	Skipped      []model.SkippedTable `json:"left_out" api:"always"` // the first ten tables that are not compared
+	SkippedCount int                  `json:"omitted"`               // the number of such tables
 }
 
 // DrillStatus describes the outcome of a node's last drill or backup.
 type DrillStatus struct {
-	ID      string       `json:"id" tell:"all"`
-	Trigger string       `json:"trigger" tell:"all"`
-	Outcome model.Result `json:"outcome" tell:"all"`
+	ID      string       `json:"id" api:"public"`
+	Trigger string       `json:"trigger" api:"public"`
+	Outcome model.Result `json:"outcome" api:"public"`
 	Ended   state.Stamp  `json:"ended"`
-	Error   string       `json:"error" tell:"always,history"`
-	Hint    string       `json:"cure" tell:"always,all"` // the next step after a failure
+	Error   string       `json:"error" api:"always,history"`
+	Hint    string       `json:"cure" api:"always,public"` // the next step after a failure
 }
 
 // NewStatus returns a Status with the fields that come from the Raft state. The caller adds Nodes and the rest.
@@ -248,19 +248,19 @@ func mostRelevantPause(pauses []model.Pause, node string) *model.Pause {
 
 // Primary names the primary that is recorded in Raft. Node is empty until there is one.
 type Primary struct {
-	Node string `json:"node" tell:"always"`
+	Node string `json:"node" api:"always"`
 }
 
 // Lease is the response of `resilver lease`: the lease and related fields from this node's copy of the Raft state.
 type Lease struct {
-	ClusterID string           `json:"cluster_id" tell:"always"`
+	ClusterID string           `json:"cluster_id" api:"always"`
 	Quorum    bool             `json:"quorum"`
-	Leader    string           `json:"leader" tell:"always"`
+	Leader    string           `json:"leader" api:"always"`
 	Lease     *model.LeaseInfo `json:"lease"`
-	Pauses    []model.Pause    `json:"pauses" tell:"always"`
+	Pauses    []model.Pause    `json:"pauses" api:"always"`
 	Breaker   model.Breaker    `json:"breaker"`
 	LastToken uint64           `json:"last_token"`
-	Voters    []string         `json:"voters" tell:"always"`
+	Voters    []string         `json:"voters" api:"always"`
 	Applied   uint64           `json:"applied"`
 	// RepairLease and LeaseUnknownSince are as in Status.
 	RepairLease       *model.LeaseInfo `json:"repair_lease,omitempty"`

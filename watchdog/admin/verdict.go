@@ -23,10 +23,10 @@ const (
 
 // Verdict is the headline of `resilver status` and the status page. It contains no text from a server, so it is public.
 type Verdict struct {
-	State   ClusterState `json:"state" tell:"all"`
-	Summary string       `json:"summary" tell:"all"`
+	State   ClusterState `json:"state" api:"public"`
+	Summary string       `json:"summary" api:"public"`
 	// Failover says whether an automatic failover is possible now, and would be lossless.
-	Failover string `json:"failover" tell:"all"`
+	Failover string `json:"failover" api:"public"`
 }
 
 // VerdictOf sums up a status, which may come from a sidecar of an older release.

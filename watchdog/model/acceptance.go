@@ -37,13 +37,13 @@ type Divergence struct {
 	// UnknownReason is why the node could not be compared. Its own sidecar then does that.
 	UnknownReason string `json:"unknown,omitempty"`
 	// DataID identifies the data that was compared; empty from an older release.
-	DataID string `json:"data,omitempty" tell:"-"`
+	DataID string `json:"data,omitempty" api:"-"`
 	// OwnGTIDs is all that had been written on the node itself.
-	OwnGTIDs string `json:"own,omitempty" tell:"-"`
+	OwnGTIDs string `json:"own,omitempty" api:"-"`
 	// AllGTIDs is GTIDs in full.
-	AllGTIDs string `json:"all,omitempty" tell:"-"`
+	AllGTIDs string `json:"all,omitempty" api:"-"`
 	// Earlier are previous decisions, oldest first, that the node may not have applied yet.
-	Earlier []EarlierAcceptance `json:"earlier,omitempty" tell:"-"`
+	Earlier []EarlierAcceptance `json:"earlier,omitempty" api:"-"`
 
 	// These are known only to the sidecar that has compared the node.
 	OlderRelease bool `json:"-"` // its sidecar ignores this entry

@@ -134,14 +134,14 @@ type Checksums struct {
 
 // ChecksumSummary records in the history how much of a clone was compared with the primary.
 type ChecksumSummary struct {
-	Mode         string         `json:"mode" tell:"all"` // sample | full
-	Primary      string         `json:"with" tell:"all"` // node name
+	Mode         string         `json:"mode" api:"public"` // sample | full
+	Primary      string         `json:"with" api:"public"` // node name
 	Tables       int            `json:"tables"`
 	Chunks       int            `json:"chunks"`
 	Rows         int64          `json:"rows"`
-	Position     string         `json:"position" tell:"all"` // GTID position of the last comparison
-	Skipped      []SkippedTable `json:"left_out"`            // the first ten
-	SkippedCount int            `json:"omitted"`             // the total
+	Position     string         `json:"position" api:"public"` // GTID position of the last comparison
+	Skipped      []SkippedTable `json:"left_out"`              // the first ten
+	SkippedCount int            `json:"omitted"`               // the total
 }
 
 // Skip records a table that is not compared.

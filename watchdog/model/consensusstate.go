@@ -122,10 +122,10 @@ func (s ConsensusState) ClusterRecord(node string) state.ClusterRecord {
 
 // Pause blocks new rebuilds in the cluster or on one node.
 type Pause struct {
-	By     string      `json:"by" tell:"always,all"`
-	Reason string      `json:"reason" tell:"always,all"`
-	Until  state.Stamp `json:"until"`                  // zero: until `resilver resume`
-	Node   string      `json:"node" tell:"always,all"` // empty for the whole cluster
+	By     string      `json:"by" api:"always,public"`
+	Reason string      `json:"reason" api:"always,public"`
+	Until  state.Stamp `json:"until"`                    // zero: until `resilver resume`
+	Node   string      `json:"node" api:"always,public"` // empty for the whole cluster
 }
 
 // Same reports whether two pauses are the same apart from their end. The user alone would not distinguish them,
@@ -149,7 +149,7 @@ func (p Pause) Hint() string {
 // Breaker is the circuit breaker. While open, it blocks all rebuilds until an operator runs `resilver ack`.
 type Breaker struct {
 	Open   bool        `json:"open"`
-	Reason string      `json:"reason" tell:"always,status"`
+	Reason string      `json:"reason" api:"always,status"`
 	Since  state.Stamp `json:"since"`
 }
 

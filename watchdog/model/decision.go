@@ -40,15 +40,15 @@ const (
 
 // Guard is an evaluated safety check, with the observed and the expected value.
 type Guard struct {
-	ID          string  `json:"id" tell:"all"`
-	Verdict     Verdict `json:"verdict" tell:"all"`
-	Value       string  `json:"value" tell:"record"`
-	Want        string  `json:"want" tell:"all"`
-	Reason      string  `json:"reason" tell:"record"`
+	ID          string  `json:"id" api:"public"`
+	Verdict     Verdict `json:"verdict" api:"public"`
+	Value       string  `json:"value" api:"record"`
+	Want        string  `json:"want" api:"public"`
+	Reason      string  `json:"reason" api:"record"`
 	Overridable bool    `json:"overridable"`
 	// Hint says how to fix a failure: a command, a setting, or when it clears automatically. It is empty if the
 	// guard passes.
-	Hint string `json:"cure" tell:"all"`
+	Hint string `json:"cure" api:"public"`
 }
 
 // Failing returns the guards that do not pass.
@@ -61,7 +61,7 @@ type Candidate struct {
 	Name     string   `json:"name"`
 	Score    float64  `json:"score"`
 	Eligible bool     `json:"fit"`
-	Reasons  []string `json:"reasons" tell:"always"`
+	Reasons  []string `json:"reasons" api:"always"`
 	// TemporarilyIneligible means that all reasons are transient, such as a backup in progress.
 	TemporarilyIneligible bool `json:"-"`
 }

@@ -22,9 +22,9 @@ const (
 // Event is something that resilver observed, decided or did in the cluster.
 type Event struct {
 	Time state.Stamp `json:"time"`
-	Node string      `json:"node,omitempty" tell:"always"` // empty for the whole cluster
+	Node string      `json:"node,omitempty" api:"always"` // empty for the whole cluster
 	Kind EventKind   `json:"kind"`
-	Text string      `json:"text"`                         // one human-readable line
-	Hint string      `json:"cure,omitempty" tell:"always"` // how to fix it, with commands in backquotes
-	ID   string      `json:"id,omitempty" tell:"always"`   // the related rebuild
+	Text string      `json:"text"`                        // one human-readable line
+	Hint string      `json:"cure,omitempty" api:"always"` // how to fix it, with commands in backquotes
+	ID   string      `json:"id,omitempty" api:"always"`   // the related rebuild
 }

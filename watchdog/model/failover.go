@@ -105,17 +105,17 @@ type FailoverStatus struct {
 
 // FailoverSummary describes a failover in the history.
 type FailoverSummary struct {
-	From string `json:"from" tell:"all"`
+	From string `json:"from" api:"public"`
 	// Lossless is [state.Failover.KeptAcknowledged], and MissingGTIDs is as in [state.Failover].
 	Lossless     bool   `json:"lossless"`
-	MissingGTIDs string `json:"lacks" tell:"always,all"`
+	MissingGTIDs string `json:"lacks" api:"always,public"`
 	// CauseMessage and DataLossMessage are the explanations shown to users.
-	CauseMessage    string `json:"death" tell:"all"`
-	DataLossMessage string `json:"kept" tell:"all"`
+	CauseMessage    string `json:"death" api:"public"`
+	DataLossMessage string `json:"kept" api:"public"`
 	// DataLoss also considers Missing, which is counted when the former primary returns.
-	DataLoss state.DataLoss `json:"data_loss" tell:"all"`
-	Missing  state.Missing  `json:"missing" tell:"all"`
-	AckedBy  string         `json:"acked_by" tell:"always,all"`
+	DataLoss state.DataLoss `json:"data_loss" api:"public"`
+	Missing  state.Missing  `json:"missing" api:"public"`
+	AckedBy  string         `json:"acked_by" api:"always,public"`
 	// UnmanagedWarning names the replicas without a sidecar, and the statement that repoints them.
 	UnmanagedWarning string `json:"unmanaged_warning,omitempty"`
 }

@@ -124,21 +124,21 @@ func (r *LeaseRequest) Kind() AttemptKind {
 // LeaseInfo is the rebuild lease as stored in Raft.
 type LeaseInfo struct {
 	Token   uint64        `json:"token"`
-	Holder  string        `json:"holder" tell:"all"`
-	Donor   string        `json:"donor" tell:"always,all"`
-	ID      string        `json:"id" tell:"all"`
-	Trigger string        `json:"trigger" tell:"always,all"`
-	Phase   LeasePhase    `json:"phase" tell:"all"`
-	Renewed uint64        `json:"renewed" tell:"-"` // sequence number of the last acquire, renewal or phase change
-	TTL     time.Duration `json:"ttl" tell:"-"`
+	Holder  string        `json:"holder" api:"public"`
+	Donor   string        `json:"donor" api:"always,public"`
+	ID      string        `json:"id" api:"public"`
+	Trigger string        `json:"trigger" api:"always,public"`
+	Phase   LeasePhase    `json:"phase" api:"public"`
+	Renewed uint64        `json:"renewed" api:"-"` // sequence number of the last acquire, renewal or phase change
+	TTL     time.Duration `json:"ttl" api:"-"`
 	Since   state.Stamp   `json:"since"`
 	// Repair means that the holder repairs rows, and has not fallen back to a clone.
 	Repair bool `json:"repair,omitempty"`
 	// Flashback means that the holder rolls back errant transactions, and has not fallen back to a clone.
-	Flashback bool `json:"flashback,omitempty" tell:"-"`
+	Flashback bool `json:"flashback,omitempty" api:"-"`
 	// CopyOnly means that the holder's clone leaves its server alone until the critical phase, and can continue with
 	// another primary. An older holder never sets it and an older leader drops it, which blocks switchovers.
-	CopyOnly bool `json:"copy_only,omitempty" tell:"-"`
+	CopyOnly bool `json:"copy_only,omitempty" api:"-"`
 }
 
 // ReplacesData reports whether the holder's data may change under this lease. Only then can the lease become critical,

@@ -13,49 +13,49 @@ import (
 
 // Record is the history entry of a rebuild, or of another operation that Trigger names.
 type Record struct {
-	ID            string      `json:"id" tell:"all"`
-	Node          string      `json:"node" tell:"all"`
-	Trigger       string      `json:"trigger" tell:"all"` // auto | manual | drill | backup | rollback | scan | failover
-	By            string      `json:"by" tell:"always,all"`
-	Cause         state.Cause `json:"cause" tell:"all"`
-	Donor         string      `json:"donor" tell:"always,all"`
-	Method        string      `json:"method" tell:"always,all"`
+	ID            string      `json:"id" api:"public"`
+	Node          string      `json:"node" api:"public"`
+	Trigger       string      `json:"trigger" api:"public"` // auto | manual | drill | backup | rollback | scan | failover
+	By            string      `json:"by" api:"always,public"`
+	Cause         state.Cause `json:"cause" api:"public"`
+	Donor         string      `json:"donor" api:"always,public"`
+	Method        string      `json:"method" api:"always,public"`
 	Token         uint64      `json:"token"`
-	Started       state.Stamp `json:"started"`                   // when the lease was granted
-	Ended         state.Stamp `json:"ended"`                     // when the lease was released
-	Outcome       Result      `json:"outcome" tell:"always,all"` // empty while running
-	Error         string      `json:"error" tell:"always,history"`
+	Started       state.Stamp `json:"started"`                     // when the lease was granted
+	Ended         state.Stamp `json:"ended"`                       // when the lease was released
+	Outcome       Result      `json:"outcome" api:"always,public"` // empty while running
+	Error         string      `json:"error" api:"always,history"`
 	Bytes         int64       `json:"bytes"`
 	OutageSeconds *float64    `json:"outage_seconds"` // downtime for the node's clients
-	Steps         []StepTime  `json:"steps" tell:"always,all"`
-	Guards        []Guard     `json:"guards" tell:"always,all"`
+	Steps         []StepTime  `json:"steps" api:"always,public"`
+	Guards        []Guard     `json:"guards" api:"always,public"`
 	// Provisioning means that an empty server was made a replica, which is not a healing attempt.
 	Provisioning bool `json:"joins,omitempty"`
 	// Expired means that the lease expired and its holder has not reported the outcome since.
-	Expired bool `json:"expired,omitempty" tell:"-"`
+	Expired bool `json:"expired,omitempty" api:"-"`
 	// Backup is the directory that a backup was written to.
-	Backup string `json:"backup,omitempty" tell:"always,all"`
+	Backup string `json:"backup,omitempty" api:"always,public"`
 	// Archive describes the data that existed only on the node; nil if there was none.
-	Archive *Archive `json:"archive,omitempty" tell:"always,all"`
+	Archive *Archive `json:"archive,omitempty" api:"always,public"`
 	// ExtraRows describes the rows that scans had found only on this replica; nil if there were none.
-	ExtraRows *ExtraRows `json:"only_here,omitempty" tell:"always,all"`
+	ExtraRows *ExtraRows `json:"only_here,omitempty" api:"always,public"`
 	// Checksum summarizes the comparison of the clone's rows with the primary; nil if none ran.
-	Checksum *ChecksumSummary `json:"compared,omitempty" tell:"always,all"`
+	Checksum *ChecksumSummary `json:"compared,omitempty" api:"always,public"`
 	// SchemaCheck summarizes the comparison of the clone's schema with the primary; nil if that was not reached.
-	SchemaCheck *SchemaCheck `json:"held,omitempty" tell:"always,all"`
+	SchemaCheck *SchemaCheck `json:"held,omitempty" api:"always,public"`
 	// Repaired summarizes the row repair tried instead of, or before, a clone; nil if none was tried.
-	Repaired *RepairSummary `json:"repaired,omitempty" tell:"always,all"`
+	Repaired *RepairSummary `json:"repaired,omitempty" api:"always,public"`
 	// LostSettings lists runtime settings of the old server that the new one lacks because no file stores them. It
 	// is "not known" if they could not be read.
-	LostSettings []string `json:"lost,omitempty" tell:"always"`
+	LostSettings []string `json:"lost,omitempty" api:"always"`
 	// Extensions describes what the node kept of its mysql schema; nil if it had nothing node-specific there.
-	Extensions *Extensions `json:"own,omitempty" tell:"always"`
+	Extensions *Extensions `json:"own,omitempty" api:"always"`
 	// Failover is set only in the record of a failover, in which Node is the new primary.
-	Failover *FailoverSummary `json:"failover,omitempty" tell:"always,all"`
+	Failover *FailoverSummary `json:"failover,omitempty" api:"always,public"`
 	// DonorFault is set if the clone failed because of the donor, which is then avoided for a while.
-	DonorFault string `json:"donor_fault,omitempty" tell:"always,history"`
+	DonorFault string `json:"donor_fault,omitempty" api:"always,history"`
 	// DonorFaultTransient means that the fault clears automatically, as a restart does, so the backoff is short.
-	DonorFaultTransient bool `json:"donor_passes,omitempty" tell:"-"`
+	DonorFaultTransient bool `json:"donor_passes,omitempty" api:"-"`
 	// NotAttempted means that the rebuild was abandoned before the stage step because of the donor, the network or
 	// a sidecar shutdown. Its budget charge is refunded. It is never set after a sidecar crash.
 	NotAttempted bool `json:"untouched"`
@@ -149,14 +149,14 @@ func LastDrill(history []Record, node string) *Record {
 
 // StepTime is the duration of a rebuild step.
 type StepTime struct {
-	Name    state.Step `json:"name" tell:"all"`
+	Name    state.Step `json:"name" api:"public"`
 	Seconds float64    `json:"seconds"`
 }
 
 // Archive describes the saved copy of what existed only on a node. It is stored next to the old datadir.
 type Archive struct {
-	Path         string `json:"path" tell:"all"`
-	GTIDs        string `json:"gtids" tell:"all"` // truncated if there are very many
+	Path         string `json:"path" api:"public"`
+	GTIDs        string `json:"gtids" api:"public"` // truncated if there are very many
 	Transactions int    `json:"transactions"`
 	Bytes        int64  `json:"bytes"`
 	Objects      int    `json:"objects"` // local objects, saved with their definitions
@@ -176,10 +176,10 @@ type Extensions struct {
 // ExtraRows describes rows that the primary did not have and that a clone has removed from a replica.
 type ExtraRows struct {
 	Rows   int      `json:"rows"`
-	Tables []string `json:"tables"`          // the first few
-	File   string   `json:"file" tell:"all"` // SQL that inserts the rows on the primary; never pruned
+	Tables []string `json:"tables"`            // the first few
+	File   string   `json:"file" api:"public"` // SQL that inserts the rows on the primary; never pruned
 	// UnsavedReason is why some rows exist only in the old datadir; empty if all were saved.
-	UnsavedReason string `json:"unread" tell:"history"`
+	UnsavedReason string `json:"unread" api:"history"`
 }
 
 func (r *ExtraRows) String() string {

@@ -7,18 +7,18 @@ import (
 
 // RepairSummary describes a row repair on a replica.
 type RepairSummary struct {
-	Tables              []string `json:"tables"`          // the tables that were compared in full
-	From                string   `json:"from" tell:"all"` // the primary's node name
-	SkippedTransactions int      `json:"passed"`          // only older releases skip transactions
-	Removed             int      `json:"removed"`         // rows deleted
-	Added               int      `json:"added"`           // rows written from the primary
-	File                string   `json:"file" tell:"all"` // stores both sets of rows; empty if none changed
+	Tables              []string `json:"tables"`            // the tables that were compared in full
+	From                string   `json:"from" api:"public"` // the primary's node name
+	SkippedTransactions int      `json:"passed"`            // only older releases skip transactions
+	Removed             int      `json:"removed"`           // rows deleted
+	Added               int      `json:"added"`             // rows written from the primary
+	File                string   `json:"file" api:"public"` // stores both sets of rows; empty if none changed
 	// Unlogged holds the transactions that are no longer in the node's binary logs.
-	Unlogged string `json:"unlogged" tell:"all"`
+	Unlogged string `json:"unlogged" api:"public"`
 	// Replicas lists the servers that replicated from the node by then, for which its binary logs were kept.
-	Replicas []string `json:"followers,omitempty" tell:"all"`
+	Replicas []string `json:"followers,omitempty" api:"public"`
 	// FallbackReason is why a clone was made after all.
-	FallbackReason string `json:"gave_up" tell:"history"`
+	FallbackReason string `json:"gave_up" api:"history"`
 }
 
 func (r *RepairSummary) String() string {

@@ -185,9 +185,9 @@ func (s SchemaSnapshot) parentMissing(object SchemaObject, other SchemaSnapshot)
 
 // SchemaCheck records in the history how a clone's schema was compared with the primary's.
 type SchemaCheck struct {
-	Primary string `json:"with" tell:"all"`        // node name
-	Objects int    `json:"objects"`                // how many of the primary's objects the clone had to have
-	Skipped string `json:"skipped" tell:"history"` // why the check was skipped; empty if it ran
+	Primary string `json:"with" api:"public"`     // node name
+	Objects int    `json:"objects"`               // how many of the primary's objects the clone had to have
+	Skipped string `json:"skipped" api:"history"` // why the check was skipped; empty if it ran
 }
 
 func (c *SchemaCheck) String() string {

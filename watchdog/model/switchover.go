@@ -48,7 +48,7 @@ type SwitchoverRequest struct {
 	Force bool `json:"force,omitempty"`
 	// Proposal is set only by a primary that steps down, in its request to the replica that coordinates the failover.
 	// It is the record that starts the failover.
-	Proposal *state.PrimaryRecord `json:"proposal,omitempty" tell:"-"`
+	Proposal *state.PrimaryRecord `json:"proposal,omitempty" api:"-"`
 	// ForShutdown is set by the primary's own sidecar if its mysqld is about to be stopped. It shortens the waits.
 	ForShutdown bool `json:"-"`
 }
@@ -64,19 +64,19 @@ type ShutdownResult struct {
 // SwitchoverResult is the outcome of a switchover, or the plan of a dry run.
 type SwitchoverResult struct {
 	From string `json:"from"`
-	To   string `json:"to" tell:"always"`
+	To   string `json:"to" api:"always"`
 	// Ineligible lists the replicas that cannot be promoted, if the operator named no target.
-	Ineligible []Candidate `json:"passed_over" tell:"always"`
-	Guards     []Guard     `json:"guards" tell:"always"`
-	Steps      []string    `json:"steps" tell:"always"`
+	Ineligible []Candidate `json:"passed_over" api:"always"`
+	Guards     []Guard     `json:"guards" api:"always"`
+	Steps      []string    `json:"steps" api:"always"`
 	// WriteDowntimeSeconds is how long no server accepted writes; nil if no switchover took place.
 	WriteDowntimeSeconds *float64 `json:"rested_seconds"`
 	// Pending lists unfinished work that continues automatically.
-	Pending []string `json:"left" tell:"always"`
+	Pending []string `json:"left" api:"always"`
 	// Warnings are risks that do not stop the switchover.
 	Warnings []string `json:"warnings,omitempty"`
 	// Failover is nil if From is alive.
-	Failover *state.Failover `json:"failover" tell:"always"`
+	Failover *state.Failover `json:"failover" api:"always"`
 }
 
 // SwitchoverStatus is a node's report before a switchover.

@@ -17,7 +17,7 @@ type FirstStart struct {
 	// data, and unknown while the node must wait.
 	Role state.Role `json:"as"`
 	// Reason explains the role, or what the node is waiting for.
-	Reason string `json:"reason" tell:"always"`
+	Reason string `json:"reason" api:"always"`
 }
 
 // ReasonDataAppeared explains why mysqld is not started on files that appeared while the node was waiting. Only the

@@ -113,11 +113,11 @@ func (c Cause) Message() string {
 
 // Cause is the fault for which a rebuild was started.
 type Cause struct {
-	Class  Class `json:"class" tell:"always,all"`
-	Reason ID    `json:"reason" tell:"always,all"`
+	Class  Class `json:"class" api:"always,public"`
+	Reason ID    `json:"reason" api:"always,public"`
 	// GTID is the transaction the replica failed at, where there is one: the
 	// same error at the same GTID after a rebuild opens the breaker.
-	GTID string `json:"gtid,omitempty" tell:"always,all"`
+	GTID string `json:"gtid,omitempty" api:"always,public"`
 	// Since is when the fault began.
 	Since Stamp `json:"since"`
 }
@@ -130,15 +130,15 @@ func (c Cause) Same(o Cause) bool {
 // Diagnosis is a state as `resilver plan` shows it. Sidecars of older releases base their decisions on it.
 type Diagnosis struct {
 	Class  Class  `json:"class"`
-	Reason ID     `json:"reason" tell:"always"`
-	Detail string `json:"detail" tell:"always"` // it may quote the server
-	Hint   string `json:"cure" tell:"always"`   // the manual fix, if there is no automatic one
+	Reason ID     `json:"reason" api:"always"`
+	Detail string `json:"detail" api:"always"` // it may quote the server
+	Hint   string `json:"cure" api:"always"`   // the manual fix, if there is no automatic one
 	Since  Stamp  `json:"since"`
 	// Escalation lists the remedies for the fault in escalation order.
-	Escalation string `json:"ladder" tell:"always"`
+	Escalation string `json:"ladder" api:"always"`
 	Evidence   struct {
 		GTID string `json:"gtid"`
-	} `json:"evidence" tell:"-"`
+	} `json:"evidence" api:"-"`
 }
 
 // Diagnose summarises a state and its outlook. It omits failed safety checks, which the plan lists

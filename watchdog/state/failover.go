@@ -15,16 +15,16 @@ type PrimaryLease struct {
 	// Members lists all nodes. A quorum of them renews the lease.
 	Members []string `json:"members"`
 	// Arbiters are the members without mysqld. Raft no longer knows that of a node that has been removed.
-	Arbiters []string `json:"arbiters,omitempty" tell:"-"`
+	Arbiters []string `json:"arbiters,omitempty" api:"-"`
 	// Events and SemiSync have the same meaning as in [RoleChange].
 	Events   []Event           `json:"events,omitempty"`
 	SemiSync map[string]string `json:"semi_sync,omitempty"`
 	// Scheduler is true if the next primary must start its event scheduler.
 	Scheduler bool `json:"scheduler,omitempty"`
 	// Exceptions are the writes on this primary that semi-sync does not protect.
-	Exceptions Exceptions `json:"exceptions,omitzero" tell:"-"`
+	Exceptions Exceptions `json:"exceptions,omitzero" api:"-"`
 	// UnmanagedReplicas is [View.UnmanagedReplicas] for this primary.
-	UnmanagedReplicas string `json:"unmanaged_replicas,omitempty" tell:"-"`
+	UnmanagedReplicas string `json:"unmanaged_replicas,omitempty" api:"-"`
 	// DegradedSince is the time of the last failover, until all nodes replicate from the new primary or the
 	// cooldown has passed. Then it is zero.
 	DegradedSince Stamp `json:"unwhole,omitzero"`
@@ -61,28 +61,28 @@ func (p *PrimaryRecord) CurrentLease() *PrimaryLease {
 // Failover holds the details of a role change in which the old primary took no part.
 type Failover struct {
 	// Cause is the old primary's condition, and [Failover.LastAliveAt] its last sign of life.
-	Cause       ID    `json:"cause" tell:"all"`
+	Cause       ID    `json:"cause" api:"public"`
 	LastAliveAt Stamp `json:"died"`
 	// StalledAt is when commits stopped, if that was before LastAliveAt; otherwise zero.
-	StalledAt Stamp `json:"stalled,omitzero" tell:"-"`
+	StalledAt Stamp `json:"stalled,omitzero" api:"-"`
 	// Lossless is true if the new primary has every acknowledged write. Otherwise [Failover.MissingGTIDs] holds the
 	// GTIDs known to be missing. Any others are found when the old primary returns.
 	Lossless     bool   `json:"lossless"`
-	MissingGTIDs string `json:"lacks" tell:"always,all"`
+	MissingGTIDs string `json:"lacks" api:"always,public"`
 	// Exceptions are those of the old primary. Lossless and Missing do not cover them.
-	Exceptions Exceptions `json:"exceptions,omitzero" tell:"-"`
+	Exceptions Exceptions `json:"exceptions,omitzero" api:"-"`
 	// UnmanagedWarning is [View.UnmanagedWarning] for the replicas of the old primary.
-	UnmanagedWarning string `json:"unmanaged_warning,omitempty" tell:"-"`
+	UnmanagedWarning string `json:"unmanaged_warning,omitempty" api:"-"`
 	// ManagedSemiSync is true if resilver managed semi-sync on the old primary.
-	ManagedSemiSync bool `json:"managed_semi_sync,omitempty" tell:"-"`
+	ManagedSemiSync bool `json:"managed_semi_sync,omitempty" api:"-"`
 	// WritableAt is when the new primary became writable, and zero until then.
 	WritableAt Stamp `json:"opened"`
 	// PromotedGTIDs is the GTID set of the new primary when it was promoted; empty from older releases.
-	PromotedGTIDs string `json:"promoted_at,omitempty" tell:"-"`
+	PromotedGTIDs string `json:"promoted_at,omitempty" api:"-"`
 	// Missing starts as a count of [Failover.MissingGTIDs], and is replaced when the former primary returns.
-	Missing Missing `json:"missing,omitzero" tell:"all"`
+	Missing Missing `json:"missing,omitzero" api:"public"`
 	// AckedBy is the operator who has acknowledged the data loss.
-	AckedBy string `json:"acked_by,omitempty" tell:"all"`
+	AckedBy string `json:"acked_by,omitempty" api:"public"`
 }
 
 // LastFailover returns the details of the last role change if it was a failover, or nil.

@@ -21,9 +21,9 @@ type Missing struct {
 	Exact bool `json:"exact"`
 	// SemiSyncSkipped is true if the failover seemed lossless, but the former primary has reported since that commits
 	// could succeed without a replica's acknowledgement.
-	SemiSyncSkipped bool `json:"semi_sync_skipped,omitempty" tell:"-"`
+	SemiSyncSkipped bool `json:"semi_sync_skipped,omitempty" api:"-"`
 	// RevisedAt is when this count changed the failover's [DataLoss]; zero if it did not.
-	RevisedAt Stamp `json:"revised,omitzero" tell:"-"`
+	RevisedAt Stamp `json:"revised,omitzero" api:"-"`
 }
 
 // Supersedes reports whether this count replaces the recorded one. A failover is counted once, but a Raft leader of an

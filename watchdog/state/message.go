@@ -182,11 +182,11 @@ func (s State) Explained() bool { return s.Is(replacesReason) }
 // Description is the status line of an unhealthy node, with the fix.
 type Description struct {
 	// Detail says what went wrong and what happens next. It may quote a server, and so contain row data.
-	Detail string `json:"detail,omitempty" tell:"always,plain"`
+	Detail string `json:"detail,omitempty" api:"always,plain"`
 	// Plain is Detail without quoted output.
-	Plain string `json:"plain,omitempty" tell:"-"`
+	Plain string `json:"plain,omitempty" api:"-"`
 	// Hint is the fix, with commands in backquotes. It never quotes a server.
-	Hint string `json:"cure,omitempty" tell:"always,all"`
+	Hint string `json:"cure,omitempty" api:"always,public"`
 }
 
 // Describe renders the state and its outlook.

@@ -43,23 +43,23 @@ const StepWipe Step = "wipe"
 
 // Progress describes a running rebuild.
 type Progress struct {
-	ID         string   `json:"id" tell:"all"`
-	Trigger    string   `json:"trigger" tell:"all"`
-	Step       Step     `json:"step" tell:"all"`
-	Method     string   `json:"method" tell:"all"`
-	Donor      string   `json:"donor" tell:"all"`
+	ID         string   `json:"id" api:"public"`
+	Trigger    string   `json:"trigger" api:"public"`
+	Step       Step     `json:"step" api:"public"`
+	Method     string   `json:"method" api:"public"`
+	Donor      string   `json:"donor" api:"public"`
 	Bytes      int64    `json:"bytes"`
 	BytesTotal int64    `json:"bytes_total"`
 	Rate       float64  `json:"rate"` // bytes per second
 	ETASeconds *float64 `json:"eta_seconds"`
 	// Activity describes long-running work other than the transfer, such as crash recovery, and how far it is.
-	Activity string `json:"activity,omitempty" tell:"all"`
+	Activity string `json:"activity,omitempty" api:"public"`
 	// StillServing is set while a long test-start lets the live server return to service.
 	StillServing bool `json:"still_serving,omitempty"`
 	// WaitingFor says what the rebuild is waiting for, if anything.
-	WaitingFor string `json:"waits,omitempty" tell:"status"`
+	WaitingFor string `json:"waits,omitempty" api:"status"`
 	// Hint tells the operator how to end a wait that will not end automatically.
-	Hint string `json:"cure,omitempty" tell:"all"`
+	Hint string `json:"cure,omitempty" api:"public"`
 }
 
 // OutOfService reports whether the server is about to be stopped or is not verified yet. It is true from the

@@ -10,12 +10,12 @@ type Readiness struct {
 	// Ready is true if a replica would be promoted automatically, and would be able to commit.
 	Ready bool `json:"ready"`
 	// Candidates are the replicas tied for first place. The one that has received most would be promoted.
-	Candidates []string `json:"candidates,omitempty" tell:"all"`
+	Candidates []string `json:"candidates,omitempty" api:"public"`
 	// Lossless is true if semi-sync would keep every acknowledged write.
 	Lossless bool `json:"lossless"`
 	// Reason says why failover is not ready. If Ready is true, it is a caveat.
-	Reason string `json:"reason,omitempty" tell:"all"`
-	Fix    string `json:"fix,omitempty" tell:"all"`
+	Reason string `json:"reason,omitempty" api:"public"`
+	Fix    string `json:"fix,omitempty" api:"public"`
 }
 
 // Summary is the verdict without the fix.

@@ -30,15 +30,15 @@ type State struct {
 // Condition is one fact about a node, with the arguments for its message and hint. An empty ID means no
 // condition.
 type Condition struct {
-	ID    ID    `json:"id" tell:"all"`
+	ID    ID    `json:"id" api:"public"`
 	Since Stamp `json:"since,omitzero"`
 
-	Node   string `json:"node,omitempty" tell:"all"`   // the actual or presumed primary
-	Source string `json:"source,omitempty" tell:"all"` // the replication source
-	Object string `json:"object,omitempty" tell:"all"` // the subject, such as a rebuild, trigger or guard
-	Step   Step   `json:"step,omitempty" tell:"all"`   // the rebuild's current step
-	Path   string `json:"path,omitempty" tell:"all"`
-	By     string `json:"by,omitempty" tell:"all"` // the requesting operator
+	Node   string `json:"node,omitempty" api:"public"`   // the actual or presumed primary
+	Source string `json:"source,omitempty" api:"public"` // the replication source
+	Object string `json:"object,omitempty" api:"public"` // the subject, such as a rebuild, trigger or guard
+	Step   Step   `json:"step,omitempty" api:"public"`   // the rebuild's current step
+	Path   string `json:"path,omitempty" api:"public"`
+	By     string `json:"by,omitempty" api:"public"` // the requesting operator
 	At     Stamp  `json:"at,omitzero"`
 	// Lag and Limit are the actual and allowed replication lag. Span is any other duration.
 	Lag   Seconds `json:"lag_seconds,omitempty"`
@@ -48,17 +48,17 @@ type Condition struct {
 	Free  int64   `json:"free_bytes,omitempty"`
 	Size  int64   `json:"size_bytes,omitempty"`
 	// Thread, Errno and GTID identify a stopped thread, its error and the failed transaction.
-	Thread threadKind `json:"thread,omitempty" tell:"all"`
+	Thread threadKind `json:"thread,omitempty" api:"public"`
 	Errno  int        `json:"errno,omitempty"`
-	GTID   string     `json:"gtid,omitempty" tell:"all"`
+	GTID   string     `json:"gtid,omitempty" api:"public"`
 	// MariaDB selects that SQL dialect for hints. Channel is the connection that MariaDB statements must name:
 	// without it they succeed but do nothing (tested on 10.11).
 	MariaDB bool   `json:"mariadb,omitempty"`
-	Channel string `json:"channel,omitempty" tell:"all"`
+	Channel string `json:"channel,omitempty" api:"public"`
 	// Unacknowledged marks errant transactions for which no client received an OK. It is set only for the local node.
 	Unacknowledged bool `json:"-"`
 	// CustomHint is a case-specific fix supplied by a safety check or row scan.
-	CustomHint string `json:"way,omitempty" tell:"all"`
+	CustomHint string `json:"way,omitempty" api:"public"`
 	// Quoted holds server or tool output, or table names. It may contain row data, so only operators may see it.
 	Quoted string `json:"quoted,omitempty"`
 }

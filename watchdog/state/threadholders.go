@@ -4,8 +4,8 @@ import "cmp"
 
 // ThreadHolders says for what purpose resilver holds each replication thread. A field is empty if it does not.
 type ThreadHolders struct {
-	Receiver string `json:"io_thread,omitempty" tell:"always,all"`
-	Applier  string `json:"sql_thread,omitempty" tell:"always,all"`
+	Receiver string `json:"io_thread,omitempty" api:"always,public"`
+	Applier  string `json:"sql_thread,omitempty" api:"always,public"`
 }
 
 // hintThreadHeld replaces the advice to start a thread, which could disturb the holder or discard a relay log.

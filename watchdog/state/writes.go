@@ -11,9 +11,9 @@ import (
 
 // Writes describes which node receives the cluster's writes. Its texts never quote a server.
 type Writes struct {
-	Node   string `json:"node" tell:"always,all"`   // empty if no node accepts writes
-	Reason string `json:"reason" tell:"always,all"` // why writes are unavailable or at risk; empty if all is well
-	Hint   string `json:"cure" tell:"always,all"`
+	Node   string `json:"node" api:"always,public"`   // empty if no node accepts writes
+	Reason string `json:"reason" api:"always,public"` // why writes are unavailable or at risk; empty if all is well
+	Hint   string `json:"cure" api:"always,public"`
 	// Starting is true if there is no primary yet because the cluster is new.
 	Starting bool `json:"starting,omitempty"`
 	// Isolated is true if this node was the primary and has lost the quorum. It takes no writes, and

@@ -17,8 +17,8 @@ type checkResponse struct {
 	OK         bool       `json:"ok"`
 	Node       string     `json:"node"`
 	Role       state.Role `json:"role"`
-	LagSeconds *float64   `json:"lag_seconds"`          // null if unknown, or on the primary
-	Reason     string     `json:"reason" tell:"always"` // why the check fails
+	LagSeconds *float64   `json:"lag_seconds"`         // null if unknown, or on the primary
+	Reason     string     `json:"reason" api:"always"` // why the check fails
 	// Flaw is a known defect in the data of a candidate that passes because no other replica is better.
 	Flaw string `json:"flaw,omitempty"`
 	// Draining means that a switchover is about to set this primary read-only. The check still passes until then,

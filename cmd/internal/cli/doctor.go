@@ -46,7 +46,7 @@ func (a *app) doctorCommand() *cobra.Command {
 type doctorOutput struct {
 	Node     string          `json:"node"`
 	OK       bool            `json:"ok"`
-	Findings []admin.Finding `json:"findings" tell:"always"`
+	Findings []admin.Finding `json:"findings" api:"always"`
 }
 
 // runDoctor checks this node and prints the findings. If configFile is empty, it checks the file that the sidecar was
