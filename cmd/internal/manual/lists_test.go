@@ -136,7 +136,7 @@ func writeFlags(b *strings.Builder, flags *pflag.FlagSet) {
 }
 
 // metricDefinition matches a metric's name in the source code, followed by its help text and its labels.
-var metricDefinition = regexp.MustCompile(`"(resilver_[a-z_]+)",\s+(?:Help: )?"([^"]+)"((?:, "\w+")*)(?:[^"]*?\[\]string\{("[^}]*)\})?`)
+var metricDefinition = regexp.MustCompile(`"(resilver_[a-z_]+)",\s+(?:Help: +)?"([^"]+)"((?:, "\w+")*)(?:[^"]*?\[\]string\{("[^}]*)\})?`)
 
 // metricsTable lists each metric with its help text. It reads the source code, because a scrape omits metrics that have
 // no value.
