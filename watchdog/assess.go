@@ -10,8 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// assess updates the node's state from an observation. primary is the primary record as it was
-// before the probe, so that a report never claims a newer epoch than its observation reflects.
+// assess updates the node's state from the result of a probe. If a rebuild has ended since the last call, it also
+// updates the fault history and the backoff. primary is the Raft record of the primary as it was before the probe, so
+// that a report never claims a newer epoch (version of that record) than the probe reflects.
 func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now time.Time) {
 	// Only this goroutine writes lastRebuildEnd, so it may read it without the lock.
 	lastRebuild := l.opts.Healer.Last()
@@ -51,8 +52,8 @@ func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now t
 	l.recordRemedyOutcomeLocked(now)
 }
 
-// Reassess probes the server now and returns its state, without storing either. It is the last check
-// before an action.
+// Reassess probes mysqld now, and returns the probe's result and the state that follows from it. The loop stores
+// neither. Callers use it as the last check before an action.
 func (l *Loop) Reassess(ctx context.Context) (state.Observation, state.State) {
 	obs := l.opts.Prober.Observe(ctx)
 	inputs := l.assessmentInputs(obs)
@@ -65,16 +66,17 @@ func (l *Loop) Reassess(ctx context.Context) (state.Observation, state.State) {
 	return obs, current
 }
 
-// RecordReadOnly notes that resilver has set the server read-only after this observation. If it is
-// made writable again before the next probe, that still counts as a promotion.
+// RecordReadOnly notes that resilver has set the server read-only. before is the probe that preceded that. If someone
+// makes the server writable again before the next probe, no probe sees it read-only, and this note lets the change
+// still count as a promotion.
 func (l *Loop) RecordReadOnly(before state.Observation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.memory.RecordReadOnly(before)
 }
 
-// assessmentInputs collects the inputs of [state.Assess] that come from other components. It must be
-// called without the lock, because those may call the loop.
+// assessmentInputs collects the inputs of [state.Assess] that come from other components of the sidecar. The caller
+// must not hold l.mu, because those components may call the loop.
 func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
 	p := l.opts.Policy()
 	inputs := state.Inputs{
@@ -111,7 +113,8 @@ func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
 	return inputs
 }
 
-// recordReachableLocked keeps the result of a successful probe for the time when the server is down.
+// recordReachableLocked stores the current probe, which must have succeeded, for use while later probes fail. It also
+// warns if rebuilds are untested with the server's version.
 func (l *Loop) recordReachableLocked() {
 	l.lastReachable = l.obs
 	l.lastReachableState = l.state
@@ -122,6 +125,7 @@ func (l *Loop) recordReachableLocked() {
 	}
 }
 
+// logStateChangeLocked logs the node's state if its main condition or its fault differs from that of previous.
 func (l *Loop) logStateChangeLocked(previous state.State) {
 	current := l.state
 	if current.MainCondition().ID == previous.MainCondition().ID && current.Fault().ID == previous.Fault().ID {

@@ -30,13 +30,15 @@ type RebuildPlan struct {
 	policy.RebuildRequest
 }
 
-// decideWithoutFacts decides from gossip and Raft state alone. That is enough for lightweight remedies,
-// and tells for the others whether querying servers is worthwhile.
+// decideWithoutFacts chooses a remedy from gossip and Raft state alone, without querying any server. That is enough for
+// restarting replication or refetching the relay log. For a rebuild or a repoint, it only shows whether [Loop.Evaluate]
+// is worth running. It usually also stores the decision, for display to operators.
 func (l *Loop) decideWithoutFacts(now time.Time) model.Decision {
 	input := l.policyInput()
 	decision := policy.Decide(input, now)
 
-	// A pending copy has its own guards, which Evaluate checks. Only a lightweight remedy goes first.
+	// A finished clone that waits to be swapped in has its own safety checks, which Evaluate runs. Only a restart of
+	// replication or a refetch of the relay log takes precedence over it.
 	lightweightDue := decision.Remedy.Lightweight() && decision.WouldAct
 	if id := l.opts.Healer.PendingCopyID(); id != "" && !lightweightDue {
 		return model.Decision{Remedy: state.RemedyRebuild, PendingCopyID: id}
@@ -52,7 +54,8 @@ func (l *Loop) decideWithoutFacts(now time.Time) model.Decision {
 		l.donorWaitSince = time.Time{}
 	}
 
-	// A full evaluation tells operators more, so it stays on display while it would be repeated.
+	// A stored result of Evaluate tells operators more than this decision. Keep it if Evaluate is running, or is
+	// going to run again.
 	leadsToEvaluation := decision.Remedy.NeedsPreflight() && len(failingCheapGuards(decision.Guards)) == 0
 	if l.attempting || leadsToEvaluation && l.decision.FullyEvaluated {
 		return decision
@@ -65,8 +68,9 @@ func (l *Loop) decideWithoutFacts(now time.Time) model.Decision {
 	return decision
 }
 
-// Evaluate gathers the facts from servers and disks, and decides with all guards. The plan can be
-// carried out if the decision's WouldAct is set.
+// Evaluate queries servers and disks, runs all guards (safety checks), and decides whether and how this node can be
+// repointed, repaired or rebuilt. If an earlier rebuild's clone is waiting to be swapped in, it decides only about that
+// swap. The plan can be carried out if the decision's WouldAct is set.
 func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.Decision, RebuildPlan) {
 	if id := l.opts.Healer.PendingCopyID(); id != "" {
 		decision := l.opts.Healer.EvaluatePendingCopy(ctx, id, req, l.State())
@@ -120,16 +124,17 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 	}
 }
 
-// needsFreshCause reports whether it would be harmful to request the lease for the cause that the last probe
-// found, if that has been fixed since:
-//   - A rebuild for a dead server is cancelled once replication runs.
+// needsFreshCause reports whether mysqld must be probed again before the rebuild lease is requested. The request
+// names the fault that the last probe found, and that does harm in two cases if the fault has been fixed since:
+//   - An operator's rebuild that names a dead server as its cause is cancelled once replication runs.
 //   - A failed transaction that a row repair has just got past looks like the same fault again, which opens the
 //     circuit breaker. The new probe must follow the read of the lease, so that it cannot predate the repair's end.
 func needsFreshCause(last state.State, req policy.RebuildRequest) bool {
 	return req.Manual && last.Is(state.Dead) || last.Cause().GTID != ""
 }
 
-// policyInput returns the input of [policy.Decide] for an automatic decision, without facts.
+// policyInput returns the input of [policy.Decide] for an automatic decision. It leaves out Facts, which require
+// querying the servers.
 func (l *Loop) policyInput() policy.Input {
 	l.mu.Lock()
 	current := l.state
@@ -156,7 +161,8 @@ func failingCheapGuards(guards []model.Guard) []model.Guard {
 	})
 }
 
-// refusedAsPrimary reports whether the guards found that this node is the primary.
+// refusedAsPrimary reports whether the safety check "not-primary" has failed, which means that this node is the
+// primary.
 func refusedAsPrimary(guards []model.Guard) bool {
 	return slices.ContainsFunc(guards, func(g model.Guard) bool {
 		return g.ID == "not-primary" && g.Verdict == model.Fail

@@ -22,12 +22,12 @@ const (
 	drillRetryInterval = time.Minute
 )
 
-// Schedule says when something is due next. The zero time means never.
+// Schedule says when the next drill (test rebuild) is due. The zero time means never.
 type Schedule interface {
 	Next(after time.Time) time.Time
 }
 
-// DrillScheduler starts a drill whenever one is due.
+// DrillScheduler starts a drill (test rebuild) whenever one is due.
 type DrillScheduler struct {
 	Schedule Schedule
 	Evaluate func(ctx context.Context, req policy.RebuildRequest) (model.Decision, RebuildPlan)
@@ -35,7 +35,8 @@ type DrillScheduler struct {
 	Logger   *slog.Logger
 }
 
-// Run starts drills until ctx ends. A drill that was due while no sidecar ran is skipped.
+// Run starts each drill (test rebuild) when it is due, until ctx ends. A drill that was due while this sidecar was not
+// running is skipped.
 func (d DrillScheduler) Run(ctx context.Context) error {
 	for {
 		due := d.Schedule.Next(time.Now())
@@ -53,7 +54,8 @@ func (d DrillScheduler) Run(ctx context.Context) error {
 	}
 }
 
-// startWithRetries tries to start a drill until the next one is due.
+// startWithRetries tries to start the drill (test rebuild) that was scheduled for due. It retries about once a minute
+// while the obstacle is temporary, and gives up when the next drill is due.
 func (d DrillScheduler) startWithRetries(ctx context.Context, due time.Time) {
 	deadline := d.Schedule.Next(due)
 
@@ -71,8 +73,9 @@ func (d DrillScheduler) startWithRetries(ctx context.Context, due time.Time) {
 	}
 }
 
-// tryStart starts a drill, or reports whether another try may succeed soon. A node that is broken or
-// is not a replica skips this drill. loggedGuards prevents logging the same wait twice.
+// tryStart tries once to start a drill (test rebuild). again is true if the drill did not start but a later try may
+// succeed. A node that is broken or is not a replica skips this drill, so again is false. loggedGuards holds the
+// failing safety checks that were logged last, so that they are not logged on every try.
 func (d DrillScheduler) tryStart(ctx context.Context, loggedGuards *string) (again bool) {
 	decision, plan := d.Evaluate(ctx, policy.RebuildRequest{Drill: true})
 	failing := model.Failing(decision.Guards)

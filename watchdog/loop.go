@@ -130,6 +130,7 @@ func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 }
 
+// notifyObserver passes the last probe, state and decision to the OnObservation callback, if there is one.
 func (l *Loop) notifyObserver() {
 	if l.opts.OnObservation == nil {
 		return
@@ -178,7 +179,8 @@ func (l *Loop) TriggerProbe() {
 	}
 }
 
-// Busy reports whether probes are being ignored; see [LoopOptions.Busy].
+// Busy reports whether this sidecar is briefly changing mysqld, for a row repair or a role change. The loop ignores its
+// probes meanwhile, because replication threads that the sidecar has stopped would look like a fault.
 func (l *Loop) Busy() bool {
 	return callOptional(l.opts.Busy)
 }
@@ -197,7 +199,7 @@ func (l *Loop) State() state.State {
 	return l.state
 }
 
-// Diagnosis describes that state, and what resilver will do about it, for operators.
+// Diagnosis describes this node's state as of the last pass, and what resilver will do about it, for operators.
 func (l *Loop) Diagnosis() state.Diagnosis {
 	l.mu.Lock()
 	defer l.mu.Unlock()

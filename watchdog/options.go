@@ -49,7 +49,8 @@ type Healer interface {
 // ReadOnlyEnforcer sets the server read-only if it must not be writable; see role.ReadOnlyEnforcer.
 type ReadOnlyEnforcer interface {
 	Enforce(ctx context.Context, tasks *sync.WaitGroup)
-	// Outlook is called with the loop's lock held.
+	// Outlook returns a condition that tells operators what the enforcer will do next. It is called with the loop's
+	// lock held.
 	Outlook() state.Condition
 }
 
@@ -96,11 +97,11 @@ type LoopOptions struct {
 	OnObservation func(state.Observation, state.State, model.Decision)
 
 	// Busy reports whether this sidecar is briefly changing the server, for a row repair or a role
-	// change. Probes are ignored meanwhile, because stopped threads would look like a fault.
+	// change. Probes are ignored meanwhile, because the replication threads that it stops would look like a fault.
 	Busy func() bool
 	// DataConditions returns the problems that background checks have found in this node's data.
 	DataConditions func() []state.Condition
-	// ThreadHolders returns who holds the replication threads.
+	// ThreadHolders returns for what purpose resilver has taken control of each replication thread, if it has.
 	ThreadHolders func() state.ThreadHolders
 	// RoleConditions returns the conditions that concern this node's role.
 	RoleConditions func() []state.Condition
@@ -123,7 +124,7 @@ type LoopOptions struct {
 	Dataless        func() model.DatalessGTIDs
 	CannotConnectTo func() string
 
-	// PrimaryLinkDown is optional, and supplies [state.Inputs.PrimaryLinkDown].
+	// PrimaryLinkDown reports whether neither the primary's sidecar nor its SQL port can be reached.
 	PrimaryLinkDown func() bool
 }
 

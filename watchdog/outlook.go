@@ -25,7 +25,9 @@ func (l *Loop) outlookLocked(now time.Time) []state.Condition {
 	return slices.DeleteFunc(outlook, func(c state.Condition) bool { return c.ID == "" })
 }
 
-// nextActionLocked refines remedyOutlook with what only the loop knows, such as its backoff.
+// nextActionLocked returns a condition that tells operators what resilver will do next on this node, or why it will not
+// act. It is zero if there is nothing to say. It starts from remedyOutlook, and adds what only the loop knows, such as
+// the backoff after a cancelled rebuild.
 func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 	current := l.state
 	if l.decision.PendingCopyID != "" && !current.Is(state.NeedsReadOnly) {
@@ -66,8 +68,9 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 	return state.Condition{}
 }
 
-// remedyOutlook says when the next automatic remedy is due, or what blocks it. The decision may be one
-// pass older than the state; if the two disagree, the result is state.Undecided.
+// remedyOutlook returns a condition that tells operators when the next automatic remedy is due, or what blocks it. It
+// is zero if there is nothing to say. The decision may be one pass older than the state; if the two disagree, the
+// result is state.Undecided.
 func remedyOutlook(current state.State, decision model.Decision, brokenFor time.Duration, node string) state.Condition {
 	escalation := current.Escalation
 	mainCondition := current.MainCondition().ID
@@ -114,8 +117,9 @@ func remedyOutlook(current state.State, decision model.Decision, brokenFor time.
 	return state.Condition{}
 }
 
-// primaryOutlook returns the outlook of an unhealthy primary. state.NeverRebuilt keeps the hint of the
-// fault itself. The others replace it, because it may suggest a rebuild.
+// primaryOutlook returns the condition that tells operators that resilver will not rebuild an unhealthy primary. The
+// possible results differ in their hint. state.NeverRebuilt has none, so the fault's own hint is shown. The other two
+// replace the fault's hint, which may suggest a rebuild.
 func primaryOutlook(current state.State) state.ID {
 	probeInconclusive := current.MainCondition().Is(state.Unresponsive) && !current.Is(state.Dead)
 
@@ -130,7 +134,8 @@ func primaryOutlook(current state.State) state.ID {
 	return state.PrimaryUnhealthy
 }
 
-// rebuildOutlook says when the node will be rebuilt, or which guard prevents that.
+// rebuildOutlook returns a condition that tells operators when the node will be rebuilt, or which guard (safety check)
+// prevents that.
 func rebuildOutlook(current state.State, decision model.Decision, brokenFor time.Duration) state.Condition {
 	failing := failingCheapGuards(decision.Guards)
 	if decision.FullyEvaluated {
@@ -145,8 +150,9 @@ func rebuildOutlook(current state.State, decision model.Decision, brokenFor time
 		state.Condition{ID: state.RebuildScheduled, At: state.StampOf(current.Since.Add(brokenFor))})
 }
 
-// blockedOrScheduled returns scheduled if the action only has to wait for policy.broken_for. Otherwise
-// it returns blocked, with the details of the first other failing guard.
+// blockedOrScheduled chooses between two conditions that describe a planned action. It returns scheduled if no guard
+// (safety check) fails except the wait for policy.broken_for. Otherwise it returns blocked, filled in from the first of
+// the other failing guards.
 func blockedOrScheduled(failing []model.Guard, blocked, scheduled state.Condition) state.Condition {
 	failing = slices.DeleteFunc(failing, func(g model.Guard) bool { return g.ID == "broken-long-enough" })
 	if len(failing) == 0 {

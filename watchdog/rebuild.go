@@ -18,7 +18,8 @@ const (
 	maxDoublings = 10
 )
 
-// evaluateAndHeal makes a full evaluation and, if every guard passes, repoints or rebuilds this node.
+// evaluateAndHeal runs all guards (safety checks) and, if they pass, repoints or rebuilds this node. If they forbid
+// swapping in a clone that is waiting, it has the healer keep or discard that clone.
 func (l *Loop) evaluateAndHeal(ctx context.Context) {
 	decision, plan := l.Evaluate(ctx, policy.RebuildRequest{})
 	plan.Trigger = state.TriggerAuto
@@ -50,7 +51,8 @@ func (l *Loop) startRebuild(ctx context.Context, plan RebuildPlan) (started bool
 	return true
 }
 
-// finishAttempt stores the result of a full evaluation and schedules the next one.
+// finishAttempt ends an attempt to repoint or rebuild this node. It stores the decision, notes whether the fault's
+// cause is upstream or a donor is being waited for, and delays the next attempt by a few seconds.
 func (l *Loop) finishAttempt(decision model.Decision, rebuildStarted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,7 +90,7 @@ func (l *Loop) recordRebuildEndLocked(rebuild model.Record, now time.Time) {
 		return
 	}
 
-	// A pending copy is evaluated again soon, because it may have to be discarded.
+	// A clone that waits to be swapped in is evaluated again soon, because it may have to be discarded.
 	if rebuild.CopyPending {
 		l.notBefore = now.Add(min(minBackoff<<l.postponedSwaps, time.Minute))
 		l.postponedSwaps = min(l.postponedSwaps+1, maxDoublings)
@@ -115,8 +117,9 @@ func (l *Loop) recordRebuildEndLocked(rebuild model.Record, now time.Time) {
 	l.cancellations = min(l.cancellations+1, maxDoublings)
 }
 
-// backoffAfter returns the delay after a cancelled rebuild. earlier is the number of consecutive
-// cancellations before it. From the second on, one that wasted real work is subject to the cooldown.
+// backoffAfter returns how long to wait after a cancelled rebuild before the next one. earlier is the number of
+// consecutive cancellations before this one, and each doubles the delay. From the second cancellation on, a rebuild
+// that wasted real work waits for the cooldown, which doubles likewise.
 func backoffAfter(rebuild model.Record, earlier int, cooldown time.Duration) time.Duration {
 	backoff := min(minBackoff<<earlier, maxBackoff)
 

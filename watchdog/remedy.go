@@ -12,7 +12,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// applyLightweightRemedy restarts replication or refetches the relay log.
+// applyLightweightRemedy restarts replication or refetches the relay log, and records the attempt. If the cause of the
+// fault is still present, it postpones the remedy instead and counts no attempt.
 func (l *Loop) applyLightweightRemedy(ctx context.Context, remedy state.Remedy) {
 	current := l.State()
 	view := l.opts.Cluster.View()
@@ -49,8 +50,8 @@ func causeRecheckDelay(current state.State, now time.Time) time.Duration {
 	return max(time.Minute, min(faultAge, maxBackoff))
 }
 
-// repointIfStillNeeded probes once more first: during the evaluation, an operator may have stopped
-// replication or made the server writable.
+// repointIfStillNeeded probes mysqld again, and repoints it to the primary if it still needs that. The probe is
+// necessary because an operator may have stopped replication or made the server writable while the plan was made.
 func (l *Loop) repointIfStillNeeded(ctx context.Context, plan RebuildPlan) {
 	_, current := l.Reassess(ctx)
 	if current.Escalation.RepointTo == "" {
@@ -125,7 +126,8 @@ func (l *Loop) confirmRepoint(ctx context.Context, primary string) error {
 	}
 }
 
-// stoppedWithError is false for a thread that resilver is restarting, as it does to negotiate semi-sync.
+// stoppedWithError reports whether a replication thread is stopped and has an error. The error tells a failure from a
+// thread that resilver is restarting, as it does to negotiate semi-sync.
 func stoppedWithError(thread state.ThreadStatus) bool {
 	return thread.Running == state.ThreadStopped && thread.Errno != 0
 }

@@ -97,7 +97,8 @@ func (l *Loop) Serving() state.Serving {
 	return serving.Refreshed(l.obs.Failure, rebuild)
 }
 
-// confirmPrimary has the primary record confirmed for the current run of mysqld.
+// confirmPrimary asks the Confirmer to check with a quorum of sidecars that the Raft record of the primary still holds
+// since mysqld last started.
 func (l *Loop) confirmPrimary(ctx context.Context, tasks *sync.WaitGroup) {
 	l.mu.Lock()
 	startedAt := l.serverStartLocked()
@@ -106,8 +107,9 @@ func (l *Loop) confirmPrimary(ctx context.Context, tasks *sync.WaitGroup) {
 	l.opts.Confirmer.Confirm(ctx, tasks, startedAt)
 }
 
-// serverStartLocked returns when mysqld started. It is zero if no probe of this process has succeeded:
-// a server at max_connections may have run for months, or may have just restarted.
+// serverStartLocked returns when mysqld started, according to the last successful probe. It is zero if no probe has
+// succeeded since this sidecar started. A time saved by the previous sidecar would not do: a mysqld that refuses
+// probes, as at max_connections, may have run for months or may have just restarted.
 func (l *Loop) serverStartLocked() time.Time {
 	if l.obs.Reachable {
 		return l.obs.StartedAt
@@ -115,8 +117,8 @@ func (l *Loop) serverStartLocked() time.Time {
 	return l.lastReachable.StartedAt
 }
 
-// staleRecordConditionsLocked returns the reasons why writers must not be sent to this node, although
-// its copy of the primary record names it.
+// staleRecordConditionsLocked returns the reasons why clients must not write to this node, although the local copy of
+// the Raft record names it as the primary. Each is a sign that the copy may be out of date.
 func (l *Loop) staleRecordConditionsLocked(view state.View, cluster model.ConsensusState) []state.Condition {
 	switch {
 	case cluster.Refused != "":

@@ -5,14 +5,16 @@ import (
 	"resilver/watchdog/model"
 )
 
-// UnverifiedReason returns [model.VerifiedSeries.UnverifiedReason] for this node's server.
+// UnverifiedReason returns a warning if rebuilds with this server's major version are neither covered by resilver's
+// tests nor verified on this node, and "" otherwise.
 func (l *Loop) UnverifiedReason() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.verifiedSeries.UnverifiedReason(&l.lastReachable)
 }
 
-// warnIfUnverifiedLocked logs once that this replica's release series has not had a drill.
+// warnIfUnverifiedLocked logs a warning if rebuilds with this replica's major version are neither covered by resilver's
+// tests nor verified on this node by a drill (test rebuild). It does not repeat the same warning.
 func (l *Loop) warnIfUnverifiedLocked() {
 	if l.obs.Source() == nil {
 		return // the primary is never rebuilt

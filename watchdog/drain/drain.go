@@ -56,13 +56,15 @@ type Coordinator struct {
 // Announce tells load balancers that this node is about to give up the primary role.
 func (c *Coordinator) Announce() { c.announced.Store(true) }
 
-// Withdraw ends the announcement, whether or not the role has moved.
+// Withdraw undoes [Coordinator.Announce], so that load balancers are no longer told of a coming switchover. Call it
+// whether or not the switchover took place.
 func (c *Coordinator) Withdraw() { c.announced.Store(false) }
 
-// Announced reports whether a drain is announced.
+// Announced reports whether load balancers are being told that this node is about to give up the primary role.
 func (c *Coordinator) Announced() bool { return c.announced.Load() }
 
-// Report records a health check. done means that the balancer sends nothing to this server any more.
+// Report records a health check from a load balancer. done means that the balancer no longer sends traffic to this
+// server. A new balancer is ignored if maxBalancers are already known.
 func (c *Coordinator) Report(balancer Balancer, done bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,8 +85,9 @@ func (c *Coordinator) Report(balancer Balancer, done bool) {
 // pollInterval is short, because the clients of the balancers that are done are already waiting.
 const pollInterval = 2 * time.Millisecond
 
-// Await waits until every balancer of this kind has reported, after the call, that it is done. If ctx ends first, it
-// returns the names of those that have not.
+// Await waits until every load balancer of this kind has reported, after this call began, that it no longer sends
+// traffic to this server. It does not wait for one that has stopped making health checks. If ctx ends first, it returns
+// the names of the balancers that it was still waiting for.
 func (c *Coordinator) Await(ctx context.Context, kind Kind) (late []string) {
 	since := time.Now()
 	for {
@@ -99,6 +102,8 @@ func (c *Coordinator) Await(ctx context.Context, kind Kind) (late []string) {
 	}
 }
 
+// pending returns the sorted names of the load balancers of this kind that still make health checks, but have not
+// reported since the given time that they have stopped sending traffic.
 func (c *Coordinator) pending(kind Kind, since time.Time) (names []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

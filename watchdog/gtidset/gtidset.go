@@ -112,8 +112,9 @@ func ParseIntervals(set string) ([]Interval, error) {
 	return all, nil
 }
 
-// Intervals is ParseIntervals for callers that cannot fail. It skips unreadable elements, and takes an unreadable
-// MySQL field for a tag. An interval with an unreadable end has Last 0, which no MySQL set contains.
+// Intervals yields the intervals of a GTID set of either engine, in the order of the text. Unlike [ParseIntervals], it
+// tolerates bad input. It skips unreadable elements, and treats an unreadable MySQL field as a GTID tag. An interval
+// with an unreadable end has Last 0, which no MySQL set contains.
 func Intervals(set string) iter.Seq[Interval] {
 	return func(yield func(Interval) bool) {
 		for element := range Elements(set) {
@@ -127,7 +128,8 @@ func Intervals(set string) iter.Seq[Interval] {
 	}
 }
 
-// parseElement returns the readable intervals of one element, and whether all of it was readable.
+// parseElement parses one comma-separated part of a GTID set, such as "uuid:1-5:9" or "0-1-100". It returns the
+// intervals that it could read, and whether the whole part was readable.
 func parseElement(element string) (intervals []Interval, ok bool) {
 	if !IsMySQL(element) {
 		source, number, err := Cut(element)
@@ -189,7 +191,8 @@ func ValidMySQL(text string) bool {
 	return true
 }
 
-// parseMySQLElement is parseElement for an element that must begin with a valid UUID.
+// parseMySQLElement parses one comma-separated part of a MySQL GTID set, and reports whether all of it is readable and
+// it begins with a valid UUID.
 func parseMySQLElement(element string) ([]Interval, bool) {
 	intervals, ok := parseElement(element)
 	return intervals, ok && !intervals[0].MariaDB && uuidPattern.MatchString(intervals[0].Source.UUID())

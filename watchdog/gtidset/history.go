@@ -29,16 +29,19 @@ func (s Set) Errant(holder uint32, primary History) Set {
 	return primary.withoutDeletedDomains(errant)
 }
 
-// predatesClone reports whether a GTID can be older than the clone from which the server was set up. A clone comes with
-// only a position, so the server has no GTIDs of servers that wrote only before it.
+// predatesClone reports whether the MariaDB server may have the GTID of w with this sequence number through the clone
+// from which it was set up, without listing it. A clone comes with only the last GTID of each domain, so the server
+// lists nothing for writers that wrote only before the clone.
 func (h History) predatesClone(w writer, sequence uint64) bool {
 	_, known := h.Logged.mariadb[w]
 	reached, replicated := h.Replicated.LastInDomain(w.domain)
 	return !known && replicated && sequence <= reached
 }
 
-// withoutDeletedDomains removes what the server wrote in domains that it has since dropped with FLUSH
-// BINARY LOGS DELETE_DOMAIN_ID, which does not replicate. What other servers wrote there stays errant.
+// withoutDeletedDomains returns errant without the GTIDs that h's server wrote in MariaDB domains that it no longer
+// lists. It is assumed to have dropped them with FLUSH BINARY LOGS DELETE_DOMAIN_ID, which does not replicate. What
+// other servers wrote there stays errant. If h's server also lacks its own GTIDs in a domain that it still lists,
+// errant is returned unchanged.
 func (h History) withoutDeletedDomains(errant Set) Set {
 	rest := errant.clone()
 	for w := range errant.mariadb {
@@ -63,10 +66,9 @@ func (s Set) Lost(now Set) Set {
 	return lost.InDomainsOf(now)
 }
 
-// At returns the set of a clone that was taken at position from a server that has since executed s.
-//
-// A MySQL backup reports its whole set. A MariaDB backup reports only the last GTID of each domain, so
-// the servers that wrote before that are added from s.
+// At returns the GTID set of a clone. position is what the backup tool reported for the clone, and s is what the donor
+// has executed by now. A MySQL backup reports its whole set. A MariaDB backup reports only the last GTID of each
+// domain, so the GTIDs of servers that wrote before that are added from s.
 func (s Set) At(position Set) Set {
 	set := position.clone()
 	for w, last := range s.mariadb {

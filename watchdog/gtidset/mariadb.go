@@ -112,6 +112,7 @@ func (s Set) BinlogState() string {
 	return formatMariaDB(s.bySequence())
 }
 
+// bySequence lists the GTIDs of a MariaDB set, sorted by domain and then by sequence number.
 func (s Set) bySequence() []MariaDBGTID {
 	list := s.MariaDB()
 	slices.SortStableFunc(list, func(a, b MariaDBGTID) int {

@@ -176,7 +176,8 @@ func (s Set) Subtract(other Set) Set {
 	return rest
 }
 
-// Intersect returns the transactions of s that are also in other; see [Set.Subtract] for MariaDB.
+// Intersect returns the transactions of s that are also in other. A MariaDB GTID of s is kept only if other has that
+// GTID or a later one from the same server and domain.
 func (s Set) Intersect(other Set) Set {
 	return s.Subtract(s.Subtract(other))
 }
@@ -227,8 +228,8 @@ func merge(spans []span) []span {
 	return merged
 }
 
-// subtractSpans subtracts one merged list from another. It takes a single pass, because a set can have
-// many thousands of gaps.
+// subtractSpans returns the numbers of spans that are not in removed. Both lists must be sorted and free of overlaps.
+// It takes a single pass, because a set can have many thousands of gaps.
 func subtractSpans(spans, removed []span) (rest []span) {
 	for _, current := range spans {
 		for len(removed) > 0 && removed[0].first <= current.last {

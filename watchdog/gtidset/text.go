@@ -3,36 +3,39 @@ package gtidset
 // Stored and wire formats keep sets as text. These functions are for callers that take a single step from
 // text to text. They fail exactly when [ParseAll] does.
 
-// Subtract applies [Set.Subtract] to texts.
+// Subtract returns the transactions of the GTID set that are in none of the others; see [Set.Subtract].
 func Subtract(set string, others ...string) (string, error) {
 	return apply(Set.Subtract, set, others...)
 }
 
-// Union applies [Set.Union] to texts.
+// Union returns the transactions that are in any of the GTID sets.
 func Union(set string, others ...string) (string, error) {
 	return apply(Set.Union, set, others...)
 }
 
-// Lost applies [Set.Lost] to texts.
+// Lost returns the transactions that a server had in its previous GTID set and lacks now. A MariaDB domain that was
+// deleted does not count; see [Set.Lost].
 func Lost(previous, now string) (string, error) {
 	return apply(Set.Lost, previous, now)
 }
 
-// At applies [Set.At] to texts.
+// At returns the GTID set of a clone, from the position that the backup tool reported and the set that the donor has
+// executed by now; see [Set.At].
 func At(executed, position string) (string, error) {
 	return apply(Set.At, executed, position)
 }
 
-// Subset applies [Set.Subset] to texts. It is false on an error.
+// Subset reports whether every transaction of the GTID set part is in whole. It is false on an error.
 func Subset(part, whole string) (bool, error) {
 	return compare(Set.Subset, part, whole)
 }
 
-// Equal applies [Set.Equal] to texts. It is false on an error.
+// Equal reports whether two GTID sets have the same transactions. It is false on an error.
 func Equal(a, b string) (bool, error) {
 	return compare(Set.Equal, a, b)
 }
 
+// apply parses GTID sets, combines first with each of the others in turn by operation, and formats the result.
 func apply(operation func(Set, Set) Set, first string, others ...string) (string, error) {
 	var result Set
 	operands := make([]Set, len(others))

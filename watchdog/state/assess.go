@@ -89,18 +89,21 @@ func RestoreMemory(last Observation) Memory {
 	return m
 }
 
-// RecordRebuild forgets earlier faults, which do not apply to the newly cloned data.
+// RecordRebuild notes that a rebuild has succeeded. It forgets earlier faults, which do not apply to the new data, and
+// marks the replica as catching up.
 func (m *Memory) RecordRebuild() {
 	m.replication = faultMemory{}
 	m.previous = nil
 	m.catchingUp = true
 }
 
-// RecordDataReplaced forgets skipped transactions, which neither a row repair nor a flashback restores.
+// RecordDataReplaced notes that a clone has replaced the node's data, and so forgets that replication had skipped
+// transactions. Only a clone restores those; a row repair or a flashback does not.
 func (m *Memory) RecordDataReplaced() { m.skips = skipDetector{} }
 
-// RecordReadOnly records that the server has been set read-only, because it may be promoted again before the next
-// probe can see that.
+// RecordReadOnly notes that resilver has set the server read-only. obs is the probe that preceded that. Someone may
+// make the server writable again before any probe sees it read-only, and this note lets that still count as a
+// promotion.
 func (m *Memory) RecordReadOnly(obs Observation) {
 	m.promotion = promotion{seenAsReplica: true, earlierReplicas: obs.Attached}
 }
@@ -168,8 +171,9 @@ func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
 	return s
 }
 
-// sidecarConditions returns the applicable conditions that other parts of the sidecar found. The primary
-// cannot differ from itself, so it keeps only the data conditions that would stop a replica.
+// sidecarConditions returns those conditions, found by other parts of the sidecar, that apply to the server in its
+// present state. Data conditions mostly mean a difference from the primary, so the primary itself keeps only those that
+// would stop a replica.
 func (in *Inputs) sidecarConditions(role Role) []Condition {
 	var found []Condition
 	for _, c := range in.DataConditions {
@@ -199,8 +203,8 @@ func (in *Inputs) sidecarConditions(role Role) []Condition {
 	return found
 }
 
-// conditionSince returns when the node entered c. All conditions that call for repointing to the same primary
-// count as one, whatever happens to the old source meanwhile.
+// conditionSince returns when the node entered condition c, which is now if the previous pass did not have it. All
+// conditions that call for repointing to the same primary count as one, whatever happens to the old source meanwhile.
 func (m *Memory) conditionSince(c Condition, now time.Time) Stamp {
 	needsRepoint := func(c Condition) bool { return c.Is(betweenRoles) && c.ID.Remedies() != nil }
 	for _, previous := range m.previous {

@@ -19,7 +19,7 @@ type CertificateExpiry struct {
 	CA   Stamp `json:"ca,omitzero"`
 }
 
-// Due returns e without the times that need no warning yet.
+// Due returns a copy of e that keeps only the expiry times that are close enough for a warning. The others are zero.
 func (e CertificateExpiry) Due(now time.Time) CertificateExpiry {
 	if e.Node.Sub(now) > CertificateNotice {
 		e.Node = Stamp{}

@@ -150,7 +150,8 @@ func (id ID) isFault() bool { return id.spec().class != noClass || id == NotProb
 // Remedies returns the condition's automatic recovery actions, least invasive first.
 func (id ID) Remedies() []Remedy { return id.spec().remedies }
 
-// reason returns the reason that status and metrics show for the condition, or "".
+// reason returns the name under which status and metrics show the condition, or "" if they do not show it. Several
+// conditions can share one reason.
 func (id ID) reason() ID {
 	if r := id.spec().reason; r != sameAsID {
 		return r

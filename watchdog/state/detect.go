@@ -172,8 +172,8 @@ func (t *ThreadStatus) WaitsForDiskSpace() bool {
 	return t.State != "" && resourceText.MatchString(t.State)
 }
 
-// replicationStopped reports whether replication has stopped for a reason other than an unreachable source.
-// MySQL's I/O thread stops when its connection attempts run out, which does not count.
+// replicationStopped reports whether replication has stopped for a reason other than an unreachable source. So it is
+// false for a MySQL I/O thread that has stopped because its connection attempts ran out.
 func replicationStopped(flavor string, src *SourceStatus) bool {
 	switch {
 	case src.Applier.Running != ThreadRunning:
@@ -200,8 +200,8 @@ func LoginError(obs Observation) string {
 	return ""
 }
 
-// AccountRefused reports whether the source has rejected the receiver's account. A failed TLS handshake or
-// key exchange does not count: a source that shuts down in the middle of one causes the same error.
+// AccountRefused reports whether the source has rejected the account with which the I/O thread logs in. A failed TLS
+// handshake or key exchange does not count: a source that shuts down in the middle of one causes the same error.
 func AccountRefused(obs Observation) bool {
 	c := obs.receiverFault()
 	return c.Is(LoginFault) && c.ID != TLS && c.ID != Authentication

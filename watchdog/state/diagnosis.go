@@ -63,7 +63,7 @@ func (c Class) health() Health {
 	return HealthBroken
 }
 
-// class returns the class of the node's fault. It is empty before the first probe.
+// class returns the class of the node's fault, or ClassHealthy if it has none. It is empty before the first probe.
 func (s State) class() Class {
 	if fault := s.Fault(); fault.ID != "" {
 		return fault.ID.spec().class
@@ -141,8 +141,8 @@ type Diagnosis struct {
 	} `json:"evidence" api:"-"`
 }
 
-// Diagnose summarises a state and its outlook. It omits failed safety checks, which the plan lists
-// separately.
+// Diagnose summarises a node's state for `resilver plan`. outlook holds the conditions that say what resilver will do
+// next. Failed safety checks among them are omitted, because the plan lists those separately.
 func Diagnose(node string, s State, outlook []Condition) Diagnosis {
 	if (State{Conditions: outlook}).Is(blockedByGuard) {
 		outlook = []Condition{{ID: Undecided}}

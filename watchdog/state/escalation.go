@@ -39,8 +39,8 @@ func (t Attempts) countAndLimit(r Remedy) (count, limit int) {
 	return 0, 1
 }
 
-// nextRemedy returns the first remedy with attempts left, or else the last one. Only restarts and refetches
-// have a due time.
+// nextRemedy returns the first of remedies that has attempts left, or else the last one, and when it is due. Only
+// restarts and refetches have a due time. It returns RemedyWait if remedies is empty.
 func (t Attempts) nextRemedy(remedies []Remedy, faultSince time.Time) (Remedy, Stamp) {
 	for i, remedy := range remedies {
 		count, limit := t.countAndLimit(remedy)
@@ -61,7 +61,8 @@ func (t Attempts) nextRemedy(remedies []Remedy, faultSince time.Time) (Remedy, S
 	return RemedyWait, Stamp{}
 }
 
-// afterPostponement delays a due time if the remedy for this fault was postponed beyond it.
+// afterPostponement returns when the remedy for fault is due: at due, or later if [Memory.Postpone] has postponed it. A
+// zero due stays zero.
 func (t Attempts) afterPostponement(fault ID, due Stamp) Stamp {
 	if t.PostponedFault == fault && !due.IsZero() && t.PostponedUntil.After(due.Time) {
 		return t.PostponedUntil
@@ -69,8 +70,9 @@ func (t Attempts) afterPostponement(fault ID, due Stamp) Stamp {
 	return due
 }
 
-// afterStall returns when to restart a stalled I/O thread again. The wait doubles each time, because a large
-// row event shows no progress until it has arrived completely.
+// afterStall returns when to try the next remedy on an I/O thread that runs but receives nothing. Before the first
+// attempt that is due. After it, the wait doubles with each attempt, because a large row event looks like a stall until
+// it has arrived completely.
 func (t Attempts) afterStall(due Stamp) Stamp {
 	if n := t.Restart + t.Refetch; n > 0 {
 		return StampOf(t.Last.Add(stallAfter << min(n, 7)))

@@ -12,7 +12,7 @@ type evidence struct {
 	committedAt       time.Time // when the GTID set was last seen to have grown
 }
 
-// next processes an observation. last is the previous one in which mysqld answered.
+// next returns e updated with the probe obs. last is the most recent earlier probe that mysqld answered.
 func (e evidence) next(last, obs *Observation) evidence {
 	if obs.Reachable {
 		e.lastProbeOutdated = false
@@ -32,7 +32,8 @@ func (e evidence) next(last, obs *Observation) evidence {
 	return e
 }
 
-// addTo writes the evidence into the report of obs.
+// addTo sets the report's Committing field if the probe obs succeeded, and its NotSeenWritable field if obs failed.
+// last is the most recent probe that mysqld answered.
 func (e evidence) addTo(report *Report, last, obs *Observation) {
 	if obs.Reachable {
 		report.Committing = !e.committedAt.IsZero() && obs.At.Sub(e.committedAt) < committingWindow
@@ -41,6 +42,6 @@ func (e evidence) addTo(report *Report, last, obs *Observation) {
 	}
 }
 
-// LastProbeOutdated reports whether mysqld was restarted or set read-only since the last successful probe, whose
-// result must then not stand in for the failing ones.
+// LastProbeOutdated reports whether mysqld has exited, restarted or been set read-only since the last successful probe.
+// If so, callers must not use that probe's result in place of the probes that are failing now.
 func (m *Memory) LastProbeOutdated() bool { return m.evidence.lastProbeOutdated }

@@ -13,7 +13,8 @@ type Exceptions struct {
 	Unknown bool `json:"unknown,omitempty"`
 }
 
-// Caveat is the clause that follows each claim that no write is lost. It is empty if there are no exceptions.
+// Caveat returns a clause, such as ", except for writes to unlogged schemas (…)", to append to a message that says that
+// no write is lost. It is empty if there are no exceptions.
 func (e Exceptions) Caveat() string {
 	var writes []string
 	if e.Unlogged != "" {
@@ -35,7 +36,8 @@ func (e Exceptions) Caveat() string {
 // ExceptionWarning explains one exception to an operator.
 type ExceptionWarning struct{ ID, Text, Fix string }
 
-// Warnings explains the exceptions of a node's server.
+// Warnings returns a warning, with its fix, for each kind of write on node that a switchover or failover can lose
+// despite semi-sync.
 func (e Exceptions) Warnings(node string) []ExceptionWarning {
 	var all []ExceptionWarning
 	if e.Unlogged != "" {
@@ -62,7 +64,8 @@ func (e Exceptions) Warnings(node string) []ExceptionWarning {
 	return all
 }
 
-// Exceptions returns what the primary has recorded with its lease. p may be nil.
+// Exceptions returns the kinds of write that a switchover or failover can lose despite semi-sync, as the primary has
+// recorded them with its lease. It is zero if there is no lease. p may be nil.
 func (p *PrimaryRecord) Exceptions() Exceptions {
 	if lease := p.CurrentLease(); lease != nil {
 		return lease.Exceptions

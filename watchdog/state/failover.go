@@ -23,21 +23,23 @@ type PrimaryLease struct {
 	Scheduler bool `json:"scheduler,omitempty"`
 	// Exceptions are the writes on this primary that semi-sync does not protect.
 	Exceptions Exceptions `json:"exceptions,omitzero" api:"-"`
-	// UnmanagedReplicas is [View.UnmanagedReplicas] for this primary.
+	// UnmanagedReplicas lists this primary's replicas that have no sidecar, for display.
 	UnmanagedReplicas string `json:"unmanaged_replicas,omitempty" api:"-"`
 	// DegradedSince is the time of the last failover, until all nodes replicate from the new primary or the
 	// cooldown has passed. Then it is zero.
 	DegradedSince Stamp `json:"unwhole,omitzero"`
 }
 
-// TTL returns how long a renewal is valid. The rest of [PrimaryLease.FailoverAfter] is left for comparing the replicas.
+// TTL returns how long the primary may stay writable after a renewal of its lease. It is shorter than
+// [PrimaryLease.FailoverAfter], which leaves time to compare the replicas before one is promoted.
 func (l *PrimaryLease) TTL() time.Duration { return l.FailoverAfter * 7 / 10 }
 
 // RequiredAcks returns how many replicas must acknowledge a commit if semi-sync is on.
 func (l *PrimaryLease) RequiredAcks() int { return requiredAcks(l.SemiSync) }
 
-// SemiSyncOutlasts reports whether a partitioned primary keeps waiting for semi-sync until its lease expires, rather
-// than acknowledging commits alone. waited is how long a commit had already been waiting.
+// SemiSyncOutlasts reports whether commits on a network-partitioned primary keep waiting for a semi-sync
+// acknowledgement until the lease expires. Otherwise the primary may fall back to asynchronous replication, and confirm
+// commits that no replica has. waited is how long a commit had already been waiting.
 func (l *PrimaryLease) SemiSyncOutlasts(waited time.Duration) bool {
 	timeoutMillis, _ := strconv.ParseFloat(l.SemiSync["timeout"], 64)
 	outlastsLease := timeoutMillis > float64((l.TTL() + waited).Milliseconds())
@@ -71,7 +73,7 @@ type Failover struct {
 	MissingGTIDs string `json:"lacks" api:"always,public"`
 	// Exceptions are those of the old primary. Lossless and Missing do not cover them.
 	Exceptions Exceptions `json:"exceptions,omitzero" api:"-"`
-	// UnmanagedWarning is [View.UnmanagedWarning] for the replicas of the old primary.
+	// UnmanagedWarning tells operators how to repoint the old primary's replicas that have no sidecar.
 	UnmanagedWarning string `json:"unmanaged_warning,omitempty" api:"-"`
 	// ManagedSemiSync is true if resilver managed semi-sync on the old primary.
 	ManagedSemiSync bool `json:"managed_semi_sync,omitempty" api:"-"`
@@ -126,9 +128,9 @@ func (f *Failover) CauseMessage(node string) string {
 	return "mysqld on " + node + " crashed"
 }
 
-// FailoverBlocker returns the most severe condition that disqualifies the node from replacing a failed
-// primary, or the zero Condition. Lag and the loss of the source are expected at that point. The failover
-// queries errant transactions itself.
+// FailoverBlocker returns the most severe condition that disqualifies the node from replacing a failed primary, or the
+// zero Condition. Lag and a lost source do not disqualify it, because they are expected once the primary has failed.
+// Errant transactions are not considered here, because the failover queries the servers for them.
 func (s State) FailoverBlocker() Condition {
 	for _, c := range s.Blockers(Promote | PromoteFirst) {
 		notReceiving := c.Thread == receiver || c.ID == ReceiverStopped || c.Is(sourceLost)
@@ -141,8 +143,9 @@ func (s State) FailoverBlocker() Condition {
 	return s.Find(HostFault)
 }
 
-// whyNoFailover returns the first node's explanation of why the failed primary is not replaced, starting with
-// this node. It returns the zero Condition if no node reports one.
+// whyNoFailover returns the [FailoverBlocked] condition that says why the failed primary is not being replaced. It
+// takes the first one in a fresh report, trying this node's report first. It returns the zero Condition if no node
+// reports one.
 func (v View) whyNoFailover(maxAge time.Duration) Condition {
 	for _, name := range append([]string{v.Self}, v.Names()...) {
 		n := v.Nodes[name]

@@ -26,23 +26,26 @@ type Missing struct {
 	RevisedAt Stamp `json:"revised,omitzero" api:"-"`
 }
 
-// Supersedes reports whether this count replaces the recorded one. A failover is counted once, but a Raft leader of an
-// older release drops SemiSyncSkipped.
+// Supersedes reports whether m should replace the recorded count of transactions that a failover left behind. Normally
+// the former primary's count is recorded only once. It is recorded again if the record lacks SemiSyncSkipped, which a
+// Raft leader of an older release drops.
 func (m Missing) Supersedes(recorded Missing) bool {
 	return !recorded.Compared || m.SemiSyncSkipped && !recorded.SemiSyncSkipped
 }
 
-// RevisedBy reports whether the former primary's count changes the verdict.
+// RevisedBy reports whether recording missing, the count made when the former primary returned, would change the result
+// of [Failover.DataLoss].
 func (f *Failover) RevisedBy(missing Missing) bool {
 	revised := *f
 	revised.Missing = missing
 	return revised.DataLoss() != f.DataLoss()
 }
 
-// KeptAcknowledged is [Failover.Lossless], corrected by what the former primary reported when it returned.
+// KeptAcknowledged reports whether the new primary has every write that clients saw succeed. The failover must have
+// been judged lossless, and the former primary must not have reported since that commits could skip semi-sync.
 func (f *Failover) KeptAcknowledged() bool { return f.Lossless && !f.Missing.SemiSyncSkipped }
 
-// DataLoss is the verdict on the evidence so far.
+// DataLoss returns whether the failover lost writes that clients may have seen succeed, as far as is known so far.
 func (f *Failover) DataLoss() DataLoss {
 	switch {
 	case f.KeptAcknowledged():
@@ -58,8 +61,9 @@ func (f *Failover) DataLoss() DataLoss {
 // NeedsAck reports whether data was or may have been lost, and no operator has acknowledged that.
 func (f *Failover) NeedsAck() bool { return f.DataLoss() != LossNone && f.AckedBy == "" }
 
-// CountMissing compares the returned former primary with its successor at the time of the promotion.
-// durable means that no crash can have cost it transactions. ok is false if its data is not what it
+// CountMissing counts the transactions that a failover left behind: those that the former primary has, now that it has
+// returned, and that the new primary lacked when it was promoted. durable means that a crash cannot have cost the
+// former primary transactions. ok is false if the GTID sets are unknown, or if the former primary's data is not what it
 // had when it failed, as after a restore.
 func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Missing, ok bool) {
 	f := s.Failover
@@ -90,6 +94,8 @@ func (f *Failover) DataLossMessage(former string) string {
 	return f.missingText(former)
 }
 
+// missingText describes how many of the former primary's transactions did not reach the new primary, for a failover in
+// which semi-sync did not rule out data loss.
 func (f *Failover) missingText(former string) string {
 	unknown := "the exact number is unknown"
 	if f.Missing.Compared {
@@ -110,6 +116,7 @@ func (f *Failover) missingText(former string) string {
 	return fmt.Sprintf("DATA LOSS: at least %s committed on %s did not reach the new primary; %s", count, former, unknown)
 }
 
+// losslessText says that the failover lost no acknowledged write, and adds the caveats that apply.
 func (f *Failover) losslessText(former string) string {
 	text := "no acknowledged write was lost" + f.Exceptions.Caveat()
 	if f.Missing.Transactions > 0 {

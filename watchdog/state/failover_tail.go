@@ -13,8 +13,8 @@ type WriteSpan struct {
 	ShutdownAt time.Time
 }
 
-// LeftOnlyUnacknowledged reports whether managed semi-sync shows that no client received an OK for a commit that the
-// failover left behind. f may be nil.
+// LeftOnlyUnacknowledged reports whether no client received an OK for any commit that the failover left on the old
+// primary. That is known only if resilver managed semi-sync there. f may be nil.
 func (f *Failover) LeftOnlyUnacknowledged() bool {
 	return f != nil && f.ManagedSemiSync && f.KeptAcknowledged()
 }
@@ -32,7 +32,9 @@ type TailEvidence struct {
 	SkippedAcks bool
 }
 
-// Refutes reports whether the former primary's evidence overturns the verdict that a failover was lossless.
+// Refutes reports whether a failover that was judged lossless may have lost acknowledged writes after all, because the
+// former primary completed commits without semi-sync. missing counts the transactions that the failover left on that
+// server.
 func (e TailEvidence) Refutes(f *Failover, missing Missing) bool {
 	switch {
 	case !f.Lossless:
@@ -43,14 +45,16 @@ func (e TailEvidence) Refutes(f *Failover, missing Missing) bool {
 	return e.skippedSemiSync(f)
 }
 
-// skippedSemiSync reports whether, unseen by the other nodes, someone has killed a waiting commit, shut the server down,
-// turned semi-sync off, or made the server writable after the fencing.
+// skippedSemiSync reports whether this node's server, the former primary of f, may have completed commits without a
+// replica's acknowledgement. That happens if, unseen by the other nodes, someone has killed a waiting commit, shut the
+// server down, turned semi-sync off, or made the server writable after it was fenced.
 func (e TailEvidence) skippedSemiSync(f *Failover) bool {
 	return e.SkippedAcks || e.UnprotectedAt.After(f.LastAliveAt.Time)
 }
 
-// NeverAcknowledged reports whether errant transactions are commits that were still waiting when their primary failed.
-// Anything written on that server afterwards, by an account that bypasses read_only, did succeed.
+// NeverAcknowledged reports whether no client received an OK for the errant transactions in span, because they were
+// still waiting for semi-sync when their primary failed. It is false if span includes later writes on that server:
+// those come from an account that bypasses read_only, and did succeed.
 func (e TailEvidence) NeverAcknowledged(span WriteSpan) bool {
 	if span.GTIDs == "" {
 		return false
@@ -66,8 +70,9 @@ func (e TailEvidence) NeverAcknowledged(span WriteSpan) bool {
 	return false
 }
 
-// mayHaveBeenAnswered reports whether the former primary has evidence against the failover's verdict, which the other
-// nodes reached without it.
+// mayHaveBeenAnswered reports whether clients may have received an OK for the transactions in span, although the other
+// nodes judged the failover lossless. Only the former primary can know that, so it is false on any other node. end is
+// the latest time at which a commit can have begun with semi-sync on.
 func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, end time.Time) bool {
 	if e.Self.ServerUUID != change.FromServer {
 		return false
@@ -77,7 +82,8 @@ func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, end
 		return true
 	}
 
-	// Fencing kills MariaDB if commits wait. So a process that has survived got these from a privileged account.
+	// Fencing kills MariaDB if any commit is waiting. This mysqld has run since before these transactions, so they
+	// were not waiting: a privileged account wrote them afterwards.
 	if e.Self.Flavor == mariadb && e.Self.StartedAt.Before(span.First.Add(-time.Second)) {
 		return true
 	}

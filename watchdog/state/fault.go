@@ -63,8 +63,9 @@ func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limi
 	return m.withStartTimes(s, now)
 }
 
-// withStartTimes sets Since on the state and its faults. A fault that needs a rebuild counts from when it
-// first needed one, so that an hour without a source does not make a new divergence look an hour old.
+// withStartTimes sets Since on the state and its faults. For a fault that needs a rebuild, Since is when the rebuild
+// first became necessary, not when replication first failed. Otherwise a replica that had no source for an hour and
+// then diverged would seem to have diverged an hour ago.
 func (m *faultMemory) withStartTimes(s State, now time.Time) State {
 	fault := s.Find(ThreadFault)
 	remedy, _ := m.attempts.nextRemedy(s.decidingCondition().ID.Remedies(), m.faultSince.Time)
@@ -95,8 +96,8 @@ func (m *faultMemory) withStartTimes(s State, now time.Time) State {
 	return s
 }
 
-// trackProgress records the GTID positions of this server and the primary. It reports whether this server's
-// has changed.
+// trackProgress records the GTID positions of this server and the primary, from which lag is measured. It reports
+// whether this server's executed GTID set has changed since the last successful probe.
 func (m *faultMemory) trackProgress(obs *Observation, primary PrimaryFacts, now time.Time) bool {
 	if !obs.Reachable {
 		if m.backlog.server != "" && primary.Server != "" { // the replica falls behind meanwhile
@@ -182,6 +183,7 @@ type stopPoint struct {
 	executed    string // MariaDB only: the executed GTIDs at that time
 }
 
+// stopPointOf returns the transaction at which the SQL thread stopped. It is zero if the fault is not the SQL thread's.
 func stopPointOf(fault Condition, obs *Observation) stopPoint {
 	switch {
 	case fault.Thread != applier:
@@ -192,8 +194,8 @@ func stopPointOf(fault Condition, obs *Observation) stopPoint {
 	return stopPoint{transaction: fault.GTID}
 }
 
-// passed reports whether the SQL thread got past s and then stopped at another transaction, which is a new
-// fault.
+// passed reports whether the SQL thread got past the earlier stop point s, and has stopped at another transaction, now.
+// That counts as a new fault.
 func (s stopPoint) passed(now stopPoint, obs *Observation) bool {
 	switch {
 	case s.transaction == "" || now.transaction == "" || s.transaction == now.transaction:

@@ -33,7 +33,8 @@ func missingFrom(set, gtids string) (missing []gtidset.Interval) {
 	return missing
 }
 
-// isAtOrAfter reports whether a server's current position has reached its previous one for every source.
+// isAtOrAfter reports whether the GTID set current has reached the last transaction of previous for every originating
+// server, so that the position has not gone backwards.
 func isAtOrAfter(current, previous string) bool {
 	for wanted := range gtidset.Intervals(previous) {
 		if !slices.ContainsFunc(slices.Collect(gtidset.Intervals(current)), func(n gtidset.Interval) bool {
@@ -51,9 +52,9 @@ func LastGTIDsOf(set, server string) string {
 	return lastGTIDs(set, func(source gtidset.Source) bool { return belongsTo(source, server) })
 }
 
-// WhyCannotCatchUp says why a server cannot get the transactions that it lacks by replication; empty if it
-// can. A replica skips events with its own server_id, so a former primary would silently stay
-// without those that it had written itself and lost in a crash.
+// WhyCannotCatchUp says why a server cannot get the GTID set lacks by replication, or returns "" if it can. A replica
+// skips events with its own server_id. So a former primary would silently never get back the transactions that it wrote
+// itself and lost in a crash.
 func WhyCannotCatchUp(lacks string, server Observation) string {
 	if newest := LastGTIDsOf(lacks, server.ServerUUID); newest != "" {
 		return "it has lost transactions that it wrote itself, up to " + newest + ", and replication would skip them"
@@ -153,7 +154,8 @@ func lastGTIDs(set string, include func(source gtidset.Source) bool) string {
 	return strings.Join(out, ",")
 }
 
-// hasAll reports whether the server has executed all of gtids, except those that it is configured to skip.
+// hasAll reports whether the server has executed all of gtids, judging each interval by its last transaction. On
+// MariaDB, a transaction that the replica has passed or filters out counts as executed.
 func (o *Observation) hasAll(gtids string) bool {
 	return !slices.ContainsFunc(missingFrom(o.Executed, gtids), func(wanted gtidset.Interval) bool { return !o.isPast(wanted) })
 }

@@ -11,6 +11,7 @@ func CountBeyond(set, other string) int64 {
 	return countSequences(set, other)
 }
 
+// countIntervals counts the transactions of a MySQL GTID set that other lacks.
 func countIntervals(set, other string) (count int64) {
 	for s := range gtidset.Intervals(set) {
 		count += int64(s.Last - s.First + 1)
@@ -23,8 +24,9 @@ func countIntervals(set, other string) (count int64) {
 	return count
 }
 
-// countSequences counts from the last transaction of each domain that both sets have. All servers
-// share a domain's sequence, so the difference between one server's numbers would be too high.
+// countSequences counts the transactions of a MariaDB GTID state that other lacks. In each domain, it counts from the
+// last transaction that both have, whichever server wrote it. All servers share a domain's sequence, so the difference
+// between one server's numbers in the two states would be too high.
 func countSequences(set, other string) (count int64) {
 	reached := map[gtidset.Source]uint64{}
 	for o := range gtidset.Intervals(other) {

@@ -26,7 +26,8 @@ func CommonGTIDs(a, b string) string {
 	return strings.Join(common, ",")
 }
 
-// LastGTIDs is [LastGTIDsOf] for all servers.
+// LastGTIDs returns the last GTID of each originating server in set, per tag or domain, joined by commas. If a server's
+// GTIDs have gaps, the one before the first gap is included too.
 func LastGTIDs(set string) string {
 	return lastGTIDs(set, func(gtidset.Source) bool { return true })
 }
@@ -42,8 +43,9 @@ func NextSequence(position, domain string) uint64 {
 	return last + 1
 }
 
-// WrittenSince returns the part of set that server can have written after it was at position. A MariaDB server keeps
-// its id, so set may also have transactions that a failover discarded when it was the primary before.
+// WrittenSince returns the part of the GTID set that server can have written after it had reached position. On MariaDB
+// that leaves out the server's GTIDs from before position: a MariaDB server keeps its id, so set may include
+// transactions that a failover discarded when that server was the primary earlier. On MySQL, position is ignored.
 func WrittenSince(set, server, position string) string {
 	var parts []string
 	for part := range gtidset.Elements(WrittenOn(set, server)) {

@@ -28,8 +28,9 @@ func (c Condition) ReplacesPrimary() bool { return c.ID == DiskHung || c.ID == S
 // ForceCommand is the operator's command for replacing a primary that cannot be demoted.
 const ForceCommand = "resilver switch --force"
 
-// impairedWrites explains why clients cannot commit on the recorded primary. The result is zero if it has no
-// impairment, or if something else explains that there are no writes.
+// impairedWrites explains why clients cannot commit on the recorded primary although it is running: its disk hangs, its
+// SQL port is unreachable or its commits stall. The result is zero if none of these applies, or if something else
+// explains why there are no writes, such as a role change.
 func (v View) impairedWrites(maxAge time.Duration) Writes {
 	if v.Primary == nil || v.Primary.ChangeInProgress() {
 		return Writes{}
@@ -65,10 +66,11 @@ func (v View) impairedWrites(maxAge time.Duration) Writes {
 	return w
 }
 
-// SQLPortCondition returns [SQLPortUnreachable] if most other nodes report that they cannot connect to this node's
-// SQL port, and otherwise the zero Condition. Fewer reports may be the reporters' own fault. So may the report of
-// the only replica, which an arbiter can therefore refute. Waiting for a confirmation instead would take so long that
-// commits would continue without semi-sync first, and so rule out the failover.
+// SQLPortCondition returns [SQLPortUnreachable] if most other data nodes report that they cannot connect to this node's
+// SQL port, and otherwise the zero Condition. If fewer report it, the fault may be on their side. That also goes for
+// the only replica of a cluster, so its report is ignored if an arbiter can connect. The arbiter need not confirm the
+// report, though: that would take so long that commits would first continue without semi-sync, which rules out the
+// failover.
 func (v View) SQLPortCondition(maxAge time.Duration) Condition {
 	reporters := v.NamesWhere(func(name string, n NodeView) bool {
 		return name != v.Self && n.Fresh(maxAge) && n.CannotConnectTo == v.Self
@@ -115,7 +117,8 @@ type StepDownServer struct {
 	Final *string `json:"final,omitempty"`
 }
 
-// StepDown returns the facts of the failover in progress if the primary itself has started it, or nil. p may be nil.
+// StepDown returns what the primary recorded when it stopped its own writes and asked for the failover that is
+// starting. It is nil if there is no such failover. p may be nil.
 func (p *PrimaryRecord) StepDown() *StepDown {
 	if p.Stage() != StageLeaseExpiring {
 		return nil

@@ -20,12 +20,15 @@ type PrimaryFacts struct {
 	SourceLag Lag
 	// OutsideChain is true if this server's replication chain is not known to lead to the primary.
 	OutsideChain bool
-	// LinkDown is [Inputs.PrimaryLinkDown]. It is set without a report.
+	// LinkDown is true if neither the primary's sidecar nor its SQL port can be reached. It is set even if there is
+	// no report.
 	LinkDown bool
 }
 
-// primaryFacts extracts the primary's position and any intermediate source from the reports. While the recorded
-// primary takes writes, every server is measured against it, whatever that server replicates from.
+// primaryFacts returns the primary's GTID position from its gossip report, to measure this node's lag against. If this
+// node replicates through another replica, the result includes that replica's name and lag. While the recorded primary
+// takes writes, its position is used whatever this node replicates from. The result is zero on the primary itself, and
+// if no reachable primary is known.
 func primaryFacts(v View, verdict RoleVerdict, maxAge time.Duration) PrimaryFacts {
 	name := verdict.Primary
 	if name == "" && v.PrimaryAvailable(maxAge) {
@@ -60,8 +63,10 @@ func primaryFacts(v View, verdict RoleVerdict, maxAge time.Duration) PrimaryFact
 	return facts
 }
 
-// reachedBy reports whether a server has applied a position of the primary. On MariaDB a higher sequence number
-// usually shows that, but not if it may have come from an unrelated source.
+// reachedBy reports whether the observed replica has applied the primary's transactions up to position. On MariaDB, a
+// higher sequence number in the same domain usually shows that. But a replica that is not known to descend from the
+// primary may have that number from an unrelated source, so it must have the GTIDs themselves, provided that it logs
+// all of them.
 func (p PrimaryFacts) reachedBy(obs *Observation, position string) bool {
 	logsEverything := obs.LogBin && obs.LogUpdates && obs.Source().Filters == ""
 	if p.OutsideChain && logsEverything {
@@ -116,7 +121,8 @@ func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) bac
 	return b
 }
 
-// withSample adds the primary's position. It starts over if the primary has changed or its GTIDs went
+// withSample returns b with the primary's current position added as a sample, if the position is new and a sample is
+// due. It discards the earlier samples if another server has become the primary, or if the primary's GTIDs went
 // backwards.
 func (b backlog) withSample(primary PrimaryFacts, autoPosition bool, now time.Time) backlog {
 	sampledAt := cmp.Or(b.linkLostAt, now) // the primary may have been at this position ever since
@@ -145,7 +151,8 @@ func (b backlog) withSample(primary PrimaryFacts, autoPosition bool, now time.Ti
 	return b
 }
 
-// lastContact returns when the last report or, if that is later, the last event arrived from the primary.
+// lastContact returns when this node last heard from the primary: the later of the primary's last gossip report and
+// received, the time of the last replication event.
 func (b backlog) lastContact(received time.Time) time.Time {
 	if b.reportedAt.After(received) {
 		return b.reportedAt
@@ -178,6 +185,8 @@ type activity struct {
 	applied      time.Time
 }
 
+// next returns a updated with a probe. advanced says whether the replica has applied a transaction since the previous
+// probe.
 func (a activity) next(obs *Observation, advanced bool, now time.Time) activity {
 	src := obs.Source()
 	if src == nil {
@@ -194,9 +203,9 @@ func (a activity) next(obs *Observation, advanced bool, now time.Time) activity 
 	return a
 }
 
-// detectStall reports whether the running threads receive nothing although the source is ahead. It is not a
-// stall if received transactions wait for a lock or a long transaction, or if the source itself lags.
-// Reconnecting alone does not end a stall.
+// detectStall updates m.stalled and returns it. A replica is stalled if both threads run, but it has received nothing
+// for stallAfter although its source is ahead. It is not stalled if received transactions wait for a lock or a long
+// transaction, or if the source itself lags. Reconnecting alone does not end a stall.
 func (m *faultMemory) detectStall(obs *Observation, primary PrimaryFacts, now time.Time) bool {
 	lag := m.backlog.lag(now)
 	if primary.Intermediate != "" {
@@ -215,8 +224,9 @@ func (m *faultMemory) detectStall(obs *Observation, primary PrimaryFacts, now ti
 	return m.stalled
 }
 
-// lag returns the largest of the server's own estimate, the backlog's age and the intermediate source's lag.
-// Without a link to the primary, the data is as old as the last contact.
+// lag returns the replica's lag: the largest of the server's own estimate, the age of the oldest position of the
+// primary that it has not reached, and the lag of an intermediate source. While the primary is unreachable, the lag is
+// at least the time since the last contact. It is unknown if the server has no estimate.
 func (m *faultMemory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
 	src := obs.Source()
 	if src == nil || !src.Lag.Known {

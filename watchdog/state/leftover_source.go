@@ -25,7 +25,8 @@ func (v View) isPrimaryWithLeftover(n NodeView) bool {
 	return v.Primary.Matches(n) && n.Writable && n.BothStopped
 }
 
-// isRoot reports whether n has no source, not counting a leftover one.
+// isRoot reports whether n is at the top of a replication chain: it has no source, or only a stopped channel that is
+// left over from before its promotion.
 func (v View) isRoot(n NodeView) bool {
 	if n.Channels == 0 || v.isPrimaryWithLeftover(n) {
 		return true
@@ -56,8 +57,9 @@ func detachSQL(n NodeView) string {
 	return "STOP REPLICA" + name + "; RESET REPLICA" + name + " ALL"
 }
 
-// withoutLeftoverSource splits a leftover channel off the primary's observation, so that its stopped threads
-// do not count as a fault.
+// withoutLeftoverSource returns the observation without the stopped channel that a writable primary still has from
+// before its promotion, and that channel. Its stopped threads then do not count as a fault. For any other server, it
+// returns the observation unchanged and nil.
 func (o Observation) withoutLeftoverSource(role Role) (_ Observation, leftover *SourceStatus) {
 	src := o.Source()
 	if role != RolePrimary || src == nil || !o.Writable() || !src.BothStopped() {

@@ -32,10 +32,10 @@ func (c Condition) Detail() string {
 	return c.Message() + ": " + OneLine(c.Quoted)
 }
 
-// Hint returns the fix, with commands in backquotes, or "". Use [Condition.HintOn] if the node is known.
+// Hint returns the fix, with commands in backquotes, or "". Use [Condition.HintOn] if the node's name is known.
 func (c Condition) Hint() string { return c.HintOn("") }
 
-// HintOn is like [Condition.Hint], but names node as the host on which to run the commands.
+// HintOn returns the fix, with commands in backquotes, or "". The text names node as the host on which to run them.
 func (c Condition) HintOn(node string) string {
 	argument := func(name string) string {
 		if name == "self" {
@@ -123,8 +123,9 @@ func (c Condition) argument(name string) string {
 	return values[name]
 }
 
-// quotedArgument quotes an argument for a shell, or a channel name for SQL. A channel name with a backquote
-// is replaced, because it would end the command in the hint.
+// quotedArgument returns the named template argument for use in a hint's command. A channel name is quoted for SQL, the
+// free text {way} is not quoted, and all others are quoted for a shell. A channel name with a backquote is replaced by
+// a placeholder, because backquotes delimit the commands in a hint.
 func (c Condition) quotedArgument(name string) string {
 	text := c.argument(name)
 	switch {
@@ -139,7 +140,8 @@ func (c Condition) quotedArgument(name string) string {
 	}
 }
 
-// MessageFor returns c's message with the reason under which the manual lists it.
+// MessageFor returns c's message, followed by the reason code under which the manual lists c, if it has one. For
+// [NotReplicating], the class and reason of the node's fault follow instead.
 func (s State) MessageFor(c Condition) string {
 	reason := c.ID.reason()
 	switch {
@@ -151,8 +153,8 @@ func (s State) MessageFor(c Condition) string {
 	return c.Message()
 }
 
-// Displayed returns the conditions for the node's status line: the main one, and those that it does not account
-// for.
+// Displayed returns the conditions for the node's status line. The main one comes first, followed by those that it must
+// not hide, such as data faults. It is nil for a healthy node.
 func (s State) Displayed() []Condition {
 	main := s.Get(SidecarUnreachable)
 	if main.ID == "" {
@@ -176,7 +178,8 @@ func (s State) Displayed() []Condition {
 	return displayed
 }
 
-// Explained reports whether a condition such as Fenced is reported in place of the reason.
+// Explained reports whether the node has a condition, such as [Fenced] or [SwitchingOver], that explains its state and
+// that status therefore shows in place of the fault.
 func (s State) Explained() bool { return s.Is(replacesReason) }
 
 // Description is the status line of an unhealthy node, with the fix.
@@ -189,10 +192,12 @@ type Description struct {
 	Hint string `json:"cure,omitempty" api:"always,public"`
 }
 
-// Describe renders the state and its outlook.
+// Describe returns the node's status line and the fix. outlook holds the conditions that say what resilver will do
+// next.
 func (s State) Describe(outlook ...Condition) Description { return s.DescribeNode("", outlook...) }
 
-// DescribeNode is like [State.Describe], but names the node in the fix.
+// DescribeNode returns the node's status line and the fix, which names node as the host on which to run commands.
+// outlook holds the conditions that say what resilver will do next. Their hint replaces that of the fault.
 func (s State) DescribeNode(node string, outlook ...Condition) Description {
 	displayed := s.Displayed()
 	var detail, plain []string
@@ -214,8 +219,8 @@ func (s State) DescribeNode(node string, outlook ...Condition) Description {
 	return text
 }
 
-// needsOperator reports whether the hint is useful even during automatic recovery. Either a manual fix can
-// avoid a rebuild, or the sidecar merely retries until someone fixes the cause.
+// needsOperator reports whether operators should see the condition's hint even while resilver recovers automatically.
+// That is so if a manual fix can avoid a rebuild, or if the sidecar merely retries until someone fixes the cause.
 func (c Condition) needsOperator() bool {
 	remedies := c.ID.Remedies()
 	onlyRetries := len(remedies) > 0 && remedies[len(remedies)-1].Lightweight()
@@ -230,11 +235,12 @@ func (s State) HostFaultHint(node string) string {
 	return ""
 }
 
-// HasHostFault reports whether [State.HostFaultHint] has a fix.
+// HasHostFault reports whether the node has a problem of its host that a rebuild would not solve, such as a full disk
+// or too little memory.
 func (s State) HasHostFault() bool { return s.HostFaultHint("") != "" }
 
-// Hint returns the fix for a server that cannot be probed but is not known to be dead. A dead one can be
-// rebuilt instead.
+// Hint returns the fix to show if a probe of node failed in this way and its mysqld is not known to be dead. (A dead
+// one can be rebuilt instead.)
 func (t ProbeFailure) Hint(node string) string {
 	if t == FailureDown || t == FailureNone {
 		return Condition{ID: MaybeAlive}.HintOn(node)

@@ -156,7 +156,8 @@ type Observation struct {
 	AttachedNames map[string]string `json:"-"`
 }
 
-// PartialObservation can only refute the last successful probe. A zero field is unknown.
+// PartialObservation is what a failed probe has still found out. It serves only to show that the last successful probe
+// is out of date. A zero field is unknown.
 type PartialObservation struct {
 	ReadOnly        bool
 	SocketCreatedAt time.Time // mysqld creates its socket file at each start
@@ -194,14 +195,15 @@ func (s SemiSync) OldNames() bool {
 	return strings.Contains(s.SourceVariable, "master") || strings.Contains(s.ReplicaVariable, "slave")
 }
 
-// MayAcknowledge reports whether the server acknowledges commits now, or would when its I/O thread connects.
+// MayAcknowledge reports whether the replica sends semi-sync acknowledgements now, or would once its I/O thread
+// connects.
 func (o *Observation) MayAcknowledge() bool {
 	receiving := slices.ContainsFunc(o.Sources, func(s SourceStatus) bool { return s.Receiver.Running != ThreadStopped })
 	return o.SemiSync.ReplicaEnabled || o.SemiSync.Replica && receiving
 }
 
-// Logged is Executed plus the commits that wait for an acknowledgement. Compare a replica with this
-// set: it may already have applied commits that its source has not finished.
+// Logged returns the executed GTID set plus the commits that are waiting for a semi-sync acknowledgement. Compare a
+// replica with this set, because the replica may already have applied commits that its source has not finished.
 func (o *Observation) Logged() string {
 	if o.Executed == "" || o.SemiSync.Pending == "" {
 		return o.Executed + o.SemiSync.Pending
@@ -248,8 +250,10 @@ func (o *Observation) NeverStarted() bool {
 	return o.StartsReplica && o.Source() != nil && o.Source().BothStopped()
 }
 
-// WithLostSettings leaves a replica to an operator if its delay or filters were lost with its metadata. Replication
-// would apply what they were meant to hold back. last is the previous successful probe.
+// WithLostSettings returns a copy of the observation with SettingsLost set if the replica is stopped and has lost the
+// delay or filters that it had at last, the previous successful probe. It then also clears the fields that make
+// resilver start or repoint replication, which would apply what those settings were meant to hold back. An operator
+// must act instead.
 func (o *Observation) WithLostSettings(last *Observation) Observation {
 	obs := *o
 	before, now := cmp.Or(last.Source(), &SourceStatus{}), cmp.Or(obs.Source(), &SourceStatus{})

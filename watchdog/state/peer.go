@@ -23,8 +23,9 @@ func (v View) StateOf(name, primary string, maxAge time.Duration) State {
 	return s.withRole(name, primary, v.isWritableRoot(n, maxAge))
 }
 
-// withRole sets the node's role relative to primary. writableRoot means that the node is writable and does
-// not replicate.
+// withRole returns s with the role of the node called name, given that primary is the primary's name. writableRoot
+// means that the node is writable and does not replicate. Unless it is the primary, such a node gets an unknown role
+// and the condition [SecondWriter].
 func (s State) withRole(name, primary string, writableRoot bool) State {
 	if name == primary {
 		s.Role = RolePrimary
@@ -55,8 +56,8 @@ func (r *Report) ReportedState() State {
 	return s.WithProgress(r.Progress)
 }
 
-// withoutWarnings leaves out conditions that forbid nothing, but that a release which does not know
-// them would take to forbid everything.
+// withoutWarnings returns a copy of the report without the conditions that are mere warnings. An older release does not
+// know them, and would treat the node as unusable for anything.
 func (r Report) withoutWarnings() Report {
 	return r.without(housekeepingIDs...).without(
 		WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute,
@@ -68,8 +69,9 @@ func (r Report) withoutWarnings() Report {
 // housekeepingIDs are the results of housekeepingConditions and warmUpConditions.
 var housekeepingIDs = []ID{WarmingUp, BinlogsDeleted, ProbeIncomplete, SocketDeleted}
 
-// WithoutHousekeepingWarnings prepares a direct answer, whose receiver derives the warnings that it needs
-// from the observation. An older release would take them to forbid everything.
+// WithoutHousekeepingWarnings removes the warnings in housekeepingIDs from the answer to another sidecar's direct
+// query. An older release does not know them, and would treat the node as unusable for anything. A newer one derives
+// those that it needs from the observation in the same answer.
 func WithoutHousekeepingWarnings(r Report, d Diagnosis) (Report, Diagnosis) {
 	r = r.without(housekeepingIDs...)
 	if slices.Contains(housekeepingIDs, d.Reason) {
@@ -78,6 +80,8 @@ func WithoutHousekeepingWarnings(r Report, d Diagnosis) (Report, Diagnosis) {
 	return r, d
 }
 
+// without returns a copy of the report without these conditions. If one of them was the report's reason, the reason is
+// derived again from the rest.
 func (r Report) without(warnings ...ID) Report {
 	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool {
 		return slices.Contains(warnings, c.ID)
@@ -163,9 +167,9 @@ var classDefaults = map[Class]ID{
 	ClassUnknown:       Unrecognised,
 }
 
-// FromPeer returns the state of a directly queried node. primary is the node that the caller regards as the
-// primary. Observable conditions come from obs, which was made for this query, and the rest from the
-// sidecar's last pass.
+// FromPeer returns the state of the node called name from its answer to a direct query: its report r, its diagnosis d,
+// and the probe obs that it made for the query. Conditions that a single probe can show come from obs, and the rest
+// from the report. primary is the node that the caller regards as the primary.
 func FromPeer(r Report, d Diagnosis, obs *Observation, name, primary string) State {
 	reported := r.stateWithDiagnosis(d)
 

@@ -75,9 +75,10 @@ func NextPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord 
 	return recordOf(v.Nodes[promoted[0]])
 }
 
-// PrimaryAddressToProbe returns the recorded primary's SQL address if it must be probed before next replaces it, or "".
-// That applies if its sidecar is unreachable, and either next has no replicas or the old primary still has a
-// working one. Only mysqld itself can then show that it is alive.
+// PrimaryAddressToProbe returns the recorded primary's SQL address if the caller must check that its mysqld is down
+// before the record next replaces it, and "" otherwise. The check is needed if the primary's sidecar is unreachable,
+// unless the replicas have moved: next has replicas, and the old primary has no working one. Without the sidecar, only
+// mysqld itself can show that it is alive.
 func (v View) PrimaryAddressToProbe(next *PrimaryRecord, maxAge time.Duration) (address string) {
 	if next == nil || v.Primary == nil || next.Node == v.Primary.Node {
 		return ""
@@ -115,8 +116,8 @@ func recordOf(n NodeView) *PrimaryRecord {
 	return &PrimaryRecord{Node: n.Node, ServerUUID: n.ServerUUID, PromotedGTIDs: n.Executed}
 }
 
-// promoted reports whether a statement has made n writable and n does not replicate. A stopped channel may
-// remain configured.
+// promoted reports whether n looks promoted from outside resilver: an SQL statement has made it writable, and it does
+// not replicate. A stopped channel may remain configured.
 func (v View) promoted(n NodeView, maxAge time.Duration) bool {
 	writable := n.Fresh(maxAge) && n.Reachable && n.Writable
 	notReplicating := n.Channels == 0 || n.Channels == 1 && n.BothStopped
@@ -242,6 +243,8 @@ func (v View) OtherWriterUUIDs(node string, maxAge time.Duration) (ids []string)
 	return ids
 }
 
+// otherWriters returns the nodes, other than node, that are writable and do not replicate. If node is "", it returns
+// all of them.
 func (v View) otherWriters(node string, maxAge time.Duration) (names []string) {
 	return v.NamesWhere(func(name string, n NodeView) bool { return name != node && v.isWritableRoot(n, maxAge) })
 }

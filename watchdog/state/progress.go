@@ -62,8 +62,9 @@ type Progress struct {
 	Hint string `json:"cure,omitempty" api:"public"`
 }
 
-// OutOfService reports whether the server is about to be stopped or is not verified yet. It is true from the
-// test-start on, to give load balancers time to drain the node.
+// OutOfService reports whether clients must be kept away from the node at this step of its rebuild, because its mysqld
+// is about to be stopped or has not been verified since. That begins with the test-start of the clone, to give load
+// balancers time to drain the node.
 func (p *Progress) OutOfService() bool {
 	switch {
 	case p.IsDrill(), p.StillServing:

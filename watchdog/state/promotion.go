@@ -16,12 +16,15 @@ type promotion struct {
 	promoted        bool     // the result at the last probe
 }
 
-// update processes an observation. former lists the server UUIDs of former primaries.
+// update records whether, as of the probe obs, this node's server is being promoted from outside resilver. former lists
+// the server UUIDs of former primaries.
 func (p *promotion) update(v View, former []string, obs *Observation, maxAge time.Duration) {
 	p.promoted = p.detect(v, former, obs, maxAge)
 }
 
-// detect updates the history and reports whether the server is being promoted.
+// detect updates p with the probe obs, and reports whether this node's server is being promoted from outside resilver.
+// An SQL statement must have made it writable, and a former primary must have been read-only or a replica in between.
+// former lists the server UUIDs of former primaries.
 func (p *promotion) detect(v View, former []string, obs *Observation, maxAge time.Duration) bool {
 	if !obs.Reachable {
 		return false
@@ -52,8 +55,8 @@ func (p *promotion) detect(v View, former []string, obs *Observation, maxAge tim
 	return obs.MadeWritable && (p.seenAsReplica || !isFormer)
 }
 
-// isSuperseded reports whether, since this server was made writable, another has replaced it or been accepted
-// by an operator.
+// isSuperseded reports whether another server has become the primary since this one was made writable, either by
+// replacing it or by an operator's choice.
 func (p *promotion) isSuperseded(cluster ClusterRecord) bool {
 	chosenByOperator := cluster.Primary != nil && cluster.Primary.By != ""
 	return p.superseded || !p.seenAsReplica && chosenByOperator
@@ -78,8 +81,8 @@ type uptime struct {
 // uptime is counted in whole seconds.
 func SameStart(a, b time.Time) bool { return a.Sub(b).Abs() <= 2*time.Second }
 
-// next processes an observation. last is the previous one in which mysqld answered. A gap in observations
-// counts as downtime only if the host booted during it, since mysqld can run without its sidecar.
+// next returns u updated with the probe obs. last is the most recent earlier probe that mysqld answered. A period
+// without probes counts as downtime only if the host booted during it, since mysqld can run without its sidecar.
 func (u uptime) next(last, obs *Observation, bootedAt time.Time) uptime {
 	if !obs.Reachable {
 		if obs.Failure == FailureDown && u.downSince.IsZero() {
@@ -116,7 +119,8 @@ func (u uptime) next(last, obs *Observation, bootedAt time.Time) uptime {
 // restarted reports whether the server is known to have been down before its current start.
 func (u uptime) restarted() bool { return !u.previousStop.IsZero() }
 
-// addTo writes the timeline into a report as durations, because the nodes' clocks differ.
+// addTo sets the report's uptime, preceding downtime, and time since mysqld was made writable. They are durations
+// rather than times, because the nodes' clocks differ.
 func (u uptime) addTo(report *Report, now time.Time) {
 	if u.started.IsZero() {
 		return
@@ -131,7 +135,7 @@ func (u uptime) addTo(report *Report, now time.Time) {
 	}
 }
 
-// ago converts an age in n's report to the current age.
+// ago returns how long ago something happened that was the given number of seconds old when n sent its report.
 func (n *NodeView) ago(seconds float64) time.Duration {
 	return n.Age + time.Duration(seconds*float64(time.Second))
 }
@@ -140,8 +144,9 @@ func (n *NodeView) ago(seconds float64) time.Duration {
 // After that it keeps its role.
 const restartWindow = time.Minute
 
-// RestartConditions returns [JustRestarted] if this server had just restarted at the given time, and another has been
-// promoted since it went down. A server that was writable before then does not count.
+// RestartConditions returns [JustRestarted] if this node's mysqld restarted less than restartWindow before at, and
+// another server has been promoted since it went down. A server that was already writable before then does not count.
+// It returns nil if a statement has made this server writable since the restart.
 func (m *Memory) RestartConditions(v View, at time.Time, maxAge time.Duration) []Condition {
 	if !m.uptime.madeWritable.IsZero() || !m.uptime.restarted() || at.Sub(m.uptime.started) >= restartWindow {
 		return nil

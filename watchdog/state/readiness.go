@@ -18,7 +18,8 @@ type Readiness struct {
 	Fix    string `json:"fix,omitempty" api:"public"`
 }
 
-// Summary is the verdict without the fix.
+// Summary says in one line whether a failover would succeed, which replica would be promoted, and whether data could be
+// lost. It does not include the fix.
 func (r *Readiness) Summary(exceptions Exceptions) string {
 	if !r.Ready {
 		return "NOT READY: " + r.Reason
@@ -36,8 +37,8 @@ func (r *Readiness) Summary(exceptions Exceptions) string {
 	return text
 }
 
-// Readiness returns the recorded primary's forecast. It is nil unless that node is writable and has a fresh
-// report with one.
+// Readiness returns the recorded primary's forecast of whether a failover would succeed. It is nil unless that node is
+// writable and has a fresh report that includes a forecast.
 func (v View) Readiness(maxAge time.Duration) *Readiness {
 	if v.Primary == nil {
 		return nil

@@ -77,7 +77,7 @@ type Report struct {
 	CannotConnectTo string `json:"cannot_connect,omitempty"`
 	// SemiSync is absent unless semi-sync needs attention on this node, and from older releases.
 	SemiSync SemiSyncReport `json:"semi_sync,omitzero"`
-	// ThreadHolders is absent unless resilver holds a replication thread.
+	// ThreadHolders is absent unless resilver has taken control of a replication thread.
 	ThreadHolders ThreadHolders `json:"held,omitzero"`
 	// Arbiter is true if the node has no mysqld; see [ArbiterReport].
 	Arbiter bool `json:"arbiter,omitempty"`
@@ -98,8 +98,9 @@ func ArbiterReport(connectsTo string, now time.Time) Report {
 	}
 }
 
-// Report builds the gossip report for a state and its observation. An unreachable server keeps its last known
-// identity and source, so that it still counts as a replica, but is never reported as writable.
+// Report builds the gossip report for a state and the probe obs behind it. If obs failed, the server's identity and
+// source come from last, the last successful probe, so that it still counts as a replica. It is then never reported as
+// writable.
 func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now time.Time) Report {
 	lastKnown := obs
 	if !obs.Reachable {
@@ -178,8 +179,9 @@ func abbreviateQuotes(conditions []Condition, maxBytes int) []Condition {
 	return conditions
 }
 
-// prerendered returns a copy in which rendered text replaces the outlook and the long arguments of
-// conditions.
+// prerendered returns a copy of the report for sidecars of another release, which cannot render this release's
+// conditions. Finished text replaces the outlook (what resilver will do next) and the long arguments of conditions, and
+// mere warnings are left out.
 func (r Report) prerendered() Report {
 	r.Description = r.Describe()
 	r.Outlook = nil
@@ -230,8 +232,9 @@ func (r Report) Variants(prerender bool) iter.Seq[Report] {
 	}
 }
 
-// yieldMinimal shortens variant further. It drops text before conditions, because peers decide by the
-// conditions. In the last variant, only class and reason convey the most severe one.
+// yieldMinimal yields the last and shortest forms of the report r, starting from variant, which is r already shortened.
+// It drops text before it drops conditions, because other sidecars decide by the conditions. The final form has no
+// conditions, so only its class and reason convey the most severe one.
 func (r Report) yieldMinimal(variant Report, yield func(Report) bool) {
 	mainOnly := r
 	mainOnly.Conditions = []Condition{State{Conditions: r.Conditions}.MainCondition()}

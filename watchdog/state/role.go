@@ -134,7 +134,8 @@ func SourceName(v View, node string) string {
 	return n.SourceAddress
 }
 
-// replicatesFrom is like pointsTo, but ignores a source left over from before a promotion.
+// replicatesFrom reports whether source is n's configured source, unless that channel is only left over from before n's
+// promotion.
 func (v View) replicatesFrom(n, source NodeView) bool {
 	return pointsTo(n, source) && !v.isPrimaryWithLeftover(n) && !isLeftoverSource(n, source)
 }
@@ -188,8 +189,8 @@ func (o *Observation) ConnectedToOtherThan(uuid string) bool {
 	return connected && uuid != "" && src.UUID != "" && src.UUID != uuid
 }
 
-// ConnectedReplicas returns the replicas that the observed server lists, except those whose fresh reports show
-// that they have left it.
+// ConnectedReplicas returns the names of the replicas that the observed server lists as connected. It leaves out those
+// whose fresh reports show that they have since been repointed or promoted.
 func ConnectedReplicas(v View, obs Observation, maxAge time.Duration) (out []string) {
 	for _, uuid := range obs.Attached {
 		name := nodeByUUID(v, uuid)
@@ -204,7 +205,9 @@ func ConnectedReplicas(v View, obs Observation, maxAge time.Duration) (out []str
 	return out
 }
 
-// RoleForRejoin returns the role that this node has for the purpose of repointing it to the recorded primary.
+// RoleForRejoin returns this node's role for deciding whether it may be repointed to the recorded primary. verdict is
+// its role according to [RoleOf]. Unlike there, a read-only node counts as a replica of an available primary even if it
+// does not replicate from it yet.
 func (v View) RoleForRejoin(verdict RoleVerdict, maxAge time.Duration) RoleVerdict {
 	n := v.Nodes[v.Self]
 	switch {
@@ -224,6 +227,8 @@ func (v View) RoleForRejoin(verdict RoleVerdict, maxAge time.Duration) RoleVerdi
 	return replicaRole(v.Primary.Node, fmt.Sprintf("it should replicate from %s, the recorded primary since %s", v.Primary.Node, v.Primary.Since))
 }
 
+// nodeByUUID returns the name of the node whose server has this UUID. If there is none, it returns a phrase that can
+// stand for a name in messages.
 func nodeByUUID(v View, uuid string) string {
 	for _, name := range v.Names() {
 		if v.Nodes[name].ServerUUID == uuid {

@@ -104,8 +104,8 @@ func (s *RoleChange) Outcome() string {
 	return fmt.Sprintf("is the primary now: switchover from %s, requested by %s", s.From, s.By)
 }
 
-// AfterRoleChange marks the old primary read-only, as the record implies, if its report predates the role change.
-// It modifies v.Nodes in place.
+// AfterRoleChange returns the view with the old primary marked as read-only if its last report predates the switchover
+// or failover that replaced it. The Raft record implies that it no longer accepts writes. It modifies v.Nodes in place.
 func (v View) AfterRoleChange() View {
 	if v.Primary.Stage() == "" {
 		return v

@@ -20,11 +20,14 @@ type ackWait struct {
 	acknowledged int // [SemiSync.Acknowledged] at that time
 }
 
-// TooFewReplicas reports whether the next commit will wait, even if none does now.
+// TooFewReplicas reports whether fewer semi-sync replicas are connected than commits wait for. The next commit will
+// then block, even if none is waiting now.
 func (s SemiSync) TooFewReplicas() bool {
 	return s.On && !s.FellBackToAsync && !s.SkipsWait && s.Clients < s.RequiredAcks
 }
 
+// next returns w updated with the probe obs. The time starts again whenever a commit has been acknowledged, and is
+// cleared once commits are no longer blocked by semi-sync.
 func (w ackWait) next(obs *Observation, now time.Time) ackWait {
 	sync := obs.SemiSync
 	active := obs.Writable() && sync.On && !sync.FellBackToAsync
@@ -41,6 +44,8 @@ func (w ackWait) next(obs *Observation, now time.Time) ackWait {
 	return w
 }
 
+// conditions returns [SemiSyncWait] if this node is the primary and its commits have waited for a semi-sync
+// acknowledgement for at least ackWaitLimit.
 func (w ackWait) conditions(obs *Observation, role Role, now time.Time) []Condition {
 	if role != RolePrimary || !obs.Reachable || w.since.IsZero() || now.Sub(w.since) < ackWaitLimit {
 		return nil
@@ -67,6 +72,8 @@ type SemiSyncReport struct {
 	OldNames bool `json:"old_names,omitempty"`
 }
 
+// semiSyncReport returns what this node tells the others about its semi-sync. It is zero unless commits are blocked, or
+// semi-sync is off or unavailable here.
 func semiSyncReport(s State, obs *Observation) SemiSyncReport {
 	sync := obs.SemiSync
 	src := obs.Source()
@@ -91,8 +98,9 @@ func semiSyncReport(s State, obs *Observation) SemiSyncReport {
 	return SemiSyncReport{}
 }
 
-// WhyUnprotected says why a server that takes writes lacks the protection that is recorded for the primary, or
-// returns "". The record follows the servers with a delay, and not at all without quorum.
+// WhyUnprotected says why a failover could lose the writes that some server is taking, whatever the Raft record says
+// about semi-sync: the server is not the recorded primary, or its semi-sync is off. Otherwise it returns "". The gossip
+// reports are checked because the record is updated with a delay, and not at all without quorum.
 func (v View) WhyUnprotected(maxAge time.Duration) string {
 	for _, name := range v.otherWriters("", maxAge) {
 		n := v.Nodes[name]
@@ -107,6 +115,7 @@ func (v View) WhyUnprotected(maxAge time.Duration) string {
 	return ""
 }
 
+// setSourceSide returns the SQL statement that sets semi-sync on a source to value, ON or OFF.
 func (r SemiSyncReport) setSourceSide(value string) string {
 	if r.OldNames {
 		return "SET GLOBAL rpl_semi_sync_master_enabled=" + value
@@ -114,6 +123,7 @@ func (r SemiSyncReport) setSourceSide(value string) string {
 	return "SET GLOBAL rpl_semi_sync_source_enabled=" + value
 }
 
+// enableReplicaSide returns the SQL statement that enables semi-sync on a replica.
 func (r SemiSyncReport) enableReplicaSide() string {
 	if r.OldNames {
 		return "SET GLOBAL rpl_semi_sync_slave_enabled=ON"
@@ -121,7 +131,9 @@ func (r SemiSyncReport) enableReplicaSide() string {
 	return "SET GLOBAL rpl_semi_sync_replica_enabled=ON"
 }
 
-// withBlockedCommits adds to w that the primary's commits are blocked, if they are, and how to fix that.
+// withBlockedCommits returns w unchanged unless commits on the primary, w.Node, are waiting for a semi-sync
+// acknowledgement. In that case the result reports that first, with a fix for each replica, followed by any problem in
+// w.
 func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 	primary := v.Nodes[w.Node]
 	if !primary.SemiSync.Blocked {
@@ -154,7 +166,8 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 	return blocked.alsoReporting(w)
 }
 
-// lastResort says how commits can continue without any replica.
+// lastResort returns the advice on how commits that wait for semi-sync can continue if no replica can acknowledge them.
+// managed is nil unless resilver manages semi-sync.
 func lastResort(managed *ManagedSemiSync, primary NodeView) string {
 	noQuorum := fmt.Sprintf(". That needs a quorum of sidecars; without one, run `%s` on %s", primary.SemiSync.setSourceSide("OFF"), primary.Node)
 
@@ -220,8 +233,8 @@ func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
 	return ""
 }
 
-// gtidsAhead returns by how many sequence numbers a MariaDB node's errant transactions exceed the primary's
-// in the same domain. Such a node is not rejoined: see mysql.ReusableGTIDs.
+// gtidsAhead returns by how many sequence numbers a MariaDB node's errant transactions exceed the primary's in the same
+// domain, or 0. Such a node cannot rejoin yet, because the primary would reuse those numbers: see mysql.ReusableGTIDs.
 func gtidsAhead(n, primary NodeView) (most int64) {
 	if n.Flavor != mariadb || primary.Executed == "" {
 		return 0
@@ -240,11 +253,13 @@ func gtidsAhead(n, primary NodeView) (most int64) {
 	return most
 }
 
-// releaseCommitsHint is the fix for commits that stay blocked although enough semi-sync replicas are connected;
-// empty if none is known. A replica that reconnects does not acknowledge what it had received before,
-// but its acknowledgement of a later commit releases the earlier ones. On MariaDB no later commit can
-// be logged once a second commit group waits, so semi-sync must be turned off for a moment. That is
-// advised only if the replica has all waiting commits. (Tried on MySQL 9.7 and MariaDB 10.11.)
+// releaseCommitsHint returns the fix for commits that stay blocked although enough semi-sync replicas, such as n, are
+// connected. It returns "" if no fix is known.
+//
+// A replica that reconnects does not acknowledge what it had received before, but its acknowledgement of a later commit
+// releases the earlier ones. So on MySQL the fix is to log one more commit. On MariaDB no later commit can be logged
+// once a second commit group waits, so semi-sync must be turned off for a moment. That is advised only if the replica
+// has all waiting commits. (Tried on MySQL 9.7 and MariaDB 10.11.)
 func releaseCommitsHint(n, primary NodeView) string {
 	const why = "a replica does not acknowledge commits that it received before it reconnected"
 	newest := cmp.Or(primary.LastGTIDs, LastGTIDsOf(primary.Executed, primary.ServerUUID))

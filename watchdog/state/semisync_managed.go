@@ -55,10 +55,12 @@ func (p *PrimaryRecord) ManagedSemiSync() *ManagedSemiSync {
 // InUse reports whether semi-sync is managed, and is not being turned off. m may be nil.
 func (m *ManagedSemiSync) InUse() bool { return m != nil && m.Mode != SemiSyncManual }
 
-// Protected reports whether every acknowledged commit is on a recorded replica. m may be nil.
+// Protected reports whether every commit that a client saw succeed is also on one of the replicas that m lists. m may
+// be nil.
 func (m *ManagedSemiSync) Protected() bool { return m != nil && m.Guaranteed > 0 }
 
-// UnprotectedReason says why automatic failover is suspended; empty if it is not.
+// UnprotectedReason says why semi-sync does not guarantee that a replica has every commit, which suspends automatic
+// failover. It returns "" if the guarantee holds.
 func (m *ManagedSemiSync) UnprotectedReason() string {
 	switch {
 	case m.Protected():
@@ -71,7 +73,7 @@ func (m *ManagedSemiSync) UnprotectedReason() string {
 	return "no replica acknowledges commits"
 }
 
-// Find returns the node's entry, or nil if it has none.
+// Find returns the node's entry among the replicas that may acknowledge commits, or nil if it has none.
 func (m *ManagedSemiSync) Find(node string) *Acknowledger {
 	if i := slices.IndexFunc(m.Acknowledgers, func(a Acknowledger) bool { return a.Node == node }); i >= 0 {
 		return &m.Acknowledgers[i]
@@ -124,8 +126,8 @@ func (m *ManagedSemiSync) Remove(node string) {
 	m.Acknowledgers = slices.DeleteFunc(m.Acknowledgers, func(a Acknowledger) bool { return a.Node == node })
 }
 
-// AfterExternalPromotion returns the record for a primary that resilver did not promote. Nothing is known about its
-// commits, so protection starts again from scratch. m may be nil.
+// AfterExternalPromotion returns the semi-sync record for a new primary that resilver did not promote. Nothing is known
+// about which replicas have that server's commits, so the result guarantees none. It is nil if m is nil.
 func (m *ManagedSemiSync) AfterExternalPromotion(now Stamp) *ManagedSemiSync {
 	if m == nil {
 		return nil
@@ -138,7 +140,8 @@ func (m *ManagedSemiSync) AfterExternalPromotion(now Stamp) *ManagedSemiSync {
 	return next
 }
 
-// MinWaitFor is the lowest [ManagedSemiSync.WaitFor] to which this mode falls.
+// MinWaitFor returns how many semi-sync acknowledgements the primary waits for in this mode even if no replica is
+// available.
 func (m SemiSyncMode) MinWaitFor() int {
 	if m == SemiSyncStrict {
 		return 1

@@ -19,8 +19,8 @@ type Serving struct {
 	View        View
 }
 
-// Refreshed returns s updated with what has happened since the last pass. failure is why the probes after
-// s.Observation have failed, if they have.
+// Refreshed returns s updated with the node's current role, the progress of any rebuild, and what has happened since
+// s.Observation was made. failure is why the probes after s.Observation have failed, if they have.
 func (s Serving) Refreshed(failure ProbeFailure, progress *Progress) Serving {
 	s.OwnRole = roleForWriters(s.View, s.Node, s.MaxAge, s.Observation.Writable())
 	s.State.Role = s.OwnRole.Role
@@ -41,8 +41,9 @@ func (s Serving) Refreshed(failure ProbeFailure, progress *Progress) Serving {
 	return s
 }
 
-// roleForWriters is [RoleOf] for routing writes; writable is the node's last observed state. It ignores
-// replicas that are writable by mistake, so that read_only=OFF on one replica does not stop all writes.
+// roleForWriters returns the node's role for deciding where load balancers send writes. writable is what the node's
+// last probe found, and replaces the value in its report. Unlike [RoleOf], it ignores replicas that are writable by
+// mistake, so that read_only=OFF on one replica does not stop all writes.
 func roleForWriters(v View, node string, maxAge time.Duration, writable bool) RoleVerdict {
 	nodes := maps.Clone(v.Nodes)
 	for name, n := range nodes {
@@ -59,8 +60,8 @@ func roleForWriters(v View, node string, maxAge time.Duration, writable bool) Ro
 	return RoleOf(v, node, maxAge)
 }
 
-// isLeaf reports whether n, writable or not, replicates from a cluster node and has no replicas. Its threads
-// must not be stopped, because every promotion starts by stopping them.
+// isLeaf reports whether n, writable or not, replicates from a cluster node and has no replicas. It is false if both of
+// n's threads are stopped: every promotion starts by stopping them, so n may be becoming the primary.
 func (v View) isLeaf(n NodeView) bool {
 	_, hasSource := sourceOf(v, n)
 	return hasSource && !n.BothStopped && len(configuredReplicas(v, n)) == 0
@@ -77,9 +78,9 @@ func (s *Serving) WhyNotPrimary() string {
 	return "not the primary: " + s.OwnRole.Why
 }
 
-// IsWritablePrimary is [Serving.WhyNotPrimary] for a caller that cuts off all clients when the answer is No. It returns
-// NotKnown if the health check fails although the server may still be the writable primary. That includes a server
-// that appears dead, because it may only have lost its Unix socket.
+// IsWritablePrimary answers whether this node is the writable primary, for a caller that cuts off all clients when the
+// answer is No. It returns NotKnown if the health check fails although the server may still be the writable primary.
+// That includes a server that appears dead, because it may only have lost its Unix socket.
 func (s *Serving) IsWritablePrimary() Eligibility {
 	record := s.View.Primary
 	switch {
@@ -129,8 +130,9 @@ func (s *Serving) receiverFault() Condition {
 	return s.State.first(func(c Condition) bool { return c.Thread == receiver && c.ID != Stalled })
 }
 
-// Lag returns how stale a read from this node may be. A failed source affects all replicas at once, so their
-// lag does not become unknown. It grows from the time of the disconnect.
+// Lag returns how stale a read from this node may be. While the I/O thread is not running, the lag is at least the time
+// since it disconnected. It is not reported as unknown then, because a failed source disconnects all replicas at once.
+// It is unknown if the last probe is too old.
 func (s *Serving) Lag() Lag {
 	var worst Lag
 	if s.age() > s.MaxAge {

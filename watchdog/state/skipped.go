@@ -34,8 +34,9 @@ type replicaGTIDs struct {
 	primary   gtidset.Set // empty if unknown
 }
 
-// next processes an observation. A finding lasts until a clone, or until an operator replaces or promotes the server. It
-// does not end when the gap is filled: a reconnect can do that, and old rows then overwrite newer ones.
+// next returns d updated with the probe obs. Once skipped transactions are found, they stay reported until a clone, or
+// until an operator replaces or promotes the server. They stay even if the gap is filled: a reconnect can fetch the
+// transactions late, and their old rows then overwrite newer ones.
 func (d skipDetector) next(obs *Observation, primary PrimaryFacts, now time.Time) skipDetector {
 	src := obs.Source()
 	promoted := src == nil && obs.Writable()
@@ -66,7 +67,9 @@ func (d skipDetector) next(obs *Observation, primary PrimaryFacts, now time.Time
 	return next
 }
 
-// search continues with the current sample, or takes a new one once nothing in it is missing.
+// search looks for skipped transactions in the GTID sets of one probe, and returns the updated detector. It watches a
+// sample of missing transactions, and takes a new sample once none of them is missing. They count as skipped once the
+// SQL thread has been past them for skippedAfter.
 func (d skipDetector) search(sets replicaGTIDs, src *SourceStatus, primary PrimaryFacts, now time.Time) skipDetector {
 	missing := sets.retrieved.Subtract(sets.executed)
 	if src.UUID == primary.Server {
@@ -97,7 +100,7 @@ func (d skipDetector) search(sets replicaGTIDs, src *SourceStatus, primary Prima
 	return next
 }
 
-// conditions returns [TransactionsSkipped] if there is a finding.
+// conditions returns [TransactionsSkipped] if the replica was found to have skipped transactions.
 func (d skipDetector) conditions() []Condition {
 	if d.skipped.IsEmpty() {
 		return nil

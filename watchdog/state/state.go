@@ -89,7 +89,8 @@ func (s State) With(more ...Condition) State {
 	return s
 }
 
-// WithProgress adds the conditions of a running rebuild or drill, which progresses between passes. p may be nil.
+// WithProgress returns s with the conditions that a running rebuild or drill (test rebuild) implies. They are added
+// apart from [Assess], because a rebuild advances between probes. p may be nil.
 func (s State) WithProgress(p *Progress) State {
 	if p == nil || p.IsDrill() && p.Step == StepSettle { // the drill has released the lease and only deletes its clone
 		return s
@@ -125,8 +126,9 @@ func (s State) Get(id ID) Condition { return s.first(func(c Condition) bool { re
 // Has reports whether the node has the condition.
 func (s State) Has(id ID) bool { return s.Get(id).ID != "" }
 
-// MainCondition returns the condition that supplies the node's reason, or the zero Condition if it is healthy. A
-// rebuild lease is granted for this condition, and rules that relax a safety check consider no other.
+// MainCondition returns the most severe condition that has a reason (the code that status and metrics show), or the
+// zero Condition if the node is healthy. A rebuild lease is granted for this condition, and rules that relax a safety
+// check consider no other.
 func (s State) MainCondition() Condition {
 	return s.first(func(c Condition) bool { return c.ID.reason() != noReason })
 }
@@ -136,9 +138,9 @@ func (s State) Fault() Condition {
 	return s.first(func(c Condition) bool { return c.ID.isFault() && !s.exemptFrom(c) })
 }
 
-// exemptFrom reports whether c affects neither the node's class nor its remedy. The primary keeps serving and
-// is never rebuilt, whatever is found in its data. A server without a source has no replication for a disk
-// fault to block.
+// exemptFrom reports whether c is ignored when the node's class and remedy are chosen. That applies to a data fault on
+// the primary, which keeps serving and is never rebuilt. It also applies to a disk fault on a writable server without a
+// source, which has no replication for the fault to block.
 func (s State) exemptFrom(c Condition) bool {
 	if s.Role == RolePrimary && c.Is(DataFault) {
 		return true
@@ -146,10 +148,12 @@ func (s State) exemptFrom(c Condition) bool {
 	return c.Is(HostFault) && s.Has(CommitsWaitForDisk)
 }
 
-// Replicates reports whether both threads run, or the node needs none. It may lag.
+// Replicates reports whether both replication threads run, even if the replica lags. It is also true for a healthy
+// primary, which needs no threads.
 func (s State) Replicates() bool { return s.CaughtUp() || s.Fault().Is(lagOnly) }
 
-// CaughtUp reports whether the node replicates within the lag limit of its own sidecar.
+// CaughtUp reports whether the node has no fault: it replicates within the lag limit that its own sidecar applies, or
+// is a healthy primary.
 func (s State) CaughtUp() bool { return s.Fault().ID == "" }
 
 // DataDefect returns a known data problem that promoting the node would spread to the cluster, or the zero

@@ -12,7 +12,9 @@ type stranded struct {
 	source string // the former primary's node; empty: the replica is not stranded
 }
 
-// next also works while this node's server is down, because its report keeps the last known source.
+// next returns s updated for this pass. It notes the source if that is a former primary which has not rejoined, and
+// forgets it once the replica has another source or none. That also works while this node's mysqld is down, because the
+// node's report keeps the last known source.
 func (s stranded) next(in *Inputs) stranded {
 	v := in.View
 	self := v.Nodes[v.Self]

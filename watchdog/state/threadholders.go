@@ -2,7 +2,8 @@ package state
 
 import "cmp"
 
-// ThreadHolders says for what purpose resilver holds each replication thread. A field is empty if it does not.
+// ThreadHolders says for what purpose, such as a scan, resilver has taken control of each replication thread and may
+// keep it stopped. A field is empty if it has not.
 type ThreadHolders struct {
 	Receiver string `json:"io_thread,omitempty" api:"always,public"`
 	Applier  string `json:"sql_thread,omitempty" api:"always,public"`
@@ -11,7 +12,8 @@ type ThreadHolders struct {
 // hintThreadHeld replaces the advice to start a thread, which could disturb the holder or discard a relay log.
 const hintThreadHeld = "wait until resilver starts replication again; if it stays stopped, the resilver log on {self} says why"
 
-// Describe returns the holds in a few words, or "".
+// Describe says which replication threads resilver has taken control of and why, as in "SQL thread held for a scan". It
+// returns "" if there are none.
 func (h ThreadHolders) Describe() string {
 	receiver := "I/O thread held for a " + h.Receiver
 	applier := "SQL thread held for a " + h.Applier
@@ -29,7 +31,8 @@ func (h ThreadHolders) Describe() string {
 	return receiver + ", " + applier
 }
 
-// attribute names the holder in the conditions of stopped threads, which would otherwise appear to be an operator's.
+// attribute sets By, in each condition of a stopped replication thread, to the purpose for which resilver keeps that
+// thread stopped. Otherwise an operator would appear to have stopped it.
 func (h ThreadHolders) attribute(conditions []Condition) {
 	holders := map[ID]string{
 		ReceiverStopped: h.Receiver,
@@ -43,6 +46,7 @@ func (h ThreadHolders) attribute(conditions []Condition) {
 	}
 }
 
+// isHeldThread reports whether c is about a replication thread that resilver itself keeps stopped.
 func (c Condition) isHeldThread() bool {
 	return c.By != "" && (c.ID == ReceiverStopped || c.ID == ApplierStopped || c.ID == ThreadsStopped)
 }

@@ -36,8 +36,8 @@ func (m *Memory) topologyConditions(in *Inputs, role Role, now time.Time) []Cond
 	return []Condition{c}
 }
 
-// writableReplica finds a server that has a source and accepts writes, although the record names
-// another node. It leaves out a server that is about to be recorded as the primary, and a former
+// writableReplica returns [WritableReplica] if this server has a source and accepts writes, although another node is
+// the recorded primary. It returns nil for a server that is about to be recorded as the primary, and for a former
 // primary, which has its own condition.
 func (in *Inputs) writableReplica(s State) []Condition {
 	primary := in.View.Primary
@@ -55,7 +55,8 @@ func (in *Inputs) writableReplica(s State) []Condition {
 	return []Condition{Condition{ID: WritableReplica, Node: primary.Node}.withDialect(obs)}
 }
 
-// outsideTopology detects a server that does not replicate from the primary, possibly on purpose.
+// outsideTopology returns [Unattached] or [OtherSource] if this server does not replicate from the available primary,
+// which may be on purpose. Otherwise the result's ID is empty.
 func (v View) outsideTopology(obs *Observation, maxAge time.Duration) Condition {
 	if !v.PrimaryAvailable(maxAge) || v.Primary.Node == v.Self {
 		return Condition{}
@@ -94,11 +95,13 @@ func (v View) chainRoot(n NodeView) (NodeView, bool) {
 	return NodeView{}, false
 }
 
-// writableFormerPrimary detects a writable server that must be set read-only: a former primary, or one that
-// was writable when an operator accepted another node.
+// writableFormerPrimary returns [RestartedWritable] or [SupersededWritable] if this writable server must be set
+// read-only, and otherwise the zero Condition. That applies to a former primary, and to a server that was writable
+// when an operator accepted another node as the primary.
 //
 // The recorded primary must be up and writable. It need not have replicas, which may be down or still point
-// here. A server that a statement made writable counts as being promoted, unless it is superseded.
+// here. A server that a statement made writable counts as being promoted and is left alone, unless superseded
+// says that another server has become the primary since.
 func (v View) writableFormerPrimary(cluster ClusterRecord, obs *Observation, superseded bool, maxAge time.Duration) Condition {
 	beingPromoted := obs.MadeWritable && !superseded
 	if beingPromoted || !wasReplaced(v, cluster, obs) || len(obs.Sources) > 1 {
@@ -136,8 +139,9 @@ func wasReplaced(v View, cluster ClusterRecord, obs *Observation) bool {
 	return slices.Contains(cluster.FormerPrimaries, obs.ServerUUID) || cluster.Rejoined
 }
 
-// leftBehind detects a read-only server that should be repointed to the primary. It leaves alone a working
-// replication chain, which is presumably intended, and replication that an operator has stopped.
+// leftBehind returns the condition that says why this read-only server should be repointed to the primary. The ID is
+// empty if it should not be. That includes a working replication chain, which is presumably intended, and replication
+// that an operator has stopped.
 func (v View) leftBehind(cluster ClusterRecord, obs *Observation, stuck stranded, faultAge, maxAge time.Duration) Condition {
 	if len(obs.Sources) > 1 || !v.PrimaryAvailable(maxAge) {
 		return Condition{}
@@ -164,8 +168,8 @@ func (v View) leftBehind(cluster ClusterRecord, obs *Observation, stuck stranded
 	return c
 }
 
-// sourceCondition says why this replica can expect nothing more from its source. The ID is empty if the
-// source is usable, or may merely be unreachable from here.
+// sourceCondition returns the condition that says why this replica can expect nothing more from its source, and needs
+// repointing. The ID is empty if the source is usable, or may merely be unreachable from here.
 func (v View) sourceCondition(cluster ClusterRecord, src *SourceStatus, stuck stranded, maxAge time.Duration) Condition {
 	source, isMember := sourceOf(v, v.Nodes[v.Self])
 	receiving := src.Receiver.Running == ThreadRunning
@@ -201,8 +205,9 @@ func (n *NodeView) isDown(maxAge time.Duration) bool {
 	return !n.Alive
 }
 
-// classifyPromotion judges a node that a statement has made writable, using the reports. It returns [ExternallyPromoted] if
-// the node replaces the recorded primary, [SecondWriter] if it does not, and "" for any other node.
+// classifyPromotion returns [ExternallyPromoted] if n was promoted from outside resilver and should replace the
+// recorded primary, and [SecondWriter] if it was promoted but should not. It returns "" if n was not promoted, or is
+// the recorded primary.
 func (v View) classifyPromotion(n NodeView, maxAge time.Duration) ID {
 	if v.Primary.Matches(n) || !v.promoted(n, maxAge) {
 		return ""

@@ -15,6 +15,7 @@ import (
 // maxUnmanagedNames bounds a list that is stored in Raft.
 const maxUnmanagedNames = 8
 
+// isUnmanaged reports whether the server with this UUID belongs to no node of the cluster, and so has no sidecar.
 func (v View) isUnmanaged(uuid string) bool {
 	return len(v.NamesWhere(func(_ string, n NodeView) bool { return n.ServerUUID == uuid })) == 0
 }
@@ -41,8 +42,8 @@ func (v View) UnmanagedReplicas(obs *Observation) string {
 	return strings.Join(names, ", ")
 }
 
-// UnmanagedWarning tells how to repoint the replicas of [View.UnmanagedReplicas] to a new primary. It returns "" if
-// either is missing.
+// UnmanagedWarning returns a warning that tells operators how to repoint replicas without a sidecar to the new primary.
+// replicas is their list from [View.UnmanagedReplicas]. It returns "" if either argument is empty.
 func (v View) UnmanagedWarning(replicas, primary string) string {
 	if replicas == "" || primary == "" {
 		return ""

@@ -13,14 +13,14 @@ type ProbeValue string
 
 // The optional values, and what stands in for each.
 const (
-	// ValuePurged makes [Observation.PurgedBeyond] fail. A role change assumes that nothing was purged: a wrong guess
-	// only stops a replica, and a refusal could keep writes down.
+	// Without ValuePurged, [Observation.PurgedBeyond] fails. A role change assumes that nothing was purged: a wrong
+	// guess only stops a replica, and a refusal could keep writes down.
 	ValuePurged ProbeValue = "the purged GTIDs"
-	// ValueErrorDetails leaves a replication error as SHOW REPLICA STATUS gives it.
+	// Without ValueErrorDetails, a replication error stays as SHOW REPLICA STATUS gives it.
 	ValueErrorDetails ProbeValue = "the details of replication errors"
-	// ValueManualStop leaves stopped threads to an operator.
+	// Without ValueManualStop, stopped threads are left to an operator.
 	ValueManualStop ProbeValue = "whether an operator has stopped replication"
-	// ValueReadOnlyOrigin makes read_only count as set by an option file.
+	// Without ValueReadOnlyOrigin, read_only counts as set by an option file.
 	ValueReadOnlyOrigin ProbeValue = "whether a statement has set read_only"
 )
 

@@ -8,7 +8,8 @@ func (o *Observation) IsWarmingUp(timeout time.Duration) bool {
 	return o.LoadingBufferPool && timeout > 0 && o.At.Sub(o.StartedAt) < timeout
 }
 
-// warmUpConditions returns [WarmingUp] for a replica. Nothing waits for the primary's buffer pool.
+// warmUpConditions returns [WarmingUp] if this node is a replica that is still loading its buffer pool after a start.
+// The primary never gets that condition, because nothing waits for its buffer pool.
 func (in *Inputs) warmUpConditions(role Role) []Condition {
 	if role != RoleReplica || !in.Current.IsWarmingUp(in.WarmUpTimeout) {
 		return nil
@@ -16,8 +17,9 @@ func (in *Inputs) warmUpConditions(role Role) []Condition {
 	return []Condition{{ID: WarmingUp, Limit: SecondsOf(in.WarmUpTimeout)}}
 }
 
-// WhyNoReads is [Serving.WhyNotReplica] for load balancers. It also keeps reads away from a replica that is warming
-// up, as long as a warm replica can take them.
+// WhyNoReads returns why load balancers should not send this node reads that tolerate lag up to limit, or "" if they
+// may. In addition to the reasons of [Serving.WhyNotReplica], it refuses while the replica is loading its buffer pool,
+// as long as a warm replica can take the reads.
 func (s *Serving) WhyNoReads(limit time.Duration) string {
 	if reason := s.WhyNotReplica(limit); reason != "" {
 		return reason

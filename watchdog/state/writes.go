@@ -25,7 +25,8 @@ type Writes struct {
 	Unknown bool `json:"unknown,omitempty"`
 }
 
-// WritesOf finds the node that load balancers send writes to.
+// WritesOf returns which node load balancers send writes to. If there is none, or its writes are blocked or at risk,
+// the result says why and how to fix that.
 func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
 	if cluster.Removed {
 		return Writes{
@@ -91,8 +92,9 @@ func (w Writes) alsoReporting(other Writes) Writes {
 	return w
 }
 
-// isolatedPrimary reports whether this node is the primary by its own copy of the record, and cannot renew
-// its lease. The fence acts several seconds before Raft and gossip notice a partition.
+// isolatedPrimary reports whether this node is the primary by its own copy of the Raft record, but cannot reach a
+// quorum to renew its lease. Being fenced counts as evidence of that, because fencing happens several seconds before
+// Raft and gossip notice a network partition.
 func (v View) isolatedPrimary(cluster ClusterRecord, maxAge time.Duration) bool {
 	if v.Primary.CurrentLease() == nil || v.Primary.Node != v.Self {
 		return false
@@ -134,7 +136,8 @@ func (v View) noWrites(cluster ClusterRecord, maxAge time.Duration) Writes {
 	return v.explainFailedPrimary(writable, readOnlySources, cluster, maxAge)
 }
 
-// explainUnknownPrimary is the part of noWrites for a cluster without a recorded primary.
+// explainUnknownPrimary explains why no node receives writes in a cluster without a recorded primary. writable lists
+// the writable nodes that do not replicate, and readOnlySources the read-only nodes that have replicas but no source.
 func (v View) explainUnknownPrimary(writable, readOnlySources []string, maxAge time.Duration) Writes {
 	switch {
 	case len(writable) > 1:
@@ -153,7 +156,9 @@ func (v View) explainUnknownPrimary(writable, readOnlySources []string, maxAge t
 	return Writes{Reason: "the primary is unknown", Hint: "run `resilver plan` on a replica to see why"}
 }
 
-// explainFailedPrimary is the part of noWrites for a recorded primary that must be restored or replaced.
+// explainFailedPrimary explains why the recorded primary receives no writes, and how to restore or replace it. writable
+// lists the writable nodes that do not replicate, and readOnlySources the other read-only nodes that have replicas but
+// no source.
 func (v View) explainFailedPrimary(writable, readOnlySources []string, cluster ClusterRecord, maxAge time.Duration) Writes {
 	w := Writes{Reason: fmt.Sprintf("the primary %s %s", v.Primary.Node, v.primaryProblem(cluster, maxAge))}
 

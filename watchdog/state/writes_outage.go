@@ -24,6 +24,7 @@ const (
 	outageReadOnly
 )
 
+// primaryOutage classifies why the recorded primary is not seen to take writes.
 func (v View) primaryOutage(cluster ClusterRecord, maxAge time.Duration) outage {
 	n, inGossip := v.Nodes[v.Primary.Node]
 	reported := n.ReportedState()
@@ -51,8 +52,9 @@ func (v View) primaryOutage(cluster ClusterRecord, maxAge time.Duration) outage 
 	return outageReadOnly
 }
 
-// replicaConnections reports whether any replica is connected to the recorded primary, and whether any tries in
-// vain. A connection is weak evidence: by default it takes a minute to notice a dead host.
+// replicaConnections reports whether any replica is connected to the recorded primary, and whether any is failing to
+// connect to it. A connection is weak evidence that the primary is alive: by default a replica takes a minute to notice
+// a dead host.
 func (v View) replicaConnections(maxAge time.Duration) (connected, disconnected bool) {
 	primary := v.Nodes[v.Primary.Node]
 	if !primary.HasReport {
@@ -87,7 +89,8 @@ func (v View) mayTakeWrites(cluster ClusterRecord, maxAge time.Duration) bool {
 	return outage == outageSidecarDown || outage == outageSocketLost || outage == outageProbeFails
 }
 
-// primaryProblem describes the outage. The text follows the primary's name.
+// primaryProblem says why the recorded primary is not seen to take writes. The text continues a sentence that begins
+// with the primary's name.
 func (v View) primaryProblem(cluster ClusterRecord, maxAge time.Duration) string {
 	switch v.primaryOutage(cluster, maxAge) {
 	case outageRemoved:
@@ -136,8 +139,8 @@ func (v View) restorePrimaryHint(cluster ClusterRecord, maxAge time.Duration) st
 	return ""
 }
 
-// replacePrimaryHint says how another server becomes the primary. It advises waiting only if a failover will start,
-// which it does not while mysqld responds.
+// replacePrimaryHint returns the advice on how to make another server the primary. It advises waiting only if an
+// automatic failover will start, and none starts while the primary's mysqld responds.
 func (v View) replacePrimaryHint(cluster ClusterRecord, maxAge time.Duration) string {
 	name := v.Primary.Node
 	switch {
