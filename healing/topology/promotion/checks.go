@@ -16,8 +16,9 @@ import (
 // MaxEvents bounds how many scheduled events the primary's record carries.
 const MaxEvents = 2000
 
-// checkReplication requires a read-only server whose promotion has not just failed. If it has a source, its
-// applier must be running.
+// checkReplication fails if c is writable, or an attempt to promote it has just failed. It also fails if c's SQL thread
+// is stopped, or has stalled and was given up by the failover. A replica without a single source passes only in a
+// failover, and a switchover also requires a running I/O thread.
 func (p *planner) checkReplication(c *Candidate) Finding {
 	src := c.Observation.Source()
 	switch {
@@ -51,8 +52,8 @@ func (p *planner) checkReplication(c *Candidate) Finding {
 	return Finding{}
 }
 
-// stoppedApplier advises starting the applier only if that keeps the relay log. MariaDB discards it
-// when a thread is started while both are stopped.
+// stoppedApplier returns the finding for a replica whose SQL thread is not running. The suggested fix takes care not to
+// lose transactions in the relay log: MariaDB discards that log when a thread is started while both are stopped.
 func (p *planner) stoppedApplier(c *Candidate) Finding {
 	obs := &c.Observation
 	src := obs.Source()
@@ -82,7 +83,8 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 
 func startReplica(obs *state.Observation) string { return forConnection("START REPLICA", obs) }
 
-// forConnection names the connection on MariaDB, where the statement otherwise does nothing for it.
+// forConnection returns a replication statement with the name of the replica's connection appended, if the server is
+// MariaDB and the connection has a name. Without the name, the statement would not affect that connection.
 func forConnection(statement string, obs *state.Observation) string {
 	if src := obs.Source(); obs.Flavor == "mariadb" && src != nil && src.Channel != "" {
 		return statement + " " + quote.Literal(src.Channel)
@@ -128,6 +130,8 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	return finding
 }
 
+// uncompared returns the finding for a replica whose sidecar has yet to check whether it has transactions that an
+// operator has discarded with `resilver accept`.
 func (p *planner) uncompared(c *Candidate) Finding {
 	finding := Finding{
 		Value:  string(state.HistoryLost),
@@ -159,8 +163,9 @@ func (*planner) checkSettings(c *Candidate) Finding {
 	return Finding{}
 }
 
-// checkClone fails if the replica receives a clone, or a backup tool is cloning it. The tool holds a backup lock, which
-// checkLock cannot see on MariaDB, and which blocks DDL and commits near its end.
+// checkClone fails if the replica holds the rebuild lease, as it does while it receives a clone, or if a backup tool is
+// copying it to another node. The tool holds a backup lock, which checkLock cannot see on MariaDB, and which blocks DDL
+// and commits near the end of the copy.
 func (p *planner) checkClone(c *Candidate) Finding {
 	switch recipient := c.BackupRecipient; {
 	case c.LeaseTrigger != "":
@@ -192,6 +197,7 @@ func (*planner) checkLock(c *Candidate) Finding {
 	return lockHeld(c)
 }
 
+// lockHeld returns the finding for a replica on which a client holds a lock that blocks its promotion.
 func lockHeld(c *Candidate) Finding {
 	finding := Finding{
 		Value:  "locked",
@@ -204,6 +210,7 @@ func lockHeld(c *Candidate) Finding {
 	return finding
 }
 
+// checkStopping fails if the replica's mysqld is about to be shut down.
 func (*planner) checkStopping(c *Candidate) Finding {
 	if !c.Stopping {
 		return Finding{}
@@ -227,6 +234,7 @@ func (p *planner) checkPause(c *Candidate) Finding {
 	return paused
 }
 
+// checkCrash fails if the replica has crashed, and no checksum comparison has verified its rows since.
 func (*planner) checkCrash(c *Candidate) Finding {
 	crash := c.state.Get(state.CrashUnverified)
 	if crash.ID == "" {
@@ -239,6 +247,7 @@ func (*planner) checkCrash(c *Candidate) Finding {
 	}
 }
 
+// checkProgress fails if the replica has transactions to apply, and has applied none for a while.
 func (*planner) checkProgress(c *Candidate) Finding {
 	if !c.Stalled {
 		return Finding{}
@@ -246,6 +255,8 @@ func (*planner) checkProgress(c *Candidate) Finding {
 	return Finding{Value: "stalled", Reason: c.Name + " is not catching up"}
 }
 
+// checkLag fails if the replica lags by more than verify.max_lag. A failover uses the lag from the sidecar's last
+// report, if that has one.
 func (p *planner) checkLag(c *Candidate) Finding {
 	lag := c.state.Lag.Behind
 	if p.Purpose == Failover && c.Report.LagSeconds != nil { // the server reports none without its source
@@ -261,6 +272,7 @@ func (p *planner) checkLag(c *Candidate) Finding {
 	}
 }
 
+// checkErrant fails if the replica has errant transactions that change data.
 func (p *planner) checkErrant(c *Candidate) Finding {
 	if !p.hasErrantData(c) {
 		return Finding{Value: "none"}
@@ -275,8 +287,9 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 	return finding
 }
 
-// checkPosition refuses a replica whose position is wrong, or may be. A switchover does not need it,
-// because it compares the replica with the live primary.
+// checkPosition fails if the gtid_slave_pos of a MariaDB replica skips transactions that it never applied, or if the
+// check for that has failed. A switchover does not need this rule, because it compares the replica with the live
+// primary.
 func (*planner) checkPosition(c *Candidate) Finding {
 	switch {
 	case c.Skipped.Applied != "":
@@ -348,9 +361,10 @@ func (p *planner) cannotReplicateReason(n *Node, c *Candidate) string {
 	return ""
 }
 
-// mustBeRepointed reports whether n has to be able to replicate from the candidate. A replica that needs a rebuild
-// anyway is exempt, because it would count against every candidate. A switchover also exempts one that is not
-// applying, which can keep the old primary as its source.
+// mustBeRepointed reports whether n has to be able to replicate from the replica that is promoted. The old primary of a
+// switchover always has to. A replica that needs a rebuild or is being rebuilt is exempt, because it would count
+// against every choice alike. A switchover also exempts a replica that its sidecar will not repoint or whose SQL thread
+// is not running. Such a replica can keep the old primary as its source.
 func (p *planner) mustBeRepointed(n *Node) bool {
 	if n == p.Primary.Node {
 		return true
@@ -375,7 +389,8 @@ func (p *planner) cannotFetchReason(c, source *Candidate) string {
 	return reason
 }
 
-// checkFetch fails if c has to catch up from a complete replica, and can replicate from none of them.
+// checkFetch fails if c has to fetch transactions from another replica before its promotion, and cannot. The possible
+// sources are the complete replicas: those that have every transaction that any replica can pass on.
 func (p *planner) checkFetch(c *Candidate) Finding {
 	var finding Finding
 	for _, source := range p.candidates {
@@ -440,6 +455,8 @@ func (p *planner) wouldConnect(n *Node, c *Candidate) bool {
 
 const loadSemiSync = "load both semi-sync plugins on all nodes, with `plugin_load_add` and INSTALL PLUGIN"
 
+// checkSemiSyncPlugin fails if the primary uses semi-sync, and c is not known to have the semi-sync source plugin
+// loaded.
 func (p *planner) checkSemiSyncPlugin(c *Candidate) Finding {
 	if p.Primary.RequiredAcks == 0 || c.PrimarySettings.HasSemiSyncSource {
 		return Finding{}

@@ -49,6 +49,8 @@ func (p *planner) parseGTIDs() error {
 	return gtidset.ParseAll(texts)
 }
 
+// addGTIDTexts adds the node's GTID strings to texts, each keyed by the field of n.gtids that [gtidset.ParseAll] is to
+// parse it into.
 func (n *Node) addGTIDTexts(texts gtidset.Texts) {
 	obs := &n.Observation
 	texts[&n.gtids.executed] = obs.Executed
@@ -62,12 +64,14 @@ func (n *Node) addGTIDTexts(texts gtidset.Texts) {
 	}
 }
 
-// Missing returns the part of a set that is not in executed, which is one of this replica's sets.
+// Missing returns the transactions of set that this replica lacks, assuming that it has executed the second argument.
+// Callers pass c.Executed, or c.Expected to include the relay log.
 func (c *Candidate) Missing(set, executed gtidset.Set) gtidset.Set {
 	return set.Errant(0, gtidset.History{Logged: executed, Replicated: c.gtids.replicated, ServerID: c.Observation.ServerID})
 }
 
-// computeGTIDSets fills in the GTID sets of a replica, and whether it can apply and serve them.
+// computeGTIDSets fills in the GTID sets of a replica. It also records why the replica will not apply its relay log,
+// and why other replicas cannot replicate from it, if either is the case.
 func (p *planner) computeGTIDSets(c *Candidate) {
 	obs := &c.Observation
 	c.Executed = p.withoutDataless(c.gtids.applied)
@@ -95,7 +99,8 @@ func (p *planner) computeGTIDSets(c *Candidate) {
 	c.CannotServeReason = p.cannotServeReason(c)
 }
 
-// withoutDataless removes the errant GTIDs that change no data, whichever replica wrote them.
+// withoutDataless returns set without the errant GTIDs that change no data, such as that of a FLUSH SLOW LOGS,
+// whichever replica wrote them.
 func (p *planner) withoutDataless(set gtidset.Set) gtidset.Set {
 	for _, n := range p.Replicas {
 		if n.gtids.dataless.IsEmpty() {
@@ -181,7 +186,8 @@ func (p *planner) cannotServeReason(c *Candidate) string {
 	return ""
 }
 
-// isComplete reports whether c can serve every transaction that any reachable replica can serve.
+// isComplete reports whether the other replicas can fetch from c everything that they could fetch from any reachable
+// replica. Transactions in a relay log count if they are going to be applied.
 func (p *planner) isComplete(c *Candidate) bool {
 	if c.CannotServeReason != "" {
 		return false
@@ -191,7 +197,8 @@ func (p *planner) isComplete(c *Candidate) bool {
 	})
 }
 
-// notApplying returns why a replica will not apply its relay log without an operator.
+// notApplying returns why a replica will not apply its relay log unless an operator intervenes, or the zero Finding if
+// it will.
 func (p *planner) notApplying(c *Candidate) Finding {
 	src := c.Observation.Source()
 	switch {

@@ -7,8 +7,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// checkLogins fails if another replica's last test login to c has failed. That result may be out of date, so it never
-// refuses a replica, and has no effect on who is expected to acknowledge.
+// checkLogins fails if the last test login to c has failed on a node that would have to replicate from c. That result
+// may be out of date. So it only ranks c lower, and the node still counts among c's future semi-sync replicas.
 func (p *planner) checkLogins(c *Candidate) Finding {
 	for _, n := range p.futureReplicas(c) {
 		if p.mustBeRepointed(n) {
@@ -18,7 +18,8 @@ func (p *planner) checkLogins(c *Candidate) Finding {
 	return c.LoginFailed
 }
 
-// NoteLogin records the outcome of a node's test login to c. An empty outcome means that there was none.
+// NoteLogin records the outcome of a node's test of its replication login to c. The first failure is kept in
+// c.LoginFailed. An empty outcome means that no test was made, and the first of those is kept in c.LoginUntested.
 func (c *Candidate) NoteLogin(node string, outcome model.LoginOutcome) {
 	switch outcome {
 	case model.LoginOK:

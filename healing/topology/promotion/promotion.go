@@ -103,7 +103,7 @@ type Candidate struct {
 	CannotServeReason string
 	// NotApplying is why its applier will not bring Executed up to Received.
 	NotApplying Finding
-	// Complete is set if Expected includes everything that any replica can pass on.
+	// Complete is set if others can replicate from it, and Expected includes everything that any replica can pass on.
 	Complete bool
 	// UnusableSources are the replicas that it cannot catch up from, for example because they have purged binary logs.
 	UnusableSources []string
@@ -195,12 +195,15 @@ type planner struct {
 // primaryAlive reports whether a suggested fix may rely on the primary, as repairs and rejoins do.
 func (p *planner) primaryAlive() bool { return p.Purpose == Switchover || p.Forecast }
 
-// preferences orders equally safe replicas: by node.priority, then by being in the primary's zone.
+// preferences returns the sort key that orders replicas which pass the same rules; lower is better. It prefers a higher
+// node.priority, and then the primary's zone.
 func (p *planner) preferences(c *Candidate) []int {
 	return []int{-c.Priority, penalty(c.Report.Zone != p.Primary.Zone)}
 }
 
-// tieBreak prefers the replica that takes over soonest.
+// tieBreak returns the last sort key before the name; lower is better. It prefers the replica that can take over
+// soonest. In a failover, that is one that has nothing to fetch from other replicas. Otherwise it is the one with the
+// least lag.
 func (p *planner) tieBreak(c *Candidate) []int {
 	if p.Purpose == Failover {
 		return []int{penalty(!c.Complete)}
@@ -208,6 +211,7 @@ func (p *planner) tieBreak(c *Candidate) []int {
 	return []int{int(c.state.Lag.Behind.Seconds())}
 }
 
+// penalty turns a disadvantage into an element of a sort key: 1 if it applies, and 0 if not.
 func penalty(applies bool) int {
 	if applies {
 		return 1

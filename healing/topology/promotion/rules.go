@@ -154,7 +154,8 @@ func OverridableGuards() (ids []string) {
 	return ids
 }
 
-// evaluate applies the rules to one replica, and fills in its guards, drawbacks and rank.
+// evaluate applies the rules to one replica. It fills in c.Guards with the results of the checks that can refuse the
+// replica, c.Drawbacks with the failed checks that only rank it lower, and the sort key c.rank.
 func (p *planner) evaluate(c *Candidate) {
 	if c.UnreachableReason != "" {
 		absent := Finding{
@@ -193,7 +194,8 @@ func (p *planner) evaluate(c *Candidate) {
 	}
 }
 
-// verdict turns a finding into the result of a guard, taking the operator's --override into account.
+// verdict returns the safety check g with its result filled in from the finding f. A failed check counts as passed if
+// the operator has overridden it with --override. If the operator could do so, the hint names that command.
 func (p *planner) verdict(g model.Guard, c *Candidate, f Finding) model.Guard {
 	g.Verdict = model.Fail
 	g.Value = f.Value

@@ -41,7 +41,11 @@ func CrashedPrimary(view state.View) state.Condition {
 	return primary.ReportedState().Get(state.CrashUnverified)
 }
 
-// UpdateCrash returns crash with its Verified and PossibleLoss fields updated from the facts.
+// UpdateCrash returns this node's crash record with two fields updated from the current state of the cluster. Verified
+// means that the node's rows are no longer in doubt. PossibleLoss means that this node is the primary, and may have
+// lost writes. A replica is verified once its rows have been found equal to those of a primary that is not itself in
+// doubt. A primary is verified by `resilver accept`, by an intact replica with equal rows, or when no replica is left
+// that could confirm its rows.
 func UpdateCrash(crash mysqld.Crash, f Facts) mysqld.Crash {
 	if !f.isPrimary() {
 		crash.PossibleLoss = false // the primary that replaced this node is authoritative

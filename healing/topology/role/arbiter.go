@@ -33,7 +33,8 @@ func (a *Arbiter) Run(ctx context.Context) error {
 	return nil
 }
 
-// FailoverStatus implements [model.Voter].
+// FailoverStatus returns what this arbiter has learnt from the primary's lease renewals: when the primary was last
+// alive, and which GTIDs it had. It implements [model.Voter].
 func (a *Arbiter) FailoverStatus(context.Context) (status model.FailoverStatus, err error) {
 	status.Liveness, status.Epoch = a.LeaseVoter.Liveness()
 	if record := a.Consensus.Primary(); record != nil {
@@ -42,16 +43,17 @@ func (a *Arbiter) FailoverStatus(context.Context) (status model.FailoverStatus, 
 	return status, nil
 }
 
-// Reconcile implements [model.Voter]. An arbiter only has to learn the current record.
+// Reconcile waits until the arbiter's copy of the primary record is up to date. It has no server to change, so the
+// duration is always 0. It implements [model.Voter].
 func (a *Arbiter) Reconcile(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	return 0, a.Consensus.ReadBarrier(ctx)
 }
 
-// isArbiter reports whether a node has no mysqld. Raft decides for its members, the lease for nodes that were removed
-// since, and gossip only while Raft is not running here. A node that none of them knows counts as a data node, because
-// it may have transactions that no other has.
+// isArbiter reports whether a node has no mysqld. For a member of the Raft cluster, the Raft state says so. For a node
+// that has been removed from the cluster, the primary lease does. Gossip is used only while Raft is not running here.
+// An unknown node counts as a data node, because it may have transactions that no other has.
 func (r *Reconciler) isArbiter(name string) bool {
 	cluster := r.opts.Consensus.State()
 	switch {

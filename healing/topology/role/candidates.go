@@ -12,8 +12,8 @@ import (
 
 // This file builds the input of [promotion.Rank].
 
-// candidacy returns this node's priority and its obstacles to promotion. If the query for locks fails, it assumes
-// none, because that alone must not prevent a failover.
+// candidacy returns this node's priority and its obstacles to promotion. If the query for blocking locks fails, it
+// reports no lock, because a failed query must not prevent a failover.
 func (r *Reconciler) candidacy(ctx context.Context) model.Candidacy {
 	lock, err := r.opts.Server.PromotionLock(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -134,7 +134,8 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 	return cluster
 }
 
-// whyExcluded returns why a replica must not replace a primary that steps down; empty if it may.
+// whyExcluded returns why the named replica must not replace a primary that gives up its role while still running. It
+// returns "" if the replica may, if an operator has named it, or if this is another kind of failover.
 func (p *failoverPlan) whyExcluded(name string) string {
 	down := p.record.StepDown()
 	switch {
@@ -146,7 +147,8 @@ func (p *failoverPlan) whyExcluded(name string) string {
 	return cmp.Or(down.Excluded[name], p.recentTrouble(name))
 }
 
-// nodeOf converts a sidecar's answer, which is nil if it did not respond.
+// nodeOf converts a sidecar's answer into an input of [promotion.Rank]. status is nil if the sidecar did not respond.
+// The node is then marked as unreachable, as it is if its mysqld is down or being rebuilt.
 func nodeOf(name string, status *model.FailoverStatus) promotion.Node {
 	switch {
 	case status == nil:
@@ -171,8 +173,9 @@ type Advice struct {
 	betterLag time.Duration
 }
 
-// RefusalReason returns why this replica should not be promoted by a caller who accepts up to maxLag; empty if it may
-// be.
+// RefusalReason returns why this replica should not be promoted, or "" if it may be. maxLag is the most lag that the
+// caller accepts. A refusal in favour of a better replica is dropped if that replica lags by more, because the caller
+// could not use it.
 func (a Advice) RefusalReason(maxLag time.Duration) string {
 	if a.betterLag > maxLag {
 		return ""
@@ -180,7 +183,8 @@ func (a Advice) RefusalReason(maxLag time.Duration) string {
 	return a.reason
 }
 
-// Advise asks the other replicas, and ranks this one among them.
+// Advise tells an external failover tool whether to promote this replica. It asks the other replicas for their state,
+// and ranks this one among them.
 func (r *Reconciler) Advise(ctx context.Context) Advice {
 	view := r.opts.View()
 	cluster := promotion.Cluster{Purpose: promotion.Advice}

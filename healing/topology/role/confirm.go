@@ -49,8 +49,9 @@ func NewConfirmer(opts ConfirmerOptions) *Confirmer {
 	return &Confirmer{opts: opts, confirmedStart: opts.Saved}
 }
 
-// Confirm asks the quorum in the background, unless this run of mysqld is already confirmed. Replicas
-// ask too, so that they can serve writes as soon as they are promoted.
+// Confirm starts a background task that has a quorum confirm the primary record for the mysqld that started at
+// startedAt. It does nothing if that is already confirmed or in progress. Replicas call it too, so that they can take
+// writes as soon as they are promoted.
 func (c *Confirmer) Confirm(ctx context.Context, tasks *sync.WaitGroup, startedAt time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

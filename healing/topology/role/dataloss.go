@@ -14,8 +14,8 @@ import (
 
 // This file decides whether a failover keeps every acknowledged write.
 
-// semiSyncWasActive reports whether the primary's commits waited for replicas when it was last seen. If it was never
-// seen, the lease's settings decide.
+// semiSyncWasActive reports whether the primary's commits waited for replicas when it was last seen. If no node has
+// seen the primary's state, the settings in the primary record decide.
 func (p *failoverPlan) semiSyncWasActive() bool {
 	last := p.lastSeen()
 	seenOff := last != nil && !last.SemiSyncActive
@@ -30,7 +30,8 @@ func (p *failoverPlan) semiSyncWasActive() bool {
 	return managed.Protected() && !turnedOff
 }
 
-// failoverSuspended reports whether managed semi-sync did not protect the primary's last commits.
+// failoverSuspended reports whether automatic failover is suspended, because resilver manages semi-sync and semi-sync
+// did not protect the primary's last commits.
 func (p *failoverPlan) failoverSuspended() bool {
 	return p.record.SemiSync != nil && !p.semiSyncWasActive()
 }
@@ -43,7 +44,8 @@ func (p *failoverPlan) guaranteedCopies() int {
 	return p.record.Lease.RequiredAcks()
 }
 
-// acknowledgers returns the replicas that may have acknowledged commits. Unless semi-sync is managed, that is all.
+// acknowledgers returns the replicas that may have acknowledged commits. If resilver manages semi-sync, the record
+// lists them. Otherwise any replica may have.
 func (p *failoverPlan) acknowledgers() (names []string) {
 	if p.record.SemiSync == nil {
 		return p.ranking.Names()
@@ -62,8 +64,10 @@ func (p *failoverPlan) mayHaveOnlyCopy(name string) bool {
 	return !p.semiSyncWasActive() || slices.Contains(p.acknowledgers(), name)
 }
 
-// checkNothingLost is checkAcknowledged, and stricter for `resilver switch --force`. That command replaces a primary
-// that may still have its data, so it needs --lose even without semi-sync.
+// checkNothingLost is the safety check against losing acknowledged writes. It returns the observed value and, on
+// failure, the reason and a fix. It fails if checkAcknowledged does. For `resilver switch --force` it also fails
+// whenever the failover is not known to be lossless, even without semi-sync, because the primary may still have its
+// data. The operator then has to add --lose.
 func (p *failoverPlan) checkNothingLost() (value, reason, hint string) {
 	value, reason, hint = p.checkAcknowledged()
 	if reason != "" || !p.forced() || p.candidate == "" || p.lossless() {
@@ -83,8 +87,9 @@ func (p *failoverPlan) loseHint() string {
 
 // checkAcknowledged fails if the failover could lose a write that semi-sync has acknowledged.
 //
-// Such a write is on at least guaranteedCopies acknowledgers. If fewer than that are down or restarted, one of the
-// others has it. Writes from before the primary was last seen are also checked by GTID.
+// At least guaranteedCopies replicas have received each such write. So if fewer replicas than that are down or have
+// restarted, one of the remaining replicas still has it. Writes from before the primary was last seen are also checked
+// by GTID.
 //
 // Replicas outside the cluster are not asked. A write that only such a replica has acknowledged is lost unnoticed.
 func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
@@ -116,17 +121,20 @@ func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
 	return value, "", ""
 }
 
-// missingText gives the size of a loss, which a MariaDB GTID alone does not show.
+// missingText describes the missing transactions for a message, with their number and their GTIDs. A MariaDB GTID alone
+// does not show how many they are.
 func (p *failoverPlan) missingText(gtids string) string {
 	return fmt.Sprintf("at least %s (GTID %s)", state.TransactionCount(max(1, p.missingCount)), state.OneLine(gtids))
 }
 
-// replicasWithUnknownAcks returns the replicas that cannot show what they have acknowledged.
+// replicasWithUnknownAcks returns the replicas that may have acknowledged commits, but are unreachable or may have lost
+// those commits with their relay log.
 func (p *failoverPlan) replicasWithUnknownAcks() []string {
 	return slices.DeleteFunc(p.acknowledgers(), p.acksAreKnown)
 }
 
-// explainUnknownAcks lists those replicas, each with its cause, and returns the fixes that exist.
+// explainUnknownAcks lists the named replicas for a message, each with the reason why it is unknown which commits it
+// has acknowledged. It also returns the fixes that exist.
 func (p *failoverPlan) explainUnknownAcks(names []string) (replicas string, fixes []string) {
 	var described []string
 	for _, name := range names {
@@ -139,7 +147,8 @@ func (p *failoverPlan) explainUnknownAcks(names []string) (replicas string, fixe
 	return strings.Join(described, ", "), fixes
 }
 
-// whyAcksAreUnknown takes the answer of the replica's sidecar, which is nil if it did not respond.
+// whyAcksAreUnknown returns why it is unknown which commits a replica has acknowledged, and a fix if there is one.
+// status is the answer of the replica's sidecar, or nil if it did not respond.
 func whyAcksAreUnknown(name string, status *model.FailoverStatus) (cause, fix string) {
 	switch {
 	case status == nil:
@@ -156,7 +165,9 @@ func whyAcksAreUnknown(name string, status *model.FailoverStatus) (cause, fix st
 	return "its mysqld is down", "start mysqld on " + name
 }
 
-// acksAreKnown reports whether a replica is reachable, and has kept its relay log for long enough.
+// acksAreKnown reports whether the failover can account for every commit that a replica has acknowledged. The replica
+// must be reachable. Its mysqld must be the process that the semi-sync record names, or must have started before the
+// primary's GTIDs were last read.
 func (p *failoverPlan) acksAreKnown(name string) bool {
 	replica := p.ranking.ByName(name)
 	last := p.lastSeen()
@@ -223,7 +234,7 @@ func (p *failoverPlan) summary() *state.Failover {
 	return failover
 }
 
-// lossless reports whether the candidate gets every write for which a client has received an OK.
+// lossless reports whether the replica to be promoted gets every write for which a client has received an OK.
 func (p *failoverPlan) lossless() bool {
 	return p.hasEverything && !p.candidateUnverified() || p.semiSyncPreventsLoss()
 }
@@ -264,7 +275,10 @@ func (p *failoverPlan) shutdownReported(kind model.Shutdown) bool {
 	return p.countVoters(func(status *model.FailoverStatus) bool { return status.Liveness.Shutdown == kind }) > 0
 }
 
-// findLoss determines the transactions that are known to exist, and that the candidate will not get.
+// findLoss determines the transactions that are known to exist, and that the new primary will not get. complete is a
+// most advanced replica, up to whose GTIDs the new primary catches up. The result is stored in p.missingGTIDs,
+// p.missingCount and p.missingReason. If the old primary has recorded its final position and none of it is missing,
+// p.hasEverything is set instead.
 func (p *failoverPlan) findLoss(complete *promotion.Candidate) error {
 	p.missingReason = promotion.Finding{Reason: "no reachable replica has received them"}
 
@@ -328,8 +342,9 @@ func (p *failoverPlan) missingOn(replica *promotion.Candidate, primaryGTIDs stri
 	return replica.Missing(needed, replica.Expected), nil
 }
 
-// withoutEmptyTransactions removes from the primary's GTIDs the empty transactions that it has committed to match the replicas'
-// dataless errant GTIDs. Package promotion omits those from every replica, so they would appear lost.
+// withoutEmptyTransactions parses the primary's GTIDs, and removes the replicas' errant GTIDs that change no data. The
+// primary may have committed empty transactions under those GTIDs to match the replicas. Package promotion omits them
+// from every replica's sets, so they would otherwise appear lost.
 func (p *failoverPlan) withoutEmptyTransactions(primaryGTIDs string) (gtidset.Set, error) {
 	set, err := gtidset.Parse(primaryGTIDs)
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// withAcceptance adds to a replica's report what the last `resilver accept` means for it. The primary may fail before
-// the replica reports that itself.
+// withAcceptance returns node with the condition added that the last `resilver accept` implies for it: that it has, or
+// may have, transactions which the operator has discarded. The replica would report that condition itself, but the
+// primary may fail before it does.
 func withAcceptance(node promotion.Node, accepted *model.Acceptance) promotion.Node {
 	id := accepted.ConditionOf(node.Name, node.History, node.Observation.StartedAt)
 	if reported := node.Report.ReportedState(); id != "" && !reported.Has(id) {
@@ -18,8 +19,10 @@ func withAcceptance(node promotion.Node, accepted *model.Acceptance) promotion.N
 	return node
 }
 
-// receivedAndKept returns what a replica has received, except what `resilver accept` has listed as discarded. The
-// replica may have acknowledged other transactions since. After a restart, even those GTIDs may be new transactions.
+// receivedAndKept returns the transactions that a replica has received, without those that an operator has discarded
+// with `resilver accept`. The rest still matters, because the replica may have acknowledged other transactions since.
+// Nothing is removed if the replica has restarted since the command, because the listed GTIDs may then belong to new
+// transactions.
 func (p *failoverPlan) receivedAndKept(replica *promotion.Candidate) (gtidset.Set, error) {
 	accepted := p.consensus.Accepted
 	listed := accepted.DivergenceOf(replica.Name)

@@ -79,7 +79,9 @@ func (d *Dispatcher) shouldRetry(result model.SwitchoverResult, err error) bool 
 	return changedRecently && len(model.Failing(result.Guards)) > 0
 }
 
-// dispatch makes one attempt.
+// dispatch makes one attempt at an operator's `resilver switch`. It runs a failover from this node if the primary has
+// failed, and otherwise has the primary's sidecar run a switchover. It does nothing if the requested node is already
+// the primary. A refusal is returned as a failed safety check in the result.
 func (d *Dispatcher) dispatch(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	timeout := dispatchTimeout
 	if req.Force {
@@ -134,8 +136,8 @@ func (d *Dispatcher) dispatch(ctx context.Context, req model.SwitchoverRequest) 
 	return result, err
 }
 
-// needsFailover is a quick check that only selects between switchover and failover. The failover has its
-// own, stricter guards.
+// needsFailover reports whether the primary appears to be down, so that the request needs a failover instead of a
+// switchover. This is only a quick check. The failover has its own, stricter safety checks.
 func (d *Dispatcher) needsFailover(ctx context.Context, primary *state.PrimaryRecord, req model.SwitchoverRequest) bool {
 	if primary.Node == d.Node {
 		return d.Server.Observe(ctx).Failure == state.FailureDown || primary.Stage() == state.StageLeaseExpiring
@@ -160,7 +162,8 @@ func (d *Dispatcher) needsFailover(ctx context.Context, primary *state.PrimaryRe
 	return err != nil || !peer.Observation.Reachable
 }
 
-// failOver runs a manual failover. Only a working replica may coordinate it.
+// failOver runs a manual failover from this node. It refuses if this node is the failed primary or its mysqld is not
+// responding, because only a working replica may coordinate a failover.
 func (d *Dispatcher) failOver(ctx context.Context, primary *state.PrimaryRecord, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	if primary.Node == d.Node || !d.LastObservation().Reachable {
 		reason := "the primary has failed, and mysqld on " + d.Node + " is not responding"
@@ -171,8 +174,8 @@ func (d *Dispatcher) failOver(ctx context.Context, primary *state.PrimaryRecord,
 	return d.Local.FailOver(ctx, req)
 }
 
-// waitForGossip waits briefly until gossip shows the new topology, so that the operator's next
-// `resilver status` does.
+// waitForGossip waits briefly until gossip shows the new topology, so that the operator's next `resilver status` shows
+// it too.
 func (d *Dispatcher) waitForGossip(ctx context.Context, result model.SwitchoverResult) {
 	_ = retry.Until(ctx, 2*d.ProbeInterval, 20*time.Millisecond, func() (bool, error) {
 		view := d.View()
@@ -203,6 +206,7 @@ func showsOldTopology(view state.View, name string, result model.SwitchoverResul
 	return state.SourceName(view, name) == result.From
 }
 
+// refusedRequest returns the result of a request that was refused by the one safety check with the id guard.
 func refusedRequest(req model.SwitchoverRequest, guard, reason, hint string) model.SwitchoverResult {
 	return model.SwitchoverResult{
 		To:     req.To,

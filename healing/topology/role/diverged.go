@@ -8,9 +8,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// noteDivergence persists that this replica is ahead of a writable primary, which therefore refuses to serve it. The
-// mark stays until its receiver runs again. Without it, the replica would look like the most advanced one in a
-// failover, although it lacks everything that was written since the refusal.
+// noteDivergence sets the saved flag Diverged if a writable primary refuses this replica's connection because the
+// replica is ahead of it. It clears the flag once the I/O thread runs again or the source is removed. Without the flag,
+// the replica would look like the most advanced one in a failover, although it lacks everything that was written since
+// the refusal.
 //
 // It asks the primary directly, because gossip may be out of date. A primary that has lost transactions in a crash
 // also refuses its replicas, but is read-only. Those replicas have the correct data, and must stay eligible.
@@ -35,9 +36,10 @@ func (r *Reconciler) noteDivergence(ctx context.Context, obs *state.Observation)
 	r.save(saved)
 }
 
-// skippedPosition detects a gtid_slave_pos that skips transactions, by comparing it with the binary log of a MariaDB
-// replica that its source has refused. Unlike noteDivergence, it also works if the primary failed before this sidecar
-// saw the refusal.
+// skippedPosition detects a gtid_slave_pos that skips transactions, by comparing it with the replica's binary log. It
+// checks only a MariaDB replica that its source has refused for being ahead, and returns the zero value for any other.
+// Unlike noteDivergence, it does not ask the primary, so it also works if the primary failed before this sidecar saw
+// the refusal.
 func (r *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
 	if obs.Flavor != "mariadb" || r.savedSnapshot.Load().Diverged || !state.FromObservation(*obs).Has(state.AheadOfSource) {
 		return skipped
@@ -53,7 +55,8 @@ func (r *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation
 	return skipped
 }
 
-// logIsConclusive reports whether the replica has no transactions beyond those in its binary log.
+// logIsConclusive reports whether the replica's binary log can be trusted to show every transaction that the replica
+// has. That requires logging of replicated transactions, no filters, no unverified crash and a fully applied relay log.
 func (r *Reconciler) logIsConclusive(ctx context.Context, obs *state.Observation) (bool, error) {
 	src := obs.Source()
 	if src == nil || src.Filters != "" || !obs.LogBin || !obs.LogUpdates {

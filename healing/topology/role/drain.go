@@ -23,8 +23,9 @@ const (
 	recheckLagAfter = time.Second
 )
 
-// drainBeforeSwitchover gives running transactions time to finish. It fails only if the candidate can then no longer
-// catch up, for example because one of them was large.
+// drainBeforeSwitchover gives the transactions that run on this primary up to timeout to finish. If that takes a while,
+// it then waits for the candidate, the future primary, to catch up again. It fails only if the candidate cannot, for
+// example because one of the transactions was large.
 func (r *Reconciler) drainBeforeSwitchover(ctx context.Context, candidate string, timeout time.Duration) error {
 	if timeout == 0 {
 		return nil
@@ -39,8 +40,8 @@ func (r *Reconciler) drainBeforeSwitchover(ctx context.Context, candidate string
 	return r.catchUp(ctx, candidate)
 }
 
-// drainTransactions waits, while the server is still writable, until the load balancers that can do so hold back new
-// transactions, and the running ones have finished.
+// drainTransactions waits, while the server is still writable, until the transaction-aware load balancers hold back new
+// transactions, and then until the running transactions have finished. After timeout it logs a warning and returns.
 func (r *Reconciler) drainTransactions(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -88,8 +89,9 @@ func (r *Reconciler) awaitRunningTransactions(ctx context.Context, timeout time.
 	return len(awaited), nil
 }
 
-// awaitMarkedDown waits until the load balancers that close their connections have done so. The health check must
-// already fail. Their clients would otherwise reconnect to this server, and be disconnected a second time.
+// awaitMarkedDown waits briefly until the connection-based load balancers have marked this server as down and closed
+// their connections. The caller must already have made the health check fail. Without the wait, clients would reconnect
+// to this server, and be disconnected a second time.
 func (r *Reconciler) awaitMarkedDown(ctx context.Context, drainTimeout time.Duration) {
 	if drainTimeout == 0 {
 		return

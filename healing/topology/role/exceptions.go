@@ -15,6 +15,8 @@ type ExceptionSource interface {
 	Read(ctx context.Context) state.Exceptions
 }
 
+// lastExceptions returns the kinds of writes on this server that a role change can lose despite semi-sync, as last
+// read. It does not query the server.
 func (r *Reconciler) lastExceptions() state.Exceptions {
 	if r.opts.Exceptions == nil {
 		return state.Exceptions{}
@@ -22,7 +24,9 @@ func (r *Reconciler) lastExceptions() state.Exceptions {
 	return r.opts.Exceptions.Last()
 }
 
-// exceptionsToRecord returns the exceptions for the lease, from which a failover takes them.
+// exceptionsToRecord returns the value to store in the primary lease for the kinds of writes that a failover can lose
+// despite semi-sync. That is the latest result from this server. It keeps the recorded value if the latest result is
+// unknown and would replace a known one, or if the sidecars run different releases.
 func (r *Reconciler) exceptionsToRecord(recorded state.Exceptions) state.Exceptions {
 	current := r.lastExceptions()
 	knowsLess := current.Unknown && recorded != (state.Exceptions{}) // as after a restart of the sidecar
@@ -32,7 +36,8 @@ func (r *Reconciler) exceptionsToRecord(recorded state.Exceptions) state.Excepti
 	return current
 }
 
-// exceptionWarnings names the writes that a switchover can leave behind. An urgent one does not wait for the server.
+// exceptionWarnings returns a warning for each kind of write that a switchover can leave behind on the old primary. It
+// queries the server, except for --force or a shutdown. Those are urgent, and use the last result.
 func (r *Reconciler) exceptionWarnings(ctx context.Context, req model.SwitchoverRequest) []string {
 	exceptions := r.lastExceptions()
 	if r.opts.Exceptions != nil && !req.Force && !req.ForShutdown {

@@ -21,7 +21,7 @@ const (
 	roundInterval = 200 * time.Millisecond
 	// failoverStatusTimeout is how long a replica's sidecar may take to answer.
 	failoverStatusTimeout = 2 * time.Second
-	// deadPrimaryTimeout is the same for the failed primary's sidecar, which usually does not answer at all.
+	// deadPrimaryTimeout is how long the failed primary's sidecar may take. It usually does not answer at all.
 	deadPrimaryTimeout = 300 * time.Millisecond
 	// stepDownHeadStart is how long a failover is left to the replica that the primary has asked, counting from before
 	// the fencing. Only that replica knows the operator's options.
@@ -71,8 +71,9 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 	}
 }
 
-// prepareForStepDown frees the applier while the primary cannot commit. The primary steps down only if a replica is
-// eligible.
+// prepareForStepDown frees this replica's SQL thread if a scan or a clone has stopped it, and the primary reports that
+// clients cannot commit. Such a primary gives up its role only if a replica can be promoted, and that needs a running
+// SQL thread.
 func (r *Reconciler) prepareForStepDown(ctx context.Context, record *state.PrimaryRecord) {
 	if record.CurrentLease() == nil || !r.opts.Threads.Stopped().Applier {
 		return
@@ -82,7 +83,9 @@ func (r *Reconciler) prepareForStepDown(ctx context.Context, record *state.Prima
 	}
 }
 
-// reportFailoverError logs and shows the error, if any, of an automatic failover that was not refused.
+// reportFailoverError handles the outcome of an automatic failover that no safety check has refused. It shows an error
+// in this node's status, and logs it unless it equals *lastLogged. Success, a changed record and cancellation clear the
+// status instead. While a replica is still catching up, the status stays as it is.
 func (r *Reconciler) reportFailoverError(ctx context.Context, failed *state.PrimaryRecord, err error, lastLogged *string) {
 	switch {
 	case errors.Is(err, errCatchingUp):
@@ -225,8 +228,9 @@ func failoverDecided(previous, current *state.PrimaryRecord) bool {
 	return previous.Stage() == state.StageLeaseExpiring && current.Stage() != state.StageLeaseExpiring
 }
 
-// finishFailover has all live nodes reconcile, once any coordinator has recorded the new primary. It returns
-// [model.ErrStateChanged] if the record has changed in another way.
+// finishFailover completes a failover once any sidecar has recorded the new primary. It has all live nodes act on the
+// record now, so that the new primary becomes writable and the replicas are repointed, and it fills in the result. It
+// returns [model.ErrStateChanged] if the record shows no failover away from the failed primary.
 func (r *Reconciler) finishFailover(
 	ctx context.Context, failed *state.PrimaryRecord, result model.SwitchoverResult,
 ) (model.SwitchoverResult, error) {
@@ -375,8 +379,9 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 	return status, nil
 }
 
-// disableOldEvents disables the scheduled events of a primary that was failed over. It skips MySQL under
-// super_read_only, which neither runs events nor allows altering them.
+// disableOldEvents disables the scheduled events of a primary that was failed over, and saves that this is done. It
+// skips MySQL under super_read_only, which neither runs events nor allows altering them. It returns an error only if
+// mysqld is unreachable; other failures are logged and not retried.
 func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	lease := cmp.Or(record.Lease, r.saved.ReleasedLease)
 	if record.Node != r.opts.Node && lease != nil && (obs.Flavor == "mariadb" || !obs.SuperReadOnly) {
@@ -394,7 +399,8 @@ func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.Primary
 	return nil
 }
 
-// planFailover asks all nodes for their state, and chooses the candidate.
+// planFailover asks all nodes for their state, and returns a plan with their answers and the replica to promote, if any
+// is eligible.
 func (r *Reconciler) planFailover(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest, attempt *failoverAttempt,
 ) (*failoverPlan, error) {

@@ -45,7 +45,8 @@ func newAttempt() *failoverAttempt {
 	}
 }
 
-// observe updates the attempt after a round: whether the old primary is fenced, and which replicas have stalled.
+// observe updates the attempt after a round of the failover. It notes whether the old primary is fenced, which replicas
+// have stopped making progress, and which of those the failover may go on without.
 func (a *failoverAttempt) observe(plan *failoverPlan, now time.Time) {
 	a.fenced = plan.record.ChangeInProgress() && plan.oldPrimaryFenced()
 
@@ -63,7 +64,7 @@ func (a *failoverAttempt) observe(plan *failoverPlan, now time.Time) {
 		}
 		a.progress[replica.Name] = progress
 
-		// A replica that is merely slow would go on to apply transactions that the new primary lacks.
+		// Bypass only a replica that is stuck. A slow one would go on to apply transactions that the new primary lacks.
 		stalledTooLong := progress.stalled && now.Sub(progress.since) >= abandonTimeout
 		stuck := stalledTooLong || replica.ApplierBlocked || diskIsFull(replica.Report.ReportedState())
 		a.bypassed[replica.Name] = progress.stalled && stuck && !plan.mayHaveOnlyCopy(replica.Name) && plan.hasUnstalledCandidate()

@@ -58,7 +58,8 @@ func (p *failoverPlan) forced() bool {
 	return p.request.Force || down != nil && down.Forced
 }
 
-// switchAdvice returns, in backquotes, the command with which an operator performs this failover. node may be empty.
+// switchAdvice returns, in backquotes, the command with which an operator performs this failover. node is the replica
+// to promote, and may be empty. lose adds --lose, which accepts data loss.
 func (p *failoverPlan) switchAdvice(node string, lose bool) string {
 	quotedCommand := "resilver switch"
 	if node != "" {
@@ -73,7 +74,7 @@ func (p *failoverPlan) switchAdvice(node string, lose bool) string {
 	return "`" + quotedCommand + "`"
 }
 
-// restoreHint tells the operator how to avoid this failover.
+// restoreHint returns the advice to start or repair the old primary, which would make this failover unnecessary.
 func (p *failoverPlan) restoreHint() string {
 	if p.record.StepDown() != nil {
 		return "repair " + p.record.Node
@@ -152,9 +153,10 @@ func pauseOf(pauses []model.Pause, node string) (model.Pause, bool) {
 	return pauses[i], true
 }
 
-// checkFenceable fails if the expiry of the lease might not fence the old primary, because no lease holder may be
-// running on its host. That is the case if mysqld still answered probes well after the last renewal, or if no running
-// sidecar has ever received the primary's state. Waiting for the expiry is left to oldPrimaryFenced.
+// checkFenceable fails if the old primary might stay writable after its lease has expired. Expiry sets it read-only
+// only if its sidecar or fence process still runs. That is in doubt if no running sidecar has ever received the
+// primary's state. It is also in doubt if the primary's sidecar is unreachable, and mysqld still answered probes well
+// after the last lease renewal. This check does not wait for the expiry; see oldPrimaryFenced.
 func (p *failoverPlan) checkFenceable() (value, reason, hint string) {
 	hint = "start " + p.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on any replica"
 	sinceProbeReply, answered := p.minAge(func(s model.Liveness) *time.Duration { return s.SinceProbeReply })
@@ -181,7 +183,7 @@ func (p *failoverPlan) checkSplitBrain() (value, reason, hint string) {
 	return "none", "", ""
 }
 
-// checkCandidate fails if there is no candidate, and lists why each replica was refused.
+// checkCandidate fails if no replica was chosen for promotion, and then lists why each replica was refused.
 func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
 	if p.candidate != "" {
 		return p.candidate, "", ""

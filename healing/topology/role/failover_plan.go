@@ -69,7 +69,8 @@ func (p *failoverPlan) result() model.SwitchoverResult {
 	return result
 }
 
-// unmanagedWarning names the old primary's replicas that nobody repoints to its successor, or returns "".
+// unmanagedWarning returns a warning that names the old primary's replicas which resilver does not manage, and so will
+// not repoint to successor. It returns "" if there are none.
 func (p *failoverPlan) unmanagedWarning(successor string) string {
 	return p.view.UnmanagedWarning(p.record.Lease.UnmanagedReplicas, successor)
 }
@@ -82,8 +83,9 @@ func (p *failoverPlan) witnesses() map[string]*model.FailoverStatus {
 	return all
 }
 
-// minAge returns the smallest age that any witness reports, which is the most recent event. It ignores witnesses that
-// know of no lease.
+// minAge returns the shortest time since an event that any replica or arbiter reports. age selects the event from a
+// node's report on the primary, and returns nil if the node has not seen it. Nodes that know of no primary lease are
+// ignored.
 func (p *failoverPlan) minAge(age func(model.Liveness) *time.Duration) (least time.Duration, found bool) {
 	for _, status := range p.witnesses() {
 		if d := age(status.Liveness); d != nil && status.Epoch != 0 && (!found || *d < least) {
@@ -94,13 +96,13 @@ func (p *failoverPlan) minAge(age func(model.Liveness) *time.Duration) (least ti
 	return least, found
 }
 
-// unresponsiveFor returns the time since any witness last knew the primary to be alive.
+// unresponsiveFor returns the time since any replica or arbiter last knew the primary to be alive.
 func (p *failoverPlan) unresponsiveFor() time.Duration {
 	d, _ := p.minAge(func(s model.Liveness) *time.Duration { return &s.UnresponsiveFor })
 	return d
 }
 
-// sinceRenewal returns the time since any witness received a renewal of the lease.
+// sinceRenewal returns the time since any replica or arbiter last received a renewal of the primary's lease.
 func (p *failoverPlan) sinceRenewal() time.Duration {
 	d, _ := p.minAge(func(s model.Liveness) *time.Duration { return &s.SinceRenewal })
 	return d
@@ -119,8 +121,9 @@ func (p *failoverPlan) steppedDownServer() *state.StepDownServer {
 	return nil
 }
 
-// lastSeen returns the primary's most recent state that any witness knows, or nil. A primary that was just promoted
-// and never renewed its lease has the position at which it was promoted.
+// lastSeen returns the most recent known state of the failed primary, or nil if none is known. That is the state that
+// the primary recorded if it gave up its role itself, and otherwise the newest that a replica or arbiter has seen. For
+// a primary that was just promoted and never renewed its lease, it uses the position at which it was promoted.
 func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 	if server := p.steppedDownServer(); server != nil {
 		return &model.LastSeen{
@@ -144,8 +147,9 @@ func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 	return last
 }
 
-// voters returns the nodes of which a majority is the quorum. Nodes that were removed from the cluster while the
-// primary was down are still members of its lease. They count unless an operator has requested the failover.
+// voters returns the nodes of which a majority is the quorum for this failover: the members of the primary's lease. The
+// lease still lists nodes that were removed from the cluster while the primary was down. Those are left out only if an
+// operator has requested the failover.
 func (p *failoverPlan) voters() []string {
 	return slices.DeleteFunc(slices.Clone(p.record.Lease.Members), func(name string) bool {
 		return p.request.By != "" && len(p.consensus.Members) > 0 && !slices.Contains(p.consensus.Members, name)
@@ -164,7 +168,7 @@ func (p *failoverPlan) countVoters(matches func(*model.FailoverStatus) bool) (n 
 }
 
 // oldPrimaryFenced reports whether the old primary can no longer accept writes. Either its own sidecar confirms that,
-// or the promises of a quorum of voters have expired; see package fence.
+// or every lease renewal that a quorum of voters has granted has expired; see package fence.
 //
 // The record must be at StageLeaseExpiring. An answer counts only if it has the record's epoch, which proves that the
 // sidecar has seen that stage. It will then neither grant a renewal nor make its server writable.
@@ -181,7 +185,8 @@ func (p *failoverPlan) oldPrimaryFenced() bool {
 	return p.countVoters(promiseExpired) > len(p.voters())/2
 }
 
-// nodesToPrompt returns the nodes that have yet to see the record, fence their server or stop their receiver.
+// nodesToPrompt returns the nodes that the failover is waiting for: those that have yet to see the current primary
+// record, to fence their server, or to stop their replication I/O thread.
 func (p *failoverPlan) nodesToPrompt() (names []string) {
 	unfenced := p.oldPrimary != nil && (p.oldPrimary.Epoch != p.record.Epoch || !p.oldPrimary.Fenced)
 	if unfenced && p.record.StepDown() == nil {
@@ -202,10 +207,12 @@ func (p *failoverPlan) mustStopReceiver(replica *promotion.Candidate) bool {
 	return replica.UnreachableReason == "" && receivesFrom(p.record.ServerUUID, obs) && threads.CanStopReceiver(obs)
 }
 
-// receiversToStop reports whether any replica has yet to stop its receiver, so that its GTIDs may still grow.
+// receiversToStop reports whether any replica has yet to stop its I/O thread, so that it may still receive transactions
+// from the old primary.
 func (p *failoverPlan) receiversToStop() bool { return p.ranking.First(p.mustStopReceiver) != nil }
 
-// receiverLeftRunning reports whether any receiver still runs against the old primary; see threads.CanStopReceiver.
+// receiverLeftRunning reports whether the I/O thread of any replica is still connected or connecting to the old
+// primary. A failover leaves that thread running if it cannot be stopped safely; see threads.CanStopReceiver.
 func (p *failoverPlan) receiverLeftRunning() bool {
 	return p.ranking.Reachable().First(func(replica *promotion.Candidate) bool {
 		return receivesFrom(p.record.ServerUUID, &replica.Observation)
@@ -214,8 +221,10 @@ func (p *failoverPlan) receiverLeftRunning() bool {
 
 // chooseCandidate picks the replica to promote, and determines how it catches up and what is lost.
 //
-// The candidate is the best eligible replica, or the one that the operator has named. It has to reach the GTIDs of a
-// complete replica: one that has, counting its relay log, everything that any replica can serve.
+// The candidate is the best eligible replica, or the one that the operator has named. It need not be the most advanced
+// one, because it fetches what it lacks before its promotion. It fetches from a "complete" replica: one that has
+// applied or received every transaction that any replica could pass on. p.candidate stays empty if no replica is
+// eligible. It also stays empty if none is complete, unless the operator has named a replica and accepted data loss.
 func (p *failoverPlan) chooseCandidate() error {
 	ranking, err := promotion.Rank(p.cluster())
 	if err != nil {
@@ -247,7 +256,10 @@ func (p *failoverPlan) chooseCandidate() error {
 	return p.findStale(complete[0])
 }
 
-// planCatchUp determines what has to happen before the candidate has applied every available transaction.
+// planCatchUp determines what has to happen before the candidate, the replica to be promoted, has applied every
+// available transaction. complete lists the replicas that have all those transactions, at least in their relay logs. It
+// sets p.caughtUp if the candidate has applied them. It sets p.awaitedAppliers if no replica that the candidate can use
+// has applied them yet, and p.catchUpSource if the candidate must now be repointed to one that has.
 func (p *failoverPlan) planCatchUp(candidate *promotion.Candidate, complete promotion.Ranking) {
 	appliedAll := func(replica *promotion.Candidate) bool {
 		return replica.Missing(complete[0].Expected, replica.Executed).IsEmpty()
@@ -302,7 +314,7 @@ func (p *failoverPlan) backlog() int {
 	return int(state.CountBeyond(cmp.Or(complete, candidate).Expected.String(), candidate.Executed.String()))
 }
 
-// roleChange builds the record's description of this failover at the given stage.
+// roleChange builds the description of this failover that is stored in the primary record at the given stage.
 func (p *failoverPlan) roleChange(stage state.Stage) state.RoleChange {
 	record := p.record
 	before := cmp.Or(p.record.RoleChange, &state.RoleChange{})

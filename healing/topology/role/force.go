@@ -43,8 +43,9 @@ func (r *Reconciler) whyNoSwitchover(ctx context.Context) state.Condition {
 	return state.Condition{}
 }
 
-// commitsStalledSince reports whether commits wait for stallCheckTime, and none has completed since the observation.
-// If that is unknown it returns false, because a switchover that cannot finish is rolled back.
+// commitsStalledSince reports whether commits are waiting both now and after a pause of stallCheckTime, and none has
+// completed since the observation before. If the waiting commits cannot be counted, it returns false. That is safe,
+// because it leads to a switchover, which is rolled back if it cannot finish.
 func (r *Reconciler) commitsStalledSince(ctx context.Context, before *state.Observation) bool {
 	commitsWait := func() bool {
 		waiting, err := r.opts.Server.WaitingCommits(ctx)
@@ -58,7 +59,9 @@ func (r *Reconciler) commitsStalledSince(ctx context.Context, before *state.Obse
 	return !after.Reachable || after.Executed == before.Executed
 }
 
-// stepDownByForce replaces a primary that cannot complete a switchover. handled is false for any other primary.
+// stepDownByForce implements `resilver switch --force` for a primary that cannot complete a switchover: it fences the
+// server, and has a replica run a failover. handled is false, and nothing is done, without --force, during another role
+// change, or if a switchover is possible.
 func (r *Reconciler) stepDownByForce(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
 ) (result model.SwitchoverResult, handled bool, err error) {
@@ -81,7 +84,8 @@ func (r *Reconciler) stepDownByForce(
 // errKilled means that a forced switchover has killed the old primary, and must continue as a failover.
 var errKilled = errors.New("mysqld was killed")
 
-// demote sets the old primary read-only. If forced is not nil, it first ends the sessions that would block that.
+// demote sets the old primary read-only in a switchover. With --force, forced is not nil, and it first ends the
+// sessions that would block that. It returns errKilled if mysqld had to be killed for this.
 func (r *Reconciler) demote(ctx context.Context, forced *stepDown) (model.DemotedPrimary, error) {
 	if forced == nil {
 		demoted, err := r.opts.Server.Demote(ctx)

@@ -21,6 +21,8 @@ type HookState struct {
 	Done bool `json:"done"`
 }
 
+// same reports whether two states need no separate runs of the hook: they agree in the role, in whether the node is
+// fenced, and in the start time of mysqld.
 func (s HookState) same(other HookState) bool {
 	sameFencing := (s.Reason == HookFenced) == (other.Reason == HookFenced)
 	return s.Role == other.Role && sameFencing && state.SameStart(s.Started.Time, other.Started.Time)
@@ -50,7 +52,7 @@ func reasonOfRecord(record *state.PrimaryRecord) HookReason {
 	return HookSwitchover
 }
 
-// reasonAfter returns the reason for s, given the hook's previous run.
+// reasonAfter returns the RESILVER_REASON with which to run the hook for s, given the state of its previous run.
 func (s HookState) reasonAfter(last HookState) HookReason {
 	switch {
 	case last.same(s) && last.Reason != "": // a retry
@@ -101,12 +103,14 @@ const (
 	hookReportTime = time.Minute
 )
 
+// changes returns the channel on which Notify wakes Run, and creates it on first use.
 func (h *Hook) changes() chan struct{} {
 	h.once.Do(func() { h.changed = make(chan struct{}, 1) })
 	return h.changed
 }
 
-// Notify passes on the role that the watchdog loop has observed. It does not block.
+// Notify derives this node's role from the watchdog loop's latest probe, and wakes Run if the role has changed. It does
+// not block.
 func (h *Hook) Notify(in HookInput) {
 	var want HookState
 	switch {
@@ -132,7 +136,8 @@ func (h *Hook) Notify(in HookInput) {
 	h.want = want
 }
 
-// Conditions reports the result of the last run.
+// Conditions returns the result of the hook's last run, for this node's status. A success is reported only for
+// hookReportTime.
 func (h *Hook) Conditions() []state.Condition {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -162,8 +167,8 @@ func (h *Hook) Run(ctx context.Context) error {
 	}
 }
 
-// runIfChanged runs the hook unless it has already succeeded for the current role. It returns false if a retry is
-// needed.
+// runIfChanged runs the hook unless it has already succeeded for the current role, or this is a replica on which it has
+// never run. It returns false if a retry is needed.
 func (h *Hook) runIfChanged(ctx context.Context) bool {
 	h.mu.Lock()
 	want := h.want

@@ -26,7 +26,9 @@ const (
 	flappingWindow = time.Hour
 )
 
-// monitorOwnServer makes this primary step down when it has been impaired for too long, until ctx is cancelled.
+// monitorOwnServer checks every second whether this node is a primary on which clients have been unable to commit for
+// too long, or whose mysqld keeps crashing. If so, it tries to give the role to a replica, and reports in the status
+// what blocks that. It runs until ctx is cancelled.
 func (r *Reconciler) monitorOwnServer(ctx context.Context) {
 	var notBefore, impairedAt time.Time
 	var blocked state.Condition // of the last attempt
@@ -83,7 +85,9 @@ func (r *Reconciler) ownState() state.State {
 	return self.ReportedState()
 }
 
-// overdueImpairment returns the condition for which this node should give up the role now, or the zero Condition.
+// overdueImpairment returns the fault for which this node should give up the primary role now, or the zero Condition.
+// That is a fault that has kept clients from committing for longer than the policy allows, or a crash loop while mysqld
+// is down.
 func (r *Reconciler) overdueImpairment() state.Condition {
 	record := r.record()
 	if record.CurrentLease() == nil || record.Node != r.opts.Node || record.ChangeInProgress() {
@@ -95,7 +99,7 @@ func (r *Reconciler) overdueImpairment() state.Condition {
 
 	own := r.ownState()
 	if own.Is(state.Dead) {
-		// The check after its last restart has not handed the role over, so the next one will hardly do better.
+		// checkRestart did not hand the role over after mysqld's last restart, and will hardly do so after the next.
 		if own.Has(state.CrashLoop) && !own.Has(state.ShutDown) {
 			return state.Condition{ID: state.CrashLoop, Since: state.StampOf(time.Now())}
 		}
@@ -110,8 +114,9 @@ func (r *Reconciler) overdueImpairment() state.Condition {
 	return impairment
 }
 
-// stepDownAutomatically makes one attempt, or only evaluates its guards. It returns what blocks it, or the zero
-// Condition, and whether the server was fenced.
+// stepDownAutomatically makes one attempt to fence this primary and fail over to a replica. With dryRun it only
+// evaluates the safety checks. It returns what blocks the failover, or the zero Condition, and whether it has tried to
+// fence the server.
 func (r *Reconciler) stepDownAutomatically(
 	ctx context.Context, cause state.Condition, dryRun bool,
 ) (blocked state.Condition, fenced bool) {
@@ -155,8 +160,9 @@ func (r *Reconciler) stepDownAutomatically(
 	return blocked, fenced
 }
 
-// semiSyncPolicy keeps commits protected while this primary waits to be replaced for an unreachable SQL port. Commits
-// without semi-sync would reach no replica, and so rule out that failover.
+// semiSyncPolicy returns the configured semi-sync policy. While this primary waits to be replaced because its SQL port
+// is unreachable, it extends the delay after which commits stop waiting for replicas. Commits without semi-sync would
+// reach no replica, and so would rule out that failover.
 func (r *Reconciler) semiSyncPolicy() semisync.Policy {
 	policy := r.opts.SemiSyncPolicy()
 	if r.record().CurrentLease() == nil || r.stepDownBlocked.Load() != nil || !r.ownState().Has(state.SQLPortUnreachable) {

@@ -11,7 +11,8 @@ import (
 
 // This file determines what the primary had before it failed or restarted.
 
-// lastWritable returns the newest that any node knows since the primary's promotion, or the zero value.
+// lastWritable returns when any node last saw the primary writable, with the newest GTIDs that were seen on it while
+// writable. It ignores reports from before the primary's promotion, and returns the zero value if there are no others.
 func (p *failoverPlan) lastWritable() (last model.LastWritable) {
 	answers := p.witnesses()
 	if p.oldPrimary != nil {
@@ -39,7 +40,8 @@ func (p *failoverPlan) lastWritable() (last model.LastWritable) {
 	return last
 }
 
-// startPosition returns the primary's GTIDs when it was promoted or, if that is later, accepted; empty if unknown.
+// startPosition returns the GTIDs that the primary had when it was promoted, or when an operator later declared it the
+// source of truth with `resilver accept`. It returns "" if they are unknown.
 func (p *failoverPlan) startPosition() string {
 	if accepted := p.consensus.Accepted; accepted.AppliesTo(p.record) {
 		return accepted.Position.Executed
@@ -50,8 +52,10 @@ func (p *failoverPlan) startPosition() string {
 	return p.record.PromotedGTIDs
 }
 
-// primaryHad returns transactions that the primary is known to have had, wherever they were written. None of them is
-// errant on a replica, or was discarded. What it has since taken writes without, as after a reset, does not count.
+// primaryHad returns transactions that the primary is known to have had before it failed or restarted, whichever server
+// wrote them. So none of them is errant on a replica, or was discarded. They are its GTIDs when it was last seen
+// writable, or at its promotion or a later `resilver accept`. Using the latest of these leaves out transactions that
+// the primary had lost earlier, as in a reset, and had gone on taking writes without.
 func (p *failoverPlan) primaryHad() string {
 	last := p.lastWritable()
 	if accepted := p.consensus.Accepted; accepted.AppliesTo(p.record) && last.At.Before(accepted.Position.At.Time) {

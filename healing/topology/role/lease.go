@@ -68,7 +68,7 @@ func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation)
 			return err
 		}
 		if blocker.ID != "" && r.serverHasFailed(ctx) {
-			// That may be why the check failed. Keep the lease, so that the server is failed over.
+			// The blocker may only be a result of mysqld's failure. Keep the lease, so that the server is failed over.
 			return nil
 		}
 		if blocker.ID != "" {
@@ -93,8 +93,8 @@ func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation)
 	return nil
 }
 
-// serverHasFailed reports whether mysqld has just died, or will at its next commit because the disk of its binary log
-// returns I/O errors. It cannot restart on that disk either.
+// serverHasFailed reports whether mysqld is unreachable, or the disk of its binary log returns I/O errors. In the
+// second case mysqld will die at its next commit, and cannot restart on that disk.
 func (r *Reconciler) serverHasFailed(ctx context.Context) bool {
 	if !r.opts.Server.Observe(ctx).Reachable {
 		return true
@@ -103,7 +103,8 @@ func (r *Reconciler) serverHasFailed(ctx context.Context) bool {
 	return errors.Is(err, syscall.EIO)
 }
 
-// recordLease writes the lease to the record. A nil lease releases the current one and disarms the holders.
+// recordLease writes the primary lease to the primary record in Raft. A nil lease removes the current one, and then
+// stops its enforcement on this node.
 func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease) error {
 	next := *record
 	next.Lease = lease
@@ -186,8 +187,9 @@ func (r *Reconciler) desiredLease(
 	return r.withCurrentSettings(ctx, record, lease)
 }
 
-// withCurrentSettings completes desiredLease with the primary's events and semi-sync settings. The lease carries them
-// because a successor cannot read them from a failed primary.
+// withCurrentSettings returns lease with the primary's current scheduled events and semi-sync settings. The lease
+// carries them because a successor cannot read them from a failed primary. It returns no lease, and the reason, if
+// there are too many events, or if the settings cannot be read and no lease is recorded yet.
 func (r *Reconciler) withCurrentSettings(
 	ctx context.Context, record *state.PrimaryRecord, lease state.PrimaryLease,
 ) (*state.PrimaryLease, state.Condition) {
@@ -204,7 +206,7 @@ func (r *Reconciler) withCurrentSettings(
 		blocker.Quoted = state.OneLine(err.Error())
 		return nil, blocker
 	case err == nil && !r.opts.LeaseHolder.Fenced() && !r.opts.LeaseHolder.Drained():
-		// Both turn semi-sync off, which must not be recorded.
+		// Fencing and the preparation for a shutdown turn semi-sync off, which must not be recorded.
 		lease.Events = settings.Events
 		if record.SemiSync == nil {
 			lease.SemiSync = settings.SemiSync
@@ -217,9 +219,9 @@ func (r *Reconciler) withCurrentSettings(
 	return &lease, state.Condition{}
 }
 
-// allOfThisRelease reports whether all live sidecars run this release, judging by the checksum of their
-// condition tables. An older Raft leader would drop a new field of the record, and the primary would propose it
-// endlessly.
+// allOfThisRelease reports whether all live sidecars run this release, judging by the checksum of their condition
+// tables. Callers check that before they set a newer field of the primary record. An older Raft leader would drop the
+// field, and the primary would propose it endlessly.
 func (r *Reconciler) allOfThisRelease() bool {
 	for _, n := range r.opts.View().Members() {
 		if n.Alive && !n.SameConditionTable() {
@@ -252,8 +254,9 @@ func (r *Reconciler) allReplicating(members []string) bool {
 	})
 }
 
-// armLease configures mysqld to start read-only, and makes the holders enforce the lease. It returns a blocker if
-// this node cannot enforce a lease, and an error only if there is no quorum.
+// armLease configures mysqld to start read-only, and makes the sidecar and the fence process enforce the primary lease:
+// they fence mysqld if the lease is not renewed. It returns a blocker if this node cannot enforce a lease, and an error
+// only if there is no quorum.
 func (r *Reconciler) armLease(
 	ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease, obs *state.Observation,
 ) (blocker state.Condition, err error) {
@@ -337,13 +340,13 @@ func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) st
 		check.blocker.Quoted = state.OneLine(err.Error())
 		check.checkedAt = time.Time{} // do not cache this: mysqld may have just died
 	case !startsReadOnly:
-		check.blocker = startsWritable()
+		check.blocker = writableStartBlocker()
 	}
 	return check.blocker
 }
 
-// precheckIsCurrent reports whether the cached result still applies. A success lasts as long as the process, and a
-// failure for precheckInterval.
+// precheckIsCurrent reports whether the cached result of runPrecheck still applies to the observed mysqld. A success
+// lasts as long as that mysqld process runs, and a failure for precheckInterval.
 func (r *Reconciler) precheckIsCurrent(obs *state.Observation) bool {
 	if !state.SameStart(r.precheck.serverStart, obs.StartedAt) {
 		return false
@@ -354,7 +357,9 @@ func (r *Reconciler) precheckIsCurrent(obs *state.Observation) bool {
 	return !r.opts.LeaseHolder.ProcessExited(r.precheck.process)
 }
 
-func startsWritable() state.Condition {
+// writableStartBlocker returns the condition of a primary that gets no lease, and so no automatic failover, because its
+// mysqld would start writable.
+func writableStartBlocker() state.Condition {
 	return failoverInactive("mysqld would start writable after a failover, which risks split brain", startReadOnlyHint)
 }
 
@@ -378,8 +383,9 @@ func (r *Reconciler) resetPersisted(ctx context.Context, obs *state.Observation)
 	}
 }
 
-// recheckNextStart detects option files that were changed to start mysqld writable. An error does not release the
-// lease. A read-only server is skipped, so that the check never adds to write downtime.
+// recheckNextStart checks, at most once per precheckInterval, whether the option files were changed so that mysqld
+// would start writable. If so, it sets r.precheck.blocker, which makes the primary give up its lease. An error in the
+// check is ignored. A read-only server is skipped, so that the check never adds to write downtime.
 func (r *Reconciler) recheckNextStart(ctx context.Context, obs *state.Observation) {
 	check := &r.precheck
 	if check.blocker.ID != "" || !obs.Writable() || time.Since(check.checkedAt) < precheckInterval {
@@ -390,7 +396,7 @@ func (r *Reconciler) recheckNextStart(ctx context.Context, obs *state.Observatio
 	readOnly, err := r.opts.ServiceManager.CanStartReadOnly(ctx, *obs)
 	check.checkedAt = time.Now()
 	if err == nil && !readOnly {
-		check.blocker = startsWritable()
+		check.blocker = writableStartBlocker()
 	}
 }
 
@@ -401,9 +407,10 @@ func quorumRemoved(members, cluster []string) bool {
 	return len(cluster) > 0 && len(left) <= len(members)/2
 }
 
-// armBeforeWritable arms the recorded lease before the server is made writable. If this node cannot enforce the
-// lease, it removes it from the record, and the server runs without automatic failover. It returns the record to
-// continue with.
+// armBeforeWritable starts enforcing the recorded primary lease, which must happen before the server is made writable.
+// If this node cannot enforce the lease, the lease is removed from the record, and the server runs without automatic
+// failover. If mysqld is not responding then, the lease stays and an error is returned. The returned record is the one
+// to continue with.
 func (r *Reconciler) armBeforeWritable(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
 ) (*state.PrimaryRecord, error) {

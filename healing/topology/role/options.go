@@ -112,7 +112,7 @@ type Options struct {
 	// MaxLag returns how far a candidate may be behind.
 	MaxLag func() time.Duration
 
-	// Exceptions may be nil.
+	// Exceptions reports the writes that a role change can lose despite semi-sync. It may be nil.
 	Exceptions ExceptionSource
 
 	// Drain announces a switchover to the load balancers.

@@ -83,24 +83,28 @@ func (p *failoverPlan) readiness() *state.Readiness {
 	} else if len(candidate.Drawbacks) > 0 {
 		ready.Reason = candidate.Drawbacks[0].Reason
 		ready.Fix = candidate.Drawbacks[0].Fix
-	} else if other := p.ranking.First(eligibleWithoutLogin); other != nil {
+	} else if other := p.ranking.First(eligibleDespiteFailedLogin); other != nil {
 		ready.Reason = other.Name + " would be promoted if no other replica had the last commits, but " + other.LoginFailed.Reason
 		ready.Fix = other.LoginFailed.Fix
 	}
 	return ready
 }
 
-func eligibleWithoutLogin(replica *promotion.Candidate) bool {
+// eligibleDespiteFailedLogin reports whether a replica may be promoted although another node's test of its replication
+// login there has failed.
+func eligibleDespiteFailedLogin(replica *promotion.Candidate) bool {
 	return replica.Eligible() && replica.LoginFailed.Reason != ""
 }
 
-// acknowledgesOnly reports whether a replica acknowledges commits that no other replica could fetch from it.
+// acknowledgesOnly reports whether a replica acknowledges commits that no other replica could fetch from it, because it
+// does not apply them or cannot act as a source.
 func (p *failoverPlan) acknowledgesOnly(replica *promotion.Candidate) bool {
 	acknowledges := replica.Observation.SemiSync.Replica && p.mayHaveOnlyCopy(replica.Name)
 	return acknowledges && (replica.NotApplying.Reason != "" || replica.CannotServeReason != "")
 }
 
-// forecastProtection fails while managed semi-sync suspends automatic failover.
+// forecastProtection fails if automatic failover is suspended, because resilver manages semi-sync and commits are not
+// protected by it now.
 func (p *failoverPlan) forecastProtection() promotion.Finding {
 	if !p.failoverSuspended() {
 		return promotion.Finding{}
@@ -123,6 +127,7 @@ func (p *failoverPlan) forecastQuorum() promotion.Finding {
 	return p.quorumWithoutPrimary(p.consensus.Voters)
 }
 
+// quorumWithoutPrimary fails if the reachable voters other than the primary are not a majority of voters.
 func (p *failoverPlan) quorumWithoutPrimary(voters []string) promotion.Finding {
 	witnesses := p.witnesses()
 	unreachable := slices.DeleteFunc(slices.Clone(voters), func(name string) bool {
@@ -165,7 +170,8 @@ func (p *failoverPlan) forecastAutomatic() promotion.Finding {
 	return promotion.Finding{}
 }
 
-// forecastAppliers fails if none of the replicas that acknowledge commits could apply and serve them.
+// forecastAppliers fails if every replica that acknowledges commits is unable to apply them or to pass them on. A
+// failover could then not recover the last commits.
 func (p *failoverPlan) forecastAppliers() promotion.Finding {
 	acknowledging := p.ranking.Reachable().Filter(func(replica *promotion.Candidate) bool {
 		return replica.Observation.SemiSync.Replica
@@ -204,7 +210,9 @@ func (p *failoverPlan) forecastCandidate() promotion.Finding {
 	return promotion.Finding{}
 }
 
-// forecastNeedsOperator fails if acknowledged commits could not be accounted for, or during failoverCooldown.
+// forecastNeedsOperator fails if a failover now would have to be started by an operator. Either acknowledged commits
+// may exist only on replicas that are unreachable or have restarted, or the last failover was less than
+// failoverCooldown ago.
 func (p *failoverPlan) forecastNeedsOperator() promotion.Finding {
 	missing := p.replicasWithUnknownAcks()
 	if p.semiSyncWasActive() && len(missing) >= p.guaranteedCopies() {
@@ -223,8 +231,9 @@ func (p *failoverPlan) forecastNeedsOperator() promotion.Finding {
 	return promotion.Finding{}
 }
 
-// forecastCommits fails if the candidate could not catch up, or would have too few semi-sync replicas. A receiver
-// that fails now is not counted, because a new source rarely fixes it.
+// forecastCommits fails if the replica that would be promoted has a failing I/O thread and so could not catch up, or if
+// too few replicas would acknowledge its commits. A replica whose I/O thread fails now is not counted as acknowledging,
+// because a new source rarely fixes that.
 func (p *failoverPlan) forecastCommits() promotion.Finding {
 	fails := func(name string) bool {
 		src := p.replicas[name].Observation.Source()

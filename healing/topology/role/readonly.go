@@ -46,7 +46,7 @@ type ReadOnlyEnforcer struct {
 	// that made the server writable may be a promotion, so the server stays writable after one, unless
 	// madeWritable says that the caller has already taken it into account.
 	SetReadOnly func(ctx context.Context, madeWritable bool) error
-	// Exclusively is [Reconciler.Exclusively].
+	// Exclusively runs do while no step of a role change runs on this node; see [Reconciler.Exclusively].
 	Exclusively func(ctx context.Context, do func(context.Context) error) error
 	// PeerState asks another sidecar for its current state, and PeerTimeout limits that.
 	PeerState   func(ctx context.Context, node string) (model.PeerState, error)
@@ -62,8 +62,9 @@ type ReadOnlyEnforcer struct {
 	replicaInFlight bool
 }
 
-// Enforce is called after each probe. Setting read_only may have to wait for a transaction or a lock,
-// so it runs in the background. If it fails, the next call tries again.
+// Enforce sets the server read-only if it is writable while another node is the primary, as far as the policy allows.
+// It is called after each probe. Setting read_only may have to wait for a transaction or a lock, so that runs in the
+// background. If it fails, the next call tries again.
 func (e *ReadOnlyEnforcer) Enforce(ctx context.Context, tasks *sync.WaitGroup) {
 	e.enforceOnFormerPrimary(ctx, tasks)
 	e.enforceOnReplica(ctx, tasks)
@@ -90,6 +91,9 @@ func (e *ReadOnlyEnforcer) enabledForFormerPrimary() bool {
 	return p.FormerPrimary == config.FormerPrimaryReadOnly && !p.ObserveOnly()
 }
 
+// enforceOnFormerPrimary starts a background task that sets a former primary read-only, once formerPrimaryProbes
+// consecutive probes have found it writable. If the policy forbids that, it only logs a warning. It does nothing during
+// a rebuild.
 func (e *ReadOnlyEnforcer) enforceOnFormerPrimary(ctx context.Context, tasks *sync.WaitGroup) {
 	rebuild := e.Rebuild()
 	rebuilding := rebuild != nil && !rebuild.IsDrill()
@@ -133,8 +137,9 @@ func (e *ReadOnlyEnforcer) enforceOnFormerPrimary(ctx context.Context, tasks *sy
 	})
 }
 
-// setFormerPrimaryReadOnly first brings the primary record up to date and probes the server again:
-// a sidecar that has just started may still have an older primary on record.
+// setFormerPrimaryReadOnly sets the server read-only if it is still a writable former primary. To be sure of that, it
+// first brings the primary record up to date and probes the server again: a sidecar that has just started may still
+// have an older primary on record.
 func (e *ReadOnlyEnforcer) setFormerPrimaryReadOnly(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, enforceTimeout)
 	defer cancel()
@@ -148,7 +153,8 @@ func (e *ReadOnlyEnforcer) setFormerPrimaryReadOnly(ctx context.Context) error {
 		return nil
 	}
 
-	// Without force, the statement reads the same value, and would fail too.
+	// If the probe could not read how the server became writable, SetReadOnly would fail to read that too.
+	// Passing true spares it that check.
 	_, originUnknown := obs.Unread[state.ValueReadOnlyOrigin]
 	if err := e.SetReadOnly(ctx, obs.MadeWritable || originUnknown); err != nil {
 		return err

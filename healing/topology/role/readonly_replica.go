@@ -8,6 +8,8 @@ import (
 	"resilver/watchdog/state"
 )
 
+// enforceOnReplica starts a background task that sets a writable replica read-only, if conflictingPrimary allows that
+// and no such task is running.
 func (e *ReadOnlyEnforcer) enforceOnReplica(ctx context.Context, tasks *sync.WaitGroup) {
 	if e.conflictingPrimary(e.Loop.State()) == nil {
 		return
@@ -62,8 +64,9 @@ func (e *ReadOnlyEnforcer) conflictingPrimary(current state.State) *state.Primar
 	return primary
 }
 
-// setReplicaReadOnly first checks everything again at its source: the primary record and the pauses
-// with the quorum, the primary with its sidecar, and the local server with a probe.
+// setReplicaReadOnly sets this writable replica read-only, unless fresh information shows that it should stay as it is.
+// It first confirms the primary record and the pauses with a quorum, asks the primary's sidecar whether the primary is
+// writable, and probes the local server again.
 func (e *ReadOnlyEnforcer) setReplicaReadOnly(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, enforceTimeout)
 	defer cancel()
@@ -100,8 +103,8 @@ func (e *ReadOnlyEnforcer) setReplicaReadOnly(ctx context.Context) error {
 	return err
 }
 
-// primaryIsWritable asks the primary directly: gossip may not show yet that someone has set it
-// read-only in order to promote this replica.
+// primaryIsWritable reports whether the recorded primary is writable. It asks the primary's sidecar, because gossip may
+// not show yet that someone has set the primary read-only in order to promote this replica.
 func (e *ReadOnlyEnforcer) primaryIsWritable(ctx context.Context, primary *state.PrimaryRecord) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.PeerTimeout)
 	defer cancel()

@@ -70,16 +70,19 @@ func New(opts Options) *Reconciler {
 	return r
 }
 
-// SetLogins sets [model.Candidacy.Logins]. The caller must not change the map afterwards.
+// SetLogins stores, by replica, the outcome of this node's last test of its replication login there. A failover uses it
+// to rank the replicas. The caller must not change the map afterwards.
 func (r *Reconciler) SetLogins(logins map[string]model.LoginOutcome) { r.logins.Store(&logins) }
 
-// WritableRestoredFor returns [PersistentState.WritableRestoredFor].
+// WritableRestoredFor returns the start time of the mysqld that this sidecar made writable after a restart. It is zero
+// if there is none, or if the server was set read-only since.
 func (r *Reconciler) WritableRestoredFor() time.Time {
 	return r.savedSnapshot.Load().WritableRestoredFor.Time
 }
 
-// Notify queues an observation without blocking, and drops it if one is already queued. It is not called during a
-// rebuild.
+// Notify passes the result of a probe of mysqld to Run and to the semi-sync controller. It does not block: the
+// observation is dropped if an earlier one is still queued. It also notes a primary's GTIDs, and whether a planned stop
+// of mysqld has ended. It is not called during a rebuild.
 func (r *Reconciler) Notify(obs state.Observation) {
 	r.semiSync.Notify(obs)
 	r.plannedStop.observe(&obs)
@@ -93,7 +96,8 @@ func (r *Reconciler) Notify(obs state.Observation) {
 	}
 }
 
-// Busy reports whether the server is being changed, in which case probe results must be ignored.
+// Busy reports whether the Reconciler is changing the local server's role or replication right now. Probe results must
+// be ignored meanwhile.
 func (r *Reconciler) Busy() bool { return r.busy.Load() }
 
 // markBusy makes Busy true until done is called. done may be called more than once.
@@ -190,8 +194,10 @@ func (r *Reconciler) withActionLock(ctx context.Context, do func(context.Context
 	return do(ctx)
 }
 
-// handleObservation updates the saved state and the lease. It reconciles only if the observation suggests a task,
-// because reconciling costs a quorum read.
+// handleObservation acts on one probe of mysqld. It updates the saved state and the primary lease, and then brings the
+// server into its recorded role. It takes that last step only if the probe shows something to do, because the step
+// costs a quorum read. It ignores a probe from before the last change to the server, or of a server that is being shut
+// down.
 func (r *Reconciler) handleObservation(ctx context.Context, obs state.Observation) error {
 	aboutToStop := obs.OfflineMode && r.opts.LeaseHolder.Drained()
 	if aboutToStop || obs.At.Before(r.lastActionAt) {
@@ -223,8 +229,9 @@ func (r *Reconciler) handleObservation(ctx context.Context, obs state.Observatio
 // confirmRecord.
 func (r *Reconciler) record() *state.PrimaryRecord { return r.opts.Consensus.Primary() }
 
-// startAsConfigured releases the primary's hold on the read-only start, unless an armed lease or managed
-// semi-sync needs it.
+// startAsConfigured withdraws this package's request that mysqld start read-only, so that its option files decide
+// again. It does nothing while the primary lease is enforced or resilver manages semi-sync, because both need a
+// read-only start.
 func (r *Reconciler) startAsConfigured() {
 	if r.opts.LeaseHolder.ActiveLease() != nil || r.record().ManagedSemiSync().InUse() {
 		return
@@ -266,8 +273,9 @@ func (r *Reconciler) propose(ctx context.Context, record *state.PrimaryRecord, n
 	return r.opts.Consensus.UpdatePrimary(ctx, record.Epoch, withManagedSettings(next))
 }
 
-// abortRoleChange records that the old primary keeps its role. StagePromoting then has it made writable again. If a
-// proposal of the candidate is still in flight, Raft accepts only one of the two.
+// abortRoleChange records that a switchover or failover is aborted, and that the old primary keeps its role. It sets
+// the stage to StagePromoting, which has that primary's sidecar make it writable again. If a proposal of a new primary
+// is still in flight, Raft accepts only one of the two. Losing to another proposal is not an error.
 func (r *Reconciler) abortRoleChange(ctx context.Context, record *state.PrimaryRecord, reason string) error {
 	change := *record.RoleChange
 	change.Stage = state.StagePromoting

@@ -17,8 +17,9 @@ import (
 // This file repoints a replica from the old primary to the new one. That includes a replica whose applier is stopped,
 // broken or blocked, because its receiver may be the only one that can acknowledge commits.
 
-// needsRepoint reports whether the server is the old primary or replicates from it. A replica whose receiver an
-// operator has stopped is repointed only once it is started again.
+// needsRepoint reports whether the server must be repointed to the new primary after this role change. That applies to
+// the old primary while it has no source, and to a replica that replicates from the old primary by GTID. A replica
+// whose I/O thread an operator has stopped is repointed only once that thread is started again.
 func needsRepoint(change *state.RoleChange, obs *state.Observation) bool {
 	src := obs.Source()
 	if src == nil {
@@ -45,7 +46,10 @@ func receivesFrom(server string, obs *state.Observation) bool {
 	return src != nil && (src.UUID == server || src.UUID == "") && src.Receiver.Running != state.ThreadStopped
 }
 
-// mustTakeReceiver reports whether a failover has yet to stop the receiver, or to take it over from another hold.
+// mustTakeReceiver reports whether a failover has yet to take control of this replica's I/O thread. That is the case if
+// the thread still receives from the old primary. It is also the case if another part of resilver has stopped the
+// thread, and would start it again. Once the failover has control, a thread that cannot be stopped safely does not
+// count.
 func (r *Reconciler) mustTakeReceiver(record *state.PrimaryRecord, obs *state.Observation) bool {
 	if r.opts.Threads.HeldForRoleChange() {
 		return receivesFrom(record.ServerUUID, obs) && threads.CanStopReceiver(obs)
@@ -53,8 +57,9 @@ func (r *Reconciler) mustTakeReceiver(record *state.PrimaryRecord, obs *state.Ob
 	return receivesFrom(record.ServerUUID, r.asIfResumed(obs))
 }
 
-// asIfResumed returns obs with a receiver that resilver has stopped shown as connecting. A role change leaves only an
-// operator's stop alone.
+// asIfResumed returns obs unchanged, unless resilver itself has stopped the I/O thread. It then returns a copy that
+// shows the thread as connecting. A role change thus treats that replica as replicating, and leaves alone only a
+// replica that an operator has stopped.
 func (r *Reconciler) asIfResumed(obs *state.Observation) *state.Observation {
 	src := obs.Source()
 	if src == nil || src.Receiver.Running != state.ThreadStopped || !r.opts.Threads.Stopped().Receiver {
@@ -67,8 +72,9 @@ func (r *Reconciler) asIfResumed(obs *state.Observation) *state.Observation {
 	return &resumed
 }
 
-// CatchUpFrom implements [model.Peer]. During the failover with this epoch, it repoints the candidate to a more
-// advanced replica.
+// CatchUpFrom repoints this replica to the more advanced replica named by from, so that it can fetch what it lacks
+// before its promotion, and waits until it has connected. It returns [model.ErrStateChanged] unless the failover with
+// this epoch is in progress. It implements [model.Peer].
 func (r *Reconciler) CatchUpFrom(ctx context.Context, epoch uint64, from string) error {
 	return r.withActionLock(ctx, func(ctx context.Context) error {
 		if record := r.record(); record.Stage() != state.StageLeaseExpiring || record.Epoch != epoch {
@@ -84,9 +90,9 @@ func (r *Reconciler) CatchUpFrom(ctx context.Context, epoch uint64, from string)
 	})
 }
 
-// repointOrRelease repoints the server. If that fails for a lasting reason, such as errant transactions, it restarts
-// replication and releases the server to the watchdog loop, which can archive them. A returned error means that
-// repointing is retried.
+// repointOrRelease makes the server replicate from the recorded primary. If that fails for a lasting reason, such as
+// errant transactions, it gives up: it restarts the replication threads, and returns nil. The watchdog loop then
+// handles the server, and can archive those transactions. A returned error means that repointing is retried.
 func (r *Reconciler) repointOrRelease(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	var options model.RepointOptions
 	if obs.Source() != nil {
@@ -145,7 +151,7 @@ func (r *Reconciler) repoint(
 	}
 	r.opts.Failpoint("switch-follows")
 
-	// A row repair keeps its hold, but ends as soon as it notices the new primary.
+	// A row repair keeps control of the replication threads, but ends as soon as it notices the new primary.
 	err := threads.RetryWhileHeld(ctx, func() error { return r.opts.Repointer.Repoint(ctx, record.Node, options) })
 	if err != nil {
 		return fmt.Errorf("repoint to %s: %w", record.Node, err)

@@ -53,7 +53,9 @@ type restartCheck struct {
 	successorCaughtUp bool                 // it has applied all that it needs
 }
 
-// compareRestart compares this primary with all replicas. req may name the operator's choice of successor.
+// compareRestart compares this restarted, read-only primary with all replicas. The result says whether it has lost
+// transactions that a replica has received, and which replica could replace it. req may name the operator's choice of
+// replica.
 func (r *Reconciler) compareRestart(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation, req model.SwitchoverRequest,
 ) (*restartCheck, error) {
@@ -103,7 +105,8 @@ func (r *Reconciler) compareRestart(
 	return check, check.findSuccessor()
 }
 
-// findAhead finds the replicas that have received transactions which the primary no longer has.
+// findAhead finds the replicas that have received transactions which the primary no longer has, and stores them in
+// c.ahead and c.lostGTIDs. It also sets c.forgotten and c.unreachable.
 func (c *restartCheck) findAhead() error {
 	had, err := c.withoutDataless(c.primaryHad())
 	if err != nil {
@@ -165,7 +168,9 @@ func (c *restartCheck) lostButReceived(replica *model.FailoverStatus) (string, e
 	return gtidset.Union(written, writtenAfterReset, state.CommonGTIDs(extra, c.forgotten))
 }
 
-// withoutDataless is withoutEmptyTransactions, but keeps what a MariaDB replica wrote as an earlier primary.
+// withoutDataless parses a GTID set, and removes the replicas' errant GTIDs that change no data. On MariaDB, removing a
+// GTID also removes all earlier ones of the same server. So it puts back those that the replica wrote when it was
+// itself the primary.
 func (c *restartCheck) withoutDataless(set string) (gtidset.Set, error) {
 	rest, err := c.withoutEmptyTransactions(set)
 	if err != nil {
@@ -182,7 +187,8 @@ func (c *restartCheck) withoutDataless(set string) (gtidset.Set, error) {
 	return rest, nil
 }
 
-// findSuccessor chooses the best replica that has, or can still get, every transaction.
+// findSuccessor sets c.successor to the best replica that has, or can still get, every transaction, if there is one. It
+// sets c.successorCaughtUp if that replica has already applied them all.
 func (c *restartCheck) findSuccessor() error {
 	needed, err := c.withoutDataless(joinGTIDs(c.lostGTIDs, c.primary.Executed))
 	if err != nil {
@@ -262,7 +268,9 @@ func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker stat
 	return false, state.Condition{}
 }
 
-// decideCrashLoop is decide for a primary that has all its data. It keeps its role unless it keeps crashing.
+// decideCrashLoop decides what happens to a restarted primary that has all its data. If it keeps crashing and a replica
+// may be promoted automatically, handOver is true once that replica has caught up. Until then, for at most
+// crashLoopWait, blocker keeps the primary read-only. If neither is returned, the primary is made writable.
 func (c *restartCheck) decideCrashLoop(waited time.Duration) (handOver bool, blocker state.Condition) {
 	switch {
 	case !c.crashLoop || c.successor == nil || !c.automatic():
@@ -344,8 +352,10 @@ type restartTimer struct {
 	since       time.Time // its first check
 }
 
-// revokeHandOver advances the epoch if this node has proposed a successor without learning the outcome. That proposal
-// could otherwise take effect after this server has become writable.
+// revokeHandOver cancels a successor that this node has proposed without learning the outcome. That proposal could
+// otherwise take effect after this server has become writable. It records the same primary again, which advances the
+// epoch and so makes the proposal fail. It then returns a keepReadOnlyError, and the next check starts from the new
+// record. It returns nil if there is no such proposal.
 func (r *Reconciler) revokeHandOver(ctx context.Context, record *state.PrimaryRecord) error {
 	if r.saved.HandoverEpoch != record.Epoch {
 		return nil
@@ -356,8 +366,9 @@ func (r *Reconciler) revokeHandOver(ctx context.Context, record *state.PrimaryRe
 	return keepReadOnlyError{state.Condition{ID: state.CrashCheck, Object: "resilver is about to make it writable"}}
 }
 
-// handOverRestarted records the successor as the primary. No lease has to expire for that: as in a
-// switchover, the old primary is read-only and proposes the next one itself.
+// handOverRestarted records the replica check.successor as the primary in place of this restarted one, and returns the
+// description of that failover. No lease has to expire for that: as in a switchover, the old primary is read-only and
+// proposes the next one itself.
 func (r *Reconciler) handOverRestarted(
 	ctx context.Context, record *state.PrimaryRecord, check *restartCheck,
 ) (*state.Failover, error) {
@@ -414,9 +425,10 @@ func (r *Reconciler) handOverRestarted(
 	return change.Failover, nil
 }
 
-// successorHasAll reports whether the successor has every acknowledged write. Either the crash has cost the primary
-// nothing. Or semi-sync was in force when the primary was last writable, and no replica has been restarted since,
-// which may cost its relay log.
+// successorHasAll reports whether the replica that replaces the restarted primary has every acknowledged write. It does
+// if the primary has lost nothing in the crash. Otherwise semi-sync must have protected every commit when the primary
+// was last writable, and the successor must have no unverified crash. All replicas must also be reachable and must not
+// have restarted since, because a restart may discard a relay log.
 func (c *restartCheck) successorHasAll() bool {
 	if c.intact() && c.forgotten == "" {
 		return true
@@ -489,7 +501,8 @@ func primaryIsChanging(record *state.PrimaryRecord) bool {
 	return record.ChangeInProgress() && record.RoleChange.AbortReason == ""
 }
 
-// guard is the safety check of switchRestarted: there is a successor, and it has caught up.
+// guard returns the result of the safety check for `resilver switch` on a restarted primary. It passes if a replica can
+// replace the primary without a loss and, except in a dry run, has caught up.
 func (c *restartCheck) guard() model.Guard {
 	g := model.Guard{ID: "candidate", Want: "a replica that has every transaction", Verdict: model.Fail}
 	switch {
@@ -506,8 +519,9 @@ func (c *restartCheck) guard() model.Guard {
 	return g
 }
 
-// refuseIfBehind is checkRestart for `resilver open`. It skips all waiting, but refuses to discard transactions that
-// a replica is known to have.
+// refuseIfBehind returns an error if `resilver open` must not make this read-only primary writable: it has lost
+// transactions that a replica is known to have, or it may just have proposed a successor. Unlike checkRestart, it does
+// not wait for unreachable nodes.
 func (r *Reconciler) refuseIfBehind(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	if record == nil || obs.Writable() || primaryIsChanging(record) {
 		return nil

@@ -14,8 +14,9 @@ import (
 // applierGrace is how long a replica keeps acknowledging while its applier is stopped or blocked.
 const applierGrace = 30 * time.Second
 
-// whyNotAcknowledger returns why a failover could not get acknowledged commits from a replica, or why the replica
-// cannot start to acknowledge. The text follows the node's name.
+// whyNotAcknowledger returns why a replica should not acknowledge semi-sync commits, or "" if it may. Either it is
+// unable to, or a failover could not get the acknowledged commits from it. The text completes a sentence that starts
+// with the node's name.
 func whyNotAcknowledger(self *model.PeerState) string {
 	obs := &self.Observation
 	src := obs.Source()
@@ -36,8 +37,10 @@ func whyNotAcknowledger(self *model.PeerState) string {
 	return ""
 }
 
-// whyNotApplying is like whyNotAcknowledger, for a replica that does not apply all that it receives. Only one that is
-// active already gets the grace period, so that restarting a sidecar does not make its replica join.
+// whyNotApplying returns why this replica does not apply all that it receives, or "" if it does. The text completes a
+// sentence that starts with the node's name. active says that the replica is already recorded as acknowledging commits.
+// Only then is a stopped or blocked SQL thread tolerated for applierGrace. A restart of the sidecar restarts that
+// period, which must not let a stuck replica start to acknowledge.
 func (r *Reconciler) whyNotApplying(ctx context.Context, self *model.PeerState, active bool) string {
 	obs := &self.Observation
 	since := r.applierStuckSince(ctx, obs)
@@ -54,7 +57,8 @@ func (r *Reconciler) whyNotApplying(ctx context.Context, self *model.PeerState, 
 	return "has a SQL thread that is waiting for a lock"
 }
 
-// applierBlocked returns [model.Candidacy.ApplierBlocked].
+// applierBlocked reports whether the SQL thread is running, but has waited for a lock without applying anything for at
+// least stallTimeout.
 func (r *Reconciler) applierBlocked(ctx context.Context, obs *state.Observation) bool {
 	since := r.applierStuckSince(ctx, obs)
 	return !since.IsZero() && time.Since(since) >= stallTimeout && obs.Source().Applier.Running == state.ThreadRunning
@@ -109,7 +113,9 @@ func (r *Reconciler) probesWaitForDisk() bool {
 	return diskIsFull(own) && own.Has(state.ProbeTimedOut)
 }
 
-// statusWithoutProbe answers the primary while probesWaitForDisk.
+// statusWithoutProbe answers the primary's semi-sync request while a full disk keeps the local mysqld from being
+// probed. It reports that this replica should not acknowledge commits. If a primary record at least as new as epoch
+// agrees, it also disables semi-sync for the replica's later connections.
 func (r *Reconciler) statusWithoutProbe(ctx context.Context, epoch uint64) (model.SemiSyncStatus, error) {
 	status := model.SemiSyncStatus{IneligibleReason: hasFullDisk, Healing: r.healing(), Discarding: r.healers.Load() > 0}
 	err := r.withActionLock(ctx, func(ctx context.Context) error {

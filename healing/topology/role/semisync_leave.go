@@ -22,9 +22,10 @@ const (
 	removalWait = 3 * time.Second
 )
 
-// LeaveSemiSync takes this replica out of managed semi-sync. Healing must call it before it stops the receiver or
-// discards the relay log, and call rejoin when it has finished. It fails with [model.ErrLastAcknowledger] if commits
-// would block. Without managed semi-sync it returns at once. It must not be called inside [Reconciler.Exclusively].
+// LeaveSemiSync makes this replica stop acknowledging commits, if resilver manages semi-sync, and otherwise returns at
+// once. A rebuild or repair must call it before stopping the I/O thread or discarding the relay log, and call rejoin
+// when it has finished. It fails with [model.ErrLastAcknowledger] if commits would block without this replica. It must
+// not be called inside [Reconciler.Exclusively].
 func (r *Reconciler) LeaveSemiSync(ctx context.Context) (rejoin func(), err error) {
 	r.healers.Add(1)
 	rejoin = sync.OnceFunc(func() { r.healers.Add(-1) })
@@ -39,6 +40,9 @@ func (r *Reconciler) LeaveSemiSync(ctx context.Context) (rejoin func(), err erro
 	return rejoin, nil
 }
 
+// leaveSemiSync waits until the primary has recorded that it no longer relies on this replica, and then turns semi-sync
+// off here. It then waits up to removalWait for the replica's removal from the record. It fails if the primary does not
+// agree within leaveTimeout, or if the relay log must still be kept for other replicas.
 func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 	err := retry.Until(ctx, leaveTimeout, roundInterval, func() (bool, error) {
 		err := r.withActionLock(ctx, func(ctx context.Context) error {
@@ -74,7 +78,9 @@ func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 	return nil
 }
 
-// CheckRelayLogReleased implements [threads.Options.CheckReleased].
+// CheckRelayLogReleased returns nil if a quorum confirms that this replica's relay log may be discarded. It returns
+// [threads.ErrRelayLog] if that log may hold the only other copy of an acknowledged commit. It implements
+// [threads.Options.CheckReleased].
 func (r *Reconciler) CheckRelayLogReleased(ctx context.Context) error {
 	if err := r.confirmRecord(ctx); err != nil {
 		return err
@@ -103,7 +109,8 @@ func (r *Reconciler) checkReleased(record *state.PrimaryRecord) error {
 	return fmt.Errorf("the primary %s must be writable and its sidecar running: see `resilver status`", record.Node)
 }
 
-// ownEntry returns this node's entry among the acknowledgers, or nil.
+// ownEntry returns this node's entry in the recorded list of replicas that may acknowledge commits, or nil if it has
+// none.
 func (r *Reconciler) ownEntry() *state.Acknowledger {
 	if managed := r.record().ManagedSemiSync(); managed != nil {
 		return managed.Find(r.opts.Node)
@@ -111,7 +118,8 @@ func (r *Reconciler) ownEntry() *state.Acknowledger {
 	return nil
 }
 
-// promptPrimary saves the wait for the primary's next round while this node is in the record.
+// promptPrimary asks the primary to review its semi-sync replicas now, instead of at its next interval. It does nothing
+// unless this node is recorded as one of them, and it ignores errors.
 func (r *Reconciler) promptPrimary(ctx context.Context) {
 	if r.ownEntry() == nil {
 		return

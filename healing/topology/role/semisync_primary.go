@@ -36,12 +36,14 @@ func (r *Reconciler) newSemiSyncController() *semisync.Controller {
 // SemiSyncObstacle returns why policy.semi_sync has not taken effect, or nil. Only the primary knows that.
 func (r *Reconciler) SemiSyncObstacle() *model.SemiSyncObstacle { return r.semiSync.Obstacle() }
 
-// SemiSyncOfAll sends a request with ListObstacles to all members; see [semisync.Controller.Survey].
+// SemiSyncOfAll asks all data nodes for their semi-sync status, and returns it by node. The request should set
+// ListObstacles. A node that does not answer has that as its obstacle; see [semisync.Controller.Survey].
 func (r *Reconciler) SemiSyncOfAll(ctx context.Context, req model.SemiSyncRequest) map[string]model.SemiSyncStatus {
 	return r.semiSync.Survey(ctx, req)
 }
 
-// proposeSemiSync replaces only the semi-sync part of the record. The caller holds actionLock.
+// proposeSemiSync replaces only the semi-sync part of the primary record. A nil managed ends resilver's management of
+// semi-sync, and with it the read-only start of mysqld that this needed. The caller holds actionLock.
 func (r *Reconciler) proposeSemiSync(ctx context.Context, record *state.PrimaryRecord, managed *state.ManagedSemiSync) error {
 	if managed == nil {
 		r.startAsConfigured()
@@ -65,8 +67,9 @@ func (r *Reconciler) whileCurrent(ctx context.Context, record *state.PrimaryReco
 	})
 }
 
-// withManagedSettings makes the fields that describe an operator's semi-sync agree with managed semi-sync, if that is
-// in use. The lease shows the settings in force, and a role change has none to carry over.
+// withManagedSettings returns the record with its copies of the semi-sync settings corrected, if resilver manages
+// semi-sync. Those copies otherwise carry an operator's own settings to the next primary. The copy in the lease is set
+// to the managed settings, and the copy in the role change is cleared.
 func withManagedSettings(record state.PrimaryRecord) state.PrimaryRecord {
 	if record.SemiSync == nil {
 		return record
@@ -106,8 +109,9 @@ func (f *switchoverFacts) semiSyncAfterSwitchover(record *state.PrimaryRecord) *
 	})
 }
 
-// awaitSemiSyncReplicas waits until enough semi-sync replicas have connected to a new primary. If they do not, and
-// semi-sync is managed, it records a lower count so that writes can start. It returns the record to continue with.
+// awaitSemiSyncReplicas waits up to replicaConnectTimeout until enough semi-sync replicas have connected to this new
+// primary. If too few connect and resilver manages semi-sync, it lowers the recorded number of acknowledgements that a
+// commit waits for, so that writes can start. It returns the record to continue with.
 func (r *Reconciler) awaitSemiSyncReplicas(ctx context.Context, record *state.PrimaryRecord) *state.PrimaryRecord {
 	managed := record.SemiSync
 	wanted := 0

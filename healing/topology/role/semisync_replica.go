@@ -35,7 +35,9 @@ type replicaSideChange struct {
 
 func (c replicaSideChange) needed() bool { return c.set || c.reconnect }
 
-// planReplicaSide compares the server with the record. The caller holds actionLock.
+// planReplicaSide returns what must change for this replica to acknowledge commits, or to stop doing so, as the primary
+// record says. It returns no change on the primary, during a failover, while mysqld is unreachable, or if resilver does
+// not manage semi-sync. The caller holds actionLock.
 func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Observation) replicaSideChange {
 	managed := record.ManagedSemiSync()
 	if managed == nil || record.Node == r.opts.Node || record.Stage() == state.StageLeaseExpiring || !obs.Reachable {
@@ -67,7 +69,9 @@ func connectedTo(server string, obs *state.Observation) bool {
 // healing reports whether a rebuild or repair controls the server's replication.
 func (r *Reconciler) healing() bool { return r.healers.Load() > 0 || r.opts.OutOfService() }
 
-// configureReplicaSide makes the server match a record that a quorum has confirmed. The caller holds actionLock.
+// configureReplicaSide turns semi-sync on or off on this replica as the record says, and restarts the I/O thread if the
+// change needs that. If the restart would discard a relay log that must be kept, it is put off without an error. The
+// caller holds actionLock, and must have confirmed the record with a quorum.
 func (r *Reconciler) configureReplicaSide(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	change := r.planReplicaSide(record, obs)
 	switch {
@@ -105,7 +109,9 @@ func (r *Reconciler) configureReplicaSide(ctx context.Context, record *state.Pri
 	return nil
 }
 
-// SemiSyncStatus implements [model.Peer].
+// SemiSyncStatus makes the semi-sync changes on this node that req asks for, and then reports whether the node
+// acknowledges commits, whether it should, and whether it has received req.Position. A request with StartRound only
+// wakes the primary's semi-sync controller, and gets an empty answer. It implements [model.Peer].
 func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
 	var status model.SemiSyncStatus
 	if req.StartRound {
@@ -143,8 +149,9 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 	return status, nil
 }
 
-// applySemiSyncRequest makes the changes that a request asks for, and returns the state afterwards. A change that
-// fails shows in that state.
+// applySemiSyncRequest loads the semi-sync plugins, and turns semi-sync on or off as recorded, as far as req asks for
+// that. It returns the primary record and this node's state afterwards. A change that fails is not an error, but shows
+// in that state. It fails only if the record cannot be confirmed with a quorum.
 func (r *Reconciler) applySemiSyncRequest(
 	ctx context.Context, req model.SemiSyncRequest,
 ) (*state.PrimaryRecord, model.PeerState, error) {
@@ -171,16 +178,19 @@ func (r *Reconciler) applySemiSyncRequest(
 	return record, r.opts.Self(ctx), nil
 }
 
-// replicaSideDue reports whether the server differs from the record, and may be changed now.
+// replicaSideDue reports whether this replica's semi-sync setting differs from the primary record, and may be changed
+// now.
 func (r *Reconciler) replicaSideDue(record *state.PrimaryRecord, obs *state.Observation) bool {
 	change := r.planReplicaSide(record, obs)
 
-	// A node is out of service, and of no use to a failover, well before a rebuild stops its server. It leaves then.
+	// A rebuild takes a node out of service well before it stops mysqld. The node is then of no use to a failover, so
+	// it may turn semi-sync off, but not on.
 	mayChange := r.healers.Load() == 0 && !(change.on && r.opts.OutOfService())
 	return change.needed() && mayChange
 }
 
-// loadMissingPlugins reports whether it has loaded a plugin. The caller holds actionLock.
+// loadMissingPlugins loads the semi-sync plugins if the server lacks them, and reports whether it has done so. It does
+// not try during a rebuild or repair, or within pluginBackoff of a failure. The caller holds actionLock.
 func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observation, oldNames bool) bool {
 	if !obs.Reachable || obs.SemiSync.HasPlugins() || r.healing() || time.Since(r.pluginsFailedAt) < pluginBackoff {
 		return false
@@ -197,7 +207,8 @@ func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observat
 	return true
 }
 
-// modeObstacles reports whether this node's file names another mode than the one in a request.
+// modeObstacles returns an obstacle to managed semi-sync if policy.semi_sync on this node differs from clusterMode. It
+// returns nil if they agree, or if either is unset.
 func (r *Reconciler) modeObstacles(clusterMode state.SemiSyncMode) []model.SemiSyncObstacle {
 	own := r.opts.SemiSyncPolicy().Mode
 	if clusterMode == "" || own == "" || own == clusterMode {
@@ -210,8 +221,9 @@ func (r *Reconciler) modeObstacles(clusterMode state.SemiSyncMode) []model.SemiS
 	}}
 }
 
-// pluginObstacles reports plugins that could not be loaded, or that are from another family than the primary's. The
-// caller holds actionLock.
+// pluginObstacles returns an obstacle to managed semi-sync if the semi-sync plugins could not be loaded here, or if
+// this node and the primary differ in using the old (master/slave) or the new (source/replica) plugins. It returns nil
+// unless req asks for obstacles. The caller holds actionLock.
 func (r *Reconciler) pluginObstacles(req model.SemiSyncRequest, obs *state.Observation) []model.SemiSyncObstacle {
 	node := r.opts.Node
 	loaded := obs.SemiSync.HasPlugins()
@@ -236,6 +248,8 @@ func (r *Reconciler) pluginObstacles(req model.SemiSyncRequest, obs *state.Obser
 	return []model.SemiSyncObstacle{obstacle}
 }
 
+// describeReplicaSide builds this replica's semi-sync status for the primary: whether it is connected and acknowledges
+// commits, and any reason why it should not. record may be nil.
 func (r *Reconciler) describeReplicaSide(
 	ctx context.Context, record *state.PrimaryRecord, self *model.PeerState,
 ) model.SemiSyncStatus {
@@ -272,7 +286,8 @@ func (r *Reconciler) describeReplicaSide(
 	return status
 }
 
-// awaitReceived reports whether the observed mysqld process receives the position within [semisync.PositionWait].
+// awaitReceived waits up to [semisync.PositionWait] until this replica has received the GTID set position, and reports
+// whether it has. It returns false if mysqld has restarted since obs, or has no source.
 func (r *Reconciler) awaitReceived(ctx context.Context, position string, obs state.Observation) bool {
 	deadline := time.Now().Add(semisync.PositionWait)
 	started := obs.StartedAt

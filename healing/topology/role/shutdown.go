@@ -27,7 +27,7 @@ const (
 	shutdownQuorumTimeout = 3 * time.Second
 	// shutdownStatusTimeout replaces switchoverStatusTimeout, so that a frozen replica does not use up all the time.
 	shutdownStatusTimeout = 4 * time.Second
-	// shutdownDeadNodeTimeout does so for a node that gossip reports as dead.
+	// shutdownDeadNodeTimeout replaces switchoverStatusTimeout for a node that gossip reports as dead.
 	shutdownDeadNodeTimeout = time.Second
 	// shutdownDrainTimeout caps policy.drain_timeout.
 	shutdownDrainTimeout = 10 * time.Second
@@ -48,6 +48,7 @@ type plannedStop struct {
 	rejoin      func() // lets the node acknowledge commits again; may be nil
 }
 
+// begin notes that the mysqld with this start time is about to be stopped.
 func (p *plannedStop) begin(serverStart time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -61,7 +62,8 @@ func (p *plannedStop) pending() bool {
 	return !p.serverStart.IsZero()
 }
 
-// onEnd arranges for rejoin to be called when the planned stop has ended.
+// onEnd arranges for rejoin to be called when the planned stop has ended. It calls rejoin at once if no stop is
+// planned, or if another function is already waiting.
 func (p *plannedStop) onEnd(rejoin func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -91,9 +93,10 @@ func (p *plannedStop) observe(obs *state.Observation) {
 // StopPlanned reports whether mysqld is being stopped after [Reconciler.PrepareShutdown].
 func (r *Reconciler) StopPlanned() bool { return r.plannedStop.pending() }
 
-// PrepareShutdown must be called right before mysqld is stopped. From then on this node is not chosen in a
-// switchover. If handOver is set, a primary hands its role to a replica, and the node leaves managed semi-sync so
-// that no commit waits for it. The caller stops mysqld whatever the result, and after [ShutdownTimeout] at the latest.
+// PrepareShutdown prepares the cluster for a stop of the local mysqld, and must be called right before that stop. From
+// then on no switchover promotes this node. If handOver is set, a primary switches over to a replica, and the node
+// stops acknowledging commits under managed semi-sync, so that no commit waits for it. The caller must stop mysqld
+// whatever the result, and after [ShutdownTimeout] at the latest.
 func (r *Reconciler) PrepareShutdown(ctx context.Context, handOver bool) model.ShutdownResult {
 	obs := r.opts.Server.Observe(ctx)
 	if record := r.record(); handOver && !obs.Reachable && record != nil && record.Node == r.opts.Node {
@@ -116,8 +119,9 @@ func (r *Reconciler) PrepareShutdown(ctx context.Context, handOver bool) model.S
 	return model.ShutdownResult{Switchover: switchover}
 }
 
-// handOverForShutdown succeeds if a quorum has confirmed that this node is a replica, and the cluster is not paused.
-// It returns the switchover if one was needed for that.
+// handOverForShutdown makes sure that this node is not the primary, with a switchover if it is. It tries up to
+// shutdownAttempts times, and returns the result if a switchover has completed. It fails without a quorum, if resilver
+// is paused on the cluster or on this primary, or if the role could not be moved.
 func (r *Reconciler) handOverForShutdown(ctx context.Context) (switchover *model.SwitchoverResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, shutdownStartTimeout)
 	defer cancel()
@@ -158,10 +162,11 @@ func (r *Reconciler) handOverForShutdown(ctx context.Context) (switchover *model
 	return nil, err
 }
 
-// awaitSettledRecord returns the record once no role change to or from this node is in progress.
+// awaitSettledRecord confirms the primary record with a quorum, and returns it once no role change to or from this node
+// is in progress.
 //
-// The stop is already marked as planned. So a switchover to this node either shows in the confirmed record, or will
-// fail at its last WaitForPosition.
+// The caller has already marked the stop of mysqld as planned, which makes this node's WaitForPosition fail. So a
+// switchover to this node cannot be missed: either it shows in the confirmed record, or it fails at that call.
 func (r *Reconciler) awaitSettledRecord(ctx context.Context) (*state.PrimaryRecord, error) {
 	quorumCtx, cancel := context.WithTimeout(ctx, shutdownQuorumTimeout)
 	defer cancel()
@@ -192,8 +197,9 @@ func refusalReason(result *model.SwitchoverResult) string {
 	return strings.Join(reasons, "; ")
 }
 
-// leaveForShutdown takes this replica out of managed semi-sync. Otherwise commits would wait for
-// policy.failover_after if it is the only one, and a failover would wait for it while its host is down.
+// leaveForShutdown makes this replica stop acknowledging commits until the planned stop has ended. Otherwise commits
+// would block for policy.failover_after if it is the only semi-sync replica, and a failover would have to wait for this
+// replica while its host is down. A failure is only logged.
 func (r *Reconciler) leaveForShutdown(ctx context.Context) {
 	if r.ownEntry() == nil {
 		return

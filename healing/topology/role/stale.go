@@ -27,7 +27,9 @@ type executedAt struct {
 	gtids string
 }
 
-// add records the primary's latest reported state; last may be nil.
+// add records the GTIDs that the primary with the UUID server was last seen to have, and drops the samples that are no
+// longer needed. It skips GTIDs that are unchanged or follow the previous sample too closely. A new UUID clears the
+// history. last may be nil.
 func (h *primaryHistory) add(server string, last *model.LastSeen, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -93,7 +95,8 @@ func (h *primaryHistory) changedAt(server string) time.Time {
 	return h.samples[len(h.samples)-1].at
 }
 
-// findStale sets staleGTIDs to the old transactions that even the most advanced replica lacks.
+// findStale sets p.staleGTIDs to the transactions that the primary had committed at least staleAfter before it failed,
+// and that even complete, a most advanced replica, lacks.
 func (p *failoverPlan) findStale(complete *promotion.Candidate) error {
 	var stale gtidset.Set
 	for _, earlier := range p.earlierPositions() {
@@ -110,7 +113,8 @@ func (p *failoverPlan) findStale(complete *promotion.Candidate) error {
 
 // earlierPositions returns the reports of what the primary had committed staleAfter before it failed.
 func (p *failoverPlan) earlierPositions() (positions []string) {
-	// The replicas have seen a primary that steps down for long after its writes stopped.
+	// A primary that steps down kept reporting long after its writes stopped. The replicas' reports count back from
+	// the last of those times, so use the position that the primary has recorded itself.
 	if server := p.steppedDownServer(); server != nil {
 		if p.semiSyncWasActive() { // the set may include commits that were never acknowledged
 			return nil
@@ -118,7 +122,7 @@ func (p *failoverPlan) earlierPositions() (positions []string) {
 		return []string{server.Earlier}
 	}
 
-	// If the only replica was partitioned from the primary, an arbiter alone knows how far that had got.
+	// If the only replica was partitioned from the primary, only an arbiter knows the primary's position.
 	for _, status := range p.witnesses() {
 		positions = append(positions, status.EarlierExecuted)
 	}

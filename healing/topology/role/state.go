@@ -49,7 +49,9 @@ type legacyHolds struct {
 	Reconnecting      bool `json:"reconnecting,omitempty"` // to change semi-sync
 }
 
-// adoptLegacyHolds hands those threads to their owner. The caller holds actionLock.
+// adoptLegacyHolds migrates state that an earlier release has saved. If that release had stopped replication threads,
+// it registers them with the [threads.Owner], which now keeps track of stopped threads, and clears the old fields. The
+// caller holds actionLock.
 func (r *Reconciler) adoptLegacyHolds() {
 	saved := r.saved
 	switch {
@@ -66,7 +68,8 @@ func (r *Reconciler) adoptLegacyHolds() {
 // StateFile is the file in state_dir that holds the [PersistentState].
 const StateFile = "role.json"
 
-// StateFromLastSeen derives the state from the last observation, which is all that older releases saved.
+// StateFromLastSeen derives a [PersistentState] from the last observation of mysqld and its role, which is all that
+// older releases saved.
 func StateFromLastSeen(last state.Observation, role state.Role) PersistentState {
 	writablePrimary := last.Writable() && (len(last.Sources) == 0 || role == state.RolePrimary)
 	return PersistentState{

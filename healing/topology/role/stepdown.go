@@ -21,7 +21,7 @@ import (
 const (
 	// receiveTimeout is how long the replicas get to receive the primary's last commits.
 	receiveTimeout = 3 * time.Second
-	// temporaryFailoverAfter completes the lease with which a primary steps down if it has none.
+	// temporaryFailoverAfter is the FailoverAfter of the lease that a primary without one builds in order to step down.
 	temporaryFailoverAfter = 10 * time.Second
 )
 
@@ -72,8 +72,9 @@ func (r *Reconciler) prepareStepDown(
 	return s, nil
 }
 
-// prepareWithoutLease collects what a primary with automatic failover has in its lease. The successor inherits the
-// resulting lease like any other, and releases it if the policy asks for none.
+// prepareWithoutLease sets s.process and builds s.lease for a primary that has no lease, because a failover takes its
+// members and settings from one. It fails if mysqld would restart writable. The successor inherits this lease like any
+// other, and releases it if the policy asks for no automatic failover.
 func (s *stepDown) prepareWithoutLease(ctx context.Context, obs *state.Observation) error {
 	const byHand = "kill mysqld on the primary and promote a replica manually (docs/failover.md)"
 	settings, err := s.opts.Server.InheritedSettings(ctx)
@@ -106,7 +107,8 @@ func (s *stepDown) prepareWithoutLease(ctx context.Context, obs *state.Observati
 	return nil
 }
 
-// unreachableReplicas returns the replicas whose SQL port no other node reaches either.
+// unreachableReplicas returns the replicas to whose SQL port neither this node nor any other can connect, each with a
+// message that says so.
 func (r *Reconciler) unreachableReplicas(ctx context.Context) map[string]string {
 	view := r.opts.View()
 	replicas := view.NamesWhere(func(name string, n state.NodeView) bool { return name != r.opts.Node && n.Alive })
@@ -138,8 +140,9 @@ func (r *Reconciler) unreachableReplicas(ctx context.Context) map[string]string 
 // detectionDelay is the longest that package liveness takes to see the first sign of an impairment.
 const detectionDelay = 15 * time.Second
 
-// dateImpairment returns when an impairment was first seen, or the last commit if that is later, and when writes stopped.
-// The write downtime starts at the last commit, unless that is so old that the server must have been idle.
+// dateImpairment estimates two times for a fault that keeps clients from committing. impairedAt is when the fault was
+// first seen, or the last commit if that is later. stoppedAt is when the write downtime began. That is the last commit,
+// unless it was at least detectionDelay before impairedAt. The server must then have been idle, and impairedAt is used.
 func dateImpairment(cause state.Condition, lastCommit time.Time) (impairedAt time.Time, stoppedAt state.Stamp) {
 	impairedAt = cmp.Or(cause.Since.Time, time.Now())
 	if lastCommit.After(impairedAt) {
@@ -152,7 +155,9 @@ func dateImpairment(cause state.Condition, lastCommit time.Time) (impairedAt tim
 	return impairedAt, state.StampOf(impairedAt)
 }
 
-// readServer returns the server's state, or nil if it does not answer. Until the server is fenced, Final is a forecast.
+// readServer returns the primary's GTID positions and semi-sync state, for the failover. It returns nil if the server
+// does not answer or is not writable. Final is only the current committed position, which fence replaces with the real
+// final one.
 func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
 	// The observation comes second, so that it shows whether semi-sync has protected all of these commits.
 	committed, err := s.opts.Server.CommittedPosition(ctx)
@@ -185,7 +190,9 @@ func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
 	return server
 }
 
-// run replaces this primary. A failed guard is reported in the result, not as an error.
+// run gives up the primary role. It has a replica evaluate the failover's safety checks, and stops there in a dry run
+// or if one fails. A failed check is reported in the result, not as an error. Otherwise it fences the server, and has a
+// replica complete the failover.
 func (s *stepDown) run(ctx context.Context) (model.SwitchoverResult, error) {
 	result, err := s.plan(ctx, func(result model.SwitchoverResult) bool { return len(model.Failing(result.Guards)) == 0 })
 	if err != nil || s.request.DryRun || len(model.Failing(result.Guards)) > 0 {
@@ -201,7 +208,8 @@ func (s *stepDown) run(ctx context.Context) (model.SwitchoverResult, error) {
 	return s.failOver(ctx)
 }
 
-// plan has a replica evaluate the failover, until done accepts the result or receiveTimeout has passed.
+// plan has a replica evaluate the failover as a dry run, and returns the result. It repeats that until done accepts the
+// result, no replica can be promoted, an error occurs, or receiveTimeout has passed.
 func (s *stepDown) plan(
 	ctx context.Context, done func(model.SwitchoverResult) bool,
 ) (result model.SwitchoverResult, err error) {
@@ -213,7 +221,9 @@ func (s *stepDown) plan(
 	return result, err
 }
 
-// askReplica sends the proposal to the first working replica whose sidecar answers.
+// askReplica asks a replica's sidecar to run the failover away from this primary or, with dryRun, only to evaluate it.
+// It tries the working replicas in turn until one answers. In a dry run it also moves on after an answer that is an
+// error.
 func (s *stepDown) askReplica(ctx context.Context, dryRun bool) (result model.SwitchoverResult, err error) {
 	req := s.request
 	req.DryRun = dryRun
@@ -258,7 +268,7 @@ func (s *stepDown) fence(ctx context.Context) error {
 		if err := s.requireReadOnlyStart(ctx); err != nil {
 			return err
 		}
-		// This has the server made writable again if the role does not move.
+		// With ReleasedLease saved, a later reconcile makes the server writable again if the role does not move.
 		saved := s.saved
 		saved.ReleasedLease = s.lease
 		s.save(saved)
@@ -356,8 +366,10 @@ func (s *stepDown) failOver(ctx context.Context) (model.SwitchoverResult, error)
 	return s.askReplica(ctx, false)
 }
 
-// blockPrivilegedWrites keeps the final position true until release is called. On MariaDB, scheduled events and some
-// accounts can write despite read_only.
+// blockPrivilegedWrites locks the fenced server against all writes and disconnects its clients, and then reads its
+// final GTID position again. That position stays valid until release is called. The lock is needed because on MariaDB,
+// scheduled events and some accounts can write despite read_only. Nothing is done if the final position is unknown, and
+// a failure to lock is only logged.
 func (s *stepDown) blockPrivilegedWrites(ctx context.Context) (release func()) {
 	release = func() {}
 	server := s.facts.Server
@@ -379,7 +391,8 @@ func (s *stepDown) blockPrivilegedWrites(ctx context.Context) (release func()) {
 	return release
 }
 
-// coordinateStepDown runs on the replica that a primary has asked to plan or complete its failover.
+// coordinateStepDown runs the failover that a primary which gives up its role has proposed in req, or only evaluates it
+// in a dry run. It runs on the replica that the primary has asked.
 func (r *Reconciler) coordinateStepDown(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	proposal := req.Proposal
 	if proposal.StepDown() == nil || proposal.Lease == nil || proposal.LastFailover() == nil {

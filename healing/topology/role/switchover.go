@@ -21,7 +21,7 @@ const (
 	roleChangeTimeout = 100 * time.Second
 	// catchUpTarget is the candidate's lag at which writes are stopped.
 	catchUpTarget = 200 * time.Millisecond
-	// catchUpTimeout bounds the wait for that.
+	// catchUpTimeout bounds the wait for the candidate to reach catchUpTarget.
 	catchUpTimeout = 15 * time.Second
 	// readLockHold is how long MariaDB's global read lock is kept if connected accounts bypass read_only. Load
 	// balancers keep sending those clients to the old primary until they notice the change.
@@ -31,8 +31,10 @@ const (
 	eventDrainTime = time.Second
 )
 
-// Switchover implements [model.Peer]. It hands the primary role from this node to a replica. A failed guard is
-// reported in the result, not as an error.
+// Switchover hands the primary role from this node to a replica. A failed safety check is reported in the result, not
+// as an error. A primary that has lost data in a restart, or that cannot commit and gets --force, is replaced by a
+// failover instead. A request with a Proposal comes from such a primary that cannot commit, and has this replica run
+// its failover. It implements [model.Peer].
 func (r *Reconciler) Switchover(
 	ctx context.Context, req model.SwitchoverRequest,
 ) (result model.SwitchoverResult, err error) {
@@ -64,7 +66,8 @@ func (r *Reconciler) Switchover(
 	return result, err
 }
 
-// switchOver plans a switchover, and performs it if its guards pass.
+// switchOver plans a switchover, and performs it if its safety checks pass and the request is not a dry run. If --force
+// has had to kill mysqld, it continues as a failover.
 func (r *Reconciler) switchOver(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
 ) (model.SwitchoverResult, error) {
@@ -106,8 +109,9 @@ func (r *Reconciler) switchOver(
 	return forced.failOver(ctx)
 }
 
-// catchUp waits, while writes continue, until the candidate is close enough for a short write downtime. After a third
-// of catchUpTimeout it accepts any lag that is well within finalApplyTimeout.
+// catchUp waits, while writes continue, until the candidate for promotion lags by at most catchUpTarget, so that the
+// write downtime will be short. After a third of catchUpTimeout it accepts a lag of up to half of finalApplyTimeout. It
+// fails after catchUpTimeout.
 func (r *Reconciler) catchUp(ctx context.Context, candidate string) error {
 	for began := time.Now(); ; {
 		position, err := r.opts.Server.Position(ctx)
@@ -208,7 +212,7 @@ func (r *Reconciler) runSwitchover(
 	return r.finishSwitchover(ctx, facts, downtimeStart, release, result)
 }
 
-// disconnectClients is for callers that continue even if clients stay connected.
+// disconnectClients disconnects the clients of a demoted primary, and only logs a failure.
 func (r *Reconciler) disconnectClients(ctx context.Context, demoted model.DemotedPrimary) {
 	if err := demoted.DisconnectClients(ctx); err != nil {
 		r.opts.Logger.Warn("could not disconnect the clients of the former primary", "error", err)
@@ -259,9 +263,10 @@ func (r *Reconciler) awaitFinalPosition(
 	return position, err
 }
 
-// rollBackSwitchover makes the old primary writable again, and returns the error for the operator. It does not wait
-// for Raft first, because no proposal of the candidate can succeed. Whatever fails here is finished by a later
-// reconcile.
+// rollBackSwitchover makes the old primary writable again, records the abort, and returns the error for the operator.
+// It is called only when no proposal of the new primary can succeed, so it need not wait for Raft before allowing
+// writes. It does nothing if another node has become the primary, and leaves a restarted mysqld read-only until that
+// has been checked. Whatever fails here is finished by a later reconcile.
 func (r *Reconciler) rollBackSwitchover(ctx context.Context, record *state.PrimaryRecord, cause error) error {
 	if current := r.record(); current.Node != record.Node { // changed by an operator or a failover
 		return fmt.Errorf("the switchover was aborted, and the primary is now %s: %w", current.Node, cause)
@@ -290,7 +295,8 @@ func (r *Reconciler) rollBackSwitchover(ctx context.Context, record *state.Prima
 	return fmt.Errorf("the switchover was aborted, and %s %s: %w", record.Node, outcome, cause)
 }
 
-// finishSwitchover has all reachable nodes reconcile concurrently, repoints this node, and fills in the result.
+// finishSwitchover completes a switchover once the new primary is recorded. Concurrently, it has that node become
+// writable, has the other reachable nodes repoint themselves, and repoints this node. It then fills in the result.
 // release releases the demoted primary's locks.
 func (r *Reconciler) finishSwitchover(
 	ctx context.Context, facts *switchoverFacts, downtimeStart time.Time, release func(), result *model.SwitchoverResult,
@@ -355,9 +361,10 @@ func (r *Reconciler) SwitchoverStatus(ctx context.Context, candidate string) (st
 	return status, nil
 }
 
-// WaitForPosition implements [model.Peer]. It is the last request to the candidate before it is recorded as the
-// primary, so it also fails if a client has taken a blocking lock since the switchover was planned, or if the server
-// is about to be stopped.
+// WaitForPosition waits until this replica has applied the GTID set position, for at most the shorter of within and
+// catchUpTimeout. It is the last request to a replica before a switchover records it as the primary. So it also fails
+// if a client has taken a blocking lock since the switchover was planned, or if the server is about to be stopped. It
+// implements [model.Peer].
 func (r *Reconciler) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
 	err := r.opts.Server.WaitForPosition(ctx, position, min(within, catchUpTimeout))
 	switch candidacy := r.candidacy(ctx); {

@@ -156,7 +156,9 @@ func (f *switchoverFacts) nodesToRepoint() []string {
 	return f.nodesWhere(func(node string, s *model.SwitchoverStatus) bool { return s.WillRepoint && node != f.candidate })
 }
 
-// checkClusterIdle fails during a sidecar upgrade, another role change, or a lease whose holder does more than copy.
+// checkClusterIdle fails while the sidecars run different releases, or during another role change or a row repair. It
+// also fails if a node holds the rebuild lease for anything that cannot continue through a switchover, as copying data
+// can.
 func (f *switchoverFacts) checkClusterIdle() (value, reason, hint string) {
 	switch cluster := f.consensus; {
 	case len(cluster.AwaitingUpgrade) > 0:
@@ -176,7 +178,9 @@ func (f *switchoverFacts) checkClusterIdle() (value, reason, hint string) {
 	return "free", "", ""
 }
 
-// leaseHeld words the failure of the lease guard. A restart and a critical phase cannot be cancelled.
+// leaseHeld returns the value, reason and hint of the failed safety check for a rebuild or repair lease that blocks a
+// switchover. The hint suggests `resilver cancel` unless the lease is for a restart or a scan, or is in its critical
+// phase.
 func leaseHeld(lease *model.LeaseInfo, blocker string) (value, reason, hint string) {
 	hint = "wait for it to finish; `resilver status` shows its progress"
 	if lease.Phase != model.PhaseCritical && lease.Trigger != state.TriggerRestart && lease.Trigger != state.TriggerScan {
@@ -185,7 +189,9 @@ func leaseHeld(lease *model.LeaseInfo, blocker string) (value, reason, hint stri
 	return "held", fmt.Sprintf("%s (%s, %s)", blocker, lease.Trigger, lease.ID), hint
 }
 
-// copyingLease returns the rebuild lease if the switchover has to respect its holder and donor, and otherwise nil.
+// copyingLease returns the rebuild lease, whose holder and donor restrict the choice of the new primary. It returns nil
+// if there is none. It also returns nil if the switchover is for a shutdown and the lease replaces no data, as in a
+// backup or a test rebuild.
 func (f *switchoverFacts) copyingLease() *model.LeaseInfo {
 	if lease := f.consensus.Lease; lease != nil && !lease.YieldsToShutdown(f.forShutdown) {
 		return lease
@@ -199,8 +205,10 @@ func (f *switchoverFacts) isRebuilding(node string) bool {
 	return lease != nil && lease.Holder == node && lease.ReplacesData()
 }
 
-// backupRecipient returns the node for which a backup tool runs, or is about to run, on this donor. It returns "" if
-// there is none. MySQL's clone plugin holds no backup lock. A recipient that does not respond may still be receiving.
+// backupRecipient returns the node that is being cloned from donor with a backup tool, or is about to be. Such a tool
+// holds a backup lock on the donor. It returns "" if there is no such node, if the copying is over, or if the clone
+// uses MySQL's clone plugin, which holds no backup lock. A recipient that does not respond counts, because it may still
+// be receiving.
 func (f *switchoverFacts) backupRecipient(donor string) string {
 	lease := f.copyingLease()
 	if lease == nil || lease.Donor != donor {

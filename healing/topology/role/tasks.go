@@ -79,7 +79,8 @@ func (r *Reconciler) mayRestoreWritable(record *state.PrimaryRecord, obs *state.
 	return record.PromotedByResilver() || leased || record.SemiSync != nil || r.opts.AutoSetWritable()
 }
 
-// nextReplicaTask is nextTask for a reachable server while the record names another node.
+// nextReplicaTask returns what a reachable server has to do next while the primary record names another node, or
+// taskNone.
 func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Observation) task {
 	change := record.RoleChange
 	switch {
@@ -152,8 +153,9 @@ func (r *Reconciler) reportWaiting(pending task, record *state.PrimaryRecord, wr
 	r.waitingFor.Store(&condition)
 }
 
-// Reconcile implements [model.Peer]. It performs this node's pending task now. If that promotes the server, it
-// returns how long after the call the server became writable, and otherwise 0.
+// Reconcile takes the next step that brings this node's server into its recorded role, without waiting for the next
+// probe. If that promotes the server, it returns how long after the call the server became writable, and otherwise 0.
+// It implements [model.Peer].
 func (r *Reconciler) Reconcile(ctx context.Context) (writableAfter time.Duration, err error) {
 	start := time.Now()
 	err = r.withActionLock(ctx, func(ctx context.Context) error {
@@ -219,7 +221,8 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 	return writableAt, err
 }
 
-// abortReason explains a taskAbort to the operator.
+// abortReason returns the message that tells the operator why this primary aborts the switchover or failover in the
+// record.
 func (r *Reconciler) abortReason(record *state.PrimaryRecord) string {
 	if record.StepDown() != nil {
 		return "no replica could be promoted after " + r.opts.Node + " had stepped down"

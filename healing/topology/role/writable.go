@@ -25,8 +25,10 @@ const (
 	serverPollInterval    = 10 * time.Millisecond
 )
 
-// promote makes the recorded primary writable, enables its events, and records the role change as done. After an
-// aborted role change it runs on the old primary.
+// promote makes this node, the recorded primary, writable. It then enables its scheduled events, and records the role
+// change as done. After an aborted role change it runs on the old primary. prompted means that the coordinator of the
+// role change has just checked all nodes, so the check for split brain is skipped. writableAt is zero unless this call
+// has made the server writable.
 func (r *Reconciler) promote(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation, prompted bool,
 ) (writableAt time.Time, err error) {
@@ -164,12 +166,11 @@ func (r *Reconciler) activatePrimary(
 	return record, writableAt, err
 }
 
-// setServerWritable is the only way in which this package makes the server writable. semiSync holds the operator's
-// settings, and is ignored if semi-sync is managed.
-//
-// It checks the record and the lease at the last moment, because the steps before may have been slow. That closes the
-// race with a failover: either its coordinator is told that this server may be writable, or this check sees the
-// failover and the server stays read-only.
+// setServerWritable makes the local server writable; nothing else in this package does. semiSync holds the operator's
+// semi-sync settings to apply, and is ignored if resilver manages semi-sync. The primary record and the lease are
+// checked at the last moment, because the steps before may have been slow. That closes the race with a failover: either
+// its coordinator is told that this server may be writable, or this check sees the failover and the server stays
+// read-only.
 func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]string) error {
 	saved := r.saved
 	saved.SemiSyncConfiguredFor = state.Stamp{} // must be configured again if it becomes a replica
@@ -193,7 +194,8 @@ func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]
 	})
 }
 
-// prepareForWrites waits for the recorded position, and stops replication.
+// prepareForWrites waits until the server has applied the GTID position that the role change has recorded, and then
+// stops replication.
 func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleChange, obs *state.Observation) error {
 	// The candidate has already reached this position, unless its host has crashed since.
 	if err := r.opts.Server.WaitForPosition(ctx, change.Position, finalApplyTimeout); err != nil {
@@ -209,7 +211,8 @@ func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleCha
 	return nil
 }
 
-// restoreWritableIfSafe calls restoreWritable, unless another server was promoted or this one has lost data.
+// restoreWritableIfSafe makes a restarted or fenced primary writable again. It returns an error instead if another
+// server was promoted, or if this one has or may have lost data; see checkRestart.
 func (r *Reconciler) restoreWritableIfSafe(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
 ) error {
@@ -278,8 +281,8 @@ func (splitBrainError) Unwrap() error { return errSplitBrain }
 // quickQueryTimeout bounds requests that clients may be waiting on, such as one to a node that may be down.
 const quickQueryTimeout = time.Second
 
-// checkSplitBrain asks the other nodes whether an operator or another tool has promoted one of them, which the record
-// would not show yet.
+// checkSplitBrain returns a splitBrainError if an operator or another tool has promoted another node. It asks the other
+// nodes, because the primary record would not show that yet. For a node that does not answer, it relies on gossip.
 func (r *Reconciler) checkSplitBrain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 	defer cancel()
@@ -307,7 +310,7 @@ func (r *Reconciler) checkSplitBrain(ctx context.Context) error {
 }
 
 // peerWasPromoted reports whether a server has stopped replicating and was made writable. A former primary that has
-// merely stayed writable does not count: it is set read-only once the recorded primary serves.
+// merely stayed writable does not count: it is set read-only once the recorded primary takes writes.
 func peerWasPromoted(peer model.PeerState, consensus model.ConsensusState) bool {
 	obs := peer.Observation
 	detached := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().BothStopped()
@@ -361,7 +364,7 @@ func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 			record, err = r.armBeforeWritable(ctx, record, &obs)
 		}
 		if noMajority && (quorumErr != nil || err != nil) {
-			// Without a quorum the holders would fence the server. The lease is armed again when quorum returns.
+			// Without a quorum the lease would expire, and the server be fenced. It is armed again when quorum returns.
 			err = r.opts.LeaseHolder.Disarm()
 		}
 		if err != nil {

@@ -10,8 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// activate records that semi-sync is managed, once no node has an obstacle. Semi-sync that an operator has set up
-// stays on throughout.
+// activate starts managing semi-sync, by adding a semi-sync part to the primary record, and reports whether it has
+// tried to change the record. It does nothing while the server is not writable, and fails if any node reports an
+// obstacle. Semi-sync that an operator has set up stays on throughout.
 func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, mode state.SemiSyncMode) (bool, error) {
 	server := c.opts.Server.Observe(ctx)
 	if !server.Writable() {
@@ -38,8 +39,9 @@ func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, 
 	return true, c.commit(ctx, record, next)
 }
 
-// Survey sends a request with ListObstacles to all members. The lack of an answer becomes that node's obstacle. It may be
-// called on any node.
+// Survey asks all data nodes for their semi-sync status, and returns it by node. The request should set ListObstacles.
+// If a sidecar or its mysqld does not answer, that is returned as the node's obstacle to managed semi-sync. Survey may
+// be called on any node.
 func (c *Controller) Survey(ctx context.Context, request model.SemiSyncRequest) map[string]model.SemiSyncStatus {
 	members := c.opts.Members()
 	statuses, failures := c.ask(ctx, members, request, activateTimeout)
@@ -52,6 +54,8 @@ func (c *Controller) Survey(ctx context.Context, request model.SemiSyncRequest) 
 	return statuses
 }
 
+// obstaclesOf returns what prevents managed semi-sync on a node, given its sidecar's answer or the error of the
+// request.
 func obstaclesOf(node string, status model.SemiSyncStatus, err error) []model.SemiSyncObstacle {
 	var obstacle model.SemiSyncObstacle
 	switch {
@@ -70,8 +74,9 @@ func obstaclesOf(node string, status model.SemiSyncStatus, err error) []model.Se
 	return []model.SemiSyncObstacle{obstacle}
 }
 
-// nextMode returns the mode for a cluster whose semi-sync is managed. One node's file cannot change it, because
-// promoting that node would then weaken the guarantee unnoticed.
+// nextMode returns the mode that managed semi-sync should have now. The policy's mode replaces the current one only if
+// it was set for the whole cluster, or if all other nodes accept it. One node's configuration file is not enough,
+// because promoting that node would then weaken the guarantee unnoticed.
 func (c *Controller) nextMode(ctx context.Context, current state.SemiSyncMode, policy Policy) state.SemiSyncMode {
 	switch {
 	case policy.Mode == "" || policy.Mode == current:
@@ -89,7 +94,9 @@ func (c *Controller) allNodesAccept(ctx context.Context, mode state.SemiSyncMode
 	return accepting == len(c.opts.Members())-1
 }
 
-// deactivate turns semi-sync off and removes the record. If it were left on, commits would block as soon as the
+// deactivate takes the next of two steps that end managed semi-sync, and reports whether it has tried to change the
+// record. The first step records that no replica should acknowledge commits. The second turns semi-sync off on the
+// servers, and removes the semi-sync part of the record. If semi-sync were left on, commits would block as soon as the
 // replicas had restarted.
 func (c *Controller) deactivate(ctx context.Context, record *state.PrimaryRecord) (bool, error) {
 	if record.SemiSync.Mode != state.SemiSyncManual {

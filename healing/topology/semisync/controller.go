@@ -60,7 +60,7 @@ type Policy struct {
 	Mode state.SemiSyncMode
 	// ClusterWide means that Mode comes from `resilver config set`, and not from this node's file.
 	ClusterWide bool
-	// DegradeAfter is how long commits may be blocked before the count is lowered: policy.failover_after.
+	// DegradeAfter is how long commits may be blocked before they wait for fewer replicas: policy.failover_after.
 	DegradeAfter time.Duration
 }
 
@@ -129,7 +129,7 @@ func (c *Controller) Notify(obs state.Observation) {
 	}
 }
 
-// Trigger starts a round now, without blocking.
+// Trigger makes Run check the replicas and adjust semi-sync now, instead of after a later probe. It does not block.
 func (c *Controller) Trigger() {
 	select {
 	case c.triggers <- struct{}{}:
@@ -166,7 +166,10 @@ func (c *Controller) Run(ctx context.Context) {
 	}
 }
 
-// roundDue spares a healthy cluster the cost of asking every replica after each probe.
+// roundDue reports whether Run should ask the replicas and adjust semi-sync after this probe of the primary. It should
+// if the cluster has changed, the last round left work to do, commits are blocked, or idleInterval has passed. This
+// spares a healthy cluster the cost of asking every replica after each probe. roundDue also updates the timer of
+// blocked commits.
 func (c *Controller) roundDue(obs *state.Observation) bool {
 	record := c.opts.Record()
 	if record == nil {
@@ -186,7 +189,8 @@ func (c *Controller) roundDue(obs *state.Observation) bool {
 	return changed || c.unsettled || c.commits.elapsed > 0 || time.Since(c.lastRoundAt) >= idleInterval
 }
 
-// round takes steps until one changes nothing.
+// round adjusts the semi-sync record and the server, one step at a time, until a step changes nothing or fails. It
+// takes at most maxSteps.
 func (c *Controller) round(ctx context.Context) error {
 	defer func() { c.lastRoundAt = time.Now() }()
 
@@ -235,7 +239,10 @@ func (c *Controller) resetTimers() {
 	c.releases = releaseSeries{}
 }
 
-// maintain is step while semi-sync is managed.
+// maintain makes the next change that managed semi-sync needs, and reports whether another step should follow at once.
+// In this order, it records changes that are safe immediately, makes the server match the record, releases commits that
+// wait needlessly, and records the changes for which the replicas must first have received the primary's current
+// position.
 func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, policy Policy) (bool, error) {
 	current := record.SemiSync
 	c.unsettled = true
@@ -276,7 +283,9 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 	return false, nil
 }
 
-// gather asks the replicas and probes the primary. It returns nil if the primary is not writable.
+// gather asks the replicas and probes the primary, updates the controller's timers, and returns the combined result. It
+// returns nil on an error, if the cluster's members are unknown, or if the local server is not the recorded primary,
+// writable and unfenced.
 func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, policy Policy) (*situation, error) {
 	position, err := c.opts.Server.LoggedPosition(ctx)
 	if err != nil {
@@ -305,7 +314,8 @@ func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, po
 	s.foreignClient = c.foreign.elapsed >= foreignAfter
 	s.mayRaise = now.After(c.raiseAfter)
 
-	// The rest of the delay is for a last-resort replica to connect before the count is lowered.
+	// Call on the last-resort replicas after a third of DegradeAfter. They then have the rest of that time to connect
+	// before WaitFor is lowered.
 	if c.commits.elapsed >= policy.DegradeAfter/3 {
 		c.blockedAt = now
 	}
@@ -313,7 +323,8 @@ func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, po
 	return s, nil
 }
 
-// disconnectLeavers ends the connections of the replicas that have to stop acknowledging, and cannot reconnect.
+// disconnectLeavers kills the dump threads of the replicas that have to stop acknowledging, but cannot restart their
+// own I/O thread to do so. It makes at most one attempt per disconnectBackoff.
 func (c *Controller) disconnectLeavers(ctx context.Context, record *state.ManagedSemiSync, s *situation) {
 	if time.Now().Before(c.disconnectAfter) {
 		return
@@ -331,8 +342,9 @@ func (c *Controller) disconnectLeavers(ctx context.Context, record *state.Manage
 	}
 }
 
-// trackLeftoverDumpThreads keeps the dump thread of a replica that was shut down, and then its sidecar, from counting as
-// a foreign client.
+// trackLeftoverDumpThreads remembers the replicas that have reported being disconnected while the primary still has a
+// dump thread for them. It forgets a replica dumpThreadLinger after its last report. If a replica's mysqld and then its
+// sidecar are shut down, the leftover thread would otherwise count as a semi-sync client from outside the cluster.
 func (c *Controller) trackLeftoverDumpThreads(s *situation, now time.Time) {
 	for node := range s.statuses {
 		c.disconnectedAt[node] = now
@@ -346,7 +358,8 @@ func (c *Controller) trackLeftoverDumpThreads(s *situation, now time.Time) {
 // errBarrier means that a barrier has not passed yet.
 var errBarrier = errors.New("too few semi-sync replicas have received the primary's latest commits")
 
-// barrier returns nil once this many active replicas have received everything that the primary has logged so far.
+// barrier checks that at least the given number of acknowledging replicas have received everything that the primary has
+// logged so far. Each replica waits up to PositionWait for that. It returns errBarrier if too few have.
 func (c *Controller) barrier(ctx context.Context, record *state.PrimaryRecord, s *situation, replicas int) error {
 	if replicas == 0 {
 		return nil
@@ -367,10 +380,11 @@ func (c *Controller) barrier(ctx context.Context, record *state.PrimaryRecord, s
 	return nil
 }
 
-// releaseCommits completes commits that enough replicas have received without acknowledging them.
-//
-// That can fail, for example behind a FLUSH BINARY LOGS. In auto mode the count is then lowered. Strict mode can only
-// end the commits with an error, by fencing the server. Package role makes it writable again.
+// releaseCommits lets commits complete that still wait for an acknowledgement, although enough replicas have received
+// them. If commits have needed that again and again for Policy.DegradeAfter, it fences the server instead. Releasing
+// can fail to help, for example behind a FLUSH BINARY LOGS. In auto mode the controller then lowers the number of
+// acknowledgements that commits wait for. Strict mode can only end the commits with an error, which fencing does.
+// Package role then makes the server writable again.
 func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRecord, s *situation) error {
 	return c.opts.WhileCurrent(ctx, record, func(ctx context.Context) error {
 		if c.releases.duration(time.Now()) >= c.opts.Policy().DegradeAfter {
@@ -390,7 +404,8 @@ func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRe
 	})
 }
 
-// commit records next, and only then changes the server's count.
+// commit writes next to the primary record in Raft. If that changes how many acknowledgements a commit waits for, it
+// then sets the new number on the server. A nil next ends managed semi-sync.
 func (c *Controller) commit(ctx context.Context, record *state.PrimaryRecord, next *state.ManagedSemiSync) error {
 	current := record.SemiSync
 	if err := c.opts.Propose(ctx, record, stamped(current, next)); err != nil {
@@ -405,7 +420,8 @@ func (c *Controller) commit(ctx context.Context, record *state.PrimaryRecord, ne
 	return c.configureServer(ctx, c.opts.Record())
 }
 
-// configureServer sets the server's count from the record.
+// configureServer makes the local server wait for as many acknowledgements as the record says. It returns
+// [model.ErrStateChanged] if the record is outdated, or does not have this node manage semi-sync.
 func (c *Controller) configureServer(ctx context.Context, record *state.PrimaryRecord) error {
 	if !c.inCharge(record) || record.SemiSync == nil {
 		return model.ErrStateChanged
@@ -427,7 +443,8 @@ func (c *Controller) logChange(current, next *state.ManagedSemiSync) {
 	}
 }
 
-// logIneligible explains why an ineligible replica stops or starts acknowledging.
+// logIneligible logs each replica that starts or stops acknowledging commits in next, and that has reported a reason
+// why it should not acknowledge.
 func (c *Controller) logIneligible(current, next *state.ManagedSemiSync, s *situation) {
 	for node, status := range s.statuses {
 		reason := node + " " + status.IneligibleReason
@@ -441,7 +458,8 @@ func (c *Controller) logIneligible(current, next *state.ManagedSemiSync, s *situ
 	}
 }
 
-// liveReplicas omits the nodes that gossip reports as dead, so that a round does not wait for them.
+// liveReplicas returns the other data nodes, except those that gossip reports as dead, so that no request has to wait
+// for them.
 func (c *Controller) liveReplicas() []string {
 	members := c.opts.Members()
 	return c.opts.View().NamesWhere(func(name string, n state.NodeView) bool {

@@ -30,8 +30,9 @@ type situation struct {
 	mayRaise        bool // false for a while after replicas that looked healthy failed to acknowledge
 }
 
-// maxWaitFor is the count for a healthy cluster. On MySQL it lets a failover tolerate as many failed nodes as the
-// quorum does. MariaDB can only wait for one replica.
+// maxWaitFor returns how many acknowledgements a commit should wait for in a healthy cluster with this many data nodes.
+// On MySQL that number lets a failover tolerate as many failed nodes as the quorum does. MariaDB can only wait for one
+// replica.
 func maxWaitFor(flavor string, nodes int) int {
 	if flavor == "mariadb" {
 		return 1
@@ -41,7 +42,9 @@ func maxWaitFor(flavor string, nodes int) int {
 
 func (s *situation) maxWaitFor() int { return maxWaitFor(s.server.Flavor, len(s.members)) }
 
-// adjusted returns the record with all changes that need no barrier.
+// adjusted returns a copy of the semi-sync record with all changes that are safe to record at once: which replicas
+// start or stop acknowledging, how many a commit waits for, and a lower Guaranteed. The changes that have to wait for
+// the replicas are left to settled.
 func (s *situation) adjusted(current *state.ManagedSemiSync) *state.ManagedSemiSync {
 	next := current.Clone()
 	next.Mode = s.mode
@@ -62,7 +65,9 @@ func (s *situation) adjusted(current *state.ManagedSemiSync) *state.ManagedSemiS
 	return next
 }
 
-// considerLeaving marks an active node as Leaving if it cannot or should not acknowledge any longer.
+// considerLeaving marks an acknowledging node as Leaving in next if it cannot or should not acknowledge commits any
+// longer. If the node leaves for a rebuild or repair, it also lowers next.WaitFor to fit the remaining replicas. If the
+// node has lost its relay log in a restart, it may only clear the entry's ServerStart.
 func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 	entry := next.Find(node)
 	status, answered := s.statuses[node]
@@ -93,7 +98,10 @@ func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 	}
 }
 
-// considerJoining updates the entry of a node that is not active.
+// considerJoining adds a node to the acknowledging replicas in next if it is connected, has caught up and is needed. It
+// also lists a node on which semi-sync was enabled outside resilver. For a node that remains Leaving and may discard
+// its relay log, it clears ServerStart, so that no failover relies on that log. It does nothing for a node that is
+// already listed and not Leaving.
 func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 	if next.IsActive(node) {
 		return
@@ -120,8 +128,9 @@ func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 	}
 }
 
-// neededAsLastResort reports whether a replica that cannot apply should acknowledge anyway. A failover may then have to
-// wait for it, but commits would otherwise block or be unprotected. A brief outage of another replica is not enough,
+// neededAsLastResort reports whether a replica that cannot apply its relay log should acknowledge commits anyway. It
+// should if commits were recently blocked, or too few healthy replicas are listed. A failover may then have to wait for
+// this replica, but commits would otherwise block or be unprotected. A brief outage of another replica is not enough,
 // because it may be the first sign of the primary's failure.
 func (s *situation) neededAsLastResort(record *state.ManagedSemiSync, node string) bool {
 	others := count(record.Active(), func(other string) bool {
@@ -131,8 +140,9 @@ func (s *situation) neededAsLastResort(record *state.ManagedSemiSync, node strin
 	return s.statuses[node].LastResort && (s.recentlyBlocked || others < max(1, record.WaitFor))
 }
 
-// wanted reports whether a replica should acknowledge. One in the primary's zone should not if the other zones have a
-// replica to spare, because a failover can then do without the whole zone.
+// wanted reports whether a replica should acknowledge commits. It must have reported no reason against that. A replica
+// in the primary's zone is also not wanted if more replicas acknowledge in other zones than a commit waits for. A
+// failover can then do without the primary's whole zone.
 func (s *situation) wanted(record *state.ManagedSemiSync, node string) bool {
 	eligible := func(node string) bool { return s.statuses[node].IneligibleReason == "" }
 	primaryZone := s.view.Nodes[s.primary].Zone
@@ -160,12 +170,14 @@ func (s *situation) waitFor(next *state.ManagedSemiSync) int {
 		waitFor = max(waitFor, ready)
 	}
 
-	// The count follows the loss of replicas at once, but falls to 0 only after the delay.
+	// The result drops at once when replicas leave, but reaches 0 only after commits have been blocked for too long.
 	return min(waitFor, s.maxWaitFor(), max(1, len(active)))
 }
 
-// settled returns the record with the changes that need a barrier. It is valid only if its Guaranteed replicas have
-// received a position that was read after the situation.
+// settled returns a copy of the semi-sync record with the changes that must wait for the replicas. It removes the
+// leaving replicas that have stopped acknowledging, notes the new start time of restarted ones, and raises Guaranteed.
+// Before recording the result, the caller must read the primary's position again, and check that Guaranteed replicas
+// have received it; see Controller.barrier.
 func (s *situation) settled(current *state.ManagedSemiSync) *state.ManagedSemiSync {
 	next := current.Clone()
 
@@ -201,13 +213,16 @@ func (s *situation) confirmedOff(node string) bool {
 	return (status.Off || status.OffWhenDisconnected && disconnected) && status.Epoch == s.epoch
 }
 
-// ready reports whether a replica acknowledges and keeps up.
+// ready reports whether a replica acknowledges commits, and has received the primary's position that was sent with the
+// request.
 func (s *situation) ready(node string) bool {
 	status := s.statuses[node]
 	return status.Acknowledging && status.HasPosition
 }
 
-// probablyAcknowledges is like ready, but also counts a connected replica whose sidecar is down.
+// probablyAcknowledges reports whether a replica acknowledges commits and keeps up. If its sidecar has not answered, it
+// assumes so if the replica is connected, and the primary has more semi-sync clients than the other replicas account
+// for.
 func (s *situation) probablyAcknowledges(node string) bool {
 	if _, answered := s.statuses[node]; answered {
 		return s.ready(node)

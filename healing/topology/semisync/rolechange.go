@@ -17,8 +17,9 @@ type Promotion struct {
 	Demoted *state.Acknowledger
 }
 
-// AfterPromotion returns the new primary's record, or nil if current is nil. It needs no barrier, because the count is
-// set before the server becomes writable.
+// AfterPromotion returns the semi-sync record with which a replica becomes the primary. It returns current unchanged if
+// managed semi-sync is not in use. Guaranteed is set at once, without waiting for the replicas, because the server is
+// configured to wait for that many acknowledgements before it becomes writable.
 func AfterPromotion(current *state.ManagedSemiSync, p Promotion) *state.ManagedSemiSync {
 	if !current.InUse() {
 		return current
@@ -39,7 +40,8 @@ func AfterPromotion(current *state.ManagedSemiSync, p Promotion) *state.ManagedS
 	return stamped(current, next)
 }
 
-// Lowered returns the record for a new primary to which only this many semi-sync replicas have connected.
+// Lowered returns a copy of the semi-sync record in which commits wait for no more replicas than have connected to the
+// new primary, but for at least the minimum of the mode.
 func Lowered(current *state.ManagedSemiSync, connected int) *state.ManagedSemiSync {
 	next := current.Clone()
 	next.WaitFor = min(next.WaitFor, max(connected, next.Mode.MinWaitFor()))
@@ -47,7 +49,8 @@ func Lowered(current *state.ManagedSemiSync, connected int) *state.ManagedSemiSy
 	return stamped(current, next)
 }
 
-// stamped updates next.Since and returns next. Either record may be nil.
+// stamped returns next, with Since set to now if current is nil, or if commits become protected by semi-sync or cease
+// to be. next may be nil.
 func stamped(current, next *state.ManagedSemiSync) *state.ManagedSemiSync {
 	if next != nil && (current == nil || current.Protected() != next.Protected()) {
 		next.Since = state.StampOf(time.Now())

@@ -16,6 +16,8 @@ type timer struct {
 	elapsed time.Duration
 }
 
+// update adds the time since the last update, up to maxTimerStep, if the measured condition still holds. It resets the
+// timer if not.
 func (t *timer) update(holds bool, now time.Time) {
 	switch {
 	case !holds:
@@ -35,6 +37,8 @@ type commitWatch struct {
 	acknowledged int // [state.SemiSync.Acknowledged] at the last update
 }
 
+// observe updates the timer from the primary's semi-sync status. The timer runs while commits wait or too few semi-sync
+// replicas are connected, and restarts whenever a commit is acknowledged.
 func (w *commitWatch) observe(record *state.ManagedSemiSync, server state.SemiSync, now time.Time) {
 	if server.Acknowledged != w.acknowledged {
 		*w = commitWatch{acknowledged: server.Acknowledged}
@@ -54,6 +58,7 @@ type releaseSeries struct {
 	first, last time.Time
 }
 
+// add notes that waiting commits were released now. After a pause of more than releaseGap, that starts a new series.
 func (r *releaseSeries) add(now time.Time) {
 	if now.Sub(r.last) > releaseGap {
 		r.first = now
@@ -61,6 +66,8 @@ func (r *releaseSeries) add(now time.Time) {
 	r.last = now
 }
 
+// duration returns the time from the first to the last release of the series, or 0 if the last one was more than
+// releaseGap ago.
 func (r *releaseSeries) duration(now time.Time) time.Duration {
 	if now.Sub(r.last) > releaseGap {
 		return 0
