@@ -95,8 +95,8 @@ func (h *Healer) currentOptions() *rebuild.Options {
 	return &opts
 }
 
-// Begin acquires the lease and starts a rebuild, or the swap of the pending clone if the plan names
-// one. It returns as soon as the lease is granted.
+// Begin acquires the cluster's rebuild lease and starts a rebuild in the background. If the plan names a finished clone
+// that is waiting to be swapped in, Begin starts that swap instead. It returns as soon as the lease is granted.
 func (h *Healer) Begin(ctx context.Context, plan watchdog.RebuildPlan) (model.Record, error) {
 	if id := plan.Decision.PendingCopyID; id != "" {
 		return h.startPending(id, func(r *rebuild.Rebuild) error { return r.BeginSwap(ctx, plan.RebuildRequest) })
@@ -107,18 +107,19 @@ func (h *Healer) Begin(ctx context.Context, plan watchdog.RebuildPlan) (model.Re
 		return model.Record{}, err
 	}
 	return h.start(r, func(r *rebuild.Rebuild) error {
-		if err := ctx.Err(); err != nil { // a retry that was cancelled before r could be
+		if err := ctx.Err(); err != nil { // a retry was cancelled before r was registered, so r missed that
 			return err
 		}
 		if err := r.AcquireLease(ctx); err != nil {
 			return err
 		}
-		h.settleRetry(plan, r.ID())
+		h.updateRetryAfterStart(plan, r.ID())
 		return nil
 	})
 }
 
-// start calls prepare and, if that succeeds, runs r in the background.
+// start registers r as the running rebuild, calls prepare, and then runs r in the background. It returns r's history
+// record so far. If r cannot be registered or prepare fails, r does not run.
 func (h *Healer) start(r *rebuild.Rebuild, prepare func(*rebuild.Rebuild) error) (model.Record, error) {
 	// Claim first, so that prepare never reads the journal of a rebuild that is still running.
 	if err := h.claim(r); err != nil {
@@ -134,8 +135,8 @@ func (h *Healer) start(r *rebuild.Rebuild, prepare func(*rebuild.Rebuild) error)
 	return record, nil
 }
 
-// Resume continues, in the background, a rebuild that the previous sidecar process left unfinished,
-// or registers its pending clone. It returns nil if there is neither.
+// Resume continues, in the background, a rebuild that the previous sidecar process left unfinished. If there is none,
+// but a finished clone is waiting to be swapped in, Resume remembers that clone. It does nothing if there is neither.
 func (h *Healer) Resume() error {
 	interrupted, err := rebuild.LoadInterrupted(h.currentOptions(), h.checker)
 	if err != nil {
@@ -160,7 +161,8 @@ func (h *Healer) Resume() error {
 	return nil
 }
 
-// claim registers r as the running rebuild. It refuses if another one is running or has a pending clone.
+// claim registers r as the running rebuild. It refuses if the sidecar is stopping, if another rebuild is running, or if
+// the clone of another rebuild is waiting to be swapped in.
 func (h *Healer) claim(r *rebuild.Rebuild) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -183,7 +185,8 @@ func (h *Healer) claim(r *rebuild.Rebuild) error {
 	return nil
 }
 
-// runInBackground runs a claimed rebuild and records its result.
+// runInBackground runs r, which claim has registered, in a goroutine and records its result. If r's clone was
+// interrupted, it may schedule a retry.
 func (h *Healer) runInBackground(r *rebuild.Rebuild) {
 	h.jobs.Go(func() {
 		defer h.unclaim(r)
@@ -211,7 +214,7 @@ func (h *Healer) runInBackground(r *rebuild.Rebuild) {
 	})
 }
 
-// unclaim reverses claim and wakes Housekeep.
+// unclaim removes r's registration as the running rebuild, and wakes Housekeep to prune old datadirs.
 func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -229,7 +232,7 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	}
 }
 
-// GatherFacts collects the facts that the safety checks of a rebuild need.
+// GatherFacts collects the information about this node and the cluster that the safety checks of a rebuild evaluate.
 func (h *Healer) GatherFacts(ctx context.Context, view state.View, request policy.RebuildRequest) policy.Facts {
 	return h.checker.GatherFacts(ctx, view, request)
 }
@@ -249,9 +252,10 @@ func (h *Healer) Wiped() *model.Wiped { return h.opts.Wiped() }
 // clients, or "" if there is none.
 func (h *Healer) LeftOfflineBy(dir string) string { return h.opts.LeftOfflineBy(dir) }
 
-// Cancel cancels the running rebuild, unless it is past its point of no return, or discards the
-// pending clone or the retry of an interrupted one. It returns the rebuild's id, or "" and no error if there is nothing to cancel.
-// On a wiped node it still cancels, but returns an error.
+// Cancel cancels the running rebuild, unless that is past its point of no return. It also discards a clone that is
+// waiting to be swapped in, and a scheduled retry of an interrupted clone. It returns the rebuild's id, or "" and no
+// error if there is nothing to cancel. If --wipe-first has already deleted the node's data, Cancel still cancels, but
+// returns an error that says so.
 func (h *Healer) Cancel(operator string) (string, error) {
 	retryID := h.cancelRetry()
 	id, err := h.cancelRebuild(operator)
@@ -264,6 +268,8 @@ func (h *Healer) Cancel(operator string) (string, error) {
 	return id, err
 }
 
+// cancelRebuild cancels the running rebuild or, if there is none, discards the clone that is waiting to be swapped in.
+// It returns the rebuild's id, or "" if there is neither.
 func (h *Healer) cancelRebuild(operator string) (string, error) {
 	h.mu.Lock()
 	running := h.running
@@ -313,7 +319,8 @@ func (h *Healer) Last() model.Record {
 	return h.last
 }
 
-// StopIfIdle prevents further rebuilds and returns true, unless a rebuild is running.
+// StopIfIdle prevents further rebuilds and returns true if no rebuild is running. Otherwise it changes nothing and
+// returns false.
 func (h *Healer) StopIfIdle() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -339,12 +346,14 @@ func (h *Healer) Close(requested bool) {
 	h.jobs.Wait()
 }
 
-// RepeatedLoginCheck returns the test of replication logins for a loop.
+// RepeatedLoginCheck returns a function that tests whether this node could log in to another node to replicate from it.
+// The function is safe to call periodically: it does not keep repeating a refused login, which could lock the account.
 func (h *Healer) RepeatedLoginCheck() preflight.LoginCheck {
 	return h.logins.LimitedCheck(&h.opts.Options)
 }
 
-// ManualLoginCheck returns the test of replication logins for an operator.
+// ManualLoginCheck returns a function that tests whether this node could log in to another node to replicate from it.
+// The function always attempts the login, even if that was refused before, so it is only for an operator's requests.
 func (h *Healer) ManualLoginCheck() preflight.LoginCheck {
 	return h.logins.UnlimitedCheck(&h.opts.Options)
 }

@@ -13,12 +13,13 @@ import (
 const (
 	// pruneInterval is how often the limits on quarantined datadirs are enforced.
 	pruneInterval = time.Hour
-	// writableCheckInterval is how often mysqld is probed while a rebuild holds the read-only start.
+	// writableCheckInterval is how often mysqld is probed while a rebuild forces it to start read-only.
 	writableCheckInterval = 2 * time.Second
 )
 
-// Housekeep prunes quarantined datadirs after each rebuild and periodically, until ctx ends. Pruning
-// is not a step of the rebuild, because a slow or failing deletion must not hold the lease.
+// Housekeep prunes the old datadirs that rebuilds have left in quarantine, after each rebuild and periodically, until
+// ctx ends. Pruning is not a step of the rebuild, because a slow or failing deletion must not delay the release of the
+// lease. While a rebuild forces mysqld to start read-only, Housekeep also checks whether that is still needed.
 func (h *Healer) Housekeep(ctx context.Context) error {
 	ticker := time.NewTicker(pruneInterval)
 	defer ticker.Stop()
@@ -42,8 +43,8 @@ func (h *Healer) Housekeep(ctx context.Context) error {
 	}
 }
 
-// clearReadOnlyStartIfWritable releases the read-only start that a failed rebuild left behind,
-// once someone has made the server writable. The server may be the primary by its next start.
+// clearReadOnlyStartIfWritable stops forcing mysqld to start read-only, if someone has made the server writable and no
+// rebuild is running. A failed rebuild leaves that setting behind, but the server may be the primary by its next start.
 func (h *Healer) clearReadOnlyStartIfWritable(ctx context.Context) {
 	obs := h.opts.Server.Observe(ctx)
 	if !obs.Reachable || !obs.Writable() || h.Progress() != nil {

@@ -28,7 +28,8 @@ func (h *Healer) PendingCopyID() string {
 	return h.pendingID
 }
 
-// loadPending loads the pending clone of rebuild id. If someone has removed it, the Healer forgets it.
+// loadPending loads rebuild id, whose finished clone is waiting to be swapped in. It returns an error if that clone is
+// no longer waiting. If someone has removed the clone, it also clears h.pendingID.
 func (h *Healer) loadPending(id string) (*rebuild.Rebuild, error) {
 	h.mu.Lock() // keeps a job from claiming the clone during the read
 	defer h.mu.Unlock()
@@ -47,7 +48,8 @@ func (h *Healer) loadPending(id string) (*rebuild.Rebuild, error) {
 	return nil, fmt.Errorf("the clone from rebuild %s is no longer waiting to be swapped in", id)
 }
 
-// startPending starts a job that swaps in or discards the pending clone, depending on prepare.
+// startPending loads rebuild id, whose finished clone is waiting to be swapped in, and runs it in the background.
+// prepare is called first, and sets the rebuild up to either swap in or discard the clone.
 func (h *Healer) startPending(id string, prepare func(*rebuild.Rebuild) error) (model.Record, error) {
 	h.pendingMu.Lock()
 	defer h.pendingMu.Unlock()
@@ -75,8 +77,9 @@ func (h *Healer) EvaluatePendingCopy(
 	return r.EvaluatePending(ctx, request, current)
 }
 
-// MaintainPendingCopy handles a pending clone whose swap the decision refuses. It discards the clone
-// if it is invalid or no longer needed, and otherwise reports it to the cluster as pending.
+// MaintainPendingCopy handles a finished clone that the safety checks in decision do not allow to be swapped in now. It
+// discards the clone if that is invalid or no longer needed. Otherwise it makes sure that the cluster knows that the
+// clone is waiting.
 func (h *Healer) MaintainPendingCopy(ctx context.Context, decision model.Decision) error {
 	discardReason := h.trackRecovery(decision.Guards)
 	if decision.CopyInvalidatedBy != nil {
@@ -98,8 +101,9 @@ func (h *Healer) MaintainPendingCopy(ctx context.Context, decision model.Decisio
 	return err
 }
 
-// trackRecovery times the failure of the still-broken guard, which means that replication is running
-// again. It returns that guard once it has failed for replicationStableAfter, and nil until then.
+// trackRecovery measures how long replication has been running again without the pending clone. The sign of that is a
+// failing "still-broken" safety check in guards. It returns that check once it has been failing for
+// replicationStableAfter, and otherwise nil.
 func (h *Healer) trackRecovery(guards []model.Guard) *model.Guard {
 	i := slices.IndexFunc(guards, func(g model.Guard) bool { return g.ID == "still-broken" && g.Verdict == model.Fail })
 

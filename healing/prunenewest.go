@@ -101,8 +101,9 @@ func (h *Healer) pruneNewest(ctx context.Context) error {
 	return prune(area, &h.opts)
 }
 
-// markForDeletion marks dir for prune to remove. It refuses while a rebuild or rollback is running or
-// unfinished, and holds h.mu so that none can start: either could be about to restore this datadir.
+// markForDeletion marks the old datadir dir, so that prune removes it. It refuses while a rebuild or rollback is
+// running or unfinished, because either could be about to restore dir. It holds h.mu so that neither can start
+// meanwhile. It also refuses if the node has not been healthy for a day since the last rebuild.
 func (h *Healer) markForDeletion(area datadir.StagingArea, dir datadir.Quarantined) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -35,9 +35,11 @@ type pendingRetry struct {
 	stop  context.CancelFunc // ends the wait
 }
 
+// waiting reports whether a retry is scheduled and has not started yet. p may be nil.
 func (p *pendingRetry) waiting() bool { return p != nil && p.WaitingFor != "" }
 
-// Retry returns what became of the last manual clone that was interrupted, or nil if there is nothing to report.
+// Retry returns the status of the automatic retry of an operator's clone that was interrupted, or nil if there is
+// nothing to report.
 func (h *Healer) Retry() *model.Retry {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -48,7 +50,9 @@ func (h *Healer) Retry() *model.Retry {
 	return new(h.retry.Retry)
 }
 
-// scheduleRetryLocked starts waiting to repeat the plan of a rebuild that was interrupted.
+// scheduleRetryLocked starts a goroutine that repeats an interrupted rebuild once its safety checks pass. It does
+// nothing if no operator requested the rebuild, if a requested wipe has not happened yet, or after maxRetries retries.
+// The caller must hold h.mu.
 func (h *Healer) scheduleRetryLocked(plan watchdog.RebuildPlan, interrupted model.Record) {
 	next := &pendingRetry{Retry: model.Retry{FirstID: interrupted.ID}, plan: plan, count: 1}
 	if h.retry != nil && h.retry.LatestID == interrupted.ID {
@@ -75,7 +79,8 @@ func (h *Healer) scheduleRetryLocked(plan watchdog.RebuildPlan, interrupted mode
 	})
 }
 
-// retryWhenAllowed repeats the request until a rebuild starts or ctx ends.
+// retryWhenAllowed tries, at growing intervals, to start the interrupted rebuild again. It returns when a rebuild has
+// started, and gives up if ctx ends or this node becomes the primary.
 func (h *Healer) retryWhenAllowed(ctx context.Context, pending *pendingRetry) {
 	var err error
 	for interval := minRetryInterval; retry.Wait(ctx, interval) == nil; interval = min(2*interval, maxRetryInterval) {
@@ -101,7 +106,8 @@ func (h *Healer) retryWhenAllowed(ctx context.Context, pending *pendingRetry) {
 	}
 }
 
-// repeatRequest evaluates all safety checks again and starts the rebuild if they pass.
+// repeatRequest evaluates all safety checks for the request in first again, and starts a new rebuild if they pass. It
+// returns errPromoted if this node has become the primary.
 func (h *Healer) repeatRequest(ctx context.Context, first watchdog.RebuildPlan) error {
 	if primary := h.opts.Leases.State().Primary; primary != nil && primary.Node == h.opts.Node {
 		return errPromoted
@@ -125,9 +131,10 @@ func (h *Healer) repeatRequest(ctx context.Context, first watchdog.RebuildPlan) 
 	return nil
 }
 
-// settleRetry updates the retry after a rebuild has started. That rebuild counts as the retry if it serves the same
-// purpose, as an automatic clone does for a manual one. Another request by an operator replaces the retry.
-func (h *Healer) settleRetry(started watchdog.RebuildPlan, id string) {
+// updateRetryAfterStart updates h.retry after rebuild id has started. If a retry is waiting and the new rebuild serves
+// the same purpose, as an automatic clone does for a manual one, the new rebuild counts as that retry. Any other
+// request by an operator cancels a waiting retry. A retry that is no longer waiting is forgotten.
+func (h *Healer) updateRetryAfterStart(started watchdog.RebuildPlan, id string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -141,6 +148,8 @@ func (h *Healer) settleRetry(started watchdog.RebuildPlan, id string) {
 	}
 }
 
+// samePurpose reports whether the started rebuild makes the clone that was requested: both replace the node's data,
+// both are drills (test rebuilds), or both are backups into the same directory.
 func samePurpose(requested, started watchdog.RebuildPlan) bool {
 	clones := !started.Rollback && !started.Decision.RepairRows && !started.Decision.Flashback
 	return clones && requested.Drill == started.Drill && requested.BackupDir == started.BackupDir
@@ -159,6 +168,7 @@ func (h *Healer) cancelRetry() string {
 	return id
 }
 
+// dropRetryLocked forgets the retry, and cancels it if it is still waiting. The caller must hold h.mu.
 func (h *Healer) dropRetryLocked() {
 	if h.retry.waiting() {
 		h.retry.WaitingFor = ""

@@ -66,8 +66,9 @@ func (a *accountState) describeProblem() string {
 	return "lacks REPLICATION SLAVE"
 }
 
-// reconcileAccount makes a primary rewrite the replication account if it is wrong on any node. A replica only waits for
-// that. isCorrect says whether the account is correct on the local server, and the result says the same afterwards.
+// reconcileAccount makes a primary rewrite the replication account if the account is wrong on any node. On a replica it
+// changes nothing, and reports a wrong account as an error. isCorrect says whether the account is correct on the local
+// server before the call, and the boolean result whether it is afterwards.
 func (r *Reconciler) reconcileAccount(ctx context.Context, isCorrect bool) (bool, error) {
 	account := &r.progress.account
 
@@ -170,7 +171,8 @@ func (r *Reconciler) restoreOnReplicas(ctx context.Context) error {
 	return nil
 }
 
-// checkMayWrite is checkMayChange for changes that only the primary may make.
+// checkMayWrite returns an error unless accounts may be changed now (see checkMayChange) and this server is still the
+// primary.
 func (r *Reconciler) checkMayWrite(ctx context.Context) error {
 	if err := r.checkMayChange(ctx); err != nil {
 		return err

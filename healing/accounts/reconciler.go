@@ -248,7 +248,8 @@ func (r *Reconciler) checkMayChange(ctx context.Context) error {
 	return r.checkNoRebuild()
 }
 
-// reconcileSidecarPassword gives the sidecar's own account the desired password, if SidecarPasswordFile has another.
+// reconcileSidecarPassword gives the sidecar's own account the desired password, unless SidecarPasswordFile already
+// holds that password.
 func (r *Reconciler) reconcileSidecarPassword(ctx context.Context) error {
 	want := r.progress.want.Sidecar
 	if want.IsZero() {
@@ -291,8 +292,9 @@ func (r *Reconciler) CandidatePasswords() []secret.Secret {
 	return candidates
 }
 
-// State returns the result of the last pass, if that was for the passwords that are desired now. It may be called at
-// any time, and contacts neither the server nor other nodes.
+// State returns the result of the last reconciliation pass. If no pass has run for the passwords that are desired now,
+// it reports the accounts as not checked yet. It may be called at any time, and contacts neither the server nor other
+// nodes.
 func (r *Reconciler) State() State {
 	want := r.opts.DesiredPasswords()
 

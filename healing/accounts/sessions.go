@@ -24,8 +24,9 @@ type sessionCleanup struct {
 	oldSessions []uint64  // the sessions that existed at startedAt, and still do
 }
 
-// cleanupMarkerPath returns the file with the digest of the password for which the session cleanup last completed. The
-// digest is cleared while a cleanup is in progress, because the previous password may become the desired one again.
+// cleanupMarkerPath returns the path of the file that says for which replication password all older sessions have been
+// killed. The file holds a digest of that password. The digest is cleared while sessions are being killed, because the
+// previous password may become the desired one again.
 func (r *Reconciler) cleanupMarkerPath() string {
 	return filepath.Join(r.opts.StateDir, "sessions-ended.json")
 }
@@ -35,10 +36,10 @@ func passwordDigest(password secret.Secret) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte("resilver sessions "+password.Reveal())))
 }
 
-// load reads the marker file once, to find out whether the cleanup is already complete for the desired password.
-//
-// A missing file means that this is the first run, so there was no earlier password. An unreadable file counts as an
-// incomplete cleanup. That is harmless, because a replica whose session is killed just logs in again.
+// load sets c.done if the marker file says that the sessions from before the password want have already been killed.
+// Only the first successful call reads the file. A missing file means that this is the first run, so there was no
+// earlier password. An unreadable file counts as an incomplete cleanup. That is harmless, because a replica whose
+// session is killed just logs in again.
 func (c *sessionCleanup) load(markerPath string, want secret.Secret) error {
 	if c.loaded || want.IsZero() {
 		return nil

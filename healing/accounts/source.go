@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// errnoAccessDenied is the error number of a receiver (I/O thread) whose password the source rejects.
+	// errnoAccessDenied is the error number of an I/O thread whose password the source rejects.
 	errnoAccessDenied = 1045
 	// maxSourceBackoff is the longest delay between attempts to set a replica's source password.
 	maxSourceBackoff = 30 * time.Second
@@ -23,14 +23,16 @@ const (
 // sourcePasswordState is what the reconciler knows about the password that this replica has stored for its source.
 type sourcePasswordState struct {
 	// verifiedSource is the address of the source for which the desired password was found to be stored. Reading the
-	// password takes several statements, so it is not read on every pass. If it is changed, the source rejects it.
+	// password takes several statements, so it is not read on every pass. If someone changes the stored password,
+	// the source rejects the login, which causes another read.
 	verifiedSource string
-	failingSince   time.Time // when the receiver's current error began
+	failingSince   time.Time // when the I/O thread's current error began
 	backoff        backoff
 }
 
-// reconcileSourcePassword makes a replica log in to its source with the desired password. An established connection
-// survives a change of the account, so replication continues until the source is known to accept the new password.
+// reconcileSourcePassword makes a replica store the desired password for logging in to its source. It does nothing if
+// the server does not replicate with the managed account. The change can wait until the source is known to accept the
+// new password, because an established connection survives a change of the account.
 func (r *Reconciler) reconcileSourcePassword(
 	ctx context.Context, sources []state.SourceStatus, accountIsCorrect bool,
 ) error {
@@ -66,8 +68,10 @@ func (r *Reconciler) reconcileSourcePassword(
 	return nil
 }
 
-// updateSourcePasswordIfDue replaces the replica's outdated source password, or returns why that has to wait. It waits
-// until the account's new password has replicated to this server, unless the source already rejects the old one.
+// updateSourcePasswordIfDue replaces the replica's outdated source password, or returns an error that says why that has
+// to wait. The change is due once the account's new password has replicated to this server (accountIsCorrect), or the
+// source rejects the old one. It is put off while an operator has stopped the I/O thread, and shortly after an earlier
+// attempt.
 func (r *Reconciler) updateSourcePasswordIfDue(
 	ctx context.Context, source state.SourceStatus, config mysql.SourceConfig, accountIsCorrect bool,
 ) error {
@@ -90,8 +94,8 @@ func (r *Reconciler) updateSourcePasswordIfDue(
 	return err
 }
 
-// storeSourcePassword tests the desired password at the source if possible, and then stores it on this replica. The
-// replication threads are stopped for the change.
+// storeSourcePassword tests the desired password at the source if possible, and then stores it on this replica. It
+// stops the replica's replication threads for the change, and restarts them afterwards.
 func (r *Reconciler) storeSourcePassword(ctx context.Context, config mysql.SourceConfig) error {
 	config.Password = r.progress.want.Replication
 	if err := mysql.TryLogin(ctx, config); err != nil && !errors.Is(err, mysql.ErrLoginUntested) {

@@ -30,7 +30,8 @@ func (r *Rebuild) backupExclusions() []string {
 	return slices.Compact(names)
 }
 
-// prepareStagingForBackup is a backup's quarantine step. It fails before cloning if the backup could not be saved.
+// prepareStagingForBackup checks that the backup could be saved, and then creates the staging directories for the
+// clone. A backup runs it as its "quarantine" step, so that it fails before anything is cloned.
 func (r *Rebuild) prepareStagingForBackup(ctx context.Context) error {
 	if err := r.checkBackupPossible(); err != nil {
 		return err
@@ -73,8 +74,8 @@ func (r *Rebuild) saveBackup(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.Record.Backup = path })
 }
 
-// removePartialBackup removes the files of an unfinished backup. It only logs a failure: they merely take up space,
-// and the directory may stay unavailable forever, for example if its file server is gone.
+// removePartialBackup removes the files of an unfinished backup. A failure is only logged, because the files merely
+// take up space. The backup directory may also stay unavailable forever, for example if its file server is gone.
 func (r *Rebuild) removePartialBackup() {
 	if r.journal.BackupDir.Path == "" {
 		return

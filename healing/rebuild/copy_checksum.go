@@ -29,7 +29,8 @@ func (r *Rebuild) checksumEnabled() bool {
 	return r.opts.Checksum == ChecksumSample || r.opts.Checksum == ChecksumFull
 }
 
-// checkComparable cancels the rebuild before cloning if the clone would have to be checksummed but could not be.
+// checkComparable returns an error that cancels the rebuild if verify.checksum is enabled, but the clone could not be
+// compared with the primary. It runs before cloning.
 func (r *Rebuild) checkComparable(ctx context.Context, source mysql.SourceConfig) error {
 	if !r.checksumEnabled() {
 		return nil
@@ -55,9 +56,9 @@ func (r *Rebuild) checkComparable(ctx context.Context, source mysql.SourceConfig
 	return nil
 }
 
-// assignTemporaryIdentity picks a server_id and writes a server_uuid for the test-start. The clone replicates while
-// the live server may be connected to the same source, which accepts each identity only once. restore puts the
-// previous server_uuid back.
+// assignTemporaryIdentity returns a random server_id for the clone's temporary mysqld, and on MySQL writes a random
+// server_uuid into the clone. The clone will replicate while the live server may be connected to the same source, and a
+// source accepts each identity only once. restore puts the clone's previous server_uuid back.
 func (r *Rebuild) assignTemporaryIdentity() (serverID uint32, restore func() error, err error) {
 	for serverID == 0 || serverID == r.facts.Self.ServerID {
 		var b [4]byte
@@ -91,8 +92,9 @@ func (r *Rebuild) assignTemporaryIdentity() (serverID uint32, restore func() err
 	return serverID, restore, err
 }
 
-// checksumClone compares the clone's rows with the primary's and fails if they differ. The primary cannot be read
-// as of the time of cloning, so the clone replicates up to each snapshot that the primary checksums.
+// checksumClone compares the rows of the clone, which runs as the temporary mysqld db, with the primary's, and fails if
+// they differ. The primary's rows cannot be read as they were at the time of cloning. The clone therefore replicates up
+// to each snapshot that the primary checksums.
 func (r *Rebuild) checksumClone(ctx context.Context, db *mysql.Server) error {
 	source, err := r.sourceWithPassword()
 	if err != nil {

@@ -24,8 +24,9 @@ func (e *donorError) Error() string { return "donor temporarily excluded: " + e.
 
 func (e *donorError) Unwrap() error { return e.err }
 
-// classifyDonorDial turns a failure to open a stream into a transient [donorError]. It leaves lease errors and
-// cancellations alone, and refusals that the donor says are permanent, such as a missing backup tool.
+// classifyDonorDial passes on the result of opening a stream from the donor, and wraps a failure in a transient
+// [donorError]. Three kinds of error are returned unchanged: lease errors, cancellations, and refusals that the donor
+// says are permanent, such as a missing backup tool.
 func classifyDonorDial(conn net.Conn, err error) (net.Conn, error) {
 	if err == nil || isLeaseError(err) || errors.Is(err, model.ErrNoDonor) || errors.Is(err, context.Canceled) {
 		return conn, err
@@ -33,12 +34,15 @@ func classifyDonorDial(conn net.Conn, err error) (net.Conn, error) {
 	return conn, &donorError{err: err, transient: true}
 }
 
+// isLeaseError reports whether err means that the rebuild lease could not be confirmed: its token is not the current
+// one, or there is no quorum.
 func isLeaseError(err error) bool {
 	return errors.Is(err, model.ErrTokenAhead) || errors.Is(err, model.ErrTokenStale) || errors.Is(err, model.ErrNoQuorum)
 }
 
-// attributeToDonor wraps a clone failure in a [donorError] if the donor is down, has refused or has stalled. It
-// marks it with errInterrupted if the connection was lost or the donor had to end its backup.
+// attributeToDonor classifies the clone failure err. It wraps err in a [donorError] if the donor is down, refused the
+// clone, stalled or reported an error of its own. The result also matches errInterrupted if the connection was lost or
+// the donor had to end its backup. Any other error is returned unchanged.
 func (r *Rebuild) attributeToDonor(ctx context.Context, err error) error {
 	reported, _ := errors.AsType[*transfer.DonorError](err)
 	if r.wasInterrupted(err, reported) {
@@ -80,8 +84,9 @@ func (r *Rebuild) attributeToDonor(ctx context.Context, err error) error {
 // maxInterruptions is the number of consecutive clones that may be interrupted before that counts as a failure.
 const maxInterruptions = 3
 
-// wasInterrupted reports whether a clone ended for a reason that may well not recur. reported is the donor's
-// message, if there is one.
+// wasInterrupted reports whether a clone failed for a reason that may well not recur: a lost connection, a backup that
+// the donor had to end, or an overrun of the donor's redo log. It returns false once maxInterruptions consecutive
+// clones of this node have been interrupted. reported is the error that the donor sent, or nil.
 func (r *Rebuild) wasInterrupted(err error, reported *transfer.DonorError) bool {
 	// A drill exists to reveal that the donor's redo log is too small.
 	overrun := reported != nil && method.IsRedoOverrun(reported.Text) && !r.journal.Record.IsDrill()
@@ -104,8 +109,8 @@ func (r *Rebuild) wasInterrupted(err error, reported *transfer.DonorError) bool 
 	return earlier < maxInterruptions
 }
 
-// cancelOnDonorRepair returns a child of ctx that is cancelled when the donor needs a row repair. The clone is then
-// discarded, and not charged.
+// cancelOnDonorRepair returns a child of ctx that is cancelled when the donor turns out to have wrong rows that need a
+// repair. The clone is then discarded, and the attempt does not count against this node's budget of rebuilds.
 func (r *Rebuild) cancelOnDonorRepair(ctx context.Context) (_ context.Context, stop func()) {
 	if r.journal.Record.IsDrill() {
 		return ctx, func() {} // cancelOnDrillBlocker covers its donor too

@@ -27,11 +27,12 @@ const (
 type donorLink struct {
 	mu           sync.Mutex
 	downSince    time.Time // zero while the donor is reachable
-	excusedUntil time.Time // until when silence is no stall; zero if the link was never down
+	excusedUntil time.Time // until then, a lack of data is not a stall; zero if the link was never down
 }
 
-// down records that the donor is unreachable, and returns for how long it has been. Afterwards a stream can stay
-// silent for as long again, because TCP doubles the interval between retransmissions.
+// down records that the donor is unreachable, and returns for how long it has been. It also extends excusedUntil: when
+// the donor is reachable again, the stream may deliver nothing for as long as the outage lasted, because TCP doubles
+// the interval between retransmissions.
 func (l *donorLink) down(now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -44,20 +45,23 @@ func (l *donorLink) down(now time.Time) time.Duration {
 	return outage
 }
 
+// up records that the donor is reachable.
 func (l *donorLink) up() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.downSince = time.Time{}
 }
 
-// explainsSilence reports whether a partition is the reason why no data arrives.
+// explainsSilence reports whether a network partition can explain why no data arrives: the donor is unreachable, or was
+// so recently that TCP may not have retransmitted yet.
 func (l *donorLink) explainsSilence() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.downSince.IsZero() || time.Now().Before(l.excusedUntil)
 }
 
-// watchDonor keeps link up to date, and calls cancel once the donor has been unreachable for lease.ttl.
+// watchDonor probes the donor whenever the transfer is idle, and records in link whether the donor is reachable. It
+// runs until ctx ends, or calls cancel and returns once the donor has been unreachable for lease.ttl.
 func (r *Rebuild) watchDonor(ctx context.Context, link *donorLink, cancel context.CancelCauseFunc) {
 	defer r.setWaiting("", "")
 	donor := r.journal.Record.Donor
@@ -87,8 +91,9 @@ func (r *Rebuild) watchDonor(ctx context.Context, link *donorLink, cancel contex
 	}
 }
 
-// reachDonor returns an error unless the donor's sidecar responds and could confirm the lease. It asks directly,
-// because gossip is relayed by other nodes and would hide a partition between the two.
+// reachDonor returns an error unless the donor's sidecar responds and the cluster has the quorum that confirming the
+// lease requires. It contacts the donor directly. Gossip is relayed by other nodes, so it would hide a partition
+// between this node and the donor.
 func (r *Rebuild) reachDonor(ctx context.Context) error {
 	if !r.opts.Leases.State().Quorum {
 		return model.ErrNoQuorum
@@ -100,8 +105,9 @@ func (r *Rebuild) reachDonor(ctx context.Context) error {
 	return err
 }
 
-// peerRetryTimeout is how long a request to another node is repeated. Once there is a clone to lose, it outlasts
-// the same partitions as the transfer does.
+// peerRetryTimeout returns for how long a failing request to another node is retried. Once the clone has been
+// transferred, that is at least lease.ttl, so that a network partition that the transfer would have survived does not
+// waste the clone.
 func (r *Rebuild) peerRetryTimeout() time.Duration {
 	if r.staged.Bytes == 0 {
 		return policy.GuardRetryTimeout

@@ -18,8 +18,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// preflight evaluates every guard again, now that the lease is held and the donor reserved. It records the state
-// that later steps must find unchanged.
+// preflight is the first step of a rebuild. It evaluates every safety check again, now that the lease is held and the
+// donor is reserved. It then journals the server's datadir, identity and primary, which later steps must find
+// unchanged. It cancels a rebuild that was meant to fix replication if replication has resumed.
 func (r *Rebuild) preflight(ctx context.Context) error {
 	if err := journal.ReserveSpace(r.opts.StateDir); err != nil {
 		return err
@@ -66,8 +67,9 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 	return r.inspectForCopy(ctx)
 }
 
-// inspectForCopy is the part of preflight that only cloning needs. It finds out how the server runs and what the
-// clone must preserve.
+// inspectForCopy is the part of the preflight step that only cloning needs. It transfers Raft leadership away from this
+// node, and records how mysqld is configured and what the clone must preserve. It also checks that the clone can be
+// validated against the primary.
 func (r *Rebuild) inspectForCopy(ctx context.Context) error {
 	if err := r.opts.Leases.YieldLeadership(ctx); err != nil {
 		return outcomef(errCancelled, "safety check raft-leader: %w", err)
@@ -153,10 +155,11 @@ func (r *Rebuild) recordServerConfig(ctx context.Context) error {
 	return r.recordNextSource(ctx, source)
 }
 
-// recordNextSource journals the source that the attach step will configure. That is the current one, or the
-// primary and its replication account for a node that rejoins or is provisioned.
+// recordNextSource journals the replication source that the rebuilt server will use, and keeps its password in
+// r.password. Normally that is current, the live server's source. A node that rejoins the cluster or is provisioned
+// gets the primary and the primary's replication account instead.
 func (r *Rebuild) recordNextSource(ctx context.Context, current mysql.SourceConfig) error {
-	next, err := r.atNewPrimary(r.opts.WithPassword(current))
+	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(current))
 	if err != nil {
 		return err
 	}
@@ -172,8 +175,8 @@ func (r *Rebuild) recordNextSource(ctx context.Context, current mysql.SourceConf
 	})
 }
 
-// readServerConfig returns the server's path variables and replication source. It fails if a server that had no
-// source at preflight has one now.
+// readServerConfig returns the server's path variables and replication source. For a dead server it returns those that
+// were last saved. It fails if a server that had no source at preflight has one now.
 func (r *Rebuild) readServerConfig(ctx context.Context) (paths map[string]string, source mysql.SourceConfig, err error) {
 	if r.facts.Down != nil {
 		last, err := r.opts.LastSeen()
@@ -203,9 +206,10 @@ func (r *Rebuild) readServerConfig(ctx context.Context) (paths map[string]string
 	return paths, source, err
 }
 
-// readExtensions reads this node's own entries in the mysql schema, such as plugins, or those last saved if the
-// server is dead. On failure the clone keeps the donor's entries, and the log and history say so. A provisioned
-// server always keeps the donor's, because the cloned accounts may need its authentication plugins.
+// readExtensions reads this node's own entries in the mysql schema, such as plugins, into r.extensions, so that they
+// can be applied to the clone. For a dead server it uses the entries that were last saved. On failure the clone keeps
+// the donor's entries, and the log and history say so. A provisioned server always keeps the donor's, because the
+// cloned accounts may need the donor's authentication plugins.
 func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 	if r.journal.Provision {
 		return nil

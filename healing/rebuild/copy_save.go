@@ -15,8 +15,9 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// prepareStagingAndSave creates the staging area and saves the data that only this node has. If the policy does
-// not allow archiving, the errant guard has already refused the rebuild.
+// prepareStagingAndSave creates the staging area and saves the data that only this node has: errant transactions,
+// extra rows and the definitions of local objects. If there are errant transactions that the policy does not allow to
+// be archived, a safety check has already refused the rebuild.
 //
 // Users know this step as "quarantine", but it runs before cloning. The complete old datadir is quarantined after
 // the swap (finalize.go), whatever was saved here.
@@ -77,7 +78,8 @@ func (r *Rebuild) clearStaging() error {
 }
 
 // saveExtraRows saves the rows that scans have found only on this replica, because the old datadir is eventually
-// deleted. Rows that cannot be saved remain in the old datadir, so they block only a wipe-first rebuild.
+// deleted. If the rows cannot be saved, the rebuild normally continues, because they remain in the old datadir. A
+// wipe-first rebuild keeps no old datadir, so it is cancelled.
 func (r *Rebuild) saveExtraRows(ctx context.Context) error {
 	if r.opts.SaveExtraRows == nil || r.journal.Provision {
 		return nil
@@ -157,7 +159,8 @@ func (r *Rebuild) saveLocalObjects(ctx context.Context) error {
 	return r.recordArchive(manifest, dir.Ref.Path)
 }
 
-// definition returns the SQL that creates object. Never log it: an account's definition includes its password hash.
+// definition returns the SQL that creates object, or only an SQL comment if the definition cannot be read. Never log
+// the result: an account's definition includes its password hash.
 func (r *Rebuild) definition(ctx context.Context, object mysql.Object) string {
 	text, err := r.opts.Server.ObjectDefinition(ctx, object)
 	if err != nil {

@@ -21,7 +21,9 @@ import (
 // before cloning, and the donor must have caught up with it. The second is taken only if the clone lacks something.
 // After a role change, it is taken from the new primary.
 
-// snapshotPrimarySchema takes the first snapshot, and rejects a donor that lacks objects before anything is cloned.
+// snapshotPrimarySchema stores the primary's list of schema objects in r.primarySchema, for checking the clone later.
+// It rejects a donor that lacks any of them before anything is cloned. If the primary's sidecar is too old to provide
+// the list, the schema check is skipped.
 func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
 	primary := r.localRole().Primary
 	snapshot, err := r.fetchSchema(ctx, primary)
@@ -39,7 +41,9 @@ func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
 	return r.checkDonorSchema(ctx, primary, snapshot)
 }
 
-// checkCloneSchema compares the schema of the test-started clone with the primary's.
+// checkCloneSchema returns an error if the clone, which runs as the temporary mysqld db, lacks schema objects that the
+// primary has. Objects that have changed on the primary since before cloning are ignored. The error is a [donorError]
+// if the donor lacks objects too.
 func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error {
 	if r.primarySchema == nil {
 		return nil // the primary's sidecar is too old to provide a snapshot
@@ -53,7 +57,7 @@ func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error 
 
 	second := *r.primarySchema
 	if len(second.Missing(cloneSchema)) > 0 { // contact the primary only if necessary: it may be down
-		if r.survivesRoleChange() { // otherwise the step's watcher cancels it
+		if r.survivesRoleChange() { // otherwise a change of primary cancels the step
 			if err := r.awaitRoleChange(ctx); err != nil {
 				return err
 			}
@@ -108,7 +112,8 @@ func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot
 	return nil
 }
 
-// fetchSchema returns a node's schema without the objects in verify.primary_only. It retries if the node is slow.
+// fetchSchema returns a node's schema without the objects in verify.primary_only. It retries a failed request for up to
+// peerRetryTimeout, unless the node's sidecar is too old to answer it.
 func (r *Rebuild) fetchSchema(ctx context.Context, node string) (snapshot model.SchemaSnapshot, err error) {
 	err = retry.Until(ctx, r.peerRetryTimeout(), time.Second, func() (bool, error) {
 		snapshot, err = r.opts.Peers.Structure(ctx, node)

@@ -18,8 +18,9 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// stage clones the donor into the staging area, leaving mysqld and its replication threads as they are. If a
-// method fails, it tries the next eligible one.
+// stage clones the donor into the staging area, leaving mysqld and its replication threads as they are. If a clone
+// method fails, stage tries the next eligible one, unless the failure was a cancellation, an interruption or a
+// transient fault of the donor.
 func (r *Rebuild) stage(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	space := r.newSpaceMonitor(cancel)
@@ -68,7 +69,8 @@ func (r *Rebuild) stage(ctx context.Context) error {
 	return errors.Join(failures...)
 }
 
-// stageWith clones the donor with one method, which passes its progress to report.
+// stageWith clones the donor with method m, and journals the clone's directory and the donor's position. m passes its
+// progress to report.
 func (r *Rebuild) stageWith(ctx context.Context, m method.Method, link *donorLink, report func(done, total int64)) error {
 	if err := r.updateJournal(func(j *journal.Journal) { j.Record.Method = m.Name() }); err != nil {
 		return err
@@ -155,7 +157,7 @@ func (r *Rebuild) sandboxCommandLine() sandbox.CommandLine {
 	}
 }
 
-// cloneJob tells a clone method where to write and how to reach the donor.
+// cloneJob returns the parameters that tell a clone method where to write and how to reach the donor.
 func (r *Rebuild) cloneJob() method.Job {
 	j := &r.journal
 	return method.Job{
@@ -176,7 +178,8 @@ func (r *Rebuild) cloneJob() method.Job {
 	}
 }
 
-// prepare applies the redo log of a physical backup. MySQL's clone plugin has already done so.
+// prepare makes the clone startable. For a physical backup, that applies the redo log. MySQL's clone plugin has already
+// done so.
 func (r *Rebuild) prepare(ctx context.Context) error {
 	m, err := methodNamed(r.opts.Methods, r.journal.Record.Method)
 	if err != nil {

@@ -21,11 +21,13 @@ import (
 const (
 	// shortTestStart is how long the live server stays out of service for a test-start that has not ended.
 	shortTestStart = 15 * time.Second
-	// drainTime is how long load balancers get to notice that it leaves service again.
+	// drainTime is how long load balancers get to notice that the live server leaves service again.
 	drainTime = 3 * time.Second
 )
 
-// testStart starts the clone in an isolated temporary mysqld, validates it and makes it ready for the swap.
+// testStart starts the clone in an isolated temporary mysqld and validates it. It then moves the files that belong
+// outside the datadir to their staging directories, and journals that the clone is finished. The clone of a drill (test
+// rebuild) or backup is never marked as finished.
 func (r *Rebuild) testStart(ctx context.Context) error {
 	drain := r.serveIfSlow()
 	defer drain(ctx)
@@ -84,8 +86,10 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.FinishedAt = state.StampOf(time.Now()) })
 }
 
-// serveIfSlow returns the live server to service if the test-start is slow. Load balancers drain the node from the
-// beginning of that step, but recovering or checksumming a large clone takes hours. drain takes it out again.
+// serveIfSlow starts a timer that lets load balancers use the live server again if the clone's test-start takes longer
+// than shortTestStart. They drain the node from the beginning of the test-start, but recovering or checksumming a large
+// clone takes hours. Call drain when the test-start ends. If the timer has fired, drain takes the node out of service
+// again and, if the clone is finished, gives the load balancers time to notice.
 func (r *Rebuild) serveIfSlow() (drain func(context.Context)) {
 	setServing := func(serving bool) {
 		r.mu.Lock()
@@ -171,7 +175,8 @@ func (r *Rebuild) testStartAndCompare(ctx context.Context, opts sandbox.TestStar
 	return result, restoreIdentity()
 }
 
-// extensionsSummary returns, for the history, which of this node's entries in the mysql schema the clone received.
+// extensionsSummary returns, for the history, which of this node's own entries in the mysql schema, such as plugins,
+// the clone received. It also names, and logs, the tables in which the clone keeps the donor's entries.
 func (r *Rebuild) extensionsSummary(result sandbox.TestStartResult) *model.Extensions {
 	if len(result.KeptExtensions) == 0 && len(result.DifferingTables) == 0 {
 		return r.journal.Record.Extensions
@@ -184,7 +189,8 @@ func (r *Rebuild) extensionsSummary(result sandbox.TestStartResult) *model.Exten
 	return summary
 }
 
-// stageExternalFiles moves the files that belong outside the datadir out of the clone's single directory.
+// stageExternalFiles moves the files that belong outside the datadir, such as binary logs, from the clone's directory
+// into the staging area of the directory in which they belong.
 func (r *Rebuild) stageExternalFiles() error {
 	if dir, index := layout.ExternalBinlogDir(r.staging, r.journal.Paths); dir != "" {
 		if err := rewriteBinlogIndex(r.journal.Staged, index, dir); err != nil {

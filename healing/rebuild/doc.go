@@ -53,7 +53,7 @@
 //	primary.go      finds the primary and detects network partitions
 //	tablespaces.go  handles tablespaces outside the datadir
 //	offline.go      remembers that a failed rebuild left the server offline
-//	threads.go      holds the replication threads
+//	threads.go      takes control of the replication threads
 //	space.go        enforces rebuild.min_free
 //	memory.go       finds the memory that crash recovery may use
 //	wait.go         deadlines, retries and host shutdown

@@ -17,7 +17,8 @@ const (
 	reconnectTime = 75 * time.Second
 )
 
-// cancelOnDrillBlocker returns a child of ctx that is cancelled when a real rebuild may need the drill's lease.
+// cancelOnDrillBlocker returns a child of ctx that is cancelled when a drill (test rebuild) must not continue, for
+// example because a real rebuild needs the lease.
 func (r *Rebuild) cancelOnDrillBlocker(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
@@ -28,7 +29,9 @@ func (r *Rebuild) cancelOnDrillBlocker(ctx context.Context) (_ context.Context, 
 	}
 }
 
-// watchDrillBlockers calls cancel once [policy.DrillBlocker] has reported a blocker for drillBlockerGrace.
+// watchDrillBlockers calls cancel once there has been a reason to end the drill (test rebuild) for drillBlockerGrace:
+// this node is the primary or is not replicating, or a node needs the lease for a real rebuild. It runs until then, or
+// until ctx ends.
 func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelCauseFunc) {
 	ticker := time.NewTicker(drillPollInterval)
 	defer ticker.Stop()

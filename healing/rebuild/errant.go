@@ -20,13 +20,14 @@ import (
 // Errant transactions exist on this node but not on the primary. Before the node's data is replaced, each one must
 // be archived, be found dataless (it changes neither rows nor definitions), or be discarded by an operator.
 
-// discardsErrant reports whether an operator has accepted another node's data as authoritative. This node's errant
-// transactions then remain only in its old datadir.
+// discardsErrant reports whether this node's errant transactions may be dropped without archiving, because an operator
+// has declared another node's data authoritative. They then remain only in this node's old datadir.
 func (r *Rebuild) discardsErrant() bool {
 	return r.journal.Record.Cause.State().Has(state.DiscardedHistory)
 }
 
-// withoutDiscarded returns the part of lost that was written on this node after the operator's decision.
+// withoutDiscarded narrows lost, the GTIDs that the rebuild would lose, to those that were written on this node after
+// an operator chose to discard its errant transactions. The operator's decision does not cover these.
 func (r *Rebuild) withoutDiscarded(lost string) (string, error) {
 	discarded := r.journal.OwnGTIDs
 	if listed := r.opts.Leases.State().Accepted.DivergenceOf(r.opts.Node); listed.Compared() {
@@ -43,12 +44,14 @@ func (r *Rebuild) archivesErrant() bool {
 	return r.opts.Policy().ArchivesErrant() || r.journal.ArchiveErrant
 }
 
-// replacesWithCopy reports whether a clone replaces data that is kept in quarantine. If so, errant transactions
-// can be archived as late as the stop step.
+// replacesWithCopy reports whether this is an ordinary rebuild, which swaps in a clone and keeps the old datadir. It is
+// false for a rollback, a flashback, provisioning and a wipe that is still to come. Only an ordinary rebuild can
+// archive errant transactions as late as the stop step.
 func (r *Rebuild) replacesWithCopy() bool {
 	return !r.journal.Record.IsRollback() && !r.journal.Wiping() && !r.journal.Provision && r.journal.Flashback == nil
 }
 
+// newErrantFinder returns a finder that locates this node's errant transactions in its logs.
 func (r *Rebuild) newErrantFinder(self state.Observation, primary model.PeerState) archive.Finder {
 	return archive.Finder{
 		Datadir:            r.journal.Live.Path,
@@ -64,7 +67,8 @@ func (r *Rebuild) newErrantFinder(self state.Observation, primary model.PeerStat
 	}
 }
 
-// findErrant locates the transactions of set in the logs, except those already archived or known to be dataless.
+// findErrant locates the transactions of set in this node's logs. It omits those that are already archived or are known
+// to change no data.
 func (r *Rebuild) findErrant(
 	ctx context.Context, finder archive.Finder, set string,
 ) (*archive.ErrantTransactions, error) {
@@ -75,8 +79,9 @@ func (r *Rebuild) findErrant(
 	return finder.Find(ctx, set, handled)
 }
 
-// archiveErrant handles the errant transactions that preflight found. If archiving fails, the rebuild is cancelled
-// with the live server untouched.
+// archiveErrant archives the errant transactions that preflight found, if the policy or an operator allows that, or if
+// they were never acknowledged. It does not archive transactions that change no data or that an operator chose to
+// discard. If archiving fails, the rebuild is cancelled with the live server untouched.
 func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	if r.journal.Provision {
 		return nil
@@ -105,8 +110,10 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	return nil
 }
 
-// requireNothingLost evaluates the guards once the server is offline. No more transactions can arrive, so it
-// archives the errant ones that have appeared since the quarantine step, and evaluates the guards again.
+// requireNothingLost runs the safety checks that follow taking the server offline, above all that replacing its data
+// loses no transaction. No more transactions can arrive at this point. If the only obstacle is errant transactions that
+// appeared since they were first archived, it archives those too if allowed, or records that they change no data. It
+// then repeats the checks.
 func (r *Rebuild) requireNothingLost(ctx context.Context) error {
 	gatherAll := r.journal.Wiping() || r.journal.Provision // their guards need all facts
 
@@ -166,7 +173,7 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 	manifest.Rebuild = r.journal.Record.ID
 	manifest.Node = r.opts.Node
 	manifest.Unacknowledged = r.facts.ErrantTransactions.Unacknowledged && set == r.facts.ErrantTransactions.GTIDs
-	if manifest.Unacknowledged { // no operator has asked for this, so none may have looked at it
+	if manifest.Unacknowledged { // no operator asked for this archive, so it may go unnoticed
 		if err := dir.KeepForever(); err != nil {
 			return err
 		}
@@ -201,7 +208,7 @@ func (r *Rebuild) recordArchive(manifest archive.Manifest, path string) error {
 	})
 }
 
-// archiveProblem describes why the archive is no longer valid, or returns "".
+// archiveProblem describes why the archive of errant transactions is no longer valid, or returns "" if it is valid.
 func (r *Rebuild) archiveProblem() string {
 	for _, file := range r.journal.Archived.Files {
 		path := filepath.Join(r.journal.Record.Archive.Path, file.Name)
@@ -217,7 +224,8 @@ func (r *Rebuild) archiveProblem() string {
 	return ""
 }
 
-// dropArchive removes the archive and the saved rows, which are redundant if the live datadir stays in place.
+// dropArchive removes the archive of errant transactions and the saved extra rows, which are redundant if the live
+// datadir stays in place. It keeps both if the node's data was wiped.
 func (r *Rebuild) dropArchive() error {
 	if r.journal.Wiped { // the archive is all that remains of the wiped data
 		return nil
@@ -236,7 +244,8 @@ func (r *Rebuild) dropArchive() error {
 	})
 }
 
-// skipKnownDataless records the errant transactions in facts as dataless, if the guards found them to be.
+// skipKnownDataless journals that the rebuilt server may lack the errant transactions in facts, if the safety checks
+// found that they change no data. Otherwise it does nothing.
 func (r *Rebuild) skipKnownDataless(facts policy.Facts) error {
 	errant := facts.ErrantTransactions
 	if !errant.Discardable() || errant.GTIDs == r.journal.Dataless.GTIDs {
@@ -245,8 +254,9 @@ func (r *Rebuild) skipKnownDataless(facts policy.Facts) error {
 	return r.recordDataless(r.newErrantFinder(facts.Self, *facts.Primary), errant.GTIDs, errant.Changes)
 }
 
-// skipIfDataless inspects errant transactions that appeared after preflight. If they are dataless, it records that
-// and returns true. Transactions that it cannot inspect count as having data; archiving them reports the error.
+// skipIfDataless inspects the errant transactions of set, which appeared after preflight. If they change neither rows
+// nor definitions, it journals that the rebuilt server may lack them, and returns true. If it cannot inspect them, it
+// returns false and no error: the attempt to archive them will report the error.
 func (r *Rebuild) skipIfDataless(ctx context.Context, finder archive.Finder, set string) (bool, error) {
 	found, err := r.findErrant(ctx, finder, set)
 	if err != nil {
@@ -262,8 +272,8 @@ func (r *Rebuild) skipIfDataless(ctx context.Context, finder archive.Finder, set
 	return true, r.recordDataless(finder, set, effects.Descriptions)
 }
 
-// recordDataless journals that the rebuilt server may lack the transactions of set, and prevents the reuse of
-// their GTIDs.
+// recordDataless journals that the transactions of set change no data, so that the rebuilt server may lack them. It
+// also prevents the reuse of their GTIDs.
 func (r *Rebuild) recordDataless(finder archive.Finder, set string, descriptions []string) error {
 	if err := r.preventGTIDReuse(set, finder); err != nil {
 		return err
@@ -284,8 +294,8 @@ func (r *Rebuild) recordDataless(finder archive.Finder, set string, descriptions
 	return r.updateJournal(func(j *journal.Journal) { j.Dataless = journal.DatalessGTIDs{GTIDs: all, Log: newest} })
 }
 
-// revalidateDataless forgets the dataless GTIDs if the binary logs were reset, because they may now identify other
-// transactions.
+// revalidateDataless clears the journal's list of errant GTIDs that change no data, if the binary logs were reset since
+// those were inspected. The same GTIDs may now identify other transactions.
 func (r *Rebuild) revalidateDataless() error {
 	if r.journal.Dataless.Log == "" || r.binaryLogs().ContinuesFrom(r.journal.Dataless.Log) {
 		return nil

@@ -22,8 +22,9 @@ import (
 // attemptTimeout limits one lease request, and one attempt at a task of the settle step.
 const attemptTimeout = 20 * time.Second
 
-// finish records the outcome, cleans up and releases the lease. If the sidecar's exit interrupted a committed
-// rebuild, it leaves the journal for the next process instead, and returns false.
+// finish records the outcome of a job that ended with err, cleans up and releases the lease. It returns false if the
+// next sidecar process has to complete the rebuild. If the sidecar's exit interrupted a rebuild that is past its point
+// of no return, finish leaves the journal as it is and returns false at once.
 func (r *Rebuild) finish(err error) (ended bool) {
 	if errors.Is(err, ErrStopping) && r.committed {
 		r.log.Warn("rebuild interrupted; the sidecar will resume it from the journal at its next start",
@@ -34,8 +35,9 @@ func (r *Rebuild) finish(err error) (ended bool) {
 	return r.settle()
 }
 
-// settle is the last step. It cleans up, releases the lease with the history entry, and only then removes the
-// journal. It returns false if the sidecar exits first; the next process then finds the outcome in the journal.
+// settle is the last step of every rebuild. It cleans up, releases the lease and publishes the history entry, and only
+// then removes the journal. It returns false if the sidecar exits first; the next process then finds the outcome in the
+// journal.
 func (r *Rebuild) settle() (done bool) {
 	started := time.Now()
 	err := r.updateJournal(func(j *journal.Journal) {
@@ -91,7 +93,8 @@ func (r *Rebuild) runUntilDone(tasks ...func(context.Context) error) bool {
 	return true
 }
 
-// markSeriesVerified records, after a successful clone, that cloning works on this node with this release series.
+// markSeriesVerified records, after a successful clone, that cloning works on this node with the server's release
+// series (major version).
 func (r *Rebuild) markSeriesVerified() {
 	rec := r.journal.Record
 	succeeded := (rec.Outcome == model.Passed || rec.Outcome == model.Healed) && !rec.IsRollback()
@@ -143,8 +146,9 @@ func (r *Rebuild) releaseLease(ctx context.Context) (err error) {
 	return nil
 }
 
-// retireJournal removes the journal and the files that accompany it. If the clone is pending, the journal becomes
-// its metadata file instead.
+// retireJournal removes the journal, and the saved replication password and the wipe marker unless the node still has
+// no data. If the finished clone is waiting to be swapped in, it instead renames the journal to become the clone's
+// metadata file.
 func (r *Rebuild) retireJournal(context.Context) error {
 	if r.journal.Record.CopyPending {
 		// Write the journal again, in case that failed when the job ended.
@@ -185,8 +189,9 @@ func (r *Rebuild) releaseResources() error {
 	return errors.Join(append(errs, err)...)
 }
 
-// cleanUp removes temporary files and quarantines the old datadir. The journal must remain until this succeeds,
-// because nothing else says which directory is which.
+// cleanUp removes temporary files and disposes of the data that is no longer live. After a swap it moves the old
+// datadir into quarantine, or deletes it for a wipe. Without a swap it removes the clone, unless that waits for a later
+// swap. The journal must remain until cleanUp succeeds, because nothing else says which directory is which.
 func (r *Rebuild) cleanUp(context.Context) error {
 	releaseErr := r.releaseResources()
 	if r.staging.Root == "" {
@@ -241,8 +246,10 @@ func (r *Rebuild) dropCopy() (err error) {
 	return errors.Join(err, r.dropArchive(), j.Swap().Abandon())
 }
 
-// quarantineOldDatadir moves the replaced data into quarantine. A rollback that moved the datadir entry by entry
-// has put each set of data into another directory, so the offline marker is updated first.
+// quarantineOldDatadir moves the replaced data into quarantine, where old datadirs are kept. After a rollback that
+// moved the datadir's entries one by one, it first updates the marker file that says which data a failed rebuild left
+// offline. That marker identifies data by its directory's inode, and such a rollback has moved both sets of data to
+// other directories.
 func (r *Rebuild) quarantineOldDatadir() error {
 	if byEntry := swap.ManagedDatadir(r.journal.ManagedDirs); byEntry != nil && r.journal.RollbackID != "" {
 		quarantined, err := datadir.RefOf(byEntry.QuarantineDir(r.ID()))
@@ -259,7 +266,9 @@ func (r *Rebuild) quarantineOldDatadir() error {
 	return r.journal.Swap().Quarantine(r.staging, r.journal.FinalState)
 }
 
-// datadirAfterSwap returns the directory that is the datadir once the swap is done.
+// datadirAfterSwap returns the directory that is the datadir once the swap is done. That is the clone's directory at
+// the live path, unless the live directory stays in place: its entries are swapped one by one, or a flashback swaps
+// nothing.
 func (r *Rebuild) datadirAfterSwap() datadir.Ref {
 	if swap.ManagedDatadir(r.journal.ManagedDirs) != nil || r.journal.Flashback != nil {
 		return r.journal.Live

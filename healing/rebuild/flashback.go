@@ -24,7 +24,8 @@ var errNeedsCopy = errors.New("a rebuild is needed")
 // errStartedWritable causes a retry after a server that started writable has been set read-only.
 var errStartedWritable = errors.New("mysqld has been writable since it started")
 
-// fallBackToCopy discards the flashback's state, so that the rebuild can start again with a clone.
+// fallBackToCopy gives up a flashback (rolling back errant transactions in place). It removes the flashback's archive
+// and journal entries, so that the rebuild can start again with a clone.
 func (r *Rebuild) fallBackToCopy(cause error) error {
 	r.log.Warn("falling back to a rebuild", "reason", cause)
 	if err := r.dropArchive(); err != nil {
@@ -42,8 +43,9 @@ func (r *Rebuild) fallBackToCopy(cause error) error {
 	})
 }
 
-// archiveBeforeFlashback is a flashback's quarantine step. It archives the errant transactions before any is rolled
-// back, and journals the server's GTID set with and without them.
+// archiveBeforeFlashback archives the errant transactions before a flashback rolls them back, and journals the server's
+// GTID set with and without them. It returns errNeedsCopy if they cannot be rolled back, so that the node is cloned
+// instead.
 func (r *Rebuild) archiveBeforeFlashback(ctx context.Context) error {
 	if err := r.staging.Prepare(); err != nil {
 		return err
@@ -86,9 +88,9 @@ func (r *Rebuild) readUndo(ctx context.Context, finder archive.Finder, errant st
 	return found.Undo(ctx)
 }
 
-// flashback is the rewind step. It restores the server's rows and GTID set to their state before the errant
-// transactions, and on MySQL changes server_uuid so that no GTID is reused. Once begun, it is resumed after any
-// crash, and the server does not replicate until it is complete.
+// flashback rolls back the live server's errant transactions in place. It restores the rows and the GTID set to their
+// state before those transactions, and on MySQL changes server_uuid so that no GTID is reused. Once begun, a flashback
+// is resumed after any crash, and the server does not replicate until it is complete.
 func (r *Rebuild) flashback(ctx context.Context) error {
 	if !r.journal.Flashback.Begun {
 		if err := r.beginFlashback(ctx); err != nil {
@@ -141,9 +143,10 @@ func (r *Rebuild) beginFlashback(ctx context.Context) error {
 	})
 }
 
-// undoRows reverses the row changes atomically. If the server refuses, the flashback is cancelled and the next
-// rebuild clones. If an earlier process or a broken connection may already have applied the undo, it keeps trying
-// instead, because the archive may be the only copy of the rows.
+// undoRows atomically reverses the row changes of the errant transactions. If the server refuses, the flashback is
+// cancelled and the next rebuild clones. However, an earlier process, or an attempt whose connection broke, may already
+// have reversed them. undoRows then keeps trying, because the archive may be the only copy of the rows. It gives up if
+// someone has made the server writable, or if the state of the rows cannot be determined.
 func (r *Rebuild) undoRows(ctx context.Context) error {
 	r.opts.Failpoint("rewind.ready")
 
@@ -193,7 +196,8 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.Flashback.Undone = true })
 }
 
-// currentErrantFinder builds a finder from fresh observations, because a resumed flashback has no preflight facts.
+// currentErrantFinder returns a finder for this node's errant transactions, built from fresh observations of this
+// server and the primary. A flashback that was resumed after a crash no longer has the observations from preflight.
 func (r *Rebuild) currentErrantFinder(ctx context.Context) (archive.Finder, error) {
 	obs := r.opts.Server.Observe(ctx)
 	if !obs.Reachable {
@@ -209,8 +213,9 @@ func (r *Rebuild) currentErrantFinder(ctx context.Context) (archive.Finder, erro
 	return finder, err
 }
 
-// resetGTIDsAndUUID removes the errant GTIDs from the server's executed set, and applies a new server_uuid if one
-// was chosen.
+// resetGTIDsAndUUID removes the errant GTIDs from the server's executed set, and restarts mysqld with a new server_uuid
+// if one was chosen. It fails if the server is writable or has executed new transactions. A server that is writable
+// only because it has restarted is set read-only, so that the next attempt can succeed.
 func (r *Rebuild) resetGTIDsAndUUID(ctx context.Context) error {
 	obs := r.opts.Server.Observe(ctx)
 	if !obs.Reachable {
@@ -289,8 +294,9 @@ func (r *Rebuild) restartWithNewUUID(ctx context.Context, obs state.Observation)
 	return r.awaitNewServer(ctx)
 }
 
-// abortAfterPromotion returns errInUse for a server that someone made writable during the flashback. If a restart
-// was being prepared, it undoes that, so that the next start keeps the server_uuid and the access settings.
+// abortAfterPromotion returns errInUse for a server that someone made writable during the flashback. The flashback may
+// already have written a new server_uuid and offline settings for mysqld's next start. If so, abortAfterPromotion
+// restores the original ones.
 func (r *Rebuild) abortAfterPromotion(ctx context.Context, obs state.Observation) error {
 	err := fmt.Errorf("%w: it is writable", errInUse)
 	if r.journal.Persisted == nil || obs.ServerUUID != r.journal.UUID {

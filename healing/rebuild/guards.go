@@ -13,12 +13,12 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// refusedError holds the failing guards that ended a job.
+// refusedError holds the failing guards (safety checks) that ended a job.
 type refusedError struct {
 	guards []model.Guard
 }
 
-// mainGuard returns the guard to report, preferring one that invalidates the clone.
+// mainGuard returns the failed safety check to report, preferring one that makes the clone unusable.
 func (e *refusedError) mainGuard() *model.Guard {
 	if invalidating := policy.InvalidatingGuard(e.guards); invalidating != nil {
 		return invalidating
@@ -30,6 +30,8 @@ func (e *refusedError) Error() string {
 	return fmt.Sprintf("safety check %s: %s", e.mainGuard().ID, e.mainGuard().Reason)
 }
 
+// Unwrap returns errCancelled. If a failed safety check makes the clone unusable, it adds errClusterChanged for a
+// change of primary, and otherwise errCopyUnusable.
 func (e *refusedError) Unwrap() []error {
 	switch invalidating := policy.InvalidatingGuard(e.guards); {
 	case invalidating == nil:
@@ -49,8 +51,8 @@ const (
 // guardRetryInterval is the time between evaluations while a guard may still pass.
 const guardRetryInterval = time.Second
 
-// requireGuards returns an error unless the guards of stage pass. A guard whose result is unknown, or that may
-// pass soon, is retried for its [policy.RetryTimeout].
+// requireGuards returns an error unless the guards (safety checks) of stage pass. A guard whose result is unknown, or
+// that may pass soon, is retried for its [policy.RetryTimeout]. gatherAll is allFacts or quickFacts.
 func (r *Rebuild) requireGuards(ctx context.Context, stage policy.GuardStage, gatherAll bool) error {
 	defer r.setWaiting("", "")
 
@@ -77,8 +79,8 @@ func (r *Rebuild) requireGuards(ctx context.Context, stage policy.GuardStage, ga
 	}
 }
 
-// recordGuards updates the history entry, which lists the latest result of each preflight guard and any later
-// guard that did not pass. It returns a [refusedError] if a guard fails.
+// recordGuards stores the results of the guards (safety checks) in the history entry, and returns a [refusedError] if
+// any of them fails. The entry lists the latest result of each preflight guard, and any later guard that did not pass.
 func (r *Rebuild) recordGuards(stage policy.GuardStage, guards []model.Guard) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,7 +105,9 @@ func (r *Rebuild) recordGuards(stage policy.GuardStage, guards []model.Guard) er
 	return nil
 }
 
-// evaluateGuards gathers facts and evaluates the guards of stage once.
+// evaluateGuards evaluates the guards (safety checks) of stage once, and returns their results. With gatherAll, it
+// first collects r.facts again and reconsiders the remedy. It then gives up a row repair that is no longer possible,
+// and returns an error if the node can rejoin without a rebuild or a planned flashback is no longer possible.
 func (r *Rebuild) evaluateGuards(ctx context.Context, stage policy.GuardStage, gatherAll bool) ([]model.Guard, error) {
 	if stage != policy.AtPreflight {
 		if err := r.followPrimaryForGuards(ctx); err != nil {
@@ -159,8 +163,8 @@ func (r *Rebuild) evaluateGuards(ctx context.Context, stage policy.GuardStage, g
 	return policy.EvaluateGuards(stage, input, time.Now()), nil
 }
 
-// policyInput builds the guards' input under the lease: only the reserved donor is considered, and the node's
-// state is the one that the lease was granted for. It modifies facts, which may be nil.
+// policyInput builds the input of the safety checks for a rebuild that already holds the lease. Only the reserved donor
+// is considered, and the node's state is the one that the lease was granted for. It modifies facts, which may be nil.
 func (r *Rebuild) policyInput(facts *policy.Facts) policy.Input {
 	input := policy.Input{
 		View:           r.opts.Cluster.View(),
@@ -211,8 +215,9 @@ func (r *Rebuild) request() policy.RebuildRequest {
 	}
 }
 
-// forced reports whether the rebuild continues even if replication is running. An operator's request forces it,
-// unless it was made for a dead server. So does data that differs from the primary's regardless of replication.
+// forced reports whether the rebuild must continue even if replication is running again. That is so if an operator
+// requested it, unless the request was for a dead server. It is also so if the node's data is known to differ from the
+// primary's, or if the node is rejoining the cluster.
 func (r *Rebuild) forced() bool {
 	cause := r.journal.Record.Cause.State()
 	requested := r.journal.Manual && !cause.Is(state.Dead)
@@ -220,9 +225,9 @@ func (r *Rebuild) forced() bool {
 	return requested || dataDiffers
 }
 
-// checkSourceLogin tests the exact login that the attach step will use. The result therefore holds even if the
-// account was changed, or the server that stored it has died. The periodic checks of a pending clone skip the
-// login, to spare the source.
+// checkSourceLogin tests the exact replication login that the rebuilt server will use. The result therefore holds even
+// if the account was changed, or the server that stored it has died. A rollback attempts no login. Nor do the periodic
+// checks of a clone that is waiting to be swapped in, to spare the source.
 func (r *Rebuild) checkSourceLogin(ctx context.Context, stage policy.GuardStage) policy.CheckResult {
 	dead := r.facts.Down != nil
 	pending := stage&policy.AtResume != 0

@@ -55,8 +55,8 @@ var (
 	)
 )
 
-// jobs returns the two jobs of the requested operation. The critical one changes the live server, and is nil for
-// drills and backups.
+// jobs returns the two sequences of steps for the requested operation. The cancellable one runs first, and normally
+// makes the clone. The critical one changes the live server, and is nil for drills (test rebuilds) and backups.
 func (r *Rebuild) jobs() (cancellable, critical job) {
 	rec := &r.journal.Record
 	switch {
@@ -88,8 +88,10 @@ func (j job) index(name state.Step) int {
 	return slices.IndexFunc(j, func(s step) bool { return s.name == name })
 }
 
+// from returns the named step and the steps after it.
 func (j job) from(name state.Step) job { return j[j.index(name):] }
 
+// before returns the steps that precede the named step.
 func (j job) before(name state.Step) job { return j[:j.index(name)] }
 
 // with returns a copy of the job in which run implements the named step.
@@ -99,11 +101,13 @@ func (j job) with(name state.Step, run func(*Rebuild, context.Context) error) jo
 	return j
 }
 
+// insert returns a copy of the job with s inserted ahead of the step named before.
 func (j job) insert(before state.Step, s step) job {
 	return slices.Insert(slices.Clone(j), j.index(before), s)
 }
 
-// Run executes the jobs and records the outcome. It returns false if the next sidecar process has to finish.
+// Run runs the rebuild's steps, or continues an interrupted rebuild, and records the outcome. It returns false if the
+// sidecar exits first, so that the next sidecar process has to finish the rebuild.
 func (r *Rebuild) Run() (ended bool) {
 	stopWatching := r.watchForPartition()
 	defer stopWatching()
@@ -131,8 +135,9 @@ func (r *Rebuild) Run() (ended bool) {
 	return r.finish(err)
 }
 
-// runCopyJob runs the cancellable job. It falls back from a flashback to a clone, and from a method that cannot
-// prepare its clone to the next method.
+// runCopyJob runs the steps that can still be cancelled, which normally make and validate the clone. If a flashback
+// turns out to be impossible, it starts again with a clone. If a clone method cannot prepare its clone, it tries the
+// next method. If the wipe step fails, it either restores the old data or completes the wipe.
 func (r *Rebuild) runCopyJob() error {
 	ctx := r.ctx
 	if r.journal.Record.IsDrill() {
@@ -164,9 +169,9 @@ func (r *Rebuild) runCopyJob() error {
 	return err
 }
 
-// runSwapJob runs the steps of the critical job. A failure up to the start step restores the old server. A later
-// failure keeps the new server, which has the better data, but leaves it offline. If the host is shutting down,
-// recovery is left to the next process.
+// runSwapJob runs the steps that change the live server, and handles their failure. A failure up to and including the
+// start step restores the old server. A later failure keeps the new server, which has the better data, but leaves it
+// offline. If the host is shutting down, recovery is left to the next sidecar process.
 func (r *Rebuild) runSwapJob(steps job) error {
 	ctx, stop := r.untilHostShutdown()
 	err := r.runSteps(ctx, steps)
@@ -208,8 +213,9 @@ func (r *Rebuild) runSteps(ctx context.Context, steps job) error {
 	return nil
 }
 
-// runWatchedStep runs a step, and cancels it if it loses the lease, primary or donor that it depends on. The
-// steps between stage and stop need no lease.
+// runWatchedStep runs a step, and cancels it if something that it depends on goes wrong: the lease is lost, the primary
+// changes, or the donor turns out to need a row repair. The steps that follow the transfer (stage) and precede stop
+// need no lease.
 func (r *Rebuild) runWatchedStep(ctx context.Context, s step) error {
 	switch s.name {
 	case state.StepPreflight, state.StepRepair, state.StepQuarantine, state.StepWipe, state.StepStage:

@@ -7,9 +7,10 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// maintenanceLogin returns the login that the test-start writes into the clone. It comes from debian.cnf, so the old
-// server need not be running. A crash needs no recovery, because an unfinished clone is discarded. Drills and backups
-// keep the donor's accounts: their clones never serve on this host.
+// maintenanceLogin returns this host's maintenance login from debian.cnf, which the test-start then sets in the clone.
+// Reading a file works even if the old server is down. A crash while the login is being set needs no recovery, because
+// an unfinished clone is discarded. For drills (test rebuilds) and backups it returns the zero value: their clones
+// never go into service on this host, and keep the donor's accounts.
 func (r *Rebuild) maintenanceLogin() (mysql.MaintenanceLogin, error) {
 	if r.journal.Record.IsDrill() {
 		return mysql.MaintenanceLogin{}, nil
@@ -17,8 +18,8 @@ func (r *Rebuild) maintenanceLogin() (mysql.MaintenanceLogin, error) {
 	return r.opts.MaintenanceLogin()
 }
 
-// reportMaintenanceLogin logs whether the clone accepts the login, and returns summary with any failure added for the
-// history. The rebuild continues either way.
+// reportMaintenanceLogin logs whether the host's maintenance login was set in the clone. It returns summary, or a copy
+// with failure added for the history. The rebuild continues either way.
 func (r *Rebuild) reportMaintenanceLogin(summary *model.Extensions, login mysql.MaintenanceLogin, failure error) *model.Extensions {
 	if failure == nil {
 		if !login.IsZero() {

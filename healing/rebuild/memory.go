@@ -9,7 +9,8 @@ import (
 	"resilver/healing/node/service"
 )
 
-// spareMemory returns the memory that the clone's recovery may use beside the live server, or 0 if that is unknown.
+// spareMemory returns how many bytes of memory the clone's crash recovery may use beside the live server, or 0 if that
+// is unknown.
 func (r *Rebuild) spareMemory() int64 {
 	const poolSize = "innodb_buffer_pool_size"
 

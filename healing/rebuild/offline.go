@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// writeOfflineMarker records that a failed rebuild has left the server offline, together with its original access
-// settings, so that a later rebuild can restore them.
+// writeOfflineMarker writes a marker file if this rebuild has failed and left the server offline, and otherwise does
+// nothing. The file holds the server's original access settings, so that a later rebuild can restore them.
 func (r *Rebuild) writeOfflineMarker(context.Context) error {
 	j := &r.journal
 	notReverted := slices.Contains([]state.Step{state.StepRewind, state.StepAttach, state.StepVerify}, j.EndedIn)
@@ -33,8 +33,9 @@ func (r *Rebuild) writeOfflineMarker(context.Context) error {
 	})
 }
 
-// moveOfflineMarker updates the marker of an earlier failed rebuild when its data moves to another directory.
-// newInodes maps old directory inodes to new ones. Each rebuild moves the marker at most once, so retries are safe.
+// moveOfflineMarker updates the marker file that says which datadir an earlier failed rebuild left offline, after that
+// data has moved to another directory. newInodes maps old directory inodes to new ones. Each rebuild updates the marker
+// at most once, so retries are safe.
 func (r *Rebuild) moveOfflineMarker(newInodes map[uint64]uint64) error {
 	var marker mysqld.OfflineMarker
 	_, err := statedir.Load(mysqld.OfflineMarkerPath(r.opts.StateDir), &marker)
@@ -46,8 +47,8 @@ func (r *Rebuild) moveOfflineMarker(newInodes map[uint64]uint64) error {
 	return statedir.Store(mysqld.OfflineMarkerPath(r.opts.StateDir), marker)
 }
 
-// restoreNormalStart releases the read-only start, unless a rebuild has left mysqld on an unverified clone.
-// A rebuild that never located the datadir has nothing to undo.
+// restoreNormalStart stops forcing mysqld to start read-only, unless a failed rebuild has left mysqld on an unverified
+// clone. A rebuild that never located the datadir has nothing to undo.
 func (r *Rebuild) restoreNormalStart(context.Context) error {
 	if r.journal.Live.Path == "" || r.opts.LeftOfflineBy(r.journal.Live.Path) != "" {
 		return nil
@@ -71,7 +72,8 @@ func (r *Rebuild) originalAccess() (mysql.Persisted, bool, error) {
 	return persisted, offline && marker.OfflineMode, nil
 }
 
-// allOn reports whether mysqld-auto.cnf still has the values that taking the server offline sets.
+// allOn reports whether every variable in persisted is ON. That is how taking the server offline leaves them in
+// mysqld-auto.cnf.
 func allOn(persisted mysql.Persisted) bool {
 	for _, value := range persisted {
 		if value == nil || *value != "ON" {

@@ -33,7 +33,9 @@ func (r *Rebuild) recordOutcome(err error) {
 	r.log.Info("rebuild ended", "trigger", rec.Trigger, "outcome", rec.Outcome, "error", rec.Error, "step", r.journal.Step)
 }
 
-// completeRecord fills in the history entry. The caller must hold r.mu.
+// completeRecord fills in the history entry of a job that ended with err: its outcome and message, whether the donor
+// was at fault, whether it counts as an attempt, and whether the clone is kept for a later swap. The caller must hold
+// r.mu.
 func (r *Rebuild) completeRecord(err error) {
 	rec := &r.journal.Record
 	rec.Bytes = max(rec.Bytes, r.bytesCopied)
@@ -70,8 +72,9 @@ func (r *Rebuild) completeRecord(err error) {
 	}
 }
 
-// LastingOverrides returns the overrides that still apply when a request is carried out later. The others applied
-// only to the situation at the time.
+// LastingOverrides returns those of the overridden safety checks in ids that stay overridden when a request is carried
+// out later. It drops "breaker" and "no-replicas-attached", because the operator overrode them only for the situation
+// at the time.
 func LastingOverrides(ids []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == "breaker" || id == "no-replicas-attached" })
 }
@@ -153,9 +156,10 @@ func offlineDescription(j *journal.Journal) string {
 	return "in offline_mode"
 }
 
-// exemptFromBudget reports whether the rebuild does not count as an attempt. Once cloning has begun it counts,
-// unless an external cause cancelled it. A sidecar crash counts too, or a sidecar that crashes every time would
-// never exhaust its budget. The caller must hold r.mu.
+// exemptFromBudget reports whether the rebuild does not count against the node's budget of rebuild attempts. Only a
+// cancelled rebuild can be exempt: one that had not begun to clone, or that an external cause cancelled. A sidecar
+// crash is never exempt, or a sidecar that crashes every time would never exhaust its budget. The caller must hold
+// r.mu.
 func (r *Rebuild) exemptFromBudget(err error) bool {
 	j := &r.journal
 	if j.Record.Outcome != model.Cancelled || errors.Is(err, errSidecarDied) {
@@ -174,8 +178,9 @@ func precedesCloning(name state.Step) bool {
 	return slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, name)
 }
 
-// keepsCopy reports whether the clone becomes pending after a job that ended with err: it is finished, the old
-// server is in service, and a later swap may succeed. The caller must hold r.mu.
+// keepsCopy reports whether the clone is kept for a later swap after a job that ended with err. That requires that the
+// clone is finished, the old server is in service, no operator has cancelled, and a later swap may succeed. The caller
+// must hold r.mu.
 func (r *Rebuild) keepsCopy(err error) bool {
 	j := &r.journal
 	beforeSwap := j.At(state.StepTestStart) || (j.At(state.StepStop) && !j.Done)

@@ -24,8 +24,8 @@ import (
 // reportPendingTimeout limits one attempt to tell the cluster that a clone is pending.
 const reportPendingTimeout = 3 * time.Second
 
-// LoadPending returns the rebuild whose clone is pending, or nil if there is none. Its files are not changed until
-// [Rebuild.BeginSwap] or [Rebuild.Abandon].
+// LoadPending returns the rebuild whose finished clone is waiting to be swapped in, or nil if there is none. The
+// clone's files are not changed until [Rebuild.BeginSwap] or [Rebuild.Abandon].
 func LoadPending(opts *Options, checker *preflight.Checker) (*Rebuild, error) {
 	j, err := journal.LoadPending(opts.StateDir)
 	if err != nil || j == nil {
@@ -48,7 +48,7 @@ func (r *Rebuild) adoptJournal(j *journal.Journal) {
 	r.journal = *j
 	r.bytesCopied = j.Record.Bytes
 	r.bytesTotal = j.Record.Bytes
-	r.staging, _ = j.StagingArea() // the "copy" guard reports any problem
+	r.staging, _ = j.StagingArea() // the "copy" safety check reports any problem
 }
 
 // mergeRequest adds an operator's flags and overrides to those of the original request.
@@ -58,8 +58,8 @@ func (r *Rebuild) mergeRequest(req policy.RebuildRequest) {
 	r.journal.Override = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.journal.Override, req.Override))))
 }
 
-// EvaluatePending decides whether the pending clone can be swapped in now, must wait, or is invalid. It gathers
-// all facts only if the quick checks pass. It changes no server or file.
+// EvaluatePending decides whether the finished clone that is waiting can be swapped in now, must keep waiting, or is
+// invalid. It runs the slow safety checks only if the quick ones pass. It changes no server or file.
 func (r *Rebuild) EvaluatePending(ctx context.Context, req policy.RebuildRequest, current state.State) model.Decision {
 	rec := r.journal.Record
 	decision := model.Decision{
@@ -106,6 +106,8 @@ func (r *Rebuild) conflictsWithPending(req policy.RebuildRequest) bool {
 	return otherOperation || otherDonor || otherMethod
 }
 
+// pendingConflictGuard returns the failed safety check that refuses a request because the clone of rebuild rec is
+// waiting to be swapped in.
 func pendingConflictGuard(rec model.Record) model.Guard {
 	reason := fmt.Sprintf("the clone from rebuild %s (donor %s, method %s) is waiting to be swapped in on %s",
 		rec.ID, rec.Donor, rec.Method, rec.Node)
@@ -119,6 +121,8 @@ func pendingConflictGuard(rec model.Record) model.Guard {
 	}
 }
 
+// evaluatePendingGuards evaluates the safety checks for swapping in the clone that is waiting. It runs the slow checks
+// only if the quick ones pass or mysqld is unreachable.
 func (r *Rebuild) evaluatePendingGuards(ctx context.Context) ([]model.Guard, error) {
 	const stage = policy.AtResume | policy.BeforeOffline
 
@@ -132,8 +136,8 @@ func (r *Rebuild) evaluatePendingGuards(ctx context.Context) ([]model.Guard, err
 	return r.evaluateGuards(ctx, stage, allFacts)
 }
 
-// ReportPending tells the cluster that the clone is pending, if its job could not. Otherwise the old lease would
-// remain, or the rebuild would not be granted a new one.
+// ReportPending tells the cluster that the finished clone is waiting to be swapped in, if the job that made the clone
+// could not do so. Without that report, the job's lease would remain, or the rebuild would not be granted a new one.
 //
 // A Raft leader from an earlier release does not know about pending clones. It refunds the attempt and charges it
 // again, so the budget may block the swap, and the history does not show why a clone was discarded.
@@ -157,7 +161,8 @@ func (r *Rebuild) historyRecord() (model.Record, bool) {
 	return model.Record{}, false
 }
 
-// resumePending turns the clone's metadata file back into the journal of a job.
+// resumePending renames the metadata file of the clone that is waiting to be swapped in, so that it is the active
+// journal again, and loads it into r.
 func (r *Rebuild) resumePending() error {
 	j, err := journal.Resume(r.opts.StateDir)
 	if err != nil {
@@ -172,7 +177,8 @@ func (r *Rebuild) resumePending() error {
 	return nil
 }
 
-// suspendPending undoes resumePending, if the journal on disk is still that of a pending clone.
+// suspendPending renames the journal back to the metadata file of a clone that is waiting to be swapped in, which
+// undoes resumePending. It does nothing if the journal on disk no longer says that the clone is waiting.
 func (r *Rebuild) suspendPending() error {
 	if j, err := journal.Load(r.opts.StateDir); err != nil || j == nil || !j.Record.CopyPending {
 		return err
@@ -205,7 +211,8 @@ func (r *Rebuild) BeginSwap(ctx context.Context, req policy.RebuildRequest) erro
 	return nil
 }
 
-// resetForSwap clears the result of the previous job in memory. The stop step then writes the journal.
+// resetForSwap prepares the in-memory journal for another attempt to swap in the clone. It clears the previous
+// attempt's outcome, and makes stop the current step. That step then writes the journal to disk.
 func (r *Rebuild) resetForSwap() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -226,8 +233,8 @@ func (r *Rebuild) resetForSwap() {
 	r.resumedPending = true
 }
 
-// Abandon ends the rebuild of a pending clone, because of the guard invalidatedBy or, if that is nil, for the
-// named operator. [Rebuild.Run] then removes the clone.
+// Abandon ends the rebuild of a clone that is waiting to be swapped in. The reason is the failed safety check
+// invalidatedBy or, if that is nil, a cancellation by the named operator. [Rebuild.Run] then removes the clone.
 func (r *Rebuild) Abandon(invalidatedBy *model.Guard, operator string) error {
 	cause := fmt.Errorf("%w by %s", errCancelled, operator)
 	if invalidatedBy != nil {
@@ -262,7 +269,8 @@ func (r *Rebuild) Abandon(invalidatedBy *model.Guard, operator string) error {
 	return nil
 }
 
-// forgetReplacedDirs keeps cleanup away from directories that someone removed or replaced while the clone waited.
+// forgetReplacedDirs drops from j the directories that someone removed or replaced while the clone waited to be swapped
+// in, so that cleanup does not touch them. If the live datadir is among them, j is marked as wiped instead.
 func forgetReplacedDirs(j *journal.Journal) {
 	j.ManagedDirs = slices.DeleteFunc(j.ManagedDirs, func(dir swap.ManagedDir) bool { return isGone(dir.Dir.Verify()) })
 	if isGone(j.Staged.Verify()) {

@@ -18,8 +18,8 @@ import (
 // clusterPollInterval is how often a rebuild checks the primary, the donor and the quorum.
 const clusterPollInterval = time.Second
 
-// localRole returns this node's role and its primary. From stop to verify the node has no role, so those steps
-// use awaitPrimary.
+// localRole returns this node's replication role and its primary. From the stop step to the verify step the node has no
+// role, so those steps use awaitPrimary to find the primary.
 func (r *Rebuild) localRole() state.RoleVerdict {
 	return policy.LocalRoleOf(r.opts.Cluster.View(), r.request(), r.opts.Policy())
 }
@@ -32,8 +32,8 @@ func (r *Rebuild) writablePrimaries(view state.View) []string {
 	})
 }
 
-// newPrimary returns the node that has replaced the primary in the journal, or "". A primary that is merely down
-// has not been replaced.
+// newPrimary returns the node that is now the primary in place of the one that the journal records, or "" if there is
+// no such node. A primary that is merely down has not been replaced.
 func (r *Rebuild) newPrimary() string { return r.successorOf(r.journal.Primary) }
 
 // successorOf returns the node that has replaced former as the primary, or "".
@@ -104,8 +104,10 @@ func (r *Rebuild) findPrimary(ctx context.Context) (model.PeerState, error) {
 	return primary, err
 }
 
-// awaitPrimary retries findPrimary until it succeeds; this node's own report cannot name the primary during a
-// rebuild. The step's deadline is paused, because a network partition is not the new server's fault.
+// awaitPrimary waits until exactly one other node is writable, and returns that node's state. It fails if this node is
+// writable instead, or if ctx ends. It relies on the other nodes, because this node's own report cannot name the
+// primary during a rebuild. The step's deadline is paused meanwhile, because a network partition is not the new
+// server's fault.
 func (r *Rebuild) awaitPrimary(ctx context.Context) (model.PeerState, error) {
 	r.deadline.pause()
 	defer r.deadline.resume()
@@ -125,8 +127,9 @@ func (r *Rebuild) awaitPrimary(ctx context.Context) (model.PeerState, error) {
 	}
 }
 
-// checkSamePrimary checks that the primary in the journal is still the primary, and returns its state. It contacts
-// it directly, because gossip is relayed by other nodes and would hide a partition between the two.
+// checkSamePrimary checks that the primary in the journal is still the primary, and returns its state. The result is
+// inconclusive if that node is unreachable or read-only, or during a role change. It contacts the primary directly:
+// gossip is relayed by other nodes, and would hide a partition between this node and the primary.
 func (r *Rebuild) checkSamePrimary(ctx context.Context) (model.PeerState, policy.CheckResult) {
 	if r.newPrimary() != "" {
 		ctx, cancel := context.WithTimeout(ctx, preflight.PeerTimeout)
@@ -137,7 +140,7 @@ func (r *Rebuild) checkSamePrimary(ctx context.Context) (model.PeerState, policy
 	}
 	if successor := r.newPrimary(); successor != "" {
 		err := primaryChangedError(successor, r.journal.Primary)
-		if r.mayFollow(successor) { // inconclusive until followPrimary has reached it
+		if r.canContinueWith(successor) { // inconclusive until followPrimary has reached it
 			return model.PeerState{}, policy.CheckResultOf("", err)
 		}
 		return model.PeerState{}, policy.CheckResultOf(err.Error(), nil)
@@ -155,8 +158,8 @@ func (r *Rebuild) checkSamePrimary(ctx context.Context) (model.PeerState, policy
 	return primary, policy.CheckResultOf("", err)
 }
 
-// watchForPartition records when the quorum or the primary is unreachable, until stop is called. A failure at such
-// a time says nothing about the clone or its donor.
+// watchForPartition starts a goroutine that records in r.lastPartition when the quorum or the primary was last
+// unreachable, until stop is called. A failure at such a time says nothing about the clone or its donor.
 func (r *Rebuild) watchForPartition() (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.processCtx))
 	var watcher sync.WaitGroup

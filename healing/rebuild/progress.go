@@ -108,6 +108,7 @@ type rateSample struct {
 	done int64
 }
 
+// add records that done bytes had been transferred at now, and drops samples that are older than meterWindow.
 func (m *rateMeter) add(now time.Time, done int64) {
 	if m.lastProgress.IsZero() || done != m.done {
 		m.lastProgress = now

@@ -28,7 +28,8 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// Rebuild runs the consecutive jobs of one entry in the history.
+// Rebuild is one rebuild of this node, or a related operation such as a backup or rollback. It runs one or more jobs
+// (sequences of steps), and has one entry in the history.
 type Rebuild struct {
 	opts       *Options
 	checker    *preflight.Checker
@@ -46,7 +47,7 @@ type Rebuild struct {
 	lastPartition atomic.Pointer[time.Time] // when the cluster was last unreachable; nil if never
 
 	rejoinSemiSync func()        // nil unless the node has left managed semi-sync
-	threads        *threads.Hold // nil until the rebuild changes the live server
+	threads        *threads.Hold // control of the replication threads; nil until the rebuild changes the live server
 
 	staging datadir.StagingArea
 	jobState
@@ -168,6 +169,7 @@ func (r *Rebuild) AcquireLease(ctx context.Context) error {
 	return r.acquire(ctx)
 }
 
+// acquire requests the cluster's rebuild lease for this rebuild, and stores it in r.
 func (r *Rebuild) acquire(ctx context.Context) error {
 	rec := r.journal.Record
 	lease, err := r.opts.Leases.Acquire(ctx, model.LeaseRequest{
@@ -214,8 +216,8 @@ func (r *Rebuild) updateJournal(change func(*journal.Journal)) error {
 	return r.journal.Save(r.opts.StateDir, time.Now())
 }
 
-// Cancel cancels the rebuild for the named operator. It returns a [model.Refusal] if that is not possible now.
-// After a wipe it still stops the clone, but returns an error.
+// Cancel cancels the rebuild for the named operator. It returns a [model.Refusal] if that is not possible now. If
+// --wipe-first has already deleted the node's data, Cancel still stops the clone, but returns an error that says so.
 func (r *Rebuild) Cancel(operator string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -242,8 +244,9 @@ func (r *Rebuild) Cancel(operator string) error {
 	return r.lateCancelError()
 }
 
-// commit makes the rebuild uncancellable. It fails if [Rebuild.Cancel] got the mutex first, so a cancellation
-// that was confirmed to an operator always takes effect.
+// commit passes the rebuild's point of no return, after which it cannot be cancelled, and saves the journal. It fails
+// if [Rebuild.Cancel] got the mutex first, so a cancellation that was confirmed to an operator always takes effect. It
+// always fails for a drill (test rebuild), which must not touch the live server.
 func (r *Rebuild) commit() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -260,7 +263,7 @@ func (r *Rebuild) commit() error {
 	return r.journal.Save(r.opts.StateDir, time.Now())
 }
 
-// overridden reports whether an operator has overridden the guard.
+// overridden reports whether an operator has overridden the safety check with the id guard.
 func (r *Rebuild) overridden(guard string) bool {
 	if r.journal.Provision && guard == "no-replicas-attached" {
 		return false // the provision guard includes this check and cannot be overridden

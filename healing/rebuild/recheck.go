@@ -17,8 +17,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// recheck compares the live server, and then the primary, with what the journal recorded. At
-// [policy.AfterOffline] it also updates r.errantFinder and r.finalState.
+// recheck collects the input for the safety checks that follow preflight. It compares the live server, and then the
+// primary, with what the journal recorded, and checks that the clone is still usable. At [policy.AfterOffline] it also
+// finds the transactions that the swap would lose, and updates r.errantFinder and r.finalState.
 func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage, gatherAll bool) *policy.Recheck {
 	result := &policy.Recheck{
 		UUID:        r.journal.UUID,
@@ -76,7 +77,8 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage, gatherAl
 	return result
 }
 
-// liveServerState observes the live server. Once that is offline, it also returns its executed and received GTIDs.
+// liveServerState observes the live server, and fails if it is unreachable. At stage [policy.AfterOffline], localGTIDs
+// is everything that the server has executed or received. Otherwise it is empty.
 func (r *Rebuild) liveServerState(
 	ctx context.Context, stage policy.GuardStage,
 ) (self state.Observation, localGTIDs string, err error) {
@@ -90,8 +92,8 @@ func (r *Rebuild) liveServerState(
 	return self, localGTIDs, err
 }
 
-// deadServerState returns the last observation of a dead server. Once that is prevented from starting, it also
-// reads the GTIDs from its log files.
+// deadServerState returns the last saved observation of a dead server. At stage [policy.AfterOffline], when mysqld is
+// prevented from starting, it also reads the server's GTIDs from the log files. Otherwise localGTIDs is empty.
 func (r *Rebuild) deadServerState(
 	ctx context.Context, stage policy.GuardStage,
 ) (self state.Observation, localGTIDs string, err error) {
@@ -139,7 +141,8 @@ func (r *Rebuild) checkCopyUsable() policy.CheckResult {
 }
 
 // configChange describes how the server's configuration has changed since preflight, or returns "". The swap must
-// neither combine old log files with the new data nor undo an operator's changes.
+// neither combine old log files with the new data nor undo an operator's changes. repointed says that a switchover or
+// failover gave the server its current source. That source is then recorded, and does not count as a change.
 func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage, repointed bool) (string, error) {
 	paths, current, err := r.readServerConfig(ctx)
 	if err != nil {
@@ -178,8 +181,8 @@ func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage, rep
 	return "preserved files changed after they were copied into the clone: " + model.AbbreviateList(r.journal.PreservedFiles), nil
 }
 
-// withoutDepartedReplicas asks each replica that obs lists as attached, and drops those that now use another
-// source or have become the primary. A replica that does not respond stays in the list.
+// withoutDepartedReplicas returns obs without those attached replicas that now use another source or have become the
+// primary. It asks each replica's sidecar. A replica whose sidecar does not respond stays in the list.
 func (r *Rebuild) withoutDepartedReplicas(ctx context.Context, obs state.Observation) state.Observation {
 	view := r.opts.Cluster.View()
 	departed := func(uuid string) bool {
@@ -203,8 +206,9 @@ func (r *Rebuild) withoutDepartedReplicas(ctx context.Context, obs state.Observa
 	return obs
 }
 
-// lostGTIDs returns the transactions of localGTIDs that replacing this node's data would lose: those that are not
-// on the primary, in the clone or in the archive, and are not known to be dataless.
+// lostGTIDs returns the transactions of localGTIDs that replacing this node's data would lose: those that are not on
+// the primary, in the clone or in the archive. It omits transactions that change no data, and those that an operator
+// chose to discard.
 func (r *Rebuild) lostGTIDs(
 	localGTIDs string, serverID uint32, primary state.Observation,
 ) (lost string, err error) {
@@ -230,8 +234,9 @@ func (r *Rebuild) lostGTIDs(
 	return lost, err
 }
 
-// incompatibility describes why the incoming data could not replicate from the primary, or returns "". The GTIDs
-// in skippable may be purged, because the replica does not fetch them.
+// incompatibility describes why the data that is to be swapped in could not replicate from the primary, or returns "".
+// Either the primary has purged binary logs that the data needs, or the clone has errant transactions. The primary may
+// have purged the GTIDs in skippable, because the replica does not fetch them.
 func (r *Rebuild) incompatibility(
 	serverID uint32, primary state.Observation, skippable string,
 ) (string, error) {

@@ -23,7 +23,9 @@ const repairTimeout = 10 * time.Minute
 
 const backlogPollInterval = 100 * time.Millisecond
 
-// repair fixes single rows on the live server. If that fails or times out, cloning follows under the rebuild lease.
+// repair tries to fix replication by correcting single rows on the live server, and sets r.repaired if that succeeds.
+// If the repair fails or times out, it runs the preflight checks for a clone, and returns nil if they pass, so that the
+// rebuild continues by cloning.
 func (r *Rebuild) repair(ctx context.Context) error {
 	if err := r.holdThreadsForRepair(ctx); err != nil {
 		return err
@@ -96,7 +98,8 @@ func (r *Rebuild) repairOptions() repair.Options {
 	}
 }
 
-// prepareRepairPause runs before a repair stops the replica at the primary's current position to compare rows.
+// prepareRepairPause waits for the replica to catch up, and on MariaDB takes it out of semi-sync. A row repair calls it
+// before stopping the replica at the primary's current position to compare rows.
 func (r *Rebuild) prepareRepairPause(ctx context.Context) error {
 	if err := r.awaitBacklog(ctx); err != nil {
 		return err
@@ -104,9 +107,10 @@ func (r *Rebuild) prepareRepairPause(ctx context.Context) error {
 	return r.leaveSemiSyncForRepair(ctx)
 }
 
-// awaitBacklog waits until the replica has what the primary has now, for at most half of the time that ctx has
-// left. A replica that waited long for its repair may need longer. It replicates again by now, so the rows are
-// then left to the scan, instead of letting the repair time out and fall back to a clone.
+// awaitBacklog waits until the replica has executed what the primary has executed now. It fails if the SQL thread
+// stops, or after half of the time that ctx has left. A replica that waited long for its row repair may need longer
+// than that to catch up. But it is replicating again by now, so comparing its rows is left to the row scan. Waiting
+// longer would let the repair time out and fall back to a clone.
 func (r *Rebuild) awaitBacklog(ctx context.Context) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel func()
@@ -134,8 +138,9 @@ func (r *Rebuild) awaitBacklog(ctx context.Context) error {
 	}
 }
 
-// repairFailureCause returns why a repair ended early, given its context's cause and its own error. Cloning follows
-// a timeout or a repair error, but not a cancellation, a lost lease or a change of primary.
+// repairFailureCause returns why a row repair ended early, given its context's cause and its own error. If this node
+// has become writable or the primary has changed, the result matches errCancelled, so that no clone follows. The caller
+// falls back to a clone after a timeout or a repair error, but not after a cancellation or a lost lease.
 func (r *Rebuild) repairFailureCause(cause, err error) error {
 	switch {
 	case cause != nil:
@@ -204,9 +209,10 @@ func (r *Rebuild) writable(ctx context.Context) bool {
 	return obs.Writable()
 }
 
-// repairRestriction returns the check that each fix must pass, or nil. If other replicas have stopped in the same
-// way, only transactions whose rows are already correct may be repaired. Any other difference has an upstream
-// cause (invariant 7).
+// repairRestriction returns the check that a row repair must pass before each fix, or nil if it needs none. A check is
+// needed if other replicas have stopped in the same way. It then allows repairing only a failed transaction whose rows
+// are already correct on this replica. Any other difference that several replicas share has an upstream cause
+// (invariant 7).
 func (r *Rebuild) repairRestriction() func(context.Context) error {
 	if !r.alreadyHasRows {
 		return nil

@@ -39,7 +39,8 @@ func LoadInterrupted(opts *Options, checker *preflight.Checker) (*Rebuild, error
 	return r, nil
 }
 
-// resume carries out r.recovery. Its result is that of [Rebuild.Run].
+// resume completes a rebuild that was interrupted or abandoned, by carrying out the action in r.recovery. It returns
+// false if the sidecar exits first, so that the next sidecar process has to finish.
 func (r *Rebuild) resume() (ended bool) {
 	r.log.Info("rebuild resumed", "step", r.journal.Step, "done", r.journal.Done, "next", r.recovery)
 
@@ -56,7 +57,8 @@ func (r *Rebuild) resume() (ended bool) {
 		return r.settle()
 	}
 
-	// Only another hold that cannot be pre-empted is in the way, and those are short.
+	// Retrying is safe: only another user of the replication threads that cannot be pre-empted makes holdThreads
+	// fail, and such users finish quickly.
 	changesServer := r.committed || r.journal.At(state.StepWipe)
 	if changesServer && !r.runUntilDone(r.holdThreads) {
 		return false
@@ -64,8 +66,9 @@ func (r *Rebuild) resume() (ended bool) {
 	return r.finish(r.recoverJob())
 }
 
-// awaitStagingArea locates the staging area, if preflight got as far as recording the datadir. The replica may be
-// down, so it keeps trying, and returns false only when the sidecar exits.
+// awaitStagingArea sets r.staging to the staging area that the journal names, if preflight got as far as recording the
+// datadir. It retries after every error, because the replica may stay down until the rebuild is resumed. It returns
+// false only if the sidecar exits first.
 func (r *Rebuild) awaitStagingArea() bool {
 	for r.journal.Live.Path != "" {
 		staging, err := r.journal.StagingArea()
@@ -81,8 +84,8 @@ func (r *Rebuild) awaitStagingArea() bool {
 	return true
 }
 
-// recoverJob completes or reverts the interrupted job. It finishes a swap before it contacts the cluster, because
-// the replica is down.
+// recoverJob completes or reverts the job that a crash interrupted, and returns the error that the rebuild ends with.
+// It finishes a swap before it contacts the cluster, because the replica is down.
 func (r *Rebuild) recoverJob() error {
 	interrupted := fmt.Errorf("%s: %w", r.journal.Step, errSidecarDied)
 	swapDone := r.journal.At(state.StepSwap) && r.journal.Done
@@ -107,7 +110,7 @@ func (r *Rebuild) recoverJob() error {
 	return r.runSwapJob(r.remainingSteps())
 }
 
-// remainingSteps returns the steps of the critical job that the journal does not show as done.
+// remainingSteps returns the steps of the swap or flashback that the journal does not show as done.
 func (r *Rebuild) remainingSteps() job {
 	_, steps := r.jobs()
 	steps = steps.from(r.journal.Step)

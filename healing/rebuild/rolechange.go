@@ -19,22 +19,26 @@ import (
 
 // A clone survives a switchover or failover to another node. Cloning needs only the donor, so it continues. Whatever
 // needs the primary afterwards first calls followPrimary, and the guards then evaluate the clone and the live server
-// against the new primary. A clone that is not part of that primary's history is discarded, and not charged.
+// against the new primary. A clone that is not part of that primary's history is discarded, and the attempt does
+// not count against the budget.
 
-// leavesServerAlone reports whether the operation changes the live server only in the lease's critical phase, apart
-// from a row repair or flashback that it may try first.
+// leavesServerAlone reports whether the operation leaves the live server and its data untouched until the swap, apart
+// from a row repair or flashback that it may try first. It is false for a rollback, a wipe-first rebuild and a node
+// that has been wiped.
 func (r *Rebuild) leavesServerAlone() bool {
 	j := &r.journal
 	return !j.Record.IsRollback() && !j.WipeFirst && !j.Wiped && r.opts.Wiped() == nil
 }
 
-// survivesRoleChange reports whether the operation can continue with another primary.
+// survivesRoleChange reports whether the operation can continue after a switchover or failover to another node. Only a
+// plain clone can: a rollback, wipe, flashback or row repair cannot.
 func (r *Rebuild) survivesRoleChange() bool {
 	return r.leavesServerAlone() && r.journal.Flashback == nil && !r.repairFirst
 }
 
-// cancelOnFatalRoleChange returns a child of ctx that is cancelled by a role change that the operation cannot
-// survive. For a clone, that is only the promotion of this node.
+// cancelOnFatalRoleChange returns a child of ctx that is cancelled by a change of primary that the operation cannot
+// survive. For a plain clone, that is only the promotion of this node. For other operations it is any change of
+// primary.
 func (r *Rebuild) cancelOnFatalRoleChange(ctx context.Context) (_ context.Context, stop func()) {
 	if !r.survivesRoleChange() {
 		return r.cancelOnPrimaryChange(ctx)
@@ -49,7 +53,8 @@ func (r *Rebuild) cancelOnFatalRoleChange(ctx context.Context) (_ context.Contex
 	})
 }
 
-// primaryTerm identifies the recorded primary's time in that role. It differs if a node becomes the primary again.
+// primaryTerm returns when the cluster's current primary got that role, or zero if the cluster has no primary on
+// record. Comparing two results reveals a role change, even if the same node has become the primary again.
 func (r *Rebuild) primaryTerm() state.Stamp {
 	if record := r.opts.Cluster.View().Primary; record != nil {
 		return record.Since
@@ -57,19 +62,22 @@ func (r *Rebuild) primaryTerm() state.Stamp {
 	return state.Stamp{}
 }
 
-// roleChanged reports whether the primary role has moved since preflight, even if it has moved back.
+// roleChanged reports whether the rebuild is continuing after a switchover or failover since preflight, even if the
+// same node is the primary again. It is always false for an operation that cannot survive a role change.
 func (r *Rebuild) roleChanged() bool {
 	began := r.journal.PrimarySince
 	movedBack := !began.IsZero() && !began.Equal(r.primaryTerm().Time)
 	return r.survivesRoleChange() && (r.journal.NewPrimaryAddress != "" || movedBack)
 }
 
-// followPrimary makes a new primary the one that the rebuild compares with and attaches to, once that is writable. It
-// changes the journal only in memory, because a pending clone's files must stay unchanged.
+// followPrimary updates the journal after a switchover or failover, so that the clone is compared with the new primary
+// and will replicate from it. It fails while that node is unreachable or read-only. It does nothing if the primary is
+// unchanged or is this node, or if the operation cannot survive a role change. The journal changes only in memory,
+// because the files of a clone that is waiting to be swapped in must stay unchanged.
 func (r *Rebuild) followPrimary(ctx context.Context) error {
 	successor := r.newPrimary()
 	if successor == "" && r.roleChanged() && r.journal.NewPrimaryAddress == "" {
-		successor = r.journal.Primary // the role has moved back, but the live server may not have followed it
+		successor = r.journal.Primary // the role has moved back, but the live server may still use another source
 	}
 	if successor == "" || successor == r.opts.Node || !r.survivesRoleChange() {
 		return nil
@@ -96,22 +104,25 @@ func (r *Rebuild) followPrimary(ctx context.Context) error {
 	return nil
 }
 
-// followPrimaryForGuards calls followPrimary before the guards are evaluated. Once the rebuild is committed, it ends
-// the job instead: the live server returns to service, and the clone waits for a complete evaluation.
+// followPrimaryForGuards switches the rebuild to a new primary, if there is one, before the safety checks are
+// evaluated. If the swap is already past its point of no return, it returns an error that ends the job instead. The
+// live server then returns to service, and the clone waits until all checks have been repeated.
 func (r *Rebuild) followPrimaryForGuards(ctx context.Context) error {
-	if successor := r.newPrimary(); r.committed && successor != "" && r.mayFollow(successor) {
+	if successor := r.newPrimary(); r.committed && successor != "" && r.canContinueWith(successor) {
 		return outcomef(errCancelled, "%s became the primary just before the swap", successor)
 	}
 	_ = r.followPrimary(ctx) // the same-primary guard is inconclusive until this succeeds
 	return nil
 }
 
-// mayFollow reports whether the rebuild can continue with this node as the new primary.
-func (r *Rebuild) mayFollow(successor string) bool {
+// canContinueWith reports whether the rebuild can continue with successor as the new primary. It cannot if successor is
+// the node that is being rebuilt.
+func (r *Rebuild) canContinueWith(successor string) bool {
 	return successor != r.opts.Node && r.survivesRoleChange()
 }
 
-// awaitRoleChange waits until no switchover or failover is in progress, and then calls followPrimary.
+// awaitRoleChange waits until no switchover or failover is in progress, and then switches the rebuild to the new
+// primary, if there is one. If that takes longer than peerRetryTimeout, it returns an error that cancels the rebuild.
 func (r *Rebuild) awaitRoleChange(ctx context.Context) error {
 	err := retry.Until(ctx, r.peerRetryTimeout(), clusterPollInterval/4, func() (bool, error) {
 		err := r.roleChangeInProgress()
@@ -134,8 +145,9 @@ func (r *Rebuild) roleChangeInProgress() error {
 	return nil
 }
 
-// blameRoleChange turns the failure of a step into an interruption if the primary has changed, or is
-// changing, since the step began in the given term. A role change may disconnect the donor's sessions.
+// blameRoleChange turns a step's error err into errInterrupted if the primary has changed during the step or is
+// changing now, because a role change may disconnect the donor's sessions. Otherwise it returns err unchanged. term is
+// the result of primaryTerm from when the step began.
 func (r *Rebuild) blameRoleChange(ctx context.Context, term state.Stamp, err error) error {
 	if err == nil || ctx.Err() != nil || errors.Is(err, errClusterChanged) {
 		return err
@@ -148,8 +160,9 @@ func (r *Rebuild) blameRoleChange(ctx context.Context, term state.Stamp, err err
 	return outcomef(errInterrupted, "%w: the primary changed during this step: %s", errClusterChanged, err.Error())
 }
 
-// atNewPrimary returns source with the address of the primary that the rebuild has followed, if there is one.
-func (r *Rebuild) atNewPrimary(source mysql.SourceConfig) (mysql.SourceConfig, error) {
+// withNewPrimaryAddress returns source with the new primary's address, if the primary has changed during the rebuild.
+// Otherwise it returns source unchanged.
+func (r *Rebuild) withNewPrimaryAddress(source mysql.SourceConfig) (mysql.SourceConfig, error) {
 	if r.journal.NewPrimaryAddress == "" {
 		return source, nil
 	}
@@ -169,31 +182,34 @@ func withAddress(source mysql.SourceConfig, address string) (mysql.SourceConfig,
 	return source, nil
 }
 
-// roleChangeExplains reports whether a role change may have repointed the live server. That can happen before the new
-// primary is writable, and so before followPrimary succeeds.
-func (r *Rebuild) roleChangeExplains() bool {
+// mayHaveBeenRepointed reports whether a switchover or failover during the rebuild may have repointed the live server
+// to another source. That can happen before the new primary is writable, and so before the journal records that
+// primary.
+func (r *Rebuild) mayHaveBeenRepointed() bool {
 	successor := r.newPrimary()
-	return r.roleChanged() || successor != "" && r.mayFollow(successor)
+	return r.roleChanged() || successor != "" && r.canContinueWith(successor)
 }
 
-// wasRepointed reports whether a role change explains why the live server has its current source.
+// wasRepointed reports whether the live server's current source can be attributed to a switchover or failover during
+// the rebuild: the primary has changed, and the source is a node of the cluster.
 func (r *Rebuild) wasRepointed(self state.Observation) bool {
 	source := self.Source()
-	return source != nil && !r.journal.NoSource && r.roleChangeExplains() && r.opts.Cluster.View().IsClusterNode(source)
+	return source != nil && !r.journal.NoSource && r.mayHaveBeenRepointed() && r.opts.Cluster.View().IsClusterNode(source)
 }
 
 // checkNotRepointing returns an error if the live server may be in the middle of a repoint, which removes its source
 // for a moment.
 func (r *Rebuild) checkNotRepointing(self state.Observation) error {
-	if r.roleChangeExplains() && !r.journal.NoSource && len(self.Sources) == 0 && !self.Writable() {
+	if r.mayHaveBeenRepointed() && !r.journal.NoSource && len(self.Sources) == 0 && !self.Writable() {
 		return fmt.Errorf("%s has no replication source and may be being repointed; if that lasts, run `resilver cancel` on %[1]s",
 			r.opts.Node)
 	}
 	return nil
 }
 
-// adoptSource takes over the replication settings of a live server that was repointed. A repoint may have chosen
-// another account. The files of a pending clone stay unchanged.
+// adoptSource records current, the replication settings of a live server that was repointed, as those that the rebuilt
+// server will use. A repoint may have chosen another account. During the periodic checks of a clone that is waiting to
+// be swapped in ([policy.AtResume]), nothing is written to disk.
 func (r *Rebuild) adoptSource(current mysql.SourceConfig, stage policy.GuardStage) error {
 	recorded := r.journal.OldSource
 	recorded.Password = current.Password
@@ -201,7 +217,7 @@ func (r *Rebuild) adoptSource(current mysql.SourceConfig, stage policy.GuardStag
 		return nil
 	}
 
-	next, err := r.atNewPrimary(r.opts.WithPassword(current))
+	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(current))
 	if err != nil {
 		return err
 	}
@@ -222,8 +238,9 @@ func (r *Rebuild) adoptSource(current mysql.SourceConfig, stage policy.GuardStag
 	return r.updateJournal(func(*journal.Journal) {})
 }
 
-// checkHistory is the same-primary guard's verdict on the clone after a role change. readLogs allows reading the
-// primary's binary logs.
+// checkHistory checks, after a switchover or failover, that the clone can replicate from the new primary: the primary
+// must have all of the clone's transactions, and the binary logs that follow them. readLogs allows the slower search of
+// the primary's binary logs.
 func (r *Rebuild) checkHistory(
 	ctx context.Context, serverID uint32, primary model.PeerState, readLogs bool,
 ) policy.CheckResult {
@@ -240,8 +257,10 @@ func (r *Rebuild) checkHistory(
 	return policy.CheckResultOf("the primary is now "+r.journal.Primary+", and "+problem, nil)
 }
 
-// reusedSinceFailover describes a MariaDB primary that failed during this rebuild and has written again since. It may
-// have given other transactions the GTIDs of lost ones, so neither the clone nor the live server can be compared.
+// reusedSinceFailover describes why MariaDB GTIDs can no longer be compared, or returns "". That is the case if a
+// primary was replaced by a failover during this rebuild, and has written again since. It may have given the GTIDs of
+// transactions that the failover lost to new transactions. Neither the clone nor the live server can then be compared
+// with the current primary.
 func (r *Rebuild) reusedSinceFailover(primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
 		return "", nil
@@ -263,9 +282,10 @@ func (r *Rebuild) reusedSinceFailover(primary state.Observation) (string, error)
 	return "", nil
 }
 
-// hiddenByLaterGTIDs looks for the clone's last transactions in the binary logs of a MariaDB primary, and describes
-// the first that is missing. A GTID set cannot show that: if a failover loses transactions and their server later
-// writes again, its higher sequence numbers appear to include them.
+// hiddenByLaterGTIDs looks for the clone's last transactions in the binary logs of a MariaDB primary. It describes the
+// first that is missing, or returns "". Comparing GTID sets is not enough: a failover may lose transactions, and the
+// server that wrote them may later write again. Its higher sequence numbers then appear to include the lost
+// transactions.
 func (r *Rebuild) hiddenByLaterGTIDs(ctx context.Context, executed string, primary state.Observation) (string, error) {
 	var clone, logged, purged gtidset.Set
 	err := gtidset.ParseAll(gtidset.Texts{&clone: executed, &logged: primary.Logged(), &purged: primary.Purged})
@@ -291,7 +311,8 @@ func (r *Rebuild) hiddenByLaterGTIDs(ctx context.Context, executed string, prima
 	return "", nil
 }
 
-// checksumWithCurrentPrimary runs checksumClone, and starts it again if a role change interrupts it.
+// checksumWithCurrentPrimary compares the rows of the clone, which runs as the temporary mysqld db, with the primary's.
+// If a switchover or failover to another node interrupts the comparison, it starts again with the new primary.
 func (r *Rebuild) checksumWithCurrentPrimary(ctx context.Context, db *mysql.Server) error {
 	if !r.survivesRoleChange() {
 		return r.checksumClone(ctx, db)
@@ -318,8 +339,9 @@ func (r *Rebuild) checksumWithCurrentPrimary(ctx context.Context, db *mysql.Serv
 	}
 }
 
-// requireCloneInHistory cancels the rebuild if the test-started clone cannot replicate from a new primary. Otherwise
-// the comparison would find different rows, and blame the donor.
+// requireCloneInHistory returns an error that cancels the rebuild if the primary has changed and the clone, which runs
+// as the temporary mysqld db, cannot replicate from the new one. Without this check, the checksum comparison would find
+// different rows, and blame the donor.
 func (r *Rebuild) requireCloneInHistory(ctx context.Context, db *mysql.Server) error {
 	if !r.roleChanged() {
 		return nil

@@ -21,7 +21,8 @@ import (
 // directly from quarantine, so it stays there if the rollback is cancelled or reverted. The replaced datadir is
 // quarantined in turn, so a second rollback undoes the first.
 
-// preflightRollback evaluates the guards under the lease, and journals which datadirs will be exchanged.
+// preflightRollback is the first step of a rollback to the previous datadir. It evaluates the safety checks again, now
+// that the lease is held, and journals which datadirs will be exchanged.
 func (r *Rebuild) preflightRollback(ctx context.Context) error {
 	if err := journal.ReserveSpace(r.opts.StateDir); err != nil {
 		return err
@@ -109,8 +110,9 @@ func (r *Rebuild) startRolledBack(ctx context.Context) error {
 	return nil
 }
 
-// accessAfterRollback returns the replaced server's access settings. If a failed rebuild had left the restored
-// datadir offline, it stays offline.
+// accessAfterRollback returns the client access settings for the server that a rollback has restored. They are those of
+// the server that it replaced, except that offline_mode is on if a failed rebuild had left the restored datadir
+// offline.
 func (r *Rebuild) accessAfterRollback() (mysql.AccessState, error) {
 	access := *r.journal.PreviousAccess
 	marker, err := mysqld.ReadOfflineMarker(r.opts.StateDir, r.journal.Staged.At(r.journal.Live.Path))
@@ -165,7 +167,8 @@ func (r *Rebuild) rollbackSummary() string {
 	return summary
 }
 
-// rollbackOutcome records the success of a rollback as [model.RolledBack], which for a rebuild would be a failure.
+// rollbackOutcome returns the outcome to record for an operator's rollback. Success becomes [model.RolledBack],
+// although for a rebuild that value means failure. Other outcomes are unchanged.
 func rollbackOutcome(outcome model.Result) model.Result {
 	if outcome == model.Healed {
 		return model.RolledBack

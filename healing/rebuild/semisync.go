@@ -15,7 +15,8 @@ func (r *Rebuild) leaveSemiSync(ctx context.Context) (err error) {
 	return nil
 }
 
-// leaveSemiSyncForRepair is needed only on MariaDB, which stops both threads to replicate up to a position.
+// leaveSemiSyncForRepair takes a MariaDB replica out of semi-sync before a row repair, because MariaDB stops the I/O
+// thread as well as the SQL thread to replicate up to a position. On MySQL it does nothing.
 func (r *Rebuild) leaveSemiSyncForRepair(ctx context.Context) error {
 	if r.facts.Self.Flavor != "mariadb" {
 		return nil
@@ -23,7 +24,8 @@ func (r *Rebuild) leaveSemiSyncForRepair(ctx context.Context) error {
 	return r.leaveSemiSync(ctx)
 }
 
-// returnToSemiSync lets the node acknowledge again once it has caught up.
+// returnToSemiSync lets a node that this rebuild took out of semi-sync acknowledge transactions again, once it has
+// caught up. It does nothing if the node was not taken out.
 func (r *Rebuild) returnToSemiSync() {
 	if r.rejoinSemiSync != nil {
 		r.rejoinSemiSync()

@@ -11,7 +11,8 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// checkGTIDReuse cancels the rebuild if the test-started clone would reuse the errant GTIDs in set.
+// checkGTIDReuse returns an error that cancels the rebuild if the server, once it runs on the clone, would give the
+// errant GTIDs in set to new transactions.
 func (r *Rebuild) checkGTIDReuse(set string) error {
 	if err := archive.CheckGTIDReuse(set, r.journal.Executed, r.facts.Self); err != nil {
 		return outcomef(errCancelled, "safety check errant: %w", err)
@@ -36,7 +37,8 @@ func (r *Rebuild) preventGTIDReuse(set string, finder archive.Finder) error {
 	return r.assignNewUUID()
 }
 
-// assignNewUUID chooses a new server_uuid, at most once per rebuild, and writes it into the clone if that exists.
+// assignNewUUID chooses a new server_uuid, at most once per rebuild, and writes it into the clone if the clone exists
+// already. MariaDB has no server_uuid, so none is chosen for it.
 func (r *Rebuild) assignNewUUID() error {
 	if r.journal.Flavor == "mariadb" || r.journal.NewUUID != "" {
 		return r.writeUUID()

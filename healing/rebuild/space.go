@@ -45,7 +45,8 @@ func (r *Rebuild) newSpaceMonitor(cancel context.CancelCauseFunc) *spaceMonitor 
 	return &spaceMonitor{dirs: dirs, minFree: r.opts.MinFree, free: datadir.FreeSpace, cancel: cancel}
 }
 
-// watch polls free space until ctx ends or the limit is reached.
+// watch polls free space until ctx ends. If free space reaches the limit or cannot be read, it calls s.cancel with the
+// error and returns.
 func (s *spaceMonitor) watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		headroom, err := s.headroom()
@@ -77,7 +78,9 @@ func spaceInterval(headroom int64) time.Duration {
 	return min(maxSpaceInterval, max(minSpaceInterval, timeToFill))
 }
 
-// wrapProgress extends a progress callback to check free space every spaceCheckBytes. The receiver waits for it.
+// wrapProgress returns a progress callback that calls report, and checks free space after every spaceCheckBytes. If too
+// little is left, it cancels the clone. The code that receives the clone's stream waits for the callback, so it cannot
+// write far past the limit.
 func (s *spaceMonitor) wrapProgress(report func(done, total int64)) func(done, total int64) {
 	checkedAt := int64(0)
 	return func(done, total int64) {
@@ -92,8 +95,9 @@ func (s *spaceMonitor) wrapProgress(report func(done, total int64)) func(done, t
 	}
 }
 
-// headroom returns how many bytes may still be written to the fullest file system, or errNoSpace. A file system
-// without a minimum may fill up completely.
+// headroom returns how many bytes may still be written before any of the file systems reaches its minimum of free
+// space, or errNoSpace if one has reached it. The result is capped at what could be written in maxSpaceInterval. A file
+// system without a minimum may fill up completely.
 func (s *spaceMonitor) headroom() (int64, error) {
 	least := int64(maxWriteRate * maxSpaceInterval / time.Second)
 	for _, dir := range s.dirs {

@@ -40,7 +40,7 @@ func (r *Rebuild) revert(cause error) error {
 			})
 		}
 		if errors.Is(err, errInUse) {
-			// The new server stays. Start lifts any inhibition that would prevent it from restarting.
+			// The new server stays. Service.Start lifts any block that would prevent mysqld from restarting.
 			err = errors.Join(err, r.opts.Service.Start(ctx))
 		}
 		cancel()
@@ -59,7 +59,7 @@ func (r *Rebuild) revert(cause error) error {
 	}
 }
 
-// revertOutcome returns the sentinel error for a successful revert from the current step.
+// revertOutcome returns the sentinel error that the rebuild ends with if the current step is reverted successfully.
 func (r *Rebuild) revertOutcome() error {
 	switch {
 	case r.journal.At(state.StepStop, state.StepWipe):
@@ -72,7 +72,8 @@ func (r *Rebuild) revertOutcome() error {
 	return errRolledBack
 }
 
-// revertedError combines outcome and cause. Its message omits an outcome that the history shows anyway.
+// revertedError returns an error that matches both the sentinel outcome and cause. Its message leaves out errCancelled
+// and errRolledBack, because the history shows those outcomes anyway.
 func revertedError(outcome, cause error) error {
 	switch {
 	case errors.Is(cause, outcome):
@@ -83,7 +84,8 @@ func revertedError(outcome, cause error) error {
 	return fmt.Errorf("%w: %w", outcome, cause)
 }
 
-// revertOnce is one attempt to revert. It can be repeated, because each part detects what remains to be done.
+// revertOnce makes one attempt to return the old server to service. If the swap has begun, it kills the new server and
+// moves the old data back. It can be repeated, because each part detects what remains to be done.
 func (r *Rebuild) revertOnce(ctx context.Context) error {
 	if err := r.updateJournal(func(j *journal.Journal) { j.Reverting = true }); err != nil {
 		return err
@@ -116,7 +118,8 @@ func (r *Rebuild) revertOnce(ctx context.Context) error {
 	return r.restoreOldServer(ctx, swapBegun)
 }
 
-// restoreOldServer lifts the start guard from the old datadir, starts mysqld if needed and restores client access.
+// restoreOldServer removes the marker file that prevents mysqld from starting on the old datadir, starts mysqld if
+// needed and restores client access.
 func (r *Rebuild) restoreOldServer(ctx context.Context, swapBegun bool) error {
 	marked, _, err := datadir.ReadNoStartMarker(r.journal.Live.Path)
 	if err != nil {
@@ -185,10 +188,11 @@ func (r *Rebuild) restoreReadOnly(ctx context.Context) {
 	}
 }
 
-// startIfGuardRefused starts a server whose restart the start guard may have blocked, because it or its host crashed
-// during the stop step. It tries only once: an operator may have stopped the server on purpose, and resilver is not
-// the cause if it is frozen or has locked resilver's account. If the service manager cannot detect operator actions,
-// the server is started only if it was running when the start guard was enabled.
+// startIfGuardRefused starts mysqld if it is down, unless an operator is working on it. It is for a server that
+// crashed, or whose host crashed, during the stop step, when resilver's start guard may have blocked the restart. It
+// tries only once, and only logs a failure: an operator may have stopped the server on purpose, and resilver is not the
+// cause if the server is frozen or has locked resilver's account. If the service manager cannot detect operator
+// actions, mysqld is started only if wasRunning, which says that it was running when the start guard was enabled.
 func (r *Rebuild) startIfGuardRefused(ctx context.Context, wasRunning bool) {
 	if !r.opts.DetectsOperator() && !wasRunning {
 		return
@@ -211,7 +215,8 @@ func (r *Rebuild) startIfGuardRefused(ctx context.Context, wasRunning bool) {
 	}
 }
 
-// killNewServer kills the new server, unless it is in use, and locks both datadirs.
+// killNewServer prevents the service manager from starting mysqld, kills the server that runs on the swapped-in data,
+// and locks both datadirs. If someone already uses that server, it returns errInUse instead.
 func (r *Rebuild) killNewServer(ctx context.Context) error {
 	if obs := r.opts.Server.Observe(ctx); obs.Reachable {
 		if err := r.checkNotInUse(obs); err != nil {
@@ -236,8 +241,9 @@ func (r *Rebuild) killNewServer(ctx context.Context) error {
 	return r.lockDatadirs() // now mysqld cannot start on either, whatever the service manager does
 }
 
-// findNewProcess returns the new server's process, or nil if it is not running. A mysqld that hangs during startup
-// has no socket yet. In that case the process that the service manager started must hold the lock on the data.
+// findNewProcess returns the process of the server on the swapped-in data, or nil if none is running. A mysqld that
+// hangs during startup has no socket yet by which to find it. In that case the process that the service manager started
+// is returned, provided that it holds the lock on the data.
 func (r *Rebuild) findNewProcess(ctx context.Context) (*service.Process, error) {
 	process, err := r.opts.Machine.Find(ctx, service.ProcessLocator{
 		Datadir:     r.journal.Live.Path,
@@ -261,8 +267,9 @@ func (r *Rebuild) findNewProcess(ctx context.Context) (*service.Process, error) 
 	return r.opts.Machine.FindBooting(status.PID, r.journal.Live.Path, r.journal.Swap().DataHomeDir())
 }
 
-// awaitOldServer starts the old server until it responds. Start lifts an inhibition, and does nothing to a running
-// server. A server that keeps crashing is left to the service manager, like one that was already dead.
+// awaitOldServer asks the service manager repeatedly to start mysqld on the old datadir, until mysqld responds. Such a
+// request also lifts any block on starting, and does nothing to a running server. If mysqld keeps crashing,
+// awaitOldServer journals it as dead, leaves it to the service manager and returns nil.
 func (r *Rebuild) awaitOldServer(ctx context.Context) error {
 	ctx, watch, stop := r.watchStartup(ctx)
 	defer stop()

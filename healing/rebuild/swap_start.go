@@ -25,7 +25,8 @@ import (
 // renames on the same disk, so giving up halfway would only extend the downtime. Only an error causes a revert.
 func (r *Rebuild) swap(context.Context) error { return r.journaledSwap().Apply() }
 
-// journaledSwap returns the swap, set up to journal its renames and to call failpoints.
+// journaledSwap returns the exchange of the live and the staged datadir, set up to record its renames in the journal
+// and to call the hooks for crash tests.
 func (r *Rebuild) journaledSwap() *swap.Swap {
 	return r.journal.JournaledSwap(r.updateJournal, func(point string) {
 		if r.journal.Wiping() {
@@ -137,7 +138,7 @@ func (r *Rebuild) checkNotInUse(obs state.Observation) error {
 	if err := r.checkSourceUser(obs); err != nil {
 		return err
 	}
-	if r.journal.Rejoin { // they reconnect as soon as mysqld is back
+	if r.journal.Rejoin { // ignore replicas without a sidecar, which reconnect as soon as mysqld is back
 		obs = r.opts.Cluster.View().WithoutUnmanaged(obs)
 	}
 	if len(obs.Attached) > 0 && !r.overridden("no-replicas-attached") {
@@ -197,7 +198,8 @@ func (r *Rebuild) attach(ctx context.Context) error {
 	}
 }
 
-// startReplication is one attempt of the attach step.
+// startReplication restores the variables that were set at runtime on the old server, configures source on the new
+// server and starts replication.
 func (r *Rebuild) startReplication(ctx context.Context, primary *model.PeerState, source mysql.SourceConfig) error {
 	if err := r.restoreRuntimeSettings(ctx); err != nil {
 		return err
@@ -216,8 +218,8 @@ func (r *Rebuild) startReplication(ctx context.Context, primary *model.PeerState
 	return nil
 }
 
-// currentSource returns the source to attach to. It keeps the address that this node used before, unless another
-// node has become the primary since preflight.
+// currentSource returns the replication source, with its password, to configure on the new server. It keeps the address
+// that this node used before, unless another node has become the primary since preflight.
 func (r *Rebuild) currentSource(primary *model.PeerState) (mysql.SourceConfig, error) {
 	source, err := r.sourceWithPassword()
 	if err != nil || primary.Report.Node == r.journal.Primary {

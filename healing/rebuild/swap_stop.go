@@ -46,8 +46,9 @@ func (r *Rebuild) stop(ctx context.Context) error {
 	return r.stopOldServer(ctx)
 }
 
-// enterCritical runs all checks that are possible while the server is online, moves the lease to its critical
-// phase, in which no other node can be rebuilt, and commits the rebuild. Until then an operator can cancel.
+// enterCritical takes the rebuild to its point of no return; until then an operator can cancel. It runs all checks that
+// are possible while the server is online, leaves semi-sync and takes control of the replication threads. It then moves
+// the lease to its critical phase, in which no other node can be rebuilt, and commits the rebuild.
 func (r *Rebuild) enterCritical(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -84,8 +85,9 @@ func (r *Rebuild) enterCritical(ctx context.Context) error {
 	return nil
 }
 
-// checkBeforeOffline evaluates the guards of stage and identifies the mysqld process again, because it may have
-// restarted or died during cloning.
+// checkBeforeOffline evaluates the safety checks of stage, updates the journal's list of tablespaces and reserves disk
+// space for the journal. It also identifies the mysqld process again, because mysqld may have restarted or died during
+// cloning.
 func (r *Rebuild) checkBeforeOffline(ctx context.Context, stage policy.GuardStage) error {
 	if err := r.requireGuards(ctx, stage, allFacts); err != nil {
 		return err
@@ -154,8 +156,9 @@ func (r *Rebuild) takeOfflineAndRecheck(ctx context.Context) error {
 	return r.writeBlock.Check(ctx)
 }
 
-// takeOffline blocks writes and clients on the live server. Before that it enables the start guard, and then
-// journals the access settings that a revert must restore.
+// takeOffline blocks writes and clients on the live server. Before that it writes the marker file that prevents mysqld
+// from restarting, and then journals the access settings that a revert must restore. It fails if the server has become
+// writable, because it may have been promoted.
 func (r *Rebuild) takeOffline(ctx context.Context) error {
 	if err := datadir.MarkNoStart(r.journal.Live.Path, "rebuild "+r.journal.Record.ID); err != nil {
 		return err
@@ -187,8 +190,8 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 	return err
 }
 
-// stopOldServer kills or shuts down exactly the process that was identified, and locks both datadirs until the
-// start step. A clean shutdown cannot be undone, so if it does not finish, the process is killed.
+// stopOldServer kills or shuts down exactly the mysqld process in r.process, and locks both datadirs until the start
+// step. A clean shutdown cannot be undone, so if it does not finish, the process is killed.
 func (r *Rebuild) stopOldServer(ctx context.Context) error {
 	mode := service.Kill
 	if r.opts.Shutdown && !r.journal.Wiping() {

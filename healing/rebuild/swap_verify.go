@@ -34,8 +34,9 @@ const (
 	maxStatementTime = 24 * time.Hour
 )
 
-// verify admits clients once the new server is shown to work (invariant 12): both threads run, it is past the
-// fault, identity and file ownership are correct, and no transaction is errant.
+// verify admits clients once the new server is shown to work (invariant 12): both replication threads run, the server
+// has the transaction at which replication had failed, its server_uuid and file ownership are correct, and it has no
+// errant transactions.
 func (r *Rebuild) verify(ctx context.Context) error {
 	if err := r.awaitReplication(ctx); err != nil {
 		return err
@@ -61,8 +62,9 @@ func (r *Rebuild) verify(ctx context.Context) error {
 	return r.updateJournal((*journal.Journal).EndDowntime)
 }
 
-// awaitReplication waits until the replica has caught up, or is advancing and past the fault. It fails after
-// verify.stall without progress. During a row repair, it also fails as soon as the SQL thread stops with an error.
+// awaitReplication waits until the replica has caught up with the primary, or is advancing and has the transaction at
+// which replication had failed. It fails after verify.stall without progress. During a row repair, it also fails as
+// soon as the SQL thread stops with an error.
 func (r *Rebuild) awaitReplication(ctx context.Context) error {
 	primary, err := r.awaitPrimary(ctx)
 	if err != nil {
@@ -91,7 +93,7 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 			missing, err := gtidset.Subtract(target, obs.Executed)
 			watchingRepair := repairing && time.Since(started) < repairWatchTime
 			advancing := progress.advances >= requiredAdvances && !watchingRepair
-			caughtUp := missing == "" && (time.Since(progress.runningSince) >= r.idleWatch() || r.hasApplied(obs))
+			caughtUp := missing == "" && (time.Since(progress.runningSince) >= r.idleWatchPeriod() || r.hasApplied(obs))
 			if err == nil && (caughtUp || advancing && r.pastFailedTransaction(obs)) {
 				return nil
 			}
@@ -120,8 +122,9 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 	}
 }
 
-// watchLongTransaction returns a function that reports whether the SQL thread has advanced, also within a
-// transaction such as an ALTER TABLE that takes longer than verify.stall. It asks the server once a second.
+// watchLongTransaction returns a function that reports whether the SQL thread has made progress since the previous
+// sample, given the server's executed GTIDs. Work within one transaction counts too, such as an ALTER TABLE that takes
+// longer than verify.stall. The function samples the server at most once a second, and returns false in between.
 func (r *Rebuild) watchLongTransaction(ctx context.Context) (advanced func(executed string) bool, stop func()) {
 	home := service.DataHomeDir(r.journal.Live.Path, r.journal.Paths)
 	pid := func(context.Context) int { return service.LockHolder(home) }
@@ -149,25 +152,27 @@ func (r *Rebuild) watchLongTransaction(ctx context.Context) (advanced func(execu
 	}, func() { stopWatch() }
 }
 
-// idleWatch is how long an idle replica is watched. One that was healthy has no fault that could return, and the
-// wait would double its downtime.
-func (r *Rebuild) idleWatch() time.Duration {
+// idleWatchPeriod returns how long both replication threads must run before a replica with nothing to apply counts as
+// working. That is 0 if the replica was healthy before the rebuild: it has no fault that could return, and the wait
+// would double its downtime.
+func (r *Rebuild) idleWatchPeriod() time.Duration {
 	if r.journal.Record.Cause.Class == state.ClassHealthy {
 		return 0
 	}
 	return idleWatchTime
 }
 
-// hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back. After a
-// row repair that is true once it has caught up, because it lacked the failed transaction.
+// hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back, that is, has
+// GTIDs beyond those in the journal. After a row repair, a server that has caught up has always replicated one: the
+// transaction that had failed.
 func (r *Rebuild) hasApplied(obs state.Observation) bool {
 	applied, err := gtidset.Subtract(obs.Executed, r.journal.Executed)
 	return err == nil && applied != ""
 }
 
-// pastFailedTransaction reports whether the server has the transaction at which replication had failed, or none is
-// known. Advancing does not prove that: a clone may be older than the fault, and parallel workers apply other
-// transactions meanwhile.
+// pastFailedTransaction reports whether the server has the transaction at which replication had failed. It also returns
+// true if no such transaction is known. A growing GTID set alone does not prove this: a clone may be older than the
+// fault, and parallel workers apply other transactions meanwhile.
 func (r *Rebuild) pastFailedTransaction(obs state.Observation) bool {
 	failed := r.journal.Record.Cause.GTID
 	if failed == "" {
@@ -256,7 +261,7 @@ func (r *Rebuild) verifyOwnership() error {
 	return nil
 }
 
-// awaitPrimaryWithTimeout is awaitPrimary, limited to verify.stall.
+// awaitPrimaryWithTimeout waits for a writable primary, for at most verify.stall, and returns its state.
 func (r *Rebuild) awaitPrimaryWithTimeout(ctx context.Context) (model.PeerState, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.VerifyStall)
 	defer cancel()
@@ -274,8 +279,8 @@ type catchUpProgress struct {
 	lastProgress time.Time // when the replica last applied or fetched something
 }
 
-// update takes in an observation. Fetching counts as progress for a limited time, because the executed set does
-// not change while a long transaction is applied.
+// update records whether the replica has applied or fetched transactions since the previous observation. Fetching alone
+// counts as progress for a limited time, because the executed set does not change while a long transaction is applied.
 func (p *catchUpProgress) update(obs state.Observation, now time.Time) {
 	if running, _ := threadStatus(obs); !running {
 		p.executed = ""
@@ -299,14 +304,15 @@ func (p *catchUpProgress) update(obs state.Observation, now time.Time) {
 	p.fetched = fetched
 }
 
-// resetTimers restarts the stall timeout. No progress is expected while the source is unreachable.
+// resetTimers restarts the stall timeout at now. Callers use it while the source is unreachable, when no progress is
+// expected, and while the SQL thread works on a long transaction.
 func (p *catchUpProgress) resetTimers(now time.Time) {
 	p.lastApplied = now
 	p.lastProgress = now
 }
 
-// exclude extends the stall timeout by time that was spent reconnecting. Restarting the I/O thread can itself block
-// for as long as that timeout.
+// exclude extends the stall timeout by d, the time that was spent reconnecting to the source. Restarting the I/O thread
+// can itself block for as long as that timeout.
 func (p *catchUpProgress) exclude(d time.Duration) {
 	p.lastApplied = p.lastApplied.Add(d)
 	p.lastProgress = p.lastProgress.Add(d)
@@ -340,14 +346,17 @@ func newSourceConnection(partitioned bool) *sourceConnection {
 	}
 }
 
+// recordRestart notes that a replication thread is being restarted now, and doubles the minimum time until the next
+// restart.
 func (c *sourceConnection) recordRestart() {
 	c.lastRestart = time.Now()
 	c.restartInterval = min(2*c.restartInterval, maxRestartInterval)
 }
 
-// pollSourceConnection reports whether the primary is unreachable. When the primary returns, it restarts the I/O
-// thread, which may have given up or be stuck on a dead connection. It also starts a thread that has stopped on an
-// error that may be temporary, because nothing else does so during a rebuild.
+// pollSourceConnection reports whether the primary is unreachable, and otherwise keeps replication running. It checks
+// at most once a second. When the primary returns, or the I/O thread stays disconnected, it restarts that thread, which
+// may have given up or be stuck on a dead connection. It also starts a thread that has stopped on an error that may be
+// temporary, because nothing else does so during a rebuild.
 func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnection, obs state.Observation) bool {
 	if time.Since(conn.lastPoll) < clusterPollInterval {
 		return conn.primaryUnavailable

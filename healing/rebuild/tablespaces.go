@@ -55,8 +55,9 @@ func (r *Rebuild) prepareTablespaceDirs(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.ManagedDirs = dirs })
 }
 
-// claimTablespaces journals again which tablespace files belong to this node and which paths must be free for the
-// clone's. Tablespaces may have been created or dropped in the meantime.
+// claimTablespaces updates the journal's list of this node's tablespace files outside the datadir, because some may
+// have been created or dropped in the meantime. It cancels the rebuild if one is in a directory that the swap does not
+// cover, or if an unrelated file occupies the path of one of the clone's tablespaces.
 func (r *Rebuild) claimTablespaces(ctx context.Context) error {
 	local, err := r.localTablespaces(ctx)
 	if err != nil {
@@ -83,8 +84,9 @@ func (r *Rebuild) tablespaceMounts() (mounts []sandbox.BindMount) {
 	return mounts
 }
 
-// stageTablespaces stages the clone's external tablespaces and journals their paths. found lists those that the
-// test-started server reported, and links those of a clone that has all its files in one directory.
+// stageTablespaces makes the clone's tablespaces that belong outside the datadir ready for the swap, and journals their
+// paths. found lists those that the clone's temporary mysqld reported. links lists those that are still stored inside
+// the clone's directory, and have to be moved out of it.
 func (r *Rebuild) stageTablespaces(found []string, links []swap.TablespaceLink) error {
 	for _, dir := range r.journal.ManagedDirs {
 		if dir.HasTablespaces && r.journal.Flavor == "mysql" {

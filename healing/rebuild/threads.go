@@ -6,7 +6,9 @@ import (
 	"resilver/healing/node/threads"
 )
 
-// holdThreads takes the replication threads until the rebuild ends. The journal has what is needed to restore them.
+// holdThreads takes exclusive control of the replication threads until the rebuild ends, so that no other part of the
+// sidecar starts or stops them. The journal has what is needed to restore them. If that control cannot be had, the
+// error cancels the rebuild.
 func (r *Rebuild) holdThreads(ctx context.Context) error {
 	if r.threads != nil {
 		return nil
@@ -22,8 +24,9 @@ func (r *Rebuild) holdThreads(ctx context.Context) error {
 	return nil
 }
 
-// holdThreadsForRepair takes a hold that, unlike a rebuild's, leaves the I/O thread to a failover. The replica's
-// acknowledgements still count.
+// holdThreadsForRepair takes control of the replication threads for a row repair. Unlike with holdThreads, a failover
+// can still take over the I/O thread, and the replica's semi-sync acknowledgements still count. If that control cannot
+// be had, the error cancels the rebuild.
 func (r *Rebuild) holdThreadsForRepair(ctx context.Context) error {
 	err := threads.RetryWhileHeld(ctx, func() (err error) {
 		r.threads, err = r.opts.Threads.Take(threads.Repair)
@@ -38,6 +41,7 @@ func (r *Rebuild) holdThreadsForRepair(ctx context.Context) error {
 	return nil
 }
 
+// releaseThreads gives up control of the replication threads, if the rebuild has it.
 func (r *Rebuild) releaseThreads() {
 	if r.threads != nil {
 		r.threads.Close(r.processCtx)
@@ -45,7 +49,8 @@ func (r *Rebuild) releaseThreads() {
 	}
 }
 
-// startThreads starts both threads, also after an error. A failover may keep the I/O thread stopped.
+// startThreads starts the I/O and SQL threads, even if they have stopped on an error. The I/O thread stays stopped if a
+// failover has reserved it.
 func (r *Rebuild) startThreads(ctx context.Context) error {
 	if err := r.threads.WillStop(threads.Both); err != nil {
 		return err

@@ -27,8 +27,9 @@ const (
 // errTimedOut means that a step exceeded its deadline.
 var errTimedOut = errors.New("timed out after")
 
-// limitStep returns the context of a step. A limit in rebuild.deadlines counts from the step's start. The default
-// counts from its last progress.
+// limitStep returns the context for step s, which is cancelled when the step times out. A limit in rebuild.deadlines
+// counts from the step's start. Without one, s.deadline applies unless it is 0, and counts from the step's last
+// progress.
 func (r *Rebuild) limitStep(ctx context.Context, s step) (_ context.Context, stop func()) {
 	if limit := r.opts.Deadlines[s.name]; limit > 0 {
 		cause := fmt.Errorf("%w %s (rebuild.deadlines.%s)", errTimedOut, limit, s.name)
@@ -91,6 +92,7 @@ func (d *pausableDeadline) reset(limit time.Duration) {
 	d.run()
 }
 
+// pause stops the countdown until the matching call to resume. Pauses may be nested.
 func (d *pausableDeadline) pause() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -127,15 +129,17 @@ type startupWatch struct {
 	answered   atomic.Bool
 }
 
-// update takes what the waiting loop has just seen.
+// update records mysqld's process id according to the service manager, and whether mysqld has answered the probe obs. A
+// refused connection, such as a denied login, also counts as an answer, because it shows that the startup is over.
 func (w *startupWatch) update(status service.Status, obs state.Observation) {
 	refusals := []state.ProbeFailure{state.FailureDenied, state.FailureFull, state.FailureUnsupported}
 	w.managerPID.Store(int64(status.PID))
 	w.answered.Store(obs.Reachable || slices.Contains(refusals, obs.Failure))
 }
 
-// watchStartup returns a context that is cancelled if mysqld makes no progress for rebuild.stall_timeout, or for
-// a longer deadline that the start step was given.
+// watchStartup returns a context that is cancelled if mysqld's startup makes no progress for rebuild.stall_timeout, or
+// for rebuild.deadlines.start if that is longer. The caller must pass each service status and probe result to the
+// returned startupWatch.
 func (r *Rebuild) watchStartup(ctx context.Context) (_ context.Context, _ *startupWatch, stop func()) {
 	w := &startupWatch{}
 	home := r.journal.Swap().DataHomeDir()
@@ -151,8 +155,8 @@ func (r *Rebuild) watchStartup(ctx context.Context) (_ context.Context, _ *start
 	return ctx, w, stop
 }
 
-// retryWhileUnavailable repeats try for up to timeout while mysqld is slow or down. A single statement timeout
-// must neither waste the clone nor leave the new server offline.
+// retryWhileUnavailable calls try, and repeats it for up to timeout while it fails because mysqld is slow or down. A
+// single statement timeout must neither waste the clone nor leave the new server offline.
 func (r *Rebuild) retryWhileUnavailable(ctx context.Context, timeout time.Duration, try func() error) error {
 	deadline := time.Now().Add(timeout)
 	for {
@@ -192,8 +196,8 @@ func (r *Rebuild) sleep(ctx context.Context, d time.Duration) error {
 }
 
 // untilHostShutdown returns a context for work that must continue after the sidecar is asked to exit, because the
-// replica is down. It ends if the whole host shuts down: mysqld cannot be started then, which says nothing about
-// the clone. The rebuild resumes from the journal after the reboot.
+// replica is down. The context ends only if the whole host shuts down. mysqld cannot be started during a shutdown, and
+// that failure must not be blamed on the clone. The rebuild resumes from the journal after the reboot.
 func (r *Rebuild) untilHostShutdown() (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(r.processCtx))
 	var watcher sync.WaitGroup

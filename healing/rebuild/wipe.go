@@ -50,8 +50,9 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 	return r.removeData()
 }
 
-// commitWipe is the last point at which a lost lease or an operator's cancellation saves the data. It holds the mutex,
-// so that [Rebuild.Cancel] knows whether it came in time.
+// commitWipe records that the deletion of the node's data begins, or returns the cause if ctx has ended. This is the
+// last point at which a lost lease or an operator's cancellation saves the data. It holds the mutex, so that
+// [Rebuild.Cancel] knows whether the cancellation came in time.
 func (r *Rebuild) commitWipe(ctx context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,7 +62,8 @@ func (r *Rebuild) commitWipe(ctx context.Context) error {
 	return err
 }
 
-// lateCancelError returns an error if a cancellation leaves the node without data. The caller must hold r.mu.
+// lateCancelError returns an error if a cancellation comes too late to keep the node's data, because --wipe-first has
+// begun to delete it. The caller must hold r.mu.
 func (r *Rebuild) lateCancelError() error {
 	if !r.wipeBegun && !r.journal.Wiped && r.recovery != journal.AwaitCopy {
 		return nil
@@ -69,13 +71,15 @@ func (r *Rebuild) lateCancelError() error {
 	return CancelledAfterWipe(r.journal.Record.Node)
 }
 
-// CancelledAfterWipe tells the operator that a cancellation has left node without data.
+// CancelledAfterWipe returns the error that tells the operator that the clone is cancelled, but node's data has already
+// been deleted.
 func CancelledAfterWipe(node string) error {
 	return fmt.Errorf("the clone is cancelled, but it is too late to keep the data: --wipe-first has deleted it, "+
 		"and %[1]s stays down until it is rebuilt; run `resilver rebuild` on %[1]s", node)
 }
 
-// prepareWipe runs every check that can refuse the wipe. It leaves the server offline and the placeholder ready.
+// prepareWipe runs every check that can refuse the deletion of the node's data (--wipe-first). On success the server is
+// offline, and the empty placeholder directory that will replace the datadir is ready.
 func (r *Rebuild) prepareWipe(ctx context.Context) error {
 	// There is no clone yet, so the guards use the donor's GTIDs in its place. The preflight guards must pass too.
 	donorGTIDs, err := r.donorExecuted(ctx)
@@ -137,8 +141,9 @@ func (r *Rebuild) probeDonor(ctx context.Context) error {
 	return nil
 }
 
-// requireSourceLogin checks that the login for the attach step works now. If only mysqld itself can test it, the
-// I/O thread is restarted, which tests the account that mysqld has stored.
+// requireSourceLogin checks that the replication login that the rebuilt server will use works now. If the sidecar
+// cannot test that login itself, and mysqld has the same account stored, it restarts the I/O thread and waits for that
+// thread to log in.
 func (r *Rebuild) requireSourceLogin(ctx context.Context) error {
 	source := r.journal.Source
 	source.Password = r.password
@@ -186,7 +191,8 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	return r.writeWipeMarker(last)
 }
 
-// writeWipeMarker saves the server's state as it will be after the wipe.
+// writeWipeMarker writes the marker file that says that this node was wiped. The file holds last, the server's last
+// known state, adjusted to a datadir without data.
 func (r *Rebuild) writeWipeMarker(last mysqld.LastSeen) error {
 	_, offline, err := r.originalAccess()
 	if err != nil {
@@ -210,11 +216,13 @@ func (r *Rebuild) writeWipeMarker(last mysqld.LastSeen) error {
 	return statedir.Store(mysqld.WipeMarkerPath(r.opts.StateDir), marker)
 }
 
+// wipeInfo returns which rebuild and operator wiped the node's data, and when.
 func (r *Rebuild) wipeInfo() *model.Wiped {
 	return &model.Wiped{Rebuild: r.journal.Record.ID, By: r.journal.Record.By, Since: r.journal.OfflineSince}
 }
 
-// removeData deletes the old data once the placeholder has replaced it. Any later process can finish the deletion.
+// removeData deletes the node's old data for --wipe-first, once the empty placeholder directory has replaced the
+// datadir. If the sidecar dies meanwhile, any later process can finish the deletion.
 func (r *Rebuild) removeData() error {
 	if r.journal.Wiped {
 		return nil
@@ -255,7 +263,8 @@ func (r *Rebuild) removeData() error {
 		j.Renames = swap.RenamePlan{}
 		j.OfflineCount = 0
 
-		// They count as lost until this rebuild restores them, because a later one does not know them.
+		// The variables set at runtime count as lost until this rebuild restores them, because a later rebuild
+		// would not know them.
 		for _, setting := range j.RuntimeSettings {
 			j.Record.LostSettings = append(j.Record.LostSettings, setting.Name)
 		}

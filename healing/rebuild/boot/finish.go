@@ -53,8 +53,9 @@ func Finish(stateDir string, log *slog.Logger) error {
 	return nil
 }
 
-// needsRecovery reports whether Finish has work that must be done before mysqld starts. Whether mysqld
-// may start is decided by [journal.Journal.MayStart].
+// needsRecovery reports whether the journal, which may be nil, shows work that [Finish] must do before mysqld starts: a
+// swap to complete or revert, a marker file to remove, or a changed device number to save. Whether mysqld may start is
+// decided by [journal.Journal.MayStart].
 func needsRecovery(j *journal.Journal) (bool, error) {
 	if j == nil || j.Live.Path == "" {
 		return false, nil
@@ -101,7 +102,8 @@ func (f *finisher) beginStep(step state.Step) error {
 	return f.save()
 }
 
-// finish completes or reverts the swap, and then allows mysqld to start.
+// finish completes or reverts the interrupted datadir swap, and then allows mysqld to start. The start stays blocked if
+// a revert leaves a wiped node without data.
 func (f *finisher) finish() error {
 	j := f.journal
 	interruptedIn := j.Step

@@ -30,8 +30,8 @@ const (
 // IsFirstPrimary reports whether a container's server in this phase is to become the cluster's first primary.
 func (p Phase) IsFirstPrimary() bool { return p == PhaseBootstrapped || p == PhaseAdopting }
 
-// Undecided reports whether mysqld has not run since the phase was saved. Such a phase says nothing
-// about data that was put into the datadir meanwhile.
+// Undecided reports whether p is a phase in which mysqld has not run since the phase was saved. Such a phase says
+// nothing about data that was put into the datadir meanwhile.
 func (p Phase) Undecided() bool {
 	return p == PhaseWaiting || p == PhaseBootstrapping || p == PhaseDataArrived || p == PhaseExistingData
 }
@@ -41,17 +41,17 @@ type firstStart struct {
 	Phase Phase `json:"phase"`
 }
 
-// FirstStartPath returns the path of the file that stores the phase.
+// FirstStartPath returns the path of the file that stores the phase of this node's first start.
 func FirstStartPath(stateDir string) string { return filepath.Join(stateDir, "first-start.json") }
 
-// FirstStart returns the saved phase.
+// FirstStart returns the saved phase of this node's first start, or [PhaseNone] if none is saved.
 func FirstStart(stateDir string) (Phase, error) {
 	var saved firstStart
 	_, err := statedir.Load(FirstStartPath(stateDir), &saved)
 	return saved.Phase, err
 }
 
-// SaveFirstStart saves the phase. [PhaseNone] removes the file.
+// SaveFirstStart saves the phase of this node's first start. [PhaseNone] removes the file.
 func SaveFirstStart(stateDir string, p Phase) error {
 	if p == PhaseNone {
 		return statedir.Remove(FirstStartPath(stateDir))

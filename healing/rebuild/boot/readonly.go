@@ -11,10 +11,10 @@ import (
 	"resilver/healing/rebuild/journal"
 )
 
-// EnsureReadOnlyStart runs after [StartGuard], right before mysqld starts. If mysqld must start
-// read-only, as a primary with a lease must, it removes a persisted read_only=OFF, which would override
-// the command line. It returns an error only if that setting exists and cannot be removed, in which case
-// mysqld must not start. datadirArg is as in [StartGuard].
+// EnsureReadOnlyStart removes a persisted read_only=OFF from mysqld-auto.cnf if mysqld must start read-only, as a
+// primary with a lease must. That setting would override the command line. It returns an error only if the setting
+// exists and cannot be removed, in which case mysqld must not start. It runs after [StartGuard], right before mysqld
+// starts. datadirArg is the datadir on mysqld's command line, and is used if none is recorded.
 func EnsureReadOnlyStart(stateDir, datadirArg string, log *slog.Logger) error {
 	if !service.ReadOnlyStartEnabled(service.ReadOnlyEnvPath(stateDir)) {
 		return nil

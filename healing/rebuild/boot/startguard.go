@@ -53,9 +53,10 @@ func StartGuard(stateDir, datadirArg string) error {
 	return checkNoMarker(dir)
 }
 
-// StartGuardWithoutConfig replaces [StartGuard] if the configuration cannot be read. It checks every
-// candidate state directory in stateDirs. Without candidates, the marker in datadirArg alone decides. If
-// datadirArg is empty too, it refuses the start.
+// StartGuardWithoutConfig returns nil if mysqld may start now, for when the configuration cannot be read and state_dir
+// is therefore unknown. It runs [StartGuard] for every directory in stateDirs that might be state_dir. It also checks
+// for the no-start marker file in datadirArg, the datadir on mysqld's command line. If stateDirs and datadirArg are
+// both empty, it refuses the start.
 func StartGuardWithoutConfig(stateDirs []string, datadirArg string) error {
 	if len(stateDirs) == 0 && datadirArg == "" {
 		return errors.New("neither state_dir nor the datadir is known: mysqld must not start until the configuration is corrected")
@@ -89,7 +90,8 @@ func checkNoMarker(dir string) error {
 	return nil
 }
 
-// liveDatadir returns the datadir recorded in the journal or, without one, at mysqld's last probe.
+// liveDatadir returns the datadir that the journal j records or, if j is nil, the one that was saved at mysqld's last
+// probe.
 func liveDatadir(stateDir string, j *journal.Journal) (string, error) {
 	if j != nil {
 		return j.Live.Path, nil

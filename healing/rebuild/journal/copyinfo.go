@@ -111,7 +111,8 @@ type OldServer struct {
 	ArchivedBinlog string `json:"archived_at,omitempty"`
 	// Dataless are the errant transactions that contain no data.
 	Dataless DatalessGTIDs `json:"spared,omitzero"`
-	// OwnGTIDs is what had been written on the server at preflight. It is set only if an operator has discarded that.
+	// OwnGTIDs are the transactions that had originated on this server by preflight. It is set only if an operator
+	// chose to discard the server's errant transactions.
 	OwnGTIDs *string `json:"own_gtids,omitempty"`
 }
 
@@ -150,19 +151,22 @@ func (c *CopyInfo) MissingFields() string {
 	return ""
 }
 
-// PendingPath returns the path of a pending clone's metadata. The file determines what root executes
-// and when mysqld may be stopped, so it is not stored beside the clone, where mysqld's user could edit it.
+// PendingPath returns the path of the metadata file of a finished clone that is waiting to be swapped in. The file
+// determines what root executes and when mysqld may be stopped, so it is not stored beside the clone, where mysqld's
+// user could edit it.
 func PendingPath(stateDir string) string { return filepath.Join(stateDir, "copy.json") }
 
-// LoadPending returns the suspended journal of the pending clone, or nil if no clone is pending.
+// LoadPending returns the saved journal of the finished clone that is waiting to be swapped in, or nil if there is no
+// such clone.
 func LoadPending(stateDir string) (*Journal, error) { return load(PendingPath(stateDir)) }
 
-// Suspend ends a job and keeps its clone: the journal becomes the clone's metadata file. A single
-// rename ensures that the two files never coexist, and works on a full disk.
+// Suspend renames the journal to the metadata file of a clone that waits to be swapped in. That ends the job and keeps
+// its clone. A single rename ensures that the two files never coexist, and works on a full disk.
 func Suspend(stateDir string) error { return rename(Path(stateDir), PendingPath(stateDir)) }
 
-// Resume reverses [Suspend] to start a job with the pending clone. The journal's content is unchanged,
-// so after a crash before the next save, recovery suspends it again.
+// Resume renames the metadata file of the clone that is waiting to be swapped in back to the journal, and returns that
+// journal. It fails if another journal exists. The content is unchanged, so after a crash before the next save,
+// recovery calls [Suspend] again.
 func Resume(stateDir string) (*Journal, error) {
 	if unfinished, err := Load(stateDir); err != nil || unfinished != nil {
 		return nil, errors.Join(err, errors.New("an earlier operation has not finished: see its journal in state_dir"))

@@ -43,6 +43,8 @@ func (j *Journal) Save(stateDir string, now time.Time) error {
 // Load reads the journal. It returns nil if no rebuild is in progress.
 func Load(stateDir string) (*Journal, error) { return load(Path(stateDir)) }
 
+// load reads the journal at path, and converts it if an earlier release wrote it. It returns nil if the file does not
+// exist.
 func load(path string) (*Journal, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -76,8 +76,8 @@ func (j *Journal) EndDowntime() {
 // At reports whether the current step, complete or not, is one of steps.
 func (j *Journal) At(steps ...state.Step) bool { return slices.Contains(steps, j.Step) }
 
-// Swap returns the rebuild's datadir swap for inspection. To apply or revert it, use
-// [Journal.JournaledSwap].
+// Swap returns the exchange of the live datadir and the clone that the journal describes. The result does not record
+// its renames, so use [Journal.JournaledSwap] to apply or revert it.
 func (j *Journal) Swap() *swap.Swap {
 	s := &swap.Swap{
 		ID:         j.Record.ID,
@@ -104,7 +104,7 @@ func (j *Journal) JournaledSwap(update func(func(*Journal)) error, failpoint fun
 	return s
 }
 
-// Wiping reports whether this rebuild still has to remove the live data.
+// Wiping reports whether this is a --wipe-first rebuild that has not yet deleted the live data.
 func (j *Journal) Wiping() bool { return j.WipeFirst && !j.Wiped }
 
 // RefreshDeviceNumbers updates the device numbers of the recorded directories, and reports whether any
@@ -131,8 +131,9 @@ func (j *Journal) RefreshDeviceNumbers() (changed bool) {
 	return changed
 }
 
-// StagingArea returns the staging area that preflight chose. For a datadir that is swapped entry by
-// entry it relies on the journal, because such a datadir cannot be inspected in the middle of a swap.
+// StagingArea returns the staging area, in which the clone is prepared, as preflight chose it. A datadir that is a
+// mount point is swapped entry by entry, and cannot be inspected in the middle of a swap. For such a datadir, the
+// result is derived from the journal.
 func (j *Journal) StagingArea() (datadir.StagingArea, error) {
 	if swap.ManagedDatadir(j.ManagedDirs) == nil {
 		return datadir.StagingAreaFor(j.Live.Path, j.StagingDir)
@@ -144,7 +145,8 @@ func (j *Journal) StagingArea() (datadir.StagingArea, error) {
 	return datadir.StagingAreaInside(j.DatadirInfo), nil
 }
 
-// Incoming names, for messages, the server that the swap puts into service.
+// Incoming returns what messages call the server that the swap puts into service: "the old server" for a rollback, and
+// otherwise "the new server".
 func (j *Journal) Incoming() string {
 	if j.RollbackID != "" {
 		return "the old server"

@@ -30,8 +30,9 @@ type legacyEntry struct {
 	Ino  uint64
 }
 
-// upgradeLegacy reconstructs the rename plan of a legacy journal. It writes nothing, because the
-// sidecar that wrote the journal may still be running.
+// upgradeLegacy fills in j.Renames, the swap's list of renames, for a journal that an earlier release wrote without
+// that list. data is the journal's JSON. It writes nothing to disk, because the sidecar that wrote the journal may
+// still be running.
 func (j *Journal) upgradeLegacy(data []byte) error {
 	var legacy legacyJournal
 	if err := json.Unmarshal(data, &legacy); err != nil {
@@ -71,8 +72,8 @@ func (j *Journal) upgradeLegacy(data []byte) error {
 	return nil
 }
 
-// legacyRenames returns the renames that the earlier release performs in this swap, or nil if it had
-// not listed the old entries yet.
+// legacyRenames returns the renames that the release which wrote the journal performs in this swap. It returns nil if
+// that release had not yet listed the entries of every directory that is swapped entry by entry.
 func (j *Journal) legacyRenames(legacy legacyJournal) []swap.Rename {
 	var outgoing, data, incoming []swap.Rename
 	if swap.ManagedDatadir(j.ManagedDirs) == nil {

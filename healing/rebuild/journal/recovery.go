@@ -27,7 +27,8 @@ func (j *Journal) beforeStop() bool {
 	return slices.Index(steps, j.Step) < slices.Index(steps, state.StepStop)
 }
 
-// RecoveryAction derives the action from the journal alone, which may be nil. The first matching case wins.
+// RecoveryAction returns what remains to be done for the rebuild after a crash, judging by the journal alone. j may be
+// nil. The first matching case wins.
 func (j *Journal) RecoveryAction() RecoveryAction {
 	switch {
 	case j == nil:

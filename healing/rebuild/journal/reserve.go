@@ -20,7 +20,8 @@ const (
 	reserveBytes = 256 << 10 // size of the reserve file, used by the first save on a full disk
 )
 
-// padded appends whitespace, which JSON ignores, up to a multiple of paddingUnit of at least minSize.
+// padded returns data with whitespace appended, which JSON ignores. The result's length is a multiple of paddingUnit,
+// and at least minSize.
 func padded(data []byte, minSize int) []byte {
 	needed := max(len(data)+1, minSize)
 	size := (needed + paddingUnit - 1) / paddingUnit * paddingUnit
@@ -34,6 +35,7 @@ func reservePath(stateDir string) string { return filepath.Join(stateDir, "journ
 // ReserveSpace allocates the reserve file, which [Journal.Save] writes to if the disk is full.
 func ReserveSpace(stateDir string) error { return allocate(reservePath(stateDir), reserveBytes) }
 
+// allocate creates the file at path if needed, and makes the file system allocate size bytes for it.
 func allocate(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
@@ -45,8 +47,9 @@ func allocate(path string, size int64) error {
 	return nil
 }
 
-// GrowReserve enlarges the journal and the reserve file to fit the rename plan. Saves alternate between
-// the two files on a full disk, and a swap that cannot be journaled can be neither completed nor reverted.
+// GrowReserve enlarges the journal file and the reserve file, so that each has room for the swap's list of renames.
+// Both need that room, because on a full disk saves alternate between the two files. A swap that cannot be journaled
+// can be neither completed nor reverted.
 func (j *Journal) GrowReserve(stateDir string) error {
 	planBytes, err := j.Swap().PlanBytes()
 	if err != nil || planBytes == 0 {
@@ -76,8 +79,9 @@ func sizeOf(path string) int {
 	return int(info.Size())
 }
 
-// saveInReserve writes the journal into the reserve file and atomically exchanges the two files. The old
-// journal becomes the next reserve, so no block is freed that another process could take.
+// saveInReserve saves the journal on a full disk. It writes data into the preallocated reserve file and atomically
+// exchanges that with the journal. The old journal becomes the next reserve, so no block is freed that another process
+// could take. If that fails, it deletes the reserve file to free space, and saves normally.
 func saveInReserve(stateDir string, data []byte) error {
 	path := Path(stateDir)
 	reserve := reservePath(stateDir)
