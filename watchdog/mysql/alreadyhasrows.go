@@ -11,10 +11,11 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// AlreadyHasRows reports whether the transaction on which the applier has stopped conflicts only with rows that already
-// have the values it would write, or that it would delete and are gone. It does not mean that the transaction has been
-// applied: other rows may still lack its changes. JSON columns are not compared, because the binary log stores them in
-// a format of its own.
+// AlreadyHasRows reports whether the transaction on which the applier has stopped conflicts with this server's rows
+// only in two ways: a row already has the values that the transaction would write, or a row that it would delete is
+// already gone. True does not mean that the transaction has been applied: other rows may still lack its changes. The
+// result is false if the applier did not stop on a row error, or if not all of the transaction can be checked. JSON
+// columns are not compared, because the binary log stores them in a format of its own.
 func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
 		tx := restoreTx{ss: ss}
@@ -39,8 +40,8 @@ func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 }
 
 // changesAreCompatible reports whether the table's rows are compatible with the logged changes:
-//   - A row that is updated must exist, and no other row may hold one of its new unique values.
-//   - A row that holds a unique value of an inserted row must equal that row in all columns.
+//   - A row that is updated must exist, and no other row may have its new value of a unique key.
+//   - A row with the same value of a unique key as an inserted row must equal that row in all columns.
 //   - A row that is deleted may be present or gone.
 func (st *tableExpectations) changesAreCompatible(ctx context.Context, ss *session, changes []rowlog.Change) (bool, error) {
 	var queries []string
@@ -70,7 +71,7 @@ func (st *tableExpectations) changesAreCompatible(ctx context.Context, ss *sessi
 // that conflicts with the change.
 func (st *tableExpectations) compatibilityQueries(change rowlog.Change) ([]string, error) {
 	var queries []string
-	var isSameRow string // the SQL condition for the only row that may hold the new unique values
+	var isSameRow string // the SQL condition for the only row that may have the new values of the unique keys
 	if change.Before != nil {
 		before, err := st.conditionsOf(change.Before)
 		if err != nil {

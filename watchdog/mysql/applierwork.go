@@ -10,8 +10,8 @@ type ApplierWork struct {
 	RunsStatement bool
 }
 
-// ApplierWork reads the work in progress of the replication threads. Like [Server.ClientTransactions], it sees no change
-// if it is called more often than every 100 ms.
+// ApplierWork reads the work in progress of the replication threads. The server refreshes its list of transactions only
+// after no session has read it for 100 ms, so a caller that polls faster sees no change in RowsModified.
 func (s *Server) ApplierWork(ctx context.Context) (ApplierWork, error) {
 	return inSession(ctx, s, func(ss *session) (work ApplierWork, err error) {
 		sessions, err := ss.processList(ctx)

@@ -28,8 +28,8 @@ const coordinatorsAwaitingPartialTransaction = `SELECT t.PROCESSLIST_ID AS id FR
 // on 9.7). A coordinator thread that is killed rolls back at once, so such threads are killed first.
 func (ss *session) stopReplica(ctx context.Context) error {
 	if ss.version.flavor == flavorMySQL {
-		// Repeat until the thread has exited, because STOP REPLICA would otherwise make it wait after all. A failure
-		// only costs that wait.
+		// Repeat until the killed threads have exited, because a STOP REPLICA before that would make them wait the
+		// minute after all. Errors are ignored, because they only cost that wait.
 		_ = retry.Until(ctx, clientGracePeriod, positionPollInterval/5, func() (bool, error) {
 			threads, err := ss.query(ctx, "look for a partially received transaction", coordinatorsAwaitingPartialTransaction)
 			for _, thread := range threads {
@@ -43,6 +43,7 @@ func (ss *session) stopReplica(ctx context.Context) error {
 	return ss.execStop(ctx, stopTimeout, "stop replica", ss.version.syntax().stopReplica)
 }
 
+// resetSource stops replication, and removes the configuration and the relay logs of all channels.
 func (mySQL) resetSource(ctx context.Context, ss *session) error {
 	if err := ss.stopReplica(ctx); err != nil {
 		return err
@@ -61,9 +62,10 @@ func (s *Server) Attach(ctx context.Context, source SourceConfig) error {
 	})
 }
 
-// ReplicateFrom is [Server.Attach] for the live server, which must be read-only. Replication continues after all
-// transactions that the server has executed. On MariaDB that requires updating gtid_slave_pos, which is out of date if
-// the server has written transactions itself.
+// ReplicateFrom replaces any replication configuration with source and starts replication, as [Server.Attach] does. It
+// is meant for the live server, and fails unless that is read-only. Replication continues after all transactions that
+// the server has executed. On MariaDB that requires updating gtid_slave_pos, which is out of date if the server has
+// written transactions itself.
 func (s *Server) ReplicateFrom(ctx context.Context, source SourceConfig) error {
 	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
 		if err := ss.requireReadOnly(ctx); err != nil {
@@ -221,8 +223,8 @@ func (d mySQL) changeSourceSQL(source SourceConfig) (string, []any, error) {
 	return text, append(opts.args, source.Channel), nil
 }
 
-// StartExternalReplication starts a primary's replication from outside the cluster. The other methods that start replication
-// refuse a writable server.
+// StartExternalReplication starts all configured replication channels, even if the server is writable. It is for a
+// primary that replicates from a source outside the cluster.
 func (s *Server) StartExternalReplication(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startReplica)

@@ -15,9 +15,9 @@ const (
 	errnoNoEventAtPosition = 1220
 )
 
-// BinlogClosedCleanly is [rowlog.ClosedCleanly] for an encrypted MySQL binary log, which only the server can read.
-// Reading the whole log may take minutes, so it only tries the few positions at which a final Stop or Rotate event can
-// begin. It fails if the server lacks the log's key.
+// BinlogClosedCleanly reports whether an encrypted MySQL binary log ends with a Stop or Rotate event. It asks the
+// server, because [rowlog.ClosedCleanly] cannot decrypt the file. Reading the whole log may take minutes, so it only
+// tries the few positions at which such a final event can begin. It fails if the server lacks the log's key.
 func (s *Server) BinlogClosedCleanly(ctx context.Context, logName string) (bool, error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
 		const what = "read the end of a binary log"

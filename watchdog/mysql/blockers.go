@@ -12,7 +12,8 @@ import (
 // longRunningAge is the age from which a statement or a lock is not expected to end soon.
 const longRunningAge = 5 * time.Second
 
-// Blocker is a session that would prevent taking the server offline, or whose backup would be aborted by that.
+// Blocker is a session that stands in the way of taking the server offline: either it would block that step, or it runs
+// a backup that the step would abort.
 type Blocker struct {
 	ID       uint64        // 0 if it is unknown which of the sessions listed in Session blocks
 	Session  string        // the session's id and account, for messages
@@ -33,9 +34,10 @@ func (b Blocker) String() string {
 	return fmt.Sprintf("%s: %s, for %s%s", b.Session, b.Activity, b.Age.Round(time.Second), suffix)
 }
 
-// Blockers lists the sessions that would block [Server.TakeOffline] and have been active for more than a few seconds.
-// Servers do not report the age of a lock, so it polls for that long if a session holds one. It never lists resilver's
-// account, replication threads or the event scheduler.
+// Blockers lists the sessions that an operator must deal with before [Server.TakeOffline]: backups, and blocking
+// sessions that going offline would not disconnect. It lists only those that have been active for longRunningAge.
+// Servers do not report the age of a lock, so it polls for that long if such a session holds one. It never lists
+// resilver's account, replication threads or the event scheduler.
 //
 // If the server refuses to show its sessions, Blockers returns none, because that error would be permanent.
 func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
@@ -107,6 +109,7 @@ func (t *blockerTracker) isQueryRefused(err error) bool {
 	return true
 }
 
+// sleep waits for d, and returns an error if ctx ends first.
 func (t *blockerTracker) sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
@@ -142,6 +145,8 @@ const mysqlBlockersQuery = `WITH RECURSIVE remains (name) AS (
 	GROUP BY t.PROCESSLIST_ID, t.PROCESSLIST_USER, t.PROCESSLIST_HOST, t.PROCESSLIST_TIME, t.PROCESSLIST_COMMAND
 	ORDER BY seconds DESC`
 
+// listBlockers returns the client sessions that hold a backup lock, have locked tables, or run a statement with a table
+// open.
 func (mySQL) listBlockers(ctx context.Context, ss *session) ([]Blocker, error) {
 	rows, err := ss.query(ctx, "list blocking sessions", mysqlBlockersQuery)
 	if err != nil {

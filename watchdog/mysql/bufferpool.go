@@ -14,8 +14,8 @@ const (
 // DefaultBufferPoolFilename is the default of [BufferPoolFilename]. CLONE uses it whatever the donor's name is.
 const DefaultBufferPoolFilename = "ib_buffer_pool"
 
-// StartBufferPoolDump has the server write its buffer pool dump in the background. The server renames the new file
-// over the old one when it is complete. MariaDB requires SUPER.
+// StartBufferPoolDump has the server write its buffer pool dump in the background. The server renames the new file over
+// the old one when it is complete. On MariaDB the account needs the SUPER privilege.
 func (s *Server) StartBufferPoolDump(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
 		return ss.exec(ctx, slowTimeout, "dump the buffer pool", "SET GLOBAL innodb_buffer_pool_dump_now = ON")
@@ -25,9 +25,9 @@ func (s *Server) StartBufferPoolDump(ctx context.Context) error {
 // isLoadingBufferPool reports whether a server is loading a buffer pool dump. status is Innodb_buffer_pool_load_status,
 // and incomplete is MariaDB's Innodb_buffer_pool_load_incomplete.
 //
-// MySQL has only the text, because its stage events are not collected by default. MariaDB's flag needs the text too:
-// it is still off while the server counts the file's lines, and stays on after an aborted load. The texts are never
-// translated. An unknown one does not count as loading.
+// On MySQL only the status text tells, because its stage events are not collected by default. On MariaDB the flag alone
+// is not enough: it is still off while the server counts the file's lines, and stays on after an aborted load. The
+// status texts are never translated. An unknown text alone does not count as loading.
 func isLoadingBufferPool(status string, incomplete bool) bool {
 	if strings.HasPrefix(status, "Loading buffer pool") || strings.HasPrefix(status, "Loaded ") {
 		return true

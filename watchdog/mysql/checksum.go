@@ -58,8 +58,10 @@ func (ss *session) checkCanCompare(ctx context.Context) error {
 	return nil
 }
 
-// Checksums reads the requested ranges in one snapshot, without locks, until the request's time is up. It always
-// reads at least one chunk, and fails with model.ErrChunkTimeout if that one takes too long.
+// Checksums splits the requested key ranges into chunks and computes their checksums, in one snapshot and without
+// locks. It stops when the request's time is up. It always reads at least one chunk, and fails with
+// model.ErrChunkTimeout if that one takes too long. With request.RequirePrimary it returns model.ErrNotPrimary unless
+// the server is writable.
 //
 // On MySQL, a transaction that commits while the snapshot is taken may be in the snapshot but not yet in the reported
 // position (2 of 40 snapshots at 150 commits a second, on 9.7.4). Callers must therefore confirm a difference.
@@ -105,7 +107,9 @@ func (ss *session) beginChecksumSnapshot(ctx context.Context, allowLaterPosition
 	return ss.version.positionCoveringSnapshot(ctx, ss)
 }
 
-// checksumRanges appends the chunks of the requested ranges to result, until the time is up or the result is full.
+// checksumRanges appends the chunks of the requested ranges to result, until the time is up or the rows that were
+// requested with them exceed batchTargetBytes. A table that no longer exists counts as done. Once it has made progress,
+// an error only ends the batch early and is not returned.
 func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumRequest, result *model.Checksums) error {
 	budget := maxSnapshotAge
 	if request.MaxSeconds > 0 {
@@ -155,8 +159,9 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 		}
 		result.RangesDone = i + 1
 
-		// A short snapshot keeps chunks from being read twice. For tiny tables that costs less than reading the
-		// remaining layouts again, so their time does not count.
+		// The deadline keeps the snapshot short, so that fewer chunks have to be read twice. For tiny tables, reading
+		// them twice costs less than reading the remaining layouts again in another request. Their time therefore does
+		// not count against the deadline.
 		if added := result.Chunks[chunksBefore:]; len(added) == 1 && added[0].Rows <= tinyRangeRows {
 			deadline = deadline.Add(time.Since(started))
 		}
@@ -245,8 +250,8 @@ func (ss *session) readFirstChunk(ctx context.Context, layout *tableLayout, keyR
 	return chunk, isLast, err
 }
 
-// findChunkEnd returns the key of the last row of the chunk that follows the key after. It returns nil if the range up
-// to rangeEnd has too few rows to fill a chunk.
+// findChunkEnd returns the primary key of the last row of the next chunk. That chunk consists of the first
+// layout.chunkRows rows with after < key <= rangeEnd. The result is nil if there are fewer rows than that.
 func (ss *session) findChunkEnd(ctx context.Context, layout *tableLayout, after, rangeEnd model.Key) (model.Key, error) {
 	from, err := layout.fromRangeClause(after, rangeEnd)
 	if err != nil {
@@ -270,8 +275,9 @@ func (ss *session) checksumChunk(ctx context.Context, timeout time.Duration, lay
 	return layout.checksum(after, upto, query)
 }
 
-// checksum counts the rows of a key range and adds up their hashes. With XOR instead of a sum, two changes of the same
-// kind would cancel each other.
+// checksum returns the chunk for the rows with after < key <= upto, with their number and the sum of their hashes. It
+// runs its SELECT through query. The hashes are added because with XOR, two changes of the same kind would cancel each
+// other.
 func (l *tableLayout) checksum(after, upto model.Key, query func(what, text string) (resultSet, error)) (model.Chunk, error) {
 	chunk := model.Chunk{
 		TableName:       l.TableName,

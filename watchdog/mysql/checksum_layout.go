@@ -46,7 +46,8 @@ func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming
 	return layout, err
 }
 
-// readBatch reads the layouts of the leading tables that are in schema, if there are enough of them.
+// readBatch reads and caches the layouts of the tables at the start of upcoming that are in schema, up to
+// maxLayoutBatch. It does nothing if there are fewer than minLayoutBatch of them.
 func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []model.TableName) error {
 	var names []string
 	for _, t := range upcoming {
@@ -76,7 +77,8 @@ func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []
 	return nil
 }
 
-// reuseOrReadLayout is readLayout for consecutive ranges: it reuses the last layout if the table is the same.
+// reuseOrReadLayout returns last if that is the layout for this table and hash function. Otherwise it reads the layout
+// from the server. last may be nil.
 func (ss *session) reuseOrReadLayout(ctx context.Context, last *tableLayout, table model.TableName,
 	hash string,
 ) (*tableLayout, error) {
@@ -163,8 +165,9 @@ func definitionQueries(where string) []definitionQuery {
 	}}
 }
 
-// showGeneratedKeys makes information_schema list MySQL's generated primary keys, whatever the server's setting is.
-// Peers that ask for an older hash function follow that setting, so the session then follows it too.
+// showGeneratedKeys sets whether information_schema lists MySQL's generated invisible primary keys in this session.
+// With model.HashCRC they are always listed. With an older hash function the server's global setting applies, because
+// the sidecars that ask for such a function follow that setting too. It does nothing on MariaDB.
 func (ss *session) showGeneratedKeys(ctx context.Context, hash string) error {
 	if ss.version.flavor != flavorMySQL {
 		return nil
@@ -177,8 +180,9 @@ func (ss *session) showGeneratedKeys(ctx context.Context, hash string) error {
 		"SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
 }
 
-// buildLayout derives the key, the row hash and the column signature. Peers compare the last two, so they must not
-// change.
+// buildLayout converts the definition to a layout: the table's chunk size, primary key, row hash expression and column
+// signature. It returns errNoTable if the definition is empty. Sidecars compare row hashes and signatures with each
+// other, so the way in which these are computed must not change.
 func (d tableDefinition) buildLayout(table model.TableName, hash string) (*tableLayout, error) {
 	if d.table == nil || len(d.columns) == 0 {
 		return nil, errNoTable

@@ -57,8 +57,9 @@ var partitionSuffix = regexp.MustCompile(`#[Pp]#.*`)
 // reached in time keep a size of zero.
 const sizeLookupTime = 2 * time.Second
 
-// estimateSizes fills in the sizes from InnoDB's persistent statistics. information_schema has the same figures, but
-// opens every table for them, which takes half a minute for 20,000 tables.
+// estimateSizes fills in the sizes of tables from InnoDB's persistent statistics. information_schema has the same
+// figures, but opens every table for them, which takes half a minute for 20,000 tables. It is therefore asked only
+// about the tables without statistics, and only for sizeLookupTime.
 func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) error {
 	const query = `SELECT database_name AS db, table_name AS name, clustered_index_size * @@innodb_page_size AS bytes
 		FROM mysql.innodb_table_stats`

@@ -50,9 +50,9 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 	return results, nil
 }
 
-// SampleChunks computes the checksums of small chunks over and over, each time on the latest committed rows, and
-// passes them to record with the chunk's index until record returns false. It skips tables that this server lacks or
-// has with other columns, and returns at once if there are no others.
+// SampleChunks computes the checksums of small chunks over and over, each time on the latest committed rows. It passes
+// each result to record, with the chunk's index, until record returns false. It skips a chunk if its table is missing
+// on this server or has different columns here, and returns at once if that leaves no chunks.
 func (s *Server) SampleChunks(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) (more bool)) error {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -103,13 +103,15 @@ func (ss *session) readChunkLayouts(ctx context.Context, chunks []model.Chunk) (
 	return layouts, nil
 }
 
-// maxExtraRows is the excess over the primary's row count at which a chunk is no longer read.
+// maxExtraRows limits how many more rows than the primary this server may have in an open-ended chunk. From that number
+// on, the chunk's checksum is not computed.
 const maxExtraRows = 100_000
 
 // checksumLocalChunk computes this server's checksum for the key range of a chunk of the primary.
 //
-// The first and last chunks of a table are open-ended. A replica that serves as an archive may hold there every row that
-// was ever deleted on the primary alone. Such a chunk is reported as model.TooManyRows instead of being read.
+// The first and last chunks of a table are open-ended. On a replica that is used as an archive, their key range may
+// contain every row that was ever deleted on the primary alone. If such a chunk has maxExtraRows more rows here than on
+// the primary, it gets no checksum, and its Rows is model.TooManyRows.
 func (ss *session) checksumLocalChunk(ctx context.Context, layout *tableLayout, chunk model.Chunk) (model.Chunk, error) {
 	openEnded := chunk.After == nil || chunk.Upto == nil
 	if len(layout.key) > 0 && openEnded {

@@ -120,7 +120,7 @@ func (l *tableLayout) ascendingOrder() string {
 	return l.joinKeyColumns(func(_ int, col column) string { return quote.Identifier(col.name) })
 }
 
-// descendingOrder is the reverse of ascendingOrder.
+// descendingOrder returns the ORDER BY list that sorts rows by the primary key, highest first.
 func (l *tableLayout) descendingOrder() string {
 	return l.joinKeyColumns(func(_ int, col column) string { return quote.Identifier(col.name) + " DESC" })
 }

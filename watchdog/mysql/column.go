@@ -82,8 +82,9 @@ func countEnumMembers(columnType string) int {
 	return members
 }
 
-// isUsableAsKey reports whether a table can be split into chunks by this column. Peers that ask for an older hash
-// function than model.HashCRC run an earlier release, which supports fewer kinds.
+// isUsableAsKey reports whether a table can be split into chunks by this column, when it is compared with the named
+// hash function. Fewer column types qualify with a function older than model.HashCRC, because the sidecars that ask for
+// one run an earlier release, which supports only those types.
 func (c column) isUsableAsKey(hash string) bool {
 	lastUsable := kindChar
 	if hash == model.HashCRC {
@@ -244,8 +245,9 @@ func textLiteral(charset, hexDigits string) string {
 	return "'" + string(text) + "'"
 }
 
-// sha256HashInput returns the SQL expression that a column contributes to the original row hash, whose name is empty.
-// Sidecars of earlier releases compare tables with it. The newer hashes use column.hashInputs.
+// sha256HashInput returns the SQL expression that a column contributes to the SHA-256 row hash. That is the oldest hash
+// function, which an empty hash name selects. Sidecars of earlier releases compare tables with it. The newer hashes use
+// column.hashInputs.
 func sha256HashInput(name, dataType string) string {
 	value := quote.Identifier(name)
 	switch dataType {

@@ -42,7 +42,8 @@ func (s *Server) WaitingCommits(ctx context.Context) (int, error) {
 }
 
 // CommittedPosition returns a GTID position that includes every commit for which a client has received an OK. Unlike
-// [Server.Position], it omits the commits that MariaDB has only begun to write, if the server can tell them apart.
+// [Server.Position], it omits the commits that MariaDB has only begun to write. If it cannot read that narrower
+// position, it returns the result of Position.
 func (s *Server) CommittedPosition(ctx context.Context) (string, error) {
 	position, err := inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
 	if err != nil {
@@ -54,8 +55,10 @@ func (s *Server) CommittedPosition(ctx context.Context) (string, error) {
 
 var errBinlogUnreadable = errors.New("the binary log cannot be read")
 
-// BinlogWriteFailed reports whether the server has given up a write to its binary log. MySQL then exits. MariaDB fails
-// those commits, but keeps their GTIDs and a position beyond the end of the file.
+// BinlogWriteFailed reports whether the server has given up a write to its binary log. MySQL exits after such a
+// failure, so a server that is down counts as true. MariaDB fails the affected commits, but keeps their GTIDs and a
+// position beyond the end of the file. The result is therefore also true if no GTID position can be read at that file
+// position.
 func (s *Server) BinlogWriteFailed(ctx context.Context) bool {
 	_, err := inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
 	return errors.Is(err, errBinlogUnreadable) || errors.Is(err, ErrDown)
@@ -64,8 +67,10 @@ func (s *Server) BinlogWriteFailed(ctx context.Context) bool {
 // binlogScanTimeout bounds BINLOG_GTID_POS, which reads the binary log from its beginning.
 const binlogScanTimeout = 10 * time.Second
 
-// engineCommittedPosition returns the position of the last commit in the storage engine. Outside a transaction, that
-// is what MariaDB's Binlog_snapshot variables show.
+// engineCommittedPosition returns the GTID position of the last commit that has completed in the storage engine. On
+// MySQL that is the server's ordinary position. On MariaDB it is computed from the Binlog_snapshot variables, which
+// outside a transaction point to that commit in the binary log. The error is errBinlogUnreadable if MariaDB cannot read
+// the log up to there.
 func (ss *session) engineCommittedPosition(ctx context.Context) (string, error) {
 	if ss.version.flavor != flavorMariaDB {
 		return ss.position(ctx)
@@ -98,12 +103,13 @@ func (ss *session) engineCommittedPosition(ctx context.Context) (string, error) 
 // errStillWritable means that a client may still receive an OK for another commit.
 var errStillWritable = errors.New("clients may still be able to commit")
 
-// FinalPosition is [Server.CommittedPosition] after [Server.Fence]. It fails unless no client can receive an OK for
-// a later commit.
+// FinalPosition returns a GTID position that includes every commit for which a client has received, or ever will
+// receive, an OK. It must be called after [Server.Fence] has tried to set the server read-only. It fails if a client
+// might still receive an OK for a later commit.
 //
-// That holds even if Fence has failed, as long as its statement still waits for the global read lock. The request
-// blocks new writers, so it is enough that all earlier clients are disconnected. The statement waits for 30 s,
-// and the caller must kill mysqld before then.
+// It can succeed even if Fence has failed, as long as the statement of Fence still waits for the global read lock. That
+// pending lock request blocks new writers, so FinalPosition only has to disconnect the existing clients. The statement
+// waits for 30 s, and the caller must kill mysqld before then.
 func (s *Server) FinalPosition(ctx context.Context) (string, error) {
 	readOnly, err := inSession(ctx, s.urgent(), func(ss *session) (bool, error) {
 		access, err := ss.version.accessVariables(ctx, ss)
@@ -122,7 +128,9 @@ func (s *Server) FinalPosition(ctx context.Context) (string, error) {
 	return s.CommittedPosition(ctx)
 }
 
-// disconnectBehindFence disconnects all clients while the statement of [Server.Fence] blocks new writers.
+// disconnectBehindFence disconnects all clients while the statement of [Server.Fence] waits for its lock, and so blocks
+// new writers. It returns errStillWritable if that statement is not waiting both before and afterwards, or if a killed
+// client is still connected.
 func (ss *session) disconnectBehindFence(ctx context.Context) error {
 	isWaitingFence := func(p processInfo) bool {
 		return p.user == ss.server.opts.User && p.query == ss.version.syntax().fenceStatement() && p.waitsForLock()
@@ -152,7 +160,8 @@ func (ss *session) disconnectBehindFence(ctx context.Context) error {
 	return nil
 }
 
-// SourceIsReadOnly logs in at a source as [TryLogin] does, and returns its read_only setting. That needs no privilege.
+// SourceIsReadOnly logs in at a source over TCP with the given replication settings, and returns the source's read_only
+// setting. The account needs no privilege for that.
 func SourceIsReadOnly(ctx context.Context, source SourceConfig) (readOnly bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()

@@ -35,8 +35,9 @@ func (c *socketConn) Close() error {
 	return c.UnixConn.Close()
 }
 
-// dial connects to the server's socket, if Options.MayConnect and Options.VerifyPID allow it. The connection is closed
-// by [Server.Disconnect] at the latest.
+// dial connects to the server's socket. It fails if one of the optional checks refuses: Options.MayConnect before
+// connecting, or Options.VerifyPID on the listening process. The connection is closed by [Server.Disconnect] at the
+// latest.
 func (s *Server) dial(ctx context.Context) (*socketConn, error) {
 	if s.opts.MayConnect != nil {
 		if err := s.opts.MayConnect(ctx); err != nil {
@@ -91,7 +92,8 @@ func (c connector) Connect(ctx context.Context) (conn driver.Conn, err error) {
 	return conn, err
 }
 
-// logIn opens a connection with one password, and registers it in Server.identified.
+// logIn opens a connection with one password, and records the socket beneath it in Server.identified. It also removes
+// the closed connections from that map.
 func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Conn, error) {
 	var socket *socketConn
 	conf := c.conf.Clone()

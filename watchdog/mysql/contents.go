@@ -22,8 +22,9 @@ type Contents struct {
 	UnclonableTables []string `json:"Engines"`
 }
 
-// Contents reads what can make the server unsuitable for cloning. It needs PROCESS and REFERENCES on *.*. Without
-// REFERENCES, information_schema would hide the tables.
+// Contents lists what can make the server unsuitable for cloning: encryption, tablespaces outside the datadir, and
+// tables of engines that a clone does not copy. It needs PROCESS and REFERENCES on *.*. Without REFERENCES,
+// information_schema would hide the tables.
 func (s *Server) Contents(ctx context.Context) (Contents, error) {
 	return inSession(ctx, s, func(ss *session) (contents Contents, err error) {
 		if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil {
@@ -91,6 +92,8 @@ func (s *Server) ExternalTablespaces(ctx context.Context) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.externalTablespaces(ctx) })
 }
 
+// externalTablespaces returns the paths of the InnoDB files that are outside the datadir and InnoDB's configured
+// directories. On MariaDB it adds, as "schema.table", the non-InnoDB tables with a DATA DIRECTORY or INDEX DIRECTORY.
 func (ss *session) externalTablespaces(ctx context.Context) ([]string, error) {
 	unopened, err := ss.unopenedTablespaceFiles(ctx)
 	if err != nil {
@@ -122,8 +125,8 @@ type otherEngineTable struct {
 	hasDirectory bool // it has a DATA DIRECTORY or an INDEX DIRECTORY
 }
 
-// otherEngineTables lists the tables with files that InnoDB does not know. On MySQL it returns none, because a clone
-// has no such files.
+// otherEngineTables lists MariaDB's tables of engines other than InnoDB and MEMORY, with their sizes. On MySQL it
+// returns none, because a clone there does not include the files of such tables.
 //
 // To report sizes or options, MariaDB opens every table that the query does not rule out by name, whatever its
 // engine. That takes half a minute for 20,000 tables and empties the table cache. The engine alone comes from the

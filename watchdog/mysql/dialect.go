@@ -87,13 +87,14 @@ type dialect interface {
 	// that transaction according to the probe.
 	identifyFailedTransaction(ctx context.Context, ss *session, gtid string, failure *applierFailure) error
 
-	// disableEvents implements [Server.DisableEvents].
+	// disableEvents gives the enabled scheduled events the status that they have on a replica, and returns their
+	// number.
 	disableEvents(ctx context.Context, ss *session) (int, error)
 	// disableOnReplicaClause returns the clause of ALTER EVENT that gives an event the status it has on a replica.
 	disableOnReplicaClause() string
 	// isBuiltInAccount reports whether a freshly initialised server already has the account.
 	isBuiltInAccount(user, host, hostname string) bool
-	// missingForDonor implements [Server.MissingForDonor].
+	// missingForDonor returns one message for each thing that prevents cloning this server through the account.
 	missingForDonor(ctx context.Context, ss *session, account string) ([]string, error)
 }
 
@@ -167,8 +168,8 @@ func inSession[T any](ctx context.Context, s *Server, query func(ss *session) (T
 	return query(ss)
 }
 
-// inSandboxSession is inSession for operations that would damage a live server. It returns ErrNotSandbox if the server
-// listens on the network, and so is not a temporary mysqld.
+// inSandboxSession calls query with a session, but only on a temporary mysqld (a sandbox). It is for operations that
+// would damage a live server. If the server listens on the network, it returns ErrNotSandbox, prefixed with what.
 func inSandboxSession[T any](ctx context.Context, s *Server, what string, query func(ss *session) (T, error)) (T, error) {
 	return inSession(ctx, s, func(ss *session) (T, error) {
 		if err := ss.requireSandbox(ctx); err != nil {
@@ -179,7 +180,7 @@ func inSandboxSession[T any](ctx context.Context, s *Server, what string, query 
 	})
 }
 
-// withSession is inSession for an action without a result.
+// withSession checks out a session, calls action with it, and releases it.
 func (s *Server) withSession(ctx context.Context, action func(ss *session) error) error {
 	_, err := inSession(ctx, s, func(ss *session) (struct{}, error) { return struct{}{}, action(ss) })
 	return err

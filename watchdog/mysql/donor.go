@@ -12,6 +12,8 @@ func (s *Server) MissingForDonor(ctx context.Context, account string) ([]string,
 	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.version.missingForDonor(ctx, ss, account) })
 }
 
+// missingForDonor returns one message for each thing that prevents cloning this server: an inactive clone or
+// auth_socket plugin, or an account that is missing, uses another plugin, is locked or lacks BACKUP_ADMIN.
 func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) ([]string, error) {
 	r, err := ss.queryRow(ctx, "look for the donor's account", `SELECT
 		(SELECT COUNT(*) FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'clone' AND PLUGIN_STATUS = 'ACTIVE') AS clone,
@@ -59,6 +61,8 @@ var backupPrivilegeBits = []struct {
 	{"SLAVE MONITOR", 38},
 }
 
+// missingForDonor returns one message for each thing that prevents mariadb-backup from copying this server: an account
+// that is missing, does not use unix_socket or lacks a privilege, or a global row limit that is too low.
 func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string) ([]string, error) {
 	rows, err := ss.query(ctx, "look for the donor's account", `SELECT CAST(JSON_VALUE(Priv, '$.access') AS UNSIGNED) AS access,
 		Priv LIKE '%"unix_socket"%' AS socket FROM mysql.global_priv WHERE User = ? AND Host = 'localhost'`, account)
@@ -91,7 +95,8 @@ func (mariaDB) missingForDonor(ctx context.Context, ss *session, account string)
 // has no option to change its session's variables.
 const backupMinRows = 1000
 
-// describeLowRowLimits describes the server's defaults that are below backupMinRows.
+// describeLowRowLimits returns one message each for the global sql_select_limit and max_join_size, if the value is so
+// low that mariadb-backup would fail.
 func (ss *session) describeLowRowLimits(ctx context.Context) (problems []string, err error) {
 	r, err := ss.queryRow(ctx, "read the row limits",
 		"SELECT @@GLOBAL.sql_select_limit AS sql_select_limit, @@GLOBAL.max_join_size AS max_join_size")

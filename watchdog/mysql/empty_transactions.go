@@ -32,7 +32,7 @@ func (s *Server) InjectEmptyTransactions(ctx context.Context, set string) error 
 		if err != nil || missing == "" {
 			return err
 		}
-		if err := ss.mustCommitPromptly(ctx); err != nil {
+		if err := ss.preventSemiSyncWait(ctx); err != nil {
 			return err
 		}
 
@@ -56,10 +56,11 @@ func (ss *session) notExecuted(ctx context.Context, set string) (string, error) 
 	return gtidset.Subtract(set, executed)
 }
 
-// mustCommitPromptly refuses a semi-sync source with too few replicas. A commit that waits there
-// cannot be killed, and would occupy one of the sidecar's sessions. On a read-only server, such as a
-// former primary, the source side is turned off instead: its applier would wait in the same way.
-func (ss *session) mustCommitPromptly(ctx context.Context) error {
+// preventSemiSyncWait makes sure that a commit on this MySQL server will not wait for a semi-sync acknowledgement. Such
+// a commit cannot be killed, and would occupy one of the sidecar's sessions. If semi-sync is active with too few
+// replicas, it returns ErrNoSemiSyncReplica on a writable server. On a read-only server, such as a former primary, it
+// turns the source side of semi-sync off instead, because that server's applier would wait in the same way.
+func (ss *session) preventSemiSyncWait(ctx context.Context) error {
 	var obs state.Observation
 	if err := (mySQL{}).observeStatus(ctx, ss, &obs); err != nil {
 		return err
@@ -73,6 +74,7 @@ func (ss *session) mustCommitPromptly(ctx context.Context) error {
 	return nil
 }
 
+// commitEmpty commits an empty transaction with the given GTID, and leaves gtid_next set in the session.
 func (ss *session) commitEmpty(ctx context.Context, gtid string) error {
 	what := "commit an empty transaction as " + gtid
 	return ss.run(ctx, emptyTransactionTimeout,

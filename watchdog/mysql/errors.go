@@ -83,7 +83,8 @@ func (s *Server) classify(err error) error {
 	return s.redactPasswords(err)
 }
 
-// classifyConnectionError is classify for an error that does not come from the server.
+// classifyConnectionError maps an error that has no server error number, such as a network error or a timeout, to
+// ErrDown, ErrStatementTimeout or ErrDenied. A cancellation or an unknown error gets no such sentinel.
 func (s *Server) classifyConnectionError(err error) error {
 	var netErr *net.OpError
 	switch {

@@ -23,6 +23,8 @@ func (s *Server) DisableEvents(ctx context.Context) (int, error) {
 	})
 }
 
+// disableEvents gives each enabled scheduled event of a temporary mysqld the status DISABLE ON REPLICA, checks that
+// none is left enabled, and returns how many it has changed.
 func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 	// Without the EVENT privilege, the server would return an empty list and no error.
 	if err := ss.requirePrivilege(ctx, "EVENT"); err != nil {
@@ -71,7 +73,8 @@ func (mariaDB) disableOnReplicaClause() string { return "DISABLE ON SLAVE" }
 //
 // ALTER EVENT overwrites an event's character set, collations and originator (a server_id) with those of the session
 // (seen on 9.7 and 10.11). The unchanged body could then mean something else, so the session first adopts the event's
-// settings. keepOriginator changes the global server_id for that, and is only allowed on a temporary mysqld.
+// settings. With keepOriginator it also sets the global server_id to the event's originator, and does not restore it.
+// Callers may use that only on a temporary mysqld.
 func (ss *session) alterEvent(ctx context.Context, event *row, status string, keepOriginator bool) error {
 	definer := event.text("definer")
 	schema := quote.Identifier(event.text("db"))
@@ -135,7 +138,9 @@ func (ss *session) listEvents(ctx context.Context, enabled bool) (resultSet, err
 
 func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
 
-// readEventSettings adds the enabled events and the state of the event scheduler to settings.
+// readEventSettings adds the enabled events and the state of the event scheduler to settings. If the scheduler is off,
+// it also records what an operator must do before resilver can start it. Missing privileges for events are an error on
+// MySQL. On MariaDB, the GRANT statement for them is recorded in settings.
 func (ss *session) readEventSettings(ctx context.Context, settings *model.PrimarySettings) error {
 	if ss.version.flavor == flavorMySQL {
 		// Without the EVENT privilege, MySQL would return an empty list and no error.
@@ -220,9 +225,10 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 	})
 }
 
-// disableEvents updates mysql.event directly. ALTER EVENT would give each event the character set and collation of this
-// session (seen on 10.11), which changes the meaning of the strings in its body. The direct update is safe because a
-// temporary mysqld's scheduler has no events in memory.
+// disableEvents gives each enabled scheduled event of a temporary mysqld the status that it has on a replica, and
+// returns how many it has changed. It updates mysql.event directly, because ALTER EVENT would give each event the
+// character set and collation of this session (seen on 10.11), which changes the meaning of the strings in its body.
+// The direct update is safe because a temporary mysqld's scheduler has no events in memory.
 func (mariaDB) disableEvents(ctx context.Context, ss *session) (int, error) {
 	const countEnabled = "SELECT COUNT(*) AS n FROM mysql.event WHERE status = 'ENABLED'"
 	before, err := ss.queryRow(ctx, "list events", countEnabled)

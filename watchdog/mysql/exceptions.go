@@ -15,7 +15,8 @@ type BinlogFilters struct {
 	Ignore []string
 }
 
-// BinlogFilters reads the filters. That takes the binary log's mutex, so callers should keep the result.
+// BinlogFilters reads binlog_do_db and binlog_ignore_db. The query takes the binary log's mutex, so callers should
+// cache the result.
 func (s *Server) BinlogFilters(ctx context.Context) (BinlogFilters, error) {
 	return inSession(ctx, s, func(ss *session) (BinlogFilters, error) { return ss.binlogFilters(ctx) })
 }
@@ -33,8 +34,9 @@ func (ss *session) binlogFilters(ctx context.Context) (BinlogFilters, error) {
 // datalessSchemas hold nothing that an application could lose. The mysql schema does: its accounts.
 var datalessSchemas = []string{"information_schema", "performance_schema", "sys"}
 
-// describeUnlogged describes, for a message, the schemas whose changes the filters keep out of the binary log. It
-// states the rule and not only the existing schemas, so that it also covers a schema that is created later.
+// describeUnlogged describes, for a message, the schemas whose changes the filters keep out of the binary log. The
+// result is empty if there are none. existing lists the server's schemas. With binlog_do_db, the text has the form "all
+// but a; currently b", so that it also covers a schema that is created later.
 func (f BinlogFilters) describeUnlogged(existing []string) string {
 	candidates := f.Ignore
 	if len(f.Do) > 0 { // the server then disregards binlog_ignore_db
@@ -64,7 +66,9 @@ const bypassingRoutines = `WITH RECURSIVE definers AS (
 	JOIN definers d ON BINARY CONCAT(d.User, '@', d.Host) IN (BINARY r.definer, BINARY CONCAT(r.definer, '@'), 'PUBLIC@')
 	WHERE r.security_type = 'DEFINER' AND r.db NOT IN ('mysql', 'sys')`
 
-// FindUnprotectedWrites finds the writes on this server that semi-sync and read_only do not protect.
+// FindUnprotectedWrites describes the ways in which writes on this server can escape semi-sync or read_only. These are
+// the schemas that filters keep out of the binary log and, on MariaDB, the stored routines that can write despite
+// read_only.
 func (s *Server) FindUnprotectedWrites(ctx context.Context, filters BinlogFilters) (state.Exceptions, error) {
 	return inSession(ctx, s, func(ss *session) (state.Exceptions, error) {
 		var schemas, routines []string

@@ -88,8 +88,9 @@ func (e Extensions) InitFileSQL() string {
 	return script.String()
 }
 
-// PluginLoadOptions returns the command-line options that load the same plugins on a server that does not have these
-// rows yet. The server needs them if its option files set variables of those plugins.
+// PluginLoadOptions returns a --plugin-load-add option for each plugin in e. They are for starting a server whose
+// mysql.plugin table does not list these plugins yet. That server needs the plugins if its option files set their
+// variables.
 func (e Extensions) PluginLoadOptions() []string {
 	var options []string
 	for _, plugin := range e[pluginTable] {
@@ -107,8 +108,9 @@ var extensionLabels = map[string]struct{ noun, nameColumn string }{
 	failoverSourcesTable: {"failover source", "Host"},
 }
 
-// Compare checks whether a clone has these extensions. kept describes the rows of the tables that match, such as
-// "plugin clone", and differing names the other tables. The clone may have additional functions.
+// Compare compares e with the extensions of a clone, table by table. kept describes each row of the tables that are
+// equal, such as "plugin clone". differing names the other tables, such as "mysql.plugin". Additional functions in the
+// clone do not count as a difference.
 func (e Extensions) Compare(clone Extensions) (kept, differing []string) {
 	for _, table := range slices.Sorted(maps.Keys(e)) {
 		want, got := sortedRowTexts(e[table]), sortedRowTexts(clone[table])

@@ -36,9 +36,10 @@ func (ss *session) queryFilters(ctx context.Context, query string, args ...any) 
 	return filters, rows.err()
 }
 
-// setFilters replaces the channel's filters that were set with SQL, which RESET REPLICA ALL does not remove. The applier
-// must be stopped. It reads the filters back afterwards, because the server prints rules in a form that is ambiguous for
-// a name with a comma.
+// setFilters makes want the channel's replication filters. It removes the other filters that were set with SQL, because
+// RESET REPLICA ALL does not. The applier must be stopped. Afterwards it reads the filters back and fails if they
+// differ from want. That can happen because want is in the form that the server prints, which is ambiguous for a name
+// with a comma.
 func (ss *session) setFilters(ctx context.Context, channel string, want []Filter) error {
 	current, err := ss.version.readFilters(ctx, ss, channel)
 	if err != nil {
@@ -74,6 +75,8 @@ func (ss *session) setFilters(ctx context.Context, channel string, want []Filter
 	return nil
 }
 
+// setFilterStatement returns the CHANGE REPLICATION FILTER statement that sets one filter of a channel. An empty rule
+// removes the filter.
 func (mySQL) setFilterStatement(channel string, filter Filter) (statement, error) {
 	rule, err := formatFilterRule(filter)
 	text := "CHANGE REPLICATION FILTER " + filter.Name + " = (" + rule + ") FOR CHANNEL ?"

@@ -104,8 +104,8 @@ func grantsPrivilegeOn(line, privilege, scope string) bool {
 	return false
 }
 
-// requirePrivilege returns ErrDenied unless the account has the privilege on *.* and has no partial revokes. Otherwise
-// information_schema would silently hide some objects.
+// requirePrivilege returns ErrDenied unless the session's account has the privilege on *.* and has no partial revokes.
+// Callers check this because information_schema silently hides the objects on which an account lacks privileges.
 func (ss *session) requirePrivilege(ctx context.Context, privilege string) error {
 	lines, err := ss.showGrants(ctx)
 	if err != nil {

@@ -13,8 +13,8 @@ func (s *Server) ExecutedGTIDs(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.executedGTIDs(ctx, ss) })
 }
 
-// SetGTIDExecuted deletes the binary logs of a temporary mysqld, and makes set both its executed and its purged set. It
-// refuses an empty set.
+// SetGTIDExecuted deletes the binary logs of a temporary mysqld, and replaces both its executed and its purged GTIDs
+// with the given set. It refuses an empty set, and a server that listens on the network.
 func (s *Server) SetGTIDExecuted(ctx context.Context, set string) error {
 	_, err := inSandboxSession(ctx, s, "restore gtids", func(ss *session) (struct{}, error) {
 		return struct{}{}, ss.setGTIDExecuted(ctx, set)
@@ -52,7 +52,7 @@ func (ss *session) setGTIDExecuted(ctx context.Context, set string) error {
 	return nil
 }
 
-// requireSandbox returns ErrNotSandbox if the server listens on the network.
+// requireSandbox returns ErrNotSandbox if the server listens on the network, and so is not a temporary mysqld.
 func (ss *session) requireSandbox(ctx context.Context) error {
 	r, err := ss.queryRow(ctx, "read skip_networking", "SELECT @@GLOBAL.skip_networking AS answer")
 	if err != nil {

@@ -25,6 +25,8 @@ func ReusableGTIDs(lost, cloned string, self state.Observation) (string, error) 
 	return state.WrittenOn(lost, self.ServerUUID), nil
 }
 
+// reusableOnMariaDB returns the GTIDs in lost that have the given server_id and a higher sequence number than any GTID
+// of their domain in cloned. After a clone, the server could assign those GTIDs a second time.
 func reusableOnMariaDB(lost, cloned string, serverID uint32) (string, error) {
 	lostSet, err := parseMariaDBGTIDs(lost)
 	if err != nil {
@@ -45,8 +47,8 @@ func reusableOnMariaDB(lost, cloned string, serverID uint32) (string, error) {
 	return gtidset.FromMariaDB(reusable).String(), nil
 }
 
-// AdvanceSequenceHint tells an operator how to advance a MariaDB primary's sequence numbers past a set that
-// [ReusableGTIDs] has returned.
+// AdvanceSequenceHint returns instructions for an operator on how to advance a MariaDB primary's sequence numbers past
+// set. That set is a result of [ReusableGTIDs]: the GTIDs that a server could assign a second time after a clone.
 //
 // In the primary's own domain, a number that is set by hand could be assigned twice, so the primary must get there by
 // writing. It never writes to other domains, so their numbers must be set by hand.

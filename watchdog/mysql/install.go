@@ -139,7 +139,7 @@ func (s *Server) Variables(ctx context.Context, names ...string) (map[string]str
 	})
 }
 
-// CheckAdminPrivileges returns an error if the Server's account may not create accounts.
+// CheckAdminPrivileges returns an error unless the account with which s logs in has the CREATE USER privilege.
 func (s *Server) CheckAdminPrivileges(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error { return ss.requirePrivilege(ctx, "CREATE USER") })
 }

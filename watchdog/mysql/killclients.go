@@ -13,9 +13,9 @@ const errnoNoSuchThread = 1094
 const whereClientSessions = `WHERE ID <> CONNECTION_ID() AND USER NOT IN (SUBSTRING_INDEX(USER(), '@', 1), 'system user', 'event_scheduler', 'unauthenticated user')
 	AND COMMAND NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon')`
 
-// disconnectClients kills the sessions that whereClientSessions selects. Replicas stay connected, because callers
-// have already checked them. A client that is still logging in is also spared: it may be resilver itself, and is no
-// worse than one that connects a moment later.
+// disconnectClients kills all sessions except those of resilver's account, replication and the server itself. Replicas
+// stay connected, because callers have already checked them. A client that is still logging in is also spared: it may
+// be resilver itself, and is no worse than one that connects a moment later.
 //
 // On MariaDB with semi-sync the caller must have blocked commits, as the global read lock does, or use
 // disconnectBlockingClients. Only the leader of a group commit waits for the ACK. If the leader is killed, the
@@ -25,7 +25,8 @@ func (ss *session) disconnectClients(ctx context.Context) error {
 	return err
 }
 
-// killClients implements disconnectClients and returns the ids of the killed sessions.
+// killClients kills all client sessions and returns their ids. It spares replicas, resilver's own account and the
+// server's threads. The precondition of disconnectClients for MariaDB with semi-sync also applies here.
 func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	return ss.killClientsWhere(ctx, func(processInfo) bool { return true })
 }
@@ -52,9 +53,11 @@ func (ss *session) killClientsWhere(ctx context.Context, matches func(processInf
 	return ids, nil
 }
 
-// disconnectBlockingClients is disconnectClients for a caller that could not get the global read lock. On MariaDB
-// with semi-sync it first blocks commits with a backup lock, which does not wait for running InnoDB statements.
-// The session must not be used afterwards.
+// disconnectBlockingClients kills all client sessions, for a caller that could not get the global read lock. On MariaDB
+// with semi-sync, killing the leader of a group commit would give the rest of its group an OK without a replica's ACK.
+// There it therefore first blocks commits with a backup lock, which does not wait for running InnoDB statements, and
+// holds that lock until the killed sessions have ended. If commits are already stalled, it returns ErrCommitsWait and
+// kills nothing. ss must not be used afterwards.
 func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout time.Duration) error {
 	if ss.version.flavor != flavorMariaDB {
 		return ss.disconnectClients(ctx)

@@ -74,7 +74,10 @@ func TryLogin(ctx context.Context, source SourceConfig) error {
 	return fmt.Errorf("log in to %s as %s: %w", address, source.User, redactPassword(err, source.Password))
 }
 
-// classifyLoginError wraps the error of a failed login in the sentinel that [TryLogin] documents.
+// classifyLoginError wraps the error of a failed login in ErrLoginRefused if the source refuses the account for a
+// lasting reason. It leaves a cancellation or an unreachable source as it is, and reports any other failure after the
+// deadline as a timeout. Everything else is wrapped in ErrLoginUntested, because mysqld's own client might still
+// succeed.
 func classifyLoginError(err error, deadline time.Time) error {
 	switch {
 	case slices.Contains(permanentRefusalErrnos, errno(err)):
@@ -109,8 +112,8 @@ func ServerResponded(err error) bool {
 		errors.Is(err, ErrLoginRefused) || errors.Is(err, errPasswordWithheld) || errors.Is(err, mysql.ErrUnknownPlugin)
 }
 
-// LoginRejected reports whether repeating a failed login is pointless. Doing so may lock the account or block this
-// host.
+// LoginRejected reports whether the source has answered a login with an error that is not temporary. Repeating such a
+// login is pointless, and may lock the account or block this host.
 func LoginRejected(err error) bool { return err != nil && ServerResponded(err) && !IsUnreachable(err) }
 
 // ProbeTCP returns nil if a server at host:port responds to a login, even by refusing it.
@@ -131,8 +134,8 @@ func ProbeTCP(ctx context.Context, address string) error {
 	return err
 }
 
-// OffersTLS reports whether a source offers TLS. A refused login also answers that; it is an error only if the login
-// could not be tried.
+// OffersTLS reports whether a source offers TLS. It can tell even if the source refuses the login, and returns an error
+// only if no server has responded.
 //
 // It logs in as [TryLogin] does, with TLS if possible and otherwise without, as the replica will. Reading only the
 // greeting would be enough, but a source logs every client that disconnects before logging in.
@@ -252,8 +255,10 @@ func (d *loginDialer) newConnector() (driver.Connector, error) {
 	return mysql.NewConnector(conf)
 }
 
-// dial connects to the source. It adds the password filter unless the driver is certain to use TLS, or the replica
-// would fetch the source's public key too.
+// dial connects to the source. It normally wraps the connection in a noPublicKeyConn, which keeps the driver from
+// sending the password encrypted with an unverified key. It omits that filter if the driver is certain to use TLS, or
+// if mysqld with these settings would also fetch the source's public key. If d.unverifiedTLS is set, it adds that layer
+// and always the filter on top.
 func (d *loginDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := d.netDialer.DialContext(ctx, network, address)
 	d.tcp = conn

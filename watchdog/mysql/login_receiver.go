@@ -22,8 +22,8 @@ const (
 	receiverPollInterval = 200 * time.Millisecond
 )
 
-// WaitForReceiverLogin waits for the result of the login of a receiver that has just been started. That lets mysqld test a
-// login that [TryLogin] cannot.
+// WaitForReceiverLogin polls observe until a replication I/O thread that has just been started has either logged in at
+// its source or failed to. That lets mysqld test a login that [TryLogin] cannot.
 //
 // It returns nil if the source accepts the login, even if the source lacks the requested binary logs, and
 // [ErrLoginRefused] if the source refuses it. Any other error means that the result is unknown.
@@ -76,9 +76,9 @@ const (
 	errnoBinlogRefusedMySQL   = 13114
 )
 
-// attachWithFallbackLogins calls attach with source. While the source refuses the receiver's login, it calls attach
-// again with each of source.FallbackLogins. If all are refused, it restores the first login and does not report that as
-// an error.
+// attachWithFallbackLogins calls attach, which configures and starts replication, with source. For as long as the
+// source refuses the I/O thread's login, it calls attach again with the next of source.FallbackLogins. If all logins
+// are refused, it attaches with the first one again, and does not report the refusals as an error.
 func (s *Server) attachWithFallbackLogins(ctx context.Context, source SourceConfig,
 	attach func(*session, SourceConfig) error,
 ) error {

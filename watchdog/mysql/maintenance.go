@@ -86,9 +86,10 @@ func (l MaintenanceLogin) definition(flavor string) string {
 	return maintenanceSQL + " IDENTIFIED WITH caching_sha2_password AS " + quote.Literal(cachingSHA2Hash(l.Password))
 }
 
-// RepairStatements is Statements for an operator to run on a live server, which may be a read-only replica. It also
-// unlocks the account, or creates it with all privileges as the packages do. read_only is not changed, so applications
-// cannot write meanwhile.
+// RepairStatements returns SQL with which an operator sets the maintenance account's password on a live server, without
+// creating a GTID. The server may be a read-only replica. The SQL also unlocks the account or, if it is missing,
+// creates it with all privileges as the packages do. On MySQL it turns super_read_only off meanwhile. read_only is not
+// changed, so applications still cannot write.
 func (l MaintenanceLogin) RepairStatements(flavor string) []string {
 	const exists = "EXISTS(SELECT 1 FROM mysql.user WHERE User = '" + maintenanceUser + "' AND Host = 'localhost')"
 	statements := AllowPasswordHashes(slices.Concat(
@@ -122,7 +123,8 @@ func cachingSHA2Hash(password secret.Secret) string {
 // loginDeniedErrnos mean a wrong password or plugin, an expired password or a locked account.
 var loginDeniedErrnos = []uint16{errnoAccessDenied, 1524, 1698, 1820, 1862, 3118, 3955, 4151}
 
-// CheckMaintenanceLogin logs in over the socket. The error is [ErrDenied] only if the server refused the account.
+// CheckMaintenanceLogin tests whether debian-sys-maint can log in over the socket with this password and run a
+// statement. The error is [ErrDenied] only if the server refused the account.
 func (s *Server) CheckMaintenanceLogin(ctx context.Context, login MaintenanceLogin) error {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
 	defer cancel()

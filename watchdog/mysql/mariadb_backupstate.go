@@ -15,7 +15,8 @@ type BackupState struct {
 	RedoBytes int64 // how far the LSN advances before the redo log is overwritten
 }
 
-// BackupState reads the state. It changes nothing and waits for no lock.
+// BackupState reads MariaDB's redo log position and size, and whether a lock blocks DDL. It changes nothing and waits
+// for no lock. On MySQL it returns ErrVersion.
 func (s *Server) BackupState(ctx context.Context) (BackupState, error) {
 	return inSession(ctx, s, func(ss *session) (BackupState, error) {
 		if ss.version.flavor != flavorMariaDB {
@@ -25,6 +26,8 @@ func (s *Server) BackupState(ctx context.Context) (BackupState, error) {
 	})
 }
 
+// backupState reads the redo log's position and size, and tests whether a lock blocks DDL. ss must not be used
+// afterwards.
 func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error) {
 	row, err := ss.queryRow(ctx, "read the redo log's position", `SELECT VARIABLE_VALUE AS lsn, @@GLOBAL.innodb_log_file_size AS size
 		FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'INNODB_LSN_CURRENT'`)
@@ -36,8 +39,9 @@ func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error
 		return BackupState{}, err
 	}
 
-	// No table shows backup locks, because performance_schema is off by default. But DDL requests its lock before it
-	// finds that its object does not exist.
+	// No table shows backup locks, because performance_schema is off by default. So try DDL on an event that does not
+	// exist. The statement requests its lock before it looks for the event, so a lock wait timeout means that DDL is
+	// blocked.
 	defer ss.disconnect() // the session must not be reused with these settings
 	if err := ss.failOnLockWait(ctx); err != nil {
 		return BackupState{}, err
@@ -50,7 +54,8 @@ func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error
 	return state, nil
 }
 
-// failOnLockWait makes the session's statements fail instead of waiting for a metadata lock.
+// failOnLockWait makes the session's statements fail instead of waiting for a metadata lock. It also keeps them out of
+// the binary log.
 func (ss *session) failOnLockWait(ctx context.Context) error {
 	return ss.exec(ctx, changeTimeout, "set lock_wait_timeout and sql_log_bin", "SET SESSION lock_wait_timeout = 0, SESSION sql_log_bin = 0")
 }

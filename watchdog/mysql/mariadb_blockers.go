@@ -7,11 +7,12 @@ import (
 	"strings"
 )
 
-// listBlockers reports only backups. On MariaDB, going offline kills all client sessions whatever they do, and the
-// global read lock does not wait for readers.
+// listBlockers returns one blocker if a backup holds a lock, and otherwise none. Other sessions do not block on
+// MariaDB: going offline kills all client sessions whatever they do, and the global read lock does not wait for
+// readers.
 //
 // The server does not show which session holds a backup lock, because performance_schema is off by default. The
-// blocker therefore names up to five client sessions as candidates.
+// blocker therefore names up to five client sessions that might hold it.
 func (mariaDB) listBlockers(ctx context.Context, ss *session) ([]Blocker, error) {
 	const maxNamedSessions = 5
 	rows, err := ss.query(ctx, "list sessions",

@@ -31,8 +31,9 @@ func (r *row) mariadbGTIDs(name string) gtidset.Set {
 	return set
 }
 
-// executedGTIDs combines gtid_binlog_state, which lists every server that wrote, with gtid_slave_pos, which also
-// counts what was replicated without being logged.
+// executedGTIDs returns the set of all transactions that the server has applied. That is the union of
+// gtid_binlog_state, which lists every server that wrote, and gtid_slave_pos, which also counts what was replicated
+// without being logged.
 func (mariaDB) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos",
 		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos")
@@ -62,8 +63,9 @@ func (d mariaDB) computePurged(ctx context.Context, ss *session, logged, replica
 // errnoFileNotFound is the error for a binary log that is in the index, but not on disk (EE_FILENOTFOUND).
 const errnoFileNotFound = 29
 
-// positionBeforeOldestLog returns the position before the oldest binary log that a replica can use. That is the first in the index, unless a
-// clean-up job has deleted files behind the server's back.
+// positionBeforeOldestLog returns the GTID position before the oldest binary log that a replica can use. That log is
+// the first in the index, unless a clean-up job has deleted files without the server's knowledge. In that case it is
+// the one after the missing files, and its name is cached in Server.oldestLog.
 //
 // SHOW BINARY LOGS is a last resort, because it would hang behind commits that wait for a semi-sync ACK.
 func (mariaDB) positionBeforeOldestLog(ctx context.Context, ss *session) (gtidset.Set, error) {
@@ -92,8 +94,9 @@ func (mariaDB) positionBeforeOldestLog(ctx context.Context, ss *session) (gtidse
 
 var errNoPosition = errors.New("the server returned NULL")
 
-// positionBefore returns the position at the start of a binary log. An empty name selects the first one. The query is
-// repeated because that log may be purged while the server opens it.
+// positionBefore returns MariaDB's GTID position at the start of a binary log. An empty name selects the oldest log.
+// That log may be purged while the server opens it, so a query that returns NULL is tried three times. After that the
+// error is errNoPosition.
 func (ss *session) positionBefore(ctx context.Context, log string) (gtidset.Set, error) {
 	const what = "read the position before a binary log"
 	for range 3 {
@@ -108,7 +111,8 @@ func (ss *session) positionBefore(ctx context.Context, log string) (gtidset.Set,
 	return gtidset.Set{}, wrapError(what, errNoPosition)
 }
 
-// logAfterMissingOnes returns the binary log that follows the last missing one. The server lists those with size 0.
+// logAfterMissingOnes returns the oldest binary log from which on no file is missing on disk. SHOW BINARY LOGS lists a
+// missing file with size 0. It is an error if the newest log is missing.
 func (ss *session) logAfterMissingOnes(ctx context.Context) (string, error) {
 	logs, err := ss.queryBinlog(ctx, "list binary logs", "SHOW BINARY LOGS")
 	if err != nil {
@@ -128,9 +132,10 @@ func (ss *session) logAfterMissingOnes(ctx context.Context) (string, error) {
 	return oldest, logs.err()
 }
 
-// setExecutedGTIDs sets both gtid_binlog_state and gtid_slave_pos. In tests with gtid_slave_pos alone, this server later
-// refused a replica that was exactly at that position. A server without a binary log has only gtid_slave_pos, so its set
-// is reduced to a position.
+// setExecutedGTIDs deletes the binary logs, replaces the executed GTIDs with set, and returns the set that the server
+// must report afterwards. It sets both gtid_binlog_state and gtid_slave_pos: in tests with gtid_slave_pos alone, the
+// server later refused a replica that was exactly at that position. A server without a binary log has only
+// gtid_slave_pos, so there the set is reduced to the last GTID of each domain.
 func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error) {
 	gtids, err := parseMariaDBGTIDs(set)
 	if err != nil {

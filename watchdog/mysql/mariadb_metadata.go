@@ -23,8 +23,10 @@ func isMetadataUnloaded(status *row) bool {
 	return src.BothStopped() && status.text("Relay_Log_Space") == "0"
 }
 
-// observeFailedStart detects that replication did not start because its metadata is damaged. The statement counters
-// distinguish that from replication that an operator has stopped or removed.
+// observeFailedStart detects that replication did not start with mysqld because its metadata is damaged, and then sets
+// obs.StartsReplica. If master.info is the damaged file, it also sets obs.SourceLost and clears obs.Sources. status is
+// the result of SHOW ALL SLAVES STATUS. Replication that an operator has stopped or removed looks the same, so obs is
+// not marked if the server's counters show that such a statement has run.
 func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.Observation, status resultSet) error {
 	suspect := len(status) == 0 || len(status) == 1 && isMetadataUnloaded(status[0])
 	if !suspect || !obs.ReadOnly || ss.server.opts.ReplicaStart == nil {
@@ -53,8 +55,9 @@ func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.O
 	return nil
 }
 
-// resetMetadata discards the relay logs of a connection that MariaDB could not load, and refuses to change. RESET SLAVE
-// keeps the account and gtid_slave_pos, but not every setting.
+// resetMetadata runs RESET SLAVE on a replication connection whose metadata MariaDB could not load, which discards its
+// relay logs. MariaDB refuses to change such a connection. RESET SLAVE keeps the account and gtid_slave_pos, but not
+// every setting, so the others are then restored from status, the connection's row of the replica status.
 func (ss *session) resetMetadata(ctx context.Context, status *row) error {
 	source, err := parseMariaDBSourceConfig(status)
 	if err != nil {

@@ -26,9 +26,9 @@ func (d mariaDB) observers() []observer {
 	return []observer{d.observeServer, d.observeSources, d.observeAttached}
 }
 
-// mariadbServerQuery returns the query that reads variables and status at once. byStatement is the SQL expression for
-// whether a statement has set read_only. wsrep_on is read from a table because not every build has it. The status
-// values are shortened because wide ones would put the derived table on disk.
+// mariadbServerQuery returns the query that reads a probe's global variables and status values in one row. byStatement
+// is the SQL expression for whether a statement has set read_only. wsrep_on is read from a table because not every
+// build has it. The status values are shortened because wide ones would put the derived table on disk.
 func mariadbServerQuery(byStatement string) string {
 	return `SELECT @@GLOBAL.server_id AS server_id, @@GLOBAL.datadir AS datadir,
 		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
@@ -138,8 +138,8 @@ func fillMariaDBObservation(obs *state.Observation, r *row) {
 	obs.LoadingBufferPool = isLoadingBufferPool(r.text("load_status"), r.yes("load_incomplete"))
 }
 
-// observeSources reads the status of every replication connection. Without SLAVE MONITOR the query fails, so an empty
-// result does mean that there is none.
+// observeSources adds the status of every replication connection to obs.Sources. Without the SLAVE MONITOR privilege
+// the query fails, so an empty result does mean that there is no connection.
 func (d mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
@@ -165,11 +165,13 @@ func (d mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Obs
 	return errors.Join(d.observeFailedStart(ctx, ss, obs, rows), rows.err())
 }
 
-// hasContactedSource reports whether MariaDB's receiver has talked to the source that is configured now. That is so if
-// it is running, because it reports "Yes" only after asking for the source's server_id, or if the source has refused it.
+// hasContactedSource reports whether MariaDB's I/O thread has talked to the source that is configured now. That is so
+// if the thread is running, because it reports "Yes" only after asking for the source's server_id. It is also so if the
+// thread has failed with an error that occurs only after connecting.
 //
-// An error survives CHANGE MASTER, so it counts only if that statement cannot have run since. CHANGE MASTER requires both
-// threads to be stopped, and clears the name of the source's binary log.
+// Such an error survives CHANGE MASTER, so it could come from a previous source. It counts only if CHANGE MASTER cannot
+// have run since: either the SQL thread is running, which that statement does not allow, or sourceLogFile is set, which
+// that statement clears.
 func hasContactedSource(source *state.SourceStatus, sourceLogFile string) bool {
 	switch source.Receiver.Errno {
 	case 1236, 1593, 1595, 1597: // errors that occur after connecting
@@ -187,8 +189,9 @@ type verifiedSource struct {
 	serverID int
 }
 
-// identity returns the mariadbIdentity for the server_id that a replica shows for its source. It returns "" unless the
-// receiver has contacted that source with that id, now or in an earlier call.
+// identity returns the substitute for a source's server_uuid, derived from the server_id that the replica status shows
+// for that source. The id may be left over from a previous source, so the result is "" unless the I/O thread has
+// contacted this source under this id. contacted says that it has done so now, and is remembered for later calls.
 func (v *verifiedSource) identity(source string, serverID int, contacted bool) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -201,9 +204,9 @@ func (v *verifiedSource) identity(source string, serverID int, contacted bool) s
 	return mariadbIdentity(serverID)
 }
 
-// nextGTIDToApply infers the transaction on which the applier has stopped, which MariaDB does not report. It is the
-// successor of the last applied one, provided that only one domain has unapplied transactions and the same server wrote
-// them. Otherwise the result is empty.
+// nextGTIDToApply infers the GTID of the transaction on which the applier has stopped, which MariaDB does not report.
+// If received is ahead of applied for exactly one domain and server_id, the result is the GTID after the last applied
+// one of that pair. It is empty otherwise, or if applied has no GTID of that pair.
 func nextGTIDToApply(applied, received gtidset.Set) string {
 	ahead := received.Subtract(applied).MariaDB()
 	if len(ahead) != 1 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 )
 
+// accessVariables reads read_only. MariaDB has no super_read_only, so the result has the same value for both.
 func (mariaDB) accessVariables(ctx context.Context, ss *session) (AccessState, error) {
 	r, err := ss.queryRow(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
 	if err != nil {
@@ -31,8 +32,11 @@ func (d mariaDB) setOffline(ctx context.Context, ss *session, before AccessState
 	return ss.disconnectClients(ctx)
 }
 
+// isOffline reports whether read_only is on, which is all that MariaDB has in place of offline_mode.
 func (mariaDB) isOffline(now AccessState) bool { return now.ReadOnly }
 
+// restoreAccessStatements returns the statement that turns read_only off again, or none if read_only was already on
+// before the server was taken offline.
 func (mariaDB) restoreAccessStatements(before AccessState) []statement {
 	if before.ReadOnly {
 		return nil
@@ -40,6 +44,8 @@ func (mariaDB) restoreAccessStatements(before AccessState) []statement {
 	return []statement{{what: "restore read_only", text: "SET GLOBAL read_only = OFF"}}
 }
 
+// whyNotReadOnlyAtStart returns "" if an option file makes the server start read-only, and otherwise a message that
+// tells the operator which line to add.
 func (mariaDB) whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, error) {
 	setting, err := ss.readOnlySetting(ctx)
 	if err != nil || setting.ByOptionFile() {
@@ -53,6 +59,8 @@ func (mariaDB) persistOffline(context.Context, *session, func(Persisted) error) 
 	return Persisted{}, nil
 }
 
+// bringOnline only checks that the server is still read-only, because MariaDB has no offline_mode or persisted
+// variables to restore. It fails if before lists any such variables.
 func (d mariaDB) bringOnline(ctx context.Context, ss *session, before Persisted, _ bool) error {
 	if len(before) > 0 {
 		return errors.New("bring mysqld online: cannot restore persisted variables on MariaDB")

@@ -33,7 +33,8 @@ type readOnlyOrigin struct {
 
 func newReadOnlyOrigin() *readOnlyOrigin { return &readOnlyOrigin{slot: make(chan struct{}, 1)} }
 
-// acquire takes the slot, unless its holder keeps it for longer than wait.
+// acquire takes the semaphore o.slot and reports whether it did. It gives up once the current holder has had the
+// semaphore for longer than wait.
 func (o *readOnlyOrigin) acquire(wait time.Duration) bool {
 	select {
 	case o.slot <- struct{}{}:
@@ -81,8 +82,9 @@ func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text stri
 	return rows.only(what)
 }
 
-// canProbeWithoutOrigin reports whether a probe that failed with this error should be repeated without reading the
-// origin of read_only.
+// canProbeWithoutOrigin reports whether a probe's failed query should be repeated without the part that reads who has
+// set read_only. That is so if an earlier such query still waits for the disk, or if the server has returned an error,
+// as it does on a full disk.
 func canProbeWithoutOrigin(err error) bool { return errors.Is(err, errOriginBusy) || errno(err) != 0 }
 
 func (o *readOnlyOrigin) hasLastResult() bool {
@@ -91,6 +93,8 @@ func (o *readOnlyOrigin) hasLastResult() bool {
 	return !o.startedAt.IsZero()
 }
 
+// remember stores whether a statement has set read_only, together with the observed value of read_only and mysqld's
+// start time, for later calls of recall.
 func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -99,8 +103,9 @@ func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 	o.byStatement = byStatement
 }
 
-// recall infers from the last known result whether a statement has set read_only. Within one run of mysqld, only a
-// statement changes the value. After a restart the answer is unknown.
+// recall infers whether a statement has set read_only, for a probe that could not ask the server. The answer is true if
+// the remembered one was, or if read_only has changed since, because within one run of mysqld only a statement changes
+// it. known is false if nothing is remembered, or mysqld has restarted since.
 func (o *readOnlyOrigin) recall(obs *state.Observation) (byStatement, known bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

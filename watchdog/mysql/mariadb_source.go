@@ -62,6 +62,7 @@ func parseMariaDBSourceConfig(status *row) (SourceConfig, error) {
 // unlimitedRetries is a number of connection attempts that is never reached in practice.
 const unlimitedRetries = math.MaxInt32
 
+// resetSource stops all replication connections, and removes their configuration and relay logs.
 func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 	if err := ss.execStop(ctx, stopTimeout, "stop replica", d.syntax().stopReplica); err != nil {
 		return err
@@ -137,9 +138,10 @@ var (
 	idListPattern = regexp.MustCompile(`^[0-9]+( *, *[0-9]+)*$`)
 )
 
-// readFilters returns a connection's id filters, and the filter variables that were set by a statement. The server
-// shows the origin of those variables only for the unnamed connection. A named connection that is filtered by variables
-// could not be set up again, so it is an error.
+// readFilters returns a replication connection's filters on server and domain ids. For the unnamed connection it adds
+// the replicate_* variables that were set by a statement. For a named connection, the server does not show whether a
+// statement or an option file set those variables, so resilver could not set the filters up again. It is therefore an
+// error if a named connection is filtered by variables alone.
 func (d mariaDB) readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
@@ -169,7 +171,8 @@ func (d mariaDB) readFilters(ctx context.Context, ss *session, channel string) (
 	return append(filters, variables...), err
 }
 
-// setFilterStatement returns an empty statement for an id filter, because changeSourceSQL sets those.
+// setFilterStatement returns the SET GLOBAL statement that sets one replication filter. For a filter on server or
+// domain ids it returns an empty statement, because changeSourceSQL sets those as options of CHANGE MASTER.
 func (mariaDB) setFilterStatement(_ string, filter Filter) (statement, error) {
 	switch {
 	case slices.Contains(idFilters, filter.Name):

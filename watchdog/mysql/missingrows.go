@@ -11,8 +11,8 @@ import (
 // InsertMissingRows inserts the last row of each of the primary's chunks into this replica, in one transaction that is
 // not written to the binary log. It first passes the rows to record, as statements.
 //
-// Each chunk must end with the row whose key is its upper bound. If it does not, the primary has deleted that row, and
-// InsertMissingRows returns an error.
+// The caller requests the chunks so that each one's upper bound is the key of a row that it needs. If a chunk does not
+// end with that row, the primary has deleted the row, and InsertMissingRows returns an error.
 func (s *Server) InsertMissingRows(ctx context.Context, primaryChunks []model.Chunk,
 	record func(rows RepairCounts, text string) error,
 ) (RepairCounts, error) {
@@ -27,7 +27,8 @@ func (s *Server) InsertMissingRows(ctx context.Context, primaryChunks []model.Ch
 	return tx.RepairCounts, wrapError("add rows", err)
 }
 
-// insertLastRows records the last row of each chunk, and then inserts those rows.
+// insertLastRows inserts the last row of each of the primary's chunks, in one transaction that is not written to the
+// binary log. It first passes those rows to record.
 func (tx *repairTx) insertLastRows(ctx context.Context, primaryChunks []model.Chunk, record recordFunc) error {
 	if err := tx.collectLastRows(ctx, primaryChunks); err != nil {
 		return err

@@ -23,6 +23,8 @@ func (mySQL) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 	return ss.queryScalar(ctx, "read gtid_executed", "SELECT @@GLOBAL.gtid_executed AS answer")
 }
 
+// setExecutedGTIDs deletes the binary logs, and makes the given set the server's executed and purged GTIDs. It returns
+// that set, which the server must report afterwards.
 func (d mySQL) setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error) {
 	if err := ss.exec(ctx, slowTimeout, "reset binary logs and gtids", d.firstSupported("RESET BINARY LOGS AND GTIDS", "RESET MASTER")); err != nil {
 		return "", err
@@ -30,9 +32,10 @@ func (d mySQL) setExecutedGTIDs(ctx context.Context, ss *session, set string) (s
 	return set, ss.exec(ctx, slowTimeout, "set gtid_purged", "SET GLOBAL gtid_purged = ?", set)
 }
 
-// observePending reads the GTIDs of the commits that wait for a semi-sync acknowledgement. A commit
-// moves from gtid_owned to gtid_executed when it ends. gtid_executed is therefore read again after
-// gtid_owned, so that a commit that ends during the probe is found in at least one of them.
+// observePending stores the GTIDs of the commits that wait for a semi-sync acknowledgement in obs.SemiSync.Pending,
+// together with any that have completed since obs.Executed was read. It does nothing if no commit waits. A commit moves
+// from gtid_owned to gtid_executed when it ends. gtid_executed is therefore read again after gtid_owned, so that a
+// commit that ends during the probe is found in at least one of them.
 func (mySQL) observePending(ctx context.Context, ss *session, obs *state.Observation) error {
 	if !obs.SemiSync.On || obs.SemiSync.Waiting == 0 {
 		return nil
@@ -63,8 +66,9 @@ func separateUUIDs(owned string) string {
 // ownerThread follows each number in gtid_owned, as in "uuid:7#41:8#42".
 var ownerThread = regexp.MustCompile(`#\d+`)
 
-// ownedGTIDsOf converts gtid_owned to a GTID set with one server's UUID. Other UUIDs belong to appliers or
-// to sessions that have set gtid_next, and those transactions may still be rolled back.
+// ownedGTIDsOf returns the GTIDs with the given server UUID in a value of gtid_owned, as a GTID set. It leaves out
+// other UUIDs: they belong to appliers or to sessions that have set gtid_next, and those transactions may still be
+// rolled back.
 func ownedGTIDsOf(uuid, owned string) string {
 	var own []string
 	for part := range strings.SplitSeq(ownerThread.ReplaceAllString(owned, ""), ",") {

@@ -16,12 +16,13 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// RestartAfterCrash returns when the server restarted after a crash, or zero if there was none. It looks for an unclosed binary
-// log after the last transaction that other nodes also have. isErrant identifies the transactions that they lack, and
-// askServer reports whether an encrypted log was closed.
+// RestartAfterCrash returns the time at which the server last restarted after a crash, or zero if it finds no crash. A
+// crash leaves a binary log unclosed. The search goes backwards, and ends at a log that begins with a transaction that
+// other nodes also have. isErrant reports whether they lack a GTID, and askServer reports whether an encrypted log was
+// closed.
 //
-// The transactions in an encrypted log are unknown, so a crash before such a log may no longer matter. Its time is then
-// returned together with rowlog.ErrEncrypted.
+// The transactions in an encrypted log are unknown, so the search cannot tell whether it should end there. If it finds
+// a crash before such a log, it returns the time together with rowlog.ErrEncrypted.
 func (l Logs) RestartAfterCrash(ctx context.Context, isErrant func(gtid string) bool, askServer func(ctx context.Context, log string) (bool, error)) (restartedAt time.Time, err error) {
 	files, err := l.files()
 	if err != nil {
@@ -82,8 +83,9 @@ func creationTime(path string) (time.Time, error) {
 	return time.Unix(stat.Btime.Sec, 0), nil
 }
 
-// CrashedSince reports whether the server has left a binary log unclosed, which only a crash does, since [Logs.Newest]
-// returned newest. askServer reports whether an encrypted log was closed.
+// CrashedSince reports whether the server has crashed since the argument newest was obtained from [Logs.Newest]. It
+// looks for an unclosed binary log, which only a crash leaves, from that log up to but excluding the one in use.
+// askServer reports whether an encrypted log was closed.
 func (l Logs) CrashedSince(ctx context.Context, newest string, askServer func(ctx context.Context, log string) (bool, error)) (bool, error) {
 	files, err := l.files()
 	if err != nil {

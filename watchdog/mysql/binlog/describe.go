@@ -64,8 +64,8 @@ func Describe(t Transaction, serverID uint32) (Effect, error) {
 	}, nil
 }
 
-// forEachEvent calls visit for each event in a range. Events that Describe needs include their body, unless it is too
-// large.
+// forEachEvent calls visit for each event in a byte range of a log. It reads an event's body only for the types that
+// Describe parses, and only up to maxBodyBytes.
 func (c *fileCache) forEachEvent(part FileRange, visit func(event)) error {
 	if err := c.open(part.File); err != nil {
 		return err
@@ -104,6 +104,7 @@ type effectCollector struct {
 	mayCreate    bool
 }
 
+// addEvent updates the collected effect with the transaction's next event.
 func (c *effectCollector) addEvent(e event) {
 	switch e.kind {
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
@@ -128,11 +129,14 @@ func (c *effectCollector) addEvent(e event) {
 	}
 }
 
+// markDataChange records that the transaction may change data, and may also create rows or objects.
 func (c *effectCollector) markDataChange() {
 	c.dataless = false
 	c.mayCreate = true
 }
 
+// addStatement updates the collected effect with a query event. A statement counts as a data change that may create
+// something, unless it is transaction control or maintenance, or only empties or drops an object.
 func (c *effectCollector) addStatement(e event) {
 	text, readable := statementOf(e.body, c.checksum)
 	if readable && (text == "BEGIN" || isCommitOrRollback(text) || strings.HasPrefix(text, "XA START ") || strings.HasPrefix(text, "XA END ")) {
@@ -157,6 +161,7 @@ func (c *effectCollector) addStatement(e event) {
 	c.describe(summarizeStatement(text, schema))
 }
 
+// describe adds a description to the list, unless it is already there.
 func (c *effectCollector) describe(description string) {
 	if !slices.Contains(c.descriptions, description) {
 		c.descriptions = append(c.descriptions, description)

@@ -40,6 +40,7 @@ func Extract(w io.Writer, list []Transaction) error {
 // fileCache keeps the most recently read file open.
 type fileCache struct{ f *os.File }
 
+// open makes c.f the file at path, and closes any other file that was open.
 func (c *fileCache) open(path string) error {
 	if c.f != nil && c.f.Name() == path {
 		return nil
@@ -52,6 +53,7 @@ func (c *fileCache) open(path string) error {
 	return err
 }
 
+// copy writes a byte range of a file to w. It fails if the file ends within the range.
 func (c *fileCache) copy(w io.Writer, part FileRange) error {
 	if err := c.open(part.File); err != nil {
 		return err

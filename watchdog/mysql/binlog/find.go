@@ -15,8 +15,9 @@ type Query struct {
 	NoneBefore func(previousGTIDs string) (bool, error)
 }
 
-// Find returns the complete transactions that match the query, in log order. reachedStart reports whether the files go
-// back far enough that none can have been purged, according to Query.NoneBefore. The server may keep writing meanwhile.
+// Find returns the complete transactions that match the query, in log order. It searches from the newest file
+// backwards, until Query.NoneBefore says that no match can precede a file. reachedStart is false if the files ran out
+// first, so that matching transactions may have been purged. The server may keep writing meanwhile.
 func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, reachedStart bool, err error) {
 	files, err := l.files()
 	if err != nil {

@@ -31,7 +31,8 @@ func FingerprintOf(t Transaction) (Fingerprint, error) {
 	return Fingerprint{GTID: t.GTID, File: filepath.Base(part.File), Offset: part.Offset, Length: part.Length, SHA256: sum}, err
 }
 
-// Matches reports whether the logs still hold the transaction. purged means that its file is gone.
+// Matches reports whether the logs still hold the fingerprinted transaction, with the same bytes at the same place.
+// purged means that its file is gone.
 func (l Logs) Matches(f Fingerprint) (matches, purged bool, err error) {
 	sum, err := digestOf(FileRange{filepath.Join(filepath.Dir(l.resolve(l.Basename)), f.File), f.Offset, f.Length})
 	if errors.Is(err, fs.ErrNotExist) {
@@ -40,6 +41,7 @@ func (l Logs) Matches(f Fingerprint) (matches, purged bool, err error) {
 	return err == nil && sum == f.SHA256, false, err
 }
 
+// digestOf returns the SHA-256 of a byte range of a file, in hex.
 func digestOf(p FileRange) (string, error) {
 	f, err := safefile.Open(p.File)
 	if err != nil {

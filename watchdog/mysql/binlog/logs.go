@@ -34,8 +34,9 @@ func LogsOf(datadir string, paths map[string]string, kind string, relay bool) Lo
 	return Logs{Datadir: datadir, Basename: base, Index: index, Relay: relay}
 }
 
-// GTIDs returns the set of all transactions in the logs and before them. It reads from the newest file back to the first
-// that records the GTIDs before it. MariaDB's relay logs record none of their own, so all of them are read.
+// GTIDs returns the set of all transactions in the logs and before them. It reads the files from the newest backwards,
+// and stops at the first one that records the GTIDs that precede it. MariaDB's relay logs have no such record, so all
+// of them are read. For other logs, finding no such record is an error.
 func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 	files, err := l.files()
 	if err != nil {
@@ -135,8 +136,8 @@ func sequenceNumber(path string) (uint64, error) {
 	return n, nil
 }
 
-// Channels returns the relay logs of each replication channel, given those of the default channel. A named channel has
-// its name appended to the base name.
+// Channels returns the relay logs of each replication channel that has an index file. l describes the relay logs of the
+// default channel. The files of a named channel have "-NAME" appended to that base name.
 func Channels(l Logs) ([]Logs, error) {
 	namedIndexes, err := filepath.Glob(quote.Glob(l.resolve(l.Basename)) + "-*.index")
 	if err != nil {

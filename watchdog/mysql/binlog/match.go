@@ -20,8 +20,9 @@ func SetOf(flavor string, list []Transaction) (string, error) {
 	return s.String(), nil
 }
 
-// SetMatcher returns a function that reports whether a GTID is in set. A MariaDB GTID stands for all earlier ones of the
-// same domain and server, so there it matches only those after the corresponding GTID in except.
+// SetMatcher returns a function that reports whether a GTID is in set. except is used only for MariaDB, where a GTID in
+// a set stands for all earlier ones of the same domain and server. There the function matches only the GTIDs that come
+// after the one with the same domain and server in except.
 func SetMatcher(flavor, set, except string) (func(gtid string) bool, error) {
 	if flavor == "mariadb" {
 		return mariaDBMatcher(set, except)
@@ -37,6 +38,8 @@ func SetMatcher(flavor, set, except string) (func(gtid string) bool, error) {
 	}, nil
 }
 
+// mariaDBMatcher returns a function that matches a MariaDB GTID if its sequence number is higher than the one in
+// except, and at most the one in set, for the same domain and server.
 func mariaDBMatcher(set, except string) (func(gtid string) bool, error) {
 	upTo, err := lastSequenceNumbers(set)
 	if err != nil {
@@ -53,8 +56,9 @@ func mariaDBMatcher(set, except string) (func(gtid string) bool, error) {
 	}, nil
 }
 
-// CheckContiguous verifies that found has all transactions of a MariaDB GTID set without a gap. For each server, these start
-// after its last GTID in known or, if known has none, after the domain's position in applied.
+// CheckContiguous returns an error unless found has a transaction for every sequence number that leads up to each GTID
+// in the MariaDB set. For each domain and server, the required numbers start after that pair's GTID in known. If known
+// has none, they start after the domain's GTID in the position applied.
 //
 // Another server may have written the numbers in a gap, so an error means only that completeness cannot be shown.
 func CheckContiguous(set, known, applied string, found []Transaction) error {

@@ -16,8 +16,8 @@ import (
 // idPrefixSize covers the magic number and the first event's timestamp.
 const idPrefixSize = 8
 
-// Newest identifies the log that is being written by its name and creation time. The time reveals a reset, after which
-// the names are reused.
+// Newest returns an id for the log that is being written, which consists of its name and creation time. Names are
+// reused after the logs are reset, and the time tells such logs apart.
 func (l Logs) Newest() (string, error) {
 	files, err := l.files()
 	if err != nil {
@@ -34,7 +34,7 @@ func (l Logs) Newest() (string, error) {
 	return id, nil
 }
 
-// End returns the name and size of the newest log. It changes whenever anything is written.
+// End returns the name and size of the newest log, as "name:size". The result changes whenever anything is written.
 func (l Logs) End() (string, error) {
 	files, err := l.files()
 	if err != nil || len(files) == 0 {
@@ -69,7 +69,7 @@ func (l Logs) ContinuesFrom(newest string) bool {
 	return err == nil && id == newest
 }
 
-// currentID returns the logID of the file that now has the name in an earlier id.
+// currentID takes an earlier result of logID, and returns the logID of the file that has the same name now.
 func (l Logs) currentID(id string) (string, error) {
 	name, _, _ := strings.Cut(id, "@")
 	return logID(filepath.Join(filepath.Dir(l.resolve(l.Basename)), name))

@@ -17,14 +17,14 @@ import (
 // ownerSampleSize is how many transactions at the start of a log are read to see which server wrote it.
 const ownerSampleSize = 20
 
-// FirstOfServer returns the first transaction of a server's latest period as the primary, as far back as the logs go, or the
-// zero Origin if there is none. fromServer identifies that server's GTIDs.
+// FirstOfServer returns the GTID and time of the first transaction of a server's latest period as the primary, as far
+// back as the logs go. It returns the zero Origin if it finds none. fromServer reports whether a GTID is that server's.
 func (l Logs) FirstOfServer(ctx context.Context, fromServer func(gtid string) bool) (rowlog.Origin, error) {
 	return l.searchBackward(ctx, fromServer, func(rowlog.Origin) bool { return true }, fromServer)
 }
 
-// Origin finds a transaction by its GTID. If the logs do not have it, it returns the earliest later transaction of the
-// same server that they have, if any.
+// Origin returns the GTID and original time of the transaction with the given GTID. If the logs do not have that
+// transaction, it returns the earliest later one of the same server that they have, or else the zero Origin.
 func (l Logs) Origin(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	source, number, _ := gtidset.Cut(gtid)
 	fromServer := func(other string) bool {
@@ -49,7 +49,8 @@ func (l Logs) Origin(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	return found, nil
 }
 
-// findByPreviousGTIDs searches for a transaction in the newest log that does not list it among its previous GTIDs.
+// findByPreviousGTIDs returns the GTID and original time of a transaction, or the zero Origin if it is not found. Each
+// log begins with the set of the GTIDs that precede it, so only the newest log whose set lacks gtid is searched.
 func (l Logs) findByPreviousGTIDs(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	files, err := l.files()
 	if err != nil {
@@ -71,8 +72,9 @@ func (l Logs) findByPreviousGTIDs(ctx context.Context, gtid string) (rowlog.Orig
 	return rowlog.Origin{}, nil
 }
 
-// OldestCreatedAt reports whether the oldest log was created at the given time, in microseconds. MariaDB logs whole seconds, so
-// a transaction with that time may share both its GTID and its time with one from just before a RESET MASTER.
+// OldestCreatedAt reports whether the oldest log was created at the given Unix time, in microseconds. If so, a RESET
+// MASTER may have run in that second. MariaDB logs whole seconds and reuses GTIDs after a reset, so two different
+// transactions from that second may have both the same GTID and the same time.
 func (l Logs) OldestCreatedAt(at int64) bool {
 	files, err := l.files()
 	if err != nil || len(files) == 0 {
@@ -86,7 +88,8 @@ func (l Logs) OldestCreatedAt(at int64) bool {
 	return err == nil && len(header) >= 4 && int64(binary.LittleEndian.Uint32(header))*1e6 == at
 }
 
-// Digest returns the rowlog.InsertDigest of a transaction, or "" if the logs do not have it.
+// Digest returns a hash of the first rows that a MariaDB transaction inserts; see [rowlog.InsertDigest]. It returns ""
+// if the logs do not have the transaction, or if it has no uncompressed insert.
 func (l Logs) Digest(ctx context.Context, gtid string) (string, error) {
 	files, err := l.files()
 	if err != nil {
@@ -101,9 +104,12 @@ func (l Logs) Digest(ctx context.Context, gtid string) (string, error) {
 	return "", nil
 }
 
-// searchBackward skips logs, newest first, for as long as they begin with transactions of one server that are too late.
-// It then searches the next older log for a wanted transaction. If that has none, it returns the server's first
-// transaction in the oldest skipped log.
+// searchBackward looks for a transaction of one server without reading all logs. fromServer reports whether a GTID is
+// that server's. It returns the zero Origin if it finds nothing.
+//
+// Going from the newest log backwards, it skips each log that begins with a transaction of that server for which
+// tooLate is true. It then searches only the next older log, and returns the first transaction there for which wanted
+// is true. If there is none, it returns the server's first transaction in the oldest skipped log.
 func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) bool, tooLate func(rowlog.Origin) bool, wanted func(gtid string) bool) (rowlog.Origin, error) {
 	files, err := l.files()
 	if err != nil {
@@ -131,7 +137,8 @@ func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) b
 	return oldest, nil
 }
 
-// firstIn returns the first wanted transaction among the first limit of a log, and how many it has read.
+// firstIn returns the first transaction of a log whose GTID satisfies wanted, or the zero Origin if there is none. It
+// reads at most limit transactions, and also returns how many it has read.
 func firstIn(ctx context.Context, path string, wanted func(gtid string) bool, limit int) (found rowlog.Origin, read int, err error) {
 	err = rowlog.Origins(path, func(origin rowlog.Origin) bool {
 		read++

@@ -32,8 +32,10 @@ var emptyTableStatement = regexp.MustCompile(`(?is)^(?:TRUNCATE(?:\s+TABLE)?|DEL
 // truncateStatement matches TRUNCATE, which unlike DELETE fires no trigger.
 var truncateStatement = regexp.MustCompile(`(?i)^TRUNCATE\s`)
 
-// emptiedTable returns the table that a statement empties, if it does nothing else. A server logs such a statement when
-// a MEMORY table is first used after a restart. The comment that it adds is no proof, because a client can write it too.
+// emptiedTable returns the table of a statement that does nothing but delete all of its rows: a TRUNCATE, or a DELETE
+// without a condition. schema is the statement's default schema. A server logs such a statement when a MEMORY table is
+// first used after a restart. It marks the statement with an SQL comment, which is ignored here because a client can
+// write the same comment.
 func emptiedTable(text, schema string) (t Table, ok bool) {
 	text = strings.TrimRight(trimTrailingComment(trimLeadingComments(text)), "; \t\r\n")
 	match := emptyTableStatement.FindStringSubmatch(text)

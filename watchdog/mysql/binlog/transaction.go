@@ -58,6 +58,8 @@ type transactionAssembler struct {
 	found      []Transaction
 }
 
+// addEvent processes the next event of the logs. When the event completes a wanted transaction, that transaction is
+// appended to a.found.
 func (a *transactionAssembler) addEvent(e event) error {
 	switch e.kind {
 	case rowlog.FormatEvent:
@@ -74,7 +76,8 @@ func (a *transactionAssembler) addEvent(e event) error {
 	return nil
 }
 
-// begin starts a new transaction at a GTID event.
+// begin starts a new transaction at a GTID event, and drops an unfinished one. The new transaction's events are
+// collected only if it is wanted.
 func (a *transactionAssembler) begin(e event) {
 	a.current = nil
 	a.ended = false
@@ -95,7 +98,8 @@ func isStandalone(e event) bool {
 	return len(e.body) > flagsOffset && e.body[flagsOffset]&flStandalone != 0
 }
 
-// addInnerEvent adds an event that follows a GTID event.
+// addInnerEvent adds an event to the wanted transaction that is being read, if any, and moves that transaction to
+// a.found if the event ends it. An event between such an end and the next GTID event is an error.
 func (a *transactionAssembler) addInnerEvent(e event) error {
 	if a.ended { // endsTransaction was wrong, so the recorded transaction would be incomplete
 		return fmt.Errorf("the event at position %d is outside any transaction", e.offset)

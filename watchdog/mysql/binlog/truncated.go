@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// checkTruncatedEnd returns an error unless the partial event at the end of an older binary log hides no logged commit.
-// next is the log that follows it.
+// checkTruncatedEnd checks a binary log that ends with a partial event although it is not the newest. It returns an
+// error unless it can show that no committed transaction was cut off. next is the log that follows it.
 //
 // MariaDB leaves such an end when it is killed during a write, as on a full disk. Its crash recovery rolls the
 // incomplete transaction back and keeps the file as it is. The next log then begins with the last GTIDs that recovery
@@ -37,8 +37,8 @@ func checkTruncatedEnd(truncated, next fileSummary) error {
 	return nil
 }
 
-// lastComplete returns each writer's last sequence number in a MariaDB binary log or before it. Incomplete
-// transactions do not count.
+// lastComplete returns the sequence number of the last complete transaction of each domain and server, in a MariaDB
+// binary log or before it.
 func lastComplete(log fileSummary) (map[gtidset.Source]uint64, error) {
 	last, err := lastSequenceNumbers(*log.previousGTIDs)
 	if err != nil {

@@ -31,7 +31,8 @@ type event struct {
 // maxBodyBytes is the size of the largest body that is kept in memory.
 const maxBodyBytes = 1 << 20
 
-// walk passes each event in the first limit bytes of a file to visit, until that returns an error.
+// walk passes each complete event in the first limit bytes of a file to visit, until visit returns an error. It returns
+// how far the complete events reach.
 //
 // Each event records its own end position, which distinguishes a corrupt length from an event that a
 // crash cut off. In a relay log, events from the source record their consecutive positions in the
@@ -53,6 +54,9 @@ func walk(path string, relay bool, limit int64, visit func(event) error) (extent
 	return e, nil
 }
 
+// readEvents passes each complete event in the first size bytes of a log to visit, and returns how far those events
+// reach. A partial event at the end is reported in the result. It is an error if the log is encrypted, or if an event's
+// length or end position shows damage; see walk for the rules.
 func readEvents(file io.Reader, size int64, relay bool, visit func(event) error) (extent, error) {
 	e := extent{end: int64(len(rowlog.Magic))}
 	if size < e.end {
@@ -136,8 +140,9 @@ func readEvent(r *rowlog.EventReader, header rowlog.Header, at int64, withBody b
 	return e, nil
 }
 
-// laterEventExists searches the rest of the file, after the header at a position, for an event whose
-// length and end position agree.
+// laterEventExists reports whether the rest of the file holds an event header whose length and end position agree. It
+// searches byte by byte, after the header at which r stands, and consumes what it reads. at is the log position of that
+// header.
 func laterEventExists(r *rowlog.EventReader, at uint32) bool {
 	for step := int64(rowlog.HeaderSize); r.Skip(step) == nil; step = 1 {
 		at += uint32(step)

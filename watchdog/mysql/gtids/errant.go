@@ -18,8 +18,9 @@ type ErrantCheck struct {
 	Err      error
 }
 
-// FindErrant fills in the GTIDs of each check that the primary lacks. While there are any, it rereads the primary for up
-// to timeout, because a difference that disappears was only a race between two reads. All checks share these reads.
+// FindErrant sets each check's Errant to those of its GTIDs that the primary lacks, or sets its Err. A GTID may seem to
+// be missing only because the primary was read earlier than the other server. While any are missing, it therefore calls
+// readPrimary again, for up to timeout, and drops the GTIDs that the primary has by then. All checks share these reads.
 func FindErrant(ctx context.Context, checks []*ErrantCheck, primary state.Observation, timeout time.Duration, readPrimary func(context.Context) (model.PeerState, error)) {
 	deadline := time.Now().Add(timeout)
 	for _, c := range checks {

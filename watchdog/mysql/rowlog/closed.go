@@ -68,9 +68,10 @@ func encryptedLogFormat(f io.ReaderAt) []byte {
 	return start[:length]
 }
 
-// encryptedLogIsClosed uses the unencrypted parts of a MariaDB log: the in-use flag of its first event, and the length
-// of its last. The flag alone is not enough, because a semi-sync replica also clears it when it truncates the log after
-// a crash.
+// encryptedLogIsClosed reports whether an encrypted MariaDB log was closed cleanly. format is its first event, tail its
+// last bytes, and name its file name. Two unencrypted fields must agree: the in-use flag of the first event is clear,
+// and the last event has the length of a stop or rotate event. The flag alone is not enough, because a semi-sync
+// replica also clears it when it truncates the log after a crash.
 func encryptedLogIsClosed(format, tail []byte, name string) bool {
 	const inUse = 1
 	hasChecksums := format[len(format)-checksumSize-1] != 0 // the algorithm

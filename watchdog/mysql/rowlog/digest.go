@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// InsertDigest identifies the first inserted rows of a MariaDB transaction, as "layout:hash". The
-// digest is empty if the transaction has no uncompressed insert. Other events are not used, because
-// a replica may log them differently from its source. found reports whether the log has the GTID.
+// InsertDigest returns a digest of the first insert event of the MariaDB transaction with the given GTID, as
+// "layout:hash". The layout is the event's column count, column bitmap and size, and the hash covers its rows. The
+// digest is empty if the transaction has no uncompressed insert. Other events are not used, because a replica may log
+// them differently from its source. found reports whether the log at path has the GTID.
 func InsertDigest(path, gtid string) (digest string, found bool, err error) {
 	err = readFile(path, 0, func(e event) error {
 		const columnsAt, maxColumns = 8, 250 // after the table id and flags; more columns take a longer count
@@ -27,8 +28,9 @@ func InsertDigest(path, gtid string) (digest string, found bool, err error) {
 	return digest, found, err
 }
 
-// DigestsDiffer reports whether two results of InsertDigest belong to different transactions. Digests with different
-// layouts prove nothing, because the servers may differ in binlog_row_image or event size.
+// DigestsDiffer reports whether two results of InsertDigest prove that their transactions differ: they have the same
+// layout, but different hashes. Different layouts prove nothing, because the servers may differ in binlog_row_image or
+// event size.
 func DigestsDiffer(a, b string) bool {
 	layoutA, hashA, _ := strings.Cut(a, ":")
 	layoutB, hashB, _ := strings.Cut(b, ":")

@@ -106,8 +106,9 @@ type event struct {
 	head, body []byte
 }
 
-// readFile calls visit for each complete event from an offset on, or only for those of the given types. An incomplete
-// event at the end is assumed to be still in writing.
+// readFile calls visit for each complete event of a log from an offset on. If kinds are given, it visits only events of
+// those types. visit can return errDone to stop without an error. An incomplete event at the end is ignored, because
+// the server may still be writing it.
 func readFile(path string, offset int64, visit func(event) error, kinds ...byte) error {
 	f, err := safefile.Open(path)
 	if err != nil {
@@ -134,6 +135,8 @@ func readFile(path string, offset int64, visit func(event) error, kinds ...byte)
 	return nil
 }
 
+// readEvents calls visit for each complete event of r, until visit returns an error. If kinds is not empty, it skips
+// events of other types. It ignores an incomplete event at the end.
 func readEvents(r *EventReader, visit func(event) error, kinds []byte) error {
 	for r.Remaining() >= HeaderSize {
 		header, err := r.Peek()
@@ -164,8 +167,8 @@ func readEvents(r *EventReader, visit func(event) error, kinds []byte) error {
 	return nil
 }
 
-// eventOf removes the checksum of an event that has one. A format description always has one, but it
-// does not match while the file is marked as in use.
+// eventOf splits a raw event into header and body, and drops its checksum if it has one. A format description event
+// always has one, but that checksum is not valid while the file is marked as in use.
 func eventOf(header Header, raw []byte) event {
 	isFormat := header.Type == FormatEvent && len(raw) >= HeaderSize+checksumSize
 	if isFormat || HasChecksum(raw) {

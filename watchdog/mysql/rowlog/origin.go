@@ -9,8 +9,9 @@ type Origin struct {
 	At   int64
 }
 
-// Origins calls visit for each transaction of a log, until it returns false. It skips transactions without a known
-// origin, and empty ones, which operators inject to fill a gap or to skip another server's transaction.
+// Origins calls visit with the GTID and original time of each transaction of a log, until visit returns false. It skips
+// transactions without a GTID or with a tagged one. It also skips empty ones, which operators inject to fill a gap or
+// to skip another server's transaction. It returns ErrEncrypted for an encrypted log.
 func Origins(path string, visit func(Origin) (more bool)) error {
 	var pending Origin // not known yet to be non-empty
 	return readFile(path, 0, func(e event) error {

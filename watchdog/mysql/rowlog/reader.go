@@ -72,7 +72,7 @@ func (r *EventReader) Read(h Header) ([]byte, error) {
 	return event, err
 }
 
-// Verify consumes the event without keeping it in memory, and returns what HasChecksum would.
+// Verify consumes the event without keeping it in memory, and reports whether it ends with a valid checksum.
 func (r *EventReader) Verify(h Header) (hasChecksum bool, err error) {
 	if h.Length < HeaderSize+checksumSize {
 		return false, r.Skip(h.Length)

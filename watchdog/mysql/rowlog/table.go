@@ -11,8 +11,8 @@ import (
 type Table struct {
 	Schema, Name string
 	Columns      []Column
-	// Cascades means that, from the start of reading up to this table's rows, the log includes the rows that foreign
-	// keys have changed.
+	// Cascades means that the log includes the rows that foreign key cascades have changed. That holds for all row
+	// events from where reading began up to those of this table.
 	Cascades bool
 
 	mapEvent     event
@@ -72,6 +72,8 @@ type cursor struct {
 	overrun bool
 }
 
+// take consumes and returns the next n bytes. If there are not that many, it sets overrun and returns up to 16 zero
+// bytes.
 func (c *cursor) take(n int) []byte {
 	if n < 0 || n > len(c.rest) {
 		c.overrun = true
@@ -199,6 +201,7 @@ func decodeStringColumn(meta uint16) Column {
 	return Column{kind: realKind, meta: length}
 }
 
+// tableID decodes a table id of six bytes, in little-endian order.
 func tableID(b []byte) uint64 {
 	return uint64(binary.LittleEndian.Uint32(b)) | uint64(binary.LittleEndian.Uint16(b[4:]))<<32
 }

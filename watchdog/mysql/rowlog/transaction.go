@@ -80,6 +80,7 @@ type reader struct {
 	cascadesUnlogged bool // foreign keys may have changed rows that are in no event
 }
 
+// addEvent processes the next event of the log, and passes a transaction to r.visit when it ends.
 func (r *reader) addEvent(e event) error {
 	switch e.kind {
 	case StartEncryptionEvent:
@@ -123,7 +124,8 @@ func (r *reader) addEvent(e event) error {
 // whereas MariaDB logs an ordinary commit.
 func IsOnePhaseCommit(body []byte) bool { return len(body) > 0 && body[0] != 0 }
 
-// finishTransaction passes the current transaction, if any, to visit.
+// finishTransaction marks the current transaction, if any, as complete and passes it to r.visit. It returns errDone if
+// r.visit asks to stop.
 func (r *reader) finishTransaction() error {
 	if r.current == nil {
 		return nil
@@ -139,7 +141,9 @@ func (r *reader) finishTransaction() error {
 	return err
 }
 
-// addRows handles a table map or a row event. Its error becomes the transaction's TruncatedReason.
+// addRows stores a table map event, or appends the changes of a row event to the current transaction. It returns an
+// error for any other event, for one that it cannot parse, and above maxTransactionBytes. The caller uses that error as
+// the transaction's TruncatedReason.
 func (r *reader) addRows(e event) error {
 	switch e.kind {
 	case TableMapEvent:
@@ -165,7 +169,8 @@ func (r *reader) addRows(e event) error {
 	return errors.New(cmp.Or(DescribeCompressed(e.kind), fmt.Sprintf("an event of type %d", e.kind)))
 }
 
-// addStatement handles a query event. Anything but transaction control truncates the transaction. That includes XA
+// addStatement handles a query event. COMMIT finishes the current transaction, and other transaction control is
+// ignored. Any other statement sets TruncatedReason, because its changes are not logged as rows. That includes XA
 // COMMIT and XA ROLLBACK of a prepared transaction, whose rows are locked until then.
 func (r *reader) addStatement(e event) error {
 	text, err := statementPrefix(e)

@@ -26,6 +26,8 @@ func (i *Image) Text(column int, unsigned bool) (text *string, ok bool, err erro
 	return &s, true, err
 }
 
+// text decodes a value from a row image: numbers and times as text, and strings in hex. It returns ErrNoKey for a type
+// that it cannot decode, such as JSON.
 func (c Column) text(raw []byte, unsigned bool) (string, error) {
 	switch c.kind {
 	case kindTiny, kindShort, kindInt24, kindLong, kindLongLong:
@@ -96,11 +98,13 @@ func bigEndian(b []byte) (n uint64) {
 	return n
 }
 
+// floatText formats f in the shortest exact exponent notation, without a plus sign in the exponent.
 func floatText(f float64) string {
 	return strings.Replace(strconv.FormatFloat(f, 'e', -1, 64), "e+", "e", 1)
 }
 
-// fraction formats fractional seconds, which are stored with two digits per byte.
+// fraction formats stored fractional seconds as a dot and the given number of digits, or as "" for zero digits. n is
+// stored with two digits per byte, so an odd precision has one extra digit, which is cut off.
 func fraction(n uint64, digits uint16) string {
 	if digits == 0 {
 		return ""
@@ -126,6 +130,7 @@ func timeText(raw []byte, digits uint16) string {
 // digitBytes is the storage size of a group of up to nine decimal digits.
 var digitBytes = []int{0, 1, 1, 2, 2, 3, 3, 4, 4, 4}
 
+// decimalSize returns the number of bytes that a DECIMAL(precision, scale) value takes in a row image.
 func decimalSize(precision, scale int) int {
 	whole := precision - scale
 	return whole/9*4 + digitBytes[max(0, whole%9)] + scale/9*4 + digitBytes[scale%9]

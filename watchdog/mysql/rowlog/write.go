@@ -15,8 +15,9 @@ const (
 	cascadesLogged = 16
 )
 
-// FormatDescription returns a log's format description event in base64. A session must execute one from the same server
-// before any row events.
+// FormatDescription returns a log's format description event in base64, for a BINLOG statement. The event is changed to
+// declare that later events have no checksums. A session must execute such an event, taken from the server that wrote
+// the row events, before it executes any of those.
 func FormatDescription(path string) (text string, err error) {
 	err = readFile(path, 0, func(e event) error {
 		raw := e.bytes()
@@ -109,6 +110,7 @@ func Inverse(changes []Change) []Change {
 	return out
 }
 
+// bytes returns a copy of the event's header and body, without a checksum.
 func (e event) bytes() []byte { return append(append([]byte(nil), e.head...), e.body...) }
 
 // encodeLength encodes a packed integer of up to 16 bits.
