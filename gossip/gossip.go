@@ -171,8 +171,8 @@ func (g *Gossip) Members() []Member {
 	return members
 }
 
-// View implements [model.Cluster]. It returns the members and their latest reports, without removed nodes. This node
-// is always included, even if it was removed.
+// View returns the members and their latest reports, without removed nodes. This node is always included, even if it
+// was removed. It implements [model.Cluster].
 func (g *Gossip) View() state.View {
 	self := g.opts.Name
 	view := state.View{Self: self, Nodes: map[string]state.NodeView{}, Primary: g.opts.Primary()}
@@ -212,8 +212,9 @@ func isRemoved(removals []model.Removal, node string) bool {
 	return slices.ContainsFunc(removals, func(r model.Removal) bool { return r.Node == node })
 }
 
-// Publish implements [model.Cluster]. It fills in Node and Seq, and broadcasts this node's report. The broadcast omits
-// GTID sets that do not fit into a packet. An unchanged report is broadcast only every 2.5 s.
+// Publish stores and broadcasts this node's health report, after filling in Node, Seq and the certificates that expire
+// soon. The broadcast omits GTID sets that do not fit into a packet. An unchanged report is broadcast only every 2.5 s.
+// It implements [model.Cluster].
 func (g *Gossip) Publish(report state.Report) {
 	if g.opts.Certificates != nil {
 		report.Certificates = g.opts.Certificates().Due(time.Now())
@@ -249,8 +250,9 @@ func (g *Gossip) mergeReport(msg reportMessage, now time.Time) mergeResult {
 	return result
 }
 
-// recordNameConflict counts that another sidecar uses this node's name, and logs it once for each series of conflicts.
-// The other sidecar's address is empty if it is unknown.
+// recordNameConflict counts in the metrics that another sidecar uses this node's name. It logs an error too, unless the
+// previous conflict was less than nameConflictLogInterval ago. address is the other sidecar's, or empty if that is
+// unknown.
 func (g *Gossip) recordNameConflict(address string) {
 	g.metrics.conflicts.Inc()
 	now := time.Now()

@@ -71,8 +71,9 @@ func newReportStore(self string, maxBroadcastSize int) *reportStore {
 	}
 }
 
-// publish stores this node's report, and returns the encoding of its most detailed variant that fits into a broadcast.
-// It returns nil if none fits. Only full state exchanges carry the report then.
+// publish stores this node's report, and returns it encoded for a broadcast. If the report is too large, details are
+// left out until it fits. If even its shortest form does not fit, the result is nil, and the report reaches other
+// members only in memberlist's full state exchanges over TCP.
 func (s *reportStore) publish(report state.Report) ([]byte, error) {
 	now := time.Now()
 	s.mu.Lock()
@@ -108,8 +109,9 @@ func (s *reportStore) publish(report state.Report) ([]byte, error) {
 	return encoded, nil
 }
 
-// anyConditionTableDiffers reports whether another sidecar has a different table of conditions. That sidecar may lack
-// the messages for this node's conditions, so reports must include them as text. The caller holds s.mu.
+// anyConditionTableDiffers reports whether another sidecar's table of conditions, which holds the messages for the
+// problems that a report can name, differs from this sidecar's. That sidecar may lack the messages for this node's
+// conditions, so reports must include them as text. The caller holds s.mu.
 func (s *reportStore) anyConditionTableDiffers() bool {
 	for node, stored := range s.byNode {
 		if node != s.self && !stored.Report.SameConditionTable() {
@@ -148,7 +150,9 @@ const (
 	reportNameConflict                    // another running sidecar uses this node's name
 )
 
-// merge stores a received report if it is newer than the stored report of the same node.
+// merge stores a received report if it is newer than the stored report of the same node. The first report of a node is
+// ignored if it is too old or the store is full. A report that bears this node's name is never stored, and is only
+// checked for a name conflict.
 func (s *reportStore) merge(msg reportMessage, now time.Time) mergeResult {
 	node := msg.Report.Node
 	if node == "" {
@@ -173,11 +177,13 @@ func (s *reportStore) merge(msg reportMessage, now time.Time) mergeResult {
 	return reportAccepted
 }
 
-// mergeOwn handles a received report that bears this node's name. The caller holds s.mu.
+// mergeOwn checks whether a received report that bears this node's name outranks this sidecar's own reports, and if so
+// raises s.incarnation above the report's. It never stores the report. The caller holds s.mu.
 //
-// If the clock was set back before a restart, the previous process has a higher incarnation, and its last report would
-// override all new ones. So this process raises its incarnation above that. A dead process cannot respond in kind, so
-// being overtaken a second time means that another running sidecar has the same name.
+// The incarnation begins as the sidecar's start time, and the higher one wins. If the clock was set back before a
+// restart, the last report of the previous sidecar process would therefore override all new ones. That process is dead
+// and cannot raise its incarnation in turn. So being outranked a second time means that another running sidecar has the
+// same name, and the result is then reportNameConflict.
 func (s *reportStore) mergeOwn(msg reportMessage) mergeResult {
 	if msg.InstanceID == s.instanceID || msg.Incarnation < s.incarnation {
 		return reportIgnored

@@ -23,8 +23,8 @@ const (
 	resolveTimeout = 3 * time.Second
 )
 
-// ExpectedSeeds returns the entries of [Options.Join], except those of removed nodes. An entry counts again once a live
-// member that was not removed has taken over its address.
+// ExpectedSeeds returns the configured gossip addresses ([Options.Join]), except those of removed nodes. A removed
+// node's address is included again once a live member that was not removed has taken it over.
 func (g *Gossip) ExpectedSeeds() []string {
 	removals := g.opts.Removed()
 	isCurrentMember := func(m Member) bool { return m.Alive && !isRemoved(removals, m.Name) }
@@ -40,8 +40,9 @@ func (g *Gossip) ExpectedSeeds() []string {
 	})
 }
 
-// NeverSeenSeeds returns the entries of [Options.Join] at which no member has been seen since this sidecar started, except
-// those of removed nodes. It does not block, so it omits an entry until the first attempt to resolve it has finished.
+// NeverSeenSeeds returns the configured gossip addresses ([Options.Join]) at which no member has been seen since this
+// sidecar started, except those of removed nodes. It does not block, so it omits an entry until the first attempt to
+// resolve it has finished.
 func (g *Gossip) NeverSeenSeeds() []string {
 	expected := g.ExpectedSeeds()
 
@@ -53,8 +54,9 @@ func (g *Gossip) NeverSeenSeeds() []string {
 	})
 }
 
-// SeedForAddress returns the entry of [Options.Join] that resolved to address, or address itself if there is none. A removal
-// must record that entry, because its host name may stop resolving once the node is gone.
+// SeedForAddress returns the entry of [Options.Join] that resolved to address, or address itself if there is none. When
+// a node is removed from the cluster, that entry must be recorded in place of its IP address. The host name may stop
+// resolving once the node is gone, and the entry could then no longer be matched to the removed node.
 func (g *Gossip) SeedForAddress(address string) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -28,8 +28,9 @@ const (
 	rejoinAfter = 30 * time.Second
 )
 
-// runJoinLoop joins or bootstraps the cluster, and then keeps checking that this node is still a member, until ctx
-// is cancelled. It also restores the ballast file and saves the list of removed nodes.
+// runJoinLoop joins or bootstraps the cluster, and then keeps checking that this node is still a member, until ctx is
+// cancelled. In each round it also saves the list of removed nodes, and recreates the ballast file (disk space reserved
+// for the Raft log) if that was deleted on a full disk.
 func (n *Node) runJoinLoop(ctx context.Context, inst *raftInstance) {
 	lastLogged := ""
 	var nextFullSurvey time.Time
@@ -45,8 +46,9 @@ func (n *Node) runJoinLoop(ctx context.Context, inst *raftInstance) {
 		if inst.isConfiguredMember() && time.Since(inst.lastLeaderContact()) < rejoinAfter {
 			interval = membershipCheckInterval
 
-			// Members that gossip shows as alive must be asked occasionally too. Unencrypted gossip may still show
-			// a member as alive after that member has removed this node.
+			// Ask the members for their status, which reveals whether they have removed this node. Usually only those
+			// that gossip shows as down are asked. The live ones must be asked occasionally too, because unencrypted
+			// gossip may still show a member as alive after that member has removed this node.
 			surveyAll := time.Now().After(nextFullSurvey) || !n.migrated.Load()
 			replies := n.surveyMembers(ctx, inst, !surveyAll)
 			if surveyAll {
@@ -134,8 +136,8 @@ func (n *Node) fetchPeerStatuses(
 	return statuses, unresponsive
 }
 
-// bootstrapIfReady creates the Raft cluster, unless more nodes may still appear or another node is the first in
-// config. The error then says what this node is waiting for.
+// bootstrapIfReady creates the Raft cluster with the servers in config. Only the first of those servers does so, and
+// only once no further nodes are expected to appear. Otherwise the error says what this node is waiting for.
 func (n *Node) bootstrapIfReady(
 	ctx context.Context, inst *raftInstance, config raft.Configuration, joinListsAgree bool,
 ) error {
@@ -157,15 +159,16 @@ func (n *Node) bootstrapIfReady(
 	return nil
 }
 
-// pollJoinAddresses requests the status of each host in cluster.join, because a status carries the current gossip
-// key. It is called when gossip finds no other node: the key may have changed since this node received its copy.
+// pollJoinAddresses requests the status of each host in cluster.join in order to learn the current gossip key, which
+// fetchStatus stores as a side effect. It is called when gossip finds no other node: the key may have changed since
+// this node received its copy.
 func (n *Node) pollJoinAddresses(ctx context.Context, members []Member) {
 	self := slices.IndexFunc(members, func(m Member) bool { return m.Name == n.opts.Name })
 	if self < 0 {
 		return
 	}
 
-	// The join list has gossip addresses. The distance to the peer port is the same on every node.
+	// The join list has gossip addresses. The peer port differs from the gossip port by the same offset on every node.
 	portOffset := portOf(n.opts.PeerAddress) - portOf(members[self].GossipAddress)
 	for _, entry := range n.opts.Join {
 		host, _, err := net.SplitHostPort(entry)

@@ -19,13 +19,14 @@ type rebuildRef struct {
 // rebuild identifies the rebuild for which the lease was granted.
 func (g *grant) rebuild() rebuildRef { return rebuildRef{Node: g.Holder, ID: g.ID} }
 
-// overdueReason returns the breaker's reason for when this rebuild has been critical for too long. Its text must not
-// change, because it identifies the rebuild in legacy snapshots.
+// overdueReason returns the message with which the circuit breaker opens when this rebuild has stayed in its critical
+// phase (from stopping mysqld onwards) for too long. The text must not change: snapshots of legacy releases have only
+// this text to tell which rebuild opened the breaker.
 func (r rebuildRef) overdueReason() string {
 	return fmt.Sprintf("%s has not left its critical phase: rebuild %s", r.Node, r.ID)
 }
 
-// openBreaker opens the circuit breaker. If it is already open, it keeps its first reason.
+// openBreaker opens the circuit breaker, which blocks rebuilds. A breaker that is already open keeps its first reason.
 func (s *clusterState) openBreaker(reason string) {
 	if s.Breaker.Open {
 		return
@@ -39,7 +40,9 @@ func (s *clusterState) closeBreaker() {
 	s.BreakerOpenedFor = rebuildRef{}
 }
 
-// openBreakerForOutcome opens the breaker if a released rebuild was rolled back, or failed in its critical phase.
+// openBreakerForOutcome opens the circuit breaker, which blocks further rebuilds, if rec shows that the rebuild under
+// this lease was rolled back, or failed in its critical phase (from stopping mysqld onwards). The same applies to a
+// rollback that an operator requested.
 func (s *clusterState) openBreakerForOutcome(lease *grant, rec *model.Record) {
 	node := lease.Holder
 	detail := truncateText(rec.Error)
@@ -76,8 +79,9 @@ func (s *clusterState) openBreakerOnRecurrence(node string, cause state.Cause) {
 	}
 }
 
-// markOverdue opens the breaker because the lease has been critical for too long. The lease remains held until an
-// operator has checked the node.
+// markOverdue marks the rebuild lease as overdue and opens the circuit breaker. The leader proposes this when the lease
+// has been in its critical phase, in which it does not expire, for too long. The lease remains held until its holder
+// releases it or an operator acknowledges the breaker. The command is stale if the lease has changed since.
 func (s *clusterState) markOverdue(_ uint64, cmd command) commandResult {
 	lease := s.Lease
 	if lease == nil || lease.Token != cmd.Token || lease.Renewed != cmd.Renewed || lease.Phase != model.PhaseCritical {

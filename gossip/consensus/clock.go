@@ -25,7 +25,8 @@ const (
 	clockTickInterval = model.MaxSkew / 2
 )
 
-// holderValidity returns how long a holder may use its lease, counted from when it first sent the request.
+// holderValidity returns how long a holder may use its lease, counted from when it first sent the request. That is the
+// TTL minus an allowance for clock drift and a safety margin.
 func holderValidity(ttl time.Duration) time.Duration {
 	margin := min(maxHolderMargin, ttl/20)
 	return ttl - time.Duration(float64(ttl)*maxClockDrift) - margin
@@ -54,8 +55,9 @@ func (s *clusterState) applyClockStep(stepMillis, nowMillis int64) {
 	}
 }
 
-// shiftFutureHistory moves the history records that are dated after nowMillis by stepMillis. Donor backoffs and the
-// drill schedule count from those dates. Records in the past keep their dates, which tell when something happened.
+// shiftFutureHistory adds stepMillis to the dates of the history records that are dated after nowMillis. Those dates
+// matter because the wait before a failed donor is used again, and the schedule of test rebuilds (drills), count from
+// them. Records in the past keep their dates, which tell when something happened.
 func (s *clusterState) shiftFutureHistory(stepMillis, nowMillis int64) {
 	s.History = slices.Clone(s.History)
 	for i, rec := range s.History {
@@ -74,7 +76,8 @@ func shiftStamp(at state.Stamp, millis int64) state.Stamp {
 	return state.StampOf(time.UnixMilli(at.UnixMilli() + millis))
 }
 
-// hasRunningTimers reports whether a pause, a budget charge or a cooldown may still have to expire.
+// hasRunningTimers reports whether anything that is timed on the cluster clock may still be running: a pause with an
+// end time, or the rate limits (budgets and cooldowns) that follow a recent healing attempt.
 func (s *clusterState) hasRunningTimers() bool {
 	lastAttemptAt := int64(0)
 	for _, charge := range slices.Concat(s.Charges, s.Flashbacks, s.Repairs) {
@@ -88,9 +91,10 @@ func (s *clusterState) hasRunningTimers() bool {
 		slices.ContainsFunc(s.Pauses, func(p model.Pause) bool { return p.Until.UnixMilli() > s.Clock })
 }
 
-// clockStep returns how many milliseconds wallTime is ahead of the expected time, which is the cluster clock plus
-// the time that this node has measured since it was set. It returns 0 if the difference is within model.MaxSkew.
-// The caller must hold m.mu.
+// clockStep returns by how many milliseconds the wall clock has jumped since the cluster clock was last set; the result
+// is negative for a jump back. It compares wallTime with the cluster clock plus the time that has passed on this node's
+// monotonic clock. It returns 0 for a jump within model.MaxSkew, and while the cluster still uses the legacy log
+// format. The caller must hold m.mu.
 func (m *stateMachine) clockStep(wallTime time.Time) int64 {
 	step := wallTime.UnixMilli() - m.state.Clock - time.Since(m.clockSetAt).Milliseconds()
 	if m.doc.Index == 0 || max(step, -step) <= model.MaxSkew.Milliseconds() {
@@ -122,8 +126,10 @@ func (m *stateMachine) readClock(wallTime time.Time) *clockReading {
 	return reading
 }
 
-// syncClock tells a new leader how much time passed while it was not running. It would otherwise mistake that time
-// for a clock step. It prefers the reading of a member that kept running, and falls back to the earliest wall clock.
+// syncClock corrects m.clockSetAt, the local time at which the cluster clock was last set, from the members' clock
+// readings. A new leader that has replayed its log after a restart does not know how long it was down, and would
+// mistake that time for a jump of its wall clock. The current time is taken from a member that kept running, or else
+// from the earliest wall clock. readings must not be empty.
 func (m *stateMachine) syncClock(readings []*clockReading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -50,7 +50,7 @@ type clusterState struct {
 	// RecoverySerial is the serial of the command that recorded a quorum recovery. It is reset to 0 once every lease
 	// from before the recovery must have expired.
 	RecoverySerial uint64 `json:"founded,omitempty"`
-	// RepairLease is described in repairlease.go.
+	// RepairLease lets a node repair rows while another node holds Lease, or is nil. See repairlease.go.
 	RepairLease *grant `json:"repair_lease,omitempty"`
 	// OldestProtocol is the protocol version that all members are known to support.
 	OldestProtocol int `json:"oldest_edition,omitempty"`
@@ -136,8 +136,9 @@ func (s *clusterState) runOperation(serial uint64, cmd command) commandResult {
 	return handler(s, serial, cmd)
 }
 
-// mergeRecords adopts the records that the leader has learned from other members and that its own log lacks, as can
-// happen after a quorum recovery. It also activates pending gossip keys as of nowMillis.
+// mergeRecords updates the removed nodes, the primary record and the settings from known, where that is newer. The
+// leader may have learned those from other members while its own log lacks them, as after a quorum recovery. A
+// removal's new gossip key that has no start time yet gets nowMillis.
 func (s *clusterState) mergeRecords(known coreRecords, nowMillis int64) {
 	s.Removed = mergeRemovals(s.Removed, known.Removed)
 	for i, removed := range s.Removed {

@@ -58,8 +58,8 @@ func (d *document) applyWrite(index uint64, write *casWrite) (applied bool, err 
 // isNull reports whether a value is the JSON null. It is a predicate for maps.DeleteFunc.
 func isNull(_ string, value json.RawMessage) bool { return string(value) == "null" }
 
-// evaluate runs a command against the document without modifying it. It returns the command's result, and a write
-// that contains only the keys that the command changes.
+// evaluate runs a command against the state that the document holds, and leaves the document unchanged. It returns the
+// command's result, and a write that contains only the keys that the command changes.
 func (d *document) evaluate(cmd command) (*casWrite, commandResult, error) {
 	s, err := decodeState(d.Keys)
 	if err != nil {
@@ -70,7 +70,8 @@ func (d *document) evaluate(cmd command) (*casWrite, commandResult, error) {
 		return nil, commandResult{}, err
 	}
 
-	// A removal learned from another member may come from a longer log. The new serial must exceed that too.
+	// The command's serial must also exceed those of all known node removals. One that was learned from another member
+	// may come from a log that is longer than this node's.
 	for _, removed := range cmd.knownRecords.Removed {
 		s.Serial = max(s.Serial, removed.Index)
 	}
@@ -154,8 +155,9 @@ func decodeState(keys keyValues) (*clusterState, error) {
 	return s, nil
 }
 
-// decodeAfterWrite is a faster decodeState for a document that matched s until the write was applied. The history is
-// the largest part of the document and most writes do not change it, so it is reused from s if possible.
+// decodeAfterWrite returns the state that keys encode. keys is the document after the write, and s is the state before
+// it. The history is the largest part of the document, so it is reused from s instead of being decoded, unless the
+// write changes it.
 func (s *clusterState) decodeAfterWrite(write *casWrite, keys keyValues) (*clusterState, error) {
 	for key := range write.Set {
 		if isHistoryKey(key) {

@@ -30,8 +30,10 @@ func (s *clusterState) addFailover(change state.RoleChange) {
 	s.Failovers = slices.Insert(history, 0, change)
 }
 
-// keepUnfinishedLoss adds a failover with data loss to the history if an operator or a second failover supersedes
-// it during the promotion. Its missing transactions are still lost, unless next reinstates the old primary.
+// keepUnfinishedLoss adds the failover in the current primary record to the failover history, if the next record cuts
+// its promotion short and it has unacknowledged data loss. That happens when an operator or a second failover chooses
+// another primary. Normally only a finished failover enters the history, but the missing transactions are lost all the
+// same. Nothing is added if next continues that failover or reinstates the old primary.
 func (s *clusterState) keepUnfinishedLoss(current, next *state.PrimaryRecord) {
 	promoting := current.Stage() == state.StagePromoting && current.LastFailover() != nil &&
 		current.RoleChange.AbortReason == ""

@@ -142,9 +142,10 @@ func (m *stateMachine) trackStateChange() {
 	}
 }
 
-// evaluate runs a command against the leader's copy of the state, without modifying that. It returns the encoded log
-// entry to append, and the command's result. Before the migration the result is a placeholder, because a legacy
-// command is evaluated only when it is applied.
+// evaluate runs a command against the leader's copy of the state, and leaves that copy unchanged. It returns the
+// encoded log entry to append, and the command's result. It fails if the copy is invalid. While the cluster still uses
+// the legacy log format (m.doc.Index is 0), the result is a placeholder, because a legacy command is evaluated only
+// when its log entry is applied.
 func (m *stateMachine) evaluate(cmd command, wallClock func() time.Time) (data []byte, result commandResult, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -179,7 +180,7 @@ func (m *stateMachine) evaluate(cmd command, wallClock func() time.Time) (data [
 	return data, result, err
 }
 
-// StoreConfiguration implements raft.ConfigurationStore.
+// StoreConfiguration remembers the log index of the newest Raft configuration. It implements raft.ConfigurationStore.
 func (m *stateMachine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -289,8 +290,8 @@ func (m *stateMachine) currentLeases() []agedGrant {
 	return leases
 }
 
-// expiry returns when the lease expires on this node's clock, unless it is renewed or critical. The caller must hold
-// m.mu.
+// expiry returns when the lease expires on this node's clock if it is not renewed. The result does not apply to a lease
+// in its critical phase, which never expires. The caller must hold m.mu.
 func (m *stateMachine) expiry(lease *grant) time.Time {
 	return m.renewedAt[lease.renewal()].Add(expiryDelay(lease.TTL))
 }
@@ -302,7 +303,8 @@ func (m *stateMachine) hasDocument() bool {
 	return m.doc.Index != 0
 }
 
-// records returns the core records according to this node's own log. The record cache may have newer ones.
+// records returns the primary record, the cluster-wide settings and the removed nodes according to this node's own log.
+// The record cache may have newer ones, learned from other members.
 func (m *stateMachine) records() coreRecords {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -24,7 +24,7 @@ func (g *grant) okResult() commandResult {
 	return commandResult{Code: codeOK, Lease: new(g.LeaseInfo)}
 }
 
-// grants returns the rebuild lease and the repair lease, as far as they are held.
+// grants returns those of the rebuild lease and the repair lease that are currently held.
 func (s *clusterState) grants() []*grant {
 	return slices.DeleteFunc([]*grant{s.Lease, s.RepairLease}, func(g *grant) bool { return g == nil })
 }
@@ -45,7 +45,8 @@ func (s *clusterState) senderHoldsLease(cmd command) bool {
 	return lease != nil && lease.Holder == cmd.Node
 }
 
-// acquire grants a lease to the command's sender, unless a guard refuses it.
+// acquire grants a lease to the command's sender, unless a safety check refuses it. The sender gets the rebuild lease
+// if that is free. Otherwise only a row repair passes the checks, and it gets the separate repair lease.
 func (s *clusterState) acquire(serial uint64, cmd command) commandResult {
 	req := cmd.Request
 	if req == nil || req.ID == "" || cmd.Node == "" || cmd.TTL <= 0 {
@@ -91,8 +92,8 @@ func (s *clusterState) acquire(serial uint64, cmd command) commandResult {
 	return lease.okResult()
 }
 
-// checkAcquire returns the refusal of the first guard that forbids the node's lease request, or nil. As a side effect,
-// it opens the breaker if the node's last rebuild did not fix its error.
+// checkAcquire returns the refusal of the first safety check that forbids the node's lease request, or nil. As a side
+// effect, it opens the circuit breaker if the node has the same error again that its last rebuild healed.
 func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model.Refusal {
 	if refusal := s.checkLeaseAvailable(node, req); refusal != nil {
 		return refusal
@@ -171,14 +172,15 @@ func refusalf(guard, format string, args ...any) *model.Refusal {
 	return &model.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
 }
 
-// isResumable reports whether the node may acquire the lease again for the recorded rebuild. That is the case if it
-// released the lease before doing anything, or with a finished clone that is waiting to be swapped in.
+// isResumable reports whether the node may acquire the lease again for the recorded rebuild. That is the case if the
+// node released the lease before doing anything, or with a finished clone that has yet to replace its data directory.
+// Both are recorded as cancelled and not attempted.
 func isResumable(rec model.Record, node string) bool {
 	return rec.Node == node && rec.Outcome == model.Cancelled && rec.NotAttempted
 }
 
-// renew extends the sender's lease. With cmd.EndRepair, it also records that a row repair or flashback falls back to
-// a clone.
+// renew extends the sender's lease. With cmd.EndRepair, it also records that the sender's row repair or flashback falls
+// back to a clone. That is refused if the sender holds only the repair lease, which allows no clone.
 func (s *clusterState) renew(serial uint64, cmd command) commandResult {
 	if !s.senderHoldsLease(cmd) {
 		return commandResult{Code: codeStale}
@@ -196,7 +198,9 @@ func (s *clusterState) renew(serial uint64, cmd command) commandResult {
 	return lease.okResult()
 }
 
-// enterCritical moves the sender's rebuild lease to the critical phase, in which it does not expire.
+// enterCritical moves the sender's rebuild lease to the critical phase, in which the lease does not expire and the
+// sender may stop mysqld. It is refused during a switchover. The command is stale if the sender does not hold the
+// rebuild lease, or holds it for work that replaces no data.
 func (s *clusterState) enterCritical(serial uint64, cmd command) commandResult {
 	holdsRebuildLease := s.senderHoldsLease(cmd) && s.grantByToken(cmd.Token) == s.Lease
 	if !holdsRebuildLease || !s.Lease.ReplacesData() {
@@ -213,8 +217,9 @@ func (s *clusterState) enterCritical(serial uint64, cmd command) commandResult {
 	return s.Lease.okResult()
 }
 
-// release ends the sender's lease, records the outcome, and updates the breaker. If the lease has already expired or
-// been ended by an ack, it only corrects the rebuild's record.
+// release ends the sender's lease, records the outcome, and opens or closes the circuit breaker accordingly. If the
+// lease has already expired, or was ended by an operator's `resilver ack`, it only corrects the rebuild's record and
+// returns codeStale.
 func (s *clusterState) release(_ uint64, cmd command) commandResult {
 	if cmd.Record == nil {
 		return invalid("release without a record")
@@ -239,13 +244,17 @@ func (s *clusterState) release(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// expire handles opExpire, and records the rebuild as cancelled.
+// expire ends a lease that was not renewed in time, and records its rebuild as cancelled. See expireWithRecord for the
+// exceptions.
 func (s *clusterState) expire(_ uint64, cmd command) commandResult {
 	return s.expireWithRecord(cmd, model.Record{Outcome: model.Cancelled, Error: leaseExpiredMessage, Expired: true})
 }
 
-// expireWithRecord ends a lease with rec as its outcome, unless it has become critical or was renewed after
-// cmd.Renewed. A command without a token instead declares that the leases from before a quorum recovery have expired.
+// expireWithRecord ends the lease with cmd.Token, with rec as its outcome. The command is stale if the lease has
+// entered its critical phase, or was renewed after cmd.Renewed.
+//
+// A command without a token has another purpose: it allows new leases again after the quorum recovery whose serial is
+// in cmd.Renewed, because all leases from before that recovery have expired.
 func (s *clusterState) expireWithRecord(cmd command, rec model.Record) commandResult {
 	if cmd.Token == 0 && s.RecoverySerial != 0 && s.RecoverySerial == cmd.Renewed {
 		s.RecoverySerial = 0

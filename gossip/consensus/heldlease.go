@@ -73,7 +73,8 @@ type leaseContext struct {
 	lease *heldLease
 }
 
-// Err checks the lease's deadline first, because the timer that cancels the context may fire late.
+// Err returns the context's error, after cancelling the context if the lease's deadline has passed. The timer that
+// normally cancels it may fire late.
 func (c *leaseContext) Err() error {
 	c.lease.checkValid()
 	return c.Context.Err()
@@ -140,11 +141,11 @@ func (h *heldLease) watchDeadline() {
 	}
 }
 
-// runRenewLoop keeps renewing the lease while it is in the copying phase. The first renewal follows the grant at once,
-// because the donor learns only from the next log entry that the grant was committed.
+// runRenewLoop keeps renewing the lease until it enters its critical phase or is released. The first renewal is sent at
+// once for the donor's sake: a Raft follower learns that the grant was committed only with the next log entry.
 //
-// The interval runs from the start of an attempt. Attempts that time out therefore follow each other without a
-// gap, and the lease is renewed as soon as a partition ends.
+// The interval runs from the start of an attempt. Attempts that time out therefore follow each other without a gap, and
+// the lease is renewed as soon as a partition ends.
 func (h *heldLease) runRenewLoop() {
 	interval := min(h.ttl/4, maxRenewInterval)
 	for {
@@ -187,7 +188,8 @@ func (h *heldLease) renewOnce(ctx context.Context, timeout time.Duration) {
 	h.deadline = max(h.deadline, sentAt+holderValidity(h.ttl))
 }
 
-// EndRepair implements model.Lease.
+// EndRepair records in Raft that the row repair or flashback under this lease falls back to a clone. It returns a
+// *model.Refusal while another node holds the rebuild lease, and model.ErrLeaseLost if this lease has ended.
 func (h *heldLease) EndRepair(ctx context.Context) error {
 	ctx, cancel := h.cancelOnLoss(ctx)
 	defer cancel()
@@ -204,7 +206,8 @@ func (h *heldLease) EndRepair(ctx context.Context) error {
 	return nil
 }
 
-// EnterCritical implements model.Lease.
+// EnterCritical asks the leader to move the lease to its critical phase, in which it no longer expires. The holder may
+// stop mysqld only after this has returned nil. The error wraps model.ErrLeaseLost if the lease has ended.
 func (h *heldLease) EnterCritical(ctx context.Context) error {
 	h.phaseMu.Lock()
 	defer h.phaseMu.Unlock()
@@ -212,8 +215,8 @@ func (h *heldLease) EnterCritical(ctx context.Context) error {
 		return fmt.Errorf("enter critical phase: %w", model.ErrLeaseLost)
 	}
 
-	// Ask the leader even if the lease is already critical. An ack may have ended it in the meantime, and another
-	// node may be in its critical phase now.
+	// Ask the leader even if the lease is already critical. An operator's `resilver ack` may have ended the lease in
+	// the meantime, and another node may be in its critical phase now.
 	ctx, cancel := h.cancelOnLoss(ctx)
 	defer cancel()
 	result, _, err := h.node.submit(ctx, command{Op: opEnterCritical, Token: h.token})
@@ -247,7 +250,9 @@ func (h *heldLease) cancelOnLoss(ctx context.Context) (context.Context, context.
 	}
 }
 
-// Release implements model.Lease. It also returns nil if the lease had already expired or been ended by an ack.
+// Release ends the lease, records rec as the rebuild's outcome, and stops the renewals. It may be called again, and
+// fails only if the release is not known to be committed. So it also returns nil if the lease had already expired, or
+// was ended by an operator's `resilver ack`.
 func (h *heldLease) Release(ctx context.Context, rec model.Record) error {
 	h.phaseMu.Lock()
 	defer h.phaseMu.Unlock()

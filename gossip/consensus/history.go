@@ -7,8 +7,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// recordStart adds the rebuild of a newly granted lease to the history, and charges the budgets if it is a healing
-// attempt. A resumed rebuild replaces its previous record, but keeps the start time.
+// recordStart adds the rebuild of a newly granted lease to the history, and counts it against the rate limits (budgets)
+// if it is a healing attempt. A resumed rebuild replaces its previous record, but keeps the start time.
 func (s *clusterState) recordStart(lease *grant, req *model.LeaseRequest) {
 	rec := model.Record{
 		ID:           req.ID,
@@ -93,8 +93,9 @@ func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record
 	return rec
 }
 
-// recordLateOutcome handles the release of a lease that has already ended. The former holder may still report the
-// outcome of a rebuild whose lease was ended for it, or why it gave up a pending clone.
+// recordLateOutcome updates a rebuild's history record from a release that arrives after the lease has ended. It does
+// so only if the record still lacks the holder's final report: the lease expired or was ended by an operator, or it was
+// released with a finished clone waiting to be installed. Any other late release is ignored.
 func (s *clusterState) recordLateOutcome(cmd command) {
 	awaitsOutcome := func(rec model.Record) bool {
 		endedWithoutHolder := len(rec.Steps) == 0 && (rec.Outcome == model.Failed || rec.Expired)

@@ -42,7 +42,8 @@ func (n *Node) runLeaderLoop(ctx context.Context, inst *raftInstance) {
 		case <-ctx.Done():
 			return
 		case elected := <-inst.raft.LeaderCh():
-			// Reset this in either case. Two true values in a row mean that a term was lost and another one won.
+			// Reset leaderTerm even if elected is true. Two true values in a row mean that this node lost leadership
+			// and won it again in a later term.
 			inst.leaderTerm.Store(0)
 			if !elected {
 				continue
@@ -122,9 +123,9 @@ func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint
 	return true
 }
 
-// expireLeaseIfDue proposes to expire a lease if this node applied its last renewal more than a full TTL ago. It
-// proposes to open the breaker instead if the lease has been critical for too long. Either proposal has no effect if
-// another renewal is committed first.
+// expireLeaseIfDue proposes to expire a lease if this node applied its last renewal more than a full TTL ago. A lease
+// in its critical phase never expires. If that phase has lasted longer than CriticalMax, the proposal is to open the
+// circuit breaker instead. Either proposal has no effect if another renewal is committed first.
 func (n *Node) expireLeaseIfDue(ctx context.Context, inst *raftInstance, lease agedGrant) {
 	cmd := command{Token: lease.Token, Renewed: lease.Renewed}
 	switch {
@@ -148,9 +149,11 @@ type leadershipTransfer struct {
 	at   time.Time
 }
 
-// YieldLeadership implements model.Leases. It attempts only one transfer per term, because a second one can make Raft
-// hang. If the target has not taken over after transferTimeout, this node remains the leader, and further calls in
-// that term return nil.
+// YieldLeadership transfers Raft leadership to another healthy voter, and waits until that has taken over. It also
+// returns nil if this node is not the leader, or if no voter could take over.
+//
+// It attempts only one transfer per term, because a second one can make Raft hang. Further calls in that term fail
+// until transferTimeout has passed, and then return nil although this node is still the leader.
 func (n *Node) YieldLeadership(ctx context.Context) error {
 	inst, done := n.instance()
 	defer done()
@@ -213,8 +216,9 @@ func (n *Node) chooseNextLeader(ctx context.Context, inst *raftInstance) (raft.S
 	return raft.Server{}, false
 }
 
-// transferCandidates returns the servers in order of preference as the next leader. A node that is being rebuilt comes
-// last. A primary with a primary lease is left out, because it would transfer leadership straight back.
+// transferCandidates returns the servers in order of preference as the next Raft leader. A node that is being rebuilt
+// comes last. The MySQL primary is left out if it holds a primary lease (its time-limited right to accept writes),
+// because it would then transfer leadership straight back.
 func transferCandidates(servers []raft.Server, cluster model.ConsensusState) []raft.Server {
 	var preferred, rebuilding []raft.Server
 	for _, server := range servers {

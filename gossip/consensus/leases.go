@@ -14,8 +14,9 @@ import (
 // maxRecordBytes limits the size of a rebuild's record in the Raft log.
 const maxRecordBytes = 64 << 10
 
-// Acquire implements model.Leases. It gives up after a third of the TTL, because the lease's deadline counts from the
-// first attempt. A lease that is granted after that is released in the background.
+// Acquire requests a lease for the rebuild in req from the leader, and keeps renewing it in the background. It returns
+// a *model.Refusal if the request is refused. It gives up after a third of the TTL, because the lease's deadline counts
+// from the first attempt. A lease that is granted after that is released in the background.
 func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease, error) {
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
@@ -54,9 +55,9 @@ func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease
 	return n.registerLease(*result.Lease, result.ClusterID, deadline)
 }
 
-// registerLease adds a granted lease to those that this node holds and renews. It fails if this node has begun to
-// release that lease, because the release may be committed at any moment. On a stopped node it returns
-// model.ErrNoQuorum, because the lease itself may still be valid.
+// registerLease adds a granted lease to those that this node holds and renews. It fails with model.ErrLeaseLost if this
+// node has begun to release that lease, because the release may be committed at any moment. On a stopped node it fails
+// with model.ErrNoQuorum instead, because the lease itself may still be valid.
 func (n *Node) registerLease(info model.LeaseInfo, clusterID string, deadline time.Duration) (model.Lease, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -145,7 +146,8 @@ func (n *Node) markDiscarded(token uint64) bool {
 	return true
 }
 
-// ReleaseByToken implements model.Leases.
+// ReleaseByToken releases a lease that this node acquired before its sidecar restarted, and records rec as the
+// rebuild's outcome. It is not an error if that lease has already ended.
 func (n *Node) ReleaseByToken(ctx context.Context, token uint64, rec model.Record) error {
 	if _, _, err := n.submitRelease(ctx, token, rec); err != nil {
 		return fmt.Errorf("release lease: %w", err)
@@ -166,8 +168,8 @@ func (n *Node) submitRelease(
 	return n.submit(ctx, cmd)
 }
 
-// shrinkRecord returns a copy of rec that is small enough for the Raft log. It truncates the texts, and if necessary
-// drops the guards and then the steps.
+// shrinkRecord returns a copy of rec that is small enough for the Raft log. It truncates the error texts. If necessary,
+// it also drops the results of the safety checks, and then the list of rebuild steps.
 func shrinkRecord(rec model.Record) *model.Record {
 	rec.Error = truncateText(rec.Error)
 	rec.DonorFault = truncateText(rec.DonorFault)
@@ -185,8 +187,10 @@ func shrinkRecord(rec model.Record) *model.Record {
 	return &rec
 }
 
-// Check implements model.Leases. It also returns model.ErrTokenAhead if this node has had no contact with a leader
-// for maxLeaderSilence, because its copy of the state may then be out of date.
+// Check verifies, on a clone's donor, that holder has the rebuild lease with the given token, and that the lease names
+// this node as the donor. It returns model.ErrTokenStale if not, and model.ErrTokenAhead if this node cannot tell yet.
+// The latter includes having had no contact with a leader for maxLeaderSilence, because this node's copy of the state
+// may then be out of date.
 func (n *Node) Check(clusterID string, token uint64, holder string) error {
 	return n.checkToken(n.opts.Name, clusterID, token, holder)
 }

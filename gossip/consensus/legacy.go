@@ -53,8 +53,9 @@ type snapshotData struct {
 	Document *document `json:"document,omitempty"`
 }
 
-// snapshotContents returns what a snapshot must contain. After the migration, the part that a legacy release can read
-// contains only upgradePause. The caller must hold m.mu.
+// snapshotContents returns the contents of a Raft snapshot. While the cluster uses the legacy log format, that is the
+// state itself. Afterwards it is the document, which legacy releases cannot read. They see only upgradePause, which
+// keeps them from granting leases. The caller must hold m.mu.
 func (m *stateMachine) snapshotContents() snapshotData {
 	if m.doc.Index == 0 {
 		return snapshotData{Version: snapshotVersion, ProtocolVersion: m.legacyProtocol, clusterState: *m.state}
@@ -141,7 +142,7 @@ func (m *stateMachine) runLegacyOperation(index uint64, cmd command) commandResu
 		cmd.Request.Flashback = false
 		cmd.Request.Repair = false
 	case cmd.Op == opPause && cmd.Pause != nil:
-		// A pause replaced the node's previous pause, and its end was taken from the sender's clock.
+		// In those releases a pause replaced the node's previous pause, and its end was taken from the sender's clock.
 		s.Pauses = slices.DeleteFunc(s.Pauses, func(p model.Pause) bool { return p.Node == truncateText(cmd.Pause.Node) })
 		cmd.TTL = 0
 	case cmd.Op == opSetPrimary && cmd.Primary != nil:
@@ -159,8 +160,9 @@ func (m *stateMachine) runLegacyOperation(index uint64, cmd command) commandResu
 	return result
 }
 
-// amendRules handles opAmendRules. It raises the protocol version by which legacy commands are evaluated. From
-// protocolLastLegacy on, it also merges the records in the command and activates pending gossip keys.
+// amendRules raises the protocol version whose rules apply to commands in the legacy log format. If the new version is
+// at least protocolLastLegacy, it also adopts the removed nodes, primary record and settings in the command where they
+// are newer, and activates pending gossip keys.
 func (m *stateMachine) amendRules(cmd command) commandResult {
 	if cmd.ProtocolVersion >= protocolLastLegacy {
 		m.state.mergeRecords(coreRecords{Removed: cmd.Removed, Primary: cmd.Primary, Config: cmd.Config}, cmd.At)
@@ -196,8 +198,9 @@ func (m *stateMachine) runFirstReleaseOperation(index uint64, cmd command) comma
 	return result
 }
 
-// adopt handles opAdopt, which a legacy sidecar sends when it starts and finds a rebuild in its journal. A critical
-// lease is renewed for that sidecar. A lease that was still in the copying phase is ended.
+// adopt handles opAdopt, with which a sidecar of a legacy release reclaims its lease when it restarts during a rebuild.
+// A lease in the critical phase is renewed. A lease that was still in the copying phase is ended, and the result is
+// codeStale.
 func (s *clusterState) adopt(index uint64, cmd command) commandResult {
 	if !s.senderHoldsLease(cmd) || s.Lease.ID != cmd.ID {
 		return commandResult{Code: codeStale}
@@ -231,8 +234,9 @@ func (m *stateMachine) lacksOperationLocked(operation op) bool {
 	return false
 }
 
-// newLegacyEntry returns the log entry for a command before the migration. That is the command itself, except for
-// opMigrate. The caller must hold m.mu.
+// newLegacyEntry returns the log entry for a command while the cluster still uses the legacy log format. The entry
+// holds the command itself. For opMigrate, it is instead the entry that switches the cluster to the current format. The
+// caller must hold m.mu.
 func (m *stateMachine) newLegacyEntry(cmd command) (legacyEntry, error) {
 	if cmd.Op == opMigrate {
 		return m.newMigrationEntry(cmd)
@@ -240,8 +244,9 @@ func (m *stateMachine) newLegacyEntry(cmd command) (legacyEntry, error) {
 	return legacyEntry{command: cmd}, nil
 }
 
-// mergeLegacyPause extends a new pause with the duration and reason of the existing pause of the same node. Before the
-// migration a node can have only one pause, so the new one replaces the old one and must stand for both.
+// mergeLegacyPause returns pause combined with the existing pause of the same node, if there is one: it gets the later
+// end time and both reasons. The legacy log format allows only one pause per node, so the new one replaces the old one
+// and must stand for both.
 func mergeLegacyPause(pause model.Pause, existing []model.Pause) model.Pause {
 	for _, old := range existing {
 		if old.Node != pause.Node {

@@ -103,9 +103,9 @@ func countVoters(servers []raft.Server, isAlive func(raft.ServerID) bool) voterC
 	return counts
 }
 
-// planMembershipChange returns the next change of the Raft configuration, or nil if none is needed. It never demotes
-// a voter, and removes a dead server only in favour of its next incarnation. It adds a voter only if the live voters
-// would still have a quorum.
+// planMembershipChange returns the next change of the Raft configuration, or nil if none is needed: a new address, a
+// removal, or a promotion to voter. It never demotes a voter. It removes a dead server only if the same node has
+// rejoined under a new Raft id (a new incarnation). It adds a voter only if the live voters would still have a quorum.
 func planMembershipChange(
 	self raft.ServerID, servers []raft.Server, members []Member, isStable func(raft.ServerID) bool,
 ) *membershipChange {
@@ -153,8 +153,9 @@ func planAddressChange(server raft.Server, members []Member) *membershipChange {
 	return nil
 }
 
-// planOldIncarnationRemoval returns the removal of a dead server if another incarnation of the same node has joined
-// and is stable, or nil. A voter is removed only if at least two voters are alive, and they keep a quorum.
+// planOldIncarnationRemoval returns the removal of a dead server if the same node has rejoined under a new Raft id (a
+// new incarnation) and has stayed alive for a while, or nil. A voter is removed only if at least two voters are alive,
+// and they keep a quorum.
 func planOldIncarnationRemoval(
 	dead raft.Server, servers []raft.Server, members []Member, isStable func(raft.ServerID) bool, voters voterCounts,
 ) *membershipChange {
@@ -238,8 +239,9 @@ func (n *Node) isCaughtUp(ctx context.Context, inst *raftInstance, id raft.Serve
 	return status.LastIndex+maxLogLag >= inst.raft.LastIndex()
 }
 
-// changeMembership runs one change of the Raft configuration and waits for it. It passes start the index of the newest
-// configuration that this node has applied, so that Raft rejects the change if there is a newer one.
+// changeMembership calls start to begin one change of the Raft configuration, and waits for the change. start receives
+// the log index of the newest configuration that this node has applied, so that Raft rejects the change if there is a
+// newer one.
 func (inst *raftInstance) changeMembership(
 	ctx context.Context, start func(prevIndex uint64, timeout time.Duration) raft.IndexFuture,
 ) error {
@@ -285,8 +287,8 @@ func (inst *raftInstance) dataNodes() []string {
 	return slices.Compact(names)
 }
 
-// arbiters returns the names of the members without a mysqld, sorted. A name with incarnations of both kinds counts as
-// a data node, because it may still have data.
+// arbiters returns the names of the members without a mysqld, sorted. A node that the Raft configuration lists both as
+// an arbiter and as a data node, under different Raft ids, counts as a data node, because it may still have data.
 func (inst *raftInstance) arbiters() []string {
 	dataNodes := inst.dataNodes()
 	var names []string
@@ -331,7 +333,7 @@ func (n *Node) PeerAddress(node string) string {
 }
 
 // resolveMember returns a member's current peer address according to gossip, so that a node is found after it has
-// moved. It returns "" if gossip does not know that incarnation.
+// moved. It returns "" if gossip knows no member with that Raft id.
 func (n *Node) resolveMember(id raft.ServerID) string {
 	for _, member := range n.opts.Members() {
 		if member.RaftID == string(id) {

@@ -31,8 +31,9 @@ type migration struct {
 	Keys keyValues `json:"keys"`
 }
 
-// newMigrationEntry converts the leader's state to the first document, and returns the log entry that installs it. A
-// legacy release reads that entry as a pause. The caller must hold m.mu.
+// newMigrationEntry returns the log entry that switches the cluster from the legacy log format to the key-value
+// document. The entry carries the leader's whole state as the first document. A legacy release sees only a pause of
+// healing in that entry. The caller must hold m.mu.
 func (m *stateMachine) newMigrationEntry(cmd command) (legacyEntry, error) {
 	s := newClusterState()
 	if err := convertViaJSON(m.state, s); err != nil {
@@ -60,10 +61,13 @@ func (m *stateMachine) newMigrationEntry(cmd command) (legacyEntry, error) {
 	return legacyEntry{command: pause, Migration: &migration{Term: cmd.term, Keys: keys}}, err
 }
 
-// upgradeProtocol migrates the cluster to the document if all members have just reported that they support it.
+// upgradeProtocol migrates the cluster from the legacy log format to the key-value document, if all members have just
+// reported in replies that they support it. It does nothing once the cluster has migrated.
 //
-// Until then, it acts as a leader of the last legacy release would. It switches to the rules of that release once all
-// members support them, and activates a new gossip key unless a member reports an older version.
+// Until the migration is possible, it proposes opAmendRules as a leader of the last legacy release would, unless a
+// member reports an even older release. The first such command switches to the rules of that release, and requires
+// that all members have replied. Later ones activate a pending gossip key, or add a newer primary record or newer
+// settings to the log.
 func (n *Node) upgradeProtocol(ctx context.Context, inst *raftInstance, replies map[raft.ServerID]memberReply) {
 	if inst.machine.hasDocument() {
 		return
@@ -129,7 +133,8 @@ type outdatedMembers struct {
 	rejectedAt map[string]time.Time
 }
 
-// setAwaited records which members delay the migration, according to a survey of all members.
+// setAwaited records which members keep the cluster from leaving the legacy log format: those that run a legacy release
+// or gave no status. replies must come from a survey of all members.
 func (o *outdatedMembers) setAwaited(replies map[raft.ServerID]memberReply) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -142,8 +147,9 @@ func (o *outdatedMembers) setAwaited(replies map[raft.ServerID]memberReply) {
 	}
 }
 
-// names returns the members that delay the migration or, after the migration, those that were recently rejected. Both
-// lists are sorted.
+// names returns the sorted names of the members that need an upgrade. Before the migration from the legacy log format,
+// it returns only awaited: the members that delay the migration. Afterwards it returns only rejected: the members that
+// were recently rejected for running a legacy release.
 func (o *outdatedMembers) names(migrated bool) (awaited, rejected []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -160,8 +166,9 @@ func (o *outdatedMembers) names(migrated bool) (awaited, rejected []string) {
 	return nil, rejected
 }
 
-// checkPeerRelease returns an error if the node runs a legacy release and the cluster has migrated. Such a sidecar
-// would treat writes as invalid commands, so its state would stop advancing, and yet it could be elected leader.
+// checkPeerRelease returns an error if the node runs a legacy release although the cluster has migrated from the legacy
+// log format. Such a sidecar would treat new log entries as invalid commands, so its state would stop advancing, and
+// yet it could be elected leader. The rejection is logged, and remembered for status reports.
 func (n *Node) checkPeerRelease(node string, isLegacy bool) error {
 	n.outdated.mu.Lock()
 	defer n.outdated.mu.Unlock()

@@ -189,8 +189,8 @@ func (n *Node) supervise(ctx context.Context, inst *raftInstance) {
 	}
 }
 
-// serve runs the loops of one instance until it fails or the node stops, and then takes the instance out of service.
-// It returns the time of the instance's last contact with a leader.
+// serve runs the background loops of one Raft instance until that fails or ctx is cancelled, and then takes the
+// instance out of service. It returns the time of the instance's last contact with a leader.
 func (n *Node) serve(ctx context.Context, inst *raftInstance) time.Time {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -207,8 +207,8 @@ func (n *Node) serve(ctx context.Context, inst *raftInstance) time.Time {
 	}
 	cancel()
 
-	// Do this before waiting for the loops, which may be blocked on the disk. Until then, commands would go to the
-	// failed instance instead of being forwarded to the leader.
+	// Clear n.inst before waiting for the loops, which may be blocked on the disk. While n.inst is set, commands go to
+	// the failed instance instead of being forwarded to the leader.
 	lastContact := inst.lastLeaderContact()
 	n.mu.Lock()
 	n.inst = nil
@@ -238,8 +238,8 @@ func (n *Node) restartRaft(ctx context.Context) *raftInstance {
 	return nil
 }
 
-// instance returns the running Raft instance, or nil while Raft is down. The instance is not shut down until the caller
-// has called done, which it must do in either case.
+// instance returns the running Raft instance, or nil while Raft is down. The caller must call done, even if inst is
+// nil. The instance is not shut down until then.
 func (n *Node) instance() (inst *raftInstance, done func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Pause implements model.Leases.
+// Pause pauses healing on pause.Node, or on the whole cluster if that is empty, and waits until the pause is committed.
 func (n *Node) Pause(ctx context.Context, pause model.Pause) error {
 	if !n.migrated.Load() {
 		pause = mergeLegacyPause(pause, n.State().Pauses)
@@ -75,7 +75,7 @@ func longestFirst(a, b model.Pause) int {
 	return cmp.Compare(end(b), end(a))
 }
 
-// Resume implements model.Leases.
+// Resume removes the pauses of healing on the named node, or the cluster-wide pauses if node is empty.
 func (n *Node) Resume(ctx context.Context, node string) error {
 	return n.submitAndWait(ctx, "resume", command{Op: opResume, ID: node})
 }
@@ -86,13 +86,15 @@ func (s *clusterState) resume(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// Ack implements model.Leases. It ends a critical lease only if that is overdue.
+// Ack closes the circuit breaker on behalf of the operator named in by, which allows rebuilds again. It also ends a
+// rebuild lease that has been in its critical phase for longer than Options.CriticalMax.
 func (n *Node) Ack(ctx context.Context, by string) error {
 	return n.submitAndWait(ctx, "ack", command{Op: opAck, Operator: by})
 }
 
-// ack closes the breaker, and forgets the healed errors whose recurrence would open it again. It also ends a critical
-// lease that is overdue. Until then, the holder may still be working between the rebuild's stop and verify steps.
+// ack handles an operator's `resilver ack`. It closes the circuit breaker, and forgets the healed errors whose
+// recurrence would open the breaker again. It also ends a lease in the critical phase, but only if that is marked as
+// overdue. The holder of a lease that is not overdue may still be working between the rebuild's stop and verify steps.
 func (s *clusterState) ack(_ uint64, cmd command) commandResult {
 	s.closeBreaker()
 	for node, attempts := range s.Nodes {
@@ -106,7 +108,7 @@ func (s *clusterState) ack(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// Accept implements model.Leases.
+// Accept records an operator's decision that decision.Node, which must be the recorded primary, is the source of truth.
 func (n *Node) Accept(ctx context.Context, decision model.Acceptance) error {
 	cmd := command{Op: opAccept, ID: decision.Node, Operator: decision.By, Accepted: &decision}
 	return n.submitAndWait(ctx, "accept", cmd)

@@ -59,8 +59,9 @@ func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// carryOverPrimaryFields fills in the fields of a proposed primary record that follow from the current record, which
-// must exist. With opSetPrimary, the proposal does not come from a switchover or failover.
+// carryOverPrimaryFields fills in the fields of the proposed primary record next that follow from the current record,
+// which must exist. operation is opUpdatePrimary for a switchover, a failover or a change of the primary lease. It is
+// opSetPrimary for a primary that an operator has chosen or the leader has observed.
 func (s *clusterState) carryOverPrimaryFields(next *state.PrimaryRecord, operation op) {
 	current := s.Primary
 	samePrimary := current.Node == next.Node && current.ServerUUID == next.ServerUUID
@@ -92,8 +93,10 @@ func mergeFormerPrimaries(former, added []string, primary string) []string {
 	return former[max(0, len(former)-maxFormerPrimaries):]
 }
 
-// updatePrimary records the next stage of a switchover or failover, or new terms for the primary lease. Only the
-// recorded primary may do so, except for the steps that isFailoverStep allows.
+// updatePrimary replaces the primary record with the next stage of a switchover or failover, or with new settings of
+// the primary lease (the primary's time-limited right to accept writes). The command is stale unless it names the
+// current epoch and comes from the recorded primary; other nodes may record only the steps that isFailoverStep allows.
+// It is refused if it conflicts with a rebuild or row repair, or if another node's proposal drops managed semi-sync.
 func (s *clusterState) updatePrimary(serial uint64, cmd command) commandResult {
 	if cmd.Primary == nil {
 		return invalid("no record")
@@ -118,7 +121,7 @@ func (s *clusterState) updatePrimary(serial uint64, cmd command) commandResult {
 		}
 	}
 
-	// A failover cannot wait for a rebuild, but must not promote that node.
+	// A failover does not wait for a rebuild to end, but must not promote the node that is being rebuilt.
 	rebuildLease := s.Lease
 	promotesLeaseHolder := next.Node != current.Node && rebuildLease != nil && rebuildLease.Holder == next.Node
 	if promotesLeaseHolder && rebuildLease.ReplacesData() {
@@ -174,8 +177,9 @@ func (n *Node) Primary() *state.PrimaryRecord {
 	return new(p.PrimaryRecord)
 }
 
-// maintainRecords saves the records that must survive a failure of Raft whenever they change. While this node is
-// the leader, it also keeps the primary record up to date.
+// maintainRecords saves the cached primary record and settings to disk whenever they change, until ctx is cancelled.
+// While this node is the leader, it also checks periodically whether another server has become the primary, and records
+// that.
 func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 	n.saveRecords(inst.store)
 	for {
@@ -194,8 +198,10 @@ func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 	}
 }
 
-// pollPrimaryWithoutQuorum fetches the primary record from the other members while Raft delivers no updates. A full
-// disk both stops Raft on a node and is a common cause of failover, and the old primary must still learn of that.
+// pollPrimaryWithoutQuorum periodically asks the other members for their status while this node has no quorum, until
+// ctx is cancelled. Fetching a status updates this node's copy of the primary record. That matters on a full disk,
+// which stops Raft on a node and is also a common cause of failover: the old primary must still learn that it was
+// replaced. A member that knows a leader is remembered as a relay for commands.
 func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 	for sleep(ctx, retry.UntilNextTick(leaderlessPollInterval)) {
 		if n.State().Quorum {
@@ -252,11 +258,11 @@ func (n *Node) SetPrimary(
 	return n.submitAndWait(ctx, "record the new primary "+next.Node, cmd)
 }
 
-// UpdatePrimary records the next stage of a switchover or failover, or new terms for the primary lease. It returns
+// UpdatePrimary records the next stage of a switchover or failover, or new settings of the primary lease. It returns
 // [model.ErrStateChanged] if the record's epoch is no longer expectedEpoch.
 //
-// After success or that error, [Node.Primary] returns the record that a quorum has. After any other error the
-// update may still be committed.
+// After success or that error, [Node.Primary] returns the record that a quorum has. After any other error the update
+// may still be committed.
 func (n *Node) UpdatePrimary(ctx context.Context, expectedEpoch uint64, next state.PrimaryRecord) error {
 	cmd := command{Op: opUpdatePrimary, Epoch: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
 	return n.submitAndWait(ctx, "record the change of primary", cmd)

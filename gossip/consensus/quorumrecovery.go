@@ -92,8 +92,8 @@ func (n *Node) ForceNewCluster(ctx context.Context, lost []model.Removal, key st
 	return fmt.Errorf("the cluster is still being re-formed; this continues in the background: %w", context.Cause(ctx))
 }
 
-// beginRecovery checks that the quorum recovery is safe, saves its record, and makes Raft restart. The new instance
-// finds the record and continues with applyPendingRecovery.
+// beginRecovery checks that it is safe to form a new cluster after the loss of quorum, saves recovery to the Raft
+// store, and makes Raft restart. The new Raft instance finds the saved record and continues with applyPendingRecovery.
 func (n *Node) beginRecovery(ctx context.Context, recovery *quorumRecovery) error {
 	inst, done := n.instance()
 	defer done()
@@ -160,8 +160,9 @@ func (n *Node) checkRecoveryAllowed(ctx context.Context, inst *raftInstance, los
 	return nil
 }
 
-// checkAllowsRecovery returns an error if the survivor with status s is a reason for the local node, with status self,
-// not to perform a quorum recovery.
+// checkAllowsRecovery returns an error if the status s of another surviving node shows that the local node, whose
+// status is self, must not form a new cluster. That is the case if the other node has a leader, is forming a cluster
+// itself, runs too old a release, or has a newer log.
 func (s *nodeStatus) checkAllowsRecovery(self *nodeStatus) error {
 	hasNewerLog := s.LastTerm > self.LastTerm || s.LastTerm == self.LastTerm && s.LastIndex > self.LastIndex
 
@@ -200,8 +201,8 @@ func applyPendingRecovery(config *raft.Config, inst *raftInstance, snapshots raf
 	return recovery.save(inst.store)
 }
 
-// finishRecovery commits the removal of the lost nodes, and deletes the quorumRecovery record if there is one. The
-// leader of the new cluster must do this before it grants anything.
+// finishRecovery completes a quorum recovery, if one is in progress: it commits the removal of the lost nodes, and
+// deletes the saved quorumRecovery record. The leader of the new cluster must do this before it grants any lease.
 func (n *Node) finishRecovery(ctx context.Context, inst *raftInstance) error {
 	recovery, err := loadRecovery(inst.store)
 	if err != nil || recovery == nil {
@@ -221,8 +222,9 @@ func (n *Node) finishRecovery(ctx context.Context, inst *raftInstance) error {
 	return inst.store.Set(recoveryKey, nil)
 }
 
-// removeLost removes a node that was lost together with a majority, and ends the leases that depend on it. That
-// majority may have granted leases that this log never received, so no lease is granted until those have expired.
+// removeLost removes a node during a quorum recovery, and ends the leases that the node holds or is still the donor
+// for. It also blocks new leases, by setting RecoverySerial. The lost majority may have granted leases that this log
+// never received, and those must expire first.
 func (s *clusterState) removeLost(serial uint64, cmd command) commandResult {
 	if len(cmd.Removed) != 1 {
 		return invalid("no node to remove")

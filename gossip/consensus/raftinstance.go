@@ -262,8 +262,9 @@ func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResul
 	}
 }
 
-// announceCommit appends an empty entry in the background, because followers learn of a commit only with the next
-// entry. If that entry is lost, they learn of the commit after Raft's CommitTimeout.
+// announceCommit makes the followers learn at once that the last entry was committed. They learn that only with the
+// next entry, so it appends an empty one in the background. If that entry is lost, they learn of the commit after
+// Raft's CommitTimeout.
 func (inst *raftInstance) announceCommit() {
 	// Adding to inst.calls is safe here, because close is still waiting for this function's caller.
 	inst.calls.Go(func() { _ = inst.raft.Barrier(enqueueTimeout) })
@@ -318,7 +319,8 @@ func (inst *raftInstance) hasLeaderContact() bool {
 }
 
 // lastLeaderContact returns when this node last heard from a leader or was the leader, or the zero time if it never
-// has. Raft forgets that time in a restart, so contactBaseline stands in for it until the next contact.
+// has. Raft forgets that time when it restarts. Until the next contact, the result is then contactBaseline: the
+// previous instance's last contact, or else this instance's start.
 func (inst *raftInstance) lastLeaderContact() time.Time {
 	lastContact := inst.raft.LastContact()
 	switch {

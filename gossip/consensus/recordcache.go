@@ -38,7 +38,8 @@ func newRecordCache(removed *removalList) *recordCache {
 	return &recordCache{removed: removed, changed: make(chan struct{}, 1)}
 }
 
-// cachedRecords returns the newest core records that this node has seen.
+// cachedRecords returns the newest primary record, cluster-wide settings and removed nodes that this node has seen, in
+// its own log or in another member's status.
 func (c *recordCache) cachedRecords() coreRecords {
 	return coreRecords{Removed: c.removed.all(), Primary: c.primary.Load(), Config: c.config.Load()}
 }
@@ -53,7 +54,7 @@ func (c *recordCache) mergeRecords(records coreRecords) {
 	}
 }
 
-// signalChange wakes up maintainRecords, without blocking.
+// signalChange wakes up Node.maintainRecords, which saves the cached records to disk. It does not block.
 func (c *recordCache) signalChange() {
 	select {
 	case c.changed <- struct{}{}:
@@ -70,7 +71,8 @@ func (c *recordCache) saveRecords(store raft.StableStore) {
 	}
 }
 
-// loadRecords merges what saveRecords has written into the cache.
+// loadRecords reads the saved primary record, settings and migration flag from the store into the cache. Newer cached
+// records are kept.
 func (c *recordCache) loadRecords(store raft.StableStore) {
 	c.mergeRecords(coreRecords{
 		Primary: loadStored[primaryRecord](store, primaryKey),

@@ -20,17 +20,20 @@ type relayPeer struct {
 	seenAt  time.Time
 }
 
-// mayBeRelayed allows reading and updating the primary record. Other commands can wait until the network is restored.
+// mayBeRelayed reports whether cmd may be sent to the leader through another member. That is allowed only for reading
+// and updating the primary record. Other commands can wait until the network is restored.
 func mayBeRelayed(cmd command) bool { return cmd.Op == opUpdatePrimary || isReadBarrier(cmd) }
 
-// noteRelay remembers a member that has answered, if it knows a leader. status may be nil.
+// noteRelay remembers the member with this status as a relay, through which commands can reach the leader. It does so
+// only if the member knows a leader other than this node. status may be nil.
 func (n *Node) noteRelay(status *nodeStatus) {
 	if status != nil && status.Leader != "" && status.Leader != n.opts.PeerAddress {
 		n.relay.Store(&relayPeer{address: status.PeerAddress, seenAt: time.Now()})
 	}
 }
 
-// relayFor returns the peer address through which cmd can be sent, or "".
+// relayFor returns the peer address of a member that can forward cmd to the leader. It returns "" if no member has
+// recently reported a leader, or if cmd must not be relayed.
 func (n *Node) relayFor(cmd command) string {
 	relay := n.relay.Load()
 	if relay == nil || time.Since(relay.seenAt) > relayLifetime || !mayBeRelayed(cmd) {

@@ -37,8 +37,9 @@ type removal struct {
 	KeyFrom int64 `json:"key_from"`
 }
 
-// mergeRemovals combines two lists of removals, oldest first. It drops a removal if the same node was removed again
-// later and the removal's gossip key can no longer be in use.
+// mergeRemovals combines two lists of node removals into one, oldest first, of at most maxRemoved entries. If a node
+// was removed more than once, its earlier removals are dropped. The last keptGossipKeys removals are kept in any case,
+// because the gossip keys that they introduced may still be in use.
 func mergeRemovals(a, b []removal) []removal {
 	merged := slices.Concat(a, b)
 
@@ -234,7 +235,8 @@ type KeyChange struct {
 	From time.Time // when the change began
 }
 
-// GossipKeys returns the gossip keys that were activated after those in the key file, oldest first.
+// GossipKeys returns the gossip keys that the cluster has agreed on to replace those in the key file, oldest first.
+// Each comes from a recorded removal. Keys that are not active yet are left out.
 func (n *Node) GossipKeys() []KeyChange {
 	var changes []KeyChange
 	for _, removed := range n.removed.all() {

@@ -12,7 +12,8 @@ import (
 // instead. No donor accepts its token, and it cannot become critical (invariant 2). It becomes the rebuild lease when
 // that ends, so whatever waits for the rebuild lease also waits for the repair.
 
-// admitsRepair reports whether the node may have the repair lease. The rebuild lease must be held.
+// admitsRepair reports whether the node may get the repair lease, which lets it repair rows while another node holds
+// the rebuild lease. s.Lease must not be nil.
 func (s *clusterState) admitsRepair(node string) bool {
 	view := model.ConsensusState{
 		Lease:                &s.Lease.LeaseInfo,

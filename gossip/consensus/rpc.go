@@ -228,8 +228,8 @@ func (n *Node) handleCommand(ctx context.Context, inst *raftInstance, caller str
 	return rpcResponse{Result: &result}
 }
 
-// handleJoin adds a node to the cluster as a non-voter. Gossip must know exactly that incarnation of the node, so that
-// only one of two nodes with the same name can join.
+// handleJoin adds a node to the cluster as a non-voter. Gossip must show a live member with exactly that Raft id and
+// address, so that only one of two nodes with the same name can join.
 func (n *Node) handleJoin(ctx context.Context, inst *raftInstance, join joinRequest) rpcResponse {
 	knownToGossip := slices.ContainsFunc(n.opts.Members(), func(m Member) bool {
 		return m.Alive && m.RaftID == join.RaftID && m.PeerAddress == join.PeerAddress

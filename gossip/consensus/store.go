@@ -63,8 +63,8 @@ func isKeyNotFound(err error) bool {
 	return errors.Is(err, raftboltdb.ErrKeyNotFound) || err != nil && err.Error() == "not found"
 }
 
-// bindIncarnation records the incarnation in a new store. It returns an error if an existing store belongs to another
-// incarnation.
+// bindIncarnation records in a new Raft store the incarnation that owns it, which is the random part of this node's
+// Raft id. It returns an error if an existing store belongs to another incarnation.
 func bindIncarnation(store raft.StableStore, dir, incarnation string) error {
 	recorded, err := store.Get(incarnationKey)
 	if err != nil && !isKeyNotFound(err) {
@@ -161,8 +161,9 @@ func (s *guardedStore) markBroken() {
 	s.broken = true
 }
 
-// retryWithoutBallast deletes the ballast and repeats a write in the freed space. It does so even if the ballast is
-// gone already: a concurrent write, or a failed attempt to restore the ballast, may have just freed that space.
+// retryWithoutBallast deletes the ballast file, which reserves disk space, and repeats a write that failed on a full
+// disk. It repeats the write even if the file is gone already: a concurrent write, or a failed attempt to restore the
+// file, may have just freed that space.
 func (s *guardedStore) retryWithoutBallast(doWrite func() error) error {
 	s.ballastMu.Lock()
 	defer s.ballastMu.Unlock()
@@ -171,8 +172,9 @@ func (s *guardedStore) retryWithoutBallast(doWrite func() error) error {
 	return doWrite()
 }
 
-// restoreBallast calls recreateBallastIfSpace, unless a write is about to use the ballast's space. The check for free
-// space cannot tell that, because statfs does not show a user's quota.
+// restoreBallast recreates the ballast file, which reserves disk space for the Raft log, if it is missing and the disk
+// has plenty of free space. It does nothing while a write is being retried in the space that deleting the file has
+// freed. Checking the free space would not protect that write, because statfs does not show a user's quota.
 func (s *guardedStore) restoreBallast() error {
 	if !s.ballastMu.TryLock() {
 		return nil // the caller tries again at its next tick
@@ -190,8 +192,8 @@ func (s *guardedStore) Close() error {
 	return s.backend.Close()
 }
 
-// createBallast writes the ballast file in dir, unless it already exists with its full size. Writing it also proves
-// that the disk accepts writes.
+// createBallast writes the ballast file in dir, unless it already exists with its full size. The file reserves disk
+// space that the Raft log can use when the disk is full. Writing it also proves that the disk accepts writes.
 func createBallast(dir string) error {
 	path := filepath.Join(dir, ballastFile)
 	if info, err := os.Stat(path); err == nil && info.Size() == ballastBytes {
@@ -207,7 +209,8 @@ func DiskReserveUsed(dir string) bool {
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// recreateBallastIfSpace creates the ballast file again if it is missing and the disk has plenty of free space.
+// recreateBallastIfSpace creates the ballast file, which reserves disk space for the Raft log, if it is missing and the
+// disk has plenty of free space.
 func recreateBallastIfSpace(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, ballastFile)); err == nil {
 		return nil
@@ -223,7 +226,8 @@ func recreateBallastIfSpace(dir string) error {
 	return createBallast(dir)
 }
 
-// checkDiskWritable returns nil if dir can hold the ballast and accepts a further synced write.
+// checkDiskWritable returns nil if dir can hold the file that reserves disk space for the Raft log (the ballast), and
+// accepts a further synced write.
 func checkDiskWritable(dir string) error {
 	if err := createBallast(dir); err != nil {
 		return err

@@ -133,8 +133,9 @@ type legacyPeerConn interface {
 	LegacyPeer() (node string, isLegacy bool)
 }
 
-// bind wraps conn so that it is closed together with the layer. A connection with a legacy release also stops working
-// once the cluster has migrated. expectedID is the id that the handshake must name, or "" for an outgoing connection.
+// bind wraps conn so that it is closed together with the layer. If the other end runs a legacy release, the connection
+// also stops working once the cluster has migrated from the legacy log format. expectedID is the Raft id that the
+// dialler's handshake must name, or "" for an outgoing connection.
 func (l *streamLayer) bind(conn net.Conn, expectedID raft.ServerID) *boundConn {
 	bound := &boundConn{
 		Conn:          conn,
@@ -161,8 +162,9 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 // Addr implements net.Listener. It returns the Raft address of this incarnation.
 func (l *streamLayer) Addr() net.Addr { return streamAddr(l.address) }
 
-// Dial implements raft.StreamLayer. It prefers the peer's current address from gossip, and sends the handshake that
-// names the intended incarnation.
+// Dial connects to the Raft server at address, preferring the server's current host:port from gossip. It then sends the
+// Raft id of the server that it wants to reach, so that a node with another id closes the connection. It implements
+// raft.StreamLayer.
 func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if l.ctx.Err() != nil {
 		return nil, net.ErrClosed
@@ -226,7 +228,8 @@ type boundConn struct {
 	expectedID    raft.ServerID // empty if the connection is outgoing, or if the handshake has been read
 }
 
-// Read verifies the handshake first, if this is the first read of an incoming connection.
+// Read reads from the connection. The first read of an incoming connection verifies the dialler's handshake. Read
+// returns io.EOF if the other end runs a release that is no longer accepted.
 func (c *boundConn) Read(buf []byte) (int, error) {
 	if c.expectedID != "" {
 		if err := c.readHandshake(); err != nil {
@@ -242,7 +245,7 @@ func (c *boundConn) Read(buf []byte) (int, error) {
 	return n, err
 }
 
-// Write fails if the other end runs a release that is no longer accepted.
+// Write writes to the connection. It fails if the other end runs a release that is no longer accepted.
 func (c *boundConn) Write(buf []byte) (int, error) {
 	if err := c.checkPeer(); err != nil {
 		return 0, err
@@ -250,8 +253,9 @@ func (c *boundConn) Write(buf []byte) (int, error) {
 	return c.Conn.Write(buf)
 }
 
-// readHandshake checks that the dialler wants to reach this incarnation. Every failure is reported as io.EOF, which
-// makes Raft close the connection without logging. The dialler will learn of the new incarnation through gossip.
+// readHandshake reads the Raft id that the dialler wants to reach, and checks that it is this node's. The two differ if
+// this node was wiped and has rejoined under a new id, which the dialler will learn through gossip. Every failure is
+// reported as io.EOF, which makes Raft close the connection without logging.
 func (c *boundConn) readHandshake() error {
 	var length [1]byte
 	if _, err := io.ReadFull(c.Conn, length[:]); err != nil {

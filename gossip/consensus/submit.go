@@ -150,8 +150,8 @@ func (n *Node) nextLivePeer(progress *submitState) string {
 	return peers[progress.peerIndex%len(peers)]
 }
 
-// commitAsLeader commits a command from this or another node, while this node is the leader. After a removal, it also
-// removes the node from the Raft configuration.
+// commitAsLeader commits a command from this or another node, while this node is the leader. If the command removes a
+// node from the cluster, it also removes that node from the Raft configuration.
 func (n *Node) commitAsLeader(
 	ctx context.Context, inst *raftInstance, cmd command, progress *submitState,
 ) (commandResult, error) {
@@ -161,8 +161,9 @@ func (n *Node) commitAsLeader(
 		return commandResult{}, err
 	}
 
-	// The others reject a removed node at once, and would wait out an election timeout for a leader that is gone.
-	// After a transfer, the commit fails and the caller turns to the new leader.
+	// A leader that is to be removed transfers leadership first. Otherwise the other members would reject it at once,
+	// and have no leader until their election timeout. After the transfer, the commit below fails, and the caller
+	// retries with the new leader.
 	removesSelf := cmd.Op == opRemove && len(cmd.Removed) > 0 && cmd.Removed[0].Node == n.opts.Name
 	if removesSelf {
 		if err := n.YieldLeadership(ctx); err != nil {

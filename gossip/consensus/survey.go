@@ -29,7 +29,8 @@ type removalNotice struct {
 	since      time.Time
 }
 
-// fetchMemberStatus returns the status of the member with this Raft id, or nil if that incarnation gives none.
+// fetchMemberStatus returns the status of the member with this Raft id. It returns nil if gossip has no address for the
+// member, if the member gives no status, or if the node at that address has another Raft id.
 func (n *Node) fetchMemberStatus(ctx context.Context, id raft.ServerID) *nodeStatus {
 	peerAddress := n.resolveMember(id)
 	if peerAddress == "" {
@@ -80,8 +81,9 @@ func (n *Node) surveyMembers(ctx context.Context, inst *raftInstance, skipAlive 
 	return replies
 }
 
-// updateRemovalNotice clears the removal notice if the member that reported it accepts this node again. It then sets a
-// notice if there is none and a member rejects this node.
+// updateRemovalNotice updates inst.removalNotice, which records that another member rejects this node as removed from
+// the cluster. It clears the notice if that member has given its status again. It then sets a notice if there is none
+// and one of the replies is such a rejection.
 func (n *Node) updateRemovalNotice(inst *raftInstance, replies map[raft.ServerID]memberReply) {
 	if notice := inst.removalNotice.Load(); notice != nil && replies[notice.reportedBy].status != nil {
 		inst.removalNotice.Store(nil)
@@ -99,8 +101,8 @@ func (n *Node) updateRemovalNotice(inst *raftInstance, replies map[raft.ServerID
 	}
 }
 
-// queryMember asks one member for its status. If gossip has no address for it, it uses the one in the Raft
-// configuration.
+// queryMember asks one member for its status, at its address from gossip or else from the Raft configuration. A member
+// that returns an error of its own still counts as having responded.
 func (n *Node) queryMember(ctx context.Context, server raft.Server) memberReply {
 	_, configuredAddress := splitAddress(server.Address)
 	status, err := n.fetchStatus(ctx, cmp.Or(n.resolveMember(server.ID), configuredAddress))
@@ -118,11 +120,12 @@ func (n *Node) queryMember(ctx context.Context, server raft.Server) memberReply 
 	return memberReply{responded: true, status: status}
 }
 
-// surveyAsLeader surveys all members, and returns the delay until the next survey. The leader grants no lease in a
-// term until a quorum has responded and no member has reported it as removed. It also uses the replies to synchronise
-// the cluster clock and to upgrade the protocol.
+// surveyAsLeader asks all members for their status, and returns the delay until it should be called again. If a quorum
+// responds and no member rejects this node as removed, it marks the term as surveyed, which allows this leader to grant
+// leases. It then also uses the replies to synchronise the cluster clock and to upgrade the protocol.
 //
-// A leader of a release before 9dedbcf makes no survey. Such a sidecar in a lost majority must be kept from starting.
+// The survey keeps nodes that were removed in a quorum recovery from granting leases if they return and elect a leader.
+// Releases before commit 9dedbcf make no survey, so a removed sidecar of such a release must be kept from starting.
 func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Duration {
 	term := inst.leaderTerm.Load()
 	replies := n.surveyMembers(ctx, inst, false)
@@ -170,8 +173,9 @@ func (n *Node) quorumResponded(inst *raftInstance, replies map[raft.ServerID]mem
 	return responded >= quorumSize(voters)
 }
 
-// checkMayPropose returns an error if this leader must not commit the command. A leader that was removed accepts only
-// releases. A leader grants leases and serves read barriers only after it has surveyed the members in this term.
+// checkMayPropose returns an error if this leader must not commit the command. A leader that was removed from the
+// cluster may only release leases. Any leader must have asked the other members for their status in this term, which
+// reveals such a removal, before it grants a lease or confirms a read (see Node.ReadBarrier).
 func (inst *raftInstance) checkMayPropose(cmd command) error {
 	if notice := inst.removalNotice.Load(); notice != nil && cmd.Op != opRelease {
 		return errors.New(notice.reason)

@@ -10,7 +10,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// State implements model.Leases. While Raft is down, it returns the last known state, without a quorum.
+// State returns this node's copy of the cluster state, together with the Raft leader, quorum and members as this node
+// sees them. While Raft is down, it returns the last known state, without a quorum.
 func (n *Node) State() model.ConsensusState {
 	inst, done := n.instance()
 	defer done()
@@ -85,9 +86,10 @@ func markLeaderless(view *model.ConsensusState, since time.Time) {
 	view.Quorum = false
 }
 
-// view returns a copy of the state for display, with its deadlines converted to the wall clock that now was read from.
-// It sets ExpiredAt if this node has applied no renewal of the lease for a whole TTL. The caller clears that again if
-// there is a leader.
+// view returns a copy of the state for display. now is the local wall time; if that disagrees with the cluster clock,
+// the times of pauses and rate limits are shifted to match it. ExpiredAt is set if this node has applied no renewal of
+// the rebuild lease for a whole TTL. The caller clears ExpiredAt if there is a leader, because only the leader expires
+// a lease.
 func (m *stateMachine) view(now time.Time) model.ConsensusState {
 	m.mu.Lock()
 	defer m.mu.Unlock()

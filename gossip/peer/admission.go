@@ -36,12 +36,15 @@ var votingPaths = []string{statePath, renewPath, failoverStatusPath, reconcilePa
 
 var errArbiter = errors.New("is an arbiter, which has no access to data or passwords")
 
+// isServedByArbiters reports whether an arbiter, which has no mysqld, answers requests for this path of the peer API.
 func isServedByArbiters(path string) bool {
 	return slices.Contains(arbiterPaths, path) || slices.Contains(votingPaths, path)
 }
 
-// filterArbiterResponse keeps only what an arbiter can know. It has no mysqld, so its state is reduced to the epoch
-// of the primary record. Otherwise it could report an address at which replicas would log in with their password.
+// filterArbiterResponse returns the part of an arbiter's response body that may be trusted, or an error if arbiters do
+// not serve the path. An arbiter has no mysqld, so its response to a state request is reduced to the epoch of the
+// primary record. Otherwise it could report an address at which replicas would log in with their password. Other
+// responses are returned unchanged.
 func filterArbiterResponse(node, path string, body []byte) ([]byte, error) {
 	if !isServedByArbiters(path) {
 		return nil, fmt.Errorf("%s %w", node, errArbiter)
@@ -58,7 +61,8 @@ func filterArbiterResponse(node, path string, body []byte) ([]byte, error) {
 	return json.Marshal(kept)
 }
 
-// SetMembership sets the source of admission decisions. Until it is called, the port admits no node.
+// SetMembership sets the object that tells which nodes are cluster members and which certificates are revoked. Until it
+// is called, the port admits no node.
 func (p *Port) SetMembership(membership Membership) { p.membership.Store(&membership) }
 
 // certHolder is the node at the other end of a connection, as its certificate identifies it.
@@ -86,8 +90,9 @@ func (p *Port) checkAdmission(remote certHolder, allowNonMember bool) error {
 	return nil
 }
 
-// requireMembership is the API's access control. It refuses revoked certificates, restricts non-members and arbiters
-// to their paths, and on an arbiter refuses the requests that need a mysqld.
+// requireMembership wraps next in the peer API's access control. It refuses revoked certificates, and allows callers
+// that are non-members or arbiters only the paths listed for them. If this node is an arbiter, it also refuses the
+// requests that need a mysqld.
 func (p *Port) requireMembership(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller := callerOf(r)
@@ -112,9 +117,9 @@ func (p *Port) requireMembership(next http.Handler) http.Handler {
 	})
 }
 
-// identifyPeer reads the remote node's certificate after the handshake, and records when it expires. If the certificate
-// is untrusted or revoked, it returns the holder together with an error. From now on, reads and writes on conn fail
-// once the certificate's CA is no longer trusted.
+// identifyPeer returns the remote node as its certificate identifies it after the TLS handshake. If the certificate is
+// untrusted or revoked, it returns that identity together with an error. Otherwise it records when the certificate
+// expires. From now on, reads and writes on conn fail once the certificate's CA is no longer trusted.
 func (p *Port) identifyPeer(conn *tls.Conn) (certHolder, error) {
 	chain := conn.ConnectionState().PeerCertificates
 	cert := chain[0]

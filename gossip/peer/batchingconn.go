@@ -37,13 +37,14 @@ func underlyingConn(conn *tls.Conn) *batchingConn {
 	return underlying
 }
 
-// enableReadBuffer prepares the connection for a stream. No other goroutine may be using the connection.
+// enableReadBuffer makes later reads go through a large buffer, which saves system calls on a bulk transfer such as a
+// clone. No other goroutine may be using the connection.
 func (c *batchingConn) enableReadBuffer() {
 	c.reader = bufio.NewReaderSize(c.Conn, streamReadBufferSize)
 }
 
-// Read fails if the remote node's CA is no longer trusted. It checks that after reading, because the CA may be removed
-// while the read is blocked.
+// Read reads from the connection, through the read buffer if that is enabled. It fails if the remote node's CA is no
+// longer trusted. It checks that after reading, because the CA may be removed while the read is blocked.
 func (c *batchingConn) Read(buf []byte) (n int, err error) {
 	if c.reader != nil {
 		n, err = c.reader.Read(buf)

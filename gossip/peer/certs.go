@@ -146,12 +146,15 @@ func Issue(caDir, outDir, cluster, node string, hosts []string, validity time.Du
 	return issueNodeCert(caDir, outDir, cluster, node, hosts, validity)
 }
 
-// IssueArbiter is [Issue] for an arbiter. Peers send the holder of that certificate no data and no passwords.
+// IssueArbiter creates the certificate and key of an arbiter, a node without mysqld, with the same arguments and files
+// as [Issue]. Peers send the holder of that certificate no data and no passwords.
 func IssueArbiter(caDir, outDir, cluster, node string, hosts []string, validity time.Duration) error {
 	return issueNodeCert(caDir, outDir, cluster, node, hosts, validity, arbiterUnit)
 }
 
-// issueNodeCert implements [Issue]. It adds extraUnits to the organizational units of the certificate's subject.
+// issueNodeCert creates a node's certificate and key, signed by the CA in caDir, and writes them and a copy of the CA's
+// certificate to outDir. The certificate expires no later than the CA. extraUnits are added to the organizational units
+// of its subject.
 func issueNodeCert(
 	caDir, outDir, cluster, node string, hosts []string, validity time.Duration, extraUnits ...string,
 ) error {

@@ -43,7 +43,8 @@ func newClient(p *Port) *Client {
 	return c
 }
 
-// dialForRequests opens a connection to the peer API for net/http, and applies requestAckTimeout to it.
+// dialForRequests opens a connection to the peer API for net/http. The connection fails if sent data goes
+// unacknowledged for requestAckTimeout.
 func (p *Port) dialForRequests(ctx context.Context, address, node string) (net.Conn, error) {
 	conn, err := p.dial(ctx, protoPeer, address, node)
 	if err != nil {

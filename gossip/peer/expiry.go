@@ -28,8 +28,9 @@ func ReadExpiry(certFile, caFile string) (state.CertificateExpiry, error) {
 	return expiryOf(cert, parseCertificates(text)), nil
 }
 
-// expiryOf considers only the CAs that signed cert, because the CA file has a second one during a rotation. If a CA's
-// certificate was reissued for the same key, the later one counts.
+// expiryOf returns when cert expires, and when the CA that signed it expires. The other CAs in cas are ignored, because
+// the CA file has a second one during a rotation. If the CA's certificate was reissued for the same key, the later
+// expiry counts.
 func expiryOf(cert *x509.Certificate, cas []*x509.Certificate) state.CertificateExpiry {
 	expiry := state.CertificateExpiry{Node: state.StampOf(cert.NotAfter)}
 	for _, ca := range cas {
@@ -43,7 +44,8 @@ func expiryOf(cert *x509.Certificate, cas []*x509.Certificate) state.Certificate
 // Expiry returns the expiry of the certificates that this port uses. It does not wait for the disk.
 func (p *Port) Expiry() state.CertificateExpiry { return *p.identity.expiry.Load() }
 
-// watchCertificates picks up renewed certificates while no connection is being opened, so that expiry warnings stop.
+// watchCertificates periodically reloads changed certificate files until the port is closed. Without it, they would be
+// reloaded only when a connection is opened, and the expiry warnings would continue after a renewal.
 func (p *Port) watchCertificates() {
 	for retry.Wait(p.ctx, retry.UntilNextTick(reloadInterval)) == nil {
 		p.ReloadCertificates()
@@ -76,8 +78,9 @@ func (p *Port) lastSeenExpiry(node string) time.Time {
 	return p.certExpiries[node]
 }
 
-// ExpiringBefore returns those of the nodes whose certificates are known to expire before the deadline. It checks each
-// of them again with a new connection, because a node may have renewed its certificate since the last one was opened.
+// ExpiringBefore returns those of the nodes whose certificates are known to expire before the deadline. Before it
+// includes another node, it connects to that node to see its current certificate, because the one last seen may have
+// been renewed.
 func (p *Port) ExpiringBefore(ctx context.Context, nodes []string, deadline time.Time) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
 		lastSeen := p.lastSeenExpiry(node)

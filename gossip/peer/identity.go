@@ -154,8 +154,9 @@ func (id *identity) loadFiles() error {
 	return nil
 }
 
-// checkChain verifies this node's own certificate. It accepts one that has expired, or whose CA has: peers reject it,
-// but the sidecar must run to report that, and to let an operator make the primary writable.
+// checkChain verifies this node's own certificate against roots. It accepts a certificate that has expired, or whose CA
+// has, unless the certificate in use is still valid. Peers reject an expired certificate, but the sidecar must run to
+// report that, and to let an operator make the primary writable.
 func (id *identity) checkChain(cert *x509.Certificate, roots *x509.CertPool, expiry state.CertificateExpiry) error {
 	_, err := verifyChain([]*x509.Certificate{cert}, roots, x509.ExtKeyUsageServerAuth)
 	if err == nil {
@@ -217,8 +218,9 @@ func (id *identity) checkTrusted(caFingerprint string) error {
 	return nil
 }
 
-// current returns this node's certificate and the trusted CAs, after reloading them if their files have changed. It
-// returns the previous ones if the disk hangs, because renewals of the primary lease need new connections.
+// current returns this node's certificate and the trusted CAs, after reloading them if their files have changed. If the
+// disk hangs, it returns the previous ones instead of blocking. Every new connection calls it, including those with
+// which the primary renews its lease to stay writable.
 func (id *identity) current() (*tls.Certificate, *x509.CertPool) {
 	latest := id.reloader.Latest(id.reload)
 	return latest.pair, latest.roots

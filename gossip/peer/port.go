@@ -250,10 +250,11 @@ func (p *Port) handleConn(raw *connlimit.Conn, log *slog.Logger) {
 	protocol := conn.ConnectionState().NegotiatedProtocol
 	caller, err := p.identifyPeer(conn)
 	if err == nil {
-		raw.Release() // lifts the limits for unauthenticated clients, which still apply to a removed node
+		raw.Release() // lifts the limits for unauthenticated clients; a revoked certificate remains subject to them
 	}
 
-	// Raft connections are refused here. The peer API checks each request instead, so that it can tell the caller why.
+	// Close a Raft connection here unless it comes from a member with a valid certificate. The peer API checks each
+	// request instead, so that it can tell the caller why it is refused.
 	if protocol != protoPeer {
 		if err == nil {
 			err = p.checkAdmission(caller, false)

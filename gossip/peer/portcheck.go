@@ -57,8 +57,9 @@ func (c *Client) CheckPort(ctx context.Context, node, address string) model.Port
 	return result
 }
 
-// sendSingleRequest sends one HTTP request without a body on a new connection. Only the response shows whether the
-// server has accepted this node's certificate.
+// sendSingleRequest sends one HTTP request without a body on conn, which must be newly opened, and returns the
+// response. A completed TLS handshake does not show that the server has accepted this node's certificate; only a
+// response does.
 func sendSingleRequest(ctx context.Context, conn net.Conn, method, hostAndPath string) (*http.Response, error) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	stopWatchingCtx := context.AfterFunc(ctx, func() { _ = conn.Close() })

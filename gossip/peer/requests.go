@@ -10,7 +10,7 @@ import (
 	"resilver/watchdog/model"
 )
 
-// State implements [model.Peers]. It asks the named node to probe its mysqld now.
+// State asks the named node to probe its mysqld now, and returns the result. It implements [model.Peers].
 func (c *Client) State(ctx context.Context, node string) (model.PeerState, error) {
 	request := rpc[model.PeerState]{path: statePath, purpose: "for its state"}
 	return request.call(ctx, c, node, nil)
@@ -20,7 +20,8 @@ func (c *Client) State(ctx context.Context, node string) (model.PeerState, error
 // tables.
 type ReplicationClient struct{ *Client }
 
-// State is [Client.State], but the response may lack Contents.
+// State asks the named node to probe its mysqld now, and returns the result. Unlike [Client.State], it does not wait
+// for the node to list its tables, so the result may lack Contents.
 func (c ReplicationClient) State(ctx context.Context, node string) (model.PeerState, error) {
 	request := rpc[model.PeerState]{path: statePath + "?" + withoutContents, purpose: "for its state"}
 	return request.call(ctx, c.Client, node, nil)
@@ -55,14 +56,14 @@ func (c *Client) PeerCheck(ctx context.Context, node string) (model.PeerCheck, e
 	return request.call(ctx, c, node, nil)
 }
 
-// CheckLogin asks the named node to log in to this node's mysqld as a replica would. The result is nil if that node sees no
-// reason to try, for example because this node would never be promoted.
+// CheckLogin asks the named node to log in to this node's mysqld as a replica would. The result is nil if the named
+// node sees no reason to try, for example because this node would never be promoted.
 func (c *Client) CheckLogin(ctx context.Context, node string) (*model.LoginResult, error) {
 	request := rpc[*model.LoginResult]{path: loginPath, purpose: "to test its replication login"}
 	return request.call(ctx, c, node, nil)
 }
 
-// Objects implements [model.Peers]. It asks the named node to list its schema objects and accounts.
+// Objects asks the named node to list its schema objects and accounts. It implements [model.Peers].
 func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
 	request := rpc[objectsResponse]{
 		path:       objectsPath,
@@ -73,7 +74,7 @@ func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
 	return response.Objects, err
 }
 
-// Structure implements [model.Peers]. It asks the named node for hashes of the definitions of its schema objects.
+// Structure asks the named node for hashes of the definitions of its schema objects. It implements [model.Peers].
 func (c *Client) Structure(ctx context.Context, node string) (model.SchemaSnapshot, error) {
 	request := rpc[schemaResponse]{
 		path:       schemaPath,
@@ -104,8 +105,9 @@ func (c *Client) Checksums(ctx context.Context, node string, req model.ChecksumR
 	return request.call(ctx, c, node, req)
 }
 
-// Renew asks a node to renew the primary lease. It takes the node's address, because some callers do not run gossip. A
-// node that grants the renewal responds with its name, which must be the expected one.
+// Renew asks the named node to grant a renewal of the primary lease, the primary's time-limited right to accept writes.
+// It takes the node's address, because some callers do not run gossip. A node that grants the renewal responds with its
+// name, which must be the expected one.
 func (c *Client) Renew(ctx context.Context, node, address string, renewal model.LeaseRenewal) error {
 	body, err := json.Marshal(renewal)
 	if err != nil {
@@ -128,7 +130,7 @@ type remotePeer struct {
 	node   string
 }
 
-// Peer returns the named node's sidecar, for switchovers and failovers.
+// Peer returns a client that sends switchover and failover requests to the named node's sidecar.
 func (c *Client) Peer(node string) model.Peer { return remotePeer{c, node} }
 
 func (p remotePeer) Switchover(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
@@ -136,6 +138,7 @@ func (p remotePeer) Switchover(ctx context.Context, req model.SwitchoverRequest)
 	return request.call(ctx, p.client, p.node, req)
 }
 
+// SwitchoverStatus asks the node whether it is ready for a switchover that promotes the node named next.
 func (p remotePeer) SwitchoverStatus(ctx context.Context, next string) (model.SwitchoverStatus, error) {
 	request := rpc[model.SwitchoverStatus]{path: switchoverStatusPath, purpose: "whether it is ready for a switchover"}
 	return request.call(ctx, p.client, p.node, roleChangeArgs{Next: next})
@@ -151,6 +154,8 @@ func (p remotePeer) WaitForPosition(ctx context.Context, position string, timeou
 	return err
 }
 
+// Reconcile asks the node to act on the current primary record now. If that makes its mysqld writable, the result is
+// how long after the request this happened.
 func (p remotePeer) Reconcile(ctx context.Context) (time.Duration, error) {
 	request := rpc[time.Duration]{path: reconcilePath, purpose: "to apply the change of primary"}
 	return request.call(ctx, p.client, p.node, roleChangeArgs{})
@@ -161,6 +166,8 @@ func (p remotePeer) FailoverStatus(ctx context.Context) (model.FailoverStatus, e
 	return request.call(ctx, p.client, p.node, nil)
 }
 
+// CatchUpFrom asks the node to replicate from source during a failover, as long as the primary record has the given
+// epoch.
 func (p remotePeer) CatchUpFrom(ctx context.Context, epoch uint64, source string) error {
 	request := rpc[bool]{path: catchUpPath, purpose: "to fetch transactions from " + source}
 	_, err := request.call(ctx, p.client, p.node, roleChangeArgs{Epoch: epoch, From: source})
@@ -172,7 +179,7 @@ func (p remotePeer) SemiSyncStatus(ctx context.Context, req model.SemiSyncReques
 	return request.call(ctx, p.client, p.node, req)
 }
 
-// Restarter returns the named node's sidecar, for restarts of its mysqld.
+// Restarter returns a client that asks the named node's sidecar to restart its mysqld.
 func (c *Client) Restarter(node string) model.Restarter { return remotePeer{c, node} }
 
 // hasGuards reports whether the response lists any safety check. An empty response must not count as "all passed".

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// secretsFor returns the status of this node's cluster secrets for the caller of r. An arbiter does not get the
-// fingerprint of a custom replication password, from which it could guess a weak one.
+// secretsFor returns the response that tells the caller of r which cluster secrets this node accepts and uses. An
+// arbiter does not get the fingerprint of a custom replication password, from which it could guess a weak one.
 func secretsFor(h *Handlers, r *http.Request) model.Secrets {
 	secrets := h.Secrets()
 	if callerOf(r).arbiter {
@@ -34,8 +34,9 @@ type SecretsResult struct {
 	Reported *model.Secrets
 }
 
-// Secrets asks the sidecar at a peer address which cluster secrets it has. It opens a new connection, because the
-// certificate shows which secret the sidecar uses now, even if the sidecar then refuses this node.
+// Secrets asks the sidecar at a peer address which cluster secrets, from which its keys and CA are derived, it has. It
+// opens a new connection, because the CA of the presented certificate shows which secret the sidecar uses now, even if
+// the sidecar then refuses this node. It returns no error: whatever it cannot learn is left empty in the result.
 func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 	conn, err := c.port.dial(ctx, protoPeer, address, "")
 	if untrusted, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {

@@ -26,7 +26,8 @@ const (
 // has ended. Kernels before 6.15 ignore it, and back off for up to two minutes.
 const maxRetransmitInterval = 3 * time.Second
 
-// enableKeepAlive detects a vanished host within half a minute, unless setAckTimeout overrides that time.
+// enableKeepAlive turns on TCP keep-alive probes, so that the connection fails within half a minute if the other host
+// vanishes. setAckTimeout overrides that time.
 func enableKeepAlive(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
@@ -62,7 +63,8 @@ func setTCPDuration(conn net.Conn, option int, d time.Duration) {
 	})
 }
 
-// prepareForPartitions sets the TCP options of a connection that carries a stream of this kind.
+// prepareForPartitions sets the TCP options that decide how a stream of this kind behaves in a network partition: how
+// long it survives without acknowledgements, and how soon it retransmits.
 func (k streamKind) prepareForPartitions(conn net.Conn) {
 	setAckTimeout(conn, k.ackTimeout)
 	setTCPDuration(conn, unix.TCP_RTO_MAX_MS, maxRetransmitInterval)
