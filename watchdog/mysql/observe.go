@@ -14,7 +14,8 @@ import (
 )
 
 // Observe probes the server with a few read-only statements in one session. If an essential value cannot be read, the
-// observation is not reachable and says why. Other values are listed in [state.Observation.Unread].
+// observation reports the server as unreachable, with the error. Optional values that cannot be read are listed in
+// [state.Observation.Unread].
 func (s *Server) Observe(ctx context.Context) state.Observation {
 	obs := state.Observation{At: time.Now()}
 	err := s.observe(ctx, &obs)
@@ -36,8 +37,9 @@ func (s *Server) Observe(ctx context.Context) state.Observation {
 	return obs
 }
 
-// tolerateRefusal lets a probe continue without a value that the server has refused to give, and records the error in
-// obs.Unread. A lost connection or a timeout still fails the probe, because it concerns the whole server.
+// tolerateRefusal returns nil for an error that concerns only one value of a probe, such as a missing privilege, and
+// records that error in obs.Unread. It returns a lost connection, a timeout or a cancellation unchanged, because those
+// must fail the whole probe.
 func tolerateRefusal(obs *state.Observation, value state.ProbeValue, err error) error {
 	if err == nil || errors.Is(err, ErrDown) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, context.Canceled) {
 		return err
@@ -50,7 +52,7 @@ func tolerateRefusal(obs *state.Observation, value state.ProbeValue, err error) 
 	return nil
 }
 
-// socketCreatedAt returns the zero time if there is no socket file.
+// socketCreatedAt returns when mysqld created its socket file, or the zero time if there is no such file.
 func (s *Server) socketCreatedAt() time.Time {
 	info, err := os.Stat(s.opts.Socket)
 	if err != nil {
@@ -79,6 +81,7 @@ func (s *Server) observe(ctx context.Context, obs *state.Observation) error {
 	return nil
 }
 
+// observers returns the steps of a probe of MySQL, in order.
 func (d mySQL) observers() []observer {
 	return []observer{d.observeVariables, d.observeSources, d.observeAttached, d.observeStatus, d.observePending}
 }
@@ -156,7 +159,8 @@ func (mySQL) observeAttached(ctx context.Context, ss *session, obs *state.Observ
 	return rows.err()
 }
 
-// addAttached adds a connected replica. On MySQL, host is empty unless the replica has set report_host.
+// addAttached adds a connected replica to obs, with a name for messages. On MySQL, host is empty unless the replica has
+// set report_host.
 func addAttached(obs *state.Observation, uuid string, serverID int, host string) {
 	name := "server_id " + strconv.Itoa(serverID)
 	if host != "" {
@@ -227,8 +231,9 @@ func (d mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observ
 	return rows.err()
 }
 
-// observeManualStop clears obs.StartsReplica if a statement has stopped or reconfigured replication since the server
-// started, or if that cannot be determined.
+// observeManualStop sets obs.StartsReplica to false if STOP REPLICA or CHANGE REPLICATION SOURCE has run since mysqld
+// started, or if that cannot be determined. That field says that mysqld starts replication automatically, so it must
+// not be set for threads that an operator may have stopped.
 func (mySQL) observeManualStop(ctx context.Context, ss *session, obs *state.Observation) error {
 	nonZeroCounters, err := ss.query(ctx, "check whether replication was stopped manually", `SHOW GLOBAL STATUS
 			WHERE Variable_name IN ('Com_replica_stop', 'Com_change_replication_source') AND Value <> '0'`)

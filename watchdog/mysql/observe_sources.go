@@ -169,9 +169,10 @@ const (
 	errnoRelayLogReadFailure = 13121
 )
 
-// refineThreadError replaces a thread's error with the first matching entry of details. thread is "receiver" or
-// "applier". An entry matches only if it has the thread's error number, or can be the cause of that error, because the
-// threads may have been restarted between the two queries.
+// refineThreadError replaces a replication thread's error from SHOW REPLICA STATUS with the first matching entry of
+// details, which come from performance_schema. thread is "receiver" or "applier". The threads may have been restarted
+// between the two queries, so an entry must have the same error number. The exception is a status with one of the two
+// errors above, which can hide the real failure.
 func refineThreadError(status *state.ThreadStatus, thread, channel string, details []errorDetail) {
 	if status.Errno == 0 {
 		return

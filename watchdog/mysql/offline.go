@@ -15,13 +15,13 @@ type AccessState struct {
 	ReceiverRunning bool `json:"receiver_running"`
 }
 
-// AccessState reads the current settings. Save them durably before [Server.TakeOffline], because the server stays
-// offline if this process dies.
+// AccessState reads the server's read-only and offline settings, and whether its I/O thread runs. The caller must save
+// them durably before [Server.TakeOffline], because mysqld stays offline if the sidecar dies.
 func (s *Server) AccessState(ctx context.Context) (AccessState, error) {
 	return inSession(ctx, s, func(ss *session) (AccessState, error) { return ss.accessState(ctx) })
 }
 
-// accessState implements [Server.AccessState].
+// accessState reads the server's read-only and offline settings, and whether any I/O thread is running.
 func (ss *session) accessState(ctx context.Context) (AccessState, error) {
 	access, err := ss.version.accessVariables(ctx, ss)
 	if err != nil {
@@ -38,6 +38,7 @@ func (ss *session) accessState(ctx context.Context) (AccessState, error) {
 	return access, rows.err()
 }
 
+// accessVariables reads read_only, super_read_only and offline_mode.
 func (mySQL) accessVariables(ctx context.Context, ss *session) (AccessState, error) {
 	r, err := ss.queryRow(ctx, "read read_only and offline_mode", `SELECT @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.super_read_only AS super_read_only, @@GLOBAL.offline_mode AS offline_mode`)
@@ -89,7 +90,7 @@ func (l *OfflineLock) Check(ctx context.Context) error {
 	return nil
 }
 
-// Undo releases the lock and calls RestoreAccess.
+// Undo releases the global read lock, and restores the settings from before the server was taken offline.
 func (l *OfflineLock) Undo(ctx context.Context) error {
 	l.Release()
 	return l.server.RestoreAccess(ctx, l.before)
@@ -128,6 +129,8 @@ func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 	return errors.Join(append(errs, err)...)
 }
 
+// restoreAccessStatements returns the statements that turn off offline_mode, super_read_only and read_only, each only
+// if it was off in before.
 func (mySQL) restoreAccessStatements(before AccessState) []statement {
 	var statements []statement
 	if !before.OfflineMode {
@@ -154,8 +157,8 @@ func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
 	})
 }
 
-// retryOnTimeout repeats an essential step after each statement timeout, until ctx ends. A statement that timed out
-// a moment ago may still be blocking it.
+// retryOnTimeout calls action in a session, and repeats it after each statement timeout until ctx ends. A retry can
+// succeed, because an earlier statement that timed out may have been blocking action.
 func (s *Server) retryOnTimeout(ctx context.Context, action func(*session) error) error {
 	for {
 		err := s.withSession(ctx, action)
@@ -170,9 +173,9 @@ func (s *Server) retryOnTimeout(ctx context.Context, action func(*session) error
 	}
 }
 
-// SetOfflineMode disconnects clients and replicas, and refuses new ones until mysqld restarts. Call it before a
-// shutdown, which takes MySQL 9.7 eight seconds longer with replicas connected. MariaDB has no such delay and is
-// left unchanged.
+// SetOfflineMode turns on MySQL's offline_mode, which disconnects clients and replicas and refuses new ones until
+// mysqld restarts. Call it before a shutdown: MySQL 9.7 takes eight seconds longer to shut down while replicas are
+// connected. MariaDB has no such delay and is left unchanged.
 func (s *Server) SetOfflineMode(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
 		if ss.version.flavor != flavorMySQL {

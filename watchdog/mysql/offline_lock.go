@@ -14,12 +14,13 @@ func (l *OfflineLock) takeGlobalReadLock(ctx context.Context) error {
 	return l.session.exec(ctx, changeTimeout, "take the global read lock", "FLUSH TABLES WITH READ LOCK")
 }
 
-// takeLock needs no precautions on MariaDB, where an abandoned lock request has delayed only writers.
+// takeLock takes the global read lock. Unlike on MySQL, it does not deal with blocking sessions first: on MariaDB, a
+// lock request that times out has delayed only writers.
 func (mariaDB) takeLock(ctx context.Context, lock *OfflineLock) error {
 	return lock.takeGlobalReadLock(ctx)
 }
 
-// takeLock requests the global read lock only after all blockers from before offline_mode have ended.
+// takeLock takes the global read lock. It first waits for the blocking sessions that predate offline_mode to end.
 //
 // An abandoned FLUSH TABLES leaves every user of a table in "Waiting for table flush" until the last statement that
 // had the table open ends, and nothing else releases them. Newer blockers are therefore killed if the lock is not
@@ -31,8 +32,8 @@ func (mySQL) takeLock(ctx context.Context, lock *OfflineLock) error {
 	return lock.lockKillingBlockers(ctx)
 }
 
-// lockKillingBlockers takes the global read lock and kills blockers while it waits. It also kills them after a
-// failure, so that no session is left waiting for a table flush.
+// lockKillingBlockers takes the global read lock, and kills the statements and sessions that block the request. It
+// kills them once more if the request fails, so that no other session is left waiting for a table flush.
 func (l *OfflineLock) lockKillingBlockers(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- l.takeGlobalReadLock(ctx) }()
@@ -49,8 +50,10 @@ func (l *OfflineLock) lockKillingBlockers(ctx context.Context) error {
 	}
 }
 
-// waitForOldBlockers waits briefly for the sessions that offline_mode has killed, and for short statements in the
-// sessions that it spares. It fails at once if a spared session's statement or lock is long-running.
+// waitForOldBlockers waits until the sessions that would already block the global read lock have finished. Those are
+// sessions that offline_mode has killed, and statements of privileged sessions, which offline_mode spares. Blockers
+// that start during the wait are ignored. It fails after longRunningAge, or at once if a spared session's statement or
+// lock is already that old. If the server refuses to list blockers, it returns nil.
 func (l *OfflineLock) waitForOldBlockers(ctx context.Context) error {
 	tracker := blockerTracker{server: l.server}
 	start := time.Now()

@@ -23,8 +23,8 @@ type PasswordExpiry struct {
 // String returns user@host.
 func (e PasswordExpiry) String() string { return e.User + "@" + e.Host }
 
-// NeverExpireSQL returns the statement that exempts the account, also after its lifetime has ended. It is safe to
-// replicate to a server that lacks the account.
+// NeverExpireSQL returns the statement that sets PASSWORD EXPIRE NEVER for the account. That works even after the
+// password's lifetime has ended. The statement is safe to replicate to a server that lacks the account.
 func (e PasswordExpiry) NeverExpireSQL() string {
 	return "ALTER USER IF EXISTS " + quote.Literal(e.User) + "@" + quote.Literal(e.Host) + neverExpires
 }

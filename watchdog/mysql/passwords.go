@@ -27,8 +27,9 @@ func IdentifiedClause(flavor string, password secret.Secret) string {
 
 const identifiedByHash = " IDENTIFIED BY PASSWORD "
 
-// AllowPasswordHashes prepares statements for a script that runs in one session. MariaDB refuses a password hash while
-// a plugin validates passwords, so strict_password_validation is turned off around the statements that contain one.
+// AllowPasswordHashes returns the statements with strict_password_validation turned off before those that contain a
+// password hash, and restored after them. MariaDB otherwise refuses a hash while a plugin validates passwords. The
+// result must run in one session, because a user variable holds the old value.
 func AllowPasswordHashes(statements []string) []string {
 	hasHash := func(i int) bool {
 		return i >= 0 && i < len(statements) && strings.Contains(statements[i], identifiedByHash)
@@ -63,8 +64,8 @@ func newStoredSHA2Hash(password secret.Secret) string {
 
 func accountAtAnyHost(user string) string { return quote.Literal(user) + "@'%'" }
 
-// CreateAccountSQL returns the statements that create user@'%', or give it this password. The server's password
-// policy applies to the account.
+// CreateAccountSQL returns the statements that create user@'%' with this password, or set the password if the account
+// exists. The server's password policy applies to the account.
 func CreateAccountSQL(flavor, user string, password secret.Secret) []string {
 	return createOrAlterUser(accountAtAnyHost(user) + IdentifiedClause(flavor, password))
 }
@@ -73,18 +74,22 @@ func createOrAlterUser(definition string) []string {
 	return []string{"CREATE USER IF NOT EXISTS " + definition, "ALTER USER " + definition}
 }
 
-// CreateReplicationAccountSQL returns the statements that create user@'%' as a replication account that never
-// expires, or give it this password. They discard a secondary password, and keep a lock.
+// CreateReplicationAccountSQL returns the statements that create user@'%' as a replication account whose password never
+// expires. If the account exists, they set its password and discard a secondary password. A locked account stays
+// locked.
 func CreateReplicationAccountSQL(flavor, user string, password secret.Secret) []string {
 	return replicationAccountSQL(flavor, user, IdentifiedClause(flavor, password))
 }
 
-// CreateReplicationAccountByHashSQL is CreateReplicationAccountSQL for MySQL with a hash, which validate_password does
-// not check. The account gets the plugin caching_sha2_password, whatever the server's default is.
+// CreateReplicationAccountByHashSQL returns the MySQL statements that create or update the replication account
+// user@'%'. Unlike CreateReplicationAccountSQL, they contain the password's hash, which validate_password does not
+// check. The account gets the plugin caching_sha2_password, whatever the server's default is.
 func CreateReplicationAccountByHashSQL(user string, password secret.Secret) []string {
 	return replicationAccountSQL(flavorMySQL, user, " IDENTIFIED WITH caching_sha2_password AS "+quote.Literal(newStoredSHA2Hash(password)))
 }
 
+// replicationAccountSQL returns the statements that create or update the replication account user@'%'. identified is
+// the IDENTIFIED clause that sets its password.
 func replicationAccountSQL(flavor, user, identified string) []string {
 	result := createOrAlterUser(accountAtAnyHost(user) + identified + neverExpires)
 	if flavor != flavorMariaDB {
@@ -138,8 +143,8 @@ var (
 )
 
 // HasPassword reports whether password is the account's password, and has not expired. It normally compares hashes. If
-// MySQL stores the password in an unusual form, it logs in over the socket instead. That never succeeds for an account
-// that requires a client certificate.
+// MySQL stores the password in an unusual form, HasPassword tries to log in over the socket instead. Such a login never
+// succeeds for an account that requires a client certificate.
 func (s *Server) HasPassword(ctx context.Context, account ReplicationAccount, password secret.Secret) (bool, error) {
 	if !account.Exists || account.expired {
 		return false, nil
@@ -179,8 +184,9 @@ func (s *Server) checkPasswordByLogin(ctx context.Context, account ReplicationAc
 	return false, wrapError("log in as "+account.User, redactPassword(s.classify(err), password))
 }
 
-// WriteReplicationAccount runs CreateReplicationAccountSQL, and writes it to the binary log. It checks before each
-// statement that the server is writable, because MariaDB would let the sidecar's account write despite read_only.
+// WriteReplicationAccount creates or updates the replication account user@'%', and writes that to the binary log. It
+// fails on a read-only server. It checks read_only before each statement, because MariaDB would let the sidecar's
+// account write despite read_only.
 func (s *Server) WriteReplicationAccount(ctx context.Context, user string, password secret.Secret) error {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -204,8 +210,10 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 	})
 }
 
-// writeReplicationAccount passes each statement to run. A derived password cannot be made to fit a policy, so it
-// falls back to a hash if MySQL rejects the password. The password comes first because that keeps the account's plugin.
+// writeReplicationAccount creates or updates the replication account by passing each statement to run. It first sends
+// the password in clear text, which keeps the account's authentication plugin. If MySQL's password policy rejects the
+// password, it sends a hash instead: the password is derived rather than chosen, so it cannot be changed to fit the
+// policy.
 func writeReplicationAccount(flavor, user string, password secret.Secret, run func(text string) error) error {
 	runAll := func(statements []string) error {
 		for _, text := range statements {
@@ -224,7 +232,8 @@ func writeReplicationAccount(flavor, user string, password secret.Secret, run fu
 	return redactPassword(err, password)
 }
 
-// WriteReplicationAccountLocally is WriteReplicationAccount without the binary log, so it waits for no replica.
+// WriteReplicationAccountLocally creates or updates the replication account user@'%' on this server only. It writes no
+// binary log, so it waits for no semi-sync replica.
 func (s *Server) WriteReplicationAccountLocally(ctx context.Context, user string, password secret.Secret) error {
 	return s.withSession(ctx, func(ss *session) error {
 		return writeReplicationAccount(ss.version.flavor, user, password, func(text string) error {

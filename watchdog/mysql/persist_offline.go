@@ -25,8 +25,9 @@ func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
 	})
 }
 
-// PersistOfflineLive is [Server.PersistOffline] for the live server. It passes the previous values to save before
-// it changes anything.
+// PersistOfflineLive changes the live server's mysqld-auto.cnf so that its next start is read-only and offline. It
+// passes the previous values to save before it changes anything. Like [Server.PersistOffline], it does nothing on
+// MariaDB.
 func (s *Server) PersistOfflineLive(ctx context.Context, save func(before Persisted) error) error {
 	return s.withSession(ctx, func(ss *session) error {
 		_, err := ss.version.persistOffline(ctx, ss, save)
@@ -114,7 +115,8 @@ func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline b
 	return s.withSession(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
 }
 
-// bringOnline implements [Server.BringOnline].
+// bringOnline restores the values of before in mysqld-auto.cnf, turns super_read_only on, and turns offline_mode off
+// unless wasOffline. A server that has been made writable stays writable, and the result is then an error.
 func (mySQL) bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error {
 	for name := range before {
 		if !slices.Contains(offlineVariables, name) {
@@ -173,6 +175,7 @@ func (setting ReadOnlySetting) ByOptionFile() bool {
 	return false
 }
 
+// readOnlySetting reads the value of super_read_only (read_only on MariaDB), and where that value was set.
 func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error) {
 	r, err := ss.queryRow(ctx, "read the origin of read_only", ss.version.syntax().readOnlySetting)
 	if err != nil {
@@ -191,8 +194,9 @@ func (s *Server) WhyNotReadOnlyAtStart(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.whyNotReadOnlyAtStart(ctx, ss) })
 }
 
-// whyNotReadOnlyAtStart first checks whether the server loads mysqld-auto.cnf at startup. A server run with --no-defaults
-// never does (MySQL 9.7 manual, "Persisted System Variables").
+// whyNotReadOnlyAtStart returns why MySQL cannot be made to start read-only. It returns "" if the server loads
+// mysqld-auto.cnf at startup, or if an option file sets super_read_only. A server run with --no-defaults never loads
+// mysqld-auto.cnf (MySQL 9.7 manual, "Persisted System Variables").
 func (mySQL) whyNotReadOnlyAtStart(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.queryRow(ctx, "read persisted_globals_load", "SELECT @@GLOBAL.persisted_globals_load AS loads")
 	if err != nil {

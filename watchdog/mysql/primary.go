@@ -28,12 +28,14 @@ func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, er
 	})
 }
 
-// InheritedSettings is [Server.PrimarySettings] without the connected accounts. MariaDB cannot list those while its
-// disk is full or hangs, and a failover does not need them.
+// InheritedSettings reads what a new primary takes over from this one: the semi-sync settings and scheduled events.
+// Unlike [Server.PrimarySettings], it omits the connected accounts that bypass read_only. MariaDB cannot list those
+// while its disk is full or hangs, and a failover does not need them.
 func (s *Server) InheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (model.PrimarySettings, error) { return ss.inheritedSettings(ctx) })
 }
 
+// inheritedSettings reads the semi-sync settings and scheduled events, which a new primary takes over.
 func (ss *session) inheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
 	var settings model.PrimarySettings
 	err := errors.Join(ss.readSemiSyncSettings(ctx, &settings), ss.readEventSettings(ctx, &settings))
@@ -45,7 +47,7 @@ func (s *Server) Position(ctx context.Context) (string, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.position(ctx) })
 }
 
-// position implements [Server.Position].
+// position returns the GTID position of everything that the server has committed.
 func (ss *session) position(ctx context.Context) (string, error) {
 	if ss.version.flavor == flavorMariaDB {
 		// MariaDB's executed set can contain server ids that a cloned replica has never seen.
@@ -187,7 +189,8 @@ func (ss *session) readReadOnlyBypassers(ctx context.Context, settings *model.Pr
 // errnoLockWaitTimeout is ER_LOCK_WAIT_TIMEOUT.
 const errnoLockWaitTimeout = 1205
 
-// PromotionLock returns the lock that would block this server's promotion now, if there is one.
+// PromotionLock returns the global read lock or MySQL backup lock that would block this server's promotion now. The
+// result is zero if there is none.
 func (s *Server) PromotionLock(ctx context.Context) (model.Lock, error) {
 	return inSession(ctx, s, func(ss *session) (model.Lock, error) {
 		if ss.version.flavor == flavorMariaDB {
@@ -221,7 +224,9 @@ const (
 	lockProbePause = 10 * time.Millisecond
 )
 
-// probeGlobalReadLock tries an update that matches no row, because MariaDB lists no locks by default.
+// probeGlobalReadLock detects whether a session holds MariaDB's global read lock. MariaDB lists no locks by default, so
+// this runs an update that matches no row and does not wait for locks. It reports the lock only if every attempt is
+// blocked, and otherwise returns the zero Lock.
 func (ss *session) probeGlobalReadLock(ctx context.Context) (model.Lock, error) {
 	for range lockProbes {
 		err := ss.exec(ctx, ss.server.opts.Timeout, "look for the global read lock",

@@ -54,7 +54,8 @@ func (p processInfo) waitsForLock() bool {
 	return p.command == "Query" && p.isBlocked()
 }
 
-// isBlocked is like waitsForLock, but also covers prepared statements and events, which clients may run.
+// isBlocked reports whether the session is in a "Waiting for" state, as it is while a lock blocks it. Unlike
+// waitsForLock, it also covers prepared statements and scheduled events.
 func (p processInfo) isBlocked() bool { return strings.HasPrefix(p.state, "Waiting for ") }
 
 // disconnected reports whether the session was killed and has lost its connection.

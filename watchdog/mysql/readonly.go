@@ -98,7 +98,8 @@ func (ss *session) setReadOnly(ctx context.Context, timeout time.Duration, force
 	return ss.disconnectClients(ctx)
 }
 
-// checkNotMadeWritable returns errMadeWritable if a statement has set read_only since the server started.
+// checkNotMadeWritable returns errMadeWritable if SET GLOBAL has set read_only since the server started. The caller has
+// found the server writable, so such a statement means a manual promotion.
 func (ss *session) checkNotMadeWritable(ctx context.Context) error {
 	r, err := ss.queryRow(ctx, "read the origin of read_only", "SELECT "+ss.version.syntax().readOnlySetBySQL+" AS by_statement")
 	if err != nil {
@@ -133,7 +134,7 @@ func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
 
 // demote sets the server read-only for [Server.Demote]. On MariaDB the session keeps the global read lock.
 func (ss *session) demote(ctx context.Context) error {
-	// The server needs its own timeout, because this process may die before it can kill a blocked statement.
+	// The server needs its own timeout, because the sidecar may die before it can kill a blocked statement.
 	lockWaitSeconds := int(2 * clientGracePeriod.Seconds())
 	err := ss.exec(ctx, changeTimeout, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", lockWaitSeconds)
 	if err != nil {
@@ -194,8 +195,8 @@ func (p demotedPrimary) donorSessions() func(processInfo) bool {
 	}
 }
 
-// Release closes the session and so releases its lock. It first disconnects the clients that wait for a lock, because
-// this one may be all that blocks their writes.
+// Release closes the demoting session, which releases the global read lock on MariaDB. There it first disconnects the
+// clients that are waiting for a lock, because the global read lock may be all that keeps them from writing.
 func (p demotedPrimary) Release(ctx context.Context) {
 	if p.ss.version.syntax().lockBeforeReadOnly != "" {
 		isDonor := p.donorSessions()
@@ -207,12 +208,13 @@ func (p demotedPrimary) Release(ctx context.Context) {
 	p.ss.disconnect()
 }
 
-// Fence sets a primary read-only when its lease ends, and disconnects its clients. It never lets a client receive
-// an OK for a commit that is still waiting for semi-sync. After an error the server may still be writable, possibly
-// with semi-sync turned off, and the caller must kill the process.
+// Fence sets a primary read-only and disconnects its clients. It is used when the primary's lease, its time-limited
+// right to accept writes, ends. It never lets a client receive an OK for a commit that is still waiting for semi-sync.
+// After an error the server may still be writable, possibly with semi-sync turned off, and the caller must kill mysqld.
 func (s *Server) Fence(ctx context.Context) error { return s.urgent().fence(ctx) }
 
-// fence implements [Server.Fence].
+// fence sets the server read-only, kills the clients that block that change, and then disconnects all other clients.
+// See [Server.Fence] for its guarantees.
 func (s *Server) fence(ctx context.Context) error {
 	setter, err := s.session(ctx)
 	if err != nil {
@@ -236,7 +238,7 @@ func (s *Server) fence(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() {
 		defer setter.disconnect()
-		// The statement outlives ctx: until the process is killed, it is what blocks new writers.
+		// The statement outlives ctx: until mysqld is killed, it is what blocks new writers.
 		query := setter.version.syntax().fenceStatement()
 		done <- setter.exec(context.WithoutCancel(ctx), slowTimeout, "set the primary read-only", query)
 	}()
@@ -255,13 +257,16 @@ func (s *Server) fence(ctx context.Context) error {
 	})
 }
 
+// fenceStatement returns the statement that sets the server read-only.
 func (s *sqlSyntax) fenceStatement() string { return "SET GLOBAL " + s.readOnlyVariable + " = ON" }
 
 // fenceLockTimeout is how long one attempt at the global read lock may take while fencing.
 const fenceLockTimeout = 400 * time.Millisecond
 
-// fenceSemiSyncMariaDB kills sessions only while it holds a lock that blocks commits; disconnectClients explains
-// why. No such lock is granted while a commit waits for an ACK, and the result is then [ErrCommitsWait].
+// fenceSemiSyncMariaDB sets a MariaDB primary with semi-sync read-only, and disconnects its clients. It retries after
+// each timeout until ctx ends. Killing a session that waits for an ACK would send an OK to the other clients in its
+// group commit. So sessions are killed only under a lock that blocks commits. MariaDB grants no such lock while a
+// commit is waiting, and the result is then [ErrCommitsWait].
 func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	for {
 		err := s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, fenceLockTimeout, true) })
@@ -311,13 +316,14 @@ func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
 	return err
 }
 
-// isWaitingForLock reports whether a session waits for a lock. Its request blocks later writers.
+// isWaitingForLock reports whether the session with this id is waiting for a lock.
 func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error) {
 	return ss.anySession(ctx, []uint64{id}, processInfo.waitsForLock)
 }
 
-// TakeOffline puts the server in the state that [OfflineLock] describes. If a statement fails or times out, it
-// calls RestoreAccess with before, and returns an error that names the statement.
+// TakeOffline stops the I/O thread, sets the server read-only and offline, and takes the global read lock; see
+// [OfflineLock]. If a statement fails or times out, it restores the settings in before, and returns an error that names
+// the statement.
 func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
 	// The locking session needs the account's current privileges: offline_mode disconnects sessions that began
 	// before CONNECTION_ADMIN was granted.

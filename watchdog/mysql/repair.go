@@ -128,7 +128,8 @@ type rangeDiff struct {
 	unreadExtra int         // the number of further extra rows, which were not read
 }
 
-// repair compares the ranges with the primary's. If any differ, it records the changes and then makes them.
+// repair compares the replica's ranges with the primary's. If any differ, it passes the planned changes to record and
+// then makes them. It returns ErrExtraRowConflict if a unique key conflict has left a range unrepaired.
 func (tx *repairTx) repair(ctx context.Context, record recordFunc) error {
 	if err := tx.compare(ctx); err != nil {
 		return err
@@ -226,8 +227,8 @@ func (tx *repairTx) readReplicaRows(ctx context.Context, layout *tableLayout, ch
 	return rows, count - len(rows), err
 }
 
-// checkWritable returns an error if the range needs changes that INSERT and DELETE cannot make exactly, or without side
-// effects.
+// checkWritable returns an error if the range needs changes that INSERT and DELETE cannot make exactly, or that would
+// have side effects such as firing a trigger.
 func (tx *repairTx) checkWritable(ctx context.Context, diff *rangeDiff) error {
 	if tx.diffOnly || len(diff.toRemove)+len(diff.toAdd) == 0 {
 		return nil

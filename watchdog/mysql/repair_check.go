@@ -98,8 +98,8 @@ func errorFromReason(reason string) error {
 	return errors.New(reason)
 }
 
-// RestoreSuperReadOnly turns super_read_only on again on a read-only MySQL server. It is for recovery after a process
-// has died while it had the variable turned off temporarily.
+// RestoreSuperReadOnly turns super_read_only on again on a read-only MySQL server. resilver turns that variable off
+// temporarily for some writes, so this is needed if the sidecar has died during one.
 func (s *Server) RestoreSuperReadOnly(ctx context.Context) error {
 	return s.retryOnTimeout(ctx, func(ss *session) error {
 		if ss.version.flavor != flavorMySQL {

@@ -18,7 +18,8 @@ var repairSettings = statement{
 	text: "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'",
 }
 
-// write applies the differences in one transaction. It commits only if the replica is still at the position.
+// write applies the differences in one transaction. It commits only if the replica is still at the GTID position at
+// which the primary's rows were read.
 func (tx *repairTx) write(ctx context.Context) error {
 	replace := tx.replaceAllRanges
 	if tx.extraRows == KeepExtra {
@@ -72,8 +73,9 @@ func (ss *session) inUnloggedTransaction(ctx context.Context, extraSettings []st
 	return ss.exec(ctx, localChunkTimeout, "commit", "COMMIT")
 }
 
-// checkStillAtPosition returns an error if the replica was promoted or has left the position. It must be called once all
-// rows are locked, because until then replication or a client could write newer versions of them.
+// checkStillAtPosition returns an error if the replica was promoted, or is no longer at the GTID position at which the
+// primary's rows were read. It must be called after all repaired rows are locked, because until then replication or a
+// client could write newer versions of them.
 func (tx *repairTx) checkStillAtPosition(ctx context.Context) error {
 	if err := tx.ss.requireReadOnly(ctx); err != nil {
 		return err
@@ -89,8 +91,9 @@ func (tx *repairTx) checkStillAtPosition(ctx context.Context) error {
 	return nil
 }
 
-// replaceAllRanges deletes the wrong rows and inserts the primary's. If a row of another range still has a unique value
-// that a new row needs, it keeps only the deletions. No conflict remains once every range has had its deletions.
+// replaceAllRanges deletes the replica's wrong rows, inserts the primary's, and verifies the result. An insert can fail
+// on a unique value that a wrong row in another range still has. It then undoes the inserts, keeps the deletions and
+// returns nil. A later repair can insert the rows, once the wrong rows of every range are deleted.
 func (tx *repairTx) replaceAllRanges(ctx context.Context) error {
 	const savepoint = "removed"
 	if err := tx.forEachRange(ctx, tx.deleteRows); err != nil {

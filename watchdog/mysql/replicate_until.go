@@ -35,8 +35,9 @@ func (s *Server) ReplicateUntil(ctx context.Context, channel, position string, s
 	return c.run(ctx, stallTimeout)
 }
 
-// ApplyUntil is ReplicateUntil for a live replica, whose applier it stops first. Afterwards the applier is stopped at the
-// position or, if the result is ErrWrongPosition, somewhere else.
+// ApplyUntil makes a live replica apply transactions exactly up to a GTID position. It stops the applier first, and
+// otherwise works like [Server.ReplicateUntil]. Afterwards the applier is stopped at the position or, if the result is
+// ErrWrongPosition, somewhere else.
 func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stallTimeout time.Duration) error {
 	c := catchUp{server: s, channel: channel, position: position, live: true}
 	return c.run(ctx, stallTimeout)
@@ -204,7 +205,7 @@ func (e *ApplierError) Error() string {
 }
 
 // replicationProgress reports whether the applier has stopped. progress holds the retrieved and executed GTID sets, or
-// the receiver's error. If the applier has stopped on an error, that is returned as an *ApplierError.
+// the I/O thread's error. If the applier has stopped on an error, that is returned as an *ApplierError.
 func (ss *session) replicationProgress(ctx context.Context) (stopped bool, progress string, err error) {
 	sources, err := ss.sources(ctx)
 	if err != nil {
@@ -230,8 +231,9 @@ func (ss *session) replicationProgress(ctx context.Context) (stopped bool, progr
 	return stopped, source.Retrieved + " " + executed, nil
 }
 
-// startUntilStatements applies the UNTIL condition only to the applier, and lets the receiver run ahead. MySQL 8.0
-// applies with a single thread under UNTIL SQL_AFTER_GTIDS, so catching up with a busy source takes longer.
+// startUntilStatements returns the statements that make a replica apply up to a GTID position and stop there. The UNTIL
+// condition applies only to the applier, so the I/O thread may run ahead. MySQL 8.0 applies with a single thread under
+// UNTIL SQL_AFTER_GTIDS, so catching up with a busy source takes longer.
 func (d mySQL) startUntilStatements(channel, position string) []statement {
 	return []statement{
 		{"start the I/O thread", "START REPLICA IO_THREAD FOR CHANNEL ?", []any{channel}},
@@ -239,12 +241,13 @@ func (d mySQL) startUntilStatements(channel, position string) []statement {
 	}
 }
 
-// stopReplicationStatement stops only the applier. The receiver keeps running.
+// stopReplicationStatement returns the statement that stops a channel's applier. The I/O thread keeps running.
 func (mySQL) stopReplicationStatement(channel string) statement {
 	return statement{"stop the SQL thread", "STOP REPLICA SQL_THREAD FOR CHANNEL ?", []any{channel}}
 }
 
-// isAtPosition ignores the transactions that originated on this server, because its source does not send those.
+// isAtPosition reports whether the replica has executed every transaction of the GTID position, and none beyond it.
+// Transactions that originated on this server do not count as beyond it, because its source does not send those.
 func (d mySQL) isAtPosition(ctx context.Context, ss *session, position string) (bool, error) {
 	executed, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
@@ -259,7 +262,8 @@ func (d mySQL) isAtPosition(ctx context.Context, ss *session, position string) (
 	return !isPast, err
 }
 
-// isPastPosition ignores the transactions that originated on this server.
+// isPastPosition reports whether the replica has executed a transaction that is not in the GTID position. It ignores
+// the transactions that originated on this server.
 func (d mySQL) isPastPosition(ctx context.Context, ss *session, position string) (bool, error) {
 	executed, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
@@ -276,7 +280,8 @@ func (d mySQL) isPastPosition(ctx context.Context, ss *session, position string)
 	return !withinPosition, errors.Join(err, serverUUID.err())
 }
 
-// startUntilStatements starts both threads each time, because MariaDB's source stops sending at the position.
+// startUntilStatements returns the statement that makes a replica apply up to a GTID position and stop there. It starts
+// both threads each time, because MariaDB's source stops sending at the position.
 func (mariaDB) startUntilStatements(channel, position string) []statement {
 	return []statement{{"start replica", "START SLAVE ? UNTIL master_gtid_pos = ?", []any{channel, position}}}
 }
@@ -285,8 +290,8 @@ func (mariaDB) stopReplicationStatement(channel string) statement {
 	return statement{"stop replica", "STOP SLAVE ?", []any{channel}}
 }
 
-// isAtPosition checks that gtid_slave_pos equals the position in each of the position's domains. Other domains are not
-// in the source's binary log, so nothing writes to them any more.
+// isAtPosition reports whether gtid_slave_pos equals the GTID position in each of the position's domains. It ignores
+// other domains: they are not in the source's binary log, so nothing writes to them any more.
 func (mariaDB) isAtPosition(ctx context.Context, ss *session, position string) (bool, error) {
 	target, err := parseMariaDBGTIDs(position)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 // RepointOptions says how a replica continues at its new source.
 type RepointOptions struct {
-	// LeaveApplierStopped starts only the receiver, which is enough to acknowledge commits. It has no effect if the
+	// LeaveApplierStopped starts only the I/O thread, which is enough to acknowledge commits. It has no effect if the
 	// applier is running.
 	LeaveApplierStopped bool
 	// HasErrant means that the server has errant GTIDs, which the new source lacks. MariaDB must then continue from the last
@@ -62,7 +62,8 @@ func (s *Server) Repoint(ctx context.Context, source SourceConfig, opts RepointO
 	})
 }
 
-// startRepointed starts the threads that opts asks for.
+// startRepointed starts replication after a change of source: both threads, or only the I/O thread if
+// opts.LeaveApplierStopped is set.
 func (ss *session) startRepointed(ctx context.Context, source SourceConfig, opts RepointOptions) error {
 	if opts.LeaveApplierStopped {
 		return ss.exec(ctx, slowTimeout, "start the I/O thread", ss.version.syntax().startReceiver)
@@ -70,8 +71,9 @@ func (ss *session) startRepointed(ctx context.Context, source SourceConfig, opts
 	return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startChannel, source.Channel)
 }
 
-// repointMySQL changes the source without stopping the applier, because a backup's lock may block or forbid that. If
-// the applier has failed, the channel is configured from scratch, as its relay log may be damaged.
+// repointMySQL changes the source without stopping the applier, because a backup's lock may block or forbid that stop.
+// If the applier has failed, its relay log may be damaged, so the channel is configured from scratch instead. The same
+// is done for a channel without GTID auto-positioning.
 func (ss *session) repointMySQL(ctx context.Context, source SourceConfig) error {
 	status, err := onlySource(ss.replicaStatus(ctx))
 	if err != nil {
@@ -90,8 +92,9 @@ func (ss *session) repointMySQL(ctx context.Context, source SourceConfig) error 
 	return redactPassword(err, source.Password)
 }
 
-// repointMariaDB has to stop both threads. It writes the position only if that changes, because the
-// write would wait for a global read lock.
+// repointMariaDB stops both replication threads, as MariaDB requires, and changes the source. Unless the server has
+// errant transactions, it then sets gtid_slave_pos to gtid_current_pos. It skips that write if the two are equal,
+// because the write would wait for a global read lock.
 func (ss *session) repointMariaDB(ctx context.Context, source SourceConfig, opts RepointOptions) error {
 	if err := ss.stopDespiteLocks(ctx); err != nil {
 		return err
@@ -123,7 +126,7 @@ func (ss *session) blockedAppliers(ctx context.Context) (resultSet, error) {
 }
 
 // ApplierWaitsForLock reports whether the SQL thread or one of its workers is waiting for a lock. A DDL statement that
-// merely takes long is not.
+// merely takes long does not count.
 func (s *Server) ApplierWaitsForLock(ctx context.Context) (bool, error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
 		blocked, err := ss.blockedAppliers(ctx)
@@ -131,8 +134,8 @@ func (s *Server) ApplierWaitsForLock(ctx context.Context) (bool, error) {
 	})
 }
 
-// stopDespiteLocks stops replication, although STOP REPLICA waits for as long as the applier waits for a lock. A blocked
-// applier thread is killed, and rolls its transaction back. The lock's holder is never touched.
+// stopDespiteLocks stops replication even if the applier is waiting for a lock, which would block STOP REPLICA. It
+// kills each blocked applier thread, which rolls its transaction back. The session that holds the lock is never killed.
 func (ss *session) stopDespiteLocks(ctx context.Context) error {
 	defer ss.server.keepUnblocking(ctx, ss.server.killBlockedAppliers)()
 	return ss.execStop(ctx, stopTimeout, "stop replica", ss.version.syntax().stopReplica)

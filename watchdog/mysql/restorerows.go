@@ -67,8 +67,9 @@ func (tx *restoreTx) run(ctx context.Context, lookaheadBytes int) error {
 	return tx.write(ctx)
 }
 
-// readExpectations determines from the relay log which rows the failed transaction expects, and the later ones within
-// lookaheadBytes. It fails if none of their tables can be restored.
+// readExpectations determines from the relay log which rows must exist, and which must not, for the failed transaction
+// to apply. It includes later transactions, up to lookaheadBytes of row data. It fails if none of the changed tables
+// can be restored.
 func (tx *restoreTx) readExpectations(ctx context.Context, lookaheadBytes int) (err error) {
 	if tx.failure, err = tx.ss.readApplierFailure(ctx); err != nil {
 		return err
@@ -131,8 +132,9 @@ func (tx *restoreTx) addChanges(ctx context.Context, changes []rowlog.Change) er
 	return nil
 }
 
-// preventsLookahead reports whether the rows that later transactions expect in a table are unknown, or would take long to
-// search for.
+// preventsLookahead reports whether a table rules out restoring rows for transactions after the failed one. That is so
+// if the log may lack changes that foreign keys have cascaded into the table, or if a hashed unique key must be
+// searched, which is slow.
 func (tx *restoreTx) preventsLookahead(table *tableExpectations) bool {
 	isSlowToSearch := func(key uniqueKey) bool { return key.hashed && tx.searchHashedKeys }
 	return table.hasUnloggedCascades || slices.ContainsFunc(table.uniqueKeys, isSlowToSearch)
@@ -174,7 +176,9 @@ func (ss *session) rowEventSettings(formatDescription string) []statement {
 	return settings
 }
 
-// removeConflictingRows records and deletes the rows that conflict with the expected ones, and fills in Displaced.
+// removeConflictingRows deletes the rows whose unique key values would conflict with the pending transactions, after it
+// has passed them to tx.record. A deleted row that those transactions do not mention is listed in tx.Displaced, because
+// the primary may have it with another value.
 func (tx *restoreTx) removeConflictingRows(ctx context.Context) error {
 	removal := repairTx{ss: tx.ss}
 	var displacedByTable [][]model.Key // in the same order as tx.tables
@@ -218,8 +222,8 @@ func (tx *restoreTx) removeConflictingRows(ctx context.Context) error {
 	return nil
 }
 
-// insertMissingRows inserts the missing rows as row events, as the applier would. A row of which the relay log lacks some
-// columns is added to Missing instead.
+// insertMissingRows inserts the rows that the pending transactions expect and the replica lacks. It applies them as row
+// events, as the applier would. If the relay log lacks some columns of a row, that row is listed in tx.Missing instead.
 func (tx *restoreTx) insertMissingRows(ctx context.Context) error {
 	var inserts []rowlog.Change
 	for _, table := range tx.tables {

@@ -132,8 +132,9 @@ func parseUniqueKeys(table model.TableName, columns []columnInfo, keyParts resul
 	return keys, nil
 }
 
-// addChange adds the expectations of the next row change. A unique value that an earlier change has mentioned adds
-// nothing, because that change determines whether it exists.
+// addChange notes what the next row change needs in order to apply: the row of its before image must exist, and no
+// other row may have the unique key values of its after image. A value that an earlier change has mentioned is skipped,
+// because that change determines whether it exists.
 func (t *tableExpectations) addChange(change rowlog.Change) error {
 	t.changes = append(t.changes, change)
 	if t.isCascadeTarget && !change.Table().Cascades {
@@ -173,8 +174,8 @@ func (t *tableExpectations) expectPresent(before expectedRow) {
 	}
 }
 
-// expectAbsent notes that no row may have the unique values that an after image mentions for the first time. changedRow
-// is the condition for the updated row, or "" for an insert.
+// expectAbsent notes that no other row may already have the unique key values of an after image. It skips the values
+// that an earlier row image has mentioned. changedRow is the SQL condition for the updated row, or "" for an insert.
 func (t *tableExpectations) expectAbsent(after expectedRow, changedRow string) {
 	for keyIndex, condition := range after.keyConditions {
 		value := keyValue{keyIndex, condition}
@@ -191,7 +192,8 @@ func (t *tableExpectations) expectAbsent(after expectedRow, changedRow string) {
 	}
 }
 
-// conditionsOf converts the unique values of a row image to SQL conditions.
+// conditionsOf returns the SQL conditions that find a row image's row, one for each unique key of the table. It fails
+// if the table has a different number of columns on the replica than in the logged event.
 func (t *tableExpectations) conditionsOf(image *rowlog.Image) (expectedRow, error) {
 	hiddenColumns := 0
 	for _, key := range t.uniqueKeys {

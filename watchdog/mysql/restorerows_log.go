@@ -28,7 +28,7 @@ var ErrNotRowError = errors.New("the SQL thread did not stop on a missing or dup
 // ErrApplierRunning means that the applier has been started again, or has no error.
 var ErrApplierRunning = fmt.Errorf("%w: it is running", ErrNotRowError)
 
-// errNotInRelayLog can occur because restarting the receiver may discard the relay logs.
+// errNotInRelayLog can occur because restarting the I/O thread may discard the relay logs.
 var errNotInRelayLog = errors.New("the relay logs do not contain the complete transaction")
 
 // IsTransient reports whether a repair that failed with err may succeed if it is retried. That is so if replication was
@@ -108,7 +108,8 @@ func (ss *session) relayLogPosition(ctx context.Context, status *row) (rowlog.Po
 	return position, errors.Join(status.err(), paths.err())
 }
 
-// identifyFailedTransaction uses the GTID that MySQL reports with the error.
+// identifyFailedTransaction sets the functions in failure that recognise the failed transaction and those already
+// applied. failedGTID is the GTID that MySQL reports with the error, and must not be empty.
 func (mySQL) identifyFailedTransaction(_ context.Context, _ *session, failedGTID string, failure *applierFailure) error {
 	if failedGTID == "" {
 		return errors.New("the server does not report which transaction failed")
@@ -119,7 +120,9 @@ func (mySQL) identifyFailedTransaction(_ context.Context, _ *session, failedGTID
 	return nil
 }
 
-// identifyFailedTransaction assumes that MariaDB has failed on the first transaction after gtid_slave_pos.
+// identifyFailedTransaction sets the functions in failure that recognise the failed transaction and those already
+// applied. It assumes that the applier has failed on the first transaction after gtid_slave_pos. With several domains
+// that is uncertain, so it marks the failure as ambiguous.
 func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ string, failure *applierFailure) error {
 	r, err := ss.queryRow(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 // lookupBatchSize is how many rows one statement looks for.
 const lookupBatchSize = 200
 
-// findMissingRows returns the expected rows that the replica does not have with the same unique values. It locks the
-// rows that it finds.
+// findMissingRows returns the rows that the pending changes expect and the replica lacks. A row counts as present only
+// if all its unique keys have the expected values. The rows that are present are locked.
 func (t *tableExpectations) findMissingRows(ctx context.Context, ss *session) (missing []expectedRow, err error) {
 	for batch := range slices.Chunk(t.present, lookupBatchSize) {
 		selects := make([]string, 0, len(batch))
@@ -40,8 +40,9 @@ func (t *tableExpectations) findMissingRows(ctx context.Context, ss *session) (m
 	return missing, nil
 }
 
-// findConflictingRows locks and returns the rows with a unique value that, on the primary, belonged to no row or to
-// another row. displaced has the primary keys of those among them that no row image mentions.
+// findConflictingRows locks and returns the replica's rows that would cause a duplicate key error. Each has a unique key
+// value that, on the primary, belonged to another row or to none. displaced has the primary keys of the conflicting
+// rows that the pending changes do not mention.
 //
 // Hashed keys are searched only if searchHashedKeys is set, because that reads the whole table. Five million short rows
 // take a second, and localChunkTimeout limits the search.
@@ -53,7 +54,7 @@ func (t *tableExpectations) findConflictingRows(ctx context.Context, ss *session
 		return nil, nil, err
 	}
 	mustBeFree := t.valuesThatMustBeFree(missing)
-	intact := t.intactRows(missing) // these rows have their unique values rightly
+	intact := t.intactRows(missing) // these rows are as expected, so they do not conflict
 
 	listed := map[string]bool{}
 	for keyIndex, key := range t.uniqueKeys {
@@ -88,8 +89,9 @@ func (t *tableExpectations) findConflictingRows(ctx context.Context, ss *session
 	return conflicting, displaced, nil
 }
 
-// valuesThatMustBeFree returns, by index in uniqueKeys, the conditions for the values that the pending changes will write
-// and for those of the missing rows.
+// valuesThatMustBeFree returns SQL conditions for the unique key values that no existing row may have, by index in
+// uniqueKeys. Those are the values that the pending changes will write, and the values of the missing rows, which are
+// about to be inserted.
 func (t *tableExpectations) valuesThatMustBeFree(missing []expectedRow) map[int][]string {
 	byKey := map[int][]string{}
 	for keyIndex, conditions := range t.absent {

@@ -26,7 +26,8 @@ func (s *Server) BinlogPurgeTime(ctx context.Context, executed string) (purgeAt 
 	return purgeAt, retention, err
 }
 
-// binlogPurgeTime implements [Server.BinlogPurgeTime].
+// binlogPurgeTime returns when the server will purge the binary log that a replica with this executed set must read
+// next, and how long it retains a log. See [Server.BinlogPurgeTime] for the special values of purgeAt.
 func (ss *session) binlogPurgeTime(ctx context.Context, executed string) (purgeAt time.Time, retention time.Duration, err error) {
 	if err := ss.version.validateGTIDSet(executed); err != nil {
 		return time.Time{}, 0, err
@@ -193,6 +194,8 @@ func timeToFill(limit, size, written uint64, period time.Duration) (remaining, f
 	return timeToWrite(max(float64(limit)-float64(size), 0)), timeToWrite(float64(limit)), true
 }
 
+// purgedGTIDs returns the transactions that are in none of the server's binary logs, and so cannot be sent to a
+// replica.
 func (d mariaDB) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos",
 		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos, @@GLOBAL.log_bin AS log_bin")
@@ -209,7 +212,8 @@ func (d mariaDB) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
 	return d.computePurged(ctx, ss, logged, replicated, hasBinlog)
 }
 
-// gtidsBeforeLog leaves out the domains that have been deleted since the log was started; see computePurged.
+// gtidsBeforeLog returns the GTID position at the start of a binary log. It leaves out the domains that have been
+// deleted since then, because no replica needs them.
 func (mariaDB) gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error) {
 	const what = "read the position before a binary log"
 	r, err := ss.queryRow(ctx, what, "SELECT BINLOG_GTID_POS(?, 4) AS pos, @@GLOBAL.gtid_binlog_state AS state", log)
@@ -225,8 +229,9 @@ func (mariaDB) gtidsBeforeLog(ctx context.Context, ss *session, log string) (str
 	return before.InDomainsOf(logged).String(), r.err()
 }
 
-// hasReached compares sequence numbers by domain, as the server does. The server id of a domain's last transaction does
-// not affect where a replica continues.
+// hasReached reports whether a replica that has executed set needs none of the transactions in past. It compares
+// sequence numbers by domain, as the server does. The server id of a domain's last transaction does not affect where a
+// replica continues.
 func (mariaDB) hasReached(set, past string) (bool, error) {
 	executed, err := parseMariaDBGTIDs(set)
 	if err != nil {
@@ -249,7 +254,8 @@ func (mySQL) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
 	return ss.queryScalar(ctx, "read gtid_purged", "SELECT @@GLOBAL.gtid_purged AS answer")
 }
 
-// gtidsBeforeLog reads the Previous_gtids event, which is the second event of each log.
+// gtidsBeforeLog returns the GTIDs that precede a binary log. It reads them from the Previous_gtids event, which is the
+// second event of each log.
 func (mySQL) gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error) {
 	const what = "read the previous GTIDs of a binary log"
 	rows, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? LIMIT 2", log)
@@ -264,6 +270,7 @@ func (mySQL) gtidsBeforeLog(ctx context.Context, ss *session, log string) (strin
 	return "", fmt.Errorf("%s: not found in %s", what, log)
 }
 
+// hasReached reports whether a replica that has executed set has every transaction in past.
 func (mySQL) hasReached(set, past string) (bool, error) {
 	return gtidset.Subset(past, set)
 }

@@ -55,7 +55,8 @@ func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, erro
 	})
 }
 
-// definitionHashes reads the value of [model.SchemaSnapshot.Hashes].
+// definitionHashes returns a hash of the definition of each object in the user schemas, for
+// [model.SchemaSnapshot.Hashes]. what describes the operation in errors.
 func (ss *session) definitionHashes(ctx context.Context, what string) (map[model.SchemaObject]string, error) {
 	hashes := map[model.SchemaObject]string{}
 	definitions := "SELECT kind, db, tab, name, hash FROM (" + commonDefinitions + ss.version.syntax().extraDefinitions +

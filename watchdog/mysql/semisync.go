@@ -70,8 +70,8 @@ func (ss *session) readSemiSyncSettings(ctx context.Context, settings *model.Pri
 	return err
 }
 
-// isSafer reports whether a server's own value of a setting in durabilitySettings protects acknowledged
-// commits better than the value that comes with the primary role.
+// isSafer reports whether the server's own value of a semi-sync setting protects acknowledged commits better than the
+// value inherited from the previous primary. name is one of durabilitySettings.
 func isSafer(name, own, inherited string) bool {
 	switch name {
 	case "wait_point":
@@ -148,9 +148,9 @@ func (ss *session) enableSemiSyncSource(ctx context.Context, inherited map[strin
 	return err
 }
 
-// EnableSemiSyncReplica configures a read-only server as a semi-sync replica. It turns the source side off, because the
-// applier would wait for acknowledgements. It turns the replica side on, which takes effect when the receiver next
-// starts. wasOff reports whether that was a change.
+// EnableSemiSyncReplica configures a read-only server as a semi-sync replica. It turns the source side of semi-sync
+// off, because the applier would wait for acknowledgements. It turns the replica side on, which takes effect when the
+// I/O thread next starts. wasOff reports whether the replica side was off before.
 func (s *Server) EnableSemiSyncReplica(ctx context.Context) (wasOff bool, err error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
 		variables, err := ss.readSemiSyncVariables(ctx)

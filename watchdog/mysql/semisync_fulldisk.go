@@ -11,8 +11,8 @@ import (
 // This file keeps a replica with a full disk from acknowledging commits. Its I/O thread cannot be stopped while it waits
 // for space. So the replica only disables semi-sync for later connections, and the primary ends the current one.
 
-// DisableSemiSyncReplica turns the replica side off for the I/O thread's next connection. It opens a session of its own,
-// because MariaDB's probes hang while the disk is full, and occupy all others.
+// DisableSemiSyncReplica turns rpl_semi_sync_replica_enabled off, which takes effect when the I/O thread next connects.
+// It uses a separate connection pool: while the disk is full, probes of MariaDB hang and occupy all the usual sessions.
 func (s *Server) DisableSemiSyncReplica(ctx context.Context) error {
 	separate := newServer(s.opts, s.shared)
 	err := separate.withSession(ctx, func(ss *session) error {
@@ -25,8 +25,9 @@ func (s *Server) DisableSemiSyncReplica(ctx context.Context) error {
 	return errors.Join(err, separate.Disconnect())
 }
 
-// DisconnectReplica kills the dump threads that serve the host of a host:port address, because MariaDB does not show
-// which server a dump thread serves. Any other replica on that host reconnects at once.
+// DisconnectReplica disconnects the replica at a host:port address from this source, by killing its dump thread.
+// MariaDB does not show which server a dump thread serves, so all dump threads for that host are killed. Any other
+// replica on the host reconnects at once.
 func (s *Server) DisconnectReplica(ctx context.Context, address string) error {
 	wanted := hostAliases(ctx, address)
 	isWanted := func(alias string) bool { return slices.Contains(wanted, alias) }

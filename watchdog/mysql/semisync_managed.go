@@ -18,8 +18,8 @@ import (
 var errNoSemiSyncPlugin = errors.New("a semi-sync plugin is not loaded: run `resilver doctor`")
 
 // SemiSyncWaitCount returns how many replicas every commit waits for. That is 0 if semi-sync is off, has timed out, or
-// has other settings than [state.ManagedSourceSettings]. It fails on a read-only server, because a restart or fencing
-// turns semi-sync off without endangering a commit.
+// has other settings than [state.ManagedSourceSettings]. On a read-only server it returns an error instead of 0. A
+// restart or fencing turns semi-sync off there, and that does not mean that commits went unprotected.
 func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
 	return inSession(ctx, s, func(ss *session) (int, error) {
 		variables, err := ss.readSemiSyncVariables(ctx)
@@ -79,8 +79,9 @@ func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
 	})
 }
 
-// resumeIfTimedOut makes commits wait again after an operator's short timeout has expired. Otherwise the server would
-// resume only when a replica has caught up.
+// resumeIfTimedOut turns semi-sync off and on again if it has timed out, so that commits wait for replicas again. That
+// can happen if an operator had set a short timeout. The server would otherwise resume only when a replica has caught
+// up. enabledVariable is the server's name for rpl_semi_sync_source_enabled.
 func (ss *session) resumeIfTimedOut(ctx context.Context, enabledVariable string) error {
 	if acks, err := ss.ackState(ctx); err != nil || acks.active {
 		return err
@@ -88,8 +89,9 @@ func (ss *session) resumeIfTimedOut(ctx context.Context, enabledVariable string)
 	return errors.Join(ss.setGlobal(ctx, Setting{enabledVariable, "OFF"}), ss.setGlobal(ctx, Setting{enabledVariable, "ON"}))
 }
 
-// SetSemiSyncReplica sets the replica side, which takes effect when the I/O thread next starts. On a read-only server
-// it also turns the source side off, which would block the SQL thread.
+// SetSemiSyncReplica turns rpl_semi_sync_replica_enabled on or off, which takes effect when the I/O thread next starts.
+// On a read-only server it also turns the source side of semi-sync off, because the SQL thread would otherwise wait for
+// acknowledgements.
 func (s *Server) SetSemiSyncReplica(ctx context.Context, on bool) error {
 	return s.withSession(ctx, func(ss *session) error {
 		variables, err := ss.readSemiSyncVariables(ctx)
@@ -124,7 +126,8 @@ func (v semiSyncVariables) setEnabled(ctx context.Context, ss *session, side str
 	return err
 }
 
-// LoggedPosition is [Server.Position] including the commits that are in the binary log but have not finished.
+// LoggedPosition returns the GTID position of everything in the binary log. Unlike [Server.Position], it includes
+// commits that are logged but have not finished.
 func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) {
 		if ss.version.flavor == flavorMariaDB {
@@ -147,7 +150,8 @@ func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
 // ownedGTID is one entry of gtid_owned, with its session.
 var ownedGTID = regexp.MustCompile(`:\d+#\d+`)
 
-// withoutIdleOwners removes from gtid_owned what sessions have reserved with gtid_next, and may never commit.
+// withoutIdleOwners returns owned, a value of gtid_owned, without the GTIDs of idle sessions. Such a session has
+// reserved its GTID with gtid_next, and may never commit it.
 func (ss *session) withoutIdleOwners(ctx context.Context, owned string) (string, error) {
 	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().processListTable+" WHERE COMMAND = 'Sleep'")
 	idle := map[string]bool{}
@@ -173,9 +177,9 @@ const releaseStatement = "FLUSH ERROR LOGS"
 // ReleaseCommits ends the wait of commits that the replicas have received but will not acknowledge, which happens if
 // they reconnect in between. confirm must return nil only if enough replicas have received [Server.LoggedPosition].
 //
-// On MySQL it logs one statement without effect, whose acknowledgement covers all earlier commits. On MariaDB no
-// further commit may get through, so it interrupts the wait. It names the statement rather than the session, whose
-// next commit is not confirmed.
+// On MySQL it logs one statement without effect, whose acknowledgement covers all earlier commits. On MariaDB a
+// further commit may not get through, so it interrupts the waiting statements instead. It kills them by query id rather
+// than by session, so that it cannot release a session's next commit, which confirm has not covered.
 func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Context) error) error {
 	return s.withSession(ctx, func(ss *session) error {
 		if ss.version.flavor == flavorMariaDB {

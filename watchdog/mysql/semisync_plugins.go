@@ -36,7 +36,8 @@ func (s *Server) LoadSemiSyncPlugins(ctx context.Context, useLegacyNames bool) e
 	})
 }
 
-// pluginInstalls returns the statements that load the missing plugins, from the same family as a loaded one.
+// pluginInstalls returns the statements that load the missing semi-sync plugins. If one plugin is loaded, the other
+// gets the same naming, either source/replica or master/slave. Otherwise useLegacyNames selects master/slave.
 func (v semiSyncVariables) pluginInstalls(useLegacyNames bool) (installs []statement) {
 	source := v[sourceSide+"enabled"].Name
 	replica := v[replicaSide+"enabled"].Name
@@ -60,7 +61,8 @@ func (v semiSyncVariables) pluginInstalls(useLegacyNames bool) (installs []state
 	return installs
 }
 
-// MissingPluginGrants returns the statements that let the sidecar's account load plugins, if it may not.
+// MissingPluginGrants returns the GRANT statements that the sidecar's account needs to load plugins, or none if it has
+// the privilege.
 func (s *Server) MissingPluginGrants(ctx context.Context) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.missingGrantStatements(ctx, []grant{pluginGrant}) })
 }

@@ -47,7 +47,8 @@ type Options struct {
 	// DonorAccount returns the account at localhost through which this server is being cloned now, or "". A
 	// switchover does not disconnect its sessions.
 	DonorAccount func() string
-	// ReplicaStart is asked about a MariaDB server that does not replicate. It must not block.
+	// ReplicaStart returns what the files of a MariaDB server show about its start. It is called for a server that does
+	// not replicate, and must not block.
 	ReplicaStart func(state.Observation) ReplicaStart
 
 	Logger *slog.Logger
@@ -120,8 +121,10 @@ func newServer(opts Options, common *shared) *Server {
 	return s
 }
 
-// urgent returns the Server for probing and fencing, which must not wait for a session. Background work can occupy
-// them all: on a hung disk its statements never end, and with many tables they take seconds.
+// urgent returns the Server to use for probing and fencing, which must not wait for a free session. That is s itself,
+// unless its sessions are nearly used up or several of them hang. It is then s.reserve, which has its own connection
+// pool. Background work can occupy all sessions: on a hung disk its statements never end, and with many tables they
+// take seconds.
 func (s *Server) urgent() *Server {
 	if s.reserve != nil && (s.hung.Load() >= maxSessions/2 || s.db.Stats().InUse >= maxSessions-1) {
 		return s.reserve
@@ -129,7 +132,8 @@ func (s *Server) urgent() *Server {
 	return s
 }
 
-// driverConfig describes sessions that write no binary log and do not depend on the server's defaults.
+// driverConfig returns the driver's configuration for sessions over the Unix socket. They write no binary log, and do
+// not depend on the server's defaults.
 func driverConfig(opts Options) *mysql.Config {
 	conf := mysql.NewConfig()
 	conf.Net, conf.Addr = "unix", opts.Socket
@@ -192,8 +196,8 @@ func (s *Server) Disconnect() error {
 	return nil
 }
 
-// closeIdleSessions makes the next caller get a new session. A session keeps the privileges that its account had when
-// it began.
+// closeIdleSessions closes the pool's idle connections, so that the next caller gets a new session with the account's
+// current privileges. An existing session keeps the privileges that it had when it began.
 func (s *Server) closeIdleSessions() {
 	s.db.SetMaxIdleConns(0)
 	s.db.SetMaxIdleConns(idleSessions)

@@ -118,7 +118,8 @@ func (ss *session) query(ctx context.Context, what, text string, args ...any) (r
 	return ss.queryWithin(ctx, ss.server.opts.Timeout, what, text, args...)
 }
 
-// queryWithin is query with its own timeout, for a statement that is known to be slow.
+// queryWithin returns all rows of a statement that changes nothing, within timeout. It is for statements that are known
+// to be slow.
 func (ss *session) queryWithin(ctx context.Context, timeout time.Duration, what, text string, args ...any) (resultSet, error) {
 	// The statement writes to rows, and may still be running after a timeout. So rows is read only if there is no error.
 	var rows resultSet
@@ -133,16 +134,16 @@ func (ss *session) queryWithin(ctx context.Context, timeout time.Duration, what,
 	return rows, nil
 }
 
-// queryEach is queryWithin for results that grow with the number of tables. It calls visit for each row and keeps none,
-// because a kept row takes about 500 bytes. After an error the caller must not use what visit writes to: a statement
-// that has timed out may still be running.
+// queryEach runs a query within timeout, and calls visit for each row without keeping it. It is for results that grow
+// with the number of tables, because a kept row takes about 500 bytes. After an error the caller must not use what
+// visit writes to: a statement that has timed out may still be running.
 func (ss *session) queryEach(ctx context.Context, timeout time.Duration, what, text string, visit func(*row)) error {
 	return ss.runWithDeadline(ctx, timeout, 0, what, func(ctx context.Context) error {
 		return scanRows(ctx, ss.conn, what, text, nil, visit)
 	})
 }
 
-// queryRow is query for a statement that must return exactly one row.
+// queryRow runs a query and returns its only row. It fails unless there is exactly one.
 func (ss *session) queryRow(ctx context.Context, what, text string, args ...any) (*row, error) {
 	rows, err := ss.query(ctx, what, text, args...)
 	if err != nil {

@@ -42,19 +42,21 @@ func commonSettings() map[string]string {
 	}
 }
 
-// sessionSettings returns the variables that only this engine has.
+// sessionSettings returns the statement that sets the session variables that only MySQL has.
 func (mySQL) sessionSettings() string {
 	return "SET SESSION max_execution_time = 0, cte_max_recursion_depth = 1000"
 }
 
+// sessionSettings returns the statement that sets the session variables that only MariaDB has.
 func (mariaDB) sessionSettings() string {
 	return "SET SESSION max_statement_time = 0, max_recursive_iterations = 1000, max_session_mem_used = 9223372036854775807, " +
 		"idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0, " +
 		"query_cache_type = 0, old_passwords = 0, system_versioning_asof = DEFAULT"
 }
 
-// configureSession completes the settings of a new connection. The server may ignore the character set of the handshake,
-// and the engines name the variables for transactions differently.
+// configureSession sets the engine's own session variables, the character set and the isolation level on a new
+// connection. The last two need statements of their own: the server may ignore the character set of the handshake, and
+// the engines name the variables for transactions differently.
 func configureSession(ctx context.Context, conn *sql.Conn, engine dialect) error {
 	for _, text := range []string{
 		engine.sessionSettings(),

@@ -49,9 +49,9 @@ var (
 	integerPattern             = regexp.MustCompile(`^-?[0-9]+$`)
 )
 
-// RestoreSettings sets those of the settings that concern replication. The replication threads must be stopped. It
-// returns the names of the settings that are lost: other settings whose value differs now, and those that the server
-// rejects.
+// RestoreSettings sets again those of the given global variables that concern replication, except the ones that skip
+// errors. The replication threads must be stopped. lost names every given variable that still has another value,
+// because it is not restored or because the server has rejected it.
 func (s *Server) RestoreSettings(ctx context.Context, settings []Setting) (lost []string, err error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		var lost []string

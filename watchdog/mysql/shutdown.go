@@ -10,7 +10,7 @@ import (
 const shutdownFenceTimeout = 2 * time.Second
 
 // PrepareShutdown keeps a shutdown from sending an OK to clients whose commits wait for a semi-sync ACK. It changes
-// nothing on a server whose commits do not wait for replicas. After [ErrCommitsWait] the caller must kill the process.
+// nothing on a server whose commits do not wait for replicas. After [ErrCommitsWait] the caller must kill mysqld.
 //
 // MySQL turns semi-sync off as it shuts down, so its clients are disconnected first, and then onDrained is called.
 // MariaDB has no offline_mode, so it is only checked for stalled commits.
@@ -41,9 +41,10 @@ func (ss *session) drain(ctx context.Context) (drained bool, err error) {
 	return true, ss.disconnectClients(ctx) // offline_mode spares accounts with CONNECTION_ADMIN
 }
 
-// endWaitingCommits fences a drained server. offline_mode has also disconnected the replicas, so no ACK can arrive. A
-// commit that waits for two or more replicas would then block the shutdown until the semi-sync timeout. Fencing ends
-// those commits, and keeps accounts with CONNECTION_ADMIN from starting new ones.
+// endWaitingCommits ends the commits that wait for a semi-sync ACK on a server in offline_mode, by calling
+// [Server.Fence]. offline_mode has disconnected the replicas, so no ACK can arrive. A commit that waits for two or more
+// replicas would then block the shutdown until the semi-sync timeout. Fencing also keeps accounts with CONNECTION_ADMIN
+// from starting new commits. If fencing fails and commits are still waiting, the result is ErrCommitsWait.
 func (s *Server) endWaitingCommits(ctx context.Context) error {
 	fenceCtx, cancel := context.WithTimeout(ctx, shutdownFenceTimeout)
 	defer cancel()
@@ -52,7 +53,8 @@ func (s *Server) endWaitingCommits(ctx context.Context) error {
 		return nil
 	}
 
-	// A long rollback also blocks fencing. That is no reason for a crash recovery.
+	// Fencing can also fail because of a long rollback. ErrCommitsWait makes the caller kill mysqld, which forces a
+	// crash recovery, so it is returned only if commits are really waiting.
 	return s.withSession(ctx, func(ss *session) error {
 		acks, err := ss.ackState(ctx)
 		if err == nil && acks.waiting > 0 {

@@ -84,7 +84,8 @@ const mysqlWritingEvents = `WITH RECURSIVE strong (name) AS (
 			OR EXISTS (SELECT 1 FROM strong WHERE LOCATE(CONCAT(name, '@'), DEFINER) = 1 OR LOCATE(name, @@GLOBAL.mandatory_roles) > 0)
 			OR EXISTS (SELECT 1 FROM information_schema.ROUTINES AS r JOIN strong ON LOCATE(CONCAT(name, '@'), r.DEFINER) = 1 WHERE SECURITY_TYPE = 'DEFINER'))) AS enabled`
 
-// refusal explains why the event leaves no time for a repair. It returns "" if there is time now, or will be later.
+// refusal returns a message that the scheduled event prevents a row repair, and how to fix that. It returns "" if the
+// event leaves time for a repair now, or will later.
 func (e upcomingEvent) refusal() string {
 	if !e.blocksForever {
 		return ""

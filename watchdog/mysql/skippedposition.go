@@ -7,8 +7,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// SkippedPosition reports whether a MariaDB replica's gtid_slave_pos is past what its binary log has.
-// The result is zero if it is not, or if the log is filtered.
+// SkippedPosition detects a MariaDB replica whose gtid_slave_pos is ahead of its binary log, and so claims transactions
+// that it never applied. It returns the corrected position. The result is zero if gtid_slave_pos is not ahead, or if
+// the log is filtered.
 //
 // The caller must rule out the other causes of a short log: a crash, replication filters, and
 // log_slave_updates=OFF.
@@ -45,9 +46,9 @@ func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, er
 	})
 }
 
-// findSkip compares gtid_slave_pos with gtid_binlog_state, and returns the corrected position if it is ahead of the
-// binary log. It trusts gtid_slave_pos for a domain and server_id that the log lacks, because a replica that was
-// restored from a backup begins that way.
+// findSkip compares gtid_slave_pos with gtid_binlog_state. If gtid_slave_pos is ahead of the binary log, it returns the
+// corrected position, and otherwise the zero value. It trusts gtid_slave_pos for a domain and server_id that the log
+// lacks, because a replica that was restored from a backup begins that way. strict is gtid_strict_mode.
 func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosition, err error) {
 	logged, err := parseMariaDBGTIDs(binlogState)
 	if err != nil {

@@ -38,9 +38,9 @@ func (ss *session) beginSnapshot(ctx context.Context) error {
 		statement{what: "begin a snapshot", text: "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"})
 }
 
-// snapshot reads gtid_executed before and after it begins the snapshot, because MySQL does not report a snapshot's GTID
-// set. If both are equal, that is the snapshot's set. The snapshot may still contain a transaction that is just being
-// added to the set.
+// snapshot begins a snapshot and returns the GTID set that it sees. MySQL does not report that set, so gtid_executed is
+// read before and after the snapshot begins. If the two differ, the result is errBusy. The snapshot may still contain a
+// transaction that is just being added to the set.
 func (d mySQL) snapshot(ctx context.Context, ss *session) (string, error) {
 	before, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
@@ -56,9 +56,9 @@ func (d mySQL) snapshot(ctx context.Context, ss *session) (string, error) {
 	return after, err
 }
 
-// snapshot reads the position in the binary log that MariaDB records for the snapshot (Binlog_snapshot_file and
-// Binlog_snapshot_position), and converts it to GTIDs. That position is consistent with the snapshot, whereas
-// gtid_binlog_pos was not in 1211 of 1471 trials on MariaDB 10.11.
+// snapshot begins a snapshot and returns the GTID position that it sees. It converts the binary log position that
+// MariaDB records for the snapshot (Binlog_snapshot_file and Binlog_snapshot_position) to GTIDs. That position is
+// consistent with the snapshot, whereas gtid_binlog_pos was not in 1211 of 1471 trials on MariaDB 10.11.
 func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return "", err
@@ -94,12 +94,15 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	return r.gtids("answer"), r.err()
 }
 
+// positionCoveringSnapshot returns gtid_executed, as the position that includes the transactions that the session can
+// see.
 func (d mySQL) positionCoveringSnapshot(ctx context.Context, ss *session) (string, error) {
 	return d.executedGTIDs(ctx, ss)
 }
 
-// positionCoveringSnapshot returns gtid_binlog_pos, because a transaction is in the binary log before any session can
-// see it. It falls back to gtid_slave_pos, because a replica may have no binary log.
+// positionCoveringSnapshot returns a GTID position that includes every transaction that the session can see. That is
+// gtid_binlog_pos, because a transaction is in the binary log before any session can see it. For a replica without a
+// binary log, it is gtid_slave_pos.
 func (mariaDB) positionCoveringSnapshot(ctx context.Context, ss *session) (string, error) {
 	return ss.queryScalar(ctx, "read gtid_binlog_pos", "SELECT IF(@@GLOBAL.gtid_binlog_pos = '', @@GLOBAL.gtid_slave_pos, @@GLOBAL.gtid_binlog_pos) AS answer")
 }
@@ -133,8 +136,9 @@ func (ss *session) gtidsIfLogEndsAt(ctx context.Context, file, offset string) (s
 
 var setSavepoint = statement{what: "set a savepoint", text: "SAVEPOINT chunk"}
 
-// keepSavepoint lets all later calls of queryInSnapshot share one savepoint, which saves a round trip each. The session must
-// be in a read-only snapshot, and be disconnected afterwards: queryInSnapshot would roll back any write.
+// keepSavepoint sets one savepoint that all later calls of queryInSnapshot share, which saves each of them a round
+// trip. The session must be in a read-only snapshot, and must be disconnected afterwards, because queryInSnapshot would
+// roll back any write.
 func (ss *session) keepSavepoint(ctx context.Context) error {
 	ss.savepointKept = true
 	return ss.run(ctx, changeTimeout, setSavepoint)

@@ -56,7 +56,8 @@ func (f *socketFile) keepLocked() {
 	}
 }
 
-// releaseLocked is called as soon as the server is down, because the descriptor prevents unmounting its file system.
+// releaseLocked closes the kept descriptor of the socket file. It is called as soon as the server is down, because the
+// descriptor prevents unmounting the file system. The caller must hold f.mu.
 func (f *socketFile) releaseLocked() {
 	if f.kept != nil {
 		_ = f.kept.Close()
@@ -64,6 +65,7 @@ func (f *socketFile) releaseLocked() {
 	}
 }
 
+// release closes the kept descriptor of the socket file.
 func (f *socketFile) release() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -102,7 +102,7 @@ func (s *Server) SourceConfig(ctx context.Context) (SourceConfig, error) {
 	return inSession(ctx, s, func(ss *session) (SourceConfig, error) { return ss.version.sourceConfig(ctx, ss) })
 }
 
-// sourceConfig combines the receiver's settings, the applier's settings and the filters of MySQL's only channel.
+// sourceConfig reads the connection settings, the applier's settings and the filters of MySQL's only channel.
 func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, error) {
 	connection, err := onlySource(ss.query(ctx, "read source configuration", `SELECT * FROM mysql.slave_master_info`))
 	if errors.Is(err, ErrNotReplica) {
@@ -139,8 +139,8 @@ func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, err
 	return source, err
 }
 
-// checkSourceNotInFile is for a server whose mysql.slave_master_info is empty. It returns ErrSourceInFile if the server
-// has a source nevertheless.
+// checkSourceNotInFile returns ErrSourceInFile if the server has a replication source, which must then be stored in a
+// file. The caller must have found mysql.slave_master_info empty.
 func (ss *session) checkSourceNotInFile(ctx context.Context) error {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil || len(rows) == 0 {

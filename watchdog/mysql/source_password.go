@@ -13,7 +13,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// The applier gets relayLogDrainTimeout to apply its relay logs, before the source is asked whether it has the rest.
+// Before relay logs are discarded, the applier gets relayLogDrainTimeout to apply them. If transactions remain, the
+// source is asked whether it can send them again.
 const (
 	relayLogDrainTimeout  = time.Second
 	relayLogDrainInterval = 10 * time.Millisecond
@@ -25,6 +26,7 @@ func (s *Server) Sources(ctx context.Context) ([]state.SourceStatus, error) {
 	return inSession(ctx, s, func(ss *session) ([]state.SourceStatus, error) { return ss.sources(ctx) })
 }
 
+// sources returns the status of each replication channel.
 func (ss *session) sources(ctx context.Context) ([]state.SourceStatus, error) {
 	var obs state.Observation
 	err := ss.version.observeSources(ctx, ss, &obs)
@@ -171,8 +173,8 @@ func (ss *session) runUnlogged(ctx context.Context, list ...statement) error {
 	return ss.run(ctx, slowTimeout, list...)
 }
 
-// resumeLog turns a query log on again. It only logs a failure, because the change
-// has been made, and the caller must still start replication.
+// resumeLog runs text, a statement that turns the general or slow query log on again for this session. It only logs a
+// failure, because the password has already been changed, and the caller must still start replication.
 func (ss *session) resumeLog(ctx context.Context, text string) {
 	if err := ss.exec(context.WithoutCancel(ctx), changeTimeout, "resume a query log", text); err != nil {
 		ss.server.opts.Logger.Debug("cannot resume a query log", "error", err)
@@ -229,9 +231,10 @@ func (ss *session) checkSourceCanResend(ctx context.Context, source SourceConfig
 	return nil
 }
 
-// querySourceGTIDs logs in to the source with the replication account. It returns the source's executed set, and the
-// transactions before the binary logs that the source is known to have. MariaDB does not list its logs to that account,
-// so it is asked about applierLog, the log that the applier has reached.
+// querySourceGTIDs logs in to the source with the replication account, and returns the source's executed GTID set.
+// beforeLogs is the set of transactions that the source may be unable to send. On MySQL that is gtid_purged. MariaDB
+// does not list its logs to that account, so there it is everything before applierLog, the source's binary log that the
+// applier has reached.
 func querySourceGTIDs(ctx context.Context, source SourceConfig, flavor, applierLog string) (executed, beforeLogs string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()

@@ -95,7 +95,9 @@ func (ss *session) tablesByEncodedName(ctx context.Context) (map[string][]model.
 	return tables, nil
 }
 
-// locateTrackedTable is [Server.FindTrackedTables] for one table, given the server's current ids and tables.
+// locateTrackedTable returns the tables that now contain the rows of one tracked table, given the server's current
+// InnoDB ids and tables. If a recorded id is gone, the table was rebuilt or dropped. found then also has any table with
+// the old name, and newer has the tables created since, which may contain the rows too.
 func locateTrackedTable(table model.TrackedTable, ids []tableID, tablesByName map[string][]model.TableName) (found, newer []model.TableName) {
 	missingIDs := len(table.IDs)
 	for _, entry := range ids {
@@ -122,7 +124,8 @@ func locateTrackedTable(table model.TrackedTable, ids []tableID, tablesByName ma
 	return found, newer
 }
 
-// readIDsForTracked reads the table ids and the tablespace ids, each only if one of the tracked tables needs them.
+// readIDsForTracked reads InnoDB's table ids and its tablespace ids. Each list is read only if at least one table in
+// tracked was recorded by that kind of id.
 func (ss *session) readIDsForTracked(ctx context.Context, tracked []model.TrackedTable) (tableIDs, tablespaceIDs []tableID, err error) {
 	var neededIDs []uint64
 	for _, table := range tracked {

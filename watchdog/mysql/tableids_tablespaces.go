@@ -64,8 +64,8 @@ func (ss *session) tablespaceIDs(ctx context.Context) ([]tableID, error) {
 // firstReservedTablespace is below the ids of mysql.ibd, undo and temporary tablespaces, and above those of tables.
 const firstReservedTablespace = 0xF0000000
 
-// addSharedTables adds the InnoDB tables that have no tablespace of their own. Their age is unknown, so they count as
-// the newest: any of them may be a tracked table that was rebuilt.
+// addSharedTables appends to ids the InnoDB tables that have no tablespace of their own. Their age is unknown, so they
+// get the highest possible id and count as the newest: any of them may be a tracked table that was rebuilt.
 func (ss *session) addSharedTables(ctx context.Context, ids []tableID) ([]tableID, error) {
 	// Names are counted, because those that differ only in letters beyond ASCII have the same encoded name.
 	unmatched := make(map[string]int, len(ids))

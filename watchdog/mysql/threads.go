@@ -42,8 +42,8 @@ func (s *Server) StopApplier(ctx context.Context) error {
 	})
 }
 
-// Reconnect restarts the receivers of all channels, so that they connect to their sources at once. They may have given
-// up, or be waiting for their next retry.
+// Reconnect restarts the I/O threads of all channels, so that they connect to their sources at once. They may have
+// given up, or be waiting for their next retry.
 func (s *Server) Reconnect(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error {
 		if err := ss.stopReceiver(ctx, slowTimeout); err != nil {
@@ -53,8 +53,8 @@ func (s *Server) Reconnect(ctx context.Context) error {
 	})
 }
 
-// RestartReplica stops the receivers, and then starts both threads of all channels. It does not stop a running applier,
-// which is healthy and may take a minute to stop.
+// RestartReplica stops the I/O threads, and then starts both threads of all channels. It does not stop a running
+// applier, which is healthy and may take a minute to stop.
 func (s *Server) RestartReplica(ctx context.Context) error {
 	return s.restartThreads(ctx, " IO_THREAD", func(context.Context, *session) error { return nil })
 }
@@ -113,7 +113,8 @@ func (s *Server) restartThreads(callerCtx context.Context, stopSuffix string, wh
 			return err
 		}
 
-		// A STOP REPLICA that stops nothing would be mistaken for an operator's; see Observation.StartsReplica.
+		// Skip STOP REPLICA if both threads are already stopped. The server counts that statement, and a later probe
+		// would conclude that an operator has stopped replication; see Observation.StartsReplica.
 		isRunning := func(r *row) bool {
 			source := parseSourceStatus(r)
 			return !source.BothStopped()

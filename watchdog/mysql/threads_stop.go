@@ -29,7 +29,9 @@ func (ss *session) stopReceiver(ctx context.Context, timeout time.Duration) erro
 	return ss.execStop(ctx, timeout, "stop the I/O thread", ss.version.syntax().stopReceiver)
 }
 
-// execStop is exec for a statement that stops I/O threads. A connecting thread that it does not stop just tries again.
+// execStop runs a statement that stops I/O threads. On MariaDB 11 and later, that statement would wait for an I/O
+// thread that is connecting to its source, so all connection attempts are interrupted meanwhile. An interrupted thread
+// that the statement does not stop simply connects again.
 func (ss *session) execStop(ctx context.Context, timeout time.Duration, what, text string, args ...any) error {
 	if ss.version.flavor == flavorMariaDB && ss.version.number >= 110000 {
 		defer ss.server.keepUnblocking(ctx, ss.server.interruptConnectingReceivers)()
@@ -37,7 +39,9 @@ func (ss *session) execStop(ctx context.Context, timeout time.Duration, what, te
 	return ss.exec(ctx, timeout, what, text, args...)
 }
 
-// keepUnblocking calls unblock at intervals until done is called. If it fails, the stop only takes longer.
+// keepUnblocking calls unblock in the background at intervals, until done is called. unblock is meant to free a STOP
+// REPLICA that waits for a replication thread. A failure of unblock is only logged, because it merely makes that
+// statement take longer.
 func (s *Server) keepUnblocking(ctx context.Context, unblock func(context.Context) error) (done func()) {
 	watching, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup

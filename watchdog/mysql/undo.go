@@ -95,7 +95,7 @@ func (ss *session) hasUnloggedCascades(ctx context.Context, table ChangedTable) 
 	}
 
 	// MariaDB would open every table to answer from REFERENTIAL_CONSTRAINTS. The low four bits of TYPE are CASCADE
-	// and SET NULL, on delete and on update. A table with a similar name can match, which only refuses too much.
+	// and SET NULL, on delete and on update. A table with a similar name can match, which at worst refuses a safe rollback.
 	const query = `SELECT REF_NAME AS parent, BINARY SUBSTRING_INDEX(REF_NAME, '/', 1) = SUBSTRING_INDEX(FOR_NAME, '/', 1) AS same_schema
 		FROM information_schema.INNODB_SYS_FOREIGN WHERE TYPE & 15`
 	name := encodeTableName(table.TableName)
@@ -239,12 +239,14 @@ func (s *Server) GTIDsBeforeErrant(ctx context.Context, executed, errant string,
 	})
 }
 
+// gtidsBeforeErrant returns the executed GTID set without the errant transactions.
 func (mySQL) gtidsBeforeErrant(_ context.Context, _ *session, executed, errant string, _ rowlog.Position) (string, error) {
 	return gtidset.Subtract(executed, errant)
 }
 
-// gtidsBeforeErrant asks MariaDB for the last GTID of each domain before firstErrant. It adds the entries of executed,
-// except those with the domain and server id of an errant transaction.
+// gtidsBeforeErrant returns what the server had executed before its errant transactions. That is the last GTID of each
+// domain before the binary log position firstErrant, plus the entries of executed whose domain and server id have no
+// errant transaction.
 func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, errant string, firstErrant rowlog.Position) (string, error) {
 	r, err := ss.queryRow(ctx, "read the position before the errant transactions",
 		"SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(firstErrant.File), firstErrant.Offset)
@@ -283,7 +285,8 @@ func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, newSet string)
 	})
 }
 
-// ClearGTIDs is [Server.ResetGTIDExecuted] with the empty set.
+// ClearGTIDs empties the server's executed GTID set, and deletes its binary logs. The server must be read-only, have no
+// source, and have executed exactly the set executed.
 func (s *Server) ClearGTIDs(ctx context.Context, executed string) error {
 	return s.withSession(ctx, func(ss *session) error {
 		if err := ss.requireDetachedAt(ctx, executed); err != nil {

@@ -8,11 +8,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Decide returns the remedy that is due and whether every guard allows it. The same input always gives the same
-// decision.
+// Decide returns the remedy that the local node needs, such as a rebuild, and whether every guard (safety check) allows
+// it. The same input always gives the same decision.
 func Decide(in Input, now time.Time) model.Decision {
-	// An expired lease must not mark its donor as BACKUPING. The lease guard still refuses, because no Raft leader
-	// is known in that case.
+	// Ignore an expired rebuild lease, so that its donor does not count as busy (BACKUPING). The lease guard still
+	// refuses a rebuild, because no Raft leader is known in that case.
 	in.Lease.Lease = in.Lease.ActiveLease()
 	if in.Rollback {
 		return decideRollback(in, now)
@@ -54,7 +54,8 @@ func Decide(in Input, now time.Time) model.Decision {
 	return d
 }
 
-// chooseRemedy returns the remedy that the request calls for, or else the node's current escalation step.
+// chooseRemedy returns the remedy that the request calls for. Without such a request, it returns the step that
+// automatic healing has reached for the node's fault.
 func chooseRemedy(in Input) state.Remedy {
 	switch {
 	case in.AvoidsCopy() && in.Wiped == nil && (in.Manual || in.State.Escalation.Remedy == state.RemedyRepoint):
@@ -65,7 +66,8 @@ func chooseRemedy(in Input) state.Remedy {
 	return in.State.Escalation.Remedy
 }
 
-// planFromFacts fills in how the node would be rebuilt (clone, row repair or flashback), and the warnings.
+// planFromFacts fills in d with how the node would be rebuilt (clone, row repair or flashback), and with the warnings.
+// It needs in.Facts, the results of querying the servers.
 func planFromFacts(d *model.Decision, in Input, primary string, now time.Time) {
 	d.FullyEvaluated = true
 	d.Method = in.cloneMethod()
@@ -87,7 +89,8 @@ func planFromFacts(d *model.Decision, in Input, primary string, now time.Time) {
 	}
 }
 
-// checkRebuild evaluates the guards of a rebuild or drill, in the order that `resilver plan` shows them.
+// checkRebuild evaluates the safety checks of a rebuild or a drill (a test rebuild), in the order that `resilver plan`
+// shows them.
 func (e *evaluator) checkRebuild(donors []model.Candidate) {
 	e.checkSettings()
 	switch {
@@ -111,7 +114,8 @@ func (e *evaluator) checkRebuild(donors []model.Candidate) {
 	e.checkProvision()
 }
 
-// applyOverrides makes the overridable guards named in ids pass, in place. Their reason keeps the finding.
+// applyOverrides makes the overridable guards named in ids pass, in place. Each keeps its reason for failing, prefixed
+// with a note that it was overridden.
 func applyOverrides(guards []model.Guard, ids []string) []model.Guard {
 	for i := range guards {
 		g := &guards[i]
@@ -125,7 +129,8 @@ func applyOverrides(guards []model.Guard, ids []string) []model.Guard {
 	return guards
 }
 
-// relaxIfNoCopy drops the requirements of a clone from a decision for row repair or flashback.
+// relaxIfNoCopy makes the safety checks that only a clone needs pass, if the decision is for a row repair or a
+// flashback (undoing errant transactions). Neither of those clones anything.
 func relaxIfNoCopy(d *model.Decision, in Input, primary string) {
 	switch {
 	case d.RepairRows:
@@ -146,8 +151,9 @@ func relaxIfNoCopy(d *model.Decision, in Input, primary string) {
 	}
 }
 
-// waiveCopyGuards makes the guards that only a clone needs pass, in place, except for those listed. Their reason
-// keeps the finding. If row repair then fails, they are evaluated again before cloning starts.
+// waiveCopyGuards makes the guards that only a clone needs pass, in place, apart from those in except. Each keeps its
+// reason for failing, prefixed with "not needed" and why. If a row repair then fails, they are evaluated again before
+// cloning starts.
 func waiveCopyGuards(guards []model.Guard, why string, except ...string) []model.Guard {
 	for i := range guards {
 		g := &guards[i]

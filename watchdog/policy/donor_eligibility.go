@@ -22,13 +22,13 @@ type donorEvaluation struct {
 	persistent bool // at least one reason does not clear automatically
 }
 
-// reject adds a reason that needs an operator, or lasts long.
+// reject rules the node out as a donor, for a reason that needs an operator or lasts long.
 func (d *donorEvaluation) reject(format string, args ...any) {
 	d.rejectForNow(format, args...)
 	d.persistent = true
 }
 
-// rejectForNow adds a reason that is expected to clear soon.
+// rejectForNow rules the node out as a donor, for a reason that is expected to clear soon.
 func (d *donorEvaluation) rejectForNow(format string, args ...any) {
 	d.reasons = append(d.reasons, fmt.Sprintf(format, args...))
 }
@@ -40,8 +40,8 @@ func (d *donorEvaluation) checkBackoff(donor string) {
 	}
 }
 
-// evaluate applies the donor selection rules of docs/guards.md to one node. The node's direct response takes
-// precedence over gossip, because it is newer.
+// evaluate returns whether a node is eligible as the donor of a clone, with the reasons against it or its score. The
+// rules are in docs/guards.md. The node's direct response takes precedence over gossip, because it is newer.
 func (d *donorEvaluation) evaluate(node state.NodeView, facts DonorFacts) model.Candidate {
 	candidate := model.Candidate{Name: node.Node}
 	if facts.State != nil && facts.State.Report.Node == node.Node {
@@ -77,7 +77,8 @@ func (d *donorEvaluation) evaluate(node state.NodeView, facts DonorFacts) model.
 	return candidate
 }
 
-// checkReport checks what gossip and Raft know about the candidate.
+// checkReport rejects the node as a donor if gossip or Raft rules it out: it is unreachable, is configured never to
+// donate, has an outdated sidecar, or takes part in a rebuild.
 func (d *donorEvaluation) checkReport(node state.NodeView) {
 	if !node.Fresh(d.in.Policy.MaxReportAge) {
 		d.reject("%s", state.Condition{ID: state.SidecarUnreachable}.Message())
@@ -98,8 +99,8 @@ func (d *donorEvaluation) checkReport(node state.NodeView) {
 	}
 }
 
-// checkResponded reports whether the candidate responded and there are facts to compare its response with.
-// Otherwise it rejects the candidate.
+// checkResponded reports whether the donor candidate has answered a direct query, and enough is known about the local
+// server and the primary to judge that answer. Otherwise it rejects the candidate.
 func (d *donorEvaluation) checkResponded(facts DonorFacts) bool {
 	switch {
 	case facts.Err != "":
@@ -115,8 +116,8 @@ func (d *donorEvaluation) checkResponded(facts DonorFacts) bool {
 	return false
 }
 
-// checkConditions adds the conditions that forbid donating. Of several replication thread faults it reports only
-// the most severe.
+// checkConditions rejects the node as a donor for each condition in its state that forbids donating. Of several
+// replication thread faults it reports only the most severe.
 func (d *donorEvaluation) checkConditions(current state.State) {
 	for _, c := range current.Blockers(state.Donate) {
 		explainedByThreadFault := c.ID == state.NotReplicating && current.Is(state.ThreadFault)
@@ -141,7 +142,8 @@ func (d *donorEvaluation) checkConditions(current state.State) {
 	}
 }
 
-// checkResponse checks the candidate's direct response.
+// checkResponse rejects the node as a donor for each problem in its answer to a direct query: a fault, another version,
+// tables that cannot be cloned, lag, or missing or errant transactions.
 func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State, facts DonorFacts) {
 	d.checkConditions(current)
 
@@ -196,8 +198,8 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 	d.checkGTIDs(facts)
 }
 
-// checkGTIDs checks the candidate's executed GTIDs. Missing transactions are a temporary reason, because the
-// candidate may only have to catch up.
+// checkGTIDs rejects the node as a donor if it lacks needed transactions or has errant ones. Lacking transactions that
+// the local node needs is only a temporary reason, because the donor may just have to catch up.
 func (d *donorEvaluation) checkGTIDs(facts DonorFacts) {
 	if !d.in.Drill { // a drill replaces no data, so it cannot lose transactions
 		d.applyResult(facts.Missing, "lacks transactions that "+d.in.View.Self+" needs", d.rejectForNow)
@@ -208,7 +210,8 @@ func (d *donorEvaluation) checkGTIDs(facts DonorFacts) {
 	}
 }
 
-// applyResult passes a problem to onProblem. An inconclusive check always rejects the candidate.
+// applyResult rejects the donor candidate unless a check has passed. A problem is passed to onProblem, which is reject
+// or rejectForNow. An inconclusive check always goes to reject.
 func (d *donorEvaluation) applyResult(result CheckResult, description string, onProblem func(string, ...any)) {
 	if result.UnknownReason() != "" {
 		d.reject("cannot tell whether it %s: %s", description, result.UnknownReason())

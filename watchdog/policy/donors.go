@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// rankDonors evaluates every other node as a donor and returns them best first. If the operator chose a donor, only
-// that node is evaluated, by the same rules. A manual rebuild may use a donor that is in backoff if no other is
-// eligible.
+// rankDonors evaluates every other node as the donor of a clone, and returns them best first. If the operator chose a
+// donor, only that node is evaluated, by the same rules. A donor that recently made a clone fail is ineligible for a
+// while, but a manual rebuild may use it if no other is eligible.
 func rankDonors(in Input, localRole state.RoleVerdict, now time.Time) []model.Candidate {
 	candidates := evaluateDonors(in, localRole, now, true)
 	if in.Manual && !slices.ContainsFunc(candidates, func(c model.Candidate) bool { return c.Eligible }) {
@@ -22,7 +22,8 @@ func rankDonors(in Input, localRole state.RoleVerdict, now time.Time) []model.Ca
 	return candidates
 }
 
-// evaluateDonors is one pass of [rankDonors]. Backoff never applies to a donor that the operator chose.
+// evaluateDonors evaluates the other nodes as donors, or only the one that the operator chose, and returns them best
+// first. applyBackoff rejects a donor that recently made a clone fail, unless the operator chose it.
 func evaluateDonors(in Input, localRole state.RoleVerdict, now time.Time, applyBackoff bool) []model.Candidate {
 	facts := map[string]DonorFacts{}
 	if in.Facts != nil {
@@ -53,8 +54,10 @@ func evaluateDonors(in Input, localRole state.RoleVerdict, now time.Time, applyB
 	return candidates
 }
 
-// applyPrimaryDonorPolicy applies donor.primary. As the last resort, the primary is ineligible while a replica is
-// eligible, or is expected to be and the wait for it has not expired.
+// applyPrimaryDonorPolicy marks the primary as ineligible among the donor candidates if the setting donor.primary
+// requires that. With "never", it is always ineligible. With "last-resort", it is ineligible while a replica is
+// eligible, or while resilver still waits for one to become eligible. An operator's choice of donor overrides
+// "last-resort".
 func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary string) {
 	replica := ""
 	for _, c := range candidates {
@@ -115,8 +118,8 @@ func busyReason(leases model.ConsensusState, node string) string {
 	return ""
 }
 
-// DonorNeedsRepair reports whether a donor is known to have wrong rows. A clone would have them too, and delays their
-// repair.
+// DonorNeedsRepair reports whether a donor is known to have wrong rows. A clone would copy those rows, and would delay
+// their repair on the donor.
 func DonorNeedsRepair(donor state.State) bool {
 	return slices.ContainsFunc(donor.Blockers(state.Donate), func(c state.Condition) bool {
 		return c.Is(state.RowFault) || c.ID == state.RowsDiffer

@@ -8,8 +8,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// DrillBlocker returns why a drill may not start or continue, or "" if it may: the local node is the primary or is
-// not replicating, or a node needs the lease for a rebuild.
+// DrillBlocker returns why a drill (a test rebuild) may not start or continue, or "" if it may. A drill is refused if
+// the local node is the primary or is not replicating, or if a node may need the cluster's rebuild lease for a real
+// rebuild.
 func DrillBlocker(view state.View, maxAge time.Duration) string {
 	if s := state.RoleOf(view, view.Self, maxAge); s.Role == state.RolePrimary {
 		return view.Self + " is the primary: " + s.Why
@@ -24,8 +25,8 @@ func DrillBlocker(view state.View, maxAge time.Duration) string {
 	return leaseNeededReason(view)
 }
 
-// leaseNeededReason describes a node that may need the rebuild lease, or returns "". The local node is ignored
-// while its own job is running.
+// leaseNeededReason names a node that needs a clone, and so may need the lease that allows one rebuild at a time. It
+// returns "" if there is none. The local node is ignored while its own job is running.
 func leaseNeededReason(view state.View) string {
 	for _, name := range view.Names() {
 		node := view.Nodes[name]
@@ -37,7 +38,8 @@ func leaseNeededReason(view state.View) string {
 	return ""
 }
 
-// checkDrill evaluates the drill guard, which replaces the fault guards.
+// checkDrill requires that nothing blocks a drill (a test rebuild). A drill runs on a healthy replica, so this check
+// replaces those that require a fault.
 func (e *evaluator) checkDrill() {
 	reason := DrillBlocker(e.in.View, e.in.Policy.MaxReportAge)
 	e.require("drill", reason == "", textOrNone(reason), reason)

@@ -65,7 +65,8 @@ func (e *evaluator) checkErrant() {
 	}
 }
 
-// notArchivableHint replaces the advice to run `resilver rejoin`, which would be refused.
+// notArchivableHint returns the advice for a node whose errant transactions cannot be archived. It does not suggest
+// `resilver rejoin`, which would be refused.
 func (e *evaluator) notArchivableHint() string {
 	facts := e.in.Facts
 	hint := replaceDatadirHint(e.node())
@@ -75,18 +76,21 @@ func (e *evaluator) notArchivableHint() string {
 	return cmp.Or(facts.ErrantTransactions.Hint, hint)
 }
 
-// retryHint is the hint if the errant transactions could not be examined. No value of policy.errant helps then.
+// retryHint returns the advice to fix the error that kept resilver from examining the errant transactions, and to check
+// again. No value of policy.errant helps in that case.
 func retryHint(node string) string {
 	return "fix that error, then check again with `resilver plan` on " + node
 }
 
-// replaceDatadirHint is the hint for errant transactions that cannot be archived. The operator keeps the only copy.
+// replaceDatadirHint returns the advice to move the datadir aside and provision an empty server. It is for errant
+// transactions that cannot be archived, of which the old datadir then has the only copy.
 func replaceDatadirHint(node string) string {
 	return "stop mysqld on " + node + ", move its datadir and binary logs aside and keep them, initialise an empty server " +
 		"and run `resilver rebuild --provision`; see docs/errant.md"
 }
 
-// checkNoErrantData evaluates the errant guard when nothing is archived. Transactions that change no data pass.
+// checkNoErrantData requires that the local node has no errant transactions that change data. It is the form of the
+// errant guard that applies if such transactions will not be archived.
 func (e *evaluator) checkNoErrantData() {
 	facts := e.in.Facts
 	guard := e.fromResult("errant", facts.Errant)

@@ -88,7 +88,7 @@ func FirstStartOf(view state.View, raft model.ConsensusState, notJoined []string
 // Docker may have copied it from the image, as it does into every node's new volume.
 //
 // The cluster adopts the data only if no other node may have such data too, because only a person can choose
-// between them. A node whose mysqld is running has none: otherwise it would be waiting like this one.
+// between them. A node whose mysqld is running has no such data, because with it the node would be waiting too.
 func AdoptionOf(view state.View, raft model.ConsensusState, notJoined []string, maxAge time.Duration) FirstStart {
 	writable := slices.DeleteFunc(view.WritablePrimaries(maxAge), func(name string) bool { return name == view.Self })
 	unreachable := unreachableNodes(view, raft, maxAge)
@@ -122,8 +122,8 @@ func AdoptionOf(view state.View, raft model.ConsensusState, notJoined []string, 
 const reasonRaftForming = "the sidecars are forming the Raft cluster, which takes a few seconds. If this persists, most nodes of an earlier cluster have lost their state_dir or are permanently gone: " +
 	"stop those nodes, list them all in `resilver node remove NODE... --majority-lost` on a node that still has its state_dir, then start the remaining nodes"
 
-// unreachableNodes returns the nodes without a recent report, including Raft members that gossip has never seen.
-// It leaves out arbiters, which cannot have data.
+// unreachableNodes returns the nodes without a recent report, including Raft members that gossip has never seen. It
+// leaves out arbiters, which only vote and cannot have data.
 func unreachableNodes(view state.View, raft model.ConsensusState, maxAge time.Duration) []string {
 	unreachable := view.NamesWhere(func(_ string, n state.NodeView) bool { return !n.Fresh(maxAge) })
 	for _, member := range raft.DataNodes() {

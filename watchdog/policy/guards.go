@@ -24,7 +24,8 @@ type evaluator struct {
 // node returns the name of the node being checked.
 func (e *evaluator) node() string { return e.in.View.Self }
 
-// request returns the request as hints repeat it, without the overrides that a wiped node gets automatically.
+// request returns the rebuild request, for hints that show it as a command. It omits the overrides that a node gets
+// automatically once --wipe-first has removed its data.
 func (e *evaluator) request() RebuildRequest {
 	req := e.in.RebuildRequest
 	if e.in.Wiped != nil {
@@ -34,7 +35,8 @@ func (e *evaluator) request() RebuildRequest {
 	return req
 }
 
-// require adds a guard that passes if ok is true, and otherwise fails with reason.
+// require records the result of the safety check id: it passes if ok is true, and otherwise fails with reason. value is
+// what the check found.
 func (e *evaluator) require(id string, ok bool, value, reason string) *model.Guard {
 	if ok {
 		return e.pass(id, value)
@@ -50,7 +52,8 @@ func (e *evaluator) unknown(id, reason string) *model.Guard {
 	return e.record(id, model.Unknown, "unknown", reason)
 }
 
-// record adds a guard with the defaults of its [GuardSpec].
+// record appends the result of the safety check id to e.results, and returns it. The expected value and the hint come
+// from the check's [GuardSpec].
 func (e *evaluator) record(id string, verdict model.Verdict, value, reason string) *model.Guard {
 	spec := SpecOf(id)
 	hint := ""
@@ -70,7 +73,8 @@ func (e *evaluator) record(id string, verdict model.Verdict, value, reason strin
 	return &e.results[len(e.results)-1]
 }
 
-// fromResult adds a guard that passes if the check ran and found no problem.
+// fromResult records result as the safety check id. The check passes if it ran and found no problem, fails if it found
+// one, and is otherwise inconclusive.
 func (e *evaluator) fromResult(id string, result CheckResult) *model.Guard {
 	if reason := result.UnknownReason(); reason != "" {
 		return e.unknown(id, reason)

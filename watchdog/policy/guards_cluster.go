@@ -11,7 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkSettings evaluates the guards by which configuration and operators disable rebuilds.
+// checkSettings requires that neither the configuration nor an operator has disabled rebuilds: by policy.mode, by
+// node.rebuild, or with a pause.
 func (e *evaluator) checkSettings() {
 	e.checkMode()
 	excluded := e.in.Policy.Exclude
@@ -19,7 +20,7 @@ func (e *evaluator) checkSettings() {
 	e.checkPaused()
 }
 
-// checkMode requires heal mode or a manual request.
+// checkMode requires that policy.mode is heal, or that an operator has requested the action.
 func (e *evaluator) checkMode() {
 	mode := "heal"
 	if e.in.Policy.ObserveOnly() {
@@ -54,7 +55,8 @@ func (e *evaluator) checkPaused() {
 	e.require(id, false, message, message).Hint = p.Hint()
 }
 
-// checkCluster evaluates the guards on the state of the rest of the cluster.
+// checkCluster requires that the rest of the cluster allows a rebuild: no other one is running, the circuit breaker is
+// closed, and enough other nodes stay in service.
 func (e *evaluator) checkCluster() {
 	e.checkLease()
 
@@ -106,7 +108,8 @@ func (e *evaluator) checkLease() {
 	}
 }
 
-// checkKeepServing requires that enough other nodes stay in service (invariant 8).
+// checkKeepServing requires that at least policy.keep_serving other nodes are healthy and in service (invariant 8 in
+// docs/architecture.md).
 func (e *evaluator) checkKeepServing() {
 	serving := e.servingNodes()
 	guard := e.require("keep-serving", len(serving) >= e.in.Policy.KeepServing, listOrNone(serving),
@@ -137,7 +140,8 @@ func (e *evaluator) checkLimits() {
 	}
 }
 
-// checkRateLimits evaluates the node budget, the cluster budget and the cooldown.
+// checkRateLimits requires that the limits on rebuild attempts allow another one: the node's daily budget, the
+// cluster's hourly budget, and the cooldown after the node's last attempt.
 func (e *evaluator) checkRateLimits() {
 	raft := e.in.Lease
 	self := e.in.View.Self
@@ -155,7 +159,8 @@ func (e *evaluator) checkRateLimits() {
 
 	limits := attempts.RateLimits(e.in.attemptKind(), e.in.Policy.Limits(), self, now)
 	if e.in.Facts == nil && anyExhausted(limits) {
-		// Only the facts tell whether the node needs a clone instead.
+		// The servers have not been queried yet, so the node may turn out to need a clone. Do not refuse while the
+		// limits would allow one.
 		if forClone := attempts.RateLimits(model.AttemptClone, e.in.Policy.Limits(), self, now); !anyExhausted(forClone) {
 			limits = forClone
 		}
@@ -181,7 +186,7 @@ func anyExhausted(limits []model.RateLimit) bool {
 	return slices.ContainsFunc(limits, func(limit model.RateLimit) bool { return limit.Exhausted })
 }
 
-// attemptKind returns what the rebuild tries first.
+// attemptKind returns what the rebuild tries first: undoing errant transactions (flashback), a row repair, or a clone.
 func (in Input) attemptKind() model.AttemptKind {
 	if flashback, _ := in.canFlashback(); flashback {
 		return model.AttemptFlashback
@@ -192,7 +197,8 @@ func (in Input) attemptKind() model.AttemptKind {
 	return model.AttemptClone
 }
 
-// setWaitHint tells the operator when a failing guard clears, and how to override it before then.
+// setWaitHint sets the hint of a failing rate limit. The hint says that the limit clears at the time at, and how to
+// start sooner.
 func (e *evaluator) setWaitHint(g *model.Guard, at state.Stamp) {
 	if g.Verdict == model.Pass || at.IsZero() {
 		return

@@ -11,7 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkFacts evaluates the guards that need responses from servers and disks.
+// checkFacts evaluates the safety checks that need responses from servers and disks. It does nothing until those have
+// been gathered in Input.Facts.
 func (e *evaluator) checkFacts() {
 	facts := e.in.Facts
 	if facts == nil {
@@ -53,7 +54,8 @@ func (e *evaluator) checkEncryption() {
 	}
 }
 
-// checkDonors requires an eligible donor among the ranked candidates.
+// checkDonors requires an eligible donor among the ranked candidates, and that the primary still has the binary logs
+// that a clone would need. If there is no donor, it also reports whether one is only temporarily ineligible.
 func (e *evaluator) checkDonors(candidates []model.Candidate) {
 	e.checkRetention(candidates)
 	var reasons, temporary []string
@@ -85,7 +87,8 @@ func (e *evaluator) checkDonors(candidates []model.Candidate) {
 }
 
 // checkRetention requires that the clone has every transaction that the primary has purged. Otherwise the rebuilt
-// replica would need binary logs that no longer exist.
+// replica would need binary logs that no longer exist. It judges by the best donor candidate or, if none is eligible,
+// by one that has responded.
 func (e *evaluator) checkRetention(candidates []model.Candidate) {
 	if e.in.Facts == nil {
 		return
@@ -130,9 +133,10 @@ func (e *evaluator) checkPrimaryAlive() {
 	}
 }
 
-// listLocalObjects reports the objects that exist only on the local node and will not be in the clone. They do not
-// block the rebuild, because the old datadir keeps them. Refusing would often be wrong: an object that the primary
-// dropped after replication broke looks the same.
+// listLocalObjects records the safety check that lists the database objects that exist only on the local node, and so
+// will not be in the clone. Such objects do not block the rebuild, because the old datadir keeps them. Refusing would
+// often be wrong: an object that the primary dropped after replication broke looks the same. Only a failure to list
+// them blocks the rebuild.
 func (e *evaluator) listLocalObjects() {
 	const id = "local-objects"
 	facts := e.in.Facts
@@ -150,9 +154,9 @@ func (e *evaluator) listLocalObjects() {
 	}
 }
 
-// checkSemiSync requires that commits on the primary do not depend on the local node's acknowledgements. It goes by
-// the current status, not the configuration: nothing is lost if the node's receiver has stopped, or if the primary
-// has fallen back to asynchronous replication.
+// checkSemiSync requires that commits on the primary do not depend on the local node's acknowledgements. It goes by the
+// current status, not the configuration: the check passes if the node's I/O thread has stopped, or if the primary has
+// fallen back to asynchronous replication.
 func (e *evaluator) checkSemiSync() {
 	const id = "semi-sync"
 	primary := e.in.Facts.Primary

@@ -38,7 +38,9 @@ func (e *evaluator) checkFault() {
 
 const reasonNoErrantFound = "the SQL thread stopped on a conflict with a local transaction, but resilver found no errant transactions"
 
-// checkFixableByRebuild limits automatic rebuilds to faults that a clone fixes (invariant 6).
+// checkFixableByRebuild requires that a clone would fix the node's fault (invariant 6 in docs/architecture.md). A
+// manual rebuild passes anyway, and so does a node whose data has been wiped. But every rebuild is refused at its start
+// while the primary's current binary log has a LOST_EVENTS incident.
 func (e *evaluator) checkFixableByRebuild() {
 	current := e.in.State
 	facts := e.in.Facts
@@ -79,8 +81,8 @@ func (e *evaluator) checkFixableByRebuild() {
 	}
 }
 
-// refuseForIncident fails the fixable-by-rebuild guard, even for a manual request: the clone would stop with the
-// same error.
+// refuseForIncident refuses a rebuild because log, the primary's current binary log, has a LOST_EVENTS incident. That
+// applies even to a manual request, because the cloned replica would stop with the same error.
 func (e *evaluator) refuseForIncident(log string) {
 	primary := e.localRole.Primary
 	reason := primary + " is still writing " + log + ", which contains a LOST_EVENTS incident; a clone would stop with the same error"
@@ -88,9 +90,10 @@ func (e *evaluator) refuseForIncident(log string) {
 	guard.Hint = "run `FLUSH BINARY LOGS` on " + primary + ", then `resilver rebuild --override not-systemic` on " + e.node()
 }
 
-// fixableByRebuild reports whether a clone fixes the fault. An applier that stopped on a conflict with a local
-// transaction qualifies only if errant transactions were found, so that the errant guard can evaluate them.
-// Otherwise something unknown is wrong.
+// fixableByRebuild reports whether a clone fixes the node's fault. It is always true for a node that is to rejoin as a
+// replica. If the applier has stopped on a conflict with a local transaction, it is true only if errant transactions
+// were found, which a separate check then evaluates. A conflict without errant transactions means that something
+// unknown is wrong.
 func (e *evaluator) fixableByRebuild() bool {
 	current := e.in.State
 	facts := e.in.Facts
@@ -105,7 +108,8 @@ func (e *evaluator) fixableByRebuild() bool {
 	return facts.describeErrant() != ""
 }
 
-// applyAlternativeFix withdraws the guard's pass if a clone would, or might, be pointless.
+// applyAlternativeFix changes a passed guard to failed if alternative has found that a clone is pointless, because
+// another fix exists or a clone would not help. If that check was inconclusive, the guard becomes inconclusive too.
 func (e *evaluator) applyAlternativeFix(guard *model.Guard, alternative CheckResult) {
 	switch {
 	case alternative.UnknownReason() != "":

@@ -32,8 +32,8 @@ type Recheck struct {
 	LostTransactions CheckResult // what would be lost with the old data; checked once the server is offline
 }
 
-// EvaluateGuards returns the guards of the given stages. Without [Facts], it returns only those that [Recheck],
-// gossip and Raft can answer.
+// EvaluateGuards evaluates the safety checks that apply at the given stages of a rebuild. If in.Facts is nil, no server
+// has been fully queried, and it returns only the checks that in.Recheck, gossip and Raft can answer.
 func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 	e := evaluator{in: in, now: now, localRole: in.LocalRole()}
 	if in.Recheck != nil {
@@ -47,7 +47,7 @@ func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 		e.checkRole()
 	}
 
-	// The facts predate the recheck, and going offline disconnects any replicas.
+	// A replica may have connected since in.Facts was gathered. Check again, because going offline would disconnect it.
 	recheck := in.Recheck
 	if in.Provision && recheck != nil && len(recheck.Self.Attached) > 0 {
 		e.require("provision", false, "refused",

@@ -29,7 +29,8 @@ func (e *evaluator) checkRole() {
 	}
 }
 
-// checkIsReplica evaluates the role-known and not-primary guards (invariant 1).
+// checkIsReplica requires that the local node's role is known, and that it is a replica rather than the primary
+// (invariant 1 in docs/architecture.md).
 func (e *evaluator) checkIsReplica() {
 	role := e.localRole
 	// Gossip may not show yet that the server has become writable.
@@ -55,7 +56,8 @@ func (e *evaluator) checkIsReplica() {
 	e.require("not-primary", role.Role == state.RoleReplica, string(role.Role), e.node()+" is the primary: "+role.Why)
 }
 
-// attachedReplicas returns the servers that replicate from the local node, according to either side.
+// attachedReplicas returns the servers that replicate from the local node, according to their own reports or to the
+// local mysqld's list of connected replicas.
 func (e *evaluator) attachedReplicas() []string {
 	replicas := state.ReplicasOf(e.in.View, e.in.View.Self)
 	if e.in.Facts != nil {
@@ -71,8 +73,9 @@ func (e *evaluator) attachedReplicas() []string {
 	return slices.Compact(replicas)
 }
 
-// withoutUnaffected drops the replicas without a sidecar if refusing would not help them. A row repair disconnects
-// nobody, and the replicas of a node that has to rejoin are stale until it does.
+// withoutUnaffected returns the local server's observation with only those connected replicas that should block a
+// rebuild. Replicas without a sidecar are dropped in two cases. A row repair does not disconnect them. And if the node
+// has yet to rejoin the primary, they stay stale until it does, so refusing would not help them.
 func (e *evaluator) withoutUnaffected(self state.Observation) state.Observation {
 	if repairs, _ := e.in.canRepairRows(); repairs || e.in.Rejoin {
 		return e.in.View.WithoutUnmanaged(self)

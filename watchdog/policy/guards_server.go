@@ -51,7 +51,9 @@ func (e *evaluator) checkServer() {
 	}
 }
 
-// checkChannels requires a single asynchronous replication channel. suffix is appended to the guards' values.
+// checkChannels requires that the server has one replication channel, and is not a Group Replication or Galera member.
+// A node that is to rejoin or to be provisioned may have no channel. suffix is appended to the values that the checks
+// show.
 func (e *evaluator) checkChannels(suffix string) {
 	facts := e.in.Facts
 	channels := len(facts.Self.Sources)
@@ -74,8 +76,8 @@ type OfflineBlockers struct {
 	SessionIDs []uint64 // the blocking sessions, as far as they are known
 }
 
-// checkOfflineBlockers evaluates the closable guard. The server stays in service until nothing blocks taking it
-// offline, and no clone is made that could not be swapped in.
+// checkOfflineBlockers requires that no backup, lock or long statement would block taking the local server offline. The
+// server thus stays in service until nothing blocks that step, and no clone is made that could not be swapped in.
 func (e *evaluator) checkOfflineBlockers() {
 	blockers := e.in.Facts.OfflineBlockers
 	guard := e.fromResult("closable", blockers.CheckResult)

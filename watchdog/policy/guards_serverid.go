@@ -20,8 +20,9 @@ const (
 	ByPersisted   OptionSource = "mysqld-auto.cnf"
 )
 
-// checkServerID requires a usable server_id after the restart, which discards a value set with SET GLOBAL. MariaDB
-// servers are identified by their server_id, so it must not change. On MySQL any unused one will do.
+// checkServerID requires that mysqld will have a usable server_id after the rebuild restarts it. The restart discards a
+// value set with SET GLOBAL. MariaDB servers are identified by their server_id, so it must not change. On MySQL any
+// unused one will do.
 func (e *evaluator) checkServerID() {
 	const id = "server-id"
 	facts := e.in.Facts
@@ -97,7 +98,8 @@ func (e *evaluator) primaryHasServerID(id uint32) bool {
 	return primary != nil && primary.Observation.Reachable && primary.Observation.ServerID == id
 }
 
-// serverIDOwner names another node that responded with the server_id, or returns "".
+// serverIDOwner names the other node whose mysqld has this server_id, or returns "". It knows only the nodes that have
+// answered a direct query.
 func (e *evaluator) serverIDOwner(id uint32) string {
 	if e.primaryHasServerID(id) {
 		return "the primary"

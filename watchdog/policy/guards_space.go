@@ -43,7 +43,7 @@ func (e *evaluator) checkDiskSpace() {
 
 	guard := e.require(id, available >= facts.RequiredBytes, value, reason)
 	guard.Want = "at least " + size.Text(facts.RequiredBytes)
-	if guard.Verdict == model.Fail && (e.in.Drill || e.in.Provision || e.in.WipeFirst) { // --wipe-first is no way out
+	if guard.Verdict == model.Fail && (e.in.Drill || e.in.Provision || e.in.WipeFirst) { // do not suggest --wipe-first
 		guard.Hint = "free disk space on " + e.node() + " (check the old datadirs with `du`, see docs/files.md)"
 	}
 	if guard.Verdict == model.Fail && mayFreeEnough(facts.OldDatadirs, facts.RequiredBytes-available) {
@@ -59,8 +59,8 @@ func (f *Facts) availableBytes(req RebuildRequest) int64 {
 	return f.FreeBytes
 }
 
-// mayFreeEnough reports whether removing the listed datadirs may free the needed bytes. Otherwise the operator is
-// not advised to remove them.
+// mayFreeEnough reports whether removing the first few old datadirs, those that messages list, may free the needed
+// bytes. It is also true if the size of one is not fully known.
 func mayFreeEnough(datadirs []OldDatadir, needed int64) bool {
 	sizeIncomplete := false
 	for _, old := range listedDatadirs(datadirs) {

@@ -58,7 +58,8 @@ const (
 	onSchedule                      // clears automatically at a known time
 )
 
-// SpecOf returns the definition of a guard. An unknown id gets a definition that allows nothing.
+// SpecOf returns the definition of the guard (safety check) with this id. An unknown id gets an empty definition, which
+// cannot be overridden.
 func SpecOf(id string) GuardSpec {
 	for _, spec := range guardTable {
 		if spec.ID == id {
@@ -100,7 +101,8 @@ func InvalidatingGuard(guards []model.Guard) *model.Guard {
 // GuardRetryTimeout is how long a job retries a guard that is inconclusive or may clear soon.
 const GuardRetryTimeout = 30 * time.Second
 
-// RetryTimeout returns how long a job re-evaluates a guard that does not pass.
+// RetryTimeout returns for how long a running rebuild retries a safety check that does not pass. It is 0 if waiting
+// would not help.
 func RetryTimeout(g model.Guard) time.Duration {
 	switch {
 	case WorthWaiting(g):

@@ -14,10 +14,12 @@ import (
 // instead of links, followed by the override command if there is one.
 func GuardHint(id string) string { return GuardHintForNode(id, model.AffectedNode) }
 
-// GuardHintForNode is [GuardHint] with the name of the node, because hints are also shown on other hosts.
+// GuardHintForNode returns how to fix a failing guard on the named node, as text for a terminal. It names the node,
+// because hints are also shown on other hosts.
 func GuardHintForNode(id, node string) string { return RebuildRequest{}.GuardHint(id, node) }
 
-// GuardHint is [GuardHintForNode] for a guard that refused this request. The override command repeats the request.
+// GuardHint returns how to fix a guard that has refused this request on the named node. If the guard can be overridden,
+// the hint ends with this request's command line plus --override.
 func (r RebuildRequest) GuardHint(id, node string) string {
 	spec := SpecOf(id)
 	hint := withNode(replaceLinks(spec.Hint), node)

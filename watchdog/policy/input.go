@@ -80,8 +80,9 @@ const (
 	ListingsRecorded
 )
 
-// Overrides returns the ids of the overridden guards. A wiped node also overrides the guards that protect the data
-// it no longer has. The circuit breaker still applies, because it opened for a failure after the wipe.
+// Overrides returns the ids of the safety checks that are overridden. If --wipe-first has removed the node's data, they
+// include overriddenIfWiped, which protect data that the node no longer has. The circuit breaker is not among those,
+// because it can only have opened for a failure after the wipe.
 func (in Input) Overrides() []string {
 	if in.Wiped == nil {
 		return in.Override
@@ -104,13 +105,16 @@ func (in Input) cloneMethod() string {
 	return compatible[0]
 }
 
-// LocalRole returns the local node's role and primary; see [LocalRoleOf].
+// LocalRole returns whether the local node is the primary or a replica, and which node is its primary, as seen for this
+// request. See [LocalRoleOf].
 func (in Input) LocalRole() state.RoleVerdict {
 	return LocalRoleOf(in.View, in.RebuildRequest, in.Policy)
 }
 
-// LocalRoleOf returns the local node's role and primary for a request. A node that is being provisioned has no role
-// yet, and its primary is the node that it will replicate from.
+// LocalRoleOf returns the local node's role and primary for a request. A read-only node that is to rejoin counts as a
+// replica, even if it does not replicate from the primary yet. So does one whose role is unknown because the primary
+// has changed during its rebuild. A node that is being provisioned has no role yet, and its primary is the node that it
+// will replicate from.
 func LocalRoleOf(view state.View, req RebuildRequest, p Policy) state.RoleVerdict {
 	role := state.RoleOf(view, view.Self, p.MaxReportAge)
 	if req.Rejoin {

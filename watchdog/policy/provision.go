@@ -14,8 +14,9 @@ type ProvisionFacts struct {
 	UserObjects CheckResult
 }
 
-// checkProvision guards the only kind of rebuild that runs on a server that is not a replica. It replaces the role
-// and fault guards, because an empty server has neither. It cannot be overridden, and anything unknown blocks it.
+// checkProvision requires, for `rebuild --provision`, that the local server is empty and that the primary is known.
+// This is the only kind of rebuild that runs on a server that is not a replica. The check replaces those of the node's
+// role and fault, because an empty server has neither. It cannot be overridden, and anything unknown blocks it.
 func (e *evaluator) checkProvision() {
 	if !e.in.Provision || e.in.Facts == nil {
 		return
@@ -121,8 +122,8 @@ func solePrimary(view state.View, p Policy) (primary, reason string) {
 	return node.Node, ""
 }
 
-// primaryIsCertain reports whether a live node replicates from the primary or, as in a new cluster, all nodes are
-// alive and none has a source.
+// primaryIsCertain reports whether no other node can be the primary instead of the given one. That is so if a live node
+// replicates from it or, as in a new cluster, if all nodes are alive and none has a source.
 func primaryIsCertain(view state.View, primary state.NodeView, p Policy) bool {
 	alive := func(name string) bool {
 		node := view.Nodes[name]

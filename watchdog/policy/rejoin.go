@@ -15,11 +15,14 @@ type RejoinFacts struct {
 	Undo   CheckResult // why its errant transactions cannot be rolled back; only checked if it has some
 }
 
-// AvoidsCopy reports whether the request is a rejoin that clones only as a last resort. A manual request without
-// Archive asks for a clone.
+// AvoidsCopy reports whether the request is for the node to rejoin as a replica with its own data, and to clone only as
+// a last resort. That is so for an automatic rejoin, and for a manual one with Archive. Any other manual request asks
+// for a clone.
 func (r RebuildRequest) AvoidsCopy() bool { return r.Rejoin && (!r.Manual || r.Archive) }
 
-// rejoinRemedy returns whether repointing the node is enough, or it must be rebuilt.
+// rejoinRemedy returns how a node rejoins as a replica of the primary. It needs a rebuild if its data may be damaged,
+// if it has errant transactions, or if the primary has purged transactions that it lacks. Otherwise, and while that is
+// unknown, the remedy is to repoint it.
 func (in Input) rejoinRemedy() state.Remedy {
 	facts := in.Facts
 	if facts == nil || facts.Errant.UnknownReason() != "" {
@@ -33,8 +36,9 @@ func (in Input) rejoinRemedy() state.Remedy {
 	return state.RemedyRepoint
 }
 
-// canFlashback reports whether the rebuild can roll back the errant transactions instead of cloning. whyNot is set
-// if a rejoin needs a clone.
+// canFlashback reports whether a node can rejoin as a replica by rolling back its errant transactions instead of
+// cloning. If it needs a clone, whyNot says why. whyNot is empty if the question does not arise, for example because
+// there is nothing to roll back.
 func (in Input) canFlashback() (ok bool, whyNot string) {
 	facts := in.Facts
 	if facts == nil || !in.AvoidsCopy() || facts.Errant.UnknownReason() != "" {
@@ -69,8 +73,9 @@ func (in Input) canFlashback() (ok bool, whyNot string) {
 	return true, ""
 }
 
-// explainRejoinByClone tells in the first guard that refuses a clone why the rejoin needs one. A refusal shows only
-// the guards, and that cause may be temporary or easier to fix.
+// explainRejoinByClone appends why the node cannot rejoin without a clone to the reason of the first failing guard that
+// only a clone needs. The operator sees only the guards of a refused rebuild, and the cause of the clone may be
+// temporary or easier to fix than that guard.
 func (in Input) explainRejoinByClone(guards []model.Guard) {
 	_, whyNot := in.canFlashback()
 	i := slices.IndexFunc(guards, func(g model.Guard) bool { return g.Verdict != model.Pass && SpecOf(g.ID).OnlyForCopy })
@@ -92,7 +97,9 @@ func (in Input) previousRebuild() (model.Record, bool) {
 // manualRejoinHint says how to rejoin a server whose tables are suspect and that cannot be cloned.
 const manualRejoinHint = "if encryption prevents a clone, point {node} at the primary manually, then compare its rows with `resilver scan`"
 
-// checkRepoint evaluates the guards for rejoining a node by only repointing it to the primary.
+// checkRepoint evaluates the safety checks for making a node a replica of the primary without changing its data. The
+// primary must be writable and the replication account must work. The checks for errant transactions, purged binary
+// logs and crash damage must all have been conclusive.
 func (e *evaluator) checkRepoint() {
 	facts := e.in.Facts
 	if facts == nil || e.localRole.Role == state.RoleUnknown { // without a role nothing else can be evaluated

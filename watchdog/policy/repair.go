@@ -2,9 +2,10 @@ package policy
 
 import "resilver/watchdog/state"
 
-// canRepairRows reports whether row repair is tried before a clone. whyNot is set only for a row fault. An operator
-// who requests a rebuild always gets a clone. An inconclusive check does not rule a repair out: the repair finds the
-// same obstacles itself, and then falls back to a clone.
+// canRepairRows reports whether resilver tries to repair single rows before it resorts to a clone. whyNot is set only
+// if the node's fault is about rows and something prevents their repair. An operator who requests a rebuild always gets
+// a clone. An inconclusive check does not rule a repair out: the repair finds the same obstacles itself, and then falls
+// back to a clone.
 func (in Input) canRepairRows() (ok bool, whyNot string) {
 	facts := in.Facts
 	if facts == nil || in.Manual || in.Drill || in.Wiped != nil {
@@ -47,7 +48,8 @@ func (in Input) failedRepairs() (count int) {
 	return count
 }
 
-// mayRepairRows is [Input.canRepairRows] for a decision that may have no facts yet.
+// mayRepairRows reports whether a row repair is expected to be tried before a clone. Once the servers have been queried
+// (in.Facts), that is [Input.canRepairRows]. Until then it judges by the policy, the request and the kind of fault.
 func (in Input) mayRepairRows() bool {
 	if in.Facts != nil {
 		ok, _ := in.canRepairRows()

@@ -18,9 +18,9 @@ type QuarantinedDatadir struct {
 	Errant string      // transactions that it has and the primary lacks
 }
 
-// decideRollback evaluates a rollback. A rollback clones nothing and is never automatic, so the budgets, cooldown,
-// circuit breaker and fault are irrelevant. Everything on the current server must be able to reach the old datadir
-// through replication.
+// decideRollback decides whether the node may go back to the old datadir that its last rebuild set aside. A rollback
+// clones nothing and is never automatic, so the budgets, cooldown, circuit breaker and fault are irrelevant. No data
+// may be lost: after the swap, replication must be able to deliver everything that the server has now.
 func decideRollback(in Input, now time.Time) model.Decision {
 	e := evaluator{in: in, now: now, localRole: state.RoleOf(in.View, in.View.Self, in.Policy.MaxReportAge)}
 	e.checkSettings()
@@ -79,7 +79,7 @@ func (e *evaluator) checkRollbackRetention() {
 	}
 }
 
-// checkOldDatadir requires a usable quarantined datadir.
+// checkOldDatadir requires that the old datadir, which the last rebuild set aside, is usable for a rollback.
 func (e *evaluator) checkOldDatadir() {
 	const id = "old-datadir"
 	old := e.in.Facts.Quarantined
@@ -96,8 +96,8 @@ func (e *evaluator) checkOldDatadir() {
 	e.pass(id, value)
 }
 
-// checkNoLocalObjects refuses a rollback if objects exist only on the local node. Replication would not bring them
-// to the old datadir, so they would go out of service.
+// checkNoLocalObjects refuses a rollback to the old datadir if database objects exist only on the local node.
+// Replication would not create them in the old datadir, so they would disappear from the running server.
 func (e *evaluator) checkNoLocalObjects() {
 	const id = "local-objects"
 	const want = "none"

@@ -99,8 +99,9 @@ func (s *systemicSearch) withinWindow(node string, t state.Stamp) bool {
 	return distance.Abs() <= s.in.Policy.SystemicWindow
 }
 
-// systemicNeedsFacts reports whether the servers must be queried before a fault on several replicas is declared
-// systemic, because they may explain it.
+// systemicNeedsFacts reports whether the servers must still be queried before resilver concludes that a fault on
+// several replicas has a common cause upstream. Their answers may give another explanation for a row error, or for
+// transactions that are in no binary log. It is false once they have been queried.
 func (in Input) systemicNeedsFacts() bool {
 	if in.Facts != nil || in.UpstreamFault {
 		return false
@@ -108,9 +109,10 @@ func (in Input) systemicNeedsFacts() bool {
 	return in.State.MainCondition().Is(state.RowFault) || in.lacksUnloggedTransactions()
 }
 
-// rowsAlreadyMatch reports whether the failed transaction only brings the primary to the rows that this replica
-// already has. Restoring lost rows or deleting extra rows on the primary stops all replicas at once, although
-// nothing is wrong upstream. This exempts row repair from the not-systemic guard, but never a clone.
+// rowsAlreadyMatch reports whether the replica already has the rows as the failed transaction would leave them, and a
+// row repair is possible. That happens if an operator restores lost rows or deletes extra rows on the primary. All
+// replicas then stop at once, although nothing is wrong upstream. So a row repair, but never a clone, may go ahead
+// although other replicas have the same fault.
 func (in Input) rowsAlreadyMatch() bool {
 	repairable, _ := in.canRepairRows()
 	return repairable && in.Facts.AlreadyHasRows
@@ -127,8 +129,8 @@ func (in Input) lacksUnloggedTransactions() bool {
 	return !purgedAt.IsZero() && purgedAt.Unix() <= 0
 }
 
-// unloggedCondition returns the condition for such transactions. It is zero if there are none, or if the node is
-// already diagnosed as purged.
+// unloggedCondition returns the condition to report if the local node lacks transactions that the primary has in no
+// binary log. It is zero if there are none, or if the node is already diagnosed as needing purged binary logs.
 func (in Input) unloggedCondition(primary string) state.Condition {
 	if in.Facts == nil || in.Facts.Unlogged.Problem == "" || in.State.Purged() {
 		return state.Condition{}

@@ -39,9 +39,9 @@ func (in Input) warnings(primary string, now time.Time) []string {
 	return warnings
 }
 
-// PurgeWarning returns the condition for a replica whose primary purges binary logs that it needs at purgeAt. The
-// Unix epoch means that they are already purged. The condition is zero if no purge is due, or if the replica is
-// already diagnosed as purged.
+// PurgeWarning returns a warning that the primary will purge, at purgeAt, binary logs that a replica still needs. The
+// Unix epoch means that they are already purged. s is the replica's state, and source is its channel or nil. The result
+// is zero if no purge is due, or if s already has that fault.
 func PurgeWarning(purgeAt state.Stamp, s state.State, source *state.SourceStatus, now time.Time) state.Condition {
 	expiring, purged := state.BinlogsExpiring, state.BinlogsPurged
 	if source != nil && source.Receiver.Running == state.ThreadRunning {

@@ -16,9 +16,10 @@ type WipeFacts struct {
 	Login  CheckResult // why the test login to the source failed
 }
 
-// checkWipeFirst guards the only kind of rebuild that can leave the node without data. It cannot be overridden, and
-// anything unknown fails it. It does not check whether the old data and the clone would both fit: the operator's
-// request is enough.
+// checkWipeFirst requires, for `rebuild --wipe-first`, that removing the local data before the clone loses nothing. At
+// least two other nodes, including the primary and the donor, must be healthy with complete data. This is the only kind
+// of rebuild that can leave the node without data, so the check cannot be overridden, and anything unknown fails it. It
+// does not ask whether the wipe is needed to make space: the operator's request is enough.
 func (e *evaluator) checkWipeFirst(candidates []model.Candidate) {
 	if !e.in.WipeFirst {
 		return

@@ -6,7 +6,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// AttemptsOf counts the given rebuilds, newest first, as the Raft state machine would.
+// AttemptsOf returns the rate limit counters that the Raft state machine would hold after the given rebuilds. history
+// must be ordered newest first.
 func AttemptsOf(history ...model.Record) model.Attempts {
 	a := model.Attempts{Nodes: map[string]model.NodeAttempts{}}
 	for i, r := range slices.Backward(history) {

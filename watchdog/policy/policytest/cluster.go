@@ -62,6 +62,8 @@ type assessed struct {
 	Lag   state.Lag
 }
 
+// assess derives db2's state and diagnosis from the inputs. m is what earlier assessments have remembered, and is
+// returned updated.
 func assess(m state.Memory, in state.Inputs, at time.Time) (assessed, state.Memory) {
 	s, m := state.Assess(m, in, at)
 	return assessed{state.Diagnose("db2", s, nil), s, s.Lag}, m

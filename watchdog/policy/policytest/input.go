@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// InState returns the state of a replica that has had the condition for two minutes and is at its first remedy. An
-// empty id gives a healthy replica.
+// InState returns the state of a replica that has had the condition id for two minutes, and for which the first
+// recovery step is due. An empty id gives a healthy replica.
 func InState(id state.ID) state.State {
 	s := state.State{Role: state.RoleReplica, Direct: true, Since: state.StampOf(Now.Add(-2 * time.Minute))}
 	if id != "" {

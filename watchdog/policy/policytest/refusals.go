@@ -18,7 +18,8 @@ type Refusal struct {
 	Want   string
 }
 
-// Refusals returns the test cases for the guards of a rebuild.
+// Refusals returns test cases for the safety checks of a rebuild. Each changes the input from [Broken], and names the
+// checks that must then fail.
 func Refusals() []Refusal {
 	held := &model.LeaseInfo{ID: "other", Holder: "db3", Donor: "db1", Token: 7}
 	return []Refusal{
