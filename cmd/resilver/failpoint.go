@@ -11,9 +11,10 @@ import (
 // failpointPollInterval is how often a waiting failpoint checks for its file.
 const failpointPollInterval = 20 * time.Millisecond
 
-// parseFailpoints parses RESILVER_FAILPOINT, which crash tests set to a comma-separated list. With point=kill, the
-// process kills itself at that point. With point=wait:PATH, it creates PATH.reached and continues once PATH exists. The
-// result is nil if the list is empty.
+// parseFailpoints parses RESILVER_FAILPOINT, and returns the function that the sidecar calls at each named point of a
+// rebuild. Crash tests set the variable to a comma-separated list. With point=kill, the process kills itself at that
+// point. With point=wait:PATH, it creates PATH.reached and continues once PATH exists. The function is nil if the list
+// is empty.
 func parseFailpoints(text string) (func(point string), error) {
 	if text == "" {
 		return nil, nil

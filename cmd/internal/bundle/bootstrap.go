@@ -23,8 +23,9 @@ type Bootstrap struct {
 	Primary string `yaml:"primary,omitempty"`
 }
 
-// ChangeReplicationPassword puts a new password into the bundles created from now on. [Cluster.Commit] saves it. While
-// a [PasswordChange] is pending, it keeps the saved password, which some nodes may already use.
+// ChangeReplicationPassword generates a new replication password for the bundles created from now on. [Cluster.Commit]
+// saves it. If an earlier [PasswordChange] is unfinished, no password is generated: some nodes may already use the one
+// that it saved. It returns an error if resilver does not manage the cluster's replication account.
 func (c *Cluster) ChangeReplicationPassword() error {
 	if c.Bootstrap == nil {
 		return fmt.Errorf("cluster %s was created without --primary, so resilver does not manage its replication account: "+
@@ -36,7 +37,8 @@ func (c *Cluster) ChangeReplicationPassword() error {
 	return nil
 }
 
-// ReplicationHosts returns the host parts of the replication account that admit all data nodes among nodes.
+// ReplicationHosts returns the host parts, as in 'user'@'host', that the replication account needs so that every data
+// node among nodes can log in. The result is sorted and has no duplicates.
 func ReplicationHosts(ctx context.Context, nodes []Node) ([]string, error) {
 	var hosts []string
 	for _, n := range DataNodes(nodes) {
@@ -64,7 +66,8 @@ func replicationHost(address string) string {
 	return network.String() + "/255.255.0.0"
 }
 
-// checkRoles refuses a new cluster that could never have a primary.
+// checkRoles returns an error if a new cluster could never have a primary: all its nodes are arbiters, or the node
+// named as its first primary is unknown or an arbiter.
 func (c *Cluster) checkRoles() error {
 	if len(c.Nodes) > 0 && len(DataNodes(c.Nodes)) == 0 {
 		return fmt.Errorf("cluster %s would have only arbiters, which hold no data: also list the database servers as NODE=ADDRESS",

@@ -101,9 +101,10 @@ func (c *Cluster) Create(ctx context.Context) error {
 	return c.saveWithNodes(c.Nodes)
 }
 
-// Recreate is [Cluster.Create] for a running cluster whose directory is lost. It takes the gossip key and the passwords
-// from installed, which has the files of a data node by name, and replaces any that c.Dir holds. It begins a
-// [CAReplacement].
+// Recreate rebuilds the lost directory of a running cluster. installed maps file names to their contents on one data
+// node. Recreate copies the gossip key and the passwords from installed, over any in c.Dir, and then calls
+// [Cluster.Create], which generates a CA if c.Dir has none. It marks a [CAReplacement] as pending, because the nodes do
+// not trust that CA yet.
 func (c *Cluster) Recreate(ctx context.Context, installed map[string]string) error {
 	secrets := []string{GossipKeyFile}
 	if installed[PasswordFile] != "" { // only MariaDB has one
@@ -151,8 +152,8 @@ func (c *Cluster) Node(name string) (Node, bool) {
 	return c.Nodes[i], true
 }
 
-// Commit ends the draft state, and saves a changed virtual IP, address, webhook or replication password. It must be
-// called before the first bundle is installed.
+// Commit saves a changed virtual IP, node address, webhook or replication password in c.Dir. It also clears c.Draft, so
+// setup can no longer redefine the cluster. It must be called before the first bundle is installed.
 func (c *Cluster) Commit() error {
 	if err := c.saveWebhook(); err != nil {
 		return err
@@ -226,8 +227,9 @@ func (c *Cluster) Remove(name string) error {
 	return c.saveWithNodes(remaining)
 }
 
-// UpdateAddresses sets the addresses of the given nodes, and skips those without one. It reports whether a node has
-// moved, now or in an interrupted setup. Every node then needs a new bundle. [Cluster.Commit] saves the change.
+// UpdateAddresses gives each of the named nodes its new address, and skips those whose Address is empty. It reports
+// whether one of them has a new address, from this call or from an interrupted setup. All nodes of the cluster then
+// need a new bundle. [Cluster.Commit] saves the change.
 func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool, err error) {
 	all := slices.Clone(c.Nodes)
 	for _, node := range nodes {
@@ -258,7 +260,8 @@ func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool
 	return true, nil
 }
 
-// FinishMove records that every node has the current addresses.
+// FinishMove completes a change of node addresses: it clears c.Moving and saves the definition. Call it once every node
+// has a bundle with the new addresses.
 func (c *Cluster) FinishMove() error {
 	if len(c.Moving) == 0 {
 		return nil
@@ -270,7 +273,8 @@ func (c *Cluster) FinishMove() error {
 // Moved returns the nodes to which [Cluster.UpdateAddresses] has given a new address.
 func (c *Cluster) Moved() []string { return c.moved }
 
-// validateNodes checks a complete list of nodes, as if they were added to this cluster while it had none.
+// validateNodes returns an error if the list has an invalid name, an unresolvable address, a duplicate name or address,
+// or the cluster's virtual IP. It ignores the nodes that the cluster has now.
 func (c *Cluster) validateNodes(ctx context.Context, nodes []Node) error {
 	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
 	_, err := empty.checkedNodesWith(ctx, nodes)
@@ -299,8 +303,8 @@ func (c *Cluster) checkedNodesWith(ctx context.Context, added []Node) ([]Node, e
 	return all, c.CheckVirtualIP(ctx, all)
 }
 
-// conflictError reports that node has the name or address of existing. If the cluster already has a node of that name,
-// the operator probably wants a new bundle for it, so the error includes that command.
+// conflictError returns the error for a new node that has the same name or address as existing. If the cluster already
+// has a node of that name, the operator probably wants a new bundle for it, so the error includes that command.
 func (c *Cluster) conflictError(node, existing Node) error {
 	hint := ""
 	if node.Name == existing.Name && slices.Contains(c.Nodes, existing) {

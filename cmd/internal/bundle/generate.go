@@ -76,8 +76,9 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 	return b, err
 }
 
-// bundleFormat returns the oldest format that can express the cluster's bundles, apart from a webhook. If the cluster
-// has an arbiter, the data nodes also need a binary that supports arbiters.
+// bundleFormat returns the oldest format that can express the cluster's bundles. It ignores the webhook, for which
+// addWebhook raises the format. An arbiter raises the format of all bundles, because the data nodes also need a binary
+// that supports arbiters.
 func (c *Cluster) bundleFormat() int {
 	if c.hasVirtualIP() {
 		return formatVirtualIP

@@ -29,8 +29,9 @@ func (t Trust) Accepts(other Trust) bool {
 	return len(chain) > 0 && slices.ContainsFunc(parseCertificates(t.CAs), signed)
 }
 
-// CheckTrust returns an error if installing the bundle would disconnect the node from its cluster. The other nodes are
-// assumed to be in the same state as this one. A node without a readable CA has no connection to lose.
+// CheckTrust returns an error if installing the bundle would disconnect the node from its cluster. installed holds the
+// node's current certificate and CAs. The other nodes are assumed to trust the same CAs, and to have certificates from
+// the same CA. If the node has no readable CA, it has no connection to lose, so any bundle is accepted.
 func (b Bundle) CheckTrust(installed Trust) error {
 	current := parseCertificates(installed.CAs)
 	next := b.Trust()
@@ -56,7 +57,7 @@ func (b Bundle) CheckTrust(installed Trust) error {
 	return nil
 }
 
-// MergeCAs returns the PEM text cas, followed by the certificates of more that it lacks.
+// MergeCAs returns the PEM text cas, followed by each certificate in the PEM text more that cas does not contain yet.
 func MergeCAs(cas, more string) string {
 	known := parseCertificates(cas)
 	for _, ca := range parseCertificates(more) {

@@ -44,6 +44,8 @@ func (a *app) acceptCommand() *cobra.Command {
 	return c
 }
 
+// acceptText returns the output of `resilver accept`: the decision, the transactions that it discards on each node, and
+// a warning if some sidecars are too old to apply it fully.
 func acceptText(req admin.AcceptRequest, response admin.AcceptResponse) string {
 	if req.RoleOnly {
 		return quote.Line(req.Node + " is now recorded as the primary for the sidecars and load balancers")

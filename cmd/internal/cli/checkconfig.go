@@ -47,7 +47,8 @@ func loadAndCheckConfig(file string, extraChecks ...config.Check) (cfg *config.C
 	return cfg, append(cfg.Warnings(), unreadable...), nil
 }
 
-// expiredCertificateWarnings returns warnings, not problems, because the sidecar starts with an expired certificate.
+// expiredCertificateWarnings returns a warning if the node's certificate or its CA has expired. These are not
+// configuration errors, because the sidecar starts with an expired certificate.
 func expiredCertificateWarnings(cfg *config.Config) (warnings config.Problems) {
 	for _, finding := range checkCertificates(cfg, time.Now()) {
 		if finding.Verdict == model.Fail {
@@ -58,7 +59,7 @@ func expiredCertificateWarnings(cfg *config.Config) (warnings config.Problems) {
 }
 
 // checkConfig prints the problems and warnings of a configuration file, in the FILE:LINE:COL format that editors
-// understand.
+// understand, or as JSON. It returns an error if the file has problems or cannot be read.
 func (a *app) checkConfig(file string) error {
 	cfg, warnings, err := loadAndCheckConfig(file)
 	if err == nil {

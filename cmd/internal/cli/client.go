@@ -33,8 +33,8 @@ func (a *app) withClient(c *cobra.Command, timeout time.Duration, call func(*adm
 	return call(client, ctx)
 }
 
-// fetchAndPrint gets a route of the admin API. With -o json, it prints the response as received. Otherwise it decodes
-// the response and passes it to printText.
+// fetchAndPrint sends a GET request for route to the sidecar's admin API. With -o json, it prints the response as
+// received. Otherwise it decodes the response and passes it to printText.
 func fetchAndPrint[T any](a *app, c *cobra.Command, route string, printText func(T)) error {
 	timeout := requestTimeout
 	if strings.HasPrefix(route, "plan") {
@@ -79,8 +79,8 @@ func (v *withRawJSON[T]) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, &v.value)
 }
 
-// requestChange sends the sidecar a request that has no response body, and prints *successMessage if it succeeds. The
-// message is a pointer so that call can extend it.
+// requestChange runs call, which sends the sidecar a request that has no response body. If call succeeds, it prints
+// *successMessage, or an empty object with -o json. The message is a pointer so that call can extend it.
 func (a *app) requestChange(c *cobra.Command, successMessage *string, call func(*admin.Client, context.Context) error) error {
 	callWithEmptyResponse := func(client *admin.Client, ctx context.Context) (struct{}, error) {
 		return struct{}{}, call(client, ctx)

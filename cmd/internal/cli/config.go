@@ -144,8 +144,8 @@ func settingSourceText(configFile string, setting model.Setting) string {
 	return source
 }
 
-// settingResultText reports the value of a key after a change, and lists the nodes that do not have that value.
-// requested is the value that the operator has set, or nil if the key was unset.
+// settingResultText returns a message with the value of the setting at path after a change, and the nodes that do not
+// have that value. requested is the value that the operator has set, or nil if the key was unset.
 func settingResultText(settings admin.Config, path string, requested *string) string {
 	value := expectedSettingValue(settings, path, requested)
 
@@ -168,9 +168,10 @@ func settingResultText(settings admin.Config, path string, requested *string) st
 	return text
 }
 
-// expectedSettingValue returns the value that all nodes should have after a change. It prefers the cluster-wide value
-// as a node reports it, because the operator may have spelled it differently. If the key was unset (requested is nil),
-// it uses the value of the first node whose settings are known.
+// expectedSettingValue returns the value that all nodes should have for the setting at path after a change. If a node
+// reports a cluster-wide value, that is the result, because the operator may have spelled the same value differently.
+// Otherwise the result is *requested. If the key was unset (requested is nil), it is the value on the first node whose
+// settings are known.
 func expectedSettingValue(settings admin.Config, path string, requested *string) string {
 	value := ""
 	if requested != nil {

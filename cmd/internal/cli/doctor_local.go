@@ -101,8 +101,9 @@ func problemText(p config.Problem) string {
 	return p.String()
 }
 
-// checkSidecar explains sidecarErr, the error of the request to the sidecar. If the sidecar has responded, it checks
-// that the sidecar's unit starts at boot.
+// checkSidecar returns the doctor findings about the sidecar process. sidecarErr is the error of doctor's request to
+// the sidecar. If it is not nil, the result is a failure with the likely cause. Otherwise the check passes, with a
+// warning if the sidecar's systemd unit does not start at boot.
 func checkSidecar(ctx context.Context, sidecarErr error) (findings doctor.Findings) {
 	unit, err := service.QueryUnitState(ctx, install.SidecarUnit)
 	if err != nil {
@@ -122,8 +123,8 @@ func checkSidecar(ctx context.Context, sidecarErr error) (findings doctor.Findin
 	return findings
 }
 
-// checkFenceUnit warns if the fence process could not keep the virtual IP while the sidecar is down. Nothing else
-// shows that before it happens.
+// checkFenceUnit warns if the node has a virtual IP that resilver-fence.service is not set up to renew. The address
+// would then expire while the sidecar is down, and nothing else reveals that in advance.
 func checkFenceUnit(ctx context.Context, file string) (findings doctor.Findings) {
 	cfg, err := config.LoadFile(file)
 	if err != nil { // checkConfigFile reports it

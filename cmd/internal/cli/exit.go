@@ -71,7 +71,7 @@ func (a *app) printError(err error) {
 }
 
 // errorLines splits an error into one line for each configuration problem or joined error that it contains. Any other
-// error is returned as a single element, because its line breaks come from untrusted text.
+// error is returned as a single element, even if it has line breaks, because those come from untrusted text.
 func errorLines(err error) []string {
 	var problems config.Problems
 	var joined interface{ Unwrap() []error }
@@ -98,7 +98,7 @@ func errorLines(err error) []string {
 	return lines
 }
 
-// toAdminError converts any error to the error format of the admin API, whose code determines the exit code.
+// toAdminError converts a non-nil error to the error format of the admin API, whose code determines the exit code.
 func toAdminError(err error) *admin.Error {
 	failure := &admin.Error{Code: admin.CodeFailed, Message: err.Error()}
 	switch {

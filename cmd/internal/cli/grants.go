@@ -141,6 +141,8 @@ func (a *app) printGrants(cfg *config.Config, accounts install.Accounts, roles [
 	return nil
 }
 
+// grantsForRole returns the account name and the SQL statements for one of resilver's database accounts: "sidecar" for
+// the sidecar's own, or "donor" for the one used to clone from this server.
 func grantsForRole(cfg *config.Config, accounts install.Accounts, role string) (grantsOutput, error) {
 	var opts mysql.GrantsOptions
 	switch role {
@@ -174,7 +176,8 @@ func (a *app) debianConfigPath() string {
 	return mysql.DebianConfig
 }
 
-// printMaintenanceGrants prints the SQL that makes the local server accept the login in a debian.cnf.
+// printMaintenanceGrants prints the SQL that restores the debian-sys-maint account on the local server, with the
+// password in the debian.cnf file at path.
 func (a *app) printMaintenanceGrants(path, flavor string) error {
 	login, err := mysql.ReadMaintenanceLogin(path, "")
 	if err != nil {

@@ -205,6 +205,7 @@ func recordDataRows(record model.Record) [][]string {
 	return rows
 }
 
+// triggerText returns what started the operation in a history entry, for the TRIGGER column.
 func triggerText(r model.Record) string {
 	if r.Provisioning { // whether an operator or a container's first start has triggered it
 		return "provision"
@@ -212,6 +213,8 @@ func triggerText(r model.Record) string {
 	return orDash(r.Trigger)
 }
 
+// outcomeText returns the outcome to show for a history entry. It is "waiting" if a finished clone waits to be swapped
+// in, and "running" if the operation has no outcome yet.
 func outcomeText(r model.Record) string {
 	if r.CopyPending {
 		return "waiting"
@@ -222,8 +225,8 @@ func outcomeText(r model.Record) string {
 	return cmp.Or(string(r.Outcome), "running")
 }
 
-// failoverOutcome returns the outcome to show for a failover, which says whether data was lost. The JSON keeps "healed"
-// for every finished failover.
+// failoverOutcome returns the outcome to show for a failover: "promoted" if no data was lost, otherwise "DATA-LOSS" or
+// "POSSIBLE-LOSS". Only the text output makes this distinction: in JSON, every finished failover is "healed".
 func failoverOutcome(failover *model.FailoverSummary) string {
 	switch {
 	case failover.Lossless, failover.DataLoss == state.LossNone:
@@ -234,6 +237,7 @@ func failoverOutcome(failover *model.FailoverSummary) string {
 	return "POSSIBLE-LOSS"
 }
 
+// causeText formats the cause of a rebuild as "class/reason", or as only one of the two if the other adds nothing.
 func causeText(cause state.Cause) string {
 	switch {
 	case cause.Reason == "" || string(cause.Reason) == string(cause.Class):

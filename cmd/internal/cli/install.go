@@ -101,6 +101,8 @@ func (a *app) installCommand() *cobra.Command {
 	return c
 }
 
+// checkReplaceCA returns a usage error if --replace-ca names an unknown step, has no bundle in args, or is combined
+// with a flag that changes anything but certificates.
 func (flags installFlags) checkReplaceCA(args []string) error {
 	var problem string
 	switch {
@@ -127,7 +129,7 @@ func checkMode(mode string) error {
 
 var errRootRequired = errors.New("this command requires root: run it with sudo")
 
-// installOutput is the JSON of install and uninstall.
+// installOutput is the JSON of install.
 type installOutput struct {
 	Node           string           `json:"node"`
 	Server         string           `json:"server"`
@@ -143,7 +145,8 @@ type installOutput struct {
 // planFunc receives a plan with its server, which may be nil. The plan may be applied only if problems is nil.
 type planFunc func(plan *install.Plan, server *install.Server, problems error) error
 
-// withPlan inspects this host, and calls use while no other installation can run.
+// withPlan inspects this host and its mysqld, plans the installation, and passes the plan to use. It requires root. It
+// holds the installation lock until use returns, so no other installation can run meanwhile.
 func (a *app) withPlan(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags, use planFunc) error {
 	if os.Geteuid() != 0 {
 		return errRootRequired
@@ -177,6 +180,8 @@ func (a *app) withPlan(ctx context.Context, nodeBundle *bundle.Bundle, flags ins
 	return use(plan, opts.Server, problems)
 }
 
+// installOptions converts the flags of install to install.Options. It adds the interactive prompts unless this is a dry
+// run, an inspection or a run with -o json.
 func (a *app) installOptions(nodeBundle *bundle.Bundle, flags installFlags) (install.Options, error) {
 	opts := install.Options{
 		Machine:   install.Machine{Run: install.Run},
@@ -211,6 +216,8 @@ func (a *app) installOptions(nodeBundle *bundle.Bundle, flags installFlags) (ins
 	return opts, err
 }
 
+// install plans the installation on this host and applies it. If planning finds problems, it returns them and applies
+// nothing. nodeBundle is nil for an upgrade of an existing installation.
 func (a *app) install(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags) error {
 	return a.withPlan(ctx, nodeBundle, flags, func(plan *install.Plan, server *install.Server, problems error) error {
 		if problems != nil {
@@ -220,7 +227,8 @@ func (a *app) install(ctx context.Context, nodeBundle *bundle.Bundle, flags inst
 	})
 }
 
-// describeServer says in one line what the installation has found.
+// describeServer returns a one-line description of this host's mysqld, or the reason why the installation did not
+// inspect one.
 func describeServer(plan *install.Plan, server *install.Server) string {
 	switch {
 	case plan.Config != nil && plan.Config.Node.Arbiter:
@@ -233,7 +241,9 @@ func describeServer(plan *install.Plan, server *install.Server) string {
 	return server.String()
 }
 
-// applyInstall applies the plan and prints the result. If the sidecar is then running, it ends with the doctor checks.
+// applyInstall applies the installation plan, or only prints it with --dry-run, and prints the result. With
+// --provision, it waits until a new replica replicates. In text mode, it ends with the doctor checks if the sidecar is
+// running, no steps remain, and --no-doctor is not set.
 func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *install.Server, flags installFlags) error {
 	out := installOutput{
 		Node:           plan.Node,
@@ -280,8 +290,8 @@ func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *inst
 	return a.runDoctorAfterInstall(ctx, plan.Config.Admin.Socket)
 }
 
-// runDoctorAfterInstall runs the doctor checks once every node has a sidecar. Until then it only names the missing
-// sidecars, because the checks would report nothing else.
+// runDoctorAfterInstall runs the doctor checks and prints their findings. A failed check is not returned as an error.
+// If some nodes have no sidecar yet, it only prints their addresses, because the checks would report nothing else.
 func (a *app) runDoctorAfterInstall(ctx context.Context, socket string) error {
 	if client, err := admin.Dial(socket); err == nil {
 		status, err := client.Status(ctx)

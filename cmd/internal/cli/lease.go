@@ -24,6 +24,8 @@ func (a *app) leaseCommand() *cobra.Command {
 	}
 }
 
+// printLease prints the output of `resilver lease`: the Raft state, the holders of the rebuild and repair leases, the
+// pauses, and an open circuit breaker.
 func printLease(w io.Writer, raft admin.Lease) {
 	quorum := "yes"
 	if !raft.Quorum {
@@ -111,8 +113,8 @@ func repairLeaseText(l *model.LeaseInfo) string {
 	return fmt.Sprintf("%s repairs rows, token %d", l.Holder, l.Token)
 }
 
-// unknownLeaseText describes a rebuild lease that must have expired, when this node does not know what has happened
-// since.
+// unknownLeaseText returns the text for a rebuild lease whose holder is unknown: the last lease that this node knew of
+// expired at since, and the node has no newer information.
 func unknownLeaseText(since state.Stamp) string {
 	return "unknown since " + since.String() + ", when the last known lease expired"
 }

@@ -31,14 +31,16 @@ type logWriter struct {
 	onDropped   func(lines int)
 }
 
-// setOnDropped sets the function that reports dropped lines once out accepts writes again. It must write to out.
+// setOnDropped sets the function that is called with the number of dropped lines once w.out accepts writes again.
+// report must write directly to w.out, not through w.
 func (w *logWriter) setOnDropped(report func(lines int)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.onDropped = report
 }
 
-// Write takes one log line. It never fails, because there is nowhere to report that.
+// Write queues one log line, and waits up to logTimeout for it to be written. It drops the line if the queue is full.
+// It never returns an error, because there is nowhere to report one.
 func (w *logWriter) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	if w.dropped > 0 || w.queuedBytes >= maxQueuedLogBytes {
@@ -53,9 +55,10 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// flush waits briefly for the queued lines.
+// flush waits up to logFlushTimeout for the queued lines to be written.
 func (w *logWriter) flush() { _ = w.writes.Write(logFlushTimeout, w.writeQueued) }
 
+// writeQueued writes all queued lines to w.out, and then reports how many lines were dropped, if any.
 func (w *logWriter) writeQueued() error {
 	w.mu.Lock()
 	lines, dropped, report := w.queued, w.dropped, w.onDropped

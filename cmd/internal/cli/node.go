@@ -81,8 +81,9 @@ func runsInContainer(ctx context.Context, client *admin.Client) bool {
 	return err == nil || toAdminError(err).Code != admin.CodeUsage
 }
 
-// removeFromBundlesAndDescribe deletes removed nodes from the node list in the CA directory, if this host has that
-// directory. It returns the message of `node remove`, with the commands to run for the nodes that it could not delete.
+// removeFromBundlesAndDescribe deletes nodes that have left the cluster from the node list in the CA directory, so that
+// future bundles omit them. It returns the message of `resilver node remove`. If it cannot delete a node, as when this
+// host lacks the CA directory, the message includes the command that does.
 func removeFromBundlesAndDescribe(caDir, cluster string, nodes []string) string {
 	text := nodes[0] + " is removed, and its certificate is revoked; "
 	if len(nodes) > 1 {
@@ -177,7 +178,8 @@ func memberStateText(member admin.Member) string {
 	return text
 }
 
-// setupRemove implements `setup --remove`.
+// setupRemove implements `setup --remove`: it deletes one node from the node list in the CA directory, so that future
+// bundles omit it. The running cluster is not changed.
 func (a *app) setupRemove(flags setupFlags, args []string) error {
 	if flags.add || flags.renew || flags.ssh || flags.primary != "" || len(args)+len(flags.arbiters) > 0 {
 		return &usageError{errors.New("--remove takes one node and cannot be combined with --add, --renew, --ssh or other nodes")}

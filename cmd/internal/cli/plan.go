@@ -105,7 +105,7 @@ func printDonors(w io.Writer, plan admin.Plan) {
 }
 
 // firstBlockingGuard returns the first failed safety check that would block a rebuild even if the node were broken, or
-// nil.
+// nil. It skips the two checks that fail merely because the node is not broken.
 func firstBlockingGuard(guards []model.Guard) *model.Guard {
 	for _, g := range model.Failing(guards) {
 		if g.ID != "fixable-by-rebuild" && g.ID != "broken-long-enough" {

@@ -61,8 +61,9 @@ func followRebuild(ctx context.Context, client *admin.Client, out io.Writer, sta
 	return watcher.run(ctx)
 }
 
-// run polls the sidecar until the rebuild finishes, and returns its history entry. It tolerates a restart of the
-// sidecar, but gives up if it finds no trace of the rebuild for followGiveUpAfter.
+// run polls the sidecar and prints the progress until the rebuild finishes, and returns the rebuild's history entry. It
+// tolerates a restart of the sidecar. It returns an error if ctx is cancelled, or if it finds no trace of the rebuild
+// for followGiveUpAfter.
 func (w *progressWatcher) run(ctx context.Context) (model.Record, error) {
 	lastSeenAt := time.Now()
 	for {
@@ -119,7 +120,7 @@ func (w *progressWatcher) poll(ctx context.Context) (record model.Record, seen b
 	if err != nil {
 		return model.Record{}, false, withResumeNote(err)
 	}
-	if w.followRetry(status) {
+	if w.trackNextAttempt(status) {
 		return model.Record{}, true, nil
 	}
 	for _, node := range status.Nodes {
@@ -146,9 +147,10 @@ func (w *progressWatcher) poll(ctx context.Context) (record model.Record, seen b
 	return model.Record{}, mayBeRunning, nil
 }
 
-// followRetry moves on to the next attempt if the clone was interrupted. It reports whether that attempt has yet to
-// start.
-func (w *progressWatcher) followRetry(status admin.Status) (waiting bool) {
+// trackNextAttempt handles a clone that was interrupted and is retried under a new rebuild id. It prints a line about
+// the retry, and makes the watcher follow the latest id. It returns true while the next attempt has yet to start, and
+// false if that attempt runs or there is no retry.
+func (w *progressWatcher) trackNextAttempt(status admin.Status) (waiting bool) {
 	attempt := status.Retry
 	if attempt == nil || attempt.FirstID != w.firstID {
 		return false
@@ -175,8 +177,8 @@ func retryText(node string, r model.Retry) string {
 		r.LatestID, node, r.WaitingFor)
 }
 
-// withResumeNote adds to an error about an unreachable sidecar that the rebuild will resume. Other errors are
-// unchanged.
+// withResumeNote appends "the rebuild resumes when the sidecar is started again" to err if err means that the sidecar
+// is unreachable. It returns any other error unchanged.
 func withResumeNote(err error) error {
 	if toAdminError(err).Code == codeUnreachable {
 		return fmt.Errorf("%w; the rebuild resumes when the sidecar is started again", err)
@@ -226,6 +228,8 @@ func (w *progressWatcher) endLine() {
 	}
 }
 
+// printOutcome prints the last line for a finished operation: its outcome, what was cloned, how long it took, and its
+// effect on the server.
 func (w *progressWatcher) printOutcome(record model.Record) {
 	w.endStep(time.Now())
 

@@ -109,7 +109,8 @@ func checkFailover(value string) error {
 	return &usageError{fmt.Errorf("--failover %s: use %s or %s", value, config.FailoverAuto, config.FailoverNever)}
 }
 
-// readPasswordFile reads a password file that a flag names, and warns of characters that are probably not meant.
+// readPasswordFile returns the password in the file at path. It writes a warning to warnings if the file has characters
+// that are probably not meant to be part of the password.
 func readPasswordFile(warnings io.Writer, path string) (secret.Secret, error) {
 	if stray := secret.StrayCharacters(path); stray != "" {
 		safeFprintf(warnings, "warning: %s. Fix: %s\n", stray, secret.StrayFix)

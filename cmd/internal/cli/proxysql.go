@@ -33,6 +33,8 @@ func (a *app) proxysqlCommand() *cobra.Command {
 	return c
 }
 
+// runProxySQL runs `resilver proxysql` with the configuration in file. It keeps ProxySQL's hostgroups up to date until
+// ctx is cancelled.
 func (a *app) runProxySQL(ctx context.Context, file string) error {
 	cfg, err := readProxySQLConfig(file)
 	if err != nil {

@@ -59,7 +59,8 @@ func (a *app) rollbackCommand() *cobra.Command {
 // rebuildFunc is the method of admin.Client that starts a rebuild, rejoin, drill, backup or rollback.
 type rebuildFunc func(*admin.Client, context.Context, admin.RebuildRequest) (admin.RebuildResponse, error)
 
-// newCloneCommand is newOperationCommand with the flags that choose the donor and the cloning method.
+// newCloneCommand returns a command that starts an operation that clones a donor. It has the flags --override and
+// --follow of [app.newOperationCommand], and --from and --method to choose the donor and the cloning method.
 func (a *app) newCloneCommand(name, short string, req *admin.RebuildRequest, start rebuildFunc) *cobra.Command {
 	c := a.newOperationCommand(name, short, req, start)
 	c.Flags().StringVar(&req.From, "from", "", "donor node to clone from")
@@ -159,8 +160,8 @@ func (a *app) followOperation(ctx context.Context, client *admin.Client, started
 	return outcomeError(record)
 }
 
-// reportRefusal prints the failed safety checks if err is a refusal, and returns a one-line error that names them. It
-// returns any other error unchanged.
+// reportRefusal handles the error of a request to start an operation. If safety checks have refused the request, it
+// prints them and returns a one-line error that names them. It returns any other error unchanged.
 func (a *app) reportRefusal(operation string, err error) error {
 	refusal := toAdminError(err)
 	if refusal.Code != admin.CodeRefused {
@@ -204,7 +205,8 @@ func outcomeError(record model.Record) error {
 		commandForTrigger(record.Trigger), record.ID, record.Node, record.Outcome, reason, record.ID)
 }
 
-// commandForTrigger returns the name of the command under which operators know an operation with this trigger.
+// commandForTrigger returns the command name to show for an operation with this trigger. That is the trigger itself for
+// a drill, backup or rollback, and "rebuild" for any other.
 func commandForTrigger(trigger string) string {
 	if state.IsDrill(trigger) || trigger == state.TriggerRollback {
 		return trigger
@@ -243,7 +245,8 @@ func printArchiveHint(w io.Writer, id string) {
 		quote.Shell(id))
 }
 
-// printArchive shows where a rejoin or rebuild saved errant transactions.
+// printArchive prints where a successful rejoin or rebuild has archived errant transactions, and how to replay them. It
+// prints nothing if the operation failed or archived none.
 func printArchive(w io.Writer, r model.Record) {
 	archive := r.Archive
 	if archive == nil || archive.Transactions == 0 {

@@ -48,8 +48,9 @@ func notifySIGHUP() (signals <-chan os.Signal, stop func()) {
 	return c, func() { signal.Stop(c) }
 }
 
-// awaitRestart reloads the configuration on each SIGHUP. It returns true once it has retired the sidecar so that a new
-// one can start with r.pendingConfig, and false when ctx is cancelled.
+// awaitRestart reloads the configuration on each SIGHUP. If a change needs a restart, it waits until the sidecar is
+// idle and has agreed to start no new work, and returns true. The caller must then start a new sidecar with
+// r.pendingConfig. It returns false when ctx is cancelled.
 func (r *reloader) awaitRestart(ctx context.Context) bool {
 	lastLogged := ""
 	for {
@@ -77,7 +78,9 @@ func (r *reloader) awaitRestart(ctx context.Context) bool {
 	}
 }
 
-// reload reads the configuration file and applies it. An invalid file changes nothing.
+// reload reads the configuration file, and applies the settings that can change at runtime. If other changes need a
+// restart of the sidecar, it leaves the configuration in r.pendingConfig. An invalid file is logged and changes
+// nothing.
 func (r *reloader) reload() {
 	cfg, err := r.readConfig()
 	if err != nil {

@@ -68,6 +68,8 @@ func (a *app) restartCommand() *cobra.Command {
 	return c
 }
 
+// restart asks the sidecar for the steps of a mysqld restart, and runs them in order. With planOnly, it only prints
+// them. If a safety check of any step fails in the plan, it returns an error without stopping a server.
 func (a *app) restart(ctx context.Context, req admin.RestartPlanRequest, planOnly bool) error {
 	client, err := admin.Dial(a.socket)
 	if err != nil {
@@ -138,12 +140,14 @@ type rollingRestart struct {
 	mayHaveStopped bool
 }
 
+// printProgress prints a progress message, except with -o json.
 func (r *rollingRestart) printProgress(format string, args ...any) {
 	if !r.app.wantsJSON() {
 		r.app.printf(format, args...)
 	}
 }
 
+// run runs the steps in order, and records the duration of each. It stops at the first step that fails.
 func (r *rollingRestart) run(ctx context.Context) error {
 	for i := range r.steps {
 		step := &r.steps[i]
@@ -162,7 +166,9 @@ func (r *rollingRestart) run(ctx context.Context) error {
 	return nil
 }
 
-// runStep runs one step. If it follows another step, a refusal is retried for settleTimeout.
+// runStep runs one step: a replica's restart or a switchover. If an earlier step has just run (followsAnother) and a
+// safety check refuses this one, it retries for up to settleTimeout. The other sidecars may not have learned yet that
+// the restarted node is back.
 func (r *rollingRestart) runStep(ctx context.Context, step *admin.RestartStep, followsAnother bool) error {
 	perform := r.restartReplica
 	if step.Action == admin.ActionSwitchover {
@@ -178,8 +184,11 @@ func (r *rollingRestart) runStep(ctx context.Context, step *admin.RestartStep, f
 	})
 }
 
+// switchOver moves the primary role away from step.Node, so that it can be restarted as a replica, and records the new
+// primary in step. It requests no switchover if another node is already the primary.
 func (r *rollingRestart) switchOver(ctx context.Context, step *admin.RestartStep) error {
-	// Another role change may have come first. A second one could promote the node that is still to be restarted.
+	// A failover or another switchover may already have replaced the primary. A second switchover could then promote
+	// the node that is still to be restarted.
 	primary, err := r.client.Primary(ctx)
 	if err != nil {
 		return err
@@ -209,7 +218,9 @@ var restartPhaseTexts = map[model.RestartPhase]string{
 	model.RestartCatchingUp: "catching up",
 }
 
-// restartReplica starts a restart and follows it. The sidecar bounds each of its phases.
+// restartReplica asks the sidecar to restart mysqld on step.Node, and prints each phase. It returns once the replica
+// has caught up and loaded its buffer pool, or the restart has failed. It sets no overall timeout, because the sidecar
+// limits each phase.
 func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.RestartStep) error {
 	began := time.Now()
 	req := model.RestartRequest{Node: step.Node, Override: r.req.Override, Rolling: r.req.All}
@@ -239,8 +250,8 @@ func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.Restart
 }
 
 // awaitWarmUp waits while a restarted server loads its buffer pool, so that the next step neither promotes a cold
-// server nor leaves all reads to it. The sidecar bounds the wait. If it does not answer, the next step's safety checks
-// decide.
+// server nor leaves all reads to it. The sidecar limits the wait. If the sidecar does not respond, awaitWarmUp returns
+// nil, and the next step's safety checks decide whether to continue.
 func (r *rollingRestart) awaitWarmUp(ctx context.Context, status model.RestartStatus) error {
 	if status.WarmingUp {
 		r.printProgress("%s: loading its buffer pool (policy.warmup_timeout limits the wait)\n", status.Node)
@@ -258,8 +269,8 @@ func (r *rollingRestart) awaitWarmUp(ctx context.Context, status model.RestartSt
 	return ctx.Err()
 }
 
-// nextStatus waits for one poll interval and fetches the status of the restart. It tolerates a sidecar that is
-// unreachable for up to sidecarReturnTimeout.
+// nextStatus waits for one poll interval, and fetches the new status of the restart that last describes. It returns an
+// error if the sidecar stays unreachable for sidecarReturnTimeout, or no longer knows that restart.
 func (r *rollingRestart) nextStatus(ctx context.Context, last model.RestartStatus) (status model.RestartStatus, err error) {
 	if err := retry.Wait(ctx, restartPollInterval); err != nil {
 		return status, err

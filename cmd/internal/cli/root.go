@@ -166,8 +166,9 @@ func (a *app) addCommands(root *cobra.Command) {
 	)
 }
 
-// rejectUnknownCommand is cobra.NoArgs with suggestions. Cobra's own suggestions take
-// several lines, and errors are printed on one.
+// rejectUnknownCommand returns an error if args is not empty, because args[0] is then an unknown command. The error
+// suggests similar command names on the same line. Cobra's own suggestions take several lines, and resilver prints each
+// error on one.
 func rejectUnknownCommand(c *cobra.Command, args []string) error {
 	err := cobra.NoArgs(c, args)
 	if err == nil {
@@ -214,4 +215,5 @@ func cancelsOnSIGHUP(c *cobra.Command) bool {
 
 func (a *app) wantsJSON() bool { return a.output == "json" }
 
+// printf prints to stdout with [safeFprintf], which replaces line breaks and control characters in args.
 func (a *app) printf(format string, args ...any) { safeFprintf(a.Stdout, format, args...) }

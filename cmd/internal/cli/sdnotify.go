@@ -23,8 +23,8 @@ type sdNotifier struct {
 	address  string       // the listener's configured address
 }
 
-// ready tells systemd that all parts of the service are running. It also extends a watchdog timeout that is shorter
-// than five heartbeat intervals.
+// ready tells systemd that all parts of the service are running. If systemd's watchdog timeout is shorter than five
+// heartbeat intervals, it also raises the timeout to that.
 func (n *sdNotifier) ready(heartbeatInterval time.Duration) {
 	timeout, err := sd.SdWatchdogEnabled(false)
 	if err != nil {
@@ -66,7 +66,8 @@ func (n *sdNotifier) listen(address string) (net.Listener, error) {
 	return duplicateListener(n.listener)
 }
 
-// releaseUnlessAt closes the listener and removes it from systemd's store if its address differs from the given one.
+// releaseUnlessAt closes the HTTP listener and removes it from systemd's file descriptor store, unless it was opened
+// for address. This frees the old port after http.listen has changed.
 func (n *sdNotifier) releaseUnlessAt(address string) {
 	if n.listener == nil || n.address == address {
 		return

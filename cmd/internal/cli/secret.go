@@ -83,7 +83,8 @@ func (a *app) secretEndCommand() *cobra.Command {
 	return c
 }
 
-// revokeOldSecret revokes the old cluster secret, and waits until the nodes have rotated everything derived from it.
+// revokeOldSecret revokes the old cluster secret, and waits until the nodes have replaced the passwords and the gossip
+// key derived from it. It then lists the nodes that missed the change.
 func (a *app) revokeOldSecret(ctx context.Context, client *admin.Client, req admin.RevokeSecretsRequest) error {
 	secrets, err := client.RevokeOldSecrets(ctx, req)
 	if err != nil {
@@ -123,8 +124,9 @@ func (a *app) revokeOldSecret(ctx context.Context, client *admin.Client, req adm
 	return nil
 }
 
-// removedContainersText returns the message of `node remove` in containers, which says whether the removed nodes can
-// still join. Data nodes can, because they have the cluster secret.
+// removedContainersText returns the message of `resilver node remove` for a cluster that runs in containers. The
+// message says whether the removed nodes can join again. An arbiter cannot, but a data node can, because it has the
+// cluster secret.
 func removedContainersText(statusBeforeRemoval admin.Status, nodes []string) string {
 	isRemovedArbiter := func(a admin.ArbiterStatus) bool { return a.Name == nodes[0] }
 	if len(nodes) == 1 && slices.ContainsFunc(statusBeforeRemoval.Arbiters, isRemovedArbiter) {

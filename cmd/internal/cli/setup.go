@@ -36,8 +36,8 @@ type setupFlags struct {
 	moved     []string     // the nodes that get a new address
 }
 
-// mayRestart reports whether --restart applies to the node. A new address gives all nodes a new bundle, but is no
-// reason to restart the others.
+// mayRestart reports whether setup may restart mysqld on the node. That requires --restart. If some nodes get a new
+// address, only those may be restarted, although all nodes get a new bundle.
 func (flags setupFlags) mayRestart(node string) bool {
 	return flags.remote.restart && (len(flags.moved) == 0 || slices.Contains(flags.moved, node))
 }
@@ -154,6 +154,8 @@ func (flags setupFlags) check() error {
 	return &usageError{errors.New(problem)}
 }
 
+// setup runs `resilver setup`, except for --remove. It creates or updates the cluster in the CA directory, and then
+// creates a bundle for each node that needs one. With --ssh, it also installs the bundles.
 func (a *app) setup(ctx context.Context, flags setupFlags, args []string) error {
 	flags.dir = cmp.Or(flags.dir, flags.cluster+caDirSuffix)
 	if err := flags.check(); err != nil {
@@ -233,7 +235,7 @@ func (a *app) deliverBundles(
 			return err
 		}
 	}
-	if err := finishProcedures(cluster, flags, out.Bundles); err != nil {
+	if err := markChangesComplete(cluster, flags, out.Bundles); err != nil {
 		return err
 	}
 
@@ -253,9 +255,10 @@ func newBundleOutput(node bundle.Node, login string) bundleOutput {
 	return bundleOutput{Node: node.Name, Address: node.Address, File: node.Name + bundle.Suffix, login: login}
 }
 
-// finishProcedures records that an address or password change is complete, so that the next command does not resume
-// it. The bundles have been installed, or are the operator's to install.
-func finishProcedures(cluster *bundle.Cluster, flags setupFlags, bundles []bundleOutput) error {
+// markChangesComplete records in the CA directory that a change of node addresses or of the replication password is
+// complete, so that the next setup command does not resume it. An address change counts as complete only if bundles
+// covers every node. Call it after installing the bundles over SSH, or after writing them for the operator to install.
+func markChangesComplete(cluster *bundle.Cluster, flags setupFlags, bundles []bundleOutput) error {
 	if len(bundles) == len(cluster.Nodes) {
 		if err := cluster.FinishMove(); err != nil {
 			return err
@@ -268,6 +271,7 @@ func finishProcedures(cluster *bundle.Cluster, flags setupFlags, bundles []bundl
 	return cluster.Finish(bundle.PasswordChange)
 }
 
+// writeBundles saves the cluster's pending changes, and then writes each of the bundles to its file.
 func writeBundles(ctx context.Context, cluster *bundle.Cluster, bundles []bundleOutput) error {
 	if err := cluster.Commit(); err != nil {
 		return err
@@ -347,7 +351,8 @@ func (a *app) printSetupHeading(flags setupFlags, out setupOutput, given []bundl
 	}
 }
 
-// commandWords returns the first words of another setup command for this cluster.
+// commandWords returns `resilver setup --cluster NAME` as separate words, with --dir if it is not the default. Messages
+// append flags to it to suggest a command.
 func (flags setupFlags) commandWords() []string {
 	words := []string{"resilver", "setup", "--cluster", flags.cluster}
 	if flags.dir != flags.cluster+caDirSuffix {

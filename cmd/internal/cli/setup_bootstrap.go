@@ -50,7 +50,7 @@ func (a *app) bootstrapOverSSH(ctx context.Context, cluster *bundle.Cluster, fla
 	if err := awaitAll(ctx, progress, targets); err != nil {
 		return fmt.Errorf("%w; the sidecars keep trying, and you can run the same command again", err)
 	}
-	if err := finishProcedures(cluster, flags, nodes); err != nil {
+	if err := markChangesComplete(cluster, flags, nodes); err != nil {
 		return err
 	}
 
@@ -107,8 +107,10 @@ func newTargets(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutp
 	return targets, nil
 }
 
-// installAll installs the first primary last. Once restarted, it is read-only until the other sidecars run. A
-// running primary that changes the replication account comes first, because the replicas need that account.
+// installAll runs `resilver install` on each target over SSH, and stops at the first failure. The node that becomes a
+// new cluster's first primary is installed last, because after its restart it stays read-only until the other sidecars
+// run. A running primary that changes the replication account is installed first, because the replicas need that
+// account.
 func installAll(ctx context.Context, progress io.Writer, targets []*target, flags setupFlags) error {
 	ordered := slices.Clone(targets)
 	isFirstPrimary := func(t *target) bool { return t.inspection.Role == install.RoleFirstPrimary }
@@ -161,7 +163,9 @@ func remoteInstallFlags(flags setupFlags, node string) string {
 	return strings.Join(args, " ")
 }
 
-// awaitAll waits on each node in turn, because only its own sidecar knows why a clone does not start.
+// awaitAll runs `resilver wait` on each target over SSH, to wait until it is the writable primary, a healthy replica or
+// an arbiter. It skips nodes whose mysqld is not running. It asks every node, because only a node's own sidecar knows
+// why its clone does not start.
 func awaitAll(ctx context.Context, progress io.Writer, targets []*target) error {
 	for _, t := range targets {
 		if t.inspection.ServerDown {

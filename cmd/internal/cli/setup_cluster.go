@@ -55,7 +55,9 @@ func parseVirtualIPFlag(value string) (string, error) {
 	return vip.String(), nil
 }
 
-// defineCluster creates or updates the cluster. It returns the nodes that need a new bundle.
+// defineCluster opens the cluster in the CA directory and applies --add or --renew, or creates the cluster if it is
+// missing or still a draft. It also accepts a repetition of the command that created the cluster. It returns the
+// cluster and the nodes that need a new bundle.
 func (a *app) defineCluster(ctx context.Context, flags setupFlags, nodes []bundle.Node) (*bundle.Cluster, []bundle.Node, error) {
 	cluster, err := bundle.Open(flags.dir)
 	missing := errors.Is(err, bundle.ErrNoCluster)
@@ -106,7 +108,9 @@ func checkVirtualIP(ctx context.Context, cluster *bundle.Cluster) error {
 	return nil
 }
 
-// createCluster creates a cluster. draft is an earlier definition of which nothing was installed, or nil.
+// createCluster creates a new cluster in the CA directory. Without --failover, it may ask the operator about automatic
+// failover. draft is the definition from an earlier run that installed nothing, or nil; only its failover choice is
+// reused.
 func (a *app) createCluster(ctx context.Context, flags setupFlags, nodes []bundle.Node, draft *bundle.Cluster) (*bundle.Cluster, error) {
 	cluster := &bundle.Cluster{
 		Dir:       flags.dir,
@@ -141,7 +145,9 @@ func (a *app) createCluster(ctx context.Context, flags setupFlags, nodes []bundl
 	return cluster, cluster.Create(ctx)
 }
 
-// checkRepeatedSetup accepts the command that created the cluster once more, so that an interrupted setup can be resumed.
+// checkRepeatedSetup checks a setup command without --add or --renew for a cluster that already exists. It returns nil
+// if the command repeats the one that created the cluster, so that an interrupted setup can be resumed. Otherwise it
+// returns a usage error that says which command to use instead.
 func checkRepeatedSetup(cluster *bundle.Cluster, flags setupFlags, nodes []bundle.Node) error {
 	exists := fmt.Sprintf("cluster %s already exists in %s", flags.cluster, flags.dir)
 	unknown := func(n bundle.Node) bool { return !slices.Contains(cluster.Nodes, n) }
@@ -176,7 +182,8 @@ func checkRepeatedSetup(cluster *bundle.Cluster, flags setupFlags, nodes []bundl
 	return &usageError{errors.New(exists + problem)}
 }
 
-// renewNodes saves changed addresses, and returns the nodes that need a new bundle.
+// renewNodes applies the addresses given with --renew to the cluster, and returns the nodes that need a new bundle.
+// Those are the given nodes, or all nodes if none was given or an address has changed.
 func renewNodes(ctx context.Context, cluster *bundle.Cluster, _ setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
 	moved, err := cluster.UpdateAddresses(ctx, nodes)
 	if err != nil {
@@ -188,7 +195,8 @@ func renewNodes(ctx context.Context, cluster *bundle.Cluster, _ setupFlags, node
 	return nodes, nil
 }
 
-// addNodes adds nodes to the cluster, and returns those that need a new bundle.
+// addNodes adds nodes to the cluster, and returns the nodes that need a new bundle. Those are the added nodes, and also
+// all other data nodes if the replication account must be extended to admit a new address.
 func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, flags setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
 	// With --ssh, a node may be left from an interrupted run of the same command.
 	alreadyAdded := func(n bundle.Node) bool { return flags.ssh && slices.Contains(cluster.Nodes, n) }
@@ -217,7 +225,8 @@ func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, flags setup
 	return slices.Concat(bundle.DataNodes(others), nodes), nil
 }
 
-// topologyWarning explains why a cluster of this shape cannot survive the loss of a node. It is nil if it can.
+// topologyWarning returns a warning, as an error, if the cluster has too few nodes or data nodes to survive the loss of
+// one. Otherwise it returns nil.
 func topologyWarning(cluster *bundle.Cluster, flags setupFlags) error {
 	add := append(flags.commandWords(), "--add")
 	dataNodes := len(bundle.DataNodes(cluster.Nodes))

@@ -17,7 +17,8 @@ import (
 
 // This file is the first stage of `setup --ssh`. It finds the obstacles on all nodes before any node is changed.
 
-// inspectOverSSH is [inspectAll] for nodes whose bundles are yet to be created.
+// inspectOverSSH checks over SSH whether resilver can be installed on the nodes, using bundles that exist only in
+// memory. It changes no node, and its error lists the problems. See [inspectAll].
 func (a *app) inspectOverSSH(ctx context.Context, cluster *bundle.Cluster, flags setupFlags, nodes []bundleOutput) error {
 	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {
@@ -26,14 +27,16 @@ func (a *app) inspectOverSSH(ctx context.Context, cluster *bundle.Cluster, flags
 	return inspectAll(ctx, a.progressWriter(), cluster, targets, flags)
 }
 
-// inspectAll prints what it finds on each node and the planned restarts. Its error lists every problem.
+// inspectAll runs `resilver install --inspect` on each target over SSH, and stores the result in the target. It prints
+// a summary of each node and the planned restarts of mysqld. The error lists every problem that must be fixed before
+// any node is changed, including blocked ports.
 func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster, targets []*target, flags setupFlags) error {
 	safeFprintf(progress, "inspecting %d nodes\n", len(targets))
 	for _, t := range targets { // one at a time, because ssh may prompt
 		t.inspection = t.inspect(ctx, flags)
 		safeFprintf(progress, "  %s: %s\n", t.Name, t.inspection.summary())
 	}
-	probers := slices.Concat(targets, inspectMember(ctx, cluster, targets))
+	probers := slices.Concat(targets, inspectExistingNode(ctx, cluster, targets))
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -66,9 +69,10 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 	return nil
 }
 
-// blocksSetup reports whether this node's problems must keep setup from changing any node, in a cluster whose
-// replication the operator manages. If the node is already installed, the others can be renewed or upgraded without it,
-// and only its own installation fails.
+// blocksSetup reports whether this node's problems must keep setup from changing any node. It is used for clusters
+// whose replication the operator manages. An inspected node blocks setup if resilver is not installed on it yet, or was
+// installed from another CA. Otherwise only its own installation fails, and the others can be renewed or upgraded
+// without it. A node that could not be inspected blocks only the creation of a new cluster.
 func (t *target) blocksSetup(all []*target, flags setupFlags) bool {
 	if !t.inspection.failed {
 		return !t.inspection.Installed || t.inspection.OtherCA
@@ -78,8 +82,10 @@ func (t *target) blocksSetup(all []*target, flags setupFlags) bool {
 	return !flags.renew && !flags.add && !slices.ContainsFunc(all, func(other *target) bool { return other.inspection.Installed })
 }
 
-// inspectMember inspects one of the other data nodes if a node is added, to test the ports in both directions.
-func inspectMember(ctx context.Context, cluster *bundle.Cluster, targets []*target) []*target {
+// inspectExistingNode inspects one data node that is not among targets, so that the ports between it and a new node can
+// be tested in both directions. It returns that node as the only element. It returns nil if no target is a new node, or
+// if all data nodes are targets.
+func inspectExistingNode(ctx context.Context, cluster *bundle.Cluster, targets []*target) []*target {
 	if !slices.ContainsFunc(targets, func(t *target) bool { return !t.inspection.Installed && !t.inspection.failed }) {
 		return nil
 	}
@@ -126,7 +132,7 @@ func (t *target) checkPortsReachable(all []*target) error {
 func (t *target) inspect(ctx context.Context, flags setupFlags) inspection {
 	var found inspection
 	installArgs := "--inspect " + remoteInstallFlags(flags, t.Name)
-	if flags.remote.provision && !t.bootstrapped { // such a cluster provisions an empty server anyway
+	if flags.remote.provision && !t.bootstrapped { // with --primary, empty servers are provisioned anyway
 		installArgs += " --provision"
 	}
 
@@ -144,7 +150,9 @@ func (t *target) inspect(ctx context.Context, flags setupFlags) inspection {
 	return found
 }
 
-// bootstrapProblems returns the states in which install would succeed, but the cluster would never become ready.
+// bootstrapProblems returns a problem if this node's mysqld is not running, or is to be the first primary and needs a
+// restart that --restart has not allowed. In both cases install would succeed, but the cluster would never become
+// ready.
 func (t *target) bootstrapProblems(flags setupFlags) []string {
 	found := t.inspection
 	switch {
@@ -156,7 +164,7 @@ func (t *target) bootstrapProblems(flags setupFlags) []string {
 	return nil
 }
 
-// explainSSHError adds the fix to an error of ssh or sudo.
+// explainSSHError returns a message for an error of ssh or sudo on this node, with advice on how to fix it.
 func (t *target) explainSSHError(err error) string {
 	text := err.Error()
 	switch {
@@ -176,7 +184,9 @@ func (t *target) explainSSHError(err error) string {
 		strings.TrimSuffix(text, "."), quote.Shell(t.login))
 }
 
-// conflicts returns the problems that only a comparison of the nodes reveals. Each pair is reported once.
+// conflicts returns this node's problems that only a comparison with the other nodes reveals: incompatible servers, too
+// little disk space for a clone, or an empty first primary while another node has the data. Servers are compared only
+// with the nodes before t in all, so that each pair is reported once.
 func (t *target) conflicts(all []*target) []string {
 	var problems []string
 	for _, other := range all[:slices.Index(all, t)] {
@@ -193,7 +203,8 @@ func (t *target) conflicts(all []*target) []string {
 		}
 	}
 
-	// This node may not know of another node that has the data, because that node's sidecar may be stopped.
+	// Another node may already have the cluster's data. This node's own inspection misses that if the other node's
+	// sidecar is stopped.
 	withData := slices.IndexFunc(all, func(other *target) bool {
 		found := other.inspection
 		return found.Series != "" && found.Role == install.RoleUnchanged && !found.Empty && len(found.Problems) == 0

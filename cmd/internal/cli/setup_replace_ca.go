@@ -17,7 +17,8 @@ import (
 
 // This file is the part of setup that deals with nodes that were installed from another CA.
 
-// readInstalled returns a file in a node's configuration directory, or "" if it does not exist.
+// readInstalled reads the named file in a node's configuration directory over SSH. It returns "" if the file does not
+// exist.
 func readInstalled(ctx context.Context, login, name string) (string, error) {
 	path := quote.Shell(bundle.ConfigDir + name)
 	script := "test ! -e " + path + " || cat " + path
@@ -81,8 +82,9 @@ func recoverCluster(ctx context.Context, flags setupFlags, given nodeArguments) 
 	return cluster, nil
 }
 
-// refuseExistingCA refuses a directory whose CA the nodes may already use: --replace-ca would keep that CA, and
-// overwrite the rest. A draft may be overwritten, because nothing was installed from it.
+// refuseExistingCA returns an error if the CA directory already holds a cluster or a CA key, which the nodes may be
+// using. --replace-ca would keep that CA and overwrite the other files. It allows the directory of an interrupted CA
+// replacement, and that of a draft cluster, from which nothing was installed.
 func refuseExistingCA(cluster *bundle.Cluster, flags setupFlags) error {
 	existing, err := bundle.Open(flags.dir)
 	draft := err == nil && existing.Draft
@@ -97,7 +99,8 @@ func refuseExistingCA(cluster *bundle.Cluster, flags setupFlags) error {
 		"To create bundles from its CA instead, run `%s --renew`", dir, quote.Shell("mv", dir, dir+".old"), quote.Shell(flags.commandWords()...))
 }
 
-// refuseUnmarkedArbiters keeps the database passwords from an arbiter that is listed as a data node.
+// refuseUnmarkedArbiters returns an error if a node that is listed as a data node is installed as an arbiter, which it
+// checks over SSH. That arbiter would otherwise get a bundle with the database passwords.
 func refuseUnmarkedArbiters(ctx context.Context, given nodeArguments) error {
 	for _, n := range bundle.DataNodes(given.nodes) {
 		login := given.logins[n.Name]
@@ -109,8 +112,8 @@ func refuseUnmarkedArbiters(ctx context.Context, given nodeArguments) error {
 	return nil
 }
 
-// localFileReader returns a function like [readInstalled] that reads from a local copy of a node's configuration
-// directory.
+// localFileReader returns a function that reads the named file in dir, a local copy of a node's configuration
+// directory. The function returns "" if the file does not exist.
 func localFileReader(dir string) func(name string) (string, error) {
 	return func(name string) (string, error) {
 		text, err := os.ReadFile(filepath.Join(dir, name))
@@ -121,7 +124,9 @@ func localFileReader(dir string) func(name string) (string, error) {
 	}
 }
 
-// replaceCA is `setup --replace-ca`. After an interruption, it keeps the new CA and repeats every step.
+// replaceCA runs `setup --replace-ca`, which gives a running cluster a new CA after its CA directory was lost. It
+// recreates the directory. With --ssh, it then moves every node to the new CA. Otherwise it writes the bundles and
+// prints the commands to run. If it is run again after an interruption, it keeps the new CA and repeats every step.
 func (a *app) replaceCA(ctx context.Context, flags setupFlags, given nodeArguments) error {
 	cluster, err := recoverCluster(ctx, flags, given)
 	if err != nil {

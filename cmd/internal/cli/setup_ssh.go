@@ -187,7 +187,9 @@ type remoteCall struct {
 	progress io.Writer // receives stderr as it arrives; may be nil
 }
 
-// run returns the command's output. Its error is the command's stderr.
+// run runs the ssh or scp command in argv, and returns its stdout, even if it fails. The error's text is the command's
+// stderr, or only the last line of it if c.progress has already shown the rest. The error is errSudoPassword if sudo
+// has asked for a password.
 func (c remoteCall) run(ctx context.Context, argv ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()

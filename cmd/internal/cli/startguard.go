@@ -84,8 +84,9 @@ func (a *app) startGuardLogger() *slog.Logger { return slog.New(slog.NewTextHand
 // startGuardCommandName is the name of the command that mysqld's unit runs before each start.
 const startGuardCommandName = "start-guard"
 
-// joinUnquotedDatadir reassembles a datadir that a unit has passed without quoting its spaces, and prints a warning
-// about it. If the result does not exist, it returns "", so that the state directory alone decides. Such a unit must
+// joinUnquotedDatadir reassembles a datadir path that a systemd unit has passed without quoting its spaces, so that its
+// later words arrived as extraArgs. It prints a warning, and returns the path together with that warning. If the path
+// does not exist, it returns "", so that the state directory alone decides whether mysqld may start. Such a unit must
 // not keep a healthy server down, because systemd treats a refusal as a skipped start, not as a failure.
 func (a *app) joinUnquotedDatadir(datadir string, extraArgs []string) (string, error) {
 	warning := fmt.Errorf("start-guard got unexpected arguments %q: run `resilver install`, or quote the datadir in the unit's drop-in", extraArgs)
@@ -98,10 +99,10 @@ func (a *app) joinUnquotedDatadir(datadir string, extraArgs []string) (string, e
 	return datadir, warning
 }
 
-// guardWithBrokenConfig decides whether mysqld may start if state_dir cannot be loaded from an invalid configuration
-// file. It checks every state directory that the file may refer to. A broken file must not keep a database down that
-// has no rebuild in progress: systemd treats a refusal as a skipped start, and shows the reason only in the unit's
-// journal.
+// guardWithBrokenConfig decides whether mysqld may start when the configuration file is too broken to load state_dir
+// from it. It returns nil if none of the state directories that the file may refer to shows a rebuild in progress, and
+// an error otherwise. A broken file alone must not keep the database down: systemd treats a refusal as a skipped start,
+// and shows the reason only in the unit's journal.
 func (a *app) guardWithBrokenConfig(configFile, datadir string, configErr error) error {
 	stateDirs, err := config.StateDirsIn(configFile)
 	if err != nil {

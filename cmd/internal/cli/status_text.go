@@ -73,6 +73,8 @@ func printStatusFix(w io.Writer, fix string) {
 	}
 }
 
+// printClusterVerdict prints the first lines of the status: the cluster's overall health, expired certificates, any
+// problem with writes, and the state of automatic failover and semi-sync.
 func printClusterVerdict(w io.Writer, status admin.Status) {
 	verdict := admin.VerdictOf(status)
 	safeFprintf(w, "%s\n", verdict.Summary)
@@ -159,8 +161,8 @@ func printNodesTable(w io.Writer, status admin.Status) {
 	printTable(w, rows)
 }
 
-// roleAndHealth returns the ROLE and HEALTH columns. They are more specific than the JSON values, which are "unknown"
-// for any node without a source.
+// roleAndHealth returns the ROLE and HEALTH columns of the status table. For a node without a replication source, the
+// JSON values are "unknown". The table shows "ex-primary" or "read-only" instead if they apply.
 func roleAndHealth(node admin.NodeStatus) (role, health string) {
 	role, health = string(node.Role), string(node.Health)
 	if node.Role == state.RoleUnknown && node.Reason == state.FormerPrimary {
@@ -172,6 +174,8 @@ func roleAndHealth(node admin.NodeStatus) (role, health string) {
 	return role, health
 }
 
+// printNodeProblems prints a node's problems with their fix, and the error of its last drill or backup if that has
+// failed.
 func printNodeProblems(w io.Writer, node admin.NodeStatus) {
 	if node.Detail != "" {
 		lines := conditionLines(node)
@@ -191,8 +195,9 @@ func printNodeProblems(w io.Writer, node admin.NodeStatus) {
 	}
 }
 
-// conditionLines splits a node's Detail into one line for each condition, and omits redundant conditions. If a sidecar
-// of another release has worded Detail differently than this binary would, it returns Detail as a single line.
+// conditionLines returns one line for each of a node's problems and for each statement about what will happen next
+// (node.Outlook), without the redundant ones. node.Detail has the same information on a single line. If a sidecar of
+// another release has worded node.Detail differently than this binary would, node.Detail is the only line.
 func conditionLines(node admin.NodeStatus) []string {
 	nodeState := state.State{Conditions: node.Conditions}
 	if nodeState.Describe(node.Outlook...).Detail != node.Detail {
@@ -220,6 +225,8 @@ func conditionLines(node admin.NodeStatus) []string {
 
 const renewExpiredHint = "renew the expired certificates (see above), and start any sidecar that is down"
 
+// printClusterProblems prints the problems that concern the whole cluster, such as missing sidecars, a lost quorum,
+// pauses, an open circuit breaker and expiring certificates.
 func printClusterProblems(w io.Writer, status admin.Status) {
 	for _, address := range status.NeverSeen {
 		safeFprintf(w, "%s: no sidecar has responded at this address (cluster.join)\n", address)

@@ -63,8 +63,9 @@ func (a *app) superviseCommand() *cobra.Command {
 	return c
 }
 
-// supervise runs mysqld as a child process until ctx is cancelled, with the fence process built in. Before it stops
-// mysqld, it asks the sidecar for a switchover if the policy calls for one.
+// supervise runs mysqld as a child process until ctx is cancelled. It also does the work of `resilver fence`: it renews
+// the primary lease, or fences the primary, if the sidecar fails. Before it stops mysqld, it asks the sidecar for a
+// switchover if the policy calls for one.
 func (a *app) supervise(ctx context.Context, configFile string, command []string, user string, stopTimeout time.Duration) error {
 	stateDir, logConfig, err := config.LoadStateDir(configFile)
 	if err != nil {
@@ -173,11 +174,13 @@ func (a *app) fenceCommand() *cobra.Command {
 // sidecarRestartTime covers the RestartSec of resilver.service, and the sidecar's start.
 const sidecarRestartTime = 5 * time.Second
 
-// awaitRestartingSidecar waits briefly if systemd is starting the sidecar. That happens when one run of the package
-// manager upgrades both resilver and the server, or when one command restarts both units.
+// awaitRestartingSidecar waits up to sidecarRestartTime for the sidecar's admin socket, unless the sidecar's unit is
+// stopped and not about to start. The sidecar restarts together with mysqld when one run of the package manager
+// upgrades both resilver and the server, or when one command restarts both units.
 //
-// During a restart of mysqld, systemd would start the sidecar only after this process has exited: the sidecar is
-// ordered after resilver-finish.service, whose start job waits for mysqld's stop. That order only matters at boot.
+// It also tells systemd to run the sidecar's queued start job now. Otherwise that job would wait for this process to
+// exit: the sidecar is ordered after resilver-finish.service, whose start waits for mysqld's stop, and this process is
+// part of that stop. The order can be skipped, because it only matters at boot.
 func awaitRestartingSidecar(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, sidecarRestartTime)
 	defer cancel()
@@ -201,7 +204,10 @@ func awaitRestartingSidecar(ctx context.Context, socket string) error {
 // meantime.
 type neverBusy struct{}
 
-func (neverBusy) Busy() string   { return "" }
+// Busy returns "", which means that the fence process may exit now.
+func (neverBusy) Busy() string { return "" }
+
+// Retire returns "", because the fence process has no work to finish before it exits.
 func (neverBusy) Retire() string { return "" }
 
 // superviseOutput is the JSON of supervise --start.

@@ -61,6 +61,8 @@ func (a *app) switchOver(ctx context.Context, client *admin.Client, req model.Sw
 	return nil
 }
 
+// printSwitchover prints the result of a switchover. With planOnly, it prints the steps that a switchover would take,
+// or that it would be refused, and the safety checks.
 func (a *app) printSwitchover(result model.SwitchoverResult, planOnly bool) {
 	switch {
 	case result.From != "" && result.From == result.To:

@@ -42,6 +42,8 @@ func (a *app) uninstallCommand() *cobra.Command {
 	return c
 }
 
+// uninstall removes resilver from this host, and prints what was kept. With dryRun, it only prints the changes. It
+// requires root.
 func (a *app) uninstall(ctx context.Context, opts install.RemoveOptions, dryRun bool) error {
 	if os.Geteuid() != 0 {
 		return errRootRequired
@@ -74,7 +76,8 @@ func (a *app) uninstall(ctx context.Context, opts install.RemoveOptions, dryRun 
 	return nil
 }
 
-// warnBeforeUninstall prints the warning, if any, and lets an operator at a terminal back out.
+// warnBeforeUninstall prints the warning, if there is one. With mayAsk, it then asks an operator at a terminal for
+// confirmation, and returns an error if the operator declines.
 func (a *app) warnBeforeUninstall(warning string, mayAsk bool) error {
 	if warning == "" {
 		return nil

@@ -112,8 +112,9 @@ func (w *upgradeWatcher) awaitUpgrade(ctx context.Context) bool {
 	return false
 }
 
-// tryRetire retires the running service if it is idle, the new binary accepts the configuration, and systemd will start
-// that binary. It then returns the new version, and the process must exit. Otherwise it returns the reason to wait.
+// tryRetire checks that the running service is idle, that the new binary accepts the configuration, and that systemd
+// will start that binary. If so, it tells the service to start no new work, and returns the new version with an empty
+// waitReason. The process must then exit. Otherwise waitReason says why the upgrade must wait.
 func (w *upgradeWatcher) tryRetire(ctx context.Context) (version, waitReason string) {
 	if busyReason := w.process.Busy(); busyReason != "" {
 		return "", busyReason

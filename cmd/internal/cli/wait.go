@@ -74,7 +74,9 @@ type waitReason struct {
 	needsProvisioning bool   // the local server has no role, so it may be waiting to be provisioned
 }
 
-// waitForRole polls the sidecar, and prints to stderr what it is waiting for whenever that changes.
+// waitForRole polls the sidecar until the cluster has a quorum and a writable primary, and this node is the primary, a
+// healthy replica or an arbiter. It prints to stderr what it is waiting for whenever that changes. It returns an error
+// after timeout, which starts again as long as a clone is running.
 func (a *app) waitForRole(ctx context.Context, socket string, timeout time.Duration) (waitOutput, error) {
 	var lastReason string
 	var printedAt time.Time
@@ -144,7 +146,8 @@ func arbiterVoteWaitReason(ctx context.Context, client *admin.Client, arbiter st
 	return waitReason{waitingFor: arbiter + " to get its vote"}
 }
 
-// waitReasonFromStatus returns the first thing that is missing, in the order in which a cluster forms.
+// waitReasonFromStatus returns what `resilver wait` still has to wait for, or the zero value if this node is ready. It
+// checks in the order in which a cluster forms: a quorum, a writable primary, and then this node's replication.
 func waitReasonFromStatus(status admin.Status) waitReason {
 	self := localNode(status)
 	writes := cmp.Or(status.Writes, &state.Writes{})
@@ -186,7 +189,8 @@ func localNode(s admin.Status) admin.NodeStatus {
 	return admin.NodeStatus{}
 }
 
-// provisioningBlockerText returns the first safety check that blocks provisioning, as the end of a sentence.
+// provisioningBlockerText describes the first safety check that keeps this node's empty server from becoming a replica,
+// as text to append to a sentence. It returns "" if there is none, or if the request fails.
 func provisioningBlockerText(ctx context.Context, client *admin.Client, node string) string {
 	raw, err := client.Get(ctx, "plan?provision")
 	if err != nil {

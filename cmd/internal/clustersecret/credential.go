@@ -30,8 +30,9 @@ func CredentialHint(arbiter string) string {
 		"` on a data node, and write its output to the secret file of " + arbiter
 }
 
-// IssueCredential returns a new credential for an arbiter, as one line of text. The options are a data node's. It
-// changes none of that node's files, so it can run next to the sidecar or before the first start.
+// IssueCredential returns a new credential for an arbiter, as one line of text. The credential holds a certificate and
+// keys derived from each valid cluster secret. opts describes the data node on which this runs. None of that node's
+// files are changed, so it can run beside the sidecar or before the sidecar's first start.
 func IssueCredential(opts Options, arbiter string) (text string, err error) {
 	if err := peer.CheckName("node", arbiter); err != nil {
 		return "", err

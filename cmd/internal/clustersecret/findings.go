@@ -42,8 +42,9 @@ func (r *Keyring) Findings(peers Peers) []admin.Finding {
 	return slices.Concat(r.peerFindings(peers), r.fileFindings(), r.rotationFindings(peers))
 }
 
-// hasOtherSecret reports whether p is reachable and has a different oldest secret than this node. A peer that has yet
-// to learn of a revocation does not count as different.
+// hasOtherSecret reports whether p is reachable, and either uses a secret that this node does not accept or has a
+// different oldest secret. It returns false if p's oldest secret is one that this node has revoked, because p has only
+// yet to learn of the revocation.
 func (r *Keyring) hasOtherSecret(p Peer) bool {
 	if !p.Reachable {
 		return false
@@ -55,7 +56,8 @@ func (r *Keyring) hasOtherSecret(p Peer) bool {
 	return peerSecrets[0] != r.valid[0].id && !slices.Contains(r.revoked, peerSecrets[0])
 }
 
-// exclusionFindings returns why this node is excluded from the cluster, or nothing if it is not.
+// exclusionFindings returns a failure if this node's secret or arbiter credential is revoked, or differs from that of
+// so many peers that it has no majority. Otherwise it returns nothing.
 func (r *Keyring) exclusionFindings(peers Peers) (found findings) {
 	node := r.opts.Node
 	source := r.opts.Source
@@ -157,7 +159,8 @@ func (r *Keyring) fileFindings() (found findings) {
 	return found
 }
 
-// rotationFindings tells the operator the next step of a rotation that is in progress.
+// rotationFindings returns warnings that tell the operator the next step in replacing the cluster secret. It returns
+// nothing if only one secret is valid, because no replacement is then in progress.
 func (r *Keyring) rotationFindings(peers Peers) (found findings) {
 	if len(r.valid) == 1 {
 		return nil

@@ -73,7 +73,8 @@ func Open(opts Options) (*Keyring, error) {
 	return r, nil
 }
 
-// loadKeyring determines the valid secrets without writing anything.
+// loadKeyring reads the secret file and the list of revoked secrets, and returns a keyring with the secrets that are
+// still valid. It writes no files. If all secrets are revoked, the keyring gets a random placeholder secret.
 func loadKeyring(opts Options) (*Keyring, error) {
 	r := &Keyring{opts: opts}
 	r.readFile()
@@ -137,8 +138,9 @@ func (r *Keyring) readFile() {
 	}
 }
 
-// validFrom returns oldest, followed by those of its successors in the file that are not weak. oldest stays valid even
-// if the file no longer contains it, because only an operator's command revokes a secret.
+// validFrom returns the secrets that this node accepts if oldest is its oldest one: oldest itself, followed by the
+// later secrets in the secret file that are neither weak nor revoked. oldest is included even if the file no longer
+// contains it, because only an operator's command revokes a secret.
 func (r *Keyring) validFrom(oldest keyMaterial) []keyMaterial {
 	if i := indexByID(r.inFile, oldest.id); i >= 0 {
 		oldest = r.inFile[i] // a renewed credential has a newer certificate
@@ -166,8 +168,9 @@ func indexByID(secrets []keyMaterial, id string) int {
 	return slices.IndexFunc(secrets, func(m keyMaterial) bool { return m.id == id })
 }
 
-// update sets the oldest valid secret and the active one, and saves the result to disk. If activeID is not valid, the
-// oldest secret becomes active. A failure to save is stored in r.saveErr, and retried by the next call.
+// update recomputes the valid secrets starting from oldest, and selects activeID as the secret whose CA signs this
+// node's certificate. If activeID is not valid, it selects oldest. It then writes the key files and the list of revoked
+// secrets if they have changed. A write error is stored in r.saveErr, and the next call retries.
 func (r *Keyring) update(oldest keyMaterial, activeID string) {
 	r.valid = r.validFrom(oldest)
 	r.activeID = activeID
@@ -244,9 +247,9 @@ func (r *Keyring) statusLocked() model.Secrets {
 	return status
 }
 
-// SyncWithPeers catches up with the other nodes in a rotation of the secret. It adopts their revocations, drops the
-// secrets that are older than the majority's oldest one, and chooses the active secret. It reports whether the key
-// files have changed.
+// SyncWithPeers catches up with the other nodes while the cluster secret is being replaced. It revokes the secrets that
+// they have revoked, and drops those that are older than the majority's oldest one. It then chooses the secret whose CA
+// signs this node's certificate. It reports whether the key files have changed.
 func (r *Keyring) SyncWithPeers(peers Peers) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -264,8 +267,9 @@ func (r *Keyring) SyncWithPeers(peers Peers) bool {
 	return r.writtenState != writtenBefore
 }
 
-// AnnounceRevocation makes a valid secret the active one, and reports to the other nodes that the older secrets are being
-// revoked. Every node that has the secret then switches to it. The returned function withdraws that report.
+// AnnounceRevocation switches this node's certificate to the valid secret with this ID, and sets Revoking in the status
+// that the other nodes read. Every node that has that secret then switches to it too. Nothing is revoked until
+// [Keyring.RevokeBefore]. The returned function clears Revoking.
 func (r *Keyring) AnnounceRevocation(id string) (done func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -279,7 +283,8 @@ func (r *Keyring) AnnounceRevocation(id string) (done func()) {
 	}
 }
 
-// RevokeBefore permanently revokes all secrets that are older than the one with this ID, and makes that one active.
+// RevokeBefore permanently revokes all secrets that are older than the one with this ID, and switches this node's
+// certificate to that secret. It returns an error if that secret is not valid, or if the result cannot be saved.
 func (r *Keyring) RevokeBefore(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -353,9 +358,9 @@ func (r *Keyring) KeyFilePath(name string) string { return filepath.Join(r.opts.
 // that time knows it. The seal is a MAC that shows which secret that was.
 const sealPrefix = "# "
 
-// Seal appends a MAC to the text of a gossip key file. The MAC shows that the key was created while no secret older
-// than this node's oldest one was valid. An arbiter cannot seal, so the data nodes soon replace a key that it has
-// created.
+// Seal appends a MAC, computed with this node's oldest valid secret, to the text of a gossip key file. The MAC proves
+// that no older secret was still valid when the key was created. An arbiter lacks the secret, so it returns key
+// unchanged, and the data nodes soon replace that unsealed key.
 func (r *Keyring) Seal(key string) string {
 	if r.opts.Arbiter {
 		return key

@@ -145,8 +145,9 @@ type nodeKeys struct {
 	GossipKey  string `json:"gossip_key"`
 }
 
-// keysFor returns the keys for opts.Node. If m is a secret, it issues a new certificate, using opts.Dir for temporary
-// files.
+// keysFor returns the CA certificate, node certificate and gossip key of opts.Node. On a data node it derives them from
+// the secret and issues a new certificate, using opts.Dir for temporary files. On an arbiter it returns the keys from
+// the credential.
 func (m keyMaterial) keysFor(opts Options) (keys nodeKeys, err error) {
 	if m.isIssued() {
 		return m.issued, nil
@@ -184,8 +185,9 @@ func (m keyMaterial) keysFor(opts Options) (keys nodeKeys, err error) {
 	return keys, errors.Join(caErr, certErr, keyErr)
 }
 
-// writeKeyFiles creates the files in opts.Dir that a bundle of `resilver setup` would provide. The certificate comes
-// from the active secret, the CAs from all valid ones, and the gossip key and the password from the oldest.
+// writeKeyFiles writes the node's certificate, the CA certificates, the gossip key and, on a data node, the replication
+// password to opts.Dir. Outside containers, a bundle of `resilver setup` provides these files. The certificate comes
+// from the secret activeID, the CAs from all valid secrets, and the gossip key and the password from the oldest.
 func writeKeyFiles(opts Options, valid []keyMaterial, activeID string) error {
 	var allKeys []nodeKeys
 	var caCerts string

@@ -50,8 +50,8 @@ func (peers Peers) NamesWhere(matches func(Peer) bool) (names []string) {
 	return names
 }
 
-// isMajority reports whether more than half of the voters satisfy matches. This node counts as a voter too, and
-// selfMatches says on which side.
+// isMajority reports whether more than half of the Raft voters satisfy matches. This node counts as one more voter,
+// which matches if selfMatches is true.
 func (peers Peers) isMajority(selfMatches bool, matches func(Peer) bool) bool {
 	voters := 1
 	matching := 0
@@ -78,8 +78,8 @@ func (peers Peers) QuorumAccepts(id string) bool {
 
 // countRevoked returns how many of this node's valid secrets, counted from the oldest, the peers have revoked.
 //
-// A peer is believed only about secrets that are older than the one that its certificate proves it to have. So someone
-// who has only the old secret cannot revoke the new one.
+// A peer's certificate proves that it has a particular secret. Its revocations count only for secrets older than that
+// one, so someone who has only the old secret cannot revoke the new one.
 func (peers Peers) countRevoked(validIDs []string) int {
 	count := 0
 	for _, p := range peers {
@@ -101,8 +101,8 @@ func (peers Peers) countRevoked(validIDs []string) int {
 // oldest, or 0 if there is none. The secrets before it were never the cluster's, or were revoked without this node
 // learning of it.
 //
-// This node counts towards the majority for a newer secret if its oldest one has been removed from its secret file, and
-// no peer lacks the newer one.
+// fileLacksOldest means that validIDs[0] has been removed from this node's secret file. This node then counts towards
+// the majority for any newer secret that no peer lacks.
 func (peers Peers) majorityOldestIndex(validIDs []string, fileLacksOldest bool) int {
 	for i, id := range validIDs {
 		usesAsOldest := func(p Peer) bool { return p.Reported != nil && p.Active == id && p.ValidSecrets()[0] == id }

@@ -34,6 +34,7 @@ func main() {
 	}
 }
 
+// generate writes the man pages and the bash, zsh and fish completions into dir.
 func generate(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // public documentation
 		return err
@@ -56,7 +57,8 @@ var markup = regexp.MustCompile(`[\\*_<>\[\]|]`)
 
 func escapeMarkdown(text string) string { return markup.ReplaceAllString(text, `\$0`) }
 
-// escapeHelp protects the plain-text help, which cobra renders as Markdown.
+// escapeHelp escapes the Markdown characters in the help of c and its subcommands, and appends each command's aliases.
+// The help is plain text, but cobra renders it as Markdown for the man pages.
 func escapeHelp(c *cobra.Command) {
 	if c.Name() == "completion" {
 		return // cobra's own help is Markdown already

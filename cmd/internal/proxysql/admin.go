@@ -40,7 +40,8 @@ type sqlAdmin struct {
 	hostgroups config.ProxySQLHostgroups
 }
 
-// openAdmin reads the password. It connects on first use, and again after an error.
+// openAdmin reads the password file, and returns a client for ProxySQL's admin interface. The client connects on first
+// use, and reconnects after an error.
 func openAdmin(cfg *config.ProxySQL) (*sqlAdmin, error) {
 	password, err := secret.FromFile(cfg.Admin.PasswordFile)
 	if err != nil {
@@ -68,7 +69,7 @@ func openAdmin(cfg *config.ProxySQL) (*sqlAdmin, error) {
 
 func (a *sqlAdmin) close() error { return a.db.Close() }
 
-// hostgroupList is the cluster's hostgroups for an IN clause.
+// hostgroupList returns the IDs of the cluster's hostgroups in parentheses, for an IN clause.
 func (a *sqlAdmin) hostgroupList() string {
 	if a.hostgroups.Reader == config.NoHostgroup {
 		return fmt.Sprintf("(%d)", a.hostgroups.Writer)
@@ -76,6 +77,8 @@ func (a *sqlAdmin) hostgroupList() string {
 	return fmt.Sprintf("(%d, %d)", a.hostgroups.Writer, a.hostgroups.Reader)
 }
 
+// read returns the configured and the runtime state of each server in the cluster's hostgroups. It returns a
+// refusalError if ProxySQL rejects the login or manages these hostgroups itself.
 func (a *sqlAdmin) read(ctx context.Context) (table, error) {
 	if err := a.checkNotMonitored(ctx); err != nil {
 		return nil, err
@@ -91,7 +94,9 @@ func (a *sqlAdmin) read(ctx context.Context) (table, error) {
 	return current, nil
 }
 
-// checkNotMonitored refuses hostgroups between which ProxySQL's monitor moves servers. It would undo the changes.
+// checkNotMonitored returns a refusalError if mysql_replication_hostgroups lists one of the cluster's hostgroups.
+// ProxySQL's monitor would then move servers between them, and undo resilver's changes. A rejected login is a
+// refusalError too.
 func (a *sqlAdmin) checkNotMonitored(ctx context.Context) error {
 	from := fmt.Sprintf("FROM mysql_replication_hostgroups WHERE writer_hostgroup IN %s OR reader_hostgroup IN %[1]s", a.hostgroupList())
 
@@ -111,6 +116,7 @@ func (a *sqlAdmin) checkNotMonitored(ctx context.Context) error {
 	return nil
 }
 
+// readConfigured adds the cluster's rows of mysql_servers to into.
 func (a *sqlAdmin) readConfigured(ctx context.Context, into table) error {
 	rows, err := a.db.QueryContext(ctx,
 		"SELECT hostgroup_id, hostname, port, UPPER(status), weight FROM mysql_servers WHERE hostgroup_id IN "+a.hostgroupList())
@@ -131,8 +137,9 @@ func (a *sqlAdmin) readConfigured(ctx context.Context, into table) error {
 	return rows.Err()
 }
 
-// readRuntime uses the pool's statistics instead of runtime_mysql_servers, so that the status and the connection
-// count are from the same moment. The query also makes ProxySQL close its idle connections to offline servers.
+// readRuntime adds each server's runtime status and number of connections in use to into. It reads the pool's
+// statistics instead of runtime_mysql_servers, so that both values are from the same moment. The query also makes
+// ProxySQL close its idle connections to offline servers.
 func (a *sqlAdmin) readRuntime(ctx context.Context, into table) error {
 	rows, err := a.db.QueryContext(ctx,
 		"SELECT hostgroup, srv_host, srv_port, status, ConnUsed FROM stats_mysql_connection_pool WHERE hostgroup IN "+a.hostgroupList())
@@ -161,15 +168,16 @@ func (a *sqlAdmin) readRuntime(ctx context.Context, into table) error {
 	return rows.Err()
 }
 
-// apply sets all statuses in one statement. Another process may run LOAD at any time, and must never find two writers.
+// apply writes the changed statuses to mysql_servers, creating rows as needed, and loads that table to runtime. One
+// UPDATE sets all statuses, because another process may run LOAD at any time and must never find two writers.
 func (a *sqlAdmin) apply(ctx context.Context, changes []assignment) error {
 	var statements []string
 	for _, change := range changes {
 		if change.status != offlineHard {
-			statements = append(statements, a.insertIfMissing(change.rowKey)...)
+			statements = append(statements, a.insertIfMissingSQL(change.rowKey)...)
 		}
 	}
-	statements = append(statements, updateStatuses("mysql_servers", changes), "LOAD MYSQL SERVERS TO RUNTIME")
+	statements = append(statements, updateStatusesSQL("mysql_servers", changes), "LOAD MYSQL SERVERS TO RUNTIME")
 
 	for _, statement := range statements {
 		if _, err := a.db.ExecContext(ctx, statement); err != nil {
@@ -179,9 +187,11 @@ func (a *sqlAdmin) apply(ctx context.Context, changes []assignment) error {
 	return nil
 }
 
-// insertIfMissing returns the statements that create an offline row. They copy the server's row in the other
-// hostgroup if there is one, except for a weight of 0, which would leave a new primary without traffic.
-func (a *sqlAdmin) insertIfMissing(key rowKey) []string {
+// insertIfMissingSQL returns the statements that add the row with this key to mysql_servers as OFFLINE_HARD, unless it
+// exists. If the server has a row in the other hostgroup, the first statement copies that row's columns. It raises a
+// weight of 0 to 1, because a new primary would otherwise get no traffic. If there is no such row, the second statement
+// inserts one with default values.
+func (a *sqlAdmin) insertIfMissingSQL(key rowKey) []string {
 	const copied = "hostname, port, gtid_port, compression, max_connections, max_replication_lag, use_ssl, max_latency_ms, comment"
 	return []string{
 		fmt.Sprintf("INSERT OR IGNORE INTO mysql_servers (hostgroup_id, status, weight, %s) SELECT %d, 'OFFLINE_HARD', MAX(weight, 1), %[1]s "+
@@ -192,7 +202,8 @@ func (a *sqlAdmin) insertIfMissing(key rowKey) []string {
 	}
 }
 
-// save avoids SAVE MYSQL SERVERS TO DISK, which would also make the operator's unrelated changes permanent.
+// save writes the statuses of these rows to ProxySQL's on-disk mysql_servers, for its next start. It avoids SAVE MYSQL
+// SERVERS TO DISK, which would also make the operator's unrelated changes permanent.
 func (a *sqlAdmin) save(ctx context.Context, rows []assignment) error {
 	var conditions []string
 	for _, r := range rows {
@@ -201,7 +212,7 @@ func (a *sqlAdmin) save(ctx context.Context, rows []assignment) error {
 	statements := []string{
 		// This saves the rows that apply has created.
 		"INSERT OR IGNORE INTO disk.mysql_servers SELECT * FROM main.mysql_servers WHERE " + strings.Join(conditions, " OR "),
-		updateStatuses("disk.mysql_servers", rows),
+		updateStatusesSQL("disk.mysql_servers", rows),
 	}
 
 	for _, statement := range statements {
@@ -221,12 +232,13 @@ func (a *sqlAdmin) variable(ctx context.Context, name string) (string, error) {
 	return value, nil
 }
 
-// condition selects the row in a WHERE clause.
+// condition returns the SQL condition that matches this row of mysql_servers.
 func (k rowKey) condition() string {
 	return fmt.Sprintf("(hostgroup_id = %d AND hostname = %s AND port = %d)", k.hostgroup, literal(k.host), k.port)
 }
 
-func updateStatuses(tableName string, rows []assignment) string {
+// updateStatusesSQL returns one UPDATE statement that gives each of the rows its assigned status.
+func updateStatusesSQL(tableName string, rows []assignment) string {
 	var cases, conditions []string
 	for _, r := range rows {
 		condition := r.condition()

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// idleInterval separates passes while no answer changes. Such a pass notices changes within ProxySQL.
+	// idleInterval separates passes (calls of reconcile) while no health check result changes. Such a pass notices
+	// changes within ProxySQL.
 	idleInterval = time.Second
 	// drainInterval separates passes while transactions finish on a draining primary.
 	drainInterval = 10 * time.Millisecond
@@ -57,7 +58,8 @@ type Controller struct {
 	conflict     conflict
 }
 
-// New reads the password and certificates that the configuration names. It opens no connection.
+// New returns a Controller, after reading the password and certificates that the configuration names. It opens no
+// connection.
 func New(opts Options) (*Controller, error) {
 	admin, err := openAdmin(opts.Config)
 	if err != nil {
@@ -70,6 +72,8 @@ func New(opts Options) (*Controller, error) {
 	return c, nil
 }
 
+// newController returns a Controller that changes ProxySQL through admin, with a health check poller for each
+// configured server. [Controller.Run] starts the pollers.
 func newController(opts Options, admin admin) (*Controller, error) {
 	client, err := newHTTPClient(opts.Config.Sidecars)
 	if err != nil {
@@ -116,8 +120,9 @@ func newBalancerID() string {
 	return fmt.Sprintf("%.50s-%.8s", host, rand.Text())
 }
 
-// Run keeps ProxySQL up to date until ctx is cancelled, and then leaves it as it is. It waits for a ProxySQL that is down. It returns an error
-// if ProxySQL rejects the login or manages the hostgroups itself. Call it once.
+// Run keeps ProxySQL's server statuses up to date until ctx is cancelled, and leaves them unchanged when it returns.
+// While ProxySQL is down, Run keeps retrying. It returns an error if ProxySQL rejects the login or manages the
+// hostgroups itself. Call it only once.
 func (c *Controller) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var polls sync.WaitGroup
@@ -159,6 +164,7 @@ func (c *Controller) Run(ctx context.Context) error {
 
 func (c *Controller) hasReaders() bool { return c.Config.Hostgroups.Reader != config.NoHostgroup }
 
+// pollInterval returns the current delay between two polls of a sidecar's /primary check.
 func (c *Controller) pollInterval() time.Duration {
 	if c.pollFast.Load() {
 		return min(fastInterval, c.Config.Sidecars.Interval)
@@ -166,8 +172,8 @@ func (c *Controller) pollInterval() time.Duration {
 	return c.Config.Sidecars.Interval
 }
 
-// reconcile runs one pass. It brings ProxySQL in line with the sidecars' latest answers, and returns the delay until
-// the next pass.
+// reconcile sets ProxySQL's server statuses according to the sidecars' latest health checks, and returns the delay
+// until it should be called again. It changes nothing until every sidecar has been polled once.
 func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
@@ -181,7 +187,7 @@ func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 		c.warnAboutSetup(ctx, current)
 	}
 
-	// Answers are taken after the read, which may have been slow.
+	// Take the health check results only now, so that a slow read of ProxySQL does not leave them out of date.
 	nodes, complete := c.observe()
 	if !complete {
 		return idleInterval, nil
@@ -208,8 +214,8 @@ func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 	return idleInterval, nil
 }
 
-// observe returns the latest answers. They are not complete until every sidecar has answered or failed once, because
-// a sidecar that has not been asked must not be taken for unreachable.
+// observe returns the latest health check results of all nodes. complete is false until every sidecar has answered or
+// failed once, because a sidecar that has not been polled yet must not be taken for unreachable.
 func (c *Controller) observe() (nodes []observation, complete bool) {
 	for _, s := range c.sidecars {
 		node, polled := s.observe(c.hasReaders())
@@ -221,7 +227,8 @@ func (c *Controller) observe() (nodes []observation, complete bool) {
 	return nodes, true
 }
 
-// adjustPollRate polls faster for a while after the writer is lost or contested, because clients wait for the result.
+// adjustPollRate turns fast polling of the sidecars on or off. It is on while no node or several nodes claim to be the
+// primary, because clients are then waiting for a writer. It stays on for at most fastPeriod.
 func (c *Controller) adjustPollRate(desired plan) {
 	settled := len(desired.claimants) == 1
 	if settled || c.lastWriterAt.IsZero() {
@@ -237,8 +244,9 @@ func (c *Controller) adjustPollRate(desired plan) {
 	}
 }
 
-// reportDrains tells each draining node whether ProxySQL has finished with it, and returns whether one still has to
-// wait. nodes is in the order of c.sidecars.
+// reportDrains checks each node that is draining for a switchover. If ProxySQL has taken the node offline and has no
+// connection to it in use, the next poll tells the node's sidecar so. pending is true if some node is not drained yet.
+// nodes must be in the order of c.sidecars.
 func (c *Controller) reportDrains(nodes []observation, current table) (pending bool) {
 	for i, node := range nodes {
 		var finished uint64
@@ -254,9 +262,9 @@ func (c *Controller) reportDrains(nodes []observation, current table) (pending b
 	return pending
 }
 
-// save keeps a restarted ProxySQL from sending writes to a former primary. It waits until there is a writer, so that
-// a disk write never lengthens a switchover. A failure is not retried, because the next pass after a restart
-// corrects the statuses anyway.
+// save writes changed server statuses to ProxySQL's disk, so that a restarted ProxySQL does not send writes to a former
+// primary. It does nothing while there is no writer, so that a disk write never lengthens a switchover. A failure is
+// only logged, because reconcile corrects the statuses after a restart of ProxySQL anyway.
 func (c *Controller) save(ctx context.Context, desired plan) {
 	sameStatus := func(a, b assignment) bool { return a.status == b.status }
 	if desired.writer == "" || slices.EqualFunc(desired.rows, c.saved, sameStatus) {
@@ -269,7 +277,8 @@ func (c *Controller) save(ctx context.Context, desired plan) {
 	}
 }
 
-// handleFailure forgets what is known about ProxySQL, which may be restarting with other statuses.
+// handleFailure logs a failure to read or update ProxySQL, unless it repeats the previous one. It also forgets which
+// statuses were saved and which drains were complete, because ProxySQL may be restarting with other statuses.
 func (c *Controller) handleFailure(err error) {
 	c.canDrain.Store(false)
 	c.saved = nil

@@ -71,7 +71,8 @@ type row struct {
 // table holds the rows of the cluster's hostgroups.
 type table map[rowKey]row
 
-// status returns the status in effect. ProxySQL forgets an OFFLINE_HARD server at runtime once it has no connections.
+// status returns the runtime status of a row. A row that is missing at runtime counts as OFFLINE_HARD, because ProxySQL
+// drops such a server once it has no connections.
 func (t table) status(key rowKey) status {
 	if runtime := t[key].runtime; runtime != "" {
 		return runtime
@@ -79,7 +80,8 @@ func (t table) status(key rowKey) status {
 	return offlineHard
 }
 
-// withdrawnStatus returns the status that stops new traffic without breaking connections.
+// withdrawnStatus returns the status that stops new traffic to a row without breaking its connections: OFFLINE_SOFT, or
+// OFFLINE_HARD if the row has that status already.
 func (t table) withdrawnStatus(key rowKey) status {
 	if t.status(key) == offlineHard {
 		return offlineHard
@@ -111,7 +113,8 @@ type planner struct {
 	table      table
 }
 
-// makePlan decides the status of every row. The plan is empty if no sidecar is reachable.
+// makePlan decides the status that each node should have in the writer and reader hostgroups, from the nodes' health
+// checks and ProxySQL's current rows. The plan is empty if no sidecar is reachable.
 func makePlan(hostgroups config.ProxySQLHostgroups, nodes []observation, current table) plan {
 	p := planner{hostgroups, nodes, current}
 	if !p.anyNode(func(n observation) bool { return n.primary != unknown || n.replica != unknown }) {
@@ -136,8 +139,10 @@ func (p planner) anyNode(matches func(observation) bool) bool {
 	return slices.ContainsFunc(p.nodes, matches)
 }
 
-// chooseWriter returns the only claimant. Of several, all but one are normally out of date, and the next poll
-// settles it. Until then writes stay where they are, because moving them could only spread a split brain.
+// chooseWriter returns the node that should receive writes, or "", and the claimants: the nodes that pass the /primary
+// check and are not draining. A single claimant is the writer. With several, all answers but one are normally out of
+// date, and the next poll settles it. Until then, a claimant is the writer only if it alone is already ONLINE in the
+// writer hostgroup, because moving the writes could only spread a split brain.
 func (p planner) chooseWriter() (writer string, claimants []string) {
 	var inService []string
 	for _, n := range p.nodes {
@@ -165,6 +170,8 @@ func (p planner) isSuperseded(n observation) bool {
 	return n.primary != pass && p.anyNode(func(other observation) bool { return other.primary == pass })
 }
 
+// writerStatus returns the status that n should have in the writer hostgroup, and the reason for the log. writer is the
+// node chosen to receive writes, or "".
 func (p planner) writerStatus(n observation, writer string) (status, string) {
 	key := n.keyIn(p.hostgroups.Writer)
 	switch {
@@ -184,6 +191,8 @@ func (p planner) writerStatus(n observation, writer string) (status, string) {
 	}
 }
 
+// readerStatus returns the status that n should have in the reader hostgroup, and the reason for the log. writer is the
+// node chosen to receive writes, or "".
 func (p planner) readerStatus(n observation, writer string) (status, string) {
 	key := n.keyIn(p.hostgroups.Reader)
 	wasWriter := p.table.status(n.keyIn(p.hostgroups.Writer)) != offlineHard
@@ -213,8 +222,8 @@ func (p planner) readerStatus(n observation, writer string) (status, string) {
 	}
 }
 
-// changes returns the assignments that are not in effect. It also compares mysql_servers, because the next LOAD by any
-// client would activate a wrong status there.
+// changes returns the assignments whose status differs from the row's runtime status or from its status in
+// mysql_servers. The latter matters because the next LOAD by any client would activate it.
 func (p plan) changes(current table) []assignment {
 	var changes []assignment
 	for _, want := range p.rows {
@@ -229,7 +238,7 @@ func (p plan) changes(current table) []assignment {
 	return changes
 }
 
-// isDrained reports whether ProxySQL runs nothing on the server and will start nothing there.
+// isDrained reports whether the server is offline in both hostgroups, and ProxySQL has no connection to it in use.
 func (t table) isDrained(s server, hostgroups config.ProxySQLHostgroups) bool {
 	for _, key := range []rowKey{s.keyIn(hostgroups.Writer), s.keyIn(hostgroups.Reader)} {
 		if t.status(key) == online || t[key].inUse > 0 {

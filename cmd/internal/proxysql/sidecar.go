@@ -52,15 +52,17 @@ type sidecar struct {
 	finishedDrain uint64 // the drain that ProxySQL has completed, or 0
 }
 
-// observe returns the latest answers, and whether each check has been tried.
+// observe returns the node's latest health check results. The boolean is true once /primary has been polled, and with
+// withReplica also /replica.
 func (s *sidecar) observe(withReplica bool) (observation, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return observation{s.server, s.health}, s.polledPrimary && (s.polledReplica || !withReplica)
 }
 
-// setFinishedDrain makes the polls report that this drain is complete; 0 withdraws the report. The number keeps the
-// report from applying to a later drain. It returns whether the report is new.
+// setFinishedDrain records that ProxySQL has completed the node's drain with this number, so that the polls of /primary
+// tell the sidecar. The number keeps the report from applying to a later drain, and 0 withdraws the report. If the
+// report is new, setFinishedDrain triggers a poll immediately and returns true.
 func (s *sidecar) setFinishedDrain(drain uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,6 +87,9 @@ func (s *sidecar) watchPrimary(ctx context.Context, interval func() time.Duratio
 	}
 }
 
+// primaryQuery returns the query parameters for a poll of /primary. "balancer" identifies this process as one that a
+// switchover should wait for, and "drained" says that ProxySQL has completed the current drain. It returns nil while
+// ProxySQL is not responding.
 func (s *sidecar) primaryQuery() url.Values {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,6 +104,8 @@ func (s *sidecar) primaryQuery() url.Values {
 	return query
 }
 
+// recordPrimary stores the result of a poll of /primary, and gives a drain that has just begun a new number. It wakes
+// the controller if the result has changed, and logs when the sidecar becomes unreachable or reachable again.
 func (s *sidecar) recordPrimary(got answer, err error) {
 	s.mu.Lock()
 	before, first := s.health, !s.polledPrimary
@@ -134,6 +141,8 @@ func (s *sidecar) watchReplica(ctx context.Context, maxLag time.Duration) {
 	}
 }
 
+// checkReplica runs the /replica check with maxLag. If that fails but the check passes with the larger staleLag, it
+// returns lagging.
 func (s *sidecar) checkReplica(ctx context.Context, maxLag time.Duration) verdict {
 	check := func(lag time.Duration) verdict {
 		return verdictOf(s.get(ctx, "/replica", url.Values{"lag": {lag.String()}}))
@@ -146,6 +155,7 @@ func (s *sidecar) checkReplica(ctx context.Context, maxLag time.Duration) verdic
 	return result
 }
 
+// recordReplica stores the result of a poll of /replica, and wakes the controller if the result has changed.
 func (s *sidecar) recordReplica(result verdict) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,8 +178,8 @@ func verdictOf(got answer, err error) verdict {
 	}
 }
 
-// get runs one health check. Anything but an answer from this node's sidecar is an error, so that a 503 from an
-// HTTP proxy or a wrong address takes no server out.
+// get requests the health check at path, and returns the answer. A response that is not a health check from this node's
+// sidecar is an error. That way, a 503 from an HTTP proxy or from a wrong address does not take the server offline.
 func (s *sidecar) get(ctx context.Context, path string, query url.Values) (answer, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.baseURL+path+"?"+query.Encode(), nil)
 	if err != nil {

@@ -10,6 +10,7 @@ type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
 
+// send wakes the loop that waits on s. It never blocks.
 func (s signal) send() {
 	select {
 	case s <- struct{}{}:

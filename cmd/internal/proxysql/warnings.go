@@ -14,7 +14,8 @@ var zeroVariables = []struct{ name, effect string }{
 	{"mysql-query_retries_on_failure", "an autocommit write may run twice in a failover"},
 }
 
-// warnAboutSetup logs what in ProxySQL's configuration defeats the drain or misroutes writes.
+// warnAboutSetup logs a warning for each ProxySQL variable in zeroVariables that is not 0, and for each ONLINE server
+// in the writer hostgroup that is not in resilver's configuration.
 func (c *Controller) warnAboutSetup(ctx context.Context, current table) {
 	for _, variable := range zeroVariables {
 		value, err := c.admin.variable(ctx, variable.name)
@@ -40,7 +41,8 @@ type conflict struct {
 	logged bool
 }
 
-// warnAboutConflict logs a conflict once it has lasted too long to be explained by an outdated answer.
+// warnAboutConflict logs an error if several nodes have claimed to be the primary for longer than a health check result
+// can be out of date. It logs each such period once.
 func (c *Controller) warnAboutConflict(desired plan) {
 	outdatedFor := c.Config.Sidecars.Interval + c.Config.Sidecars.Timeout
 	switch {
