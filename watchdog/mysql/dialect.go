@@ -42,7 +42,7 @@ type dialect interface {
 	gtidsBeforeErrant(ctx context.Context, ss *session, executed, errant string, firstErrant rowlog.Position) (string, error)
 	// validateGTIDSet returns an error unless set is a complete GTID set of this flavour.
 	validateGTIDSet(set string) error
-	// setExecutedGTIDs deletes the binary logs of a temporary mysqld and replaces its executed set. It returns the set
+	// setExecutedGTIDs deletes the binary logs of the server and replaces its executed set. It returns the set
 	// that the server must report afterwards.
 	setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error)
 

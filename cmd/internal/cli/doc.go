@@ -6,5 +6,6 @@
 // suspend automatic actions in the cluster. Exit codes are in exit.go. client.go calls the sidecar's admin API, and
 // all output goes through format.go and terminal.go, which keep untrusted text from controlling the terminal.
 //
-// The package neither reads the environment nor exits the process. It may import any package except resilver-lab's.
+// The package never exits the process, and reads only the service manager's variables from the environment.
+// It may import any package except resilver-lab's.
 package cli
