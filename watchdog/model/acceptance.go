@@ -23,7 +23,8 @@ type AcceptedPosition struct {
 	ServerUUID string      `json:"server"`
 	StartedAt  state.Stamp `json:"started"`
 	Executed   string      `json:"executed"`
-	// ServerID and Replicated tell MariaDB's older history from divergence. An arbiter does not know them.
+	// ServerID and Replicated are needed on MariaDB to tell whether another node's GTIDs are older history or have
+	// diverged. An arbiter does not know them.
 	ServerID   uint32 `json:"server_id,omitempty"`
 	Replicated string `json:"replicated,omitempty"`
 }
@@ -78,22 +79,25 @@ func (a *Acceptance) String() string {
 	return fmt.Sprintf("%s declared %s the source of truth at %s", a.By, a.Node, a.At)
 }
 
-// AppliesTo reports whether Position describes the recorded primary after its promotion. a may be nil.
+// AppliesTo reports whether the operator's decision is about the current primary: it names the same node and server as
+// record, and was made no earlier than that server's promotion. a may be nil.
 func (a *Acceptance) AppliesTo(record *state.PrimaryRecord) bool {
 	return a != nil && a.Node == record.Node && a.Position.ServerUUID == record.ServerUUID && !a.At.Before(record.Since.Time)
 }
 
-// StillRuns reports whether server is the accepted mysqld process, which cannot have lost anything since. a may be nil.
+// StillRuns reports whether server is the same mysqld process that the operator declared the source of truth. If so, it
+// has not restarted, and cannot have lost any transaction since. a may be nil.
 func (a *Acceptance) StillRuns(server *state.Observation) bool {
 	return a != nil && a.Position.StillRuns(server)
 }
 
-// StillRuns reports whether server is the mysqld process that had this position.
+// StillRuns reports whether server is the mysqld process from which p was read: it has the same UUID and start time.
 func (p AcceptedPosition) StillRuns(server *state.Observation) bool {
 	return p.ServerUUID == server.ServerUUID && state.SameStart(p.StartedAt.Time, server.StartedAt)
 }
 
-// DivergenceOf returns the entry of a node, or nil if nothing is discarded there. a may be nil.
+// DivergenceOf returns the entry that describes which of a node's transactions the operator's decision discards, or nil
+// if the decision does not list that node. a may be nil.
 func (a *Acceptance) DivergenceOf(node string) *Divergence {
 	if a == nil {
 		return nil
@@ -106,16 +110,20 @@ func (a *Acceptance) DivergenceOf(node string) *Divergence {
 	return nil
 }
 
-// Compared reports whether the entry says exactly which data is discarded. d may be nil.
+// Compared reports whether the node was compared with the source of truth, and d records which of the node's data sets
+// was compared. Only then does d say exactly what is discarded. d may be nil.
 func (d *Divergence) Compared() bool { return d != nil && d.UnknownReason == "" && d.DataID != "" }
 
-// Covers reports whether the entry describes this data, and not what a rebuild has replaced since.
+// Covers reports whether d still applies to a node whose data now has the given id. It does not if a rebuild has
+// replaced the compared data, which changes the id. If either id is unknown, Covers returns true.
 func (d *Divergence) Covers(dataID string) bool {
 	return d.DataID == "" || dataID == "" || d.DataID == dataID
 }
 
-// ConditionOf returns [state.DiscardedHistory] for a node with discarded transactions, [state.HistoryLost] for one
-// that may have some, and otherwise "". status is nil if the node runs an older release. a may be nil.
+// ConditionOf returns the condition that the operator's choice of a source of truth implies for a node. That is
+// [state.DiscardedHistory] if the node has transactions that the choice discards, [state.HistoryLost] if it may have
+// some but could not be compared yet, and otherwise "". status is the node's own report, and nil if it runs an older
+// release. serverStart is when its mysqld started. a may be nil.
 func (a *Acceptance) ConditionOf(node string, status *HistoryStatus, serverStart time.Time) state.ID {
 	if a == nil {
 		return ""

@@ -31,7 +31,7 @@ const (
 // The Raft leader and the guards both use them.
 //
 // A success delays only attempts of the same kind, and a failure delays all kinds. A failover resets the limits of
-// flashbacks, because it causes the next one itself.
+// flashbacks, because the failover itself is why the former primary needs the next flashback.
 type Attempts struct {
 	Charges []BudgetCharge          `json:"charges"` // of clones, oldest first
 	Nodes   map[string]NodeAttempts `json:"nodes"`
@@ -62,6 +62,7 @@ const maxCharges = 1024
 
 const day = 24 * time.Hour
 
+// chargesOf returns a pointer to the list of the attempts of one kind that count against the rate limits.
 func (a *Attempts) chargesOf(kind AttemptKind) *[]BudgetCharge {
 	switch kind {
 	case AttemptRepair:
@@ -77,12 +78,15 @@ func (a *Attempts) allCharges() []*[]BudgetCharge {
 	return []*[]BudgetCharge{&a.Charges, &a.Flashbacks, &a.Repairs}
 }
 
-// Charge drops expired charges, and adds c if the rebuild is a healing attempt.
+// Charge counts the attempt c against the rate limits of the given kind, if isAttempt is set. In any case it drops the
+// entries of that kind that are a day or more older than c.
 func (a *Attempts) Charge(kind AttemptKind, c BudgetCharge, isAttempt bool) {
 	charges := a.chargesOf(kind)
 	*charges = charged(*charges, c, isAttempt)
 }
 
+// charged returns charges without the entries that are a day or more older than c, and with c appended if add is set.
+// It keeps only the newest maxCharges entries, and modifies the slice in place.
 func charged(charges []BudgetCharge, c BudgetCharge, add bool) []BudgetCharge {
 	charges = slices.DeleteFunc(charges, func(old BudgetCharge) bool { return !old.within(day, c.At) })
 	if add {
@@ -94,8 +98,9 @@ func charged(charges []BudgetCharge, c BudgetCharge, add bool) []BudgetCharge {
 	return charges
 }
 
-// ChargeFallback also charges a flashback or row repair as a clone, if its record names a clone method. A later
-// record for the same token corrects that.
+// ChargeFallback counts a flashback or row repair against the rate limits of clones too, if rec shows that it fell back
+// to a clone. If rec shows no clone, it removes such a count that an earlier record with the same lease token has
+// added. It does nothing for an attempt that began as a clone.
 func (a *Attempts) ChargeFallback(rec Record) {
 	withoutClone := slices.Concat(a.Flashbacks, a.Repairs)
 	i := slices.IndexFunc(withoutClone, hasToken(rec.Token))
@@ -109,15 +114,17 @@ func (a *Attempts) ChargeFallback(rec Record) {
 	}
 }
 
-// Refund removes the charge of a rebuild that turned out not to be an attempt. Only the node's own sidecar can
-// report that, so a sidecar that crashes during every clone still exhausts its budget.
+// Refund stops counting a rebuild against the rate limits if rec says that it was abandoned early (NotAttempted),
+// unless its finished clone still waits to be swapped in. Only a running sidecar on the rebuilt node can report that.
+// So a sidecar that crashes during every clone gets no refund, and still reaches its limit.
 func (a *Attempts) Refund(rec Record) {
 	if rec.NotAttempted && !rec.CopyPending {
 		*a = a.Without(rec.Token)
 	}
 }
 
-// MoveCharge transfers a charge from one lease token to another.
+// MoveCharge changes the lease token under which a clone is counted against the rate limits. A rebuild that resumes
+// under a new lease is thus counted only once.
 func (a *Attempts) MoveCharge(from, to uint64) {
 	if i := slices.IndexFunc(a.Charges, hasToken(from)); i >= 0 {
 		a.Charges = slices.Clone(a.Charges)
@@ -125,7 +132,7 @@ func (a *Attempts) MoveCharge(from, to uint64) {
 	}
 }
 
-// Without returns a copy of a without the charge of the given token.
+// Without returns a copy of a in which the attempt with the given lease token does not count against the rate limits.
 func (a Attempts) Without(token uint64) Attempts {
 	a = a.Clone()
 	for _, charges := range a.allCharges() {
@@ -171,8 +178,9 @@ func (a Attempts) Retimed(convert func(at int64) int64) Attempts {
 	return a
 }
 
-// RecordOutcome updates a node's state for a rebuild that ended at the given time. Drills, rollbacks and cancelled
-// rebuilds are not attempts.
+// RecordOutcome updates the failure count, the start of the cooldown and the last healed fault of the node whose
+// rebuild ended at the given time, in Unix milliseconds. Drills and cancelled rebuilds change nothing. A successful
+// rollback by an operator only clears the last healed fault.
 func (a *Attempts) RecordOutcome(rec Record, at int64) {
 	node := a.Nodes[rec.Node]
 	cause := rec.Cause
@@ -197,16 +205,19 @@ func (a *Attempts) RecordOutcome(rec Record, at int64) {
 	}
 }
 
-// chargedAs returns the most expensive kind that the token is charged to.
+// chargedAs returns the kind of attempt that the lease token is counted as. A flashback or row repair that fell back to
+// a clone is counted as both, and the result is then AttemptClone. So it is for a token that is no longer counted.
 func (a *Attempts) chargedAs(token uint64) AttemptKind {
 	for _, kind := range []AttemptKind{AttemptClone, AttemptFlashback, AttemptRepair} {
 		if slices.ContainsFunc(*a.chargesOf(kind), hasToken(token)) {
 			return kind
 		}
 	}
-	return AttemptClone // only a clone can outlast its charge
+	return AttemptClone // entries expire after a day, and only a clone can run that long
 }
 
+// lastSuccess returns a pointer to the time at which the node's last successful attempt of a kind ended. For clones
+// that is LastEnded, which a failed attempt of any kind also sets.
 func (n *NodeAttempts) lastSuccess(kind AttemptKind) *int64 {
 	switch kind {
 	case AttemptRepair:
@@ -240,7 +251,8 @@ func (l RateLimit) Message(node string) string {
 	return fmt.Sprintf("%s is in its %s cooldown until %s", node, l.Kind, l.Until)
 }
 
-// RateLimits returns the node budget, the cluster budget and the cooldown for an attempt on node that starts now.
+// RateLimits returns the usage of the three limits on an attempt of the given kind that would start on node now: the
+// node's attempts per day, the cluster's attempts per hour, and the node's cooldown after its last attempt.
 func (a Attempts) RateLimits(kind AttemptKind, b Budget, node string, now time.Time) []RateLimit {
 	past := a.Nodes[node]
 	ended := *past.lastSuccess(kind)
@@ -262,12 +274,15 @@ func (a Attempts) RateLimits(kind AttemptKind, b Budget, node string, now time.T
 	}
 }
 
-// counts reports whether an attempt at the given time counts against the limits of kind.
+// counts reports whether an attempt at the given time, in Unix milliseconds, counts against the rate limits of its
+// kind. All do, except flashbacks from before the last failover.
 func (a Attempts) counts(kind AttemptKind, at int64) bool {
 	return kind != AttemptFlashback || at >= a.LastFailover
 }
 
-// budget counts the charges within the window, for one node or, if node is empty, for all.
+// budget returns the usage of the limit that permits `allowed` attempts of a kind within window. It counts the attempts
+// of one node or, if node is empty, of all nodes. If the limit is reached, Until says when enough of them will have
+// left the window.
 func (a Attempts) budget(kind AttemptKind, guard, node string, window time.Duration, allowed int, now time.Time) RateLimit {
 	limit := RateLimit{Guard: guard, Kind: kind, Max: allowed}
 	var times []int64

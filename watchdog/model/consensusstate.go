@@ -75,8 +75,8 @@ func (s ConsensusState) LeaseOf(node string) *LeaseInfo {
 	return nil
 }
 
-// RepairLeaseBlocker returns why the node cannot repair rows beside the holder of Lease, which must be set. It returns
-// "" if it can. The Raft leader and the lease guard both use it.
+// RepairLeaseBlocker returns why node may not repair rows while the rebuild lease is held, or "" if it may. s.Lease
+// must not be nil. The Raft leader and the node's own safety check both use it.
 func (s ConsensusState) RepairLeaseBlocker(node string) string {
 	rebuild := s.Lease
 	needsClone := func(r Record) bool {

@@ -85,7 +85,7 @@ func OverrideHint(id, node string) string {
 	return SkipHint("resilver rebuild --override "+id, node)
 }
 
-// SkipHint is [OverrideHint] for any command line.
+// SkipHint returns a suffix for a hint, which tells the operator to run quotedCommand on node to skip a safety check.
 func SkipHint(quotedCommand, node string) string {
 	return fmt.Sprintf("; to skip this check, run `%s` on %s", quotedCommand, node)
 }

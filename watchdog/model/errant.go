@@ -22,8 +22,8 @@ type ErrantTransactions struct {
 	Err string
 }
 
-// Discardable reports whether the transactions may be left behind with the old datadir. If so, policy.Facts.Errant
-// does not list them.
+// Discardable reports whether there are errant transactions that a rebuild may discard with the old datadir: they are
+// known to change no data, and their GTIDs would not be reused. Such transactions are left out of policy.Facts.Errant.
 func (t ErrantTransactions) Discardable() bool {
 	return t.GTIDs != "" && t.Harmless && t.BlockReason == "" && t.Err == ""
 }

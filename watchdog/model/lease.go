@@ -141,8 +141,9 @@ type LeaseInfo struct {
 	CopyOnly bool `json:"copy_only,omitempty" api:"-"`
 }
 
-// ReplacesData reports whether the holder's data may change under this lease. Only then can the lease become critical,
-// open the circuit breaker, or keep a failover from promoting its holder.
+// ReplacesData reports whether the operation under this lease may change the data of the node that holds it, which a
+// drill, backup or restart does not. Only such a lease can enter the critical phase, open the circuit breaker, or keep
+// a failover from promoting that node.
 func (l *LeaseInfo) ReplacesData() bool {
 	return !state.IsDrill(l.Trigger) && l.Trigger != state.TriggerRestart
 }

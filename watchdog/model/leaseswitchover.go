@@ -2,12 +2,14 @@ package model
 
 import "resilver/watchdog/state"
 
-// YieldsToShutdown reports whether a switchover ignores this lease because the primary is being stopped. That cannot
-// wait for a drill, a backup or a restart.
+// YieldsToShutdown reports whether a switchover may start although this rebuild lease is held. forShutdown says that
+// the switchover is needed because the primary is being stopped. Such a switchover cannot wait, so it ignores the lease
+// of a drill, a backup or a restart.
 func (l *LeaseInfo) YieldsToShutdown(forShutdown bool) bool { return forShutdown && !l.ReplacesData() }
 
-// SwitchoverBlocker returns why the lease forbids every switchover, or "" if one to another node than its holder may
-// start. The Raft leader and the switchover's lease guard both use it.
+// SwitchoverBlocker returns why no switchover may start while this rebuild lease is held. It returns "" if one may
+// start, to any node but the lease's holder. forShutdown says that the primary is being stopped. The Raft leader and
+// the switchover's own safety check both use it.
 func (l *LeaseInfo) SwitchoverBlocker(forShutdown bool) string {
 	switch {
 	case l.YieldsToShutdown(forShutdown):

@@ -18,7 +18,7 @@ func (s LostSetting) Message(node string) string {
 	return "after a restart, mysqld on " + node + " would have " + s.Name + "=" + s.Next + " instead of " + s.Wanted + ", so " + s.Effect
 }
 
-// Hint says how to fix it.
+// Hint tells the operator how to make the setting survive a restart of mysqld on node.
 func (s LostSetting) Hint(node string) string {
 	fix := "set " + s.Name + "=" + s.Wanted + " in mysqld's option file on " + node
 	if s.Persisted {

@@ -99,7 +99,8 @@ const (
 // Results returns all results.
 func Results() []Result { return []Result{Healed, Failed, Cancelled, RolledBack, Passed} }
 
-// Result returns the outcome to show to users, for whom a scan's repair that passed has healed the node.
+// Result returns the outcome to show to users. That is Outcome, except that a row repair by a scan is recorded as
+// Passed and shown as Healed.
 func (r *Record) Result() Result {
 	if r.Trigger == state.TriggerScan && r.Outcome == Passed {
 		return Healed
@@ -121,7 +122,8 @@ func (r *Record) IsRollback() bool { return r.Trigger == state.TriggerRollback }
 // IsHealAttempt reports whether the record describes an attempt to heal a node.
 func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
 
-// CopiesNothing reports whether the rebuild was a row repair or flashback, whose donor was only reserved.
+// CopiesNothing reports whether the rebuild was a row repair or a flashback, and so cloned no data. Its donor was only
+// reserved, in case a clone became necessary.
 func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodFlashback }
 
 // ReplacesData reports whether the record describes a rebuild or rollback. Drills, scan repairs and failovers do

@@ -31,7 +31,9 @@ type RemedyHistory []Record
 // maxRemedyRecords limits the length of a [RemedyHistory].
 const maxRemedyRecords = 20
 
-// WithAttempt records an attempt. Repeated attempts of one remedy for one fault share a record.
+// WithAttempt returns the history with an attempt at a remedy added, whose result was err. If the newest record is
+// unfinished and of the same remedy, the attempt only updates that record's error. Otherwise it gets a new record, and
+// an unfinished earlier one is marked as failed.
 func (h RemedyHistory) WithAttempt(
 	node string, remedy state.Remedy, cause state.Cause, err error, now time.Time,
 ) RemedyHistory {
@@ -56,7 +58,8 @@ func (h RemedyHistory) WithAttempt(
 	return h[:min(len(h), maxRemedyRecords)]
 }
 
-// finishLatest sets the outcome of the newest record if it has none.
+// finishLatest returns the history with the outcome and end time set in its newest record, unless that record is
+// already finished. reason replaces the record's error; an empty reason does so only for the outcome Healed.
 func (h RemedyHistory) finishLatest(outcome Result, reason string, now time.Time) RemedyHistory {
 	if len(h) == 0 || h[0].Outcome != "" {
 		return h
@@ -72,8 +75,9 @@ func (h RemedyHistory) finishLatest(outcome Result, reason string, now time.Time
 	return h
 }
 
-// WithOutcome derives the latest remedy's outcome from the node's state. The remedy has healed the node if
-// replication works, and has failed if a different fault or remedy has followed.
+// WithOutcome returns the history with the outcome of its unfinished newest remedy derived from s, the node's current
+// state. The remedy has healed the node if replication works. It stays unfinished while the node is recovering or down,
+// while the same remedy is still due, and shortly after a repoint. Otherwise it has failed.
 func (h RemedyHistory) WithOutcome(s state.State, now time.Time) RemedyHistory {
 	switch {
 	case len(h) == 0 || h[0].Outcome != "":

@@ -63,8 +63,9 @@ func EarliestPurges(deadlines map[string]time.Time) map[string]state.Stamp {
 	return earliest
 }
 
-// PurgedAt returns when the binary logs that a node needs are purged, as reported by its primary. It returns zero
-// if no purge is due.
+// PurgedAt returns when the primary will purge binary logs that a replica still needs, according to the primary's
+// gossip report. It returns zero if no such purge is due, if that report is older than maxAge, or if node is the
+// primary.
 func PurgedAt(view state.View, node string, maxAge time.Duration) state.Stamp {
 	primary := view.Nodes[state.RoleOf(view, node, maxAge).Primary]
 	if !primary.Fresh(maxAge) || primary.Node == node {

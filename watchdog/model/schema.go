@@ -62,7 +62,8 @@ func (s SchemaSnapshot) Without(names []string) SchemaSnapshot {
 	return s
 }
 
-// Stable returns the objects that are unchanged in a later snapshot of the same server.
+// Stable returns a copy of s with only the objects that have the same definition in a later snapshot of the same
+// server.
 func (s SchemaSnapshot) Stable(later SchemaSnapshot) SchemaSnapshot {
 	unchanged := map[SchemaObject]string{}
 	for object, hash := range s.Hashes {
@@ -120,6 +121,7 @@ func (s SchemaSnapshot) filteredFromBinlog(schema string) bool {
 // 12.1. Old names survive an upgrade, and after it also a table rename, so even servers of one series can differ.
 var generatedKeyName = regexp.MustCompile(`^(.+_ibfk_)?[0-9]+$`)
 
+// isUnnamedKey reports whether object is a foreign key whose name MariaDB has generated.
 func (s SchemaSnapshot) isUnnamedKey(object SchemaObject) bool {
 	return s.Flavor == "mariadb" && object.Kind == "constraint" && generatedKeyName.MatchString(object.Name)
 }

@@ -25,14 +25,15 @@ func (t TableName) ExcludedBy(patterns []string) string {
 	return ""
 }
 
-// matches is [path.Match] without the special meaning of slashes, which are valid in SQL names.
+// matches reports whether name matches a wildcard pattern. Unlike in [path.Match], a wildcard also matches a slash,
+// which is valid in SQL names.
 func matches(pattern, name string) bool {
 	const placeholder = "\x00" // occurs in no name
 	ok, err := path.Match(pattern, strings.ReplaceAll(name, "/", placeholder))
 	return ok && err == nil // package config has validated the pattern
 }
 
-// Exclusion records that the table is skipped because of a verify.exclude pattern.
+// Exclusion returns the entry that reports the table as skipped because it matches a verify.exclude pattern.
 func (t TableName) Exclusion(pattern string) SkippedTable {
 	return SkippedTable{Table: t.String(), Reason: "matches the verify.exclude pattern " + pattern}
 }

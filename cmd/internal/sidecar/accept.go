@@ -55,8 +55,9 @@ func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string)
 	return acceptResponse(decision.Divergences, after), nil
 }
 
-// acceptResponse lists the transactions that `resilver accept` discards, and the nodes that must be upgraded before the
-// recorded decision can take effect.
+// acceptResponse builds the answer of `resilver accept` from the cluster state in which the decision is already
+// recorded. The answer lists the discarded transactions. It also lists the nodes whose resilver is too old to act on
+// the decision and must be upgraded.
 func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) admin.AcceptResponse {
 	// A Raft leader of an older release drops the position from the decision.
 	olderLeader := cluster.Accepted.Position.At.IsZero() && len(discarded) > 0
@@ -92,8 +93,9 @@ func (s *member) newHistorySurvey(node string) historyloss.Survey {
 	}
 }
 
-// surveyByGossip returns the survey for an arbiter, which may not query servers. It takes the accepted node's GTIDs
-// from gossip, and leaves it to each other node to compare itself with them.
+// surveyByGossip returns the survey that an arbiter uses for `resilver accept`, to find the transactions that the
+// accepted node (the new source of truth) lacks. An arbiter may not query servers. So this survey reads the accepted
+// node's GTIDs from gossip and compares no other node: each sidecar later compares its own server with those GTIDs.
 func surveyByGossip(accepted state.NodeView) historyloss.Survey {
 	return historyloss.Survey{
 		Ask: func(context.Context, string) (model.FailoverStatus, error) {
@@ -116,8 +118,8 @@ func surveyByGossip(accepted state.NodeView) historyloss.Survey {
 	}
 }
 
-// isKeptReadOnly reports whether a primary stays read-only until an operator acts, because it has lost transactions.
-// If that primary returned during a failover, the failover also stays in progress until then.
+// isKeptReadOnly reports whether a primary stays read-only until an operator acts, because it has lost transactions. If
+// such a primary came back during a failover, that failover also stays in progress until the operator acts.
 func isKeptReadOnly(view state.View, node string) bool {
 	n := view.Nodes[node]
 	return n.ReportedState().Has(state.PrimaryBehind)
@@ -159,8 +161,10 @@ func (s *member) recordAsPrimary(ctx context.Context, req admin.AcceptRequest, b
 	return err
 }
 
-// isAlreadyPrimary reports whether the node that `resilver accept` names is the primary and the only writer, so that
-// the primary record in Raft can stay as it is.
+// isAlreadyPrimary reports whether `resilver accept` can leave the primary record in Raft as it is. That requires that
+// the requested node is the primary and that no other server is writable. With req.RoleOnly, the record must also name
+// that node's server, and no switchover or failover may be in progress. Without req.RoleOnly, one may be in progress
+// only if the node is kept read-only because it has lost transactions.
 func (s *member) isAlreadyPrimary(view state.View, req admin.AcceptRequest) bool {
 	if state.RoleOf(view, req.Node, s.maxReportAge()).Role != state.RolePrimary {
 		return false

@@ -22,8 +22,9 @@ func refusedError(message string) error {
 	return &admin.Error{Code: admin.CodeRefused, Message: message}
 }
 
-// Plan evaluates all safety checks with fresh facts, and returns what the sidecar would do now. If the request names a
-// manual operation (rollback, wipe-first rebuild, provisioning or rejoin), it returns whether that could run.
+// Plan evaluates all safety checks against newly gathered data, and returns what the sidecar would do now. If the
+// request names a manual operation (rollback, wipe-first rebuild, provisioning or rejoin), the plan says whether that
+// operation could run. A node that has already rejoined gets the ordinary plan instead of a rejoin plan.
 func (d *daemon) Plan(ctx context.Context, req admin.PlanRequest) (admin.Plan, error) {
 	rebuildReq := policy.RebuildRequest{
 		Manual:    req.Rollback || req.WipeFirst || req.Provision || req.Rejoin,
@@ -102,8 +103,9 @@ func (d *daemon) Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.R
 	return response, err
 }
 
-// startRebuild evaluates the safety checks and starts the rebuild. If the node only needs another source, it repoints
-// the node instead.
+// startRebuild validates an operator's request, evaluates the safety checks and, if they pass, starts the rebuild. If
+// the node only needs another replication source, it repoints the node instead. It refuses a rejoin of a node that
+// already replicates from the primary.
 func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (admin.RebuildResponse, error) {
 	if err := d.validateRebuild(req); err != nil {
 		return admin.RebuildResponse{}, err
@@ -195,9 +197,10 @@ func manualRebuildRequest(req admin.RebuildRequest, backupDir string) policy.Reb
 	return converted
 }
 
-// alreadyRejoinedTo returns the primary's name if this node replicates from it and has no errant transactions, and so
-// need not rejoin. Otherwise it returns "". It needs the decision because that has just searched for errant
-// transactions, whereas the node's state shows them only after the next schema check.
+// alreadyRejoinedTo returns the primary's name if this node replicates from the primary and has no errant transactions,
+// and so need not rejoin. Otherwise it returns "". It consults decision as well as the node's state: decision comes
+// from a search for errant transactions that has just run, whereas the state shows them only after the next schema
+// check.
 func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
 	obs := d.lastObservation()
 	nodeState := d.loop.State()
@@ -231,9 +234,10 @@ func (d *daemon) resolveBackupDir(req admin.RebuildRequest) (string, error) {
 	return dir.Path, nil
 }
 
-// leaseRefusal handles the case that Raft refuses the rebuild lease after all safety checks have passed. It reports the
-// refusal as a failure of the check with the same id, so that the operator sees what that check requires and whether
-// it can be overridden.
+// leaseRefusal returns the error for an operator whose rebuild passed all local safety checks, but was then refused the
+// rebuild lease by the Raft leader. The error shows the safety check that the leader names as failed, so that the
+// operator sees what that check requires and whether it can be overridden. If decision has no such check, the refusal
+// is returned unchanged.
 func leaseRefusal(decision model.Decision, refusal *model.Refusal, hint string) error {
 	i := slices.IndexFunc(decision.Guards, func(g model.Guard) bool { return g.ID == refusal.Guard })
 	if i < 0 {
@@ -260,8 +264,9 @@ func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, err
 // Serving returns the latest state from which the health checks decide whether clients may be sent to this node.
 func (d *daemon) Serving() state.Serving { return d.loop.Serving() }
 
-// rebuildRequester returns whom the history names as the requester of a rebuild. A new container requests its first
-// clone as root and without options; such a request is attributed to the first start.
+// rebuildRequester returns the name that the history records as the requester of a rebuild, which is normally req.By.
+// The exception is a new container, which requests its first clone as root and without options. That request is
+// recorded as made by the container's first start, not by root.
 func (d *daemon) rebuildRequester(req admin.RebuildRequest) string {
 	phase, _ := boot.FirstStart(d.cfg.StateDir)
 	hasOptions := req.From != "" || req.Method != "" || len(req.Override) > 0

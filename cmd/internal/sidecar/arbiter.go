@@ -60,7 +60,8 @@ func (a *Arbiter) buildVoter() error {
 	return nil
 }
 
-// handlers returns the handlers for the requests that package peer allows for an arbiter.
+// handlers returns the handlers for the requests that other sidecars may send to an arbiter. An arbiter has no mysqld,
+// so it answers requests for its server's state with an empty observation.
 func (a *Arbiter) handlers() peer.Handlers {
 	withoutServer := func(context.Context, string) (model.PeerState, error) {
 		return stateForNonMembers(state.Observation{}, a.raft.Primary()), nil
@@ -81,7 +82,8 @@ func (a *Arbiter) handlers() peer.Handlers {
 	}
 }
 
-// Run implements [Process].
+// Run joins the cluster, and runs the admin socket, the HTTP port and the arbiter's background tasks until ctx is
+// cancelled or one of them fails. It stops all components before it returns.
 func (a *Arbiter) Run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, a.stop()) }()
 	if err := a.joinCluster(ctx, a.handlers()); err != nil {
@@ -137,8 +139,10 @@ func (a *Arbiter) publishReport() {
 	a.opts.Heartbeat()
 }
 
-// Busy implements [Process]. An arbiter can be restarted at any time, except that a rebuild may need its vote.
+// Busy returns why the arbiter should not be restarted now, or "" if it can be. The only reason is a rebuild or similar
+// operation in progress on a data node, which may need the arbiter's Raft vote.
 func (a *Arbiter) Busy() string { return operationInProgress(a.raft.State()) }
 
-// Retire implements [Process].
+// Retire returns why the arbiter should not be stopped now, or "" if it can be. An arbiter starts no rebuilds, so
+// unlike a data node it has nothing to prepare for the stop.
 func (a *Arbiter) Retire() string { return a.Busy() }

@@ -28,7 +28,8 @@ func (a arbiterAPI) Status(context.Context) (admin.Status, error) {
 	return status, nil
 }
 
-// RebuildHistory returns the rebuilds and failovers. Only data nodes know about restarts of replication.
+// RebuildHistory returns the rebuilds and failovers that Raft has recorded, newest first. Unlike a data node's history,
+// it lacks the recovery actions that needed no clone, such as restarts of replication.
 func (a arbiterAPI) RebuildHistory(context.Context) ([]model.Record, error) {
 	return sortNewestFirst(a.raftHistory(nil)), nil
 }
@@ -66,7 +67,8 @@ func (a arbiterAPI) Doctor(ctx context.Context) (admin.Doctor, error) {
 	}, nil
 }
 
-// Serving makes every health check for load balancers fail.
+// Serving returns the state from which the load balancers' health checks are answered. Its role is "arbiter", so all of
+// those checks fail.
 func (a arbiterAPI) Serving() state.Serving {
 	return state.Serving{
 		Node:    a.cfg.Node.Name,

@@ -40,8 +40,8 @@ func (d *boundedDisk) queue(name string) *statedir.Queue {
 	return d.queues[name]
 }
 
-// wait returns once all writes have completed. The sidecar holds the lock on state_dir until then, so that a late write
-// cannot overwrite a file of the next sidecar process.
+// wait returns once all queued writes to state_dir have completed. The sidecar calls it before it unlocks state_dir, so
+// that a late write cannot overwrite a file of the next sidecar process.
 func (d *boundedDisk) wait() {
 	d.mu.Lock()
 	queues := slices.Collect(maps.Values(d.queues))
@@ -53,13 +53,15 @@ func (d *boundedDisk) wait() {
 	d.readOnlyStart.Wait()
 }
 
-// latestOf returns a function that calls read, and returns its last result while the disk hangs.
+// latestOf wraps read, a function that accesses the disk, so that a hung disk does not block the caller. The wrapper
+// calls read and returns its result. If read does not return in time, the wrapper returns the previous result.
 func latestOf[T any](read func() T) func() T {
 	var reader statedir.Reader[T]
 	return func() T { return reader.Latest(read) }
 }
 
-// firstStartPhase returns the saved phase, or [boot.PhaseNone] if the file cannot be read.
+// firstStartPhase returns how far this node's installation or first start has come, as saved in state_dir. It returns
+// [boot.PhaseNone] if the file cannot be read, and the last known phase while the disk hangs.
 func (s *Sidecar) firstStartPhase() boot.Phase {
 	return s.disk.firstStart.Latest(func() boot.Phase {
 		phase, _ := boot.FirstStart(s.cfg.StateDir)
@@ -67,7 +69,8 @@ func (s *Sidecar) firstStartPhase() boot.Phase {
 	})
 }
 
-// missingPrerequisites returns why this node cannot be a donor.
+// missingPrerequisites lists the reasons why this node cannot be the donor of a clone. A check that times out counts as
+// such a reason.
 func (s *Sidecar) missingPrerequisites(ctx context.Context, obs state.Observation) []string {
 	missing, err := s.disk.prerequisites.Read(statedir.SyncTimeout, func() []string {
 		return s.donorServer.MissingPrerequisites(ctx, obs)
@@ -78,7 +81,8 @@ func (s *Sidecar) missingPrerequisites(ctx context.Context, obs state.Observatio
 	return missing
 }
 
-// boundedHealer is the healer as the loop sees it. While the disk hangs, it returns the last known markers.
+// boundedHealer wraps the healer for the watchdog loop. Wiped and LeftOfflineBy read marker files; while the disk
+// hangs, they return their last results instead of blocking the loop.
 type boundedHealer struct {
 	*healing.Healer
 	wiped         statedir.Reader[*model.Wiped]

@@ -118,7 +118,7 @@ func (s *Sidecar) buildService() error {
 // statusCommandTimeout is how long a status command may take.
 const statusCommandTimeout = time.Minute
 
-// startingPID returns the PID of the mysqld that has locked the last known datadir, or 0.
+// startingPID returns the PID of the mysqld that has locked the last known datadir, or 0 if there is none.
 func (s *Sidecar) startingPID(context.Context) int {
 	last, err := s.recorder.LastSeen()
 	if err != nil {
@@ -197,8 +197,9 @@ func (s *Sidecar) buildLoop() (err error) {
 	return err
 }
 
-// onObservation runs after each pass of the watchdog loop. It sends the heartbeat, updates the metrics, and passes the
-// probe's result to the components that act on it.
+// onObservation runs after each pass of the watchdog loop. It sends the heartbeat to the service manager, updates the
+// metrics, and passes the probe's result to the components that act on it. When this node has just become the writable
+// primary, it also deletes the record of the node's errant transactions.
 func (s *Sidecar) onObservation(obs state.Observation, nodeState state.State, decision model.Decision) {
 	s.opts.Heartbeat()
 	s.closeFirstProbe.Do(func() { close(s.firstProbe) })

@@ -24,9 +24,11 @@ func (s *Sidecar) Busy() string {
 	return operationInProgress(s.raft.State())
 }
 
-// operationInProgress describes the rebuild, drill, backup or restart that holds the rebuild lease, or returns "". It
-// concerns every node, because a clone contacts more nodes than its donor. It ignores a lease that has been in its
-// critical phase for so long that the circuit breaker has opened, because that lease may never be released.
+// operationInProgress describes the rebuild, drill, backup or restart that holds the cluster's rebuild lease, or
+// returns "" if there is none. Such an operation is a reason not to restart any sidecar, because a clone contacts more
+// nodes than its donor. A lease does not expire in its critical phase, in which the holder stops mysqld and replaces
+// the data. If that phase has lasted so long that the circuit breaker has opened, the lease may never be released, and
+// is ignored.
 func operationInProgress(cluster model.ConsensusState) string {
 	lease := cluster.ActiveLease()
 	if lease == nil || lease.Phase == model.PhaseCritical && cluster.Breaker.Open {
@@ -38,8 +40,8 @@ func operationInProgress(cluster model.ConsensusState) string {
 	return fmt.Sprintf("rebuild %s of %s from %s is in progress", lease.ID, lease.Holder, lease.Donor)
 }
 
-// Retire prepares the sidecar for being stopped. It returns why the sidecar is busy, or "" if it is idle; in that case
-// the sidecar starts no further rebuild.
+// Retire prepares an idle sidecar for being stopped: it blocks further rebuilds and returns "". If the sidecar is busy,
+// Retire returns the reason instead.
 func (s *Sidecar) Retire() string {
 	if reason := s.Busy(); reason != "" {
 		return reason

@@ -27,7 +27,8 @@ type candidateLogin struct {
 	due     time.Time // when the next test is due
 }
 
-// testCandidateLogins reports the outcomes to package role until ctx is cancelled.
+// testCandidateLogins periodically tests whether this node can log in to each replica that a failover might promote,
+// until ctx is cancelled. It passes the outcomes to package role, which uses them to rank those replicas.
 func (s *Sidecar) testCandidateLogins(ctx context.Context) {
 	latest := map[string]candidateLogin{}
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
@@ -48,7 +49,8 @@ func (s *Sidecar) testCandidateLogins(ctx context.Context) {
 	}
 }
 
-// refreshLogin repeats a test if it is due, or the replica has another address.
+// refreshLogin returns an up-to-date result of the test login to a replica. It returns last, the previous result,
+// unless the next test is due or the replica's address has changed; then it logs in again.
 func (s *Sidecar) refreshLogin(ctx context.Context, view state.View, node string, last candidateLogin) candidateLogin {
 	address := view.Nodes[node].SQLAddress
 	if address == last.address && time.Now().Before(last.due) {
@@ -62,8 +64,10 @@ func (s *Sidecar) refreshLogin(ctx context.Context, view state.View, node string
 	return candidateLogin{outcome: result.Outcome, address: address, due: time.Now().Add(interval)}
 }
 
-// candidatesToTest returns the replicas to which this node logs in. The primary does so only if there is no second
-// replica, because every node that tests a wrong password adds a failed login.
+// candidatesToTest returns the other reachable replicas, to which this node should test its replication login because a
+// failover might promote them. It returns none unless automatic failover is active, which the primary lease shows. On
+// the primary it also returns none if there are two or more replicas. Those test each other, and with a wrong password
+// every further tester would add failed logins.
 func candidatesToTest(view state.View) []string {
 	record := view.Primary
 	if record.CurrentLease() == nil || record.Node == view.Self && len(view.Nodes) > 2 {
@@ -74,7 +78,9 @@ func candidatesToTest(view state.View) []string {
 	})
 }
 
-// testCandidateLogin logs in to a node's server, and returns the result and the time until the next test.
+// testCandidateLogin tests whether this node could log in to another node's server to replicate from it. It returns the
+// result and the time until the next test. The outcome is "untested" if either server is unreachable, if the other node
+// could not be promoted, or if its address would lead to the local server.
 func (s *Sidecar) testCandidateLogin(ctx context.Context, view state.View, node string) (model.LoginResult, time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()

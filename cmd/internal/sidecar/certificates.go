@@ -14,8 +14,9 @@ func (s *member) certificateRenewal() admin.Renewal {
 	return admin.Renewal{Cluster: s.cfg.Cluster.Name, FromSecret: s.opts.Secret != nil}
 }
 
-// certificateExpiries returns what each node, this one included, has last reported. Gossip has its own key, so reports
-// still arrive after the certificates have expired.
+// certificateExpiries returns, by node name, when each node's certificates expire, as last reported over gossip. It
+// includes this node and the arbiters. Gossip has its own key, so reports still arrive after the certificates have
+// expired.
 func certificateExpiries(view state.View) map[string]state.CertificateExpiry {
 	members := map[string]state.NodeView{}
 	maps.Copy(members, view.Nodes)
@@ -28,7 +29,8 @@ func certificateExpiries(view state.View) map[string]state.CertificateExpiry {
 	return expiries
 }
 
-// certificateFindings warns of the other nodes' certificates. `resilver doctor` reads this node's files itself.
+// certificateFindings returns the warnings of `resilver doctor` about other nodes' certificates that have expired or
+// will soon. It omits this node, whose certificate files the command reads itself.
 func (s *member) certificateFindings() (found doctor.Findings) {
 	others := certificateExpiries(s.gossip.View())
 	delete(others, s.cfg.Node.Name)

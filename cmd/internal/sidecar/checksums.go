@@ -78,7 +78,8 @@ func (s *Sidecar) handleChecksums(ctx context.Context, caller string, req model.
 	return sums, err
 }
 
-// cachedChecksums returns checksums that were computed for another replica, if the request allows that.
+// cachedChecksums returns checksums that were computed for another replica and also answer req, and whether there are
+// any. It returns none if req must be answered by the primary and the local server is not writable.
 func (s *Sidecar) cachedChecksums(req model.ChecksumRequest, requestedAt time.Time) (model.Checksums, bool) {
 	sums, found := s.checksumCache.find(req, requestedAt)
 	obs := s.lastObservation()
@@ -158,8 +159,9 @@ func (c *checksumCache) put(req model.ChecksumRequest, readStartedAt time.Time, 
 	}
 }
 
-// checksumCacheKey identifies a request regardless of where it starts in its first table and of its chunk size.
-// Replicas adapt their chunk sizes separately, and would otherwise never ask for the same chunks.
+// checksumCacheKey returns the cache key of a request that has at least one range. The key leaves out the lease, the
+// time limits, the urgency, the chunk size and the row at which the first range starts. Replicas adapt their chunk
+// sizes separately, so with the last two in the key they would never share an entry.
 func checksumCacheKey(req model.ChecksumRequest) string {
 	req.Token = 0
 	req.ClusterID = ""

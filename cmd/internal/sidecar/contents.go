@@ -39,7 +39,8 @@ func newContentsCache() *contentsCache {
 	return &contentsCache{refreshRequests: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
 }
 
-// latest returns the cached contents without waiting. If they are old, it requests a refresh for the next caller.
+// latest returns the cached contents without waiting. If they are old, it also requests a background refresh, so that a
+// later call gets newer ones.
 func (c *contentsCache) latest() model.Contents {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,8 +55,8 @@ func (c *contentsCache) latest() model.Contents {
 	return c.last
 }
 
-// awaitLatest is like latest, but waits briefly if there is no valid result. The server may have just started, and may
-// be the donor that the caller needs.
+// awaitLatest returns the cached contents. If the cache has no valid result, it first waits up to contentsWaitTimeout
+// for one, because the server may have just started and may be the donor that the caller needs.
 func (c *contentsCache) awaitLatest(ctx context.Context) (last model.Contents) {
 	_ = retry.Until(ctx, contentsWaitTimeout, contentsWaitTimeout/20, func() (bool, error) {
 		last = c.latest()
@@ -64,8 +65,8 @@ func (c *contentsCache) awaitLatest(ctx context.Context) (last model.Contents) {
 	return last
 }
 
-// invalidate discards the contents of a server that was replaced, and queries the new one at once. With many tables
-// that takes longer than a request waits.
+// invalidate discards the cached contents after a rebuild, and starts a background query of the server at once. It does
+// not leave that query to the next request, because with many tables the query takes longer than a request waits.
 func (c *contentsCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,6 +18,8 @@ type crashProber struct {
 	sidecar *Sidecar
 }
 
+// Observe probes mysqld, and has the crash detector check whether a restarted server has crashed. If that check fails,
+// Observe returns a failed probe.
 func (p crashProber) Observe(ctx context.Context) state.Observation {
 	obs := p.Prober.Observe(ctx)
 	if err := p.sidecar.crashes.Check(ctx, obs); err != nil {
@@ -37,8 +39,9 @@ func (s *Sidecar) unverifiedCrashCondition(ctx context.Context, obs state.Observ
 	return state.State{Conditions: conditions}.Get(state.CrashUnverified), nil
 }
 
-// crashConditions updates the verification of this node's last crash. It returns the conditions that result from that
-// crash or from a crash of the primary.
+// crashConditions returns the conditions that result from the last crash of this node's mysqld or of the primary's. A
+// crash may have lost rows, so the data counts as unverified afterwards. For a local crash, crashConditions first
+// re-evaluates whether the data can be trusted again, and saves the result.
 func (s *Sidecar) crashConditions() []state.Condition {
 	facts := recovery.Facts{
 		Now:          time.Now(),
@@ -78,7 +81,9 @@ type primaryCrash struct {
 	learned       time.Time
 }
 
-// learnedAt returns the local time at which it was first called for the crash that the primary reports.
+// learnedAt returns when this sidecar, by its own clock, first learned of a crash of the primary. reportedSince is the
+// time that the primary reports for the crash, and identifies it. The first call with a new value records the current
+// time.
 func (p *primaryCrash) learnedAt(reportedSince state.Stamp) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,8 +95,8 @@ func (p *primaryCrash) learnedAt(reportedSince state.Stamp) time.Time {
 	return p.learned
 }
 
-// scanAfterCrash tells the scanner since when rows must be compared again because of an unverified crash of the primary
-// or of this node. It returns the zero value if there is no such crash.
+// scanAfterCrash returns the time before which the scanner's row comparisons no longer count, because the primary or
+// this node has crashed and its data has not been verified since. It returns the zero value if there is no such crash.
 func (s *Sidecar) scanAfterCrash() scan.AfterCrash {
 	if c := recovery.CrashedPrimary(s.gossip.View()); c.ID != "" {
 		return scan.AfterCrash{Since: s.primaryCrash.learnedAt(c.Since), PrimaryUnverified: true}

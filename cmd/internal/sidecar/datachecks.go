@@ -125,7 +125,7 @@ func (s *Sidecar) datadir() string {
 
 // missingDataReasons describes why this replica may lack data that the primary has, for a peer that looks for a donor.
 func (s *Sidecar) missingDataReasons(ctx context.Context) (reasons []string) {
-	// A sidecar of an older release has no other way to learn of these conditions.
+	// The conditions are repeated as text, because a sidecar of an older release has no other way to learn of them.
 	for _, condition := range s.missingDataConditions() {
 		reasons = append(reasons, condition.Detail())
 	}
@@ -140,7 +140,8 @@ func (s *Sidecar) missingDataReasons(ctx context.Context) (reasons []string) {
 	return reasons
 }
 
-// buildDataless builds the tracker of errant GTIDs without data. Its functions use parts that are built later.
+// buildDataless builds the tracker of errant transactions that change no data, such as FLUSH SLOW LOGS on a replica.
+// The tracker's callbacks use components that are built later.
 func (s *Sidecar) buildDataless() error {
 	s.datalessTracker = dataless.New(dataless.Options{
 		Node:         s.cfg.Node.Name,
@@ -165,8 +166,9 @@ func (s *Sidecar) buildDataless() error {
 	return nil
 }
 
-// datalessGTIDs returns this server's errant GTIDs without data. It does not query the server. It returns none
-// while the binary logs cannot be read, because the GTIDs may have been reused.
+// datalessGTIDs returns the GTIDs of this server's errant transactions that change no data, such as FLUSH SLOW LOGS. It
+// does not query the server. While the binary logs cannot be read it returns none, because other transactions may have
+// reused those GTIDs.
 func (s *Sidecar) datalessGTIDs() model.DatalessGTIDs {
 	gtids, err := s.disk.dataless.Read(time.Second, s.datalessTracker.Current)
 	if err != nil {

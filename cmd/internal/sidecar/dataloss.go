@@ -17,9 +17,10 @@ type demotedServer struct {
 	intact bool // no crash can have removed transactions from it
 }
 
-// rememberIfDemoted keeps the latest observation in which the server is read-only and has no source. recordDataLoss
-// needs it, because a former primary can rejoin, and roll back its last transactions, before it learns from Raft that
-// the failover has finished.
+// rememberIfDemoted stores obs if the server is read-only and has no source, as a former primary is before it rejoins.
+// It forgets the stored observation once the server is writable. recordDataLoss counts lost transactions from the
+// stored observation. The live server may no longer show them: a former primary can rejoin, and roll back its last
+// transactions, before it learns from Raft that the failover has finished.
 func (s *Sidecar) rememberIfDemoted(obs state.Observation) {
 	switch {
 	case obs.Writable():
@@ -85,9 +86,11 @@ func (s *Sidecar) recordDataLoss(ctx context.Context) error {
 	return s.raft.RecordDataLoss(ctx, failover, missing)
 }
 
-// uncountedFailover returns the latest failover away from a node. It also reports whether the transactions lost in that
-// failover are still to be counted, and can be: an observation of the node at observedAt must still show the data that
-// the node had when it failed.
+// uncountedFailover returns the latest failover in which node was the failed primary. The bool reports whether the
+// transactions lost in that failover should be counted from an observation of node made at observedAt. It is false if
+// there is no such failover, or if they are already counted. It is also false if the observation may not show the data
+// that node had when it failed: the observation is older than the failure, or node has been rebuilt or has been the
+// primary again since.
 func uncountedFailover(cluster model.ConsensusState, node string, observedAt time.Time) (state.RoleChange, bool) {
 	i := slices.IndexFunc(cluster.Failovers, func(change state.RoleChange) bool { return change.From == node })
 	if i < 0 || cluster.Primary == nil || cluster.Failovers[i].Failover.Missing.Compared {
@@ -105,8 +108,9 @@ func uncountedFailover(cluster model.ConsensusState, node string, observedAt tim
 	return failover, observedAt.After(failedAt) && cluster.Primary.Node != node && !demotedAgain && !rebuilt
 }
 
-// wasNeverAcknowledged reports whether errant transactions are commits that were still waiting for a replica when this
-// primary failed, so that no client saw them succeed.
+// wasNeverAcknowledged reports whether no client saw this node's errant transactions, which span describes, succeed.
+// That is so if they were still waiting for a semi-sync acknowledgement when this node failed as the primary. It
+// returns false if the evidence cannot be read.
 func (s *Sidecar) wasNeverAcknowledged(span state.WriteSpan, self state.Observation) bool {
 	evidence, err := s.tailEvidence(self)
 	if err != nil {

@@ -22,11 +22,14 @@ type correction struct {
 	Missing    state.Missing `json:"missing"`
 }
 
+// describes reports whether c belongs to the given failover.
 func (c correction) describes(change state.RoleChange) bool {
 	return change.StartEpoch == c.StartEpoch && change.Failover.LastAliveAt.Equal(c.FailedAt.Time)
 }
 
-// saveCorrection saves a corrected count of a failover's missing transactions, unless one is already saved.
+// saveCorrection saves in state_dir the count of the transactions that a failover lost, if no count is saved for that
+// failover yet. It is for counts that show that the failover may have lost acknowledged writes. A Raft leader of an
+// older release drops that fact, so resendCorrections may have to send the count again.
 func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing) {
 	saved := loadState[[]correction](s, correctionsFile)
 	if slices.ContainsFunc(saved, func(c correction) bool { return c.describes(change) }) {
@@ -39,7 +42,9 @@ func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing)
 	}))
 }
 
-// correctedFailovers returns the failovers whose record lacks a saved correction, with that correction as their count.
+// correctedFailovers returns copies of those failovers in recorded for which this node has saved a correction that Raft
+// lacks. A correction is a count of lost transactions that shows that acknowledged writes may be among them. In each
+// copy, the correction replaces the recorded count.
 func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleChange {
 	var corrected []state.RoleChange
 	for _, c := range loadState[[]correction](s, correctionsFile) {
@@ -57,7 +62,8 @@ func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleCh
 	return corrected
 }
 
-// resendCorrections sends the saved corrections that the cluster's record lacks to the Raft leader again.
+// resendCorrections sends the Raft leader those saved counts of a failover's lost transactions that Raft does not have
+// in full. They show that acknowledged writes may have been lost, a fact that a leader of an older release drops.
 func (s *Sidecar) resendCorrections(ctx context.Context) {
 	cluster := s.raft.State()
 	for _, change := range s.correctedFailovers(cluster.Failovers) {

@@ -179,8 +179,9 @@ func isLoopback(host string) bool {
 // startupGracePeriod is how long a sidecar may take after its start to find the other nodes.
 const startupGracePeriod = 15 * time.Second
 
-// awaitRole waits, during the startup grace period, until there is a quorum and this node's role is known. Until then
-// most of doctor's checks would fail. If mysqld is down they fail rightly, so it does not wait for the role then.
+// awaitRole waits until there is a quorum and this node is known to be the primary or a replica, but no longer than the
+// startup grace period. Without those, most checks of `resilver doctor` would fail only because the sidecar has just
+// started. If mysqld is down, the failures are real, so awaitRole then waits only for the quorum.
 func (s *Sidecar) awaitRole(ctx context.Context) {
 	_ = retry.Until(ctx, time.Until(s.startedAt.Add(startupGracePeriod)), startupGracePeriod/60, func() (bool, error) {
 		obs := s.lastObservation()

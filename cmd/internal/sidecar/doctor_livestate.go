@@ -25,8 +25,8 @@ func (s *Sidecar) readDoctorVariables(ctx context.Context) (map[string]string, e
 // liveStateTimeout limits how long doctor waits for the nodes' semi-sync states.
 const liveStateTimeout = 5 * time.Second
 
-// gatherLiveStates asks every node for its semi-sync state and its privileged clients. It omits nodes that do not
-// respond.
+// gatherLiveStates asks this node and its peers for their semi-sync state, and for the connected accounts that can
+// write despite read_only. It returns the answers by node name, and omits nodes that do not respond.
 func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map[string]doctor.LiveState {
 	ctx, cancel := context.WithTimeout(ctx, liveStateTimeout)
 	defer cancel()
@@ -43,7 +43,7 @@ func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map
 	states := map[string]doctor.LiveState{}
 	for node, sidecar := range sidecars {
 		requests.Go(func() {
-			// Naming the node itself as the next primary avoids a test login.
+			// The request makes a node test its login to the next primary. Naming the node itself avoids that.
 			status, err := sidecar.SwitchoverStatus(ctx, node)
 			if err != nil {
 				s.opts.Logger.Debug("cannot read a node's semi-sync state", "node", node, "error", err)

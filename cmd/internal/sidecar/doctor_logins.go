@@ -84,8 +84,9 @@ func (s *Sidecar) handleLoginTest(ctx context.Context, caller string) (*model.Lo
 	return s.testLoginsTo(ctx, caller)[caller], nil
 }
 
-// testLoginsTo logs in to each node's server as this replica would after a failover to that node. A node has a nil
-// result if it could not be promoted, or if its server or the local one is unreachable, which other checks report.
+// testLoginsTo tests whether this node could log in to each given node's server to replicate from it, as it would after
+// a failover to that node. It returns the results by node name. A node's result is nil if that node could not be
+// promoted, or if its server or the local one is unreachable, which other checks report.
 func (s *Sidecar) testLoginsTo(ctx context.Context, nodes ...string) map[string]*model.LoginResult {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
@@ -110,7 +111,9 @@ func (s *Sidecar) testLoginsTo(ctx context.Context, nodes ...string) map[string]
 	return byNode
 }
 
-// testLoginTo fetches a node's state and calls logIn with it. It returns nil if the node could not be promoted.
+// testLoginTo tests the replication login to one node, by passing that node's current state to logIn. It returns nil if
+// the node could not be promoted. The outcome is "untested" if the state cannot be fetched, or if the node's address
+// would lead to the local server.
 func (s *Sidecar) testLoginTo(
 	ctx context.Context, node string, logIn func(*model.PeerState) model.LoginResult,
 ) *model.LoginResult {

@@ -15,9 +15,10 @@ const (
 	exceptionsTimeout  = 2 * time.Second
 )
 
-// exceptionWatcher tracks the local server's unlogged schemas and routines that bypass read_only ([state.Exceptions]).
-// It reads them in the background, because the queries need the disk, and the primary lease must not wait for that.
-// Replicas do so too, to be ready for a promotion.
+// exceptionWatcher tracks the writes on the local server that a switchover or failover can lose despite semi-sync
+// ([state.Exceptions]): those to schemas that are not in the binary log, and those by routines that bypass read_only.
+// It reads them in the background, because the queries need the disk, and renewals of the primary lease must not wait
+// for a disk. It also runs on replicas, so that the result is ready at a promotion.
 type exceptionWatcher struct {
 	sidecar *Sidecar
 	last    atomic.Pointer[exceptionReading]
@@ -29,7 +30,8 @@ type exceptionReading struct {
 	serverStart time.Time // of the mysqld that has these filters
 }
 
-// run refreshes the exceptions periodically while mysqld is reachable, until ctx is cancelled.
+// run rereads the server's unlogged schemas and the routines that bypass read_only periodically while mysqld is
+// reachable, until ctx is cancelled.
 func (w *exceptionWatcher) run(ctx context.Context) error {
 	var readAt time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
@@ -41,7 +43,8 @@ func (w *exceptionWatcher) run(ctx context.Context) error {
 	return nil
 }
 
-// Last implements [role.ExceptionSource].
+// Last returns the server's unlogged schemas and the routines that bypass read_only, as last read. It does not query
+// the server. Before the first successful read, the result is marked Unknown.
 func (w *exceptionWatcher) Last() state.Exceptions {
 	if last := w.last.Load(); last != nil {
 		return last.Exceptions
@@ -49,7 +52,8 @@ func (w *exceptionWatcher) Last() state.Exceptions {
 	return state.Exceptions{Unknown: true}
 }
 
-// Read implements [role.ExceptionSource].
+// Read queries the server for its unlogged schemas and the routines that bypass read_only, and returns them. It returns
+// the previous result if the query fails, the server is unreachable or the host has a fault.
 func (w *exceptionWatcher) Read(ctx context.Context) state.Exceptions {
 	// On a failed disk the queries could hang, and use up the sidecar's sessions.
 	obs := w.sidecar.lastObservation()
@@ -63,8 +67,8 @@ func (w *exceptionWatcher) Read(ctx context.Context) state.Exceptions {
 	return w.Last()
 }
 
-// refresh queries the server's exceptions and caches them. It reads the binary log filters only once per mysqld
-// process.
+// refresh queries the server for its unlogged schemas and the routines that bypass read_only, and caches the result. It
+// reads the binary log filters only once per mysqld process, which serverStart identifies.
 func (w *exceptionWatcher) refresh(ctx context.Context, serverStart time.Time) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, exceptionsTimeout)
 	defer cancel()

@@ -49,7 +49,10 @@ func (fenceTarget) ProbeTCP(ctx context.Context, address string) error {
 	return mysql.ProbeTCP(ctx, address)
 }
 
-// buildFence builds this node's two parts in the primary lease: the holder, for when it is the primary, and the voter.
+// buildFence builds this node's two parts in the primary lease, which a quorum must keep renewing for the primary to
+// stay writable. The holder renews the lease while this node is the primary, and fences mysqld if it cannot. The voter
+// answers the primary's renewals. buildFence also saves the settings for the separate fence process, which takes over
+// if the sidecar fails.
 func (s *Sidecar) buildFence() error {
 	standby := fence.StandbyConfig{
 		Cluster:      s.cfg.Cluster.Name,
@@ -86,17 +89,20 @@ func (s *Sidecar) buildFence() error {
 	return nil
 }
 
-// runLeaseVoter runs the voter until ctx is cancelled, and gives it a way to probe the primary's SQL port.
+// runLeaseVoter runs the component that votes on renewals of the primary lease, until ctx is cancelled. It passes that
+// component the function that probes the primary's SQL port.
 func (s *Sidecar) runLeaseVoter(ctx context.Context) error {
 	return s.leaseVoter.Run(ctx, s.cfg.Node.Name, s.primaryProbe.Probe)
 }
 
-// certificateExpiryMargin is how long before certificates expire the primary gives up its lease. After the expiry no
-// quorum could record that, and an overlooked renewal would fence a healthy primary.
+// certificateExpiryMargin is how long before certificates expire the primary gives up its lease, which turns automatic
+// failover off. After the expiry no quorum could record that change or renew the lease, so certificates that nobody
+// replaced would cause a healthy primary to be fenced.
 const certificateExpiryMargin = 20 * time.Minute
 
-// expiringCertificates lists the nodes whose certificates are about to expire, if that will leave this node without
-// a quorum. Otherwise it returns "".
+// expiringCertificates returns the names of the nodes whose certificates are about to expire, separated by commas, if
+// this node will then be unable to reach a quorum. That is so if they include this node, or at least half of the
+// members. Otherwise it returns "".
 func (s *Sidecar) expiringCertificates(ctx context.Context) string {
 	members := s.raft.State().Members
 	expiring := s.peerPort.ExpiringBefore(ctx, members, time.Now().Add(certificateExpiryMargin))
@@ -140,9 +146,9 @@ func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, inacti
 	return policy.FailoverAfter, state.Condition{}
 }
 
-// RunFenceStandby runs the standby fence process until ctx is cancelled. It holds the primary lease while the sidecar that
-// owns stateDir is dead or frozen. It is idle, and reads nothing else, until that sidecar has saved a standby
-// configuration.
+// RunFenceStandby runs the standby fence process until ctx is cancelled. That process takes over the primary lease
+// while the sidecar that owns stateDir is dead or frozen: it renews the lease, and fences mysqld if it cannot. It stays
+// idle, and reads no other file, until the sidecar has saved a configuration for it in stateDir.
 func RunFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
 	store := fence.FileStore{Dir: stateDir}
 	release, err := store.AcquireStandbyLock()
@@ -167,8 +173,9 @@ func RunFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) err
 	return nil
 }
 
-// StartFenceStandby runs [RunFenceStandby] in the background of a process that supervises mysqld. Because mysqld outlives ctx,
-// the standby does too: it runs until stop is called.
+// StartFenceStandby starts a goroutine that takes over the primary lease whenever the sidecar is dead or frozen (see
+// [RunFenceStandby]), and retries if that fails. It is for a process that supervises mysqld. mysqld still runs for a
+// while after ctx is cancelled, so the goroutine ignores ctx's cancellation and runs until stop is called.
 func StartFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 
@@ -190,8 +197,9 @@ func StartFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) (
 	}
 }
 
-// runStandby runs a standby lease holder with one configuration. It returns when ctx is cancelled, when the saved
-// configuration changes, or when that is gone and no lease is active.
+// runStandby runs the lease holder that takes over the primary lease, and the virtual IP, while the sidecar is dead or
+// frozen. It uses the settings in cfg. It returns when ctx is cancelled, when the sidecar has saved different settings,
+// or when the saved settings have been removed and no lease is active.
 func runStandby(
 	ctx context.Context, store fence.FileStore, bounded *fence.BoundedStore, cfg fence.StandbyConfig, log *slog.Logger,
 ) error {
@@ -297,8 +305,9 @@ func PrepareMysqldStop(stateDir string, log *slog.Logger) {
 	}
 }
 
-// beforeStop disconnects the clients of the mysqld that holds the primary lease. It kills mysqld if commits are waiting
-// for a replica.
+// beforeStop prepares the local mysqld for a shutdown, so that no client gets an OK for a commit that no replica has.
+// It disconnects the clients and records that in store, or kills mysqld if commits are already waiting for a replica.
+// It does nothing unless a running mysqld on this node has the primary lease.
 func beforeStop(ctx context.Context, store fence.FileStore, log *slog.Logger) error {
 	lease, err := store.LoadLeaseConfig()
 	cfg, found := store.LoadStandbyConfig()

@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// removeAndRotateGossipKey commits a removal together with a new gossip key. A removal that names no node only rotates
-// the key.
+// removeAndRotateGossipKey records in Raft that a node is removed from the cluster, together with a new gossip key. If
+// removal names no node, it only rotates the key.
 func (s *member) removeAndRotateGossipKey(ctx context.Context, removal model.Removal) error {
 	return s.raft.Remove(ctx, removal, s.newGossipKey())
 }

@@ -154,8 +154,8 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 	}
 }
 
-// afterRebuild runs after each rebuild. It discards what was cached about the old data, which says nothing about the
-// new data.
+// afterRebuild runs after each rebuild. It discards what was cached about the old data, counts the outcome in the
+// metrics, and triggers a new probe of mysqld.
 func (s *Sidecar) afterRebuild(rec model.Record) {
 	s.contents.invalidate()
 	s.errantDetector.Reset()
@@ -276,8 +276,9 @@ func stepDeadlines(configured map[string]time.Duration) map[state.Step]time.Dura
 	return deadlines
 }
 
-// healthCheck returns a function that reports whether a recent probe shows that this node has all data and serves it.
-// The healer needs that to remove the newest old datadir. healthCheck returns nil if that datadir is always kept.
+// healthCheck returns the test that must pass before the healer deletes the datadir that the latest rebuild replaced.
+// The test reports whether a recent probe shows this node healthy enough for its current data to be the only copy.
+// healthCheck returns nil if the configuration says to keep that old datadir always.
 func (s *Sidecar) healthCheck() func() bool {
 	if s.cfg.Quarantine.KeepLast {
 		return nil
@@ -287,8 +288,9 @@ func (s *Sidecar) healthCheck() func() bool {
 	}
 }
 
-// donorAccount returns the account through which this node's server is being cloned, or "" if it is not a donor now.
-// It never returns root, which a mysqld that runs as root shares with clients that can write despite read_only.
+// donorAccount returns the MySQL account through which this node's server is being cloned, or "" if the node is not a
+// donor now. It also returns "" if that account is root, as it is when mysqld runs as root: ordinary clients that can
+// write despite read_only may use root too, so the name does not identify the clone.
 func (s *Sidecar) donorAccount() string {
 	lease := s.raft.State().Lease
 	if lease == nil || lease.Donor != s.cfg.Node.Name {

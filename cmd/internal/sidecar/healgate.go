@@ -32,8 +32,9 @@ func (s *Sidecar) buildHealGate() error {
 	return nil
 }
 
-// requestedAt returns when the cluster-wide policy.mode was set to heal, if that overrides observe mode in this node's
-// configuration. Otherwise the gate does not apply, and it returns zero.
+// requestedAt returns when an operator set policy.mode to heal for the whole cluster, if this node's own configuration
+// file says observe. Only then must the node pass the checks of `resilver doctor` before it heals. In every other case
+// it returns zero.
 func (g *healGate) requestedAt() state.Stamp {
 	clusterWide, _ := g.sidecar.raft.Settings()
 	if g.sidecar.settings.localConfig().Policy.Mode != config.ModeObserve ||
@@ -43,8 +44,9 @@ func (g *healGate) requestedAt() state.Stamp {
 	return clusterWide["policy.mode"].At
 }
 
-// waitReason returns why this node does not heal yet, or "" if the gate does not hold it back. checking is true if the
-// first run of the checks has not finished.
+// waitReason returns why this node does not heal yet although policy.mode was set to heal cluster-wide: the checks of
+// `resilver doctor` must pass first. It returns "" if they have passed or are not required. checking is true if their
+// first run has not finished.
 func (g *healGate) waitReason() (reason string, checking bool) {
 	requestedAt := g.requestedAt()
 
@@ -60,7 +62,8 @@ func (g *healGate) waitReason() (reason string, checking bool) {
 	return g.failureReason, false
 }
 
-// run repeats the checks whenever the gate keeps this node from healing, until ctx is cancelled.
+// run runs the checks of `resilver doctor` whenever this node must pass them before it may heal, and repeats them after
+// a failure. It returns when ctx is cancelled.
 func (g *healGate) run(ctx context.Context) error {
 	for retry.Wait(ctx, time.Second) == nil {
 		if reason, _ := g.waitReason(); reason == "" {

@@ -16,8 +16,9 @@ func (d *daemon) RebuildHistory(ctx context.Context) ([]model.Record, error) {
 	return sortNewestFirst(append(d.raftHistory(d.healer.Running()), d.remedyHistory(ctx)...)), nil
 }
 
-// raftHistory returns the rebuilds and failovers that Raft has recorded. Raft knows only that a running rebuild has got
-// the lease, so its progress comes from gossip, or from running, which is this node's current rebuild or nil.
+// raftHistory returns the rebuilds and failovers that Raft has recorded. Raft does not record the progress of an
+// unfinished rebuild, so raftHistory adds it. For this node's own rebuild it uses the running argument, which is nil if
+// there is none. For another node's it takes the copied bytes from gossip.
 func (s *member) raftHistory(running *model.Record) []model.Record {
 	cluster := s.raft.State()
 	history := slices.Clone(cluster.History)

@@ -11,6 +11,7 @@ import (
 	"resilver/watchdog/state"
 )
 
+// buildLiveness builds the monitor for hung disks and stalled commits, and the probe of the primary's SQL port.
 func (s *Sidecar) buildLiveness() error {
 	s.commitMonitor = &liveness.CommitMonitor{
 		LastObservation: s.lastObservation,

@@ -268,7 +268,8 @@ func (s *member) buildRaft() error {
 	return nil
 }
 
-// yieldLeadership starts a transfer of the Raft leadership. The caller repeats it while it is still the leader.
+// yieldLeadership tries for one second to transfer the Raft leadership to another node, and only logs a failure. The
+// caller tries again for as long as this node is the leader.
 func (s *member) yieldLeadership() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

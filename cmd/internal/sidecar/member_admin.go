@@ -11,7 +11,8 @@ import (
 
 // This file has the admin commands that only read or change the Raft document.
 
-// Primary confirms the recorded primary with a quorum, because the local copy may be outdated.
+// Primary returns the name of the primary that Raft records, which is empty if there is none. It first brings the local
+// Raft state up to date, and so fails without a quorum.
 func (s *member) Primary(ctx context.Context) (admin.Primary, error) {
 	if err := s.raft.ReadBarrier(ctx); err != nil {
 		return admin.Primary{}, err
@@ -22,10 +23,10 @@ func (s *member) Primary(ctx context.Context) (admin.Primary, error) {
 	return admin.Primary{}, nil
 }
 
-// Lease returns the local copy of the Raft document.
+// Lease returns this node's copy of the whole Raft state, which includes the rebuild lease.
 func (s *member) Lease(context.Context) (model.ConsensusState, error) { return s.raft.State(), nil }
 
-// Pause stops new rebuilds.
+// Pause blocks new rebuilds on the node that p names, or in the whole cluster if it names none.
 func (s *member) Pause(ctx context.Context, p model.Pause) error {
 	if err := s.checkNodeExists(p.Node); err != nil {
 		return err
@@ -33,7 +34,8 @@ func (s *member) Pause(ctx context.Context, p model.Pause) error {
 	return s.raft.Pause(ctx, p)
 }
 
-// checkNodeExists refuses a name that is neither empty nor that of a data node.
+// checkNodeExists returns a usage error if node is the name of an arbiter or of no known node. An empty name is
+// accepted.
 func (s *member) checkNodeExists(node string) error {
 	view := s.gossip.View()
 	if view.IsArbiter(node) {
@@ -45,7 +47,8 @@ func (s *member) checkNodeExists(node string) error {
 	return nil
 }
 
-// Resume lifts a pause, even that of a node that has been removed.
+// Resume lifts the pause of rebuilds on a node, or the cluster-wide pause if node is empty. A paused node need not be
+// in the cluster any more.
 func (s *member) Resume(ctx context.Context, node, by string) error {
 	if !slices.ContainsFunc(s.raft.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
 		if err := s.checkNodeExists(node); err != nil {

@@ -65,7 +65,8 @@ func (m *memberMetrics) countWebhook(result notify.Result) {
 	m.webhook.WithLabelValues(string(result)).Inc()
 }
 
-// setLeaseHeld exports whether this node holds the rebuild lease.
+// setLeaseHeld registers the metric that shows whether this node holds the rebuild or repair lease. held is called at
+// each scrape. setLeaseHeld must be called only once.
 func (m *memberMetrics) setLeaseHeld(held func() bool) {
 	m.registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "resilver_lease_held",

@@ -202,7 +202,7 @@ func boolToFloat(b bool) float64 {
 	return 0
 }
 
-// setSemiSync exports the status of managed semi-sync; nil removes it.
+// setSemiSync exports the status of the semi-sync that resilver manages. If s is nil, it removes those metrics.
 func (m *metrics) setSemiSync(s *admin.SemiSync) {
 	for _, mode := range []state.SemiSyncMode{state.SemiSyncManual, state.SemiSyncAuto, state.SemiSyncStrict} {
 		if s == nil || s.Mode != mode {
@@ -218,7 +218,8 @@ func (m *metrics) setSemiSync(s *admin.SemiSync) {
 	m.semiSyncReplicas.WithLabelValues().Set(float64(len(s.Replicas)))
 }
 
-// setReadiness exports the forecast; nil removes it.
+// setReadiness exports the forecast of whether a failover would succeed now, and which replicas it might promote. If r
+// is nil, it removes those metrics.
 func (m *metrics) setReadiness(r *state.Readiness) {
 	m.failoverCandidates.Reset()
 	if r == nil {

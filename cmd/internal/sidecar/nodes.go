@@ -29,8 +29,8 @@ func (s *member) Nodes(ctx context.Context) (admin.Nodes, error) {
 	return list, nil
 }
 
-// knownNodes returns the sidecars that gossip or Raft knows. It contacts no node, because a host that has just died
-// would block it.
+// knownNodes returns the sidecars that gossip or Raft knows, without the removed ones. It contacts no node, because a
+// request to a host that has just died would block.
 func (s *member) knownNodes() (nodes []admin.Member) {
 	cluster := s.raft.State()
 	removed := s.raft.RemovedNodes()
@@ -90,8 +90,9 @@ func (s *member) neverSeenAddresses() (addresses []string) {
 }
 
 // RemoveNode removes a node from the cluster, and rotates the gossip key because that node knows it. The node must be
-// down unless Force is set, which is meant for a stolen key: the thief's node appears alive. RemoveNode does not change
-// the MySQL passwords that were stored on the node.
+// down unless req.Force is set, which is meant for a stolen key: the thief's node appears alive. With req.MajorityLost,
+// it removes several nodes without a quorum, by forming a new Raft cluster. RemoveNode does not change the MySQL
+// passwords that were stored on the node.
 func (s *member) RemoveNode(ctx context.Context, req admin.RemoveRequest, by string) error {
 	if err := peer.CheckName("node", req.Node); err != nil {
 		return admin.UsageErrorf("%s", err)

@@ -16,8 +16,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// handlers returns the handlers for requests from other sidecars. They take nothing from a request except names,
-// numbers, GTID sets and key values.
+// handlers returns the handlers for requests from other sidecars. The only input that these handlers accept from a
+// request is names, numbers, GTID sets and primary key values.
 func (s *Sidecar) handlers() peer.Handlers {
 	return peer.Handlers{
 		State:              s.handleState,
@@ -50,8 +50,9 @@ func (s *Sidecar) handlers() peer.Handlers {
 	}
 }
 
-// handleState probes the local server now, because the caller is about to act on the result. The result includes what
-// keeps this node from being a donor. A caller that is not a member yet learns only whether this node is the primary.
+// handleState answers another sidecar's request for this node's state, including what keeps this node from being a
+// donor. It probes the local server anew, because the caller is about to act on the result. A caller that is not a
+// member of the cluster yet gets only enough to tell whether this node is the primary.
 func (s *Sidecar) handleState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)
 	if !s.raft.IsMember(caller) {
@@ -76,8 +77,9 @@ func (s *Sidecar) handleState(ctx context.Context, caller string) (model.PeerSta
 	return s.stateForMembers(obs, contents), nil
 }
 
-// handleReplicationState is like handleState, but omits the server's contents. It neither waits for them nor triggers
-// their refresh.
+// handleReplicationState probes the local server and returns this node's state to another sidecar. Unlike handleState,
+// it omits the description of the server's data ([model.Contents]), and so neither waits for those slow queries nor
+// triggers them. A caller that is not a member yet gets only enough to tell whether this node is the primary.
 func (s *Sidecar) handleReplicationState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)
 	if !s.raft.IsMember(caller) {
@@ -99,7 +101,8 @@ func (s *Sidecar) stateForMembers(obs state.Observation, contents model.Contents
 	}
 }
 
-// replicationPeers returns the peer client for callers that do not need a peer's [model.Contents].
+// replicationPeers returns a client that asks other sidecars for their state without the description of their data
+// ([model.Contents]), which is slow to query.
 func (s *Sidecar) replicationPeers() peer.ReplicationClient {
 	return peer.ReplicationClient{Client: s.peerPort.Client()}
 }
@@ -133,7 +136,10 @@ func (s *Sidecar) handleReplicationAccount(ctx context.Context) (model.Replicati
 	return model.ReplicationAccount{User: source.User, Password: source.Password.Reveal(), TLS: tls}, nil
 }
 
-// handleTransactionOrigin finds a transaction in the binary logs of this node's server.
+// handleTransactionOrigin looks up a GTID in the local binary logs for a peer, and returns its original commit time. If
+// the logs lack that GTID, it returns the next one from the same server that they have. It adds a digest of the
+// transaction if the oldest log was created at that same time: a reset of the logs may then have given two transactions
+// the same GTID and time.
 func (s *Sidecar) handleTransactionOrigin(ctx context.Context, gtid string) (model.TransactionOrigin, error) {
 	last, err := s.recorder.LastSeen()
 	if err != nil {
@@ -148,8 +154,9 @@ func (s *Sidecar) handleTransactionOrigin(ctx context.Context, gtid string) (mod
 	return origin, err
 }
 
-// stateForNonMembers tells a node that is being installed whether this server is the primary, and whether the cluster
-// has ever had one. record may be nil.
+// stateForNonMembers returns the reduced state that is sent to a node that has not joined the cluster yet. It shows
+// only whether this server is the primary (reachable, writable and without sources), and, by a non-zero epoch, whether
+// the cluster has ever had a primary. record is the primary record in Raft, and may be nil.
 func stateForNonMembers(obs state.Observation, record *state.PrimaryRecord) model.PeerState {
 	answer := model.PeerState{Observation: state.Observation{
 		Reachable:     obs.Reachable,

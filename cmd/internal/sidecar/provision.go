@@ -28,8 +28,10 @@ const (
 	maxCloneBackoff   = time.Hour
 )
 
-// completeInstallation acts on the phase that `resilver install` saved, and clears it once the node has its role. It
-// keeps running, because an installation can be repeated without a restart of the sidecar.
+// completeInstallation finishes what `resilver install` began, according to the phase that the command saved in
+// state_dir. On an empty server that is to become a replica, it requests a clone. Once the node is a working primary or
+// replica, it clears the saved phase. It runs until ctx is cancelled, because an installation can be repeated without a
+// restart of the sidecar.
 func (s *Sidecar) completeInstallation(ctx context.Context) error {
 	p := &provisioner{sidecar: s, backoff: firstCloneBackoff}
 	for retry.Wait(ctx, installPollInterval) == nil {
@@ -49,7 +51,9 @@ func (s *Sidecar) completeInstallation(ctx context.Context) error {
 	return nil
 }
 
-// isInstallationComplete reports whether the node has its role, through resilver or through an operator.
+// isInstallationComplete reports whether a newly installed node has become a replica or the primary, whether resilver
+// or an operator made it so. It returns false while mysqld is unreachable or a rebuild is unfinished. The cluster's
+// first primary is complete only once it has a replica, or another node has become the primary.
 func (s *Sidecar) isInstallationComplete(phase boot.Phase) bool {
 	obs := s.lastObservation()
 	record := s.raft.Primary()
@@ -118,7 +122,9 @@ func (p *provisioner) attempt(ctx context.Context) {
 	}
 }
 
-// installationCondition describes a node whose installation is not complete. It is zero for any other node.
+// installationCondition returns the Starting condition of a newly installed node that still waits to become the first
+// primary, or to be cloned as a replica. It returns the zero condition for any other node, and while mysqld is
+// unreachable.
 func (s *Sidecar) installationCondition(phase boot.Phase) state.Condition {
 	// On a host, unlike in a new container, a mysqld that is down is a fault and must not be shown as starting.
 	if !s.lastObservation().Reachable {
@@ -155,7 +161,8 @@ func provisioningText(node string, lease *model.LeaseInfo, blocker *model.Guard)
 	return "it is waiting to be cloned as a replica" + planHint
 }
 
-// recordProvisionBlocker keeps the safety check that refused the latest request to provision, for the status.
+// recordProvisionBlocker stores, for `resilver status`, which safety check refused the latest request to clone this
+// empty server as a replica. err is that request's result. If it names no safety check, the stored one is cleared.
 func (s *Sidecar) recordProvisionBlocker(err error) {
 	blocker := blockerOf(err)
 	previous := s.provisionBlocker.Swap(blocker)
@@ -167,8 +174,8 @@ func (s *Sidecar) recordProvisionBlocker(err error) {
 	}
 }
 
-// blockerOf returns the safety check behind a refusal, or nil. A check that failed takes precedence over one without a
-// result, which is often a consequence of it.
+// blockerOf returns the safety check that caused the refusal err, or nil if err is no such refusal. It prefers a check
+// that failed to one whose result is unknown, because an unknown result is often a consequence of the failure.
 func blockerOf(err error) *model.Guard {
 	refusal, ok := errors.AsType[*admin.Error](err)
 	if !ok || len(refusal.Guards) == 0 {

@@ -60,8 +60,9 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	return nil
 }
 
-// ownSemiSync returns the status of managed semi-sync for the metrics. It returns nil unless this node is the primary
-// and managed semi-sync should be in effect.
+// ownSemiSync returns, for the metrics, the status of the semi-sync that resilver manages. It returns nil unless this
+// node is the primary. Before resilver has taken over semi-sync, it also returns nil, unless automatic failover is
+// active without any semi-sync.
 func (s *Sidecar) ownSemiSync() *admin.SemiSync {
 	record := s.raft.Primary()
 	if record == nil || record.Node != s.cfg.Node.Name {
@@ -78,7 +79,8 @@ func (s *Sidecar) ownSemiSync() *admin.SemiSync {
 	return status
 }
 
-// rankingKey changes whenever gossip or Raft shows something that may change the ranking of the replicas.
+// rankingKey returns a fingerprint of the state in gossip and Raft that affects which replica a failover would promote.
+// Callers compare it with an earlier one to see whether they must rank the replicas again.
 func (s *Sidecar) rankingKey() string {
 	var b strings.Builder
 	view := s.gossip.View()

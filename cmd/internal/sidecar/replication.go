@@ -11,7 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildThreads builds the owner of the replication threads. Its functions use parts that are built later.
+// buildThreads builds the component that decides who may stop and start the replication threads. Its callbacks use
+// components that are built later.
 func (s *Sidecar) buildThreads() error {
 	s.threads = threads.New(threads.Options{
 		Server:  s.server,
@@ -27,14 +28,14 @@ func (s *Sidecar) buildThreads() error {
 	return nil
 }
 
-// isHealing reports whether background tasks must leave the server alone, because a rebuild is running or the
-// replication threads are stopped briefly.
+// isHealing reports whether background tasks must leave the server alone. That is so during a rebuild other than a
+// drill, and while another part of the sidecar has briefly stopped the replication threads.
 func (s *Sidecar) isHealing() bool {
 	rebuild := s.healer.Progress()
 	return s.threads.Busy() || rebuild != nil && !rebuild.IsDrill()
 }
 
-// runReconnector restarts this replica's receiver as soon as a restarted primary answers.
+// runReconnector restarts this replica's I/O thread whenever a restarted primary answers again, until ctx is cancelled.
 func (s *Sidecar) runReconnector(ctx context.Context) error {
 	r := &replication.Reconnector{
 		Remediator:      s.remediator,
@@ -49,13 +50,15 @@ func (s *Sidecar) runReconnector(ctx context.Context) error {
 	return r.Run(ctx)
 }
 
-// primaryToReconnectTo returns the primary record, or nil if this node is the primary or must leave its receiver alone
-// now.
+// primaryToReconnectTo returns the Raft record of the primary to which this replica's I/O thread may be reconnected. It
+// returns nil if there is no primary, if this node is the primary, or while the node is being healed. It also returns
+// nil in observe mode and during a pause, unless resilver manages semi-sync.
 func (s *Sidecar) primaryToReconnectTo() *state.PrimaryRecord {
 	cluster := s.raft.State()
 	record := cluster.Primary
 
-	// Managed semi-sync continues during a pause, and commits wait for this replica.
+	// resilver keeps managing semi-sync during a pause. The primary's commits then wait for this replica, so it must
+	// reconnect anyway.
 	mustNotAct := (s.policy().ObserveOnly() || cluster.PausedOn(s.cfg.Node.Name)) && record.ManagedSemiSync() == nil
 	if s.isHealing() || mustNotAct || record == nil || record.Node == s.cfg.Node.Name {
 		return nil
@@ -101,6 +104,8 @@ func (r *replicaStartReader) last(obs state.Observation) mysql.ReplicaStart {
 	return mysql.ReplicaStart{}
 }
 
+// read finds out from the server's files whether the observed mysqld starts replication automatically, and caches the
+// result. After a failure it records the time, which delays the next attempt.
 func (r *replicaStartReader) read(obs state.Observation) {
 	ctx, cancel := context.WithTimeout(context.Background(), replicaStartTimeout)
 	defer cancel()

@@ -41,6 +41,8 @@ func (s *Sidecar) restarter(node string) model.Restarter {
 	return s.peerPort.Client().Restarter(node)
 }
 
+// validateRestart returns a usage error if override names a safety check that a restart cannot skip, or if node is
+// neither empty nor a data node.
 func (d *daemon) validateRestart(node string, override []string) error {
 	for _, id := range override {
 		if !slices.Contains(restart.OverridableGuards(), id) {
@@ -50,7 +52,8 @@ func (d *daemon) validateRestart(node string, override []string) error {
 	return d.checkNodeExists(node)
 }
 
-// PlanRestart orders the steps, with the primary last, and has each node evaluate its own safety checks.
+// PlanRestart returns the steps that restart mysqld on the requested nodes, each with the results of its safety checks.
+// It changes nothing. The replicas come first; the primary comes last, after a switchover.
 func (d *daemon) PlanRestart(ctx context.Context, req admin.RestartPlanRequest) (admin.RestartPlan, error) {
 	if err := d.validateRestart(req.Node, req.Override); err != nil {
 		return admin.RestartPlan{}, err
@@ -88,7 +91,8 @@ func (d *daemon) PlanRestart(ctx context.Context, req admin.RestartPlanRequest) 
 	return admin.RestartPlan{Steps: steps}, nil
 }
 
-// checkRestartStep fills in a step's safety checks. A sidecar that cannot be asked counts as a failed one.
+// checkRestartStep evaluates the safety checks of one step of a restart plan, a switchover or a node's restart, and
+// stores the results in step. If the responsible sidecar cannot be asked, it stores that as a failed safety check.
 func (d *daemon) checkRestartStep(ctx context.Context, step *admin.RestartStep, req model.RestartRequest) {
 	var err error
 	if step.Action == admin.ActionSwitchover {
@@ -106,7 +110,7 @@ func (d *daemon) checkRestartStep(ctx context.Context, step *admin.RestartStep, 
 	}
 }
 
-// failedSidecarGuard reports a sidecar that could not be asked as a failed safety check.
+// failedSidecarGuard returns a failed safety check that says that a request to the node's sidecar failed with err.
 func failedSidecarGuard(node string, err error) model.Guard {
 	guard := model.Guard{
 		ID:      "sidecar",
@@ -121,7 +125,8 @@ func failedSidecarGuard(node string, err error) model.Guard {
 	return guard
 }
 
-// BeginRestart starts the restart in the replica's own sidecar.
+// BeginRestart asks the sidecar of the requested node to start restarting its mysqld, and returns the restart's initial
+// status. If that sidecar's safety checks fail, it returns them as an error.
 func (d *daemon) BeginRestart(ctx context.Context, req model.RestartRequest, by string) (model.RestartStatus, error) {
 	if err := d.validateRestart(req.Node, req.Override); err != nil {
 		return model.RestartStatus{}, err

@@ -23,7 +23,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildRole assembles the parts of package role. The loop is built later, so they reach it through
+// buildRole builds the components that keep this node in its replication role (primary or replica), and that run
+// switchovers, failovers and the node.on_role hook. The watchdog loop is built later, so they reach it through
 // closures.
 func (s *Sidecar) buildRole() error {
 	triggerProbe := func() { s.loop.TriggerProbe() }
@@ -138,13 +139,14 @@ func (s *member) semiSyncMode() state.SemiSyncMode {
 	return state.SemiSyncMode(s.currentConfig().Policy.SemiSync)
 }
 
-// leaveSemiSync calls the reconciler's LeaveSemiSync. It can be passed to components that are built before the
-// reconciler.
+// leaveSemiSync makes this replica stop acknowledging commits until rejoin is called, if resilver manages semi-sync.
+// Unlike s.role.LeaveSemiSync, it can be passed to components that are built before s.role.
 func (s *Sidecar) leaveSemiSync(ctx context.Context) (rejoin func(), err error) {
 	return s.role.LeaveSemiSync(ctx)
 }
 
-// newReadOnlyEnforcer returns an enforcer whose Loop is still to be set.
+// newReadOnlyEnforcer returns the component that sets the local server read-only if it is writable while another node
+// is the primary. The caller must set its Loop field.
 func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 	return &role.ReadOnlyEnforcer{
 		Node:        s.cfg.Node.Name,
@@ -160,8 +162,9 @@ func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 	}
 }
 
-// loadRoleState reads role.json. Earlier releases did not write it; the state is then derived from
-// their last observation, and saved at once because the next probe replaces that observation.
+// loadRoleState returns the state that package role saved in role.json. Earlier releases did not write that file. If it
+// is missing, the state is derived from the last saved probe of mysqld. It is then saved at once, because the next
+// probe overwrites the saved one.
 func (s *Sidecar) loadRoleState() role.PersistentState {
 	saved := loadState[role.PersistentState](s, roleFile)
 	if _, err := os.Stat(filepath.Join(s.cfg.StateDir, roleFile.name)); err != nil {
@@ -228,7 +231,9 @@ func (s *Sidecar) runRoleHook(ctx context.Context, hook role.HookState) error {
 	return service.RunProgram(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(hook.Role)), env, s.cfg.Node.OnRoleTimeout)
 }
 
-// notifyRole passes the result of a probe to the reconciler, the virtual IP and the node.on_role hook.
+// notifyRole passes the result of a probe to the components that depend on whether this node is the primary: the role
+// reconciler, the tracker of an external source, the virtual IP manager and the node.on_role hook. The first two are
+// not told during a rebuild other than a drill.
 func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
 	if rebuild := s.healer.Progress(); rebuild == nil || rebuild.IsDrill() {
 		s.rememberIfDemoted(obs)

@@ -82,8 +82,9 @@ func (d *daemon) BeginScan(ctx context.Context, req admin.ScanRequest, by string
 	return d.scanner.Status(), nil
 }
 
-// awaitCurrentDataID waits briefly until the data of a rebuild that has just finished is identified. The results of an
-// earlier scan would be attributed to the old data, and discarded.
+// awaitCurrentDataID waits briefly until the history loss detector has the id of the data that mysqld has now. That id
+// changes with a rebuild, and the scanner stores its results under it. A scan that began before the detector had the
+// new id would be attributed to the old data, and its results discarded.
 func (s *Sidecar) awaitCurrentDataID(ctx context.Context) {
 	const pollInterval = 100 * time.Millisecond
 	timeout := s.cfg.Probe.Interval + 2*time.Second // the data is identified once per probe interval

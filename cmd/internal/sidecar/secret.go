@@ -35,7 +35,8 @@ type sharedSecret struct {
 	rotationTriedAt  time.Time // when this node last requested one
 }
 
-// buildSecret builds the components that follow the cluster secret, if this node runs in a container.
+// buildSecret builds the components that keep this node's certificates, MySQL accounts and gossip key in step with the
+// cluster secret, from which they are derived. It does nothing outside containers.
 func (s *Sidecar) buildSecret() (err error) {
 	if s.opts.Secret == nil {
 		return nil
@@ -97,7 +98,8 @@ func (s *Sidecar) replicationPassword() secret.Secret {
 	return s.initialReplicationPassword
 }
 
-// run follows the other nodes and rotates the gossip key when necessary, until ctx is cancelled.
+// run keeps this node's cluster secrets in step with those of the other nodes, and replaces the gossip key if the
+// holder of a revoked secret may know it. It runs until ctx is cancelled.
 func (k *sharedSecret) run(ctx context.Context) error {
 	return k.runSync(ctx, k.isGossipKeyStale, k.rotateStaleGossipKey)
 }
@@ -146,9 +148,10 @@ func (k *sharedSecret) isGossipKeyStale() bool {
 	return k.sidecar.cfg.Cluster.GossipKeyFile != "" && k.initialSecretID != k.keyring.Status().Valid[0]
 }
 
-// rotateStaleGossipKey asks the cluster to replace a stale gossip key. It waits until no peer still accepts the revoked
-// secret, because such a peer would give the new key to that secret's holder. The Raft leader tries first. Other nodes
-// try after keyRotationDelay, because only a node that started with the old key in its file may know that it is stale.
+// rotateStaleGossipKey asks the cluster for a new gossip key if the holder of a revoked secret may know the current
+// one. It does nothing while a peer still accepts the revoked secret, because that peer would give the new key to the
+// secret's holder. The Raft leader asks first. Other nodes ask after keyRotationDelay, because the leader may not know
+// that the key is stale: only a node that started with the old key in its file may be able to tell.
 func (k *sharedSecret) rotateStaleGossipKey(ctx context.Context, others clustersecret.Peers) {
 	oldestValid := k.keyring.Status().Valid[0]
 	peerDisagrees := slices.ContainsFunc(others, func(p clustersecret.Peer) bool {
@@ -171,8 +174,10 @@ func (k *sharedSecret) rotateStaleGossipKey(ctx context.Context, others clusters
 	}
 }
 
-// refuseWeakSecret replaces the decision about a first start with a refusal, if that start could create a new cluster
-// with a guessable secret. A cluster that has or had a primary predates this rule, and is exempt.
+// refuseWeakSecret keeps a new cluster from being created with a guessable secret. decision says whether a new
+// container's mysqld starts as the primary or as a replica. It is returned unchanged if the secret is strong, if the
+// node starts as a replica, or if the cluster has ever had a primary and so predates this rule. Otherwise the result
+// tells the node to keep waiting, and says why.
 func (k *sharedSecret) refuseWeakSecret(decision policy.FirstStart, view state.View) policy.FirstStart {
 	if k == nil || decision.Role == state.RoleReplica || view.Primary != nil || k.keyring.WeakReason() == "" {
 		return decision

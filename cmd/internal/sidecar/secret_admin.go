@@ -53,8 +53,9 @@ func (d *daemon) RevokeOldSecrets(ctx context.Context, req admin.RevokeSecretsRe
 	return d.Secrets(ctx)
 }
 
-// nothingToRevokeError returns the refusal for a node that has only one valid secret. It returns nil if an earlier
-// revocation is still taking effect, so that the operator can repeat the command.
+// nothingToRevokeError returns the error for an operator who asks to revoke old secrets on a node that has only one
+// valid secret. It returns nil if an earlier revocation is still taking effect on some node, so that repeating the
+// command succeeds.
 func (d *daemon) nothingToRevokeError(secrets admin.Secrets) error {
 	keyring := d.secret.keyring
 	hasPendingChanges := func(n admin.NodeSecrets) bool { return len(n.Pending) > 0 }

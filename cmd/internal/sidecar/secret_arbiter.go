@@ -15,8 +15,8 @@ func (a *Arbiter) buildSecret() error {
 	return nil
 }
 
-// runSecretSync takes part in rotations of the cluster secret until ctx is cancelled. It leaves the gossip key to the
-// data nodes, because only they can check its seal.
+// runSecretSync takes part in rotations of the cluster secret until ctx is cancelled. It never replaces the gossip key.
+// Only data nodes can verify the key's MAC, which shows whether the key dates from a revoked secret.
 func (a *Arbiter) runSecretSync(ctx context.Context) error {
 	if a.secret == nil {
 		return nil

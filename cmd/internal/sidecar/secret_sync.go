@@ -128,8 +128,9 @@ func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
 	}
 }
 
-// queryPeers asks the other Raft members for their secrets. If there are no members yet, or one is down and so may have
-// moved, it also queries the hosts of cluster.join. Gossip may not find them, because it may use another key by now.
+// queryPeers asks the other Raft members which cluster secrets they have. If there are no members yet, or one is down
+// and so may have a new address, it also asks the hosts in cluster.join directly. Gossip may not find those hosts,
+// because they and this node may use different gossip keys by now.
 func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers) {
 	self := k.member
 	members := slices.DeleteFunc(self.knownNodes(), func(n admin.Member) bool { return !n.Joined })

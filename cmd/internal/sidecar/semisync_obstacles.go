@@ -42,7 +42,9 @@ func (s *Sidecar) semiSyncObstacles(ctx context.Context, obs state.Observation) 
 	return obstacles
 }
 
-// gatherSemiSyncFacts asks every node about managed semi-sync, for doctor.
+// gatherSemiSyncFacts returns what `resilver doctor` needs to check the semi-sync that resilver manages. If there is a
+// primary and such semi-sync is wanted, it asks every node for its status and for what prevents it. live holds the
+// nodes' current semi-sync states by name.
 func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, live map[string]doctor.LiveState) doctor.SemiSync {
 	cluster := s.raft.State()
 	facts := doctor.SemiSync{Mode: s.semiSyncMode(), Record: cluster.Primary.ManagedSemiSync()}

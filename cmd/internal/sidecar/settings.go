@@ -72,7 +72,9 @@ func (s *Sidecar) buildSettings() error {
 	return nil
 }
 
-// trackSettings follows the cluster-wide settings, and calls onChange with each new effective configuration.
+// trackSettings sets up s.settings, which merges the configuration file with the cluster-wide settings, and calls
+// onChange after each new merge. It also records a digest of the password and key files, so that Reload can detect a
+// change.
 func (s *member) trackSettings(onChange func(*config.Config)) {
 	s.secretsDigest = digestSecretFiles(s.cfg)
 	s.settings = &settings{
@@ -120,7 +122,8 @@ func rateLimitOf(bytes config.Size) rate.Limit {
 	return rate.Limit(bytes)
 }
 
-// policy returns the healing policy according to the current configuration and the heal gate.
+// policy returns the healing policy according to the current configuration. If this node must still pass the checks of
+// `resilver doctor` before it may heal, ObserveReason says so.
 func (s *Sidecar) policy() policy.Policy {
 	cfg := s.currentConfig()
 	current := policy.Policy{

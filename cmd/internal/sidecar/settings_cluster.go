@@ -170,7 +170,9 @@ func (s *member) Configure(ctx context.Context, req admin.ConfigRequest, by stri
 	return result, nil // a timeout is not an error, because the result shows which nodes are outdated
 }
 
-// explainConfigureError prepares an error from committing cluster-wide settings for the operator.
+// explainConfigureError returns the error to show to an operator whose change of cluster-wide settings Raft did not
+// commit. While nodes await an upgrade, err becomes a refusal. If observe mode could not be set for lack of a quorum,
+// the error says how to set it on a single node.
 func (s *member) explainConfigureError(err error, req admin.ConfigRequest) error {
 	if len(s.raft.State().AwaitingUpgrade) > 0 {
 		return refusedError(err.Error())
@@ -184,7 +186,8 @@ func (s *member) explainConfigureError(err error, req admin.ConfigRequest) error
 	return err
 }
 
-// normalizeSettings respells the values so that nodes on an older release can parse them.
+// normalizeSettings returns a copy of set, which maps configuration keys to new values, with each value in a spelling
+// that older releases can parse. A nil value, which unsets its key, is kept.
 func normalizeSettings(set map[string]*string) (map[string]*string, error) {
 	out := maps.Clone(set)
 	for _, path := range slices.Sorted(maps.Keys(set)) {

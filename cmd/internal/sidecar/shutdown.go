@@ -16,13 +16,17 @@ import (
 // This file implements policy.switchover_on_shutdown: first the sidecar's side, then the side of the process that
 // stops mysqld.
 
-// PrepareShutdown serves `resilver fence --before-stop` and the supervisors.
+// PrepareShutdown prepares the cluster for a stop of the local mysqld, by a switchover if policy.switchover_on_shutdown
+// asks for one, and returns when mysqld may be stopped. Its callers are `resilver fence --before-stop` and the
+// processes that supervise mysqld.
 func (d *daemon) PrepareShutdown(ctx context.Context) (model.ShutdownResult, error) {
 	return d.prepareShutdown(ctx), nil
 }
 
-// prepareShutdown returns when mysqld may be stopped. When the host shuts down, it is called both for mysqld's unit
-// and for the sidecar's; the two share one run.
+// prepareShutdown prepares the cluster for a stop of the local mysqld: with policy.switchover_on_shutdown, a primary
+// switches over to a replica. It returns when mysqld may be stopped, after role.ShutdownTimeout at the latest. When the
+// host shuts down, both mysqld's systemd unit and the stopping sidecar call it; concurrent calls share one run and its
+// result.
 func (s *Sidecar) prepareShutdown(ctx context.Context) model.ShutdownResult {
 	ctx, cancel := context.WithTimeout(ctx, role.ShutdownTimeout)
 	defer cancel()
@@ -54,8 +58,10 @@ func (s *Sidecar) switchesOverOnShutdown() bool {
 // all its units. The sidecar keeps serving mysqld's unit meanwhile.
 const hostStateTimeout = 30 * time.Second
 
-// prepareHostShutdown runs before the sidecar ends. At a reboot, systemd stops the sidecar and mysqld in no particular
-// order. Ordering the units would also make mysqld's start wait for the sidecar, so the sidecar delays its own stop.
+// prepareHostShutdown runs when the sidecar is told to stop. If the whole host is shutting down and
+// policy.switchover_on_shutdown applies, it runs the switchover first, and so delays the sidecar's exit. That is needed
+// because systemd stops the sidecar and mysqld in no particular order. Ordering the two units would also make mysqld's
+// start wait for the sidecar.
 func (s *Sidecar) prepareHostShutdown(ctx context.Context) {
 	if _, systemd := s.service.(*service.Systemd); !systemd || !s.switchesOverOnShutdown() {
 		return
@@ -101,6 +107,8 @@ func RequestShutdownSwitchover(ctx context.Context, adminSocket string, log *slo
 	logShutdownResult(log, result)
 }
 
+// requestShutdownSwitchover asks the sidecar at adminSocket to prepare for a stop of mysqld, and waits for the result.
+// It first sends a quick request, so that a frozen sidecar delays the stop only by sidecarPingTimeout.
 func requestShutdownSwitchover(ctx context.Context, adminSocket string) (model.ShutdownResult, error) {
 	client, err := admin.Dial(adminSocket)
 	if err != nil {
@@ -128,9 +136,10 @@ func logShutdownResult(log *slog.Logger, result model.ShutdownResult) {
 	}
 }
 
-// DelayCancel returns a context whose cancellation is delayed: when parent is cancelled, the function before runs
-// first. It gets a context that is not cancelled, so it must limit its own duration. Calling release cancels the
-// context at once, and keeps before from starting.
+// DelayCancel returns a context that is cancelled later than parent: once parent is cancelled, the callback `before`
+// runs, and the context is cancelled when that callback returns. The callback's own context is thus still live, so the
+// callback must limit its own duration. Calling release cancels the returned context at once, and keeps the callback
+// from starting.
 func DelayCancel(parent context.Context, before func(context.Context)) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() {

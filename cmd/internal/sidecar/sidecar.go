@@ -240,7 +240,8 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 
 	s.onStop("healer", func() error { s.healer.Close(ctx.Err() != nil); return nil })
 	if err := s.healer.Resume(); err != nil {
-		// The start guard keeps refusing to start mysqld, and nothing is healed until an operator has investigated.
+		// The check that runs before each start of mysqld keeps refusing that start, and nothing is healed until an
+		// operator has investigated.
 		return err
 	}
 	s.healerResumed.Store(true)

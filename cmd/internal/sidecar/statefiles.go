@@ -60,8 +60,9 @@ func loadState[T any](s *Sidecar, file stateFile) T {
 	return value
 }
 
-// saveState replaces a state file. If the disk hangs, the newest value is written once the disk responds, so the caller
-// must not modify value afterwards.
+// saveState replaces a state file with value, and only logs a failure. If the disk hangs, saveState returns after a
+// timeout, and the newest value is written once the disk responds. The caller must therefore not modify value
+// afterwards.
 func (s *Sidecar) saveState(file stateFile, value any) {
 	timeout := statedir.SyncTimeout
 	if file == remediesFile || file == confirmedFile { // saved under locks that status and health checks need

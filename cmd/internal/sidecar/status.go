@@ -103,8 +103,8 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 	return status
 }
 
-// decideFirstStart returns the role in which a mysqld that waits for its first start should start, or why it must keep
-// waiting. It returns the zero value for any other mysqld.
+// decideFirstStart returns whether a mysqld that has never been started on this node should start as the primary or as
+// a replica, or why it must keep waiting. It returns the zero value if mysqld is not waiting for that decision.
 func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState) policy.FirstStart {
 	switch d.firstStartPhase() {
 	case boot.PhaseWaiting:
@@ -117,8 +117,9 @@ func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState)
 	return policy.FirstStart{}
 }
 
-// firstStartCondition describes the progress of a first start, once it is decided where the node's data comes from. It
-// is zero if no first start or installation is in progress.
+// firstStartCondition returns the Starting condition of a new node that is initialising the cluster's data, becoming
+// the first primary, or being cloned as a replica. It returns the zero condition otherwise, also while it is still
+// undecided which of those the node will do.
 func (s *Sidecar) firstStartCondition() state.Condition {
 	phase := s.firstStartPhase()
 	switch {

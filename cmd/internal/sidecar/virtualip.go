@@ -14,8 +14,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// buildVirtualIP builds the manager of node.virtual_ip, if that is set. It first removes an address that an earlier
-// configuration has left on this host, because nothing else would when the role moves.
+// buildVirtualIP builds the manager of node.virtual_ip, if that is set. If the setting has changed or was removed, it
+// first removes the former address from this host. Nothing else would remove that address when another node becomes the
+// primary.
 func (s *Sidecar) buildVirtualIP() error {
 	configured, isSet := s.cfg.VirtualIP()
 	if saved := loadState[string](s, virtualIPFile); saved != configured.String() {
@@ -38,6 +39,8 @@ func (s *Sidecar) buildVirtualIP() error {
 	return nil
 }
 
+// removeFormerVirtualIP removes the address in saved, the previous value of node.virtual_ip, from this host. It does
+// nothing if saved holds no address, or the one that is still configured.
 func removeFormerVirtualIP(saved string, configured config.VirtualIP) error {
 	former, err := config.ParseVirtualIP(saved)
 	if err != nil || former == configured {
@@ -103,8 +106,9 @@ func (s *Sidecar) virtualIPConditions() []state.Condition {
 	return nil
 }
 
-// runStandbyVirtualIP renews or removes the virtual IP whenever the standby fence process stands in for the sidecar.
-// It never adds the address, because only the sidecar knows the role.
+// runStandbyVirtualIP runs in the standby fence process until ctx is cancelled. Whenever that process has taken over
+// the primary lease from a dead or frozen sidecar, it renews the virtual IP while the lease lasts, and otherwise
+// removes it. It never adds the address, because only the sidecar knows whether this node is the writable primary.
 func runStandbyVirtualIP(ctx context.Context, setting string, holder *fence.LeaseHolder, log *slog.Logger) {
 	configured, err := config.ParseVirtualIP(setting)
 	if err != nil {

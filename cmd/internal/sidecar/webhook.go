@@ -119,8 +119,8 @@ func (s *member) webhookFormatFix(mismatch *notify.FormatError) string {
 	return "set notify.webhook_format to " + mismatch.Want + " on " + s.cfg.Node.Name + " and reload the sidecar"
 }
 
-// webhookFindings checks the webhook for doctor, without sending a message. It only warns, because a failed check would
-// keep the node from healing.
+// webhookFindings checks the webhook for `resilver doctor`, without sending a message. It reports problems as warnings,
+// never as failures, because a failed doctor check can keep the node from starting to heal.
 func (s *member) webhookFindings() (found doctor.Findings) {
 	if s.notifier == nil {
 		return nil

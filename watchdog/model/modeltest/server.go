@@ -7,8 +7,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Server returns the response of a healthy node named db1 to db9. With a source it is a replica with both threads
-// running. Without one it is the writable primary.
+// Server returns the state that a healthy node reports to its peers. name must be one of db1 to db9. If source names
+// another such node, the node is a replica of it with both threads running. If source is empty, the node is the
+// writable primary.
 func Server(name, source, executed string) model.PeerState {
 	id := name[2:]
 	address := name + ":3306"

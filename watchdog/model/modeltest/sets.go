@@ -15,7 +15,7 @@ func UUID(name string) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
-// NameOf reverses [UUID].
+// NameOf returns the name from which [UUID] made the given server_uuid.
 func NameOf(uuid string) string {
 	name, _ := hex.DecodeString(strings.ReplaceAll(uuid, "-", ""))
 	return strings.TrimRight(string(name), "\x00")
@@ -31,7 +31,7 @@ func GTIDs(named string) string {
 	return strings.Join(elements, ",")
 }
 
-// Position returns the set of a MariaDB server that has written n transactions.
+// Position returns the GTID position, 0-1-n, of a MariaDB server that has written n transactions.
 func Position(n int) string { return fmt.Sprint("0-1-", n) }
 
 // Set parses a GTID set. It panics on malformed input, as do Subtract and Union.
