@@ -39,8 +39,9 @@ type BackupOptions struct {
 	Failpoint func(point string)                 // for crash tests
 }
 
-// ResolveBackupDir validates the directory that the operator has named for backups. After resolving symbolic links,
-// it must be one of the allowed directories or below one. It must exist, and must not be world-writable.
+// ResolveBackupDir validates the directory that the operator has named for backups, and returns its Ref. After
+// resolving symbolic links, it must be one of the allowed directories or below one. It must exist, and must not be
+// world-writable.
 func ResolveBackupDir(path string, allowed []string) (backupDir Ref, err error) {
 	err = withResolvedDir(path, func(dir *asuser.Dir) error {
 		containsDir := func(root string) bool {
@@ -78,9 +79,9 @@ func PartialBackupPath(backupDir Ref, id string) string {
 	return filepath.Join(backupDir.Path, partialBackupName(id))
 }
 
-// SaveBackup saves the staged clone as a backup and returns its path. The backup gets its final name only after all
-// of it is written and synced. A clone on the same file system is moved rather than copied. After an error, call
-// RemovePartialBackup.
+// SaveBackup saves the clone in the staging area as a backup, and returns the backup's path. It first deletes the files
+// that match opts.Exclude from the clone. The backup gets its final name only after all of it is written and synced. A
+// clone on the same file system is moved rather than copied. After an error, the caller must call RemovePartialBackup.
 func (s StagingArea) SaveBackup(ctx context.Context, opts BackupOptions) (_ string, err error) {
 	defer wrapError(&err, "save the backup")
 
@@ -135,7 +136,7 @@ func (opts BackupOptions) writeContents(ctx context.Context, staging, backup *as
 	err := staging.Rename(NameNew, backup, copyOpts.As)
 	switch {
 	case err == nil:
-		// Without a destination, Clone only reads the files, which computes their checksums.
+		// Without a destination, Copy only reads the files, which computes their checksums.
 		err = errors.Join(staging.Sync(), backup.Copy(ctx, copyOpts.As, copyOpts))
 	case errors.Is(err, unix.EXDEV):
 		if err := CheckSpace(staging, []string{NameNew}, backup.Path, opts.MinFree); err != nil {

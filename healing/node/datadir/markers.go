@@ -20,8 +20,8 @@ const (
 	RepairMarkerName = "resilver.repair"
 )
 
-// MarkNoStart creates the no-start marker in a datadir, with a reason for the operator. It leaves an existing marker
-// unchanged.
+// MarkNoStart creates the no-start marker, the file that forbids starting mysqld on a datadir. The file contains
+// reason, for the operator. An existing marker is left unchanged.
 func MarkNoStart(datadir, reason string) (err error) {
 	defer wrapError(&err, "write the datadir's marker file")
 
@@ -43,7 +43,8 @@ func MarkNoStart(datadir, reason string) (err error) {
 	})
 }
 
-// UnmarkNoStart removes the no-start marker, whatever its file type. A missing marker is not an error.
+// UnmarkNoStart removes the marker that forbids starting mysqld on a datadir, whatever its file type. A missing marker
+// is not an error.
 func UnmarkNoStart(datadir string) (err error) {
 	defer wrapError(&err, "remove the datadir's marker file")
 
@@ -52,8 +53,8 @@ func UnmarkNoStart(datadir string) (err error) {
 	})
 }
 
-// ReadNoStartMarker reports whether a datadir contains the no-start marker, and returns the reason in it. Any entry with
-// the marker's name counts, even an unreadable one.
+// ReadNoStartMarker reports whether a datadir contains the marker file that forbids starting mysqld on it, and returns
+// the reason in that file. Any entry with the marker's name counts, even an unreadable one.
 func ReadNoStartMarker(datadir string) (marked bool, reason string, err error) {
 	defer wrapError(&err, "check for the marker file")
 
@@ -73,13 +74,14 @@ func ReadNoStartMarker(datadir string) (marked bool, reason string, err error) {
 	return marked, reason, err
 }
 
-// WriteRepairMarker creates or replaces the repair marker in a datadir.
+// WriteRepairMarker creates or replaces the file that marks a datadir as having an unfinished row repair.
 func WriteRepairMarker(datadir string, text []byte) (err error) {
 	defer wrapError(&err, "write the row repair record")
 	return withResolvedDir(datadir, func(dir *asuser.Dir) error { return dir.Write(RepairMarkerName, text, 0o640) })
 }
 
-// ReadRepairMarker returns the content of a datadir's repair marker, or nil if there is none.
+// ReadRepairMarker returns the content of the file that marks a datadir as having an unfinished row repair, or nil if
+// there is no such file.
 func ReadRepairMarker(datadir string) (text []byte, err error) {
 	defer wrapError(&err, "read the row repair record")
 
@@ -93,7 +95,8 @@ func ReadRepairMarker(datadir string) (text []byte, err error) {
 	return text, err
 }
 
-// RemoveRepairMarker removes a datadir's repair marker. A missing marker is not an error.
+// RemoveRepairMarker removes the file that marks a datadir as having an unfinished row repair. A missing file is not an
+// error.
 func RemoveRepairMarker(datadir string) (err error) {
 	defer wrapError(&err, "remove the row repair record")
 
@@ -102,8 +105,9 @@ func RemoveRepairMarker(datadir string) (err error) {
 	})
 }
 
-// RemoveRepairMarkerBefore removes the repair marker if it was last written before decidedAt, the time of an
-// operator's decision about the data. It reports whether it removed the marker.
+// RemoveRepairMarkerBefore removes the file that marks an unfinished row repair, if it was last written before
+// decidedAt. That is the time of an operator's decision about the data. The result reports whether the file was
+// removed.
 func RemoveRepairMarkerBefore(datadir string, decidedAt time.Time) (removed bool, err error) {
 	defer wrapError(&err, "clear the row repair record")
 

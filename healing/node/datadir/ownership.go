@@ -137,9 +137,10 @@ func removeMatching(dir *asuser.Dir, patterns []string) error {
 	return errors.Join(err, dir.Sync())
 }
 
-// walkMatching calls visitFile for each entry of dir that matches one of the patterns, except the no-start marker.
-// For each pattern of the form subdir/rest whose subdir exists, it then calls visitSubdir with the rest, if there is
-// any. ApplyOwnership describes the patterns. The walk stops at the first error.
+// walkMatching visits the entries of dir that the patterns select, and stops at the first error. It calls visitFile for
+// each entry whose name matches a pattern, except the marker file NoStartMarkerName. Then, for each pattern of the form
+// subdir/rest whose subdir exists, it calls visitSubdir with rest as the only pattern. For a pattern of the form
+// subdir/, visitSubdir gets no patterns.
 func walkMatching(
 	dir *asuser.Dir,
 	patterns []string,

@@ -24,9 +24,10 @@ type PruneLimits struct {
 	MinFree func(total int64) int64
 }
 
-// Prune deletes old datadirs from the quarantine. It first completes the deletions that have already begun. Then,
-// oldest first, it deletes those that exceed the retention, and as many more as it takes to free MinFree bytes. It
-// keeps the newest, unless MarkForDeletion was called for it. It returns what it has deleted, even with an error.
+// Prune deletes old datadirs from the quarantine, where rebuilds keep the datadirs that they have replaced. It first
+// completes the deletions that have already begun. Then, oldest first, it deletes the datadirs that exceed the
+// retention, and as many more as it takes to free MinFree bytes. The newest datadir is kept, unless MarkForDeletion was
+// called for it. Prune returns what it has deleted, even with an error.
 func (s StagingArea) Prune(limits PruneLimits) ([]Quarantined, error) {
 	all, unfinished, err := s.listQuarantine()
 	if err != nil {
@@ -96,8 +97,9 @@ func (s StagingArea) isLowOnSpace(old Quarantined, minFree func(total int64) int
 	return false, nil
 }
 
-// deleteQuarantined deletes an old datadir's external quarantines, the datadir, its archive and its metadata file, in
-// that order. So after a crash, the metadata still describes whatever is left.
+// deleteQuarantined deletes an old datadir and everything that belongs to it, in this order: its files that were stored
+// outside it (the external quarantines), the datadir, its archive unless KeepForever was called, and its metadata file.
+// The metadata goes last, so that after a crash it still describes whatever is left.
 func (s StagingArea) deleteQuarantined(old Quarantined) (err error) {
 	defer wrapError(&err, "prune old datadirs")
 
@@ -125,17 +127,18 @@ func (s StagingArea) deleteQuarantined(old Quarantined) (err error) {
 	})
 }
 
-// markDeleting records in an old datadir's metadata that it may be incomplete from now on. No rollback restores such
-// a datadir, and Prune deletes what is left of it.
+// markDeleting records in an old datadir's metadata that its deletion has begun. No rollback restores such a datadir,
+// and Prune deletes what is left of it.
 func (s StagingArea) markDeleting(old Quarantined) error {
 	old.Deleting = true
 	old.ServerState = nil
 	return asuser.With(s.Path(NameOld), func(quarantine *asuser.Dir) error { return writeMetadata(quarantine, old) })
 }
 
-// FindExternalQuarantine validates an external quarantine that the metadata of old datadir id lists, and returns its
-// current Ref. The device number may have changed since the metadata was written, but the inode must be the same.
-// The datadir's owner can write anything into the metadata, so the directory must belong to that same user.
+// FindExternalQuarantine validates an external quarantine, and returns its current Ref. That is a directory that keeps
+// files which old datadir id stored outside itself, such as binary logs. recorded comes from the old datadir's metadata
+// file. The device number may have changed since, but the inode must be the same. The directory must also belong to
+// ownerUID, the datadir's owner, because that user can write any path into the metadata.
 func FindExternalQuarantine(recorded Ref, id string, ownerUID uint32) (current Ref, err error) {
 	wantSuffix := filepath.Join("/", NameInnerStagingArea, NameOld, id)
 	if CheckID(id) != nil || CheckPath(recorded.Path) != nil || !strings.HasSuffix(recorded.Path, wantSuffix) {
@@ -155,8 +158,8 @@ func FindExternalQuarantine(recorded Ref, id string, ownerUID uint32) (current R
 	return current, err
 }
 
-// DiscardExternalQuarantine deletes an external quarantine if FindExternalQuarantine accepts it. A missing directory
-// is not an error.
+// DiscardExternalQuarantine deletes a directory that keeps files which old datadir id stored outside itself, such as
+// binary logs. It first validates the directory with FindExternalQuarantine. A missing directory is not an error.
 func DiscardExternalQuarantine(recorded Ref, id string, ownerUID uint32) (err error) {
 	defer wrapError(&err, "discard %s", recorded.Path)
 
@@ -170,8 +173,8 @@ func DiscardExternalQuarantine(recorded Ref, id string, ownerUID uint32) (err er
 	return current.remove()
 }
 
-// UniqueDataReason returns why the old datadir may hold the only copy of some data, or "" if a check found no such
-// data. A datadir that was never checked is assumed to hold some.
+// UniqueDataReason returns why the old datadir may hold the only copy of some data. It returns "" if a check found no
+// such data, or if the datadir is already being deleted. A datadir that was never checked is assumed to hold such data.
 func (q Quarantined) UniqueDataReason() string {
 	switch {
 	case q.Deleting:

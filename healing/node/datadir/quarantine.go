@@ -60,11 +60,11 @@ type QuarantineRequest struct {
 	RestoredID          string // after a rollback, the id of the quarantined datadir that is live again
 }
 
-// Quarantine writes the metadata of a replaced datadir, moves the datadir to old/<id>, and returns its new Ref. It is
-// idempotent, because it recognises the datadir by inode.
+// Quarantine keeps a datadir that a rebuild has replaced. It writes the datadir's metadata file, moves the datadir to
+// old/<id>, and returns its new Ref. It is idempotent, because it recognises the datadir by inode.
 //
-// After a rollback, it also removes the metadata of the restored datadir. The archive of that datadir stays in
-// quarantine, under the new id.
+// After a rollback, which has made an older datadir live again, it also removes the metadata of that older datadir.
+// If the older datadir had an Archive, that stays in old/, and is renamed after req.ID.
 func (s StagingArea) Quarantine(req QuarantineRequest) (_ Ref, err error) {
 	defer wrapError(&err, "quarantine the old datadir")
 
@@ -138,8 +138,9 @@ func moveToQuarantine(old Ref, quarantine *asuser.Dir, id string) error {
 	})
 }
 
-// ListQuarantined lists the old datadirs that have a metadata file, newest first. It omits those whose directory is
-// missing or has been replaced. A directory without metadata is therefore never pruned or restored by a rollback.
+// ListQuarantined lists the old datadirs that rebuilds have replaced and kept, newest first. It omits those whose
+// directory is missing or has been replaced. It also omits a directory without a metadata file, which is therefore
+// never pruned or restored by a rollback.
 func (s StagingArea) ListQuarantined() ([]Quarantined, error) {
 	present, _, err := s.listQuarantine()
 	return present, err
@@ -221,7 +222,8 @@ const archiveSuffix = ".archive"
 // replayed. It is deleted with the datadir, unless KeepForever was called. Only the datadir's owner can read its files.
 type Archive struct{ Ref Ref }
 
-// EnsureArchive returns the archive of a rebuild, and creates it if it does not exist.
+// EnsureArchive returns the directory in which rebuild id saves what exists only in the datadir that it replaces. It
+// creates the directory if it does not exist.
 func (s StagingArea) EnsureArchive(id string) (_ Archive, err error) {
 	defer wrapError(&err, "create the archive")
 
@@ -254,12 +256,13 @@ func (a Archive) Replace(name string, data []byte) (err error) {
 // keepMarker is the file that exempts an archive from pruning.
 const keepMarker = "KEEP"
 
-// KeepForever makes the archive outlast its old datadir.
+// KeepForever marks the archive so that it is not deleted together with its old datadir.
 func (a Archive) KeepForever() error {
 	return a.Replace(keepMarker, []byte("resilver does not delete this archive.\n"))
 }
 
-// isPrunable reports whether the archive is known not to be marked by KeepForever.
+// isPrunable reports whether the archive may be deleted, because it lacks the marker file that KeepForever writes. It
+// returns false if that cannot be determined.
 func (a Archive) isPrunable() bool {
 	_, err := os.Lstat(filepath.Join(a.Ref.Path, keepMarker))
 	return errors.Is(err, fs.ErrNotExist)

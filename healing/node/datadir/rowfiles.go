@@ -23,7 +23,8 @@ const (
 // maxRowFileBytes limits how much of a file of rows is read. It is the largest packet that a server accepts.
 const maxRowFileBytes = 1 << 30
 
-// OpenReplacedRows opens, for appending, the file of the rows that rebuild id replaces. It creates a missing file.
+// OpenReplacedRows opens the file in which row repair id saves the rows that it replaces. The file is opened for
+// appending, and is created if it is missing.
 func (s StagingArea) OpenReplacedRows(id string) (*os.File, error) {
 	return s.openRowFile(NameRepairs, id, func(dir *asuser.Dir, name string) error {
 		info, err := dir.Stat(name)
@@ -97,14 +98,15 @@ func (s StagingArea) ReadDifferingRows(path string) (_ string, err error) {
 	return string(text), err
 }
 
-// DiscardExtraRows deletes the extra rows saved by a rebuild that did not replace the datadir. A missing file is not
-// an error.
+// DiscardExtraRows deletes the file in which rebuild id saved the rows that only this replica has. It is for a rebuild
+// that did not replace the datadir. A missing file is not an error.
 func (s StagingArea) DiscardExtraRows(id string) (err error) {
 	defer wrapError(&err, "discard saved rows")
 	return s.withSubdirIfExists(NameExtraRows, func(dir *asuser.Dir) error { return dir.Remove(id + ".sql") })
 }
 
-// PruneReplacedRows deletes the files of replaced rows that were last modified before cutoff.
+// PruneReplacedRows deletes the files in which row repairs saved the rows that they replaced, if they were last
+// modified before cutoff.
 func (s StagingArea) PruneReplacedRows(cutoff time.Time) (err error) {
 	defer wrapError(&err, "remove old files of replaced rows")
 

@@ -53,8 +53,8 @@ func EditFile(datadir Ref, name string, edit func([]byte) []byte) (err error) {
 	})
 }
 
-// SyncFileSystem flushes the whole file system that contains dir to disk. Without it, a power failure after the swap would
-// lose the files of a clone that were received but never synced.
+// SyncFileSystem flushes the whole file system that contains dir to disk. The files of a clone are not synced when they
+// are received. Without this call, a power failure after the clone has gone live would lose them.
 func SyncFileSystem(dir string) error { return asuser.With(dir, (*asuser.Dir).SyncAll) }
 
 // SyncFiles flushes the files at the top of a datadir that match pattern to disk. It is for files that the server

@@ -100,7 +100,8 @@ func resolveParent(path string) (string, error) {
 	return filepath.Join(parent, filepath.Base(path)), err
 }
 
-// checkLayout returns an error if mounts, links, permissions or the location of the staging area prevent a swap.
+// checkLayout returns an error if mounts, links, permissions or the location of the staging area would prevent swapping
+// the datadir with a clone in the staging area.
 func (s StagingArea) checkLayout() error {
 	live := s.Live
 	switch {
@@ -236,7 +237,8 @@ func isRemovableName(name string) bool {
 	return inQuarantine && CheckID(id) == nil || slices.Contains([]string{NameNew, NameScratch, NameDeleting}, name)
 }
 
-// Find returns the Ref of a removable directory in the staging area. The error is fs.ErrNotExist if it is missing.
+// Find returns the Ref of the directory name in the staging area. It accepts only the names of directories that
+// resilver may delete. The error is fs.ErrNotExist if the directory is missing.
 func (s StagingArea) Find(name string) (Ref, error) {
 	if !isRemovableName(name) {
 		return Ref{}, fmt.Errorf("%q is not a known staging directory", name)
@@ -244,12 +246,12 @@ func (s StagingArea) Find(name string) (Ref, error) {
 	return RefOf(s.Path(name))
 }
 
-// FindUnjournaled returns the Ref of a staging directory that the current rebuild has created, but whose inode is not in the
-// journal. That happens because CLONE creates new/ itself, and because a crash can come between creating a directory
-// and recording it.
+// FindUnjournaled returns the Ref of a staging directory that the current rebuild has created, but whose inode is not
+// in the rebuild's journal. That happens because CLONE creates new/ itself, and because a crash can come between
+// creating a directory and recording it.
 //
-// recordedLive is the live datadir as the journal recorded it before anything was created. Adopt refuses if another
-// directory is live now, because the staging area could then hold the formerly live data.
+// recordedLive is the live datadir as the journal recorded it before anything was created. FindUnjournaled fails
+// if another directory is live now, because the staging area could then hold the formerly live data.
 func (s StagingArea) FindUnjournaled(name string, recordedLive Ref) (_ Ref, err error) {
 	defer wrapError(&err, "adopt a staging directory")
 
@@ -281,8 +283,9 @@ func (s StagingArea) Discard(ref Ref) (err error) {
 	return ref.remove()
 }
 
-// VerifyExchange tests that the file system supports the swap, by performing it on empty directories or files. If the
-// staging area does not exist yet, the test uses its parent directory. Any error is a *LayoutError.
+// VerifyExchange tests that the file system can swap the datadir with a clone in the staging area, by trying that with
+// empty directories or files. If the staging area does not exist yet, the test uses its parent directory. Any error is
+// a *LayoutError.
 func (s StagingArea) VerifyExchange() error {
 	stagingPath := s.Root
 	if _, err := os.Lstat(stagingPath); err != nil {

@@ -25,8 +25,8 @@ type fileKind struct {
 // logNumberPattern matches the sequence number at the end of the name of a binary log or relay log.
 const logNumberPattern = `\.\d{6,}`
 
-// fileKinds returns the kinds of file that the server may store outside the datadir. The old files of every kind are
-// quarantined with the old datadir, even if a clone has no files of that kind.
+// fileKinds returns the kinds of file, such as redo logs, that the server may store outside the datadir. It includes
+// the kinds that a clone does not contain, because the old files of every kind are moved aside with the old datadir.
 func fileKinds(paths map[string]string, channel string) []fileKind {
 	dataHome := paths["innodb_data_home_dir"]
 	// The manual gives this default, although 9.7.4 leaves the doublewrite files in the datadir.
@@ -102,8 +102,9 @@ func dataFileNames(list string) []string {
 	return names
 }
 
-// logFileKinds returns the kinds for the files of a log and for its index, or nil if the log is disabled. logType is
-// "log_bin" or "relay_log". channelSuffix is what a named replication channel adds to the file names.
+// logFileKinds returns the directories and name patterns of the binary logs or relay logs: one fileKind for the log
+// files, and one for their index. It returns nil if the log is disabled. logType is "log_bin" or "relay_log".
+// channelSuffix is what a named replication channel adds to the file names.
 //
 // MariaDB keeps the GTID state of its binary log in .state and, since 11.4, a GTID index of each file in .idx. The
 // files .~rec~ and .index_crash_safe exist only briefly.
@@ -131,8 +132,8 @@ func logFileKinds(logType string, paths map[string]string, channelSuffix string)
 	}
 }
 
-// ChangedPath describes the first variable for the location of data or logs that differs between before and now. It
-// returns "" if none does.
+// ChangedPath compares two readings of the server variables that locate its data and logs. It returns a message about
+// the first variable that differs, or "" if none does.
 func ChangedPath(before, now map[string]string) string {
 	for _, variable := range []string{
 		"innodb_data_home_dir", "innodb_data_file_path", "innodb_log_group_home_dir", "innodb_undo_directory",
@@ -190,9 +191,10 @@ func CheckTablespaceDirs(flavor string, paths map[string]string, tablespaces []s
 // plainChannelName matches the channel names that the server puts into file names unchanged.
 var plainChannelName = regexp.MustCompile(`^[a-z0-9_]*$`)
 
-// ExternalDirs returns the directories outside the datadir that hold some of the server's data or logs. If the
-// datadir is a mount point, it is swapped in the same way, and is the first element. ExternalDirs returns a
-// *datadir.LayoutError if the server's files cannot be identified or moved.
+// ExternalDirs returns the directories outside the datadir that hold some of the server's data or logs. A rebuild
+// replaces the files in such directories one by one. A datadir that is a mount point needs the same treatment, and is
+// then returned as the first element. The error is a *datadir.LayoutError if the server's files cannot be identified or
+// moved.
 func ExternalDirs(staging datadir.StagingArea, paths map[string]string, channel string) ([]swap.ManagedDir, error) {
 	if err := CheckSupported(staging.Live.Path, paths); err != nil {
 		return nil, err
@@ -227,9 +229,9 @@ func ExternalDirs(staging datadir.StagingArea, paths map[string]string, channel 
 	return dirs, nil
 }
 
-// checkStagingAreaIgnored returns a *datadir.LayoutError if MariaDB would treat a staging area inside its datadir as
-// a schema. mariadb-upgrade would fail on it, and backups would include it. MySQL has no ignore_db_dirs, and ignores
-// all hidden directories.
+// checkStagingAreaIgnored returns a *datadir.LayoutError if MariaDB would treat a staging area inside its datadir as a
+// schema, because ignore_db_dirs does not list it. mariadb-upgrade would fail on that schema, and backups would include
+// it. MySQL always passes: it has no ignore_db_dirs, and ignores all hidden directories.
 func checkStagingAreaIgnored(paths map[string]string) error {
 	const variable = "ignore_db_dirs"
 	ignored, hasVariable := paths[variable]

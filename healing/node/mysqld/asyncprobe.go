@@ -18,10 +18,11 @@ type asyncProbe[T any] struct {
 	resultStartedAt time.Time     // when that check started; zero if none has returned
 }
 
-// poll returns the latest result of check, or the zero value if that check started before notBefore. If a check is
-// still running after asyncProbeWait, pendingFor is how long it has been running.
+// poll runs check in the background if that is due, waits for at most asyncProbeWait, and returns the latest result. A
+// check is due if none is running, and the last one started before notBefore or at least interval ago.
 //
-// Unless a check is running, poll first starts one if the last started before notBefore or at least interval ago.
+// The result is the zero value unless it comes from a check that started at or after notBefore. If a check is still
+// running, pendingFor is how long it has been running.
 func (p *asyncProbe[T]) poll(notBefore time.Time, interval time.Duration, check func() T) (result T, pendingFor time.Duration) {
 	p.mu.Lock()
 	isStale := p.startedAt.Before(notBefore) || time.Since(p.startedAt) >= interval

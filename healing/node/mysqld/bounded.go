@@ -15,8 +15,9 @@ import (
 // inspectTimeout is how long a BoundedInstance waits for a check that reads the datadir and runs programs.
 const inspectTimeout = 5 * time.Second
 
-// BoundedInstance is an Instance for the role reconciler, which must not wait for a hung disk. A rebuild uses the
-// Instance itself, and waits. Instance.ReadOnlyStart must be set.
+// BoundedInstance is an Instance whose methods time out if the disk hangs. It is for the role reconciler, the loop that
+// keeps mysqld in its role of primary or replica, which must not block. A rebuild uses the Instance itself, and waits.
+// Instance.ReadOnlyStart must be set.
 type BoundedInstance struct {
 	*Instance
 
@@ -27,9 +28,10 @@ type BoundedInstance struct {
 	process        statedir.Reader[checkResult[proc.Identity]]
 }
 
-// HoldForRole makes mysqld start read-only with the hold [ForRole], or restores that hold if its file was deleted. If
-// the hold was saved before, it succeeds even while the disk hangs. Otherwise it may return [statedir.ErrTimeout], and
-// the change is made once the disk responds again.
+// HoldForRole makes mysqld start read-only from now on, because it is or was the primary. It saves that reason,
+// [ForRole], in a file that the service manager reads, and recreates the file if it was deleted. If the reason was
+// saved before, HoldForRole succeeds even while the disk hangs. Otherwise it may return [statedir.ErrTimeout], and the
+// change is made once the disk responds again.
 func (b *BoundedInstance) HoldForRole() error {
 	if b.ReadOnlyStart.isSaved(ForRole, true) {
 		deleted, err := b.holdDeleted.Read(statedir.ShortTimeout, func() bool {
@@ -42,7 +44,9 @@ func (b *BoundedInstance) HoldForRole() error {
 	return b.setReadOnlyHold(ForRole, true, statedir.SyncTimeout)
 }
 
-// ReleaseForRole releases the hold [ForRole]. It may time out like HoldForRole.
+// ReleaseForRole removes [ForRole], being the current or a former primary, from the reasons for which mysqld must start
+// read-only. If the disk hangs, it may return [statedir.ErrTimeout], and the change is made once the disk responds
+// again.
 func (b *BoundedInstance) ReleaseForRole() error {
 	if b.ReadOnlyStart.isSaved(ForRole, false) {
 		return nil
@@ -50,17 +54,20 @@ func (b *BoundedInstance) ReleaseForRole() error {
 	return b.setReadOnlyHold(ForRole, false, statedir.SyncTimeout)
 }
 
-// CanStartReadOnly is [Instance.CanStartReadOnly], but may return [statedir.ErrTimeout].
+// CanStartReadOnly reports whether resilver can make mysqld's next start read-only; see [Instance.CanStartReadOnly]. It
+// returns [statedir.ErrTimeout] if the check hangs.
 func (b *BoundedInstance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
 	return runWithTimeout(&b.startsReadOnly, func() (bool, error) { return b.Instance.CanStartReadOnly(ctx, obs) })
 }
 
-// Process is [Instance.Process], but may return [statedir.ErrTimeout].
+// Process returns the identity of the live mysqld's process. It returns [statedir.ErrTimeout] if the search for the
+// process hangs.
 func (b *BoundedInstance) Process(ctx context.Context, obs state.Observation) (proc.Identity, error) {
 	return runWithTimeout(&b.process, func() (proc.Identity, error) { return b.Instance.Process(ctx, obs) })
 }
 
-// ReadOnlyAtStart is [Instance.ReadOnlyAtStart], but may return [statedir.ErrTimeout].
+// ReadOnlyAtStart returns the places, such as lines of option files, that make mysqld's next start read-only, or nil if
+// it would start writable. It returns [statedir.ErrTimeout] if the check hangs.
 func (b *BoundedInstance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
 	return runWithTimeout(&b.origins, func() ([]string, error) { return b.Instance.ReadOnlyAtStart(ctx, obs) })
 }

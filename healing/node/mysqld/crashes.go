@@ -76,8 +76,10 @@ func NewCrashDetector(stateDir string, server Server, lastSeen LastSeenReader, l
 	return d
 }
 
-// Check determines, once for each run of the server, whether a crash preceded that run. An error means that the server
-// did not answer, so nothing is known about this run yet.
+// Check determines, once after each start of mysqld, whether mysqld had crashed before that start and may have lost
+// rows. It saves the result. Later calls only update the recorded durability settings, and note whether the server is
+// writable. Check does nothing if obs shows an unreachable server. An error means that a query failed, so nothing is
+// known about this start yet.
 func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error {
 	if !obs.Reachable {
 		return nil
@@ -139,8 +141,9 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	return nil
 }
 
-// unsafeSetting returns the setting through which a crash between two runs could have lost rows, or "" if there is
-// none. It checks both runs, because any unobserved runs in between were configured like the later one.
+// unsafeSetting returns the durability setting, as name=value, through which a crash between two runs of mysqld could
+// have lost rows. It returns "" if there is none, or if the two runs were not on the same data. mysqld may also have
+// run and crashed unobserved in between, with the settings of the later run. So the settings of both runs are checked.
 func unsafeSetting(previous, run checkedRun, logBin bool) string {
 	if previous.DataID == "" || previous.DataID != run.DataID {
 		return ""
@@ -190,7 +193,8 @@ func (d *CrashDetector) Crash() (Crash, bool) {
 	return Crash{}, false
 }
 
-// CrashesSince returns how many crashes were detected after t, up to three. It counts harmless ones too.
+// CrashesSince returns how many crashes of mysqld were detected after t, up to three. It includes the crashes that
+// cannot have lost rows.
 func (d *CrashDetector) CrashesSince(t time.Time) (n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -235,7 +239,8 @@ func (d *CrashDetector) update(change func(*crashRecord)) {
 	}
 }
 
-// save writes the current record, so the order in which updates are queued does not matter.
+// save writes the record to disk. It writes the current record rather than the one at the time of an update, so the
+// order in which updates are queued does not matter.
 func (d *CrashDetector) save() error {
 	d.mu.Lock()
 	record := d.record
@@ -243,5 +248,5 @@ func (d *CrashDetector) save() error {
 	return statedir.Store(d.path, record)
 }
 
-// Wait returns once the record is written, however long the disk takes.
+// Wait returns once all queued writes of the crash record have completed, however long the disk takes.
 func (d *CrashDetector) Wait() { d.writes.Wait() }

@@ -51,11 +51,11 @@ func (d *Durability) lossySetting(hostCrashed bool) string {
 	return ""
 }
 
-// CrashRisk is for a server that crashed and was started again at restartedAt. It returns why the server's tables may
-// have fewer or more transactions than its binary logs, or "" if its durability settings rule that out.
+// CrashRisk returns why a crashed server's tables may have fewer or more transactions than its binary logs, or "" if
+// its durability settings rule that out. restartedAt is when the server was started again after the crash.
 func (l *LastSeen) CrashRisk(restartedAt time.Time) string {
 	durability := l.Durability
-	hostCrashed := true // unless we know better
+	hostCrashed := true // assume the worst unless the previous run is known
 
 	if previous := l.PreviousRun; previous != nil && previous.Durability != nil {
 		previousRunCrashed := restartedAt.Sub(l.Observation.StartedAt).Abs() < 2*startPrecision

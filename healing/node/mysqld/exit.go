@@ -29,8 +29,8 @@ func (m *Instance) AwaitExit(ctx context.Context, last *LastSeen, timeout time.D
 	})
 }
 
-// Exited reports whether it is proven that the process which last answered a probe has exited. Another one may be
-// starting.
+// Exited reports whether it is proven that the mysqld process which last answered a probe has exited. Another mysqld
+// may already be starting.
 func (m *Instance) Exited(ctx context.Context) bool {
 	last, err := m.LastSeen()
 	if err != nil || last.Datadir == "" {
@@ -55,7 +55,7 @@ func (m *Instance) checkStopped(ctx context.Context, last *LastSeen) error {
 	return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Crashes)
 }
 
-// checkNoProcess returns nil if no process holds the datadir's lock, the socket or the pid file.
+// checkNoProcess returns nil if no mysqld is running, judging by the datadir's lock, the socket and the pid file.
 func (m *Instance) checkNoProcess(ctx context.Context, last *LastSeen) error {
 	locator := service.ProcessLocator{
 		Datadir:     last.Datadir,

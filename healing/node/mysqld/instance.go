@@ -34,7 +34,8 @@ func (m *Instance) Identify(ctx context.Context, obs state.Observation, pidFile 
 	})
 }
 
-// Find is like Identify, but queries the server for its paths and pid file.
+// Find returns the live mysqld's process, and fails if there is any doubt which process that is. Unlike Identify, it
+// queries the server for its paths and pid file. The caller must close the result.
 func (m *Instance) Find(ctx context.Context, obs state.Observation) (*service.Process, error) {
 	paths, err := m.Server.PathVariables(ctx)
 	if err != nil {
@@ -75,9 +76,9 @@ func (m *Instance) Process(ctx context.Context, obs state.Observation) (proc.Ide
 	return process.Identity(), nil
 }
 
-// MayBeInOtherNetNamespace reports whether the server is in another network namespace than this process, or whether that is
-// unknown. Its source may then accept a login from the server that it refuses from the sidecar. For a server that is
-// down, the answer comes from its last known state.
+// MayBeInOtherNetNamespace returns false only if mysqld is known to be in the sidecar's network namespace. From another
+// namespace, mysqld may be able to log in to its replication source although the sidecar cannot. If mysqld is down, the
+// answer comes from its last known state.
 func (m *Instance) MayBeInOtherNetNamespace(ctx context.Context, obs state.Observation, isDown bool) bool {
 	if isDown {
 		last, err := m.LastSeen()
@@ -112,9 +113,9 @@ func (m *Instance) DetectsOperator() bool {
 	return ok
 }
 
-// ServiceBlocker returns why the service manager's state forbids a rebuild, or "". Either an operator is working on
-// mysqld, or nothing would prevent mysqld from starting in the middle of a swap. Checks that the service manager does
-// not support are skipped.
+// ServiceBlocker returns why the service manager's state forbids a rebuild, or "" if it does not. One reason is that an
+// operator is working on mysqld. The other is that nothing would prevent mysqld from starting while its datadir is
+// being replaced. Checks that the service manager does not support are skipped.
 func (m *Instance) ServiceBlocker(ctx context.Context) (string, error) {
 	if detector, ok := m.Service.(operatorDetector); ok {
 		if active, reason, err := detector.OperatorActive(ctx); err != nil || active {

@@ -121,8 +121,8 @@ func (l *LastSeen) update(obs state.Observation, role state.Role, datadirInode u
 	l.Role = role
 }
 
-// stableFingerprint returns a string that changes whenever l must be saved at once. It leaves out the fields that
-// change with every transaction or every probe.
+// stableFingerprint returns l as a string, without the fields that change with every transaction or every probe. If
+// that string changes, l must be saved at once.
 func (l LastSeen) stableFingerprint() string {
 	l.ReadAt = state.Stamp{}
 
@@ -168,8 +168,8 @@ func fingerprint(v any) string {
 	return string(data)
 }
 
-// sourceIsCurrent reports whether l.Source, which is read only now and then, matches the channel in the last
-// observation.
+// sourceIsCurrent reports whether the stored replication settings, l.Source, still match the replication channel in the
+// last probe. They can be outdated, because they are read less often than the server is probed.
 func (l *LastSeen) sourceIsCurrent() bool {
 	observed := l.Observation.Source()
 	stored := l.Source

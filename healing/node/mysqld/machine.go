@@ -27,28 +27,32 @@ type Host struct {
 	Listener func(context.Context) (int, error)
 }
 
-// Find calls [service.FindProcess] with h.Listener.
+// Find identifies the running mysqld's process, using h.Listener to learn which process listens on its socket; see
+// [service.FindProcess].
 func (h Host) Find(ctx context.Context, locator service.ProcessLocator) (*service.Process, error) {
 	locator.Listener = h.Listener
 	return service.FindProcess(ctx, locator)
 }
 
-// FindBooting calls [service.FindBooting].
+// FindBooting opens process pid as a mysqld that is still starting, after checking that it runs on datadir; see
+// [service.FindBooting].
 func (Host) FindBooting(pid int, datadir, dataHome string) (*service.Process, error) {
 	return service.FindBooting(pid, datadir, dataHome)
 }
 
-// OptionFiles calls [sandbox.OptionFiles].
+// OptionFiles returns the options that mysqld would read from its option files; see [sandbox.OptionFiles].
 func (Host) OptionFiles(ctx context.Context, command sandbox.CommandLine) ([]string, error) {
 	return sandbox.OptionFiles(ctx, command)
 }
 
-// TryWrite calls [sandbox.TryWrite].
+// TryWrite tests that the mysqld binary is allowed to write to the directory in which clones are prepared; see
+// [sandbox.TryWrite].
 func (Host) TryWrite(ctx context.Context, opts sandbox.Options) error {
 	return sandbox.TryWrite(ctx, opts)
 }
 
-// TestStart calls [sandbox.TestStart].
+// TestStart validates a clone by starting a temporary mysqld on it, and prepares it to become the live datadir; see
+// [sandbox.TestStart].
 func (Host) TestStart(ctx context.Context, opts sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
 	return sandbox.TestStart(ctx, opts)
 }

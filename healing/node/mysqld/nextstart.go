@@ -16,8 +16,9 @@ func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) (
 	return m.startOptionOrigins(ctx, obs, sandbox.SetsReadOnly)
 }
 
-// CanStartReadOnly reports whether mysqld would start read-only after HoldReadOnlyStart, through
-// either its service manager or its own options.
+// CanStartReadOnly reports whether resilver can make mysqld's next start read-only, which HoldReadOnlyStart requests.
+// That is possible if the service manager can add read_only to the command line, or if mysqld's own options already set
+// it. A persisted variable can override both.
 func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
 	var extraArgs []string
 	status, err := m.Service.Status(ctx)
@@ -43,8 +44,9 @@ func enablesSemiSync(options []string) bool {
 	})
 }
 
-// startOptionOrigins returns [StartOptions.Origins] for the live server's next start, with extraArgs appended to its
-// command line.
+// startOptionOrigins tests with matches whether the options of mysqld's next start contain a setting. If so, it returns
+// the places that the setting comes from, such as lines of option files, and otherwise nil. extraArgs are treated as if
+// they were appended to mysqld's command line.
 func (m *Instance) startOptionOrigins(
 	ctx context.Context, obs state.Observation, matches func(options []string) bool, extraArgs ...string,
 ) ([]string, error) {
@@ -56,9 +58,9 @@ func (m *Instance) startOptionOrigins(
 	return options.Origins(matches), nil
 }
 
-// Origins tells an operator where a setting comes from. If the effective options satisfy matches, it returns the
-// places that contribute to that: mysqld-auto.cnf, the command line, or lines of option files. Otherwise it returns
-// nil.
+// Origins returns where a setting comes from: mysqld-auto.cnf, the command line, or lines of option files. matches
+// reports whether a list of options results in the setting. Origins returns nil if all options together do not result
+// in it.
 func (o StartOptions) Origins(matches func(options []string) bool) (origins []string) {
 	if !matches(o.All()) {
 		return nil

@@ -26,7 +26,8 @@ type OfflineMarker struct {
 // OfflineMarkerPath returns the path of the file that stores the OfflineMarker.
 func OfflineMarkerPath(stateDir string) string { return filepath.Join(stateDir, "closed.json") }
 
-// ReadOfflineMarker returns the stored marker, or nil if there is none or if it is about another datadir than live.
+// ReadOfflineMarker returns the record that a failed rebuild saves when it leaves the server read-only and in
+// offline_mode. It returns nil if there is no record, or if the record is about another datadir than live.
 func ReadOfflineMarker(stateDir string, live datadir.Ref) (*OfflineMarker, error) {
 	marker := new(OfflineMarker)
 	exists, err := statedir.Load(OfflineMarkerPath(stateDir), marker)

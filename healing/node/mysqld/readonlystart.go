@@ -19,11 +19,11 @@ import (
 type ReadOnlyHold string
 
 const (
-	// ForRole is held by a primary with a lease or managed semi-sync, and by a former primary.
+	// ForRole applies to a primary with a lease or with semi-sync that resilver manages, and to a former primary.
 	ForRole ReadOnlyHold = "role"
-	// ForRebuild is held from the moment a rebuild takes the server offline until clients are admitted again.
+	// ForRebuild applies from the moment a rebuild takes the server offline until clients are admitted again.
 	ForRebuild ReadOnlyHold = "rebuild"
-	// ForRestart is held until the mysqld that `resilver restart` starts has answered.
+	// ForRestart applies until the mysqld that `resilver restart` starts has answered.
 	ForRestart ReadOnlyHold = "restart"
 )
 
@@ -31,8 +31,8 @@ const (
 // that a crash cannot separate the holds from their effect.
 const holdPrefix = "# held for: "
 
-// ReadOnlyStart owns the file that makes mysqld start read-only. The file exists for as long as there is a hold, and
-// no hold displaces another. The zero value is ready to use.
+// ReadOnlyStart owns the file that makes mysqld start read-only. The file lists the holds, the reasons for a
+// read-only start, and exists for as long as there is at least one. The zero value is ready to use.
 type ReadOnlyStart struct {
 	writes statedir.Queue
 
@@ -43,27 +43,32 @@ type ReadOnlyStart struct {
 	saved map[ReadOnlyHold]bool
 }
 
-// Wait returns once all changes have completed, including those that timed out.
+// Wait returns once all writes to the file that makes mysqld start read-only have completed, including those that timed
+// out.
 func (r *ReadOnlyStart) Wait() { r.writes.Wait() }
 
-// HoldReadOnlyStart makes the service manager start mysqld read-only, if it supports that, until the hold is
-// released. The hold survives crashes, reboots and rebuilds.
+// HoldReadOnlyStart makes the service manager, if it supports that, start mysqld read-only until ReleaseReadOnlyStart
+// is called with the same hold. hold names the reason. It is saved in a file, and survives crashes, reboots and
+// rebuilds.
 func (m *Instance) HoldReadOnlyStart(hold ReadOnlyHold) error {
 	return m.setReadOnlyHold(hold, true, statedir.NoTimeout)
 }
 
-// ReleaseReadOnlyStart ends a hold, if it exists. After the last one, mysqld starts as its option files say.
+// ReleaseReadOnlyStart removes hold, if it is present, from the reasons for which mysqld must start read-only. Once no
+// reason is left, mysqld starts as its option files say.
 func (m *Instance) ReleaseReadOnlyStart(hold ReadOnlyHold) error {
 	return m.setReadOnlyHold(hold, false, statedir.NoTimeout)
 }
 
-// HoldsReadOnlyStart reports whether the hold is on disk.
+// HoldsReadOnlyStart reports whether hold is among the saved reasons for which mysqld must start read-only.
 func (m *Instance) HoldsReadOnlyStart(hold ReadOnlyHold) bool {
 	holds, _ := readHolds(service.ReadOnlyEnvPath(m.StateDir))
 	return holds[hold]
 }
 
-// setReadOnlyHold takes or releases a hold, and waits for at most timeout until the change is on disk.
+// setReadOnlyHold adds a hold, a reason for which mysqld must start read-only, or removes it if held is false. It waits
+// for at most timeout until the change is on disk. A failed write is no error if mysqld starts read-only both before
+// and after the change.
 func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Duration) error {
 	owner := cmp.Or(m.ReadOnlyStart, &ReadOnlyStart{})
 	path := service.ReadOnlyEnvPath(m.StateDir)
@@ -76,7 +81,8 @@ func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Du
 	return err
 }
 
-// request records in memory that a hold is to be taken or released. The next save writes it to the file.
+// request records in memory that a hold, a reason for starting mysqld read-only, is to be added (held) or removed. The
+// next save writes that to the file.
 func (r *ReadOnlyStart) request(hold ReadOnlyHold, held bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +94,8 @@ func (r *ReadOnlyStart) request(hold ReadOnlyHold, held bool) {
 	delete(r.saved, hold)
 }
 
-// isSaved reports whether the last request for a hold had this value, and has reached the disk.
+// isSaved reports whether the last request for this hold was to add it (if held is true) or to remove it (if held is
+// false), and that request has reached the disk. A hold is a reason for starting mysqld read-only.
 func (r *ReadOnlyStart) isSaved(hold ReadOnlyHold, held bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -100,8 +107,9 @@ func (r *ReadOnlyStart) isSaved(hold ReadOnlyHold, held bool) bool {
 // errListNotSaved means that mysqld starts read-only as required, but that the file lists the wrong holds.
 var errListNotSaved = errors.New("cannot update the list of holds")
 
-// save applies all requested holds and releases to the file at path. If the write fails, but the file exists and was
-// to remain, the error is errListNotSaved.
+// save updates the file at path, which makes mysqld start read-only and lists the reasons (holds) for that. It applies
+// all requests to add or remove a hold. If the write fails, but there are holds both before and after the change, the
+// error is errListNotSaved: mysqld still starts read-only, and only the list is wrong.
 func (r *ReadOnlyStart) save(path string) error {
 	before, err := readHolds(path)
 	if err != nil {
@@ -133,7 +141,8 @@ func (r *ReadOnlyStart) save(path string) error {
 	return nil
 }
 
-// readHolds returns the holds that are listed in the file that makes mysqld start read-only. A missing file has none.
+// readHolds returns the reasons (holds) that are listed in the file that makes mysqld start read-only. A missing file
+// has none. A file that lists none counts as listing [ForRole].
 func readHolds(path string) (map[ReadOnlyHold]bool, error) {
 	holds := map[ReadOnlyHold]bool{}
 	text, err := os.ReadFile(path)
@@ -156,8 +165,8 @@ func readHolds(path string) (map[ReadOnlyHold]bool, error) {
 	return holds, nil
 }
 
-// writeHolds writes the file that makes mysqld start read-only, with a list of the holds. Without holds it removes the
-// file.
+// writeHolds writes the file that makes mysqld start read-only, with a list of the reasons (holds) for that. Without
+// any reason, it removes the file.
 func writeHolds(path string, holds map[ReadOnlyHold]bool) error {
 	if len(holds) == 0 {
 		return statedir.Remove(path)

@@ -92,7 +92,8 @@ func (r *Recorder) Notify(obs state.Observation, role state.Role) {
 	}
 }
 
-// inodeOf returns the inode of the datadir, the last known one if its disk hangs, or 0.
+// inodeOf returns the inode of the datadir dir, or 0 if that cannot be determined. If the disk hangs, it returns the
+// inode that it last found for dir.
 func (r *Recorder) inodeOf(dir string) uint64 {
 	found := r.datadir.Latest(func() datadirInode {
 		ref, err := resolveDatadir(dir)
@@ -114,7 +115,9 @@ func (r *Recorder) LastSeen() (LastSeen, error) {
 	return r.last, r.loadErr
 }
 
-// Run reads the server's details and saves the state after each Notify, if either is due, until ctx is cancelled.
+// Run keeps mysqld's last known state up to date until ctx is cancelled. After each call of Notify, it reads the
+// details that a probe does not return, and saves the state to disk. It skips each of the two steps unless that step is
+// due.
 func (r *Recorder) Run(ctx context.Context) error {
 	var savedStable, savedGTIDs string // fingerprints of what is on disk
 	var savedAt time.Time
@@ -184,8 +187,9 @@ func (r *Recorder) refreshDetails(ctx context.Context) {
 	}
 }
 
-// readDetails returns a LastSeen in which only the details are set, freshly read from the server and its process. It
-// takes the external tablespaces from before if they are recent enough.
+// readDetails reads what a probe does not return, such as mysqld's paths, command line and replication settings. It
+// returns a LastSeen in which only those fields are set. The list of external tablespaces is copied from before if it
+// is recent enough.
 func (r *Recorder) readDetails(ctx context.Context, before LastSeen) (details LastSeen, err error) {
 	server := r.opts.Server
 	if details.Paths, err = server.PathVariables(ctx); err != nil {

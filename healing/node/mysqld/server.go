@@ -89,7 +89,8 @@ type WriteBlock interface {
 // LiveServer implements Server for a running mysqld.
 type LiveServer struct{ *mysql.Server }
 
-// TakeOffline calls [mysql.Server.TakeOffline], and returns its lock as a WriteBlock.
+// TakeOffline stops the I/O thread, sets the server read-only and offline, and takes the global read lock, which it
+// returns as a WriteBlock. After a failure it restores the settings in before. See [mysql.Server.TakeOffline].
 func (l LiveServer) TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error) {
 	lock, err := l.Server.TakeOffline(ctx, before)
 	if err != nil {
@@ -113,7 +114,7 @@ func (l LiveServer) SourceConfig(ctx context.Context) (mysql.SourceConfig, error
 	return withMasterInfoPassword(paths["datadir"], source), nil
 }
 
-// TryLogin tests a login at the source; see [mysql.TryLogin].
+// TryLogin tests whether the sidecar can log in to the replication source with these settings; see [mysql.TryLogin].
 func (LiveServer) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	return mysql.TryLogin(ctx, source)
 }

@@ -44,13 +44,15 @@ func ReadStartOptions(ctx context.Context, machine Machine, command sandbox.Comm
 // All returns the options in the order in which they take effect.
 func (o StartOptions) All() []string { return slices.Concat(o.Files, o.Args, o.Persisted) }
 
-// Values returns the options that take effect, as [sandbox.ParseOptions] does.
+// Values returns the value that mysqld would use for each option that is set, by the option's canonical name; see
+// [sandbox.ParseOptions].
 func (o StartOptions) Values() map[string]string { return sandbox.ParseOptions(o.All()) }
 
 // gtidsByDefault is the first MySQL version that is known to have GTIDs on by default.
 const gtidsByDefault = 90700
 
-// ServerDefaults returns the server's defaults for the settings that resilver needs, as [sandbox.ParseOptions] would.
+// ServerDefaults returns the observed server's built-in defaults for the settings that resilver needs. Names and values
+// are in the form that [sandbox.ParseOptions] returns, in which 1 is ON and 0 is OFF.
 func ServerDefaults(obs state.Observation) map[string]string {
 	if obs.Flavor == "mariadb" {
 		return map[string]string{"log_bin": "OFF", "log_slave_updates": "OFF", "binlog_format": "MIXED", "sync_binlog": "OFF"}
@@ -90,7 +92,8 @@ func (m *Instance) LostSettings(ctx context.Context, obs state.Observation) ([]m
 	return options.LostSettings(obs, running), nil
 }
 
-// LostSettings returns the needed settings that a server with these variables would lose by starting with o.
+// LostSettings returns the settings that resilver needs and that a running server has, but would lose by restarting
+// with the options o. obs and variables describe the running server.
 func (o StartOptions) LostSettings(obs state.Observation, variables map[string]string) (lost []model.LostSetting) {
 	running := map[string]bool{"log_bin": obs.LogBin, "log_slave_updates": obs.LogBin && obs.LogUpdates}
 	values := o.Values()

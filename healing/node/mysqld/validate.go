@@ -10,7 +10,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// ValidateOptions is [ValidateOptions] for the options that the live server would start with.
+// ValidateOptions has the mysqld binary check the options of the live server's next start, without starting a server. A
+// non-empty stoppedAt names an option that is valid, but after which mysqld could not check any further.
 func (m *Instance) ValidateOptions(ctx context.Context, obs state.Observation) (stoppedAt string, err error) {
 	command, _, err := m.commandLine(ctx, obs)
 	if err != nil {

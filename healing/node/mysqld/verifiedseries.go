@@ -19,8 +19,9 @@ func (m *Instance) VerifiedSeries() model.VerifiedSeries {
 	return verified
 }
 
-// MarkSeriesVerified records that a rebuild has test-started a clone with the running server's release series. It
-// keeps an earlier record of that series. A series that resilver's own tests cover needs no record.
+// MarkSeriesVerified records that a rebuild has successfully test-started a clone with the running server's release
+// series. It does nothing if that series is already recorded, or if resilver's own tests cover it. Failures are only
+// logged.
 func (m *Instance) MarkSeriesVerified(rebuildID string) {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil || last.Observation.Flavor == "" {

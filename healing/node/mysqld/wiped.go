@@ -15,9 +15,10 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// WipeMarker holds the state that a wiped node's server had before the wipe, for the next rebuild. It is valid only
-// while the placeholder that it names is the live datadir. If state_dir is lost as well, only the no-start marker in
-// the placeholder remains, and an operator has to set the replica up from scratch.
+// WipeMarker holds, for the next rebuild, the state that a node's server had before a wipe deleted its data. A wipe
+// leaves a placeholder, a datadir without data on which mysqld cannot start. The marker is valid only while that
+// placeholder is the live datadir. If state_dir is lost as well, only the no-start marker in the placeholder remains,
+// and an operator has to set the replica up from scratch.
 type WipeMarker struct {
 	model.Wiped
 	Placeholder datadir.Ref `json:"husk"` // has the path of the datadir
@@ -27,7 +28,8 @@ type WipeMarker struct {
 // WipeMarkerPath returns the path of the file that stores the WipeMarker.
 func WipeMarkerPath(stateDir string) string { return filepath.Join(stateDir, "wiped.json") }
 
-// ReadWipeMarker returns the stored marker if its placeholder is still the live datadir, and nil otherwise.
+// ReadWipeMarker returns the record that was saved when this node's data was wiped. It returns nil if there is no
+// record, or if the empty placeholder that the wipe left is no longer the live datadir.
 func ReadWipeMarker(stateDir string) (*WipeMarker, error) {
 	marker := new(WipeMarker)
 	if exists, err := statedir.Load(WipeMarkerPath(stateDir), marker); err != nil || !exists {
@@ -54,7 +56,8 @@ func ReadWipeMarker(stateDir string) (*WipeMarker, error) {
 	return marker, nil
 }
 
-// RemoveWipeMarkerIfStale removes the wipe marker if the node has data again, and reports whether a marker remains.
+// RemoveWipeMarkerIfStale removes the record that this node's data was wiped, if the node has data again. It reports
+// whether a record remains. In case of doubt, the record is kept.
 func RemoveWipeMarkerIfStale(stateDir string) (kept bool, err error) {
 	var marker WipeMarker
 	exists, err := statedir.Load(WipeMarkerPath(stateDir), &marker)

@@ -174,7 +174,8 @@ func setReadOnly(path string, readOnly bool) error {
 // keptMountFlags are the restrictions that a remount would drop.
 var keptMountFlags = map[string]uintptr{"nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV, "noexec": unix.MS_NOEXEC}
 
-// remount is [setReadOnly] for kernels before Linux 5.12, which change one mount at a time.
+// remount makes all mounts at and below path read-only, or, if readOnly is false, makes only the mount at path
+// writable. It changes one mount at a time, and is the fallback of [setReadOnly] for kernels before Linux 5.12.
 func remount(path string, readOnly bool) error {
 	mountinfo, err := os.ReadFile("/proc/thread-self/mountinfo") // only this thread is in the namespace
 	if err != nil {

@@ -54,8 +54,8 @@ func (c CommandLine) command(ctx context.Context, options ...[]string) *exec.Cmd
 	return cmd
 }
 
-// credential returns the user and group to run mysqld as, without supplementary groups. It returns nil if this process
-// is not root.
+// credential returns the user and group to run mysqld as, without supplementary groups. It returns nil, which keeps the
+// current user, unless the sidecar runs as root.
 func (c CommandLine) credential() *syscall.Credential {
 	if syscall.Geteuid() != 0 {
 		return nil // validate has checked that this process already runs as that user

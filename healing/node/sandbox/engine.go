@@ -43,8 +43,8 @@ type engine struct {
 	lacksPersistedReadOnly bool
 }
 
-// detectEngine recognises MariaDB by either of two variables that MySQL lacks. MariaDB has the first only since 10.6.13
-// and 10.11.3.
+// detectEngine returns the description of MySQL or of MariaDB, whichever has these path variables. It recognises
+// MariaDB by either of two variables that MySQL lacks. MariaDB has aria_log_dir_path only since 10.6.13 and 10.11.3.
 func detectEngine(paths map[string]string) *engine {
 	for _, name := range []string{"aria_log_dir_path", "ignore_db_dirs"} {
 		if _, ok := paths[name]; ok {

@@ -65,7 +65,8 @@ func scratchOptions() []string {
 	return append(options, "--performance-schema-max-file-handles=64", "--performance-schema-max-thread-instances=64")
 }
 
-// mariaDBIsolationOptions is MariaDB's counterpart of [mySQLIsolationOptions].
+// mariaDBIsolationOptions returns the options that every temporary MariaDB gets, whatever its option files say. With
+// them it listens only on its socket, and starts no replication or events.
 func mariaDBIsolationOptions() []string {
 	return []string{
 		"--skip-networking", "--event-scheduler=OFF", "--skip-slave-start", "--init-connect=", "--log-tc=tc.log",

@@ -48,8 +48,9 @@ const firstVersionWithSafeClone = 90700
 // NeedsKernelSandbox reports whether CLONE in a MySQL version, such as 80043, may write outside the staging area.
 func NeedsKernelSandbox(version int) bool { return version < firstVersionWithSafeClone }
 
-// CheckScratchIsolation returns nil if a scratch server of a MySQL version, such as 80043, cannot write outside the staging area.
-// Either that version's CLONE is safe, or Landlock or a mount namespace is available.
+// CheckScratchIsolation returns nil if the temporary mysqld that receives a CLONE (the scratch server) cannot write
+// outside the staging area. That is so if CLONE is safe in this MySQL version, such as 80043, or if Landlock or a mount
+// namespace is available.
 func CheckScratchIsolation(version int) error {
 	if !NeedsKernelSandbox(version) || CheckLandlock() == nil || CheckBindMount() == nil {
 		return nil

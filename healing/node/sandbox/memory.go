@@ -48,12 +48,13 @@ var (
 	}
 )
 
-// MemoryAvailable returns how many more bytes this process and its children can use before they hit a limit of their
-// control groups, and the kernel kills one of them. limit is the smallest of those limits. Both results are 0 if there is
-// no limit, which is usual outside containers.
+// MemoryAvailable returns how many more bytes this process and its children can use before they hit a memory limit of
+// their control groups, at which the kernel kills a process. limit is the smallest of those limits. Both results are 0
+// if there is no limit, which is usual outside containers.
 func MemoryAvailable() (left, limit int64, err error) { return cgroupMemoryLeft(os.DirFS("/")) }
 
-// cgroupMemoryLeft implements [MemoryAvailable] on the given root file system.
+// cgroupMemoryLeft returns how many more bytes this process can use within the memory limits of its control groups, and
+// the smallest of those limits. Both are 0 if there is no limit. It reads /proc and /sys from root.
 func cgroupMemoryLeft(root fs.FS) (left, limit int64, err error) {
 	cgroups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if errors.Is(err, fs.ErrNotExist) {
@@ -165,8 +166,9 @@ const (
 // redoFiles matches the redo log in a clone that CLONE, mariadb-backup or XtraBackup has made.
 var redoFiles = []string{"#innodb_redo/*", "ib_logfile*", "xtrabackup_logfile"}
 
-// RecoveryMemory returns the size of the buffer pool with which to apply the redo log of the clone in dir. It is at
-// least 128 MiB. spare, which may be nil, is called only if more would help; see [SpareMemory].
+// RecoveryMemory returns the size of the buffer pool with which to apply the redo log of the clone in dir. The size
+// grows with the redo log, and is at least 128 MiB. spare returns how much memory is available for the pool (see
+// [SpareMemory]), and is called only if a larger pool would help. If spare is nil, the result is 128 MiB.
 func RecoveryMemory(dir string, spare func() int64) int64 {
 	wanted := min(redoBytes(os.DirFS(dir))*poolPerRedoByte, maxRecoveryPool)
 	if wanted < 2*poolChunk || spare == nil {
@@ -194,8 +196,8 @@ type LiveMemory struct {
 	PID        int   // 0 if unknown
 }
 
-// SpareMemory returns how large a buffer pool fits into the host and this process's control groups, even if the live
-// server fills its own meanwhile.
+// SpareMemory returns how large a temporary mysqld's buffer pool may be, given the free memory of the host and of this
+// process's control groups. It leaves room for the live mysqld to fill its own buffer pool.
 func SpareMemory(live LiveMemory) (int64, error) {
 	available, err := hostMemoryAvailable()
 	if err != nil {
@@ -211,8 +213,9 @@ func SpareMemory(live LiveMemory) (int64, error) {
 	return computeSpareMemory(available, live.BufferPool, residentMemory(live.PID)), nil
 }
 
-// computeSpareMemory returns how much of the available memory recovery may use, given the live server's buffer pool size
-// and the memory that the live server already occupies.
+// computeSpareMemory returns how much of the available memory a temporary mysqld may use as its buffer pool for crash
+// recovery. livePool is the live server's buffer pool size, or 0 if unknown. liveResident is the memory that the live
+// server already occupies.
 func computeSpareMemory(available, livePool, liveResident int64) int64 {
 	available -= MemoryRequired("mysql") // the larger of the engines' overheads
 	if livePool == 0 {

@@ -145,7 +145,9 @@ func MatchingLines(args []string, matches func(options []string) bool) (location
 	return locations
 }
 
-// matchingLinesInFile is [MatchingLines] for one option file and the files that it includes.
+// matchingLinesInFile returns the location, as FILE:LINE, of each line in mysqld's option groups for which matches
+// returns true. It searches one option file and the files that it includes. depth counts the includes that led to this
+// file.
 func matchingLinesInFile(file, groupSuffix string, matches func([]string) bool, depth int) (locations []string) {
 	text, err := safefile.ReadConfigFile(file)
 	if err != nil || depth > maxIncludeDepth {

@@ -51,7 +51,8 @@ func (o *Options) validate() error {
 // installDirVariables tell a server without option files where its messages, character sets and plugins are.
 var installDirVariables = []string{"basedir", "plugin_dir", "lc_messages_dir", "character_sets_dir"}
 
-// minimalOptions returns the options that make mysqld read no option file, but still find its installation.
+// minimalOptions returns the options that make mysqld read no option file, but still find its messages, character sets
+// and plugins.
 func (o *Options) minimalOptions() []string {
 	options := []string{"--no-defaults"}
 	for _, name := range installDirVariables {

@@ -50,10 +50,10 @@ func (w *workDir) writeProcessRecord(pid int) error {
 // removeProcessRecord removes the record of a process that has exited.
 func (w *workDir) removeProcessRecord() { _ = w.root.Remove(processRecordName) }
 
-// KillOrphans kills the temporary servers in a staging area that have outlived an earlier sidecar, and returns their
-// number. It kills a process only if its start time matches the record, and its working directory is the recorded
-// datadir inside the staging area. After an error a server may still be running, so nothing in the staging area may be
-// removed.
+// KillOrphans kills the temporary mysqld processes that an earlier sidecar has left running in a staging area, and
+// returns their number. It finds them through the process records in their work directories. A process is killed only
+// if its start time matches the record, and its working directory is the recorded datadir inside the staging area.
+// After an error a server may still be running, so the caller must not remove anything in the staging area.
 func KillOrphans(stagingArea string) (int, error) {
 	count := 0
 	err := forEachWorkDir(stagingArea, func(role string, dir *asuser.Dir) error {

@@ -69,7 +69,8 @@ func StartScratch(ctx context.Context, opts Options, settings map[string]string)
 	})
 }
 
-// createScratchDatadir replaces the scratch server's datadir in the staging area with a copy of the template.
+// createScratchDatadir creates an empty datadir for the temporary mysqld that receives a CLONE, and replaces an earlier
+// one. It copies a template, an initialised datadir that is kept in the staging area.
 func createScratchDatadir(ctx context.Context, area *asuser.Dir, opts Options, version, pageSize string) error {
 	template, err := ensureTemplate(ctx, area, opts, version, pageSize)
 	if err != nil {
@@ -86,8 +87,10 @@ const versionTimeout = 20 * time.Second
 // versionPattern finds the version in the output of mysqld --version: "… Ver 9.7.4-2 for Linux on …".
 var versionPattern = regexp.MustCompile(`Ver ([0-9A-Za-z.+-]+)`)
 
-// ensureTemplate returns the name of the template, the initialised datadir from which scratch servers are copied. It
-// creates a missing template under a temporary name, so that a crash leaves no incomplete one.
+// ensureTemplate returns the name of the template for this MySQL version and page size. A template is an initialised
+// datadir in the staging area, which is copied for each temporary mysqld that receives a CLONE. A missing template is
+// created under a temporary name, so that a crash leaves no incomplete one. The templates of other versions are then
+// removed.
 func ensureTemplate(ctx context.Context, area *asuser.Dir, opts Options, version, pageSize string) (string, error) {
 	name := templatePrefix + version
 	if pageSize != "" {
@@ -158,7 +161,8 @@ func initializeDatadir(ctx context.Context, name string, opts Options, pageSize 
 	return server.Wait()
 }
 
-// VersionOf runs mysqld --version. The binary on disk is what the next start runs, and may differ from the live server.
+// VersionOf returns the version of the mysqld binary on disk, from mysqld --version. The next start runs that binary,
+// which may differ from the running server's.
 func VersionOf(ctx context.Context, commandLine CommandLine) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()

@@ -31,7 +31,7 @@ type Server struct {
 
 // launchSpec describes how to start a temporary mysqld.
 type launchSpec struct {
-	role         string
+	role         string // the server's purpose, such as roleTestStart
 	work         *workDir
 	argv         []string
 	stallTimeout time.Duration // how long startup or shutdown may make no progress
@@ -75,6 +75,7 @@ func startProcess(spec launchSpec) (*Server, error) {
 	return s, nil
 }
 
+// onExit records the exit status and the end of the log of a mysqld that has exited, and cleans up after it.
 func (s *Server) onExit(err error) {
 	s.exitErr = err
 	s.finalLog = s.readLogTail()
@@ -82,6 +83,7 @@ func (s *Server) onExit(err error) {
 	s.cleanUp()
 }
 
+// cleanUp closes the work directory, and calls the afterExit hook if there is one.
 func (s *Server) cleanUp() {
 	s.work.close()
 	if s.afterExit != nil {
@@ -118,8 +120,9 @@ func (s *Server) watchForStall(ctx context.Context, activity string) (_ context.
 	return stall.Watch(ctx, stall.Options{Activity: activity, PID: stall.Process(s.child.PID), Timeout: s.stallTimeout})
 }
 
-// waitUntilReady waits until the server accepts connections on its socket. Crash recovery comes first, and may take
-// hours. It kills the server if that stalls or ctx is cancelled.
+// waitUntilReady waits until the server accepts connections on its socket. That may take hours, because crash recovery
+// comes first. It fails if the server exits. If the startup stalls or ctx is cancelled, it kills the server and fails
+// too.
 func (s *Server) waitUntilReady(ctx context.Context) error {
 	ctx, stop := s.watchForStall(ctx, "startup and recovery")
 	defer stop()
@@ -176,8 +179,8 @@ func (s *Server) Wait() error {
 	return nil
 }
 
-// whileRunning calls fn with a context that is cancelled if the server exits. If the server has exited, whileRunning
-// returns that error instead of fn's result.
+// whileRunning calls fn with a context that is cancelled if the server exits. If the server has exited when fn returns,
+// the result is an error about that exit instead of fn's result.
 func (s *Server) whileRunning(ctx context.Context, fn func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
@@ -239,8 +242,9 @@ func startAndWait(ctx context.Context, spec launchSpec) (*Server, error) {
 	return server, nil
 }
 
-// runUntilExit starts a mysqld that exits after one task, and waits for that. The caller checks the exit status. If the
-// server stalls or ctx is cancelled, the server is killed, and action names the task in the error.
+// runUntilExit starts a mysqld that performs one task and exits, and waits until it has exited. The caller must check
+// the exit status. If the server stalls or ctx is cancelled, the server is killed, and action names the task in the
+// error.
 func runUntilExit(ctx context.Context, spec launchSpec, action string) (*Server, error) {
 	server, err := startProcess(spec)
 	if err != nil {

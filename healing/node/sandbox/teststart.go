@@ -24,7 +24,7 @@ type TestStartOptions struct {
 	Connect func(socket string) (*mysql.Server, error)
 	// ReportedGTIDs is the GTID set that the backup tool reported. It is empty for CLONE, and required for MariaDB.
 	ReportedGTIDs string
-	// DonorIsReplica is set if the donor is a replica. Reported is then its position in its source's history.
+	// DonorIsReplica is set if the donor is a replica. ReportedGTIDs is then its position in its source's history.
 	DonorIsReplica bool
 	// DonorExecuted is what the donor had executed after the clone was taken.
 	DonorExecuted string
@@ -155,8 +155,9 @@ func (o *TestStartOptions) prepareAndVerify(ctx context.Context, server *Server)
 	return result, nil
 }
 
-// compareWithPrimary runs o.Compare. The clone may replicate meanwhile, so it then repeats the preparation steps that
-// replication can undo, and updates result.
+// compareWithPrimary compares the clone's data with the primary's, by calling o.Compare. The clone may replicate during
+// the comparison, which can undo parts of its preparation. So compareWithPrimary then resets replication, disables
+// events and checks the tables again, and updates result. It fails if the clone has lost GTIDs.
 func (o *TestStartOptions) compareWithPrimary(ctx context.Context, server *Server, db *mysql.Server, result *TestStartResult) error {
 	if err := server.whileRunning(ctx, func(ctx context.Context) error { return o.Compare(ctx, db) }); err != nil {
 		return err
@@ -188,9 +189,9 @@ func (o *TestStartOptions) compareWithPrimary(ctx context.Context, server *Serve
 	return nil
 }
 
-// checkTables returns the clone's tablespaces outside its datadir, and fails unless all are in a bind mount. It also fails
-// if tables were cloned without their rows. The donor and the primary were checked for both before the clone was taken,
-// but may have changed since.
+// checkTables returns the clone's tablespaces outside its datadir, and fails unless all are in the directories of
+// o.BindMounts. Unless o.AllowNonInnoDB is set, it also fails if non-InnoDB tables were cloned without their rows. The
+// donor and the primary passed both checks before the clone was taken, but may have changed since.
 func (o *TestStartOptions) checkTables(ctx context.Context, db *mysql.Server) (externalTablespaces []string, err error) {
 	contents, err := db.Contents(ctx)
 	if err != nil {
@@ -210,8 +211,10 @@ func (o *TestStartOptions) checkTables(ctx context.Context, db *mysql.Server) (e
 	return contents.ExternalTablespaces, nil
 }
 
-// checkStartsReadOnly fails if only the option files could make the clone start read-only, and they do not. It asks the
-// clone, because the live server knows only what the files contained when it was started.
+// checkStartsReadOnly fails if a MariaDB clone would start writable once it is the live datadir. It checks nothing on
+// MySQL, where read_only can be persisted in the datadir, or if the service manager forces a read-only start. Otherwise
+// the option files decide. The running clone is asked about them, because the live server knows only what they
+// contained when it was started.
 func (o *TestStartOptions) checkStartsReadOnly(ctx context.Context, db *mysql.Server) error {
 	if !detectEngine(o.Paths).lacksPersistedReadOnly || o.ReadOnlyByManager {
 		return nil

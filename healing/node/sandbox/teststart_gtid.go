@@ -49,17 +49,19 @@ func NeedsGTIDRestore(sets GTIDSets) (bool, error) {
 		}
 	}
 
-	// The clone has more than was reported, so the donor must have all of it.
+	// Nothing was reported, or the clone has more than that. It is valid only if the donor has all of its GTIDs.
 	if sets.Donor == "" {
 		return false, errors.New("GTID check: the donor's GTID set is unknown")
 	}
 	return false, checkDonorHas("the clone has executed", sets.Executed, sets.Donor)
 }
 
-// MariaDBClonePosition returns the GTID position of a MariaDB clone. That is normally the position that the backup reported,
-// which the donor must have executed. sets.Executed comes from the clone's gtid_slave_pos table.
+// MariaDBClonePosition returns the GTID position of a MariaDB clone. That is normally the position that the backup
+// reported. It fails unless the donor has executed that position, and the clone's gtid_slave_pos table (sets.Executed)
+// is consistent with it:
 //
-// In a clone of a primary, that table is empty or out of date. It only must not be ahead of the reported position.
+// In a clone of a primary, that table is empty or out of date. It is an error only if the table is ahead of the
+// reported position.
 //
 // In a clone of a replica, the table is written by the same transactions as the data. The backup tool reads the position
 // from the server's memory instead, which is updated a moment after the commit (under load, MariaDB 10.11 was seen one
@@ -98,7 +100,8 @@ func MariaDBClonePosition(sets GTIDSets) (string, error) {
 	return sets.Executed, checkDonorHas("the clone has executed", sets.Executed, sets.Donor)
 }
 
-// checkDonorHas fails unless set is a subset of the donor's executed GTIDs. description introduces set in the error.
+// checkDonorHas fails unless set is a subset of the donor's executed GTIDs. In the error message, description comes
+// before set, as in "the clone has executed".
 func checkDonorHas(description, set, donorExecuted string) error {
 	isSubset, err := gtidset.Subset(set, donorExecuted)
 	if err != nil {
@@ -156,8 +159,8 @@ func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, e
 	return set, true, err
 }
 
-// mariaDBGTIDState returns the GTID state that a MariaDB clone must get: its position, and the donor's GTIDs that
-// precede that position.
+// mariaDBGTIDState returns the GTID state that a MariaDB clone must get. That is the clone's GTID position, together
+// with the donor's GTIDs that precede that position. executed is the content of the clone's gtid_slave_pos table.
 func (o *TestStartOptions) mariaDBGTIDState(executed string) (string, error) {
 	position, err := MariaDBClonePosition(GTIDSets{
 		Executed:       executed,

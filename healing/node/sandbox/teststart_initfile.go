@@ -13,8 +13,9 @@ import (
 // clone.
 const initFileName = "own.sql"
 
-// writeInitFile writes the SQL script that gives the clone [Options.Extensions] and [Options.Maintenance], and returns
-// the mysqld options that run it. The server runs an init file itself during startup, so no account needs privileges for
+// writeInitFile writes the SQL script that gives the clone this node's plugins and similar entries
+// ([Options.Extensions]) and the host's maintenance login. It returns the mysqld options that run the script, or nil if
+// there is nothing to write. The server runs an init file itself during startup, so no account needs privileges for
 // these changes. The options also load the plugins first, because mysqld exits if an option file sets a variable of a
 // plugin that is not loaded.
 func (o *Options) writeInitFile(work *workDir) ([]string, error) {
@@ -35,8 +36,9 @@ func (o *Options) writeInitFile(work *workDir) ([]string, error) {
 	return append(o.Extensions.PluginLoadOptions(), "--init-file="+work.paths.Work+"/"+initFileName), nil
 }
 
-// checkExtensions returns which of [Options.Extensions] the clone now has, and the tables of the mysql schema in which
-// it still differs. If they cannot be read, the clone counts as having none, which is no reason to discard it.
+// checkExtensions compares this node's plugins and similar entries of the mysql schema ([Options.Extensions]) with the
+// clone's. It returns the entries that the clone has too, and the tables in which the two still differ. If the clone's
+// entries cannot be read, it logs a warning and treats the clone as having none.
 func (o *Options) checkExtensions(ctx context.Context, db *mysql.Server) (kept, differingTables []string) {
 	if len(o.Extensions) == 0 {
 		return nil, nil

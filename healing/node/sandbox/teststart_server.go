@@ -41,7 +41,8 @@ func StartOnClone(ctx context.Context, opts Options, datadir string) (*Server, e
 	return server, nil
 }
 
-// startWithRecovery starts the clone. If that fails because of prepared transactions, it rolls them back and tries again.
+// startWithRecovery starts a temporary mysqld on the clone. If prepared transactions keep MariaDB from starting, they
+// are rolled back, and the start is tried once more.
 func (o *Options) startWithRecovery(ctx context.Context, datadir string) (*Server, error) {
 	engine := detectEngine(o.Paths)
 	server, err := o.startClone(ctx, engine, datadir)

@@ -99,8 +99,9 @@ func (e *DeniedError) Error() string {
 		e.Binary, e.StagingArea, e.Output, AppArmorProfile("", e.Binary), quote.AppArmor(e.StagingArea))
 }
 
-// AppArmorProfile returns the file name of a program's profile, which is derived from its name or its whole path. root
-// is empty except in tests.
+// AppArmorProfile returns the name of the file in /etc/apparmor.d that holds a program's profile. That is the program's
+// base name if such a file exists, and otherwise its whole path with dots, such as usr.sbin.mysqld. root is a path
+// prefix for tests, and otherwise empty.
 func AppArmorProfile(root, program string) string {
 	if _, err := os.Stat(filepath.Join(root+"/etc/apparmor.d", filepath.Base(program))); err == nil {
 		return filepath.Base(program)

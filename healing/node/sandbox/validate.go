@@ -75,7 +75,8 @@ func ValidateOptions(ctx context.Context, commandLine CommandLine, flavor string
 	return validationError(log.String(), exitErr)
 }
 
-// forbidWrites keeps the calling thread and its children from changing any file, if the kernel can.
+// forbidWrites keeps the calling thread and its children from changing any file. It does nothing if Landlock is
+// unavailable.
 func forbidWrites() error {
 	if CheckLandlock() != nil {
 		return nil //nolint:nilerr // the options alone keep mysqld away from the live files

@@ -18,7 +18,8 @@ const (
 	templatePrefix = "template-"
 )
 
-// The roles of a temporary mysqld. Each has a work directory of that name under workDirName.
+// A role is the purpose of a temporary mysqld: to receive a CLONE (scratch), to test-start a clone, or to initialise the
+// template datadir. Each role has a work directory of that name under workDirName.
 const (
 	roleScratch   = "scratch"
 	roleTestStart = "rehearsal"
@@ -40,7 +41,9 @@ type workDir struct {
 	commandLine CommandLine
 }
 
-// openWorkDir creates the work directory of a role if it is missing, and removes what an earlier server left in it.
+// openWorkDir opens the directory for the logs, socket and temporary files of a temporary mysqld. It creates the
+// directory if it is missing, and removes what an earlier server left in it. role is the server's purpose, such as
+// roleTestStart, and is the directory's name.
 func openWorkDir(stagingArea, role, datadir string, commandLine CommandLine) (*workDir, error) {
 	area, err := asuser.Open(stagingArea)
 	if err != nil {
@@ -68,8 +71,9 @@ func openWorkDir(stagingArea, role, datadir string, commandLine CommandLine) (*w
 	return work, nil
 }
 
-// prepare removes the files of an earlier server, creates the tmpdir, and chooses the socket's path. The socket, its lock
-// file or some relay logs of a killed server would make the next one abort.
+// prepare removes the files of an earlier server, creates the tmpdir, and chooses the socket's path. The removal is
+// necessary because the socket, the socket's lock file or some relay logs of a killed server would make the next server
+// abort.
 func (w *workDir) prepare() error {
 	if err := removeMatching(w.root, append(slices.Clone(serverFilePatterns), "mysqld.err")); err != nil {
 		return err
@@ -124,7 +128,8 @@ func removeMatching(dir *asuser.Dir, patterns []string) error {
 	return nil
 }
 
-// forEachWorkDir calls fn for each work directory that exists in the staging area, and joins the errors.
+// forEachWorkDir calls fn for each work directory of a temporary mysqld that exists in the staging area, and joins the
+// errors. role is the purpose of that mysqld, such as roleTestStart.
 func forEachWorkDir(stagingArea string, fn func(role string, dir *asuser.Dir) error) (errs error) {
 	for _, role := range roles {
 		dir, err := asuser.Open(filepath.Join(stagingArea, workDirName, role))
@@ -141,7 +146,8 @@ func forEachWorkDir(stagingArea string, fn func(role string, dir *asuser.Dir) er
 }
 
 // CleanWorkDirs removes the files, above all relay logs, that temporary servers have left in their work directories. It
-// keeps the error logs for the operator. Call [KillOrphans] first: a directory with a process record is not cleaned.
+// keeps the error logs for the operator. Call [KillOrphans] first: a directory that still records a mysqld process is
+// not cleaned, and yields an error.
 func CleanWorkDirs(stagingArea string) error {
 	return forEachWorkDir(stagingArea, func(_ string, dir *asuser.Dir) error {
 		if _, err := dir.Stat(processRecordName); !errors.Is(err, fs.ErrNotExist) {

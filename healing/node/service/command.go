@@ -36,9 +36,9 @@ type CommandOptions struct {
 	Logger    *slog.Logger
 }
 
-// Command is a [Service] that controls any service manager through configured commands. Such a manager cannot be told in
-// advance not to restart mysqld, so it may do so between a kill and the stop command. The start guard and the datadir lock
-// make that harmless.
+// Command is a [Service] that controls any service manager through configured commands. Such a manager cannot be told
+// in advance not to restart mysqld, so it may do so between a kill and the stop command. That is harmless, because of
+// the check that runs before each start of mysqld (the start guard) and resilver's lock on the datadir.
 type Command struct {
 	opts  CommandOptions
 	oomMu sync.Mutex // serialises withNormalOOMScore
@@ -52,7 +52,7 @@ const (
 	statusPollInterval = 100 * time.Millisecond
 )
 
-// NewCommand validates the options. It runs no command.
+// NewCommand validates the options, and returns a Command for them. It runs no command.
 func NewCommand(opts CommandOptions) (*Command, error) {
 	for name, argv := range map[string][]string{"start": opts.Start, "stop": opts.Stop, "status": opts.Status} {
 		if err := checkCommand(argv); err != nil {
@@ -68,7 +68,8 @@ func NewCommand(opts CommandOptions) (*Command, error) {
 	return &Command{opts: opts}, nil
 }
 
-// Status implements [Service] with the status command.
+// Status runs the status command, and reports from its exit status whether mysqld is running. Any exit status other
+// than 0 (running) or 3 (not running) is an error.
 func (c *Command) Status(ctx context.Context) (Status, error) {
 	err := c.run(ctx, "status", c.opts.Status, c.opts.Timeout)
 	var exit *exec.ExitError
@@ -153,8 +154,9 @@ func (c *Command) Start(ctx context.Context) error {
 	}
 }
 
-// runStartCommand lets the start command run for as long as mysqld makes progress, if it can find mysqld. Many such
-// commands wait until crash recovery has finished, and killing the command may kill mysqld.
+// runStartCommand runs the command that starts mysqld. If ServerPID is set, the command may run for as long as mysqld
+// makes progress. Otherwise it has a fixed timeout. Many start commands wait until crash recovery has finished, and
+// killing the command may kill mysqld.
 func (c *Command) runStartCommand(ctx context.Context) error {
 	if c.opts.ServerPID == nil {
 		return c.run(ctx, "start", c.opts.Start, c.opts.Timeout)
@@ -192,7 +194,8 @@ func RunProgram(ctx context.Context, argv, env []string, timeout time.Duration) 
 	return runWithTimeout(ctx, argv, env, timeout, (*exec.Cmd).Start)
 }
 
-// runWithTimeout is [Run] with a function that starts the process.
+// runWithTimeout runs argv in its own process group, with env added to a minimal environment, and kills the group at
+// the timeout. It calls start to start the process. An error includes the last line of the program's output.
 func runWithTimeout(ctx context.Context, argv, env []string, timeout time.Duration, start func(*exec.Cmd) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

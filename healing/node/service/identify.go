@@ -97,8 +97,9 @@ func identifyPID(ctx context.Context, locator ProcessLocator) (int, error) {
 	return agreedPID(evidence, func(pid int) bool { return mayHaveWorkingDir(pid, locator.Datadir) })
 }
 
-// agreedPID returns the pid that at least two sources name and none contradicts. A stale pid file may name an unrelated
-// process. So if no other source shows a server, the pid file is ignored unless that process runs in the datadir.
+// agreedPID returns the pid that at least two sources name and none contradicts. It fails with [ErrNotRunning] if no
+// source shows a server, and otherwise with [ErrAmbiguousProcess]. A stale pid file may name an unrelated process. So
+// if no other source shows a server, the pid file is ignored unless its process runs in the datadir.
 func agreedPID(evidence []pidEvidence, runsInDatadir func(pid int) bool) (int, error) {
 	var found, unreadable []pidEvidence
 	for _, item := range evidence {
@@ -194,8 +195,8 @@ func socketPeerPID(ctx context.Context, socket string) (int, error) {
 	return int(server.Pid), nil
 }
 
-// checkListenerPID returns the pid of a socket's listener, unless it cannot identify mysqld. That is the case if the
-// process is in another pid namespace, or if the service manager has opened the socket.
+// checkListenerPID returns pid, the process that listens on mysqld's socket, if that is usable to identify mysqld. It
+// fails if the process is in another pid namespace, or is the service manager, which has opened the socket for mysqld.
 func checkListenerPID(pid int) (int, error) {
 	switch {
 	case pid <= 0:
@@ -226,8 +227,9 @@ func dialSocket(ctx context.Context, path string) (*net.UnixConn, error) {
 	return conn.(*net.UnixConn), nil
 }
 
-// LockHolder returns the process that has opened the system tablespace in home, or 0 if there is none or it is unknown.
-// It finds a mysqld that is still recovering, but is not enough evidence to signal one.
+// LockHolder returns the pid of the process that has locked the system tablespace in the directory home, or 0 if there
+// is none or it is unknown. This also finds a mysqld that is still recovering. The lock alone is not enough evidence to
+// send that process a signal.
 func LockHolder(home string) int {
 	pid, _ := findTablespaceLockHolder(home)
 	return pid

@@ -70,7 +70,7 @@ func (p *Process) readProcInfo() error {
 // Close releases the pidfd. It does not affect the process.
 func (p *Process) Close() error { return p.handle.Close() }
 
-// CommandLine returns the process's command line; see [SplitCommandLine].
+// CommandLine returns the process's command line, split into the server binary and its options; see [SplitCommandLine].
 func (p *Process) CommandLine() (CommandLine, error) { return SplitCommandLine(p.Args) }
 
 // SplitCommandLine splits a command line after the first word whose base name is mysqld or mariadbd. It leaves out the
@@ -127,8 +127,8 @@ func (p *Process) Identity() proc.Identity {
 	return proc.Identity{BootID: proc.BootID(), PID: p.PID, StartTicks: p.StartTicks}
 }
 
-// removeSockets removes the sockets of an exited server, and their lock files. A new mysqld would abort if the pid in a
-// lock file has been reused.
+// removeSockets removes the sockets of an exited server, and their lock files. A lock file contains the old server's
+// pid, and a new mysqld would abort if another process has that pid by then.
 func (p *Process) removeSockets(ctx context.Context) error {
 	var errs []error
 	for _, path := range p.Sockets {

@@ -25,15 +25,16 @@ const (
 // ReadOnlyEnvPath returns the path of the file whose existence makes the service manager start mysqld read-only.
 func ReadOnlyEnvPath(stateDir string) string { return filepath.Join(stateDir, "starts-closed.env") }
 
-// ReadOnlyStartEnabled reports whether the file at path, from [ReadOnlyEnvPath], exists. It also returns true if that
-// cannot be determined, and false if path is empty.
+// ReadOnlyStartEnabled reports whether mysqld must start read-only, which is the case while the file at path, from
+// [ReadOnlyEnvPath], exists. It also returns true if that cannot be determined, and false if path is empty.
 func ReadOnlyStartEnabled(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// passesOptionsToServer reports whether an option that is appended to command reaches mysqld. That requires mysqld to be
-// an argument of its own. A shell script may not pass the option on.
+// passesOptionsToServer reports whether an option that is appended to command reaches mysqld. That requires the mysqld
+// binary to be a separate word of command. It returns false for a shell script, as in sh -c, which may not pass the
+// option on.
 func passesOptionsToServer(command []string) bool {
 	commandLine, err := SplitCommandLine(command)
 	if err != nil {
@@ -45,8 +46,9 @@ func passesOptionsToServer(command []string) bool {
 	return !isShellScript
 }
 
-// supportsReadOnlyStart reports whether envFile is the unit's last EnvironmentFile, and ExecStart passes the variable that
-// it sets to mysqld.
+// supportsReadOnlyStart reports whether resilver can make the unit start mysqld read-only by writing envFile. That
+// requires envFile to be the unit's last EnvironmentFile, and ExecStart to pass the variable that envFile sets to
+// mysqld.
 func (u unit) supportsReadOnlyStart(envFile string) bool {
 	usesVariable := func(word string) bool { return strings.Contains(word, "$"+readOnlyVariable) }
 	return u.lastEnvFile == envFile && slices.ContainsFunc(slices.Concat(u.execStarts...), usesVariable)

@@ -19,7 +19,8 @@ type Restarter interface {
 // ErrNoRestart means that the service manager can only stop and start mysqld in separate requests.
 var ErrNoRestart = errors.New("the service manager has no restart request")
 
-// Restart implements [Restarter]. A supervisor of an older release gives [ErrNoRestart].
+// Restart asks the supervisor to shut down mysqld's process p and start a new one, and returns once the new process
+// exists. It fails with [ErrNoRestart] if the supervisor is of an older release that has no restart request.
 func (s Supervised) Restart(ctx context.Context, p *Process) error {
 	status, err := s.Status(ctx)
 	if err != nil {
@@ -36,8 +37,8 @@ func (s Supervised) Restart(ctx context.Context, p *Process) error {
 	})
 }
 
-// restart shuts the child down if it is the process that the caller identified. [Supervisor.handleExit] starts the next
-// one.
+// restart begins a restart by sending SIGTERM to mysqld. Once mysqld has exited, [Supervisor.handleExit] starts the
+// next one. restart fails if target is not the mysqld that the supervisor runs, or if the sidecar has blocked starts.
 func (s *Supervisor) restart(target stopRequest) error {
 	switch {
 	case s.child == nil || target.PID != s.child.pid || target.StartTicks != s.child.startTicks:
@@ -54,7 +55,8 @@ func (s *Supervisor) restart(target stopRequest) error {
 	return nil
 }
 
-// handleExit handles the exit of the child. It completes a requested restart, unless a later request keeps mysqld stopped.
+// handleExit handles the exit of mysqld. If a restart was requested, it starts mysqld again at once and answers the
+// waiting requests. If not, or if a later request keeps mysqld stopped, it leaves the exit to [Supervisor.recordExit].
 func (s *Supervisor) handleExit(ctx context.Context, exit childExit) {
 	restarting := s.restarting && s.desired == wantRun
 	s.restarting = false
@@ -75,11 +77,14 @@ func (s *Supervisor) handleExit(ctx context.Context, exit childExit) {
 	s.exitWaiters = nil
 }
 
-// Restart implements [Restarter] with one restart job, as `systemctl restart` does.
+// Restart shuts down mysqld's process p and starts a new one with a single systemd job, as `systemctl restart` does. It
+// returns once the new process exists, and fails if the shutdown stalls.
 func (s *Systemd) Restart(ctx context.Context, p *Process) error {
 	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.restart(ctx, p) })
 }
 
+// restart checks that p belongs to mysqld's unit, queues a restart job, and waits until the unit has started a new
+// process.
 func (s *Systemd) restart(ctx context.Context, p *Process) error {
 	return withSystemd(ctx, maxWaitTimeout, "restart mysqld", func(ctx context.Context, conn *dbus.Conn) error {
 		if err := s.checkOwnsProcess(ctx, conn, p); err != nil {

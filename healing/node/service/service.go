@@ -95,8 +95,8 @@ const (
 	maxWaitTimeout = 24 * time.Hour
 )
 
-// Killed reports whether the last process was killed with SIGKILL. It reads LastExit, which this package formats, because a
-// supervisor of an older release sends nothing else.
+// Killed reports whether the last mysqld process was killed with SIGKILL. It parses the text in LastExit, because a
+// supervisor of an older release sends no other information about the exit. This package formats that text.
 func (s Status) Killed() bool {
 	return strings.HasPrefix(s.LastExit, "signal: "+syscall.SIGKILL.String())
 }

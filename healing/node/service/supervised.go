@@ -14,7 +14,7 @@ import (
 // Supervised is a [Service] that controls mysqld through the Unix socket of a [Supervisor].
 type Supervised struct{ Socket string }
 
-// Status implements [Service].
+// Status asks the supervisor for the state of mysqld.
 func (s Supervised) Status(ctx context.Context) (Status, error) {
 	return s.call(ctx, requestTimeout, "query the supervisor", http.MethodGet, "status", nil)
 }
@@ -44,6 +44,7 @@ func (s Supervised) Stop(ctx context.Context, p *Process, mode StopMode) error {
 	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.stop(ctx, p, mode) })
 }
 
+// stop sends the supervisor a request to stop p, waits until p has exited, and removes the sockets that p has left.
 func (s Supervised) stop(ctx context.Context, p *Process, mode StopMode) error {
 	req := stopRequest{PID: p.PID, StartTicks: p.StartTicks, Mode: mode}
 	if _, err := s.call(ctx, maxWaitTimeout, "stop mysqld", http.MethodPost, "stop", req); err != nil {
@@ -59,8 +60,9 @@ func (s Supervised) stop(ctx context.Context, p *Process, mode StopMode) error {
 	return nil
 }
 
-// Start implements [Service]. It fails with [ErrRefused] if the start guard refuses. The supervisor then keeps asking the
-// guard, and starts mysqld once it agrees.
+// Start asks the supervisor to allow restarts again, and to start mysqld unless it is running. It fails with
+// [ErrRefused] if the start guard, the check before each start, finds a start unsafe. The supervisor then keeps
+// repeating that check, and starts mysqld once it passes.
 func (s Supervised) Start(ctx context.Context) error {
 	_, err := s.call(ctx, requestTimeout, "start mysqld", http.MethodPost, "start", nil)
 	return err
@@ -84,6 +86,8 @@ func (s Supervised) call(ctx context.Context, timeout time.Duration, action, met
 	return status, nil
 }
 
+// roundTrip sends one HTTP request for op to the supervisor's socket, and decodes the status or the error in the
+// response.
 func (s Supervised) roundTrip(ctx context.Context, method, op string, body any) (Status, error) {
 	code, response, err := unixhttp.Request(ctx, s.Socket, method, "/v1/"+op, body)
 	switch {

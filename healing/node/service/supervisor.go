@@ -103,7 +103,7 @@ const (
 
 var errSupervisorStopping = errors.New("the supervisor is shutting down")
 
-// NewSupervisor validates the options. [Supervisor.Run] starts mysqld.
+// NewSupervisor validates the options, and returns a Supervisor for them. mysqld is not started until [Supervisor.Run].
 func NewSupervisor(opts SupervisorOptions) (*Supervisor, error) {
 	if err := checkCommand(opts.Command); err != nil {
 		return nil, fmt.Errorf("create supervisor: %w", err)

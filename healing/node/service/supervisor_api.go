@@ -120,8 +120,8 @@ func (s *Supervisor) route(op string) http.HandlerFunc {
 	}
 }
 
-// submit passes a request to the supervisor's loop, and waits for the reply. Once the loop has accepted the request, it
-// completes it even if ctx is cancelled.
+// submit passes a request to the supervisor's loop, and waits for the reply. If ctx is cancelled after the loop has
+// accepted the request, submit returns, but the loop still completes the request.
 func (s *Supervisor) submit(ctx context.Context, req request) reply {
 	select {
 	case s.requests <- req:

@@ -34,8 +34,9 @@ type childExit struct {
 	uptime       time.Duration
 }
 
-// spawn starts mysqld with a parent-death signal, so that it dies with this process. spawn also sets the user, because
-// the kernel would clear that signal if mysqld changed its user for --user.
+// spawn starts mysqld with a parent-death signal, so that it dies with the supervisor. mysqld is started directly as
+// its user, because the kernel would clear that signal if mysqld changed the user itself for --user. The start is
+// read-only if opts.ReadOnlyEnvFile exists.
 func spawn(opts *SupervisorOptions) (*child, error) {
 	cmd := exec.Command(opts.Command[0], opts.Command[1:]...)
 	if ReadOnlyStartEnabled(opts.ReadOnlyEnvFile) {
@@ -115,8 +116,9 @@ func (c *child) sendStopSignal(mode StopMode) error {
 }
 
 // RunAs returns the credential of the user in mysqld's --user option. It returns nil if this process is not root, or if
-// the command names no user or root. mysqld must be started as that user, because changing the user later would clear its
-// parent-death signal. So its log files must be writable by that user.
+// the command names no user or names root. The supervisor must start mysqld directly as that user: if mysqld changed
+// the user itself, the kernel would no longer kill it when the supervisor dies. So mysqld's log files must be writable
+// by that user.
 func RunAs(command []string) (*syscall.Credential, error) {
 	name := userOption(command)
 	if name == "" || os.Geteuid() != 0 {

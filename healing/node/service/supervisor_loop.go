@@ -11,7 +11,8 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// start starts mysqld if the start guard allows it. After an error it schedules the next attempt.
+// start starts mysqld if the start guard, the check that a start is safe, allows it. If the guard refuses or the start
+// fails, it returns the error and schedules another attempt.
 func (s *Supervisor) start(ctx context.Context) error {
 	guardCtx, cancel := context.WithTimeout(ctx, guardTimeout)
 	err := s.opts.Guard(guardCtx)
@@ -38,8 +39,9 @@ func (s *Supervisor) start(ctx context.Context) error {
 	return nil
 }
 
-// recordExit records that the child has been reaped, and answers the requests that wait for that. It schedules the next
-// start if mysqld has crashed or asked for a restart.
+// recordExit records that mysqld has exited, and answers the requests that wait for that. It schedules the next start
+// if mysqld has crashed or asked for a restart, unless the sidecar has blocked starts. After a clean shutdown, mysqld
+// stays down.
 func (s *Supervisor) recordExit(exit childExit) {
 	pid := s.child.pid
 	s.child = nil
@@ -132,7 +134,8 @@ func (s *Supervisor) handleRequest(ctx context.Context, req request) {
 	req.reply <- reply{status: s.status(), err: err}
 }
 
-// startForOperator starts mysqld unless it is running. An operator cannot override the sidecar's hold.
+// startForOperator starts mysqld on an operator's command, unless it is running. It fails with [ErrRefused] while the
+// sidecar is keeping mysqld stopped.
 func (s *Supervisor) startForOperator(ctx context.Context) error {
 	if s.desired == wantHeld {
 		return fmt.Errorf("%w: the sidecar is keeping mysqld stopped; see `resilver status`", ErrRefused)
@@ -206,8 +209,8 @@ func (s *Supervisor) shutdown(ctx context.Context) error {
 	return s.waitForShutdown(ctx)
 }
 
-// waitForShutdown waits until the child has exited, and kills it if its shutdown stalls. Meanwhile it serves status
-// requests, and rejects all others. It ignores the cancellation of ctx.
+// waitForShutdown waits until mysqld has exited, and kills mysqld if its shutdown stalls. Meanwhile it answers status
+// requests, and rejects all others. Cancelling ctx has no effect.
 func (s *Supervisor) waitForShutdown(ctx context.Context) error {
 	ctx, stop := stall.Watch(context.WithoutCancel(ctx), stall.Options{
 		Activity: "shutdown",

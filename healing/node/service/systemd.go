@@ -26,9 +26,9 @@ type SystemdOptions struct {
 // Systemd is a [Service] for a mysqld that runs as a systemd unit. It needs the privilege to stop and start units, which
 // root has.
 //
-// systemd cannot be told to leave a unit stopped, so three measures keep a held server down:
+// systemd cannot be told to leave a unit stopped, so three measures keep mysqld down while resilver needs it stopped:
 //   - A stop job is pending while the process dies, which prevents an automatic restart.
-//   - The unit's start guard reads the hold file.
+//   - The unit's ExecCondition, the start guard, refuses a start while the hold file says so.
 //   - The socket units that would start mysqld on the first connection are stopped too.
 type Systemd struct {
 	opts       SystemdOptions
@@ -46,7 +46,7 @@ const (
 
 var serviceNamePattern = regexp.MustCompile(`^[A-Za-z0-9:_.@\\-]+\.service$`)
 
-// NewSystemd validates the options. It does not contact systemd.
+// NewSystemd validates the options, and returns a Systemd for them. It does not contact systemd.
 func NewSystemd(opts SystemdOptions) (*Systemd, error) {
 	switch {
 	case !serviceNamePattern.MatchString(opts.Unit):
@@ -76,7 +76,8 @@ func withSystemd(ctx context.Context, timeout time.Duration, action string, fn f
 	return nil
 }
 
-// Status implements [Service].
+// Status returns the state of mysqld's unit, and whether resilver is blocking its start. While the host is shutting
+// down, it fails with [ErrHostShuttingDown], and only SupportsReadOnlyStart is valid in the result.
 func (s *Systemd) Status(ctx context.Context) (status Status, err error) {
 	err = withSystemd(ctx, requestTimeout, "query systemd", func(ctx context.Context, conn *dbus.Conn) error {
 		systemState, err := conn.SystemStateContext(ctx)
@@ -112,8 +113,9 @@ func (s *Systemd) Status(ctx context.Context) (status Status, err error) {
 	return status, err
 }
 
-// InhibitStart writes the hold file, stops the socket units that could start mysqld, and cancels a pending start. It does
-// not stop a running server.
+// InhibitStart keeps mysqld from being started until Start is called. It writes the hold file, which the unit checks
+// before each start, stops the socket units that could start mysqld, and cancels a pending start. It does not stop a
+// running server.
 func (s *Systemd) InhibitStart(ctx context.Context) error {
 	return withSystemd(ctx, requestTimeout, "block mysqld restarts", func(ctx context.Context, conn *dbus.Conn) error {
 		unit, err := s.hold(ctx, conn)
@@ -126,8 +128,8 @@ func (s *Systemd) InhibitStart(ctx context.Context) error {
 	})
 }
 
-// hold writes the hold file, and stops the socket units that could start mysqld. It returns the state of mysqld's unit
-// afterwards.
+// hold blocks starts of mysqld. It writes the hold file, which the unit checks before each start, and stops the socket
+// units that could start mysqld. It returns the state of mysqld's unit afterwards.
 func (s *Systemd) hold(ctx context.Context, conn *dbus.Conn) (unit, error) {
 	server, err := queryUnit(ctx, conn, s.opts.Unit)
 	if err != nil {
@@ -155,11 +157,15 @@ func (s *Systemd) hold(ctx context.Context, conn *dbus.Conn) (unit, error) {
 	return queryUnit(ctx, conn, s.opts.Unit)
 }
 
-// Stop implements [Service]. It fails with [ErrOtherProcess] unless p belongs to the unit.
+// Stop stops mysqld's process p, and keeps mysqld from being started until Start is called. It returns once p has
+// exited and its sockets are removed. It fails if the shutdown stalls, and with [ErrOtherProcess] unless p belongs to
+// mysqld's unit.
 func (s *Systemd) Stop(ctx context.Context, p *Process, mode StopMode) error {
 	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.stop(ctx, p, mode) })
 }
 
+// stop blocks starts of mysqld, stops its unit, verifies that the unit is down, and removes the sockets that process p
+// has left. It fails with [ErrOtherProcess] unless p belongs to the unit.
 func (s *Systemd) stop(ctx context.Context, p *Process, mode StopMode) error {
 	return withSystemd(ctx, maxWaitTimeout, "stop mysqld", func(ctx context.Context, conn *dbus.Conn) error {
 		if err := s.checkOwnsProcess(ctx, conn, p); err != nil {
@@ -169,7 +175,7 @@ func (s *Systemd) stop(ctx context.Context, p *Process, mode StopMode) error {
 		if err != nil {
 			return err
 		}
-		// The check is repeated, because only now can no other mysqld be started.
+		// Until starts were blocked, another mysqld could have replaced p, so the check is repeated.
 		if err := s.checkOwnsProcess(ctx, conn, p); err != nil {
 			return err
 		}

@@ -82,7 +82,8 @@ func UnitProblems(err error) (problems []UnitProblem) {
 // FinishUnit is the systemd unit that completes an interrupted datadir swap before mysqld's unit starts.
 const FinishUnit = "resilver-finish.service"
 
-// checkSetup returns nil if the unit is loaded, runs the start guard correctly, and requires [FinishUnit].
+// checkSetup returns nil if mysqld's unit is set up for resilver. The unit must be loaded, must require [FinishUnit],
+// and must run the start guard, resilver's check before each start, as a well-formed ExecCondition.
 func (u unit) checkSetup() error {
 	if u.loadState != loadLoaded {
 		return fmt.Errorf("the unit cannot be started: its load state is %s", u.loadState)
@@ -114,8 +115,9 @@ func (u unit) checkSetup() error {
 // guardCommand is the resilver subcommand that the unit runs as its ExecCondition.
 const guardCommand = "start-guard"
 
-// strayGuardArgument returns the first argument of the start guard that is neither a flag nor a flag's value, or "". Such
-// an argument is the rest of an unquoted path with a space. Every flag of the start guard takes a value.
+// strayGuardArgument returns the first argument of a `resilver start-guard` command line that is neither a flag nor a
+// flag's value, or "" if there is none. Such an argument is the rest of an unquoted path with a space. Every flag of
+// that command takes a value.
 func strayGuardArgument(argv []string) string {
 	for i := slices.Index(argv, guardCommand) + 1; i < len(argv); i++ {
 		arg := argv[i]

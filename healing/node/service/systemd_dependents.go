@@ -12,8 +12,8 @@ import (
 // Other units may depend on mysqld's unit (Requires=, BindsTo=, PartOf=). systemd stops them together with it, but does
 // not start them again, so resilver does.
 
-// stopDependents returns, from a unit's properties, the units that systemd stops together with it; see systemd.unit(5).
-func stopDependents(properties map[string]any) []string {
+// unitsStoppedTogether returns, from a unit's properties, the units that systemd stops together with it; see systemd.unit(5).
+func unitsStoppedTogether(properties map[string]any) []string {
 	var dependents []string
 	for _, name := range []string{"RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"} {
 		dependents = append(dependents, property[[]string](properties, name)...)

@@ -33,7 +33,8 @@ func StartInhibited(path string) (bool, error) {
 	return hold != nil && hold.Held, err
 }
 
-// readHoldFile returns nil if the file does not exist or was written before the last reboot.
+// readHoldFile reads the file that records whether mysqld may be started, and which units must be started again with
+// it. It returns nil if the file does not exist or was written before the last reboot.
 func readHoldFile(path string) (*holdFile, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -54,8 +55,8 @@ func readHoldFile(path string) (*holdFile, error) {
 	return hold, nil
 }
 
-// writeHoldFile keeps mysqld from starting, and records the units to start again later. It keeps the units that an earlier
-// hold has recorded since the last reboot.
+// writeHoldFile writes the file that keeps mysqld from starting, with the units to start again later. If the file was
+// already written since the last reboot, the units that it lists are kept too.
 func writeHoldFile(path string, sockets, dependents []string) error {
 	boot, err := bootID()
 	if err != nil {
@@ -90,15 +91,15 @@ func (h holdFile) save(path string) error {
 	return nil
 }
 
-// AllowStart releases the hold in the file at path, if there is one, so that anything may start mysqld. It is for a swap
-// that was completed without the sidecar that set the hold.
+// AllowStart lifts the block on starting mysqld that the hold file at path records, if there is one. It is for a
+// datadir swap that was completed without the sidecar that wrote the file.
 func AllowStart(path string) error {
 	_, err := releaseHoldFile(path)
 	return err
 }
 
-// releaseHoldFile lets mysqld start again, and returns the units that remain to be started. They stay in the file until
-// [removeHoldFile].
+// releaseHoldFile records in the hold file at path that mysqld may start again. It returns the file's content, which
+// lists the units that were stopped with mysqld and remain to be started. They stay in the file until [removeHoldFile].
 func releaseHoldFile(path string) (holdFile, error) {
 	hold, err := readHoldFile(path)
 	if err != nil || hold == nil {
@@ -108,7 +109,8 @@ func releaseHoldFile(path string) (holdFile, error) {
 	return *hold, hold.save(path)
 }
 
-// clearHoldDependents records in the hold file that mysqld's dependent units have been started again.
+// clearHoldDependents removes the units that depend on mysqld from the hold file, which lists the units that remain to
+// be started. Call it once they have been started again.
 func clearHoldDependents(path string) error {
 	hold, err := readHoldFile(path)
 	if err != nil || hold == nil || len(hold.Dependents) == 0 {
@@ -118,7 +120,8 @@ func clearHoldDependents(path string) error {
 	return hold.save(path)
 }
 
-// removeHoldFile removes the hold file, if it exists. Call it once all units in it have been started.
+// removeHoldFile removes the file that blocked mysqld's start, if it exists. Call it once all units that the file lists
+// have been started.
 func removeHoldFile(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the hold file: %w", err)

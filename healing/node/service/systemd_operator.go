@@ -16,8 +16,8 @@ var packageLocks = []string{
 	"/usr/lib/sysimage/rpm/.rpm.lock",
 }
 
-// OperatorActive reports whether an operator or a package manager is working on the server, with a reason to show.
-// resilver then leaves the server alone. A stop under resilver's own hold does not count.
+// OperatorActive reports whether an operator or a package manager is working on mysqld, with a reason to show. resilver
+// then leaves the server alone. A unit that resilver itself keeps stopped does not count.
 func (s *Systemd) OperatorActive(ctx context.Context) (active bool, reason string, err error) {
 	err = withSystemd(ctx, requestTimeout, "check for operator activity", func(ctx context.Context, conn *dbus.Conn) error {
 		unit, err := queryUnit(ctx, conn, s.opts.Unit)

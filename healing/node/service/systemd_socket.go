@@ -56,15 +56,17 @@ func (s *Systemd) mayConnect(ctx context.Context) error {
 	return nil
 }
 
-// AllowConnectionsDuringStop is for a caller that the unit's ExecStop command waits for. Until done is called,
-// mysqld will not be signalled, so connecting to it is safe although the unit is stopping.
+// AllowConnectionsDuringStop lets the sidecar connect to mysqld although mysqld's unit is stopping, until done is
+// called. Normally [MayConnect] forbids that, because the connection could make systemd start mysqld again. The caller
+// must be one that the unit's ExecStop command waits for. systemd does not signal mysqld during that wait, so
+// connecting is safe.
 func (s *Systemd) AllowConnectionsDuringStop() (done func()) {
 	s.stopDelays.Add(1)
 	return func() { s.stopDelays.Add(-1) }
 }
 
-// stopIsDelayed reports whether mysqld still runs because ExecStop waits for this process. systemd also runs ExecStop
-// after mysqld has exited.
+// stopIsDelayed reports whether the stopping unit u still runs mysqld, because its ExecStop command is waiting for the
+// sidecar. The pid is checked because systemd also runs ExecStop after mysqld has exited.
 func (s *Systemd) stopIsDelayed(u *unit) bool {
 	return s.stopDelays.Load() > 0 && u.subState == subStop && u.pid != 0
 }
@@ -76,8 +78,9 @@ func (u unit) isDownOrStopping() bool { return u.isDown() || u.activeState == st
 // is masked, and while it is being unmasked, when its load state is "error".
 func (u unit) hidesSockets() bool { return u.loadState == loadMasked || u.loadState == loadError }
 
-// mayBeSocketActivated estimates from an outdated unit state, which may be nil, whether a connection would start mysqld.
-// That is assumed if the unit may have sockets, and it was down or stopping or its process has exited since.
+// mayBeSocketActivated estimates from u, an outdated state of mysqld's unit, whether a connection would make systemd
+// start mysqld. Two things must be true for that. The unit may have socket units, and mysqld was down or stopping or
+// has exited since. The result is false if u is nil.
 func (u *unit) mayBeSocketActivated() bool {
 	if u == nil {
 		return false
@@ -112,8 +115,8 @@ func (s *Systemd) RestartLoopSockets(ctx context.Context) (sockets []string, err
 	return sockets, err
 }
 
-// keepsPendingConnections reports whether a socket unit is active and lacks FlushPending=, which exists since systemd 247;
-// see systemd.socket(5).
+// keepsPendingConnections reports whether a socket unit is active, and would keep the connections that are waiting when
+// its service exits. It does so unless FlushPending= is set, which exists since systemd 247; see systemd.socket(5).
 func keepsPendingConnections(properties map[string]any) bool {
 	return parseUnit(properties).isActiveOrStarting() && !property[bool](properties, "FlushPending")
 }

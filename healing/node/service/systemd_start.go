@@ -9,9 +9,10 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// Start releases the hold. It then starts the socket units that were stopped with mysqld, mysqld itself, and its dependent
-// units. It fails with [ErrRefused] if the start guard (ExecCondition) refuses. The start job succeeds even then, so the
-// outcome is read from the unit's state.
+// Start lifts resilver's block on starting mysqld. It then starts the socket units that were stopped with mysqld,
+// mysqld itself, and its dependent units. If mysqld is already running, only the dependent units are started. Start
+// fails with [ErrRefused] if the start guard, the unit's ExecCondition, refuses. The start job succeeds even then, so
+// the outcome is read from the unit's state.
 func (s *Systemd) Start(ctx context.Context) error {
 	return withSystemd(ctx, startTimeout, "start mysqld", func(ctx context.Context, conn *dbus.Conn) error {
 		unit, err := queryUnit(ctx, conn, s.opts.Unit)
@@ -52,8 +53,9 @@ func (s *Systemd) startTriggers(ctx context.Context, conn *dbus.Conn, server uni
 	}
 }
 
-// startSocketIfNeeded starts a socket unit if resilver has stopped it, or if it has hit the start limit. The latter happens
-// if clients connect while the start guard refuses, and leaves the socket failed permanently.
+// startSocketIfNeeded starts a socket unit if resilver has stopped it (stoppedByHold), or if the unit has hit systemd's
+// start limit. The limit is hit if clients keep connecting while mysqld's ExecCondition blocks its start. The socket
+// unit then stays failed permanently.
 func startSocketIfNeeded(ctx context.Context, conn *dbus.Conn, name string, stoppedByHold []string) error {
 	socket, err := queryUnit(ctx, conn, name)
 	if err != nil {
@@ -91,8 +93,9 @@ func startUnit(ctx context.Context, conn *dbus.Conn, before unit) error {
 	})
 }
 
-// awaitStart polls the unit until hasStarted returns true. It fails if the job, whose result arrives on jobDone, finishes
-// without that.
+// awaitStart polls a unit until hasStarted returns true for its state. before is the unit's state before its start job
+// was queued, and jobDone receives the result of that job. awaitStart fails if the job finishes while hasStarted is
+// still false.
 func awaitStart(ctx context.Context, conn *dbus.Conn, before unit, jobDone <-chan string, hasStarted func(unit) bool) error {
 	tick := time.NewTicker(jobPollInterval)
 	defer tick.Stop()

@@ -87,7 +87,7 @@ func parseUnit(properties map[string]any) unit {
 		subState:       property[string](properties, "SubState"),
 		result:         property[string](properties, "Result"),
 		triggers:       property[[]string](properties, "TriggeredBy"),
-		dependents:     stopDependents(properties),
+		dependents:     unitsStoppedTogether(properties),
 		needsReload:    property[bool](properties, "NeedDaemonReload"),
 		hasJob:         hasPendingJob(properties),
 		pid:            int(property[uint32](properties, "MainPID")),

@@ -52,8 +52,8 @@ func DatadirAsManagedDir(staging datadir.StagingArea) ManagedDir {
 	}
 }
 
-// ManagedDatadir returns the element of dirs that is the datadir, which is then swapped entry by entry. It returns nil if
-// the datadir is not among dirs, and is therefore exchanged atomically.
+// ManagedDatadir returns the element of dirs that is the datadir. The datadir is among dirs only if its entries must be
+// moved one by one. Otherwise the result is nil, and the datadir is exchanged as a whole with one atomic rename.
 func ManagedDatadir(dirs []ManagedDir) *ManagedDir {
 	if len(dirs) > 0 && dirs[0].IsDatadir {
 		return &dirs[0]
@@ -82,8 +82,8 @@ func InspectExternalDir(staging datadir.StagingArea, path string, patterns []str
 	return managed, err
 }
 
-// checkLocation returns an error if dir cannot be an external directory, because it is part of the datadir or of a
-// staging area.
+// checkLocation returns an error if dir is part of the datadir or of a staging area, and so cannot be treated as a
+// directory of the server outside the datadir.
 func checkLocation(staging datadir.StagingArea, dir datadir.Ref) error {
 	switch {
 	case dir.Same(staging.Live.Ref):
@@ -227,7 +227,7 @@ func (m ManagedDir) planMoves(stage Stage, fromDir, toDir string) (renames []Ren
 	return renames, err
 }
 
-// planIncomingMoves returns the renames that move the new entries from incomingDir into the directory.
+// planIncomingMoves returns the renames that move the server's new files from incomingDir into m's directory.
 func (m ManagedDir) planIncomingMoves(incomingDir string) ([]Rename, error) {
 	if m.IsDatadir {
 		return m.planMoves(StageData, incomingDir, m.Dir.Path)
@@ -295,9 +295,9 @@ func (m ManagedDir) setAsidePath(id, name string) (string, error) {
 
 // Prepare creates the directory's staging area for rebuild id, and tests that entries can be moved into it.
 //
-// If new/ holds files, no journal accounts for them. Prepare moves them to old/found-<id> rather than deleting them,
-// because the state directory may have been lost in the middle of a swap. For the datadir, the rebuild does that
-// itself, as it does for any staging area.
+// Any files that are already in new/ belong to no known rebuild. They may be real data, if the state directory with the
+// rebuild's journal was lost in the middle of a swap. So Prepare moves them to old/found-<id> rather than deleting them.
+// If m is the datadir, Prepare leaves new/ alone, because the rebuild itself sets such files aside.
 func (m ManagedDir) Prepare(id string) error {
 	if err := m.prepareStagingArea(id); err != nil {
 		return fmt.Errorf("prepare %s: %w", m.Dir.Path, err)
@@ -392,9 +392,9 @@ func moveOrCopy(from, to *asuser.Dir, name string) error {
 	return from.Remove(name)
 }
 
-// cleanStagingArea deletes the contents of new/ if hasClone is true, and removes the quarantine directory of
-// quarantineID if that is empty. It leaves the new/ of a datadir alone: that is the clone itself, which the caller
-// discards by its Ref.
+// cleanStagingArea removes what a swap has left in m's staging area. If hasClone is true, it deletes the clone's files
+// in new/. It also removes the directory old/<quarantineID> if that directory is empty. If m is the datadir, new/ is
+// left alone: it is the clone itself, which the caller deletes.
 func (m ManagedDir) cleanStagingArea(hasClone bool, quarantineID string) error {
 	if err := m.Dir.Verify(); err != nil {
 		return fmt.Errorf("clear the staging area in %s: %w", m.Dir.Path, err)

@@ -61,8 +61,9 @@ func CreatePlaceholder(staging datadir.StagingArea, dirs []ManagedDir, reason st
 	return ref, nil
 }
 
-// IsPlaceholder reports whether the system tablespace in dataHome is that of a placeholder. No server can have run on
-// a placeholder, so it holds no data. The error is fs.ErrNotExist if there is no system tablespace.
+// IsPlaceholder reports whether the system tablespace in dataHome is that of a placeholder, the stand-in datadir that a
+// wipe leaves. No server can have run on a placeholder, so it holds no data. The error is fs.ErrNotExist if there is no
+// system tablespace.
 func IsPlaceholder(dataHome string) (isPlaceholder bool, err error) {
 	if dataHome, err = filepath.EvalSymlinks(dataHome); err != nil {
 		return false, err
@@ -81,8 +82,9 @@ func IsPlaceholder(dataHome string) (isPlaceholder bool, err error) {
 	return isPlaceholder, err
 }
 
-// DropPlaceholder deletes the placeholder that the swap has replaced. If the replaced datadir turns out not to be a
-// placeholder, it is quarantined like any old datadir, whatever the journal says.
+// DropPlaceholder deletes the replaced datadir after a swap, if that is a placeholder: the datadir without data that a
+// wipe leaves. If the replaced datadir turns out not to be a placeholder, it is kept in quarantine like any old
+// datadir, whatever the rebuild's journal says.
 func (s *Swap) DropPlaceholder(staging datadir.StagingArea) error {
 	tablespaceDirs := s.systemTablespaceDirs()
 	replacedDir := tablespaceDirs[len(tablespaceDirs)-1]

@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// Revert undoes a complete or partial Apply. The new server must have stopped. Revert finishes by removing the plan
-// from the journal. The old server must not start before that, or the files that it creates could be mistaken for
-// the new server's.
+// Revert puts the old files back after a complete or partial Apply, and then removes the list of renames from the
+// rebuild's journal. mysqld must no longer be running on the new files. It must not be started on the old files until
+// Revert has finished, or the files that it creates could be mistaken for new ones.
 func (s *Swap) Revert() error {
 	if s.Renames == nil {
 		return nil
@@ -71,10 +71,11 @@ func (s *Swap) reverseRenames() error {
 	return nil
 }
 
-// planEvictions returns the renames that clear the managed directories of all server files except the old ones.
+// planEvictions returns the renames that make room for the old files when a swap is reverted. They move all server
+// files out of s.Dirs, except old files that are still in place.
 //
-// The entries that the plan has moved in go back to where they came from, and so do the files that the new server has
-// created since. Files of any other server belong to neither set of data, and are set aside.
+// The entries that the swap has moved in go back to where they came from, and so do the files that mysqld has created
+// while running on them. Any other server file belongs to neither set of data, and goes to old/found-<id>.
 func (s *Swap) planEvictions() (evictions []Rename, err error) {
 	oldEntries, newEntries := s.plannedEntries()
 	openDirs := dirCache{}
@@ -118,8 +119,8 @@ func (s *Swap) planEvictions() (evictions []Rename, err error) {
 	return systemTablespaceLast(evictions), nil
 }
 
-// withNewTablespaces returns a copy of m that also counts the names of newEntries as the server's. m.Files lists only
-// the old tablespaces, and the new ones may have other names.
+// withNewTablespaces returns a copy of m whose Files also list the entries that the swap moves into m's directory, if
+// that directory holds tablespaces. m.Files lists only the old tablespaces, and the new ones may have other names.
 func (m ManagedDir) withNewTablespaces(newEntries map[liveEntry]bool) ManagedDir {
 	m.Files = slices.Clone(m.Files)
 	for entry := range newEntries {
@@ -130,9 +131,10 @@ func (m ManagedDir) withNewTablespaces(newEntries map[liveEntry]bool) ManagedDir
 	return m
 }
 
-// ForRollback returns the Swap that makes a quarantined datadir live again. liveDirs and liveTablespaces are those of
-// the server that it replaces. ForRollback changes nothing on disk. It returns a *datadir.LayoutError if some of the
-// quarantined files are missing, or do not fit the server's current configuration.
+// ForRollback returns the Swap that makes old, a datadir that an earlier rebuild has replaced and kept, live again.
+// liveDirs and liveTablespaces are the directories and external tablespaces of the current server. ForRollback changes
+// nothing on disk. It returns a *datadir.LayoutError if some of the old files are missing, or do not fit the server's
+// current configuration.
 func ForRollback(
 	staging datadir.StagingArea, old datadir.Quarantined, liveDirs []ManagedDir, liveTablespaces []string,
 ) (s Swap, err error) {
@@ -177,8 +179,9 @@ func ForRollback(
 	return s, nil
 }
 
-// quarantinedTablespaces returns the live paths of the external tablespaces in a quarantine of this directory. It
-// returns an error if the quarantine holds any other entry that the server does not expect in this directory.
+// quarantinedTablespaces lists the external tablespaces in quarantine, the directory to which rebuild id has moved the
+// old files of m. It returns the paths that they will have once they are moved back. It fails if quarantine holds any
+// other entry that the server does not expect in m's directory.
 func (m ManagedDir) quarantinedTablespaces(quarantine datadir.Ref, id string) (tablespaces []string, err error) {
 	if quarantine, err = datadir.FindExternalQuarantine(quarantine, id, m.UID); err != nil {
 		return nil, err

@@ -89,6 +89,7 @@ func (s *Swap) Apply() error {
 	return s.setPlan(RenamePlan{Renames: s.Renames, Completed: true})
 }
 
+// markNoStart creates the marker file that forbids starting mysqld on dir.
 func (s *Swap) markNoStart(dir datadir.Ref) error {
 	return datadir.MarkNoStart(dir.Path, "rebuild "+s.ID)
 }
@@ -149,7 +150,8 @@ func (s *Swap) checkIncludesTablespaces(renames []Rename) error {
 	return nil
 }
 
-// PlanBytes returns an upper bound for the size of the plan in the journal, provided that no more entries are created.
+// PlanBytes returns an upper bound for the bytes that the swap's list of renames will take in the rebuild's journal,
+// provided that no more files are created.
 func (s *Swap) PlanBytes() (sum int, err error) {
 	const overheadPerRename = 160 // bytes in addition to its two paths
 
@@ -167,8 +169,9 @@ func (s *Swap) PlanBytes() (sum int, err error) {
 	return sum, err
 }
 
-// systemTablespaceLast reorders renames in place so that the system tablespace moves last. A server locks that file
-// before it touches any other, so the file, with our lock on it, must stay for as long as any of its data does.
+// systemTablespaceLast reorders renames in place so that the system tablespace moves last. mysqld locks that file
+// before it touches any other, and resilver holds the lock during a swap. So as long as the file stays in place, no
+// mysqld can open the data files that have not been moved yet.
 func systemTablespaceLast(renames []Rename) []Rename {
 	renames = systemTablespaceFirst(renames)
 	slices.Reverse(renames)
@@ -205,8 +208,8 @@ func (s *Swap) plannedEntries() (oldEntries, newEntries map[liveEntry]bool) {
 	return oldEntries, newEntries
 }
 
-// checkOnlyNewEntries returns an error if a managed directory holds a server file that the plan did not move in. A
-// server that is started manually during the swap creates such files.
+// checkOnlyNewEntries returns an error if one of s.Dirs holds a server file that the swap did not move in. A mysqld
+// that is started manually during the swap creates such files.
 func (s *Swap) checkOnlyNewEntries() error {
 	_, newEntries := s.plannedEntries()
 	for _, dir := range s.Dirs {
@@ -225,8 +228,9 @@ func (s *Swap) checkOnlyNewEntries() error {
 	return nil
 }
 
-// Begun reports whether any of the old data has been moved away from its live path. It returns an error if a managed
-// directory has been replaced, for example because its file system is not mounted, as the answer is then unknown.
+// Begun reports whether any of the old data has been moved away from its live path. It returns an error if one of
+// s.Dirs has been replaced by another directory, for example because its file system is not mounted. The answer is then
+// unknown.
 func (s *Swap) Begun() (bool, error) {
 	for _, dir := range s.Dirs {
 		if err := dir.Dir.Verify(); err != nil && s.Renames != nil {
@@ -257,7 +261,7 @@ func (s *Swap) DataHomeDir() string { return s.systemTablespaceDirs()[0] }
 // live one, the second holds the new file before the swap, and the last holds the old file after it. If the datadir
 // is exchanged with the file in it, the second is also the last.
 func (s *Swap) systemTablespaceDirs() []string {
-	// The datadir comes first in s.Dirs and claims every name, so an external directory must take precedence.
+	// Search backward, so that an external directory wins. The datadir comes first in s.Dirs, and matches any name.
 	for _, dir := range slices.Backward(s.Dirs) {
 		if dir.IsServerFile(datadir.SystemTablespace) {
 			return []string{dir.Dir.Path, dir.IncomingDir(s.RestoredID), dir.QuarantineDir(s.ID)}
@@ -270,8 +274,8 @@ func (s *Swap) systemTablespaceDirs() []string {
 // function of each system tablespace by its inode.
 type Locks map[uint64]func() error
 
-// Lock locks the old and the new system tablespace, and also a third one that a manually started server has created.
-// It fails if it finds fewer than two.
+// Lock keeps any mysqld from opening the old or the new data, by locking both system tablespaces. If a manually started
+// server has created a third one, that is locked too. Lock fails if it finds fewer than two.
 func (s *Swap) Lock() (Locks, error) {
 	locks := Locks{}
 	for _, dir := range s.systemTablespaceDirs() {
@@ -313,9 +317,10 @@ func (l Locks) Release() (err error) {
 	return err
 }
 
-// ReleaseIn releases only the lock on the system tablespace in dataHome, so that mysqld can start on it. The other
-// lock must stay. A server that was started despite all safeguards may have that other file open and be waiting for
-// its lock. It would then combine that file with the rest of the live data.
+// ReleaseIn releases only the lock on the system tablespace in dataHome, so that mysqld can start on that data. The
+// lock on the other system tablespace must stay. A mysqld that was started during the swap, despite all safeguards, may
+// have that other file open and be waiting for the lock. If it got the lock, it would combine that file with the rest
+// of the live data.
 func (l Locks) ReleaseIn(dataHome string) error {
 	ino, err := systemTablespaceInode(dataHome)
 	if unlock := l[ino]; unlock != nil {
@@ -325,7 +330,7 @@ func (l Locks) ReleaseIn(dataHome string) error {
 	return err
 }
 
-// ensureQuarantineDirs returns, for each managed directory, the directory that receives its old entries. It creates
+// ensureQuarantineDirs returns, for each of s.Dirs, the directory that receives its old files in the swap. It creates
 // those that are missing.
 func (s *Swap) ensureQuarantineDirs() (quarantines []datadir.Ref, err error) {
 	for _, dir := range s.Dirs {
@@ -338,8 +343,8 @@ func (s *Swap) ensureQuarantineDirs() (quarantines []datadir.Ref, err error) {
 	return quarantines, nil
 }
 
-// Quarantine keeps the files that the swap has replaced, together with the final state of their server. It then
-// cleans up the staging areas.
+// Quarantine keeps the files that the swap has replaced, so that the rebuild can be rolled back. It records
+// serverState, the final state of the server that ran on them, and then cleans up the staging areas.
 func (s *Swap) Quarantine(staging datadir.StagingArea, serverState *datadir.ServerState) error {
 	quarantines, err := s.ensureQuarantineDirs()
 	if err != nil {
@@ -391,8 +396,8 @@ func (s *Swap) Discard(staging datadir.StagingArea) error {
 	return s.cleanUp(staging, s.ID)
 }
 
-// cleanUp removes what a completed swap has left where the new files came from, and the empty quarantine directories
-// of quarantineID.
+// cleanUp removes what a completed swap has left in the directories that the new files came from. It also removes the
+// directories old/<quarantineID> of s.Dirs that are empty.
 func (s *Swap) cleanUp(staging datadir.StagingArea, quarantineID string) error {
 	// A clone whose entries were moved out one by one leaves its directory behind.
 	if ManagedDatadir(s.Dirs) != nil && s.RestoredID == "" {
@@ -403,8 +408,8 @@ func (s *Swap) cleanUp(staging datadir.StagingArea, quarantineID string) error {
 	return s.cleanStagingAreas(quarantineID)
 }
 
-// Abandon deletes the files that were staged in external directories for a clone that will not go live. If the swap
-// is a rollback, the quarantined files stay.
+// Abandon deletes the files that were staged in external directories for a clone that will not go live. If the swap is
+// a rollback, the old files that it would have restored are kept.
 func (s *Swap) Abandon() error { return s.cleanStagingAreas(s.ID) }
 
 // cleanStagingAreas deletes the staged files of a clone in all external directories, and removes the quarantine

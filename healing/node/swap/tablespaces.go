@@ -187,9 +187,10 @@ func locateTablespace(path string) (tablespaceFile, error) {
 	return tablespaceFile{dir: resolvedDir, name: filepath.Base(path), dirExists: true}, err
 }
 
-// AcceptStagedTablespaces accepts the files that a temporary mysqld has written to new/ in the staging area as the clone's tablespaces,
-// and gives them the server's owner. It fails if new/ holds anything that is not in tablespaces. Empty directories
-// are the exception, and are removed: the staging areas of nested directories were mounted on them.
+// AcceptStagedTablespaces checks the files that a temporary mysqld has written to new/ in m's staging area, and gives
+// them the server's owner. tablespaces are the paths of the clone's external tablespaces. It fails if new/ holds
+// anything else, except empty directories, which it removes. Those were the mount points for the staging areas of
+// tablespace directories below m.
 func (m ManagedDir) AcceptStagedTablespaces(tablespaces []string) error {
 	var expected []string
 	for _, path := range tablespaces {
@@ -229,8 +230,9 @@ const (
 	hiddenLinkSuffix = ".isl.resilver"
 )
 
-// HideLinks hides all link files in a clone and returns them. A temporary mysqld on the clone then opens the clone's
-// tablespaces instead of the live ones.
+// HideLinks renames all MariaDB link files (.isl) in a clone so that mysqld ignores them, and returns them. A link file
+// names the path of a tablespace outside the datadir, where the live server has its own. Without the link files, a
+// temporary mysqld on the clone opens the clone's copies of the tablespaces instead.
 func HideLinks(clone datadir.Ref) (links []TablespaceLink, err error) {
 	err = clone.With(func(root *asuser.Dir) error {
 		names, err := root.Names()
@@ -252,7 +254,8 @@ func HideLinks(clone datadir.Ref) (links []TablespaceLink, err error) {
 	return links, err
 }
 
-// hideSchemaLinks validates and hides the link files in one schema's directory, and appends them to *links.
+// hideSchemaLinks validates the MariaDB link files (.isl) in one schema's directory, renames them so that mysqld
+// ignores them, and appends them to *links.
 func hideSchemaLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
 	names, err := schema.Names()
 	for _, name := range names {

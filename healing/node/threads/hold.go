@@ -12,7 +12,8 @@ var ErrStoppedByOperator = errors.New("an operator has stopped replication")
 
 var errReleased = errors.New("the hold on the replication threads has ended")
 
-// Hold is the permission to stop and start the threads. Its holder must call [Hold.Release].
+// Hold is the exclusive permission to stop and start the replication threads. The code that has taken it must call
+// [Hold.Release].
 type Hold struct {
 	owner   *Owner
 	holder  Holder
@@ -23,12 +24,14 @@ type Hold struct {
 	cancel context.CancelCauseFunc
 }
 
+// isPreemptible reports whether a failover or [Owner.Seize] may end this hold and take the replication threads over.
 func (h *Hold) isPreemptible() bool { return !h.seized && !holderRules[h.holder].protected }
 
-// Err returns why the hold has ended, or nil. After a pre-emption that is [ErrHeld].
+// Err returns why the hold, the permission to stop and start the replication threads, has ended, or nil if it has not.
+// The error is [ErrHeld] if another operation has taken the threads over.
 func (h *Hold) Err() error { return context.Cause(h.ctx) }
 
-// Bind returns a child of ctx that is cancelled when the hold ends.
+// Bind returns a child of ctx that is cancelled when this hold on the replication threads is released or is taken over.
 func (h *Hold) Bind(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unregister := context.AfterFunc(h.ctx, func() { cancel(h.Err()) })
@@ -38,16 +41,20 @@ func (h *Hold) Bind(ctx context.Context) (context.Context, context.CancelCauseFu
 	}
 }
 
-// WillStop records threads that must be started when the hold ends. Call it before anything but the owner stops them.
+// WillStop records that these replication threads are about to be stopped, so that they are started again when the hold
+// ends or after a crash of the sidecar. Call it before stopping threads by any means other than the methods of this
+// package.
 func (h *Hold) WillStop(threads Set) error { return h.saveRecord(Record{Stopped: threads}) }
 
-// WillChangeSource records a source change. The record stays until [Owner.Forget].
+// WillChangeSource records that the replication source is about to be changed, so that the change can be completed
+// after a crash of the sidecar. The record stays until [Owner.Forget].
 func (h *Hold) WillChangeSource(change SourceChange) error {
 	return h.saveRecord(Record{SourceChange: change})
 }
 
-// saveRecord merges addition into the holder's record. A failed write is an error only for a holder that needs its
-// record on disk, and never for a seized hold.
+// saveRecord merges addition into the saved record of what this hold has done to the replication threads. It fails if
+// the hold has ended. A failed write is an error only if the holder's rules have needsRecord, and the hold is not from
+// [Owner.Seize]. Otherwise the record is kept in memory, and is saved later.
 func (h *Hold) saveRecord(addition Record) error {
 	if err := h.Err(); err != nil {
 		return err
@@ -70,8 +77,10 @@ func (h *Hold) saveRecord(addition Record) error {
 	return nil
 }
 
-// Do runs statements that may start the receiver. It fails with [ErrHeld] if a role change has reserved that thread, and
-// a failover that begins meanwhile cancels their context.
+// Do calls statements, which may stop and start replication threads, while no other goroutine changes them. It fails if
+// the hold has ended. It fails with [ErrHeld] if the primary is being replaced or has been, because the receiver (I/O
+// thread) must not reconnect to the old primary. A failover that begins meanwhile cancels the context of statements.
+// Neither restriction applies to a hold from [Owner.Seize].
 func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) error {
 	o := h.owner
 	ctx, cancel := h.Bind(ctx)
@@ -97,7 +106,9 @@ func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) e
 	})
 }
 
-// StopReceiver stops the receiver, and lets the applier run.
+// StopReceiver stops the receiver (I/O thread), and records that it must be started when the hold ends. The applier
+// (SQL thread) keeps running. It does nothing if the receiver was already stopped on purpose. It fails with
+// [ErrRelayLog] if MariaDB would discard its relay log when the receiver is started again.
 func (h *Hold) StopReceiver(ctx context.Context) error {
 	return h.Do(ctx, func(ctx context.Context) error {
 		obs, err := h.owner.observe(ctx)
@@ -115,7 +126,9 @@ func (h *Hold) StopReceiver(ctx context.Context) error {
 	})
 }
 
-// ApplyUntil replicates exactly to a position, and leaves the applier stopped there; see mysql.Server.
+// ApplyUntil replicates exactly up to a GTID position, and leaves the applier (SQL thread) stopped there. On MariaDB,
+// that stops the receiver (I/O thread) too. The threads are started again when the hold ends. It fails with
+// [ErrStoppedByOperator] if an operator has stopped either thread.
 func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stallTimeout time.Duration) error {
 	o := h.owner
 	obs, err := o.observe(ctx)
@@ -143,13 +156,15 @@ func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stallTi
 	})
 }
 
-// Resume starts the threads that the hold has stopped, except a reserved receiver. Cancelling ctx does not interrupt it.
+// Resume starts the replication threads that were stopped under this hold, without ending the hold. The receiver (I/O
+// thread) stays stopped if the primary is being replaced or has been. Cancelling ctx does not interrupt Resume.
 func (h *Hold) Resume(ctx context.Context) error {
 	return h.owner.resume(context.WithoutCancel(ctx), h.holder, h)
 }
 
-// Release resumes the threads and ends the hold. After an error the owner keeps trying to start them. Release may be
-// called more than once.
+// Release ends the hold, and starts the replication threads that were stopped under it. If that fails, [Owner.Run]
+// keeps trying. For a role change or a source change it starts nothing, because those start the threads themselves.
+// Release may be called more than once.
 func (h *Hold) Release(ctx context.Context) error {
 	h.cancel(errReleased)
 	defer h.owner.deactivate(h)
@@ -160,11 +175,13 @@ func (h *Hold) Release(ctx context.Context) error {
 	return h.Resume(ctx)
 }
 
-// Close is [Hold.Release] without the error. If the threads cannot be started, the owner keeps trying.
+// Close ends the hold and starts the replication threads that were stopped under it, as [Hold.Release] does, but
+// ignores the error. If the threads cannot be started, [Owner.Run] keeps trying.
 func (h *Hold) Close(ctx context.Context) { _ = h.Release(ctx) }
 
-// StopAndRestart runs statements that stop the threads and start them again, under a hold of their own. If they fail or the
-// sidecar dies, the owner starts the threads that an operator had not stopped.
+// StopAndRestart calls statements, which must stop the replication threads and start them again. It takes exclusive
+// control of the threads for that time, on behalf of holder. If statements fails or the sidecar dies, the Owner starts
+// the threads again, except those that an operator had stopped.
 func (o *Owner) StopAndRestart(ctx context.Context, holder Holder, statements func(context.Context) error) error {
 	h, err := o.Take(holder)
 	if err != nil {
@@ -187,11 +204,13 @@ func (o *Owner) StopAndRestart(ctx context.Context, holder Holder, statements fu
 	return nil
 }
 
-// RestartReceiver stops a running receiver, calls whileStopped if it is not nil, and starts the receiver again. It may run
-// during another hold, because commits may be waiting for this replica. Cancelling ctx does not interrupt it.
+// RestartReceiver stops the receiver (I/O thread) if it is running, calls whileStopped if that is not nil, and starts
+// the receiver again. It may run while another operation controls the threads, because commits on the primary may be
+// waiting for this replica. Cancelling ctx does not interrupt it. It fails with [ErrHeld] if the primary is being
+// replaced, and with [ErrRelayLog] if MariaDB would lose transactions in its relay log.
 //
-// If the start would discard a relay log that managed semi-sync relies on, the receiver stays stopped, and the owner
-// starts it later.
+// If the start would discard a relay log that semi-sync still relies on, the receiver stays stopped, which is no error.
+// [Owner.Run] starts it once other replicas have caught up.
 func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, whileStopped func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()
@@ -209,7 +228,7 @@ func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, whileStopped
 		}
 		if MustKeepReceiving(obs) {
 			if holder == SemiSync && o.activeHold() != nil {
-				return ErrRelayLog // that holder may start the applier at any time
+				return ErrRelayLog // the operation that has the active hold may start the applier at any time
 			}
 			if err := o.checkMayDiscard(ctx, holder); err != nil {
 				return err
@@ -226,17 +245,20 @@ func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, whileStopped
 		if whileStopped != nil {
 			err = whileStopped(ctx)
 		}
-		return errors.Join(err, ignoreNotReleased(o.startRecorded(ctx, holder)))
+		return errors.Join(err, ignoreRelayLogStillNeeded(o.startRecorded(ctx, holder)))
 	})
 }
 
-// FinishRestart starts a receiver that [Owner.RestartReceiver] has left stopped, without waiting for [Owner.Run].
+// FinishRestart starts the receiver (I/O thread) if [Owner.RestartReceiver] has left it stopped for holder. [Owner.Run]
+// would otherwise do that later.
 func (o *Owner) FinishRestart(ctx context.Context, holder Holder) error {
 	return o.resume(ctx, holder, nil)
 }
 
-func ignoreNotReleased(err error) error {
-	if errors.Is(err, errNotReleased) {
+// ignoreRelayLogStillNeeded returns err, or nil if err only means that a thread must stay stopped until other replicas
+// have caught up.
+func ignoreRelayLogStillNeeded(err error) error {
+	if errors.Is(err, errRelayLogStillNeeded) {
 		return nil
 	}
 	return err

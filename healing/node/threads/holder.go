@@ -2,7 +2,8 @@ package threads
 
 import "resilver/watchdog/state"
 
-// Holder names the purpose of a hold. The values are stored, and shown by `resilver status`.
+// Holder names the operation that has control of the replication threads. The values are stored, and shown by `resilver
+// status`.
 type Holder string
 
 // The holders.
@@ -67,8 +68,8 @@ func (s Set) without(other Set) Set {
 
 func (s Set) isEmpty() bool { return s == Set{} }
 
-// startedThreads returns the threads that are running or have stopped with an error. The others were stopped on
-// purpose.
+// startedThreads returns the replication threads that are running or have stopped with an error. Any other thread was
+// stopped on purpose.
 func startedThreads(obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil {
@@ -84,13 +85,15 @@ func runningThreads(src *state.SourceStatus) Set {
 	}
 }
 
-// MustKeepReceiving reports whether the relay log would be discarded if the receiver were stopped and started.
+// MustKeepReceiving reports whether stopping and starting the receiver (I/O thread) would discard the relay log.
+// MariaDB does that unless the applier (SQL thread) is running.
 func MustKeepReceiving(obs *state.Observation) bool {
 	src := obs.Source()
 	return obs.Flavor == "mariadb" && src != nil && src.Applier.Running != state.ThreadRunning
 }
 
-// CanStopReceiver reports whether the receiver can be stopped promptly, and without endangering the relay log.
+// CanStopReceiver reports whether the receiver (I/O thread) can be stopped promptly and safely. It cannot while it
+// waits for disk space, or if MariaDB would discard the relay log when the thread is started again.
 func CanStopReceiver(obs *state.Observation) bool {
 	src := obs.Source()
 	return src == nil || !src.Receiver.WaitsForDiskSpace() && !MustKeepReceiving(obs)

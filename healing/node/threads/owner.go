@@ -26,9 +26,10 @@ const (
 // ErrHeld means that another holder has the threads, or has taken them away.
 var ErrHeld = errors.New("resilver holds the replication threads")
 
+// heldError returns an [ErrHeld] that names the operation which has control of the replication threads.
 func heldError(holder Holder) error { return fmt.Errorf("%w for a %s", ErrHeld, holder) }
 
-// Server is the live server; see mysql.Server.
+// Server is the set of operations on the live mysqld that an [Owner] needs; see mysql.Server.
 type Server interface {
 	Observe(ctx context.Context) state.Observation
 	StopReceiver(ctx context.Context) error
@@ -43,7 +44,7 @@ type Server interface {
 type Options struct {
 	Server Server
 	Store  Store
-	// Primary returns the local copy of the primary record, or nil.
+	// Primary returns this node's copy of the cluster's record of which node is the primary, or nil.
 	Primary func() *state.PrimaryRecord
 	// CheckRefetch returns nil if the source can send every unapplied transaction of the relay log again.
 	CheckRefetch func(context.Context) error
@@ -66,7 +67,8 @@ type Owner struct {
 	unsaved      bool
 }
 
-// New returns an Owner with the records of the previous process. [Owner.Run] acts on them.
+// New returns an Owner that has loaded the records of which replication threads an earlier sidecar process left
+// stopped. [Owner.Run] starts those threads.
 func New(opts Options) *Owner {
 	return &Owner{
 		opts:       opts,
@@ -76,10 +78,11 @@ func New(opts Options) *Owner {
 	}
 }
 
-// Wait returns once all writes have completed, including those that timed out.
+// Wait returns once all writes of the Owner's records to disk have completed, including those that timed out.
 func (o *Owner) Wait() { o.writes.Wait() }
 
-// Take returns a hold. It fails with [ErrHeld] if another one is active, or if a role change has reserved the receiver.
+// Take returns a hold, the exclusive permission to stop and start the replication threads. It fails with [ErrHeld] if
+// another hold is active, or if a switchover or failover must keep the receiver (I/O thread) stopped.
 func (o *Owner) Take(holder Holder) (*Hold, error) {
 	h := o.newHold(holder)
 	if o.isReceiverReserved(h.primary) {
@@ -91,8 +94,10 @@ func (o *Owner) Take(holder Holder) (*Hold, error) {
 	return h, nil
 }
 
-// Seize returns a hold that pre-empts the active one, cannot be pre-empted itself, and may start a reserved receiver.
-// It is for callers that replace or remove the source. It fails with [ErrHeld] if the active hold cannot be pre-empted.
+// Seize ends the active hold, the exclusive permission to stop and start the replication threads, and returns a new one
+// for holder. It is for callers that replace or remove the replication source. The new hold cannot be taken over, and
+// may start the receiver (I/O thread) even during a switchover or failover. Seize fails with [ErrHeld] if the active
+// hold is that of a rebuild or a row repair, or was itself seized.
 func (o *Owner) Seize(ctx context.Context, holder Holder) (*Hold, error) {
 	o.preempt(ctx, o.activeHold(), holder)
 
@@ -104,8 +109,9 @@ func (o *Owner) Seize(ctx context.Context, holder Holder) (*Hold, error) {
 	return h, nil
 }
 
-// Adopt returns a hold on threads that a previous process, possibly of an earlier release, may have left stopped.
-// Releasing it starts them.
+// Adopt takes control of replication threads that an earlier sidecar process, possibly of an earlier release, may have
+// left stopped. Releasing the returned hold starts them. If another hold is active, the returned one has already ended
+// (see [Hold.Err]), but the threads are still recorded as having to be started.
 func (o *Owner) Adopt(holder Holder, stopped Set) *Hold {
 	h := o.newHold(holder)
 	if err := o.activate(h); err != nil {
@@ -115,13 +121,15 @@ func (o *Owner) Adopt(holder Holder, stopped Set) *Hold {
 	return h
 }
 
-// Import adds a record without an active hold, such as one for threads that an earlier release has left stopped.
+// Import records that holder has stopped these replication threads and that they must be started again, without taking
+// control of them. An example is threads that an earlier release has left stopped.
 func (o *Owner) Import(holder Holder, stopped Set) {
 	record := Record{Stopped: stopped, Primary: o.primaryNode()}
 	o.update(func(r Records) { r.add(holder, record) })
 }
 
-// RetryWhileHeld repeats try for a few seconds while it fails with [ErrHeld].
+// RetryWhileHeld repeats try for a few seconds while it fails with [ErrHeld], that is, while another operation has
+// control of the replication threads.
 func RetryWhileHeld(ctx context.Context, try func() error) error {
 	return retry.Until(ctx, heldTimeout, pollInterval, func() (bool, error) {
 		err := try()
@@ -129,6 +137,7 @@ func RetryWhileHeld(ctx context.Context, try func() error) error {
 	})
 }
 
+// newHold returns a hold on the replication threads that is not active yet, and notes the current primary in it.
 func (o *Owner) newHold(holder Holder) *Hold {
 	h := &Hold{owner: o, holder: holder, primary: o.primaryNode()}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
@@ -143,6 +152,7 @@ func (o *Owner) primaryNode() string {
 	return ""
 }
 
+// activate gives h control of the replication threads. It fails with [ErrHeld] if another hold has control.
 func (o *Owner) activate(h *Hold) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -154,6 +164,7 @@ func (o *Owner) activate(h *Hold) error {
 	return nil
 }
 
+// deactivate takes control of the replication threads away from h, if h still has it.
 func (o *Owner) deactivate(h *Hold) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -163,13 +174,15 @@ func (o *Owner) deactivate(h *Hold) {
 	}
 }
 
+// activeHold returns the hold that has control of the replication threads, or nil.
 func (o *Owner) activeHold() *Hold {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.active
 }
 
-// preempt ends h, which may be nil, if its rules allow that, and starts the threads of all holds that have ended.
+// preempt takes control of the replication threads away from the hold h, to make way for newHolder. It skips that if h
+// is nil or may not be taken over. In any case, it then tries to start the threads that ended holds have left stopped.
 func (o *Owner) preempt(ctx context.Context, h *Hold, newHolder Holder) {
 	if h != nil && h.isPreemptible() {
 		o.opts.Logger.Warn("pre-empting a hold on the replication threads", "holder", h.holder, "for", newHolder)
@@ -180,10 +193,11 @@ func (o *Owner) preempt(ctx context.Context, h *Hold, newHolder Holder) {
 		o.deactivate(h)
 	}
 
-	_ = o.resumeEnded(ctx) // Run tries again, and logs the error
+	_ = o.resumeEndedHolds(ctx) // Run tries again, and logs the error
 }
 
-// exclusively calls fn while no other goroutine changes the threads. ctx limits only the wait for that.
+// exclusively waits until no other goroutine is changing the replication threads, and calls fn while keeping the others
+// out. ctx limits only the wait.
 func (o *Owner) exclusively(ctx context.Context, fn func() error) error {
 	select {
 	case o.statements <- struct{}{}:
@@ -202,7 +216,8 @@ func (o *Owner) observe(ctx context.Context) (*state.Observation, error) {
 	return &obs, nil
 }
 
-// Record returns a holder's record.
+// Record returns what the operation holder has recorded about its changes to replication, such as the threads that it
+// has stopped.
 func (o *Owner) Record(holder Holder) (record Record, exists bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -211,17 +226,22 @@ func (o *Owner) Record(holder Holder) (record Record, exists bool) {
 	return record, exists
 }
 
-// Forget removes a holder's record, and starts nothing.
+// Forget removes the record of what the operation holder has changed in replication. Threads that it has stopped are
+// not started, now or later.
 func (o *Owner) Forget(holder Holder) {
 	if _, exists := o.Record(holder); exists {
 		o.update(func(r Records) { delete(r, holder) })
 	}
 }
 
-// ForgetReplacedData removes the records that concern data which a rebuild has replaced or rewound. Completing a source
-// change, in particular, would admit clients to data that was never verified. A role change ends its own hold.
+// ForgetReplacedData discards the records of stopped replication threads and of unfinished source changes. Call it once
+// a rebuild has replaced or rewound the data, to which they no longer apply. Completing a source change, in particular,
+// would admit clients to data that was never verified. The record of a switchover or failover is kept, because that
+// operation removes it itself.
 func (o *Owner) ForgetReplacedData() { o.keepOnlyRoleChange() }
 
+// keepOnlyRoleChange removes all records of stopped threads and source changes, except that of a switchover or
+// failover.
 func (o *Owner) keepOnlyRoleChange() {
 	o.update(func(r Records) {
 		maps.DeleteFunc(r, func(holder Holder, _ Record) bool { return holder != RoleChange })
@@ -236,19 +256,23 @@ func (o *Owner) Stopped() (stopped Set) {
 	return stopped
 }
 
-// WantedRunning returns the observed server's threads that no operator has stopped.
+// WantedRunning returns the replication threads that should be running, because no operator has stopped them. These are
+// the threads that run, have stopped with an error, or were stopped by resilver.
 func (o *Owner) WantedRunning(obs *state.Observation) Set {
 	return startedThreads(obs).union(o.Stopped())
 }
 
-// Busy reports whether threads are stopped for a moment, in which case probe results must be ignored.
+// Busy reports whether resilver may have stopped a replication thread for a moment, to restart the receiver (I/O
+// thread) or for a checksum scan. Health checks must ignore their probes meanwhile, or they would take the stopped
+// thread for a fault.
 func (o *Owner) Busy() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.reconnecting || o.active != nil && holderRules[o.active.holder].brief
 }
 
-// Holders returns the holder of each thread, for `resilver status`.
+// Holders returns, for `resilver status`, which of resilver's operations controls each replication thread. An operation
+// that has recorded no stopped thread counts as controlling both.
 func (o *Owner) Holders() (holders state.ThreadHolders) {
 	records := o.snapshot()
 	order := slices.Sorted(maps.Keys(records))

@@ -25,16 +25,18 @@ const (
 // ErrRelayLog means that a change was refused to protect transactions in the relay log.
 var ErrRelayLog = errors.New("MariaDB would discard a relay log that the SQL thread has not applied")
 
-// errNotReleased means that the relay log can be discarded as soon as other replicas have caught up.
-var errNotReleased = fmt.Errorf("%w, and other replicas may still lack those transactions", ErrRelayLog)
+// errRelayLogStillNeeded means that the relay log must be kept until other replicas have caught up.
+var errRelayLogStillNeeded = fmt.Errorf("%w, and other replicas may still lack those transactions", ErrRelayLog)
 
-// Run starts the threads of holds that have ended, and saves records that could not be saved, until ctx is cancelled.
+// Run retries unfinished work every second, until ctx is cancelled. It starts the replication threads that finished
+// operations or an aborted failover have left stopped. It also saves the records of stopped threads if an earlier write
+// has failed.
 func (o *Owner) Run(ctx context.Context) error {
 	lastLogged := ""
 	saved := true
 	for retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) == nil {
-		err := errors.Join(o.resumeEnded(ctx), o.resumeAfterAbort(ctx))
-		if err == nil || errors.Is(err, errNotReleased) {
+		err := errors.Join(o.resumeEndedHolds(ctx), o.resumeAfterAbort(ctx))
+		if err == nil || errors.Is(err, errRelayLogStillNeeded) {
 			lastLogged = ""
 		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
 			o.opts.Logger.Warn("cannot start the replication threads that resilver has stopped; will retry", "error", err)
@@ -49,8 +51,9 @@ func (o *Owner) Run(ctx context.Context) error {
 	return nil
 }
 
-// resumeEnded starts the threads that finished holds have left stopped, except for holders that do that themselves.
-func (o *Owner) resumeEnded(ctx context.Context) (err error) {
+// resumeEndedHolds starts the replication threads that finished operations have left stopped. It skips role changes and
+// source changes, which start the threads themselves.
+func (o *Owner) resumeEndedHolds(ctx context.Context) (err error) {
 	for _, holder := range slices.Sorted(maps.Keys(o.snapshot())) {
 		if !holderRules[holder].finishesItself {
 			err = errors.Join(err, o.resume(ctx, holder, nil))
@@ -59,7 +62,9 @@ func (o *Owner) resumeEnded(ctx context.Context) (err error) {
 	return err
 }
 
-// resume starts the threads in a holder's record, unless an active hold other than caller needs them left alone.
+// resume starts the replication threads that the operation holder has recorded as stopped. It does nothing if another
+// operation controls the threads and needs them left alone; see canResume. caller is the caller's own hold on the
+// threads, or nil.
 func (o *Owner) resume(ctx context.Context, holder Holder, caller *Hold) error {
 	if !o.canResume(holder, caller) {
 		return nil
@@ -75,8 +80,9 @@ func (o *Owner) resume(ctx context.Context, holder Holder, caller *Hold) error {
 	})
 }
 
-// canResume reports whether holder has a record whose threads may be started now. An active hold other than caller
-// prevents that if it has stopped the same threads, cannot be pre-empted, or belongs to the same holder.
+// canResume reports whether the operation holder has a record of stopped replication threads, and they may be started
+// now. caller is the caller's own hold on the threads, or nil. If a different hold is active, that hold prevents the
+// start in three cases: it has stopped one of the same threads, it may not be taken over, or it belongs to holder too.
 func (o *Owner) canResume(holder Holder, caller *Hold) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -89,13 +95,14 @@ func (o *Owner) canResume(holder Holder, caller *Hold) bool {
 	return exists && !overlaps && o.active.isPreemptible() && o.active.holder != holder
 }
 
-// startRecorded starts the threads in a holder's record, and removes the record. Call it inside
-// [Owner.exclusively].
+// startRecorded starts the replication threads that the operation holder has recorded as stopped, and removes that
+// record. If the primary is being replaced or has been, the receiver (I/O thread) stays stopped, and is left to the
+// switchover or failover to start. Call it inside [Owner.exclusively].
 func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 	if record, _ := o.Record(holder); record.Primary != "" && o.primaryNode() == "" {
 		return errors.New("the primary is not known yet")
 	}
-	obs, err := o.removeUntil(ctx, holder)
+	obs, err := o.removeUntilCondition(ctx, holder)
 	if err != nil {
 		return err
 	}
@@ -116,7 +123,9 @@ func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 	return nil
 }
 
-// threadsToStart returns the recorded threads that are still stopped, and may be started.
+// threadsToStart returns the replication threads in record that are still stopped, and may be started. It returns none
+// for a server that has been promoted. It leaves out the applier (SQL thread) on a writable server. It also leaves out
+// an applier that has an error, unless the rules ask for a retry or the applier had an UNTIL condition.
 func threadsToStart(record Record, rules rules, obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil || obs.Writable() && src.BothStopped() { // it has been promoted
@@ -128,7 +137,9 @@ func threadsToStart(record Record, rules rules, obs *state.Observation) Set {
 	return record.Stopped.without(runningThreads(src)).without(Set{Applier: applierFailed || obs.Writable()})
 }
 
-// start starts the given threads. The applier starts first, which keeps MariaDB's relay log if the receiver is running.
+// start starts the given replication threads. The applier (SQL thread) starts first, which keeps MariaDB's relay log if
+// the receiver (I/O thread) is running. If both of MariaDB's threads are stopped, any start discards the relay log.
+// start then fails with [ErrRelayLog], unless that log is applied or may be discarded.
 func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *state.Observation) error {
 	if threads.isEmpty() {
 		return nil
@@ -150,8 +161,9 @@ func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *stat
 	return nil
 }
 
-// removeUntil stops the threads that may be running with an UNTIL condition. It returns the state afterwards.
-func (o *Owner) removeUntil(ctx context.Context, holder Holder) (*state.Observation, error) {
+// removeUntilCondition stops the replication threads that may still be running with an UNTIL condition that holder has
+// set. START REPLICA does not remove the condition from a running thread. The result is the server's state afterwards.
+func (o *Owner) removeUntilCondition(ctx context.Context, holder Holder) (*state.Observation, error) {
 	record, _ := o.Record(holder)
 	obs, err := o.observe(ctx)
 	if err != nil || !record.Until || obs.Writable() || obs.Source() == nil {
@@ -177,8 +189,9 @@ func (o *Owner) removeUntil(ctx context.Context, holder Holder) (*state.Observat
 	return o.observe(ctx)
 }
 
-// stopBoth stops both threads. The receiver stops first, so that MySQL does not wait for the rest of a transaction from a
-// dead source.
+// stopBoth stops both replication threads, and records that for holder. The receiver (I/O thread) stops first, so that
+// MySQL does not wait for the rest of a transaction from a dead source. On MariaDB, stopBoth fails if it could lose
+// transactions in the relay log.
 func (o *Owner) stopBoth(ctx context.Context, holder Holder, obs *state.Observation) (err error) {
 	o.update(func(r Records) { r.add(holder, Record{Stopped: runningThreads(obs.Source())}) })
 
@@ -193,8 +206,10 @@ func (o *Owner) stopBoth(ctx context.Context, holder Holder, obs *state.Observat
 	return o.opts.Server.StopReplica(ctx)
 }
 
-// prepareStopOfBoth returns nil once both of MariaDB's threads can be stopped without losing a transaction. If the
-// applier runs, it stops the receiver and waits up to timeout until the relay log is applied.
+// prepareStopOfBoth returns nil once both of MariaDB's replication threads can be stopped without losing a transaction.
+// MariaDB discards the relay log at the next start after that. So if the applier (SQL thread) runs, this function stops
+// the receiver (I/O thread), and waits up to timeout until the relay log is applied. If the applier is stopped, the
+// result is that of checkMayDiscard, unless the log is already applied.
 func (o *Owner) prepareStopOfBoth(ctx context.Context, holder Holder, timeout time.Duration) error {
 	return retry.Until(ctx, timeout, pollInterval/10, func() (bool, error) {
 		obs, err := o.observe(ctx)
@@ -217,12 +232,16 @@ func (o *Owner) prepareStopOfBoth(ctx context.Context, holder Holder, timeout ti
 	})
 }
 
+// isRelayLogApplied reports whether the replica has executed every transaction that it has received.
 func isRelayLogApplied(obs *state.Observation) bool {
 	unapplied, err := state.ErrantGTIDs(obs.Source().Retrieved, 0, *obs)
 	return err == nil && unapplied == ""
 }
 
-// checkMayDiscard returns nil if an unapplied relay log may be discarded for this holder.
+// checkMayDiscard returns nil if the operation holder may let MariaDB discard a relay log with unapplied transactions,
+// and [ErrRelayLog] otherwise. That is never allowed for a switchover or failover, or while one keeps the receiver (I/O
+// thread) stopped. Otherwise the source must be able to send the transactions again, and semi-sync must not rely on
+// this copy of them.
 func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
 	if holderRules[holder].keepsRelayLog || o.isReceiverReserved("") {
 		return ErrRelayLog
@@ -236,11 +255,13 @@ func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
 	return o.CheckNotLeavingSemiSync(ctx)
 }
 
-// CheckNotLeavingSemiSync fails with [ErrRelayLog] while the receiver is stopped to leave semi-sync, and other replicas may still
-// lack what it has acknowledged. The owner then starts no thread for any holder.
+// CheckNotLeavingSemiSync fails with [ErrRelayLog] while this replica is leaving semi-sync and its relay log must be
+// kept. That is the case if its receiver (I/O thread) was stopped for a semi-sync change, and other replicas may still
+// lack commits that it has acknowledged. Meanwhile, no operation may start a thread if that would discard the relay
+// log.
 func (o *Owner) CheckNotLeavingSemiSync(ctx context.Context) error {
 	if _, stopped := o.Record(SemiSync); stopped && o.opts.CheckReleased(ctx) != nil {
-		return errNotReleased
+		return errRelayLogStillNeeded
 	}
 	return nil
 }

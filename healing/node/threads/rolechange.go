@@ -7,8 +7,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// isReceiverReserved reports whether only a role change may start the receiver, because it would connect to a primary that is
-// being replaced or has been. primaryAtHold is the primary when the caller took its hold, or "".
+// isReceiverReserved reports whether only a switchover or failover may start the receiver (I/O thread). That is the
+// case while the thread would connect to a primary that is being replaced or has been. primaryAtHold is the node that
+// was the primary when the caller took control of the threads, or "".
 func (o *Owner) isReceiverReserved(primaryAtHold string) bool {
 	record := o.opts.Primary()
 	if record == nil {
@@ -23,17 +24,20 @@ func (o *Owner) isReceiverReserved(primaryAtHold string) bool {
 	return held && (record.ChangeInProgress() || replaced(roleChange.Primary))
 }
 
-// HeldForRoleChange reports whether a role change controls the receiver. That lasts until [Owner.Forget] or
-// [Owner.AbandonRoleChange], and survives a crash.
+// HeldForRoleChange reports whether a switchover or failover controls the receiver (I/O thread). That control lasts
+// until [Owner.Forget] or [Owner.AbandonRoleChange], and survives a crash of the sidecar.
 func (o *Owner) HeldForRoleChange() bool {
 	_, held := o.Record(RoleChange)
 	return held
 }
 
-// HoldForCatchUp records that a failover is about to repoint its candidate to another replica.
+// HoldForCatchUp records that a failover controls both replication threads, and that they must be started again. Call
+// it before the failover repoints this server, its candidate for promotion, to another replica to catch up.
 func (o *Owner) HoldForCatchUp() { o.Import(RoleChange, Both) }
 
-// recordRoleChange includes the applier unless an operator has stopped it, because repointing may stop it too.
+// recordRoleChange records that a switchover or failover controls the receiver (I/O thread), and must start it again.
+// primary is the primary that is being replaced. The record also includes the applier (SQL thread), which repointing
+// may stop too, unless an operator has stopped the applier.
 func (o *Owner) recordRoleChange(primary string, obs *state.Observation) {
 	stopped := Set{Receiver: true, Applier: !o.ApplierStoppedByOperator(obs)}
 	o.update(func(r Records) { r.add(RoleChange, Record{Stopped: stopped, Primary: primary}) })
@@ -44,8 +48,9 @@ func (o *Owner) ApplierStoppedByOperator(obs *state.Observation) bool {
 	return obs.Source() != nil && !o.WantedRunning(obs).Applier
 }
 
-// PrepareFailover pre-empts a scan's or a donor's hold, and reports whether there was one. No failover begins while every
-// replica's applier is stopped.
+// PrepareFailover takes the replication threads away from a checksum scan or a donor's backup, and reports whether one
+// of those had them. Both pause the applier (SQL thread), which PrepareFailover starts again. That is necessary because
+// no failover begins while every replica's applier is stopped.
 func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
 	h := o.activeHold()
 	if h == nil || !holderRules[h.holder].pausesApplier {
@@ -55,8 +60,10 @@ func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
 	return true
 }
 
-// StopForFailover stops the receiver, so that the replica acknowledges no more commits, if [CanStopReceiver].
-// It also does so during a hold that cannot be pre-empted.
+// StopForFailover stops the receiver (I/O thread), so that the replica acknowledges no more commits, and records that
+// the failover controls that thread. It first takes the threads away from any other operation. A rebuild or a row
+// repair keeps them, but the receiver is stopped anyway. If [CanStopReceiver] is false, the receiver keeps running, and
+// the result is still nil.
 func (o *Owner) StopForFailover(ctx context.Context) error {
 	o.mu.Lock()
 	o.interrupt(heldError(RoleChange))
@@ -77,8 +84,9 @@ func (o *Owner) StopForFailover(ctx context.Context) error {
 	})
 }
 
-// StopForPromotion stops both threads of a server that is about to become writable. The role change holds them, because
-// another node may still become the primary. It fails with [ErrHeld] during a row repair or a rebuild.
+// StopForPromotion stops both replication threads of a server that is about to become writable. It records that the
+// switchover or failover has stopped them, because they must be started again if another node becomes the primary after
+// all. It fails with [ErrHeld] during a row repair or a rebuild.
 func (o *Owner) StopForPromotion(ctx context.Context) error {
 	return o.RunWithSeizedHold(ctx, RoleChange, func(ctx context.Context) error {
 		obs, err := o.observe(ctx)
@@ -92,7 +100,9 @@ func (o *Owner) StopForPromotion(ctx context.Context) error {
 	})
 }
 
-// RunWithSeizedHold runs statements under a hold from [Owner.Seize]. Threads that they stop stay stopped.
+// RunWithSeizedHold takes the replication threads over from any other operation, calls statements, and gives the
+// threads up again. It fails with [ErrHeld] if they cannot be taken over; see [Owner.Seize]. It does not record or
+// restart the threads that statements stops.
 func (o *Owner) RunWithSeizedHold(ctx context.Context, holder Holder, statements func(context.Context) error) error {
 	h, err := o.Seize(ctx, holder)
 	if err != nil {
@@ -102,8 +112,9 @@ func (o *Owner) RunWithSeizedHold(ctx context.Context, holder Holder, statements
 	return h.Do(ctx, statements)
 }
 
-// AbandonRoleChange starts the threads of a server that cannot be repointed, and ends the role change's hold. They stay
-// stopped if a start would discard the relay log.
+// AbandonRoleChange starts the replication threads that a switchover or failover has stopped, and ends its control of
+// them. It is for a server that cannot be repointed to the new primary. If a start would discard the relay log, the
+// threads stay stopped, and that is no error.
 func (o *Owner) AbandonRoleChange(ctx context.Context) error {
 	if !o.HeldForRoleChange() {
 		return nil
@@ -117,8 +128,9 @@ func (o *Owner) AbandonRoleChange(ctx context.Context) error {
 	return err
 }
 
-// resumeAfterAbort ends the hold of a failover that the primary has survived, if the source is unchanged. Package role
-// cannot do that during a row repair or a clone, and commits may be waiting for this replica.
+// resumeAfterAbort starts the replication threads that a failover has stopped, if the failover was aborted and this
+// server still replicates from the surviving primary. Commits on the primary may be waiting for this replica's
+// acknowledgement. Package role cannot start the threads during a row repair or a clone, so it is done here.
 func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 	if o.survivingPrimaryUUID() == "" {
 		return nil
@@ -136,8 +148,9 @@ func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 	})
 }
 
-// survivingPrimaryUUID returns the primary's server UUID if a hold of its aborted failover is left, and no other holder has
-// stopped a thread. Otherwise it returns "".
+// survivingPrimaryUUID returns the primary's server UUID if the primary has survived an aborted failover, and this
+// replica's threads are still recorded as stopped for that failover. It returns "" otherwise, and also if another
+// operation has stopped a thread or has seized the threads.
 func (o *Owner) survivingPrimaryUUID() string {
 	records := o.snapshot()
 	if _, held := records[RoleChange]; !held || len(records) > 1 {

@@ -64,7 +64,8 @@ type StateDir string
 
 func (d StateDir) path(name string) string { return filepath.Join(string(d), name) }
 
-// Load implements [Store]. It includes the files of earlier releases.
+// Load reads the records of stopped replication threads and source changes from the directory, including those in the
+// files of earlier releases. It returns all records that can be read, even with an error.
 func (d StateDir) Load() (Records, error) {
 	records := Records{}
 
@@ -86,7 +87,8 @@ func (d StateDir) Load() (Records, error) {
 	return records, errors.Join(repointErr, passwordErr, err)
 }
 
-// Save implements [Store]. It replaces the files of earlier releases.
+// Save writes the records to [StateFile], or removes that file if there are none. It then removes the files that
+// earlier releases used instead.
 func (d StateDir) Save(records Records) (err error) {
 	if len(records) == 0 {
 		err = statedir.Remove(d.path(StateFile))
@@ -99,6 +101,8 @@ func (d StateDir) Save(records Records) (err error) {
 	return errors.Join(statedir.Remove(d.path(legacyRepointFile)), statedir.Remove(d.path(legacyPasswordFile)))
 }
 
+// loadRecords returns the saved records of stopped replication threads, and never nil. It logs an error of the store,
+// and returns the records that could be read.
 func loadRecords(store Store, log *slog.Logger) Records {
 	saved, err := store.Load()
 	if err != nil {
@@ -110,11 +114,13 @@ func loadRecords(store Store, log *slog.Logger) Records {
 	return records
 }
 
-// update changes the records under o.mu, and saves them. If that fails, the change still applies in this process, and
-// [Owner.Run] saves it later.
+// update changes the records of stopped replication threads under o.mu, and saves them. If the write fails, the change
+// still applies in memory, and [Owner.Run] saves it later.
 func (o *Owner) update(change func(Records)) { _ = o.updateWithin(saveTimeout, change) }
 
-// updateWithin is [Owner.update] with a timeout for the write, and returns the write's error.
+// updateWithin changes the records of stopped replication threads under o.mu, and saves them if they differ from those
+// on disk. It waits for at most timeout for the write, and returns the write's error. The change applies in memory in
+// any case.
 func (o *Owner) updateWithin(timeout time.Duration, change func(Records)) error {
 	o.mu.Lock()
 	before := maps.Clone(o.records)
@@ -129,6 +135,8 @@ func (o *Owner) updateWithin(timeout time.Duration, change func(Records)) error 
 	return o.writes.Write(timeout, o.save)
 }
 
+// save writes the current records to the store. It sets o.unsaved if the write fails, or if the records have changed
+// meanwhile.
 func (o *Owner) save() error {
 	records := o.snapshot()
 	err := o.opts.Store.Save(records)
@@ -145,7 +153,8 @@ func (o *Owner) snapshot() Records {
 	return maps.Clone(o.records)
 }
 
-// add merges addition into the holder's record. An existing record keeps its primary.
+// add merges addition into the record of the operation holder, and creates that record if it is missing. An existing
+// record keeps its Primary field.
 func (r Records) add(holder Holder, addition Record) {
 	record, exists := r[holder]
 	if !exists {
