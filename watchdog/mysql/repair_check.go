@@ -84,8 +84,13 @@ func (ss *session) checkWritableBySQL(ctx context.Context, layout *tableLayout) 
 	if reason, err := ss.sqlSideEffects(ctx, layout.TableName); reason != "" || err != nil {
 		return errors.Join(err, errorFromReason(reason))
 	}
-	if found, err := ss.hasTimeZoneIndex(ctx, layout); found || err != nil {
-		return errors.Join(err, fmt.Errorf("%s has an index that depends on the session time zone", layout.TableName))
+
+	found, err := ss.hasTimeZoneIndex(ctx, layout)
+	if err != nil {
+		return err
+	}
+	if found {
+		return fmt.Errorf("%s has an index that depends on the session time zone", layout.TableName)
 	}
 	return nil
 }

@@ -47,3 +47,15 @@ func testTimeZoneDependentIndex(t *testing.T, p *pair) {
 		}
 	}
 }
+
+func TestUnreadableDefinitionIsNotBlamedOnTheTimeZone(t *testing.T) {
+	p := mariaPair(t)
+	_, replica := openRepairAccounts(t, p)
+	p.source.mustExec(t, "CREATE DATABASE cmp")
+	dropped := &tableLayout{TableName: model.TableName{Schema: "cmp", Table: "dropped"}}
+
+	err := replica.withSession(t.Context(), func(ss *session) error { return ss.checkWritableBySQL(t.Context(), dropped) })
+	if err == nil || strings.Contains(err.Error(), "time zone") {
+		t.Errorf("a missing table: %v", err)
+	}
+}
