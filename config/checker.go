@@ -16,11 +16,13 @@ type checker struct {
 	found Problems
 }
 
+// report records a problem with the key at path, such as policy.mode. fix tells the operator what to do.
 func (k *checker) report(path, message, fix string) {
 	k.found = append(k.found, k.problem(path, message, fix))
 }
 
-// requireAddress checks for host:port. With emptyHost, the host may be left out.
+// requireAddress reports a problem with the key at path unless address has the form host:port. If emptyHost is true,
+// the host may be left out.
 func (k *checker) requireAddress(path, address string, emptyHost bool) {
 	host, port, err := net.SplitHostPort(address)
 	n, numErr := strconv.Atoi(port)
@@ -35,7 +37,8 @@ func (k *checker) requirePort(path string, n int) {
 	}
 }
 
-// requirePath checks for a clean absolute path other than "/". Unless it is required, it may be empty.
+// requirePath reports a problem with the key at path unless value is a clean absolute file path other than "/". If
+// required is false, value may also be empty.
 func (k *checker) requirePath(path, value string, required bool) {
 	switch {
 	case value == "" && required:

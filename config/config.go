@@ -90,7 +90,7 @@ func (t TLS) Configured() bool { return t.CA != "" && t.Cert != "" && t.Key != "
 // Lease configures the cluster-wide rebuild lease.
 type Lease struct {
 	TTL         time.Duration `yaml:"ttl"`
-	CriticalMax time.Duration `yaml:"critical_max"` // a longer critical phase opens the circuit breaker
+	CriticalMax time.Duration `yaml:"critical_max"` // a longer critical phase of a rebuild opens the circuit breaker
 }
 
 // MySQL describes the local server.
@@ -192,10 +192,10 @@ type Scan struct {
 // Verify configures when a clone is accepted, and when a rebuilt replica counts as healed.
 type Verify struct {
 	Checksum string        `yaml:"checksum" shared:"yes"` // off | sample | full
-	Sample   time.Duration `yaml:"sample" shared:"yes"`
-	MaxLag   time.Duration `yaml:"max_lag" shared:"yes"`
-	Stall    time.Duration `yaml:"stall" shared:"yes"`
-	Census   time.Duration `yaml:"census" shared:"yes"`
+	Sample   time.Duration `yaml:"sample" shared:"yes"`   // the time for tables other than the faulty one, in sample mode
+	MaxLag   time.Duration `yaml:"max_lag" shared:"yes"`  // a replica with more lag counts as lagging
+	Stall    time.Duration `yaml:"stall" shared:"yes"`    // how long a rebuilt replica may make no progress
+	Census   time.Duration `yaml:"census" shared:"yes"`   // the interval of the schema check; 0: never
 	// PrimaryOnly are schemas and tables (schema.table) that replicas need not have.
 	PrimaryOnly []string `yaml:"primary_only" shared:"yes"`
 	// Exclude are schemas and tables whose rows may differ, with * and ?.

@@ -28,6 +28,7 @@ func (d *decoder) report(n *yaml.Node, path, message, fix string) {
 		Path: path, Message: message, Hint: fix})
 }
 
+// reportType records that the value at path has the wrong type. want describes the expected one, such as "an integer".
 func (d *decoder) reportType(n *yaml.Node, path, want string) {
 	d.report(n, path, fmt.Sprintf("expected %s, found %s", want, describeNode(n)), "")
 }
@@ -73,7 +74,8 @@ func (d *decoder) decodeValue(n *yaml.Node, path string, v reflect.Value) {
 	}
 }
 
-// forEachEntry calls each for every valid key of a mapping, and reports the others and duplicates.
+// forEachEntry calls the function each for every entry of the YAML mapping n. It reports and skips an entry whose key
+// is a duplicate, a merge key or not a plain scalar. It also reports an n that is not a mapping.
 func (d *decoder) forEachEntry(n *yaml.Node, path string, each func(path string, key, value *yaml.Node)) {
 	if n.Kind != yaml.MappingNode {
 		d.reportType(n, path, "a section of keys")
@@ -142,7 +144,8 @@ func (d *decoder) recordPosition(path string, key, value *yaml.Node) {
 	d.origin.positions[path] = position{n.Line, n.Column}
 }
 
-// decodeMap decodes a mapping with arbitrary keys. A value that cannot be decoded is stored as invalid.
+// decodeMap decodes a mapping with arbitrary keys into the map into. If an entry's value is empty or cannot be decoded,
+// the entry gets the placeholder value that the parameter invalid holds.
 func decodeMap[T any](d *decoder, n *yaml.Node, path string, into map[string]T, invalid T) {
 	d.forEachEntry(n, path, func(entryPath string, key, value *yaml.Node) {
 		d.recordPosition(entryPath, key, value)
@@ -177,7 +180,7 @@ func (d *decoder) decodeString(n *yaml.Node, path string, into *string) {
 	}
 }
 
-// decodeBool also accepts the words of my.cnf and YAML 1.1.
+// decodeBool decodes a boolean. Besides true and false, it accepts yes, no, on and off, as my.cnf and YAML 1.1 do.
 func (d *decoder) decodeBool(n *yaml.Node, path string, into *bool) {
 	switch strings.ToLower(n.Value) {
 	case "true", "yes", "on":

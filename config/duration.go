@@ -32,6 +32,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	return parseDays(text)
 }
 
+// parseDays parses a duration that begins with a number of days, such as 7d or -1.5d12h.
 func parseDays(text string) (time.Duration, error) {
 	match := withDays.FindStringSubmatch(text)
 	if match == nil {

@@ -39,7 +39,8 @@ func FromEnvironment(environ []string, fallbacks map[string]string) (string, err
 	return out.String(), nil
 }
 
-// variablePaths maps the variable of each key below path to the key's path.
+// variablePaths returns a map from environment variable name to key path, for every key in v. v is the section or key
+// at path.
 func variablePaths(path string, v reflect.Value) map[string]string {
 	if !isSection(v) {
 		return map[string]string{variableName(path): path}
@@ -63,7 +64,9 @@ func isSection(v reflect.Value) bool {
 	return v.Kind() == reflect.Struct && v.Type().Field(0).Tag.Get("yaml") != ""
 }
 
-// checkMisspelt returns an error if an unknown variable begins with the name of a section.
+// checkMisspelt returns an error if name, a variable that matches no key, begins with RESILVER_ and the name of a
+// configuration section. The error suggests the most similar of the known variables. Any other variable is taken to be
+// unrelated.
 func checkMisspelt(name string, known map[string]string) error {
 	rest, hasPrefix := strings.CutPrefix(name, variablePrefix)
 	section, _, _ := strings.Cut(strings.ToLower(rest), "_")

@@ -59,7 +59,8 @@ func describeInvisible(r rune) string {
 	return text
 }
 
-// lines splits the file. A leading byte order mark is valid YAML and takes no column.
+// lines returns the lines of the file. It drops a leading byte order mark, which is valid YAML and does not count as a
+// column.
 func (o origin) lines() []string {
 	return strings.Split(strings.TrimPrefix(string(o.text), "\ufeff"), "\n")
 }
@@ -71,7 +72,7 @@ func (o origin) invisibleProblem(path string, r rune, at position) Problem {
 // invisibleInTree reports the first invisible character of each key and value below n.
 func (o origin) invisibleInTree(n *yaml.Node, path string, lines []string) Problems {
 	if r, found := firstInvisible(n.Value); found {
-		return Problems{o.invisibleProblem(path, r, locate(r, n, lines))}
+		return Problems{o.invisibleProblem(path, r, positionOfRune(r, n, lines))}
 	}
 
 	var found Problems
@@ -90,9 +91,9 @@ func (o origin) invisibleInTree(n *yaml.Node, path string, lines []string) Probl
 	return found
 }
 
-// locate finds r in a scalar, which may span several lines. In double quotes r may be
-// written as an escape sequence, so the scalar's own position is used.
-func locate(r rune, n *yaml.Node, lines []string) position {
+// positionOfRune returns the position in the file of the first r in the scalar n, which may span several lines. In
+// double quotes r may be written as an escape sequence, so for such a scalar it returns the scalar's own position.
+func positionOfRune(r rune, n *yaml.Node, lines []string) position {
 	start := position{n.Line, n.Column}
 	if n.Style&yaml.DoubleQuotedStyle != 0 {
 		return start
@@ -113,8 +114,9 @@ var (
 	lineKey     = regexp.MustCompile(`^([\w.]+):`)
 )
 
-// invisibleInText is for a file with a syntax error, which has no tree. It reports the
-// first invisible character of each line, with the key as that line spells it.
+// invisibleInText returns a problem for the first invisible character of each line of the file. It is used if a syntax
+// error leaves no YAML tree to search. The problem's path is therefore only the key as that line spells it, without its
+// section.
 func (o origin) invisibleInText() Problems {
 	if !utf8.Valid(o.text) {
 		return nil // in UTF-16, every other byte would look like a control character
@@ -147,9 +149,9 @@ func (o origin) invisibleInText() Problems {
 	return found
 }
 
-// blameInvisible returns the invisible characters instead of the problems if a rejected key
-// or value has one. The other problems would mislead: a damaged node.name, for example,
-// also shows up as a certificate mismatch.
+// blameInvisible returns the problems to show to the operator. If a rejected key or value contains an invisible
+// character, it returns only the file's invisible characters. The original problems would then mislead: a damaged
+// node.name, for example, also shows up as a certificate mismatch. Otherwise it returns problems unchanged.
 func (o origin) blameInvisible(problems Problems) Problems {
 	for _, character := range o.invisible {
 		samePath := func(p Problem) bool { return stripInvisible(p.Path) == character.Path }

@@ -21,7 +21,7 @@ func (c *Config) Problem(path, message, fix string) Problem {
 	return c.origin.problem(path, message, fix)
 }
 
-// LoadFile opens a file and calls [Load].
+// LoadFile reads and validates the configuration file at path. See [Load] for the checks and errors.
 func LoadFile(path string, extraChecks ...Check) (*Config, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -81,7 +81,8 @@ func (c *Config) parse(data []byte) (problems Problems, readable bool) {
 	return c.origin.decode(data, c)
 }
 
-// decode reads the YAML into the struct that target points to, and records the position of each value.
+// decode decodes the YAML in data into the struct that target points to, and records the position of each value.
+// readable is false if data is not a YAML mapping, has a syntax error, or exceeds the size limits.
 func (o *origin) decode(data []byte, target any) (problems Problems, readable bool) {
 	d := newDecoder(o)
 	documents := yaml.NewDecoder(bytes.NewReader(data))
@@ -107,6 +108,7 @@ func (o *origin) decode(data []byte, target any) (problems Problems, readable bo
 	}
 }
 
+// syntaxProblem converts an error of the YAML parser into a problem with a position and a hint.
 func (o *origin) syntaxProblem(err error) Problem {
 	p := Problem{File: o.file, Line: 1, Column: 1, Message: "invalid YAML: " + err.Error(),
 		Hint: "check indentation, quotes and brackets on this line and above"}
@@ -125,8 +127,8 @@ func (o *origin) syntaxProblem(err error) Problem {
 	return p
 }
 
-// dropKnownPaths removes the problems whose path already has one, so that a value that could not be decoded is not also
-// reported as invalid.
+// dropKnownPaths returns found without the problems whose key path already has a problem in known. A value that could
+// not be decoded is thus not also reported as invalid.
 func dropKnownPaths(found, known Problems) Problems {
 	return slices.DeleteFunc(found, func(p Problem) bool {
 		return slices.ContainsFunc(known, func(k Problem) bool {

@@ -15,7 +15,7 @@ const (
 // The values of policy.errant, for a broken node with errant transactions.
 const (
 	ErrantRefuse  = "refuse"  // the node is left to an operator
-	ErrantArchive = "archive" // they are archived for replay, and the node is rebuilt
+	ErrantArchive = "archive" // the transactions are archived for replay, and the node is rebuilt
 )
 
 // The values of policy.former_primary, for a former primary that returns writable.
@@ -45,8 +45,8 @@ const (
 // The values of policy.semi_sync.
 const (
 	SemiSyncManual = "manual" // the operator configures semi-sync
-	SemiSyncAuto   = "auto"   // resilver does; without a replica, writes continue and failover is suspended
-	SemiSyncStrict = "strict" // resilver does; without a replica, commits wait
+	SemiSyncAuto   = "auto"   // resilver manages it; without a replica, writes continue and failover is suspended
+	SemiSyncStrict = "strict" // resilver manages it; without a replica, commits wait
 )
 
 // minFailoverAfter leaves time to renew the primary lease several times, and to fence the server.
@@ -76,7 +76,7 @@ type Policy struct {
 	WarmUpTimeout        time.Duration `yaml:"warmup_timeout" shared:"yes"`
 	SwitchoverOnShutdown bool          `yaml:"switchover_on_shutdown" shared:"yes"`
 	SemiSync             string        `yaml:"semi_sync" shared:"yes"`
-	Drill                string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
+	Drill                string        `yaml:"drill" shared:"yes"` // when to run test rebuilds; empty: never
 	// Errors maps replication error numbers to one of [Remedies].
 	Errors map[string]string `yaml:"errors" shared:"yes"`
 }
@@ -117,7 +117,8 @@ func defaultPolicy() Policy {
 // preflight and of `resilver plan`.
 const maxErrantConfirm = time.Minute
 
-// maxDrainTimeout keeps a drain well within the timeout of a switchover.
+// maxDrainTimeout limits policy.drain_timeout, so that the wait for running transactions stays well within the timeout
+// of a switchover.
 const maxDrainTimeout = 30 * time.Second
 
 func (c *Config) checkPolicy(k *checker) {

@@ -94,7 +94,8 @@ func (o origin) positionOf(path string) position {
 // File returns the file that the configuration was read from, or "".
 func (c *Config) File() string { return c.origin.file }
 
-// problem returns a problem at the position of path. A cluster-wide setting has no position.
+// problem returns a problem at the position that the key at path has in the file. If the value comes from a
+// cluster-wide setting instead of the file, the problem has no file or position.
 func (o origin) problem(path, message, fix string) Problem {
 	_, own := o.positions[path]
 	if _, shared := o.shared[path]; shared && !own {

@@ -65,7 +65,8 @@ func DefaultProxySQL() *ProxySQL {
 	}
 }
 
-// LoadProxySQL is like [Load] for the configuration of `resilver proxysql`. It opens none of the files that it names.
+// LoadProxySQL reads and validates the configuration of `resilver proxysql`, on top of its defaults. Like [Load], it
+// returns all mistakes as [Problems], with name as the file. It opens none of the files that the configuration names.
 func LoadProxySQL(r io.Reader, name string) (*ProxySQL, error) {
 	data, err := readText(r, name)
 	if err != nil {
@@ -164,7 +165,8 @@ func (c *ProxySQL) checkSidecars(k *checker) {
 		}
 	}
 
-	// A primary waits only for balancers that have polled in the last two seconds.
+	// The interval is limited because a primary waits only for load balancers that have polled its health check in
+	// the last two seconds.
 	k.requireAtLeast("sidecars.interval", s.Interval, 10*time.Millisecond)
 	k.requireAtMost("sidecars.interval", s.Interval, time.Second)
 	k.requireAtLeast("sidecars.timeout", s.Timeout, 100*time.Millisecond)

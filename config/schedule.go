@@ -8,14 +8,15 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// minDrillInterval is the shortest time between two drills, because each makes a full clone.
+// minDrillInterval is the shortest time between two drills (test rebuilds), because each makes a full clone.
 const minDrillInterval = time.Hour
 
 // checkedOccurrences is how many occurrences of a schedule are checked against minDrillInterval.
 const checkedOccurrences = 100
 
-// DrillSchedule parses policy.drill, and returns nil if it is empty. It accepts five cron fields or a word such as
-// @weekly, in UTC unless CRON_TZ=ZONE precedes them.
+// DrillSchedule parses policy.drill, the schedule of test rebuilds, and returns nil if it is empty. It accepts five
+// cron fields or a word such as @weekly, in UTC unless CRON_TZ=ZONE precedes them. It rejects a schedule that never
+// matches, or that repeats within an hour.
 func (p *Policy) DrillSchedule() (cron.Schedule, error) {
 	text := strings.TrimSpace(p.Drill)
 	if text == "" {

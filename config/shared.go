@@ -14,23 +14,25 @@ import (
 // liveSections are the sections that a running sidecar can reload.
 var liveSections = []string{"policy", "donor", "verify", "repair", "scan"}
 
-// IsShared reports whether a key can be set cluster-wide, which the struct tag shared allows for durations, amounts and
-// modes. Any node can make such a change, so a key that names a user, program, path, privilege or address never has the
-// tag.
+// IsShared reports whether the key at path can be set cluster-wide, that is, whether its field has the struct tag
+// shared:"yes". Durations, amounts and modes have that tag. Any node can change a cluster-wide setting, so a key that
+// names a user, program, path, privilege or address never has it.
 func IsShared(path string) bool {
 	_, tag, ok := new(Config).lookup(path)
 	return ok && tag.Get("shared") == "yes"
 }
 
-// SetupPolicy is the policy section that `resilver setup` writes. It is no operator's choice for one node, so
-// cluster-wide settings override these lines, even if the mode has been changed.
+// SetupPolicy is the policy section that `resilver setup` writes into each node's file. Normally a node's file
+// overrides cluster-wide settings. These lines are not an operator's choice for one node, so cluster-wide settings
+// override them. That also holds if the mode has been edited, as long as its comment remains.
 const SetupPolicy = "policy:\n  mode: " + ModeObserve + " " + SetupComment + "\n  former_primary: " + FormerPrimaryReadOnly + "\n  open_primary: " + OpenPrimaryAuto + "\n"
 
 // SetupComment follows the mode in SetupPolicy, and marks that line as generated.
 const SetupComment = "# says what it would do; heal acts"
 
-// writtenBySetup reports whether a value is one that `resilver setup` has written, and not an operator's choice for
-// this node.
+// writtenBySetup reports whether a value in the file counts as written by `resilver setup`, judging by the value and
+// its YAML comment. A cluster-wide setting overrides such a value, but not one that an operator has chosen for this
+// node.
 func writtenBySetup(path string, value *yaml.Node) bool {
 	uncommented := value.LineComment == ""
 	switch path {
@@ -43,7 +45,8 @@ func writtenBySetup(path string, value *yaml.Node) bool {
 	case "policy.failover", "policy.switchover_on_shutdown":
 		return uncommented
 	case "policy.semi_sync":
-		// A node cannot pin this key, because `config set` is the way to unblock commits under strict.
+		// A cluster-wide setting always overrides the node's file for this key. With the value strict, commits wait
+		// while no replica is connected, and `resilver config set` is the way to unblock them.
 		return true
 	}
 	return false
@@ -87,6 +90,8 @@ func (c *Config) LiveKeys() (out []Key) {
 	return out
 }
 
+// keysOf returns the keys of the section v, including those of its subsections, or a single key if v is not a section.
+// path is the path of v.
 func (c *Config) keysOf(path string, v reflect.Value) (out []Key) {
 	if isSection(v) {
 		for field, value := range v.Fields() {
@@ -129,7 +134,7 @@ func formatValue(v reflect.Value) string {
 // CheckShared validates cluster-wide settings against the defaults, without any node's file.
 func CheckShared(settings map[string]string) error {
 	c := Default()
-	needFile := c.validateValues() // such as the missing cluster name
+	problemsOfDefaults := c.validateValues() // these are ignored; only a file can fix them, such as the cluster name
 
 	found := Problems{}
 	c.origin = origin{positions: map[string]position{}}
@@ -138,12 +143,13 @@ func CheckShared(settings map[string]string) error {
 	}
 
 	c.origin = origin{} // these values have no position in a file
-	invalid := dropKnownPaths(c.validateValues(), needFile)
+	invalid := dropKnownPaths(c.validateValues(), problemsOfDefaults)
 	return append(found, dropKnownPaths(invalid, found)...).err()
 }
 
-// NormalizeShared returns a value as it must be stored cluster-wide. Nodes on an older
-// release read it too, and cannot parse 7d, 100M or yes.
+// NormalizeShared parses the value of a cluster-wide setting, and returns it in the spelling in which it must be
+// stored. For example, 7d becomes 168h, 100M becomes 100MiB, and yes becomes true. Nodes on an older release read the
+// stored value too, and cannot parse the original spellings.
 func NormalizeShared(path, value string) (string, error) {
 	if r, found := firstInvisible(path + value); found {
 		return "", Problems{origin{}.invisibleProblem(path, r, position{})}
@@ -253,7 +259,8 @@ func (c *Config) lookup(path string) (v reflect.Value, tag reflect.StructTag, ok
 	return v, tag, !isSection(v)
 }
 
-// NeedsRestart reports whether two configurations differ in anything but their [Config.LiveKeys].
+// NeedsRestart reports whether the sidecar must restart to change from configuration c to other. That is the case if
+// they differ in a key that a running sidecar cannot reload; see [Config.LiveKeys].
 func (c *Config) NeedsRestart(other *Config) bool {
 	withoutLiveKeys := func(c Config) Config {
 		c.Policy = Policy{}

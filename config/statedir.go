@@ -14,8 +14,9 @@ import (
 // stateDirLine matches a line that sets state_dir, for files that cannot be parsed.
 var stateDirLine = regexp.MustCompile(`(?m)^[ \t]*["']?state_dir["']?[ \t]*:(.*)$`)
 
-// LoadStateDir reads only state_dir and the log settings, which is all that the start guard needs. It ignores errors in
-// other keys, because they must not keep mysqld from starting. An invalid file or state_dir gives [Problems].
+// LoadStateDir reads only state_dir and the log settings from a configuration file. They are all that `resilver
+// start-guard` needs, which runs before each start of mysqld. Errors in other keys are ignored, because they must not
+// keep mysqld from starting. Invalid YAML or an invalid state_dir gives an error of type [Problems].
 func LoadStateDir(path string) (string, Log, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {

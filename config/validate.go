@@ -145,7 +145,8 @@ func (c *Config) checkProbe(k *checker) {
 	k.requireLonger("probe.interval", c.Probe.Interval, "probe.timeout", c.Probe.Timeout)
 }
 
-// checkArbiter keeps database passwords off an arbiter, which often runs on a less protected host.
+// checkArbiter reports a problem if an arbiter's configuration names a database password file. An arbiter only votes,
+// and often runs on a less protected host.
 func (c *Config) checkArbiter(k *checker) {
 	if !c.Node.Arbiter {
 		return
@@ -250,7 +251,8 @@ const maxParallel = 64
 // minPrepareMemory is the least memory with which a backup can be prepared.
 const minPrepareMemory = 16 << 20
 
-// check does not check Args, which is left to the package that runs the tool.
+// check validates the thread count and the memory of a backup tool, whose section is at path. Args is validated by the
+// package that runs the tool.
 func (t Tool) check(k *checker, path string) {
 	if t.Parallel < 1 || t.Parallel > maxParallel {
 		k.report(path+".parallel", fmt.Sprintf("%d is not a valid thread count", t.Parallel), fmt.Sprintf("use 1 to %d", maxParallel))

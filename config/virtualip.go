@@ -80,6 +80,8 @@ func (c *Config) VirtualIP() (VirtualIP, bool) {
 	return vip, err == nil
 }
 
+// checkVirtualIP validates node.virtual_ip, if it is set. The address must not be that of a node, and an arbiter must
+// not have the key.
 func (c *Config) checkVirtualIP(k *checker) {
 	const key = "node.virtual_ip"
 	if c.Node.VirtualIP == "" {

@@ -10,9 +10,9 @@ import (
 
 var plainWord = regexp.MustCompile(`^[\w./@:+,=-]+$`)
 
-// Shell quotes words so that a shell reads them back unchanged. A word with non-printable characters uses the $'...'
-// form of bash, zsh and POSIX 2024, which makes them visible. So does one with a backquote, because messages use those
-// to mark commands.
+// Shell quotes words so that a shell reads them back unchanged, and joins them with spaces. A word with non-printable
+// characters gets the $'...' form of bash, zsh and POSIX 2024, with octal escapes that make those characters visible. A
+// backquote is escaped in the same way, because resilver's messages put backquotes around commands.
 func Shell(words ...string) string {
 	var out []string
 	for _, word := range words {

@@ -25,9 +25,9 @@ var (
 	clientCommand = regexp.MustCompile(`(?i)\\|delimiter`)
 )
 
-// Statement terminates a statement for an SQL file, so that the mysql client passes it to the server unchanged. If the
-// client would interpret any part of it, it uses [Prepared]. The file must first set NAMES utf8mb4, and an sql_mode
-// without NO_BACKSLASH_ESCAPES.
+// Statement formats a statement for an SQL file, so that the mysql client passes it to the server unchanged. Normally
+// that only appends a semicolon. A statement with non-printable characters or possible client commands is hex-encoded
+// with [Prepared] instead. The file must first set NAMES utf8mb4, and an sql_mode without NO_BACKSLASH_ESCAPES.
 func Statement(sql string) string {
 	if quotedSQL.ReplaceAllStringFunc(sql, Line) != sql || Lines(sql) != sql || clientCommand.MatchString(quotedSQL.ReplaceAllString(sql, "")) {
 		return Prepared(sql)
@@ -41,8 +41,9 @@ func Prepared(sql string) string {
 	return fmt.Sprintf("SET @resilver = _utf8mb4 X'%X'; PREPARE resilver FROM @resilver; EXECUTE resilver; DEALLOCATE PREPARE resilver;\n", sql)
 }
 
-// StoredProgram wraps the untrusted definition of a routine, trigger or event in DELIMITER lines for an SQL file. It returns
-// false if the client might find its own commands in it.
+// StoredProgram wraps the untrusted definition of a routine, trigger or event in DELIMITER lines for an SQL file. It
+// returns false if the definition has non-printable characters, or text that the mysql client might run as a client
+// command.
 func StoredProgram(sql string) (string, bool) {
 	sql = strings.ReplaceAll(sql, "\r\n", "\n") // as a client does
 	if Lines(sql) != sql || clientCommand.MatchString(sql) {

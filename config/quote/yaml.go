@@ -15,7 +15,7 @@ var plainYAML = regexp.MustCompile(`^([A-Za-z/][\w./@+-]*|\d+\.\d+\.\d+\.\d+)(:\
 // yamlKeywords are null or a boolean in some YAML version.
 var yamlKeywords = regexp.MustCompile(`(?i)^(null|true|false|yes|no|on|off|y|n)$`)
 
-// YAML returns a one-line YAML value that reads back as text.
+// YAML returns text as a one-line YAML scalar, quoted if necessary, so that a parser reads back the same string.
 func YAML(text string) string {
 	switch {
 	case plainYAML.MatchString(text) && !yamlKeywords.MatchString(text):

@@ -84,7 +84,8 @@ func FromFile(path string) (Secret, error) {
 	return New(string(data)), nil
 }
 
-// CheckFile returns the error that [FromFile] would for the file's type, mode and size, without reading it.
+// CheckFile returns an error unless path is a regular file that is accessible only to its owner, and is neither empty
+// nor too large. [FromFile] makes the same checks, but CheckFile does not read the file.
 func CheckFile(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -93,6 +94,7 @@ func CheckFile(path string) error {
 	return check(path, info)
 }
 
+// check returns an error if a secret file's type, permissions or size are not acceptable.
 func check(path string, info fs.FileInfo) error {
 	switch perm := info.Mode().Perm(); {
 	case !info.Mode().IsRegular():

@@ -62,10 +62,14 @@ func (s Secret) WeakReason() string {
 	return ""
 }
 
+// isRepetition reports whether the four characters of part already occur in the earlier text before, or are two doubled
+// characters, as in "aabb".
 func isRepetition(part, before []rune) bool {
 	return strings.Contains(string(before), string(part)) || part[0] == part[1] && part[2] == part[3]
 }
 
+// isSequence reports whether the four characters of part are a run along the alphabet, the digits or a keyboard,
+// forwards or backwards.
 func isSequence(part, _ []rune) bool {
 	back := []rune{part[3], part[2], part[1], part[0]}
 	return strings.Contains(keySequences, strings.ToLower(string(part))) || strings.Contains(keySequences, strings.ToLower(string(back)))

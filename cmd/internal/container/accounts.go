@@ -16,9 +16,11 @@ import (
 
 // accountStatements returns the SQL that mysqld runs at each start to create resilver's accounts, so that no
 // administrator's password is needed. The statements for the sidecar's and the donor's account bypass the binary log,
-// and change nothing if the accounts exist. A server that awaits a clone gets only what it needs for that.
+// and change nothing if the accounts exist. On an empty server that awaits a clone, the sidecar's account gets no
+// privileges to manage accounts.
 //
-// Only the first primary creates the replication account. The sidecar maintains it afterwards; see package accounts.
+// Only the cluster's first primary creates the replication account. The sidecar maintains it afterwards; see package
+// accounts. If the image has no entrypoint, that primary also creates what the MYSQL_ and MARIADB_ variables ask for.
 func (s *server) accountStatements(cfg *config.Config, phase boot.Phase, environ envLookup) ([]string, error) {
 	statements, err := s.localAccountStatements(cfg, phase)
 	if err != nil {
@@ -81,9 +83,10 @@ func (s *server) localAccountStatements(cfg *config.Config, phase boot.Phase) ([
 	return statements, nil
 }
 
-// replicationAccountStatements returns the SQL that creates the replication account. An init script cannot react to a
-// refusal by validate_password, so MySQL gets a password hash. The exception is a server with another default plugin,
-// whose replicas may lack the TLS that caching_sha2_password needs.
+// replicationAccountStatements returns the SQL that creates the replication account. On MySQL the SQL contains a
+// caching_sha2_password hash instead of the password: validate_password might refuse the password, and an init script
+// cannot react to that. A MySQL server with another default plugin gets the password itself, as MariaDB does, because
+// its replicas may lack the TLS that caching_sha2_password needs.
 func (s *server) replicationAccountStatements(password secret.Secret) []string {
 	if s.flavor == flavorMySQL && !s.otherAuthPlugin {
 		return mysql.CreateReplicationAccountByHashSQL(clustersecret.ReplicationUser, password)

@@ -21,11 +21,12 @@ func IsArbiter(environ []string) bool { return isArbiter(lookupIn(environ)) }
 
 func isArbiter(environ envLookup) bool { return strings.EqualFold(environ(arbiterVariable), "true") }
 
-// RunArbiter is the init process of an arbiter's container. It writes the keys and the configuration, and calls run
-// with them. There is no mysqld that should survive a crash, so the arbiter needs no process of its own.
+// RunArbiter is the init process of an arbiter's container. An arbiter is a sidecar that only votes. RunArbiter writes
+// the keys and the configuration, and calls run with them to run the sidecar in this process. A data node runs its
+// sidecar in a separate process, so that mysqld survives a crash of the sidecar, but an arbiter has no mysqld.
 func RunArbiter(ctx context.Context, environ []string, run func(ring *clustersecret.Keyring, configFile string) error) error {
 	variables := lookupIn(environ)
-	if err := refusePasswords(environ); err != nil {
+	if err := refuseArbiterPasswords(environ); err != nil {
 		return err
 	}
 	ring, err := prepareKeys(variables)
@@ -45,9 +46,10 @@ func RunArbiter(ctx context.Context, environ []string, run func(ring *clustersec
 	return run(ring, configPath)
 }
 
-// refusePasswords refuses an arbiter that has a database password. That happens if its service was copied from a data
-// node's, or if it got a data node's state volume.
-func refusePasswords(environ []string) error {
+// refuseArbiterPasswords returns an error if an arbiter's container has a database password, in its environment or in
+// its state volume. That happens if the container's definition was copied from a data node's, or if it got a data
+// node's state volume.
+func refuseArbiterPasswords(environ []string) error {
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
 		if isPassword(name) && value != "" {

@@ -17,7 +17,7 @@ func TestArbiterRefusesPasswords(t *testing.T) {
 		"MARIADB_PASSWORD=x":                         "remove MARIADB_PASSWORD from",
 		"RESILVER_STATE_DIR=" + dataNodeState:        "a data node's state volume",
 	} {
-		err := refusePasswords([]string{variable, "RESILVER_STATE_DIR=" + t.TempDir()})
+		err := refuseArbiterPasswords([]string{variable, "RESILVER_STATE_DIR=" + t.TempDir()})
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", variable, err, want)
 		}

@@ -52,7 +52,8 @@ func inspectVolume(dir string) (_ volumeState, foreignNames string, err error) {
 		names = append(names, entry.Name())
 	}
 
-	// A new datadir whose move was interrupted counts as no data, unless other data has taken the place of its entries.
+	// If the move out of completeDirName was interrupted, the volume counts as empty, so that createDatadir finishes
+	// the move. That does not apply if an entry that has yet to move already exists in dir: other data has arrived.
 	unmoved, err := readDirNoFollow(filepath.Join(dir, completeDirName))
 	isTaken := func(entry fs.DirEntry) bool { return slices.Contains(names, entry.Name()) }
 	if err == nil && !slices.ContainsFunc(unmoved, isTaken) {

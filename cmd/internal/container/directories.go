@@ -44,7 +44,9 @@ func (n *node) prepareDirectories(fallbackSocket string) error {
 	return nil
 }
 
-// preparePIDDirectory creates the directory of the pid file if it is missing. A tmpfs at /run hides the image's own.
+// preparePIDDirectory creates the directory of mysqld's pid file if it is missing. That happens if a tmpfs is mounted
+// at /run, and hides the directory that the image has there. protected lists the paths that mysqld's user must not get
+// control of.
 func (s *server) preparePIDDirectory(protected []string) error {
 	dir := filepath.Dir(s.pidFile)
 	_, err := os.Stat(dir)
@@ -54,8 +56,9 @@ func (s *server) preparePIDDirectory(protected []string) error {
 	return s.grantDirectory(dir, 0o755, protected)
 }
 
-// prepareSocketDirectory lets mysqld create its socket. It moves the socket to fallbackSocket if the configured
-// directory is shared.
+// prepareSocketDirectory makes sure that mysqld can create its socket, if necessary by making mysqld's user the owner
+// of the socket's directory. That is refused if the directory contains a protected path or another user's files. The
+// socket then moves to fallbackSocket, with a symlink at the configured path.
 func (n *node) prepareSocketDirectory(fallbackSocket string, protected []string) error {
 	s := n.server
 	dir := filepath.Dir(s.socket)
@@ -95,8 +98,8 @@ func linkSocket(configuredPath, actualPath string) error {
 }
 
 // grantDirectory creates dir if necessary, and makes mysqld's user its owner. An owner can replace everything below a
-// directory. So dir must not be or contain one of the protected paths, and unless it is a datadir, it must not hold
-// another user's files.
+// directory. So it returns an error if dir is or contains one of the protected paths, or if dir holds another user's
+// files and is not a datadir. It does nothing if mysqld's user already owns dir.
 func (s *server) grantDirectory(dir string, mode fs.FileMode, protected []string) error {
 	dir, err := install.RealPath(dir)
 	if err != nil {
@@ -139,6 +142,7 @@ func (s *server) grantDirectory(dir string, mode fs.FileMode, protected []string
 	return os.Lchown(dir, int(s.UID), int(s.GID))
 }
 
+// owns reports whether mysqld's user owns the file.
 func (s *server) owns(info fs.FileInfo) bool { return info.Sys().(*syscall.Stat_t).Uid == s.UID }
 
 // accountTables are the files that hold the accounts on MySQL and on MariaDB.

@@ -25,8 +25,9 @@ const (
 	provisionRetryInterval = 10 * time.Second
 )
 
-// recordStartPhase updates the saved first-start phase according to what the data volume holds. It must run before the
-// sidecar starts, because the sidecar reports the phase to the other nodes.
+// recordStartPhase compares the data volume with the saved first-start phase, which says how far this node has come in
+// getting its initial data, and updates the phase. It returns an error if mysqld must not start on the volume as it is.
+// It must run before the sidecar starts, because the sidecar reports the phase to the other nodes.
 func (n *node) recordStartPhase() error {
 	stateDir, dataDir := n.cfg.StateDir, n.server.datadir
 	phase, err := boot.FirstStart(stateDir)
@@ -66,8 +67,8 @@ func (n *node) recordStartPhase() error {
 	return nil
 }
 
-// runFirstStart waits until the cluster has decided whose data it starts from, and prepares the datadir for this node's
-// role. It does nothing if that is already decided.
+// runFirstStart waits until the nodes have decided which of them provides the cluster's initial data. It then prepares
+// this node's datadir to start as the primary or as a replica. It does nothing if an earlier start has done that.
 //
 // If data appears in the volume meanwhile, it blocks until ctx is cancelled. Only the operator who copies the data knows
 // when it is complete, and restarts the container then.
@@ -77,7 +78,7 @@ func (n *node) runFirstStart(ctx context.Context) error {
 		return err
 	}
 
-	err = n.assumeRole(ctx, phase)
+	err = n.prepareForRole(ctx, phase)
 	if errors.Is(err, errDataAppeared) {
 		n.opts.Logger.Warn("waiting to start mysqld", "reason", err)
 		<-ctx.Done()
@@ -85,9 +86,10 @@ func (n *node) runFirstStart(ctx context.Context) error {
 	return err
 }
 
-// assumeRole waits for the role that the sidecar assigns to this node, and saves the next phase. It creates a datadir
-// unless the node has existing data.
-func (n *node) assumeRole(ctx context.Context, phase boot.Phase) error {
+// prepareForRole waits until the sidecar has decided whether this node starts as the primary or as a replica, and saves
+// the first-start phase that follows. Unless the node has existing data, it also creates a datadir: the cluster's
+// initial one on the primary, or an empty one on a replica, which a clone will replace.
+func (n *node) prepareForRole(ctx context.Context, phase boot.Phase) error {
 	role, err := n.awaitRole(ctx, phase)
 	switch {
 	case err != nil:
@@ -109,8 +111,8 @@ func (n *node) assumeRole(ctx context.Context, phase boot.Phase) error {
 
 var errDataAppeared = errors.New(policy.ReasonDataAppeared)
 
-// claimEmptyDatadir records the phase before the datadir is created, because by then the other nodes must no longer
-// consider this node empty. It fails if the datadir is not empty.
+// claimEmptyDatadir checks that the datadir is still empty, and saves the given first-start phase. It must be called
+// before the datadir is initialized. The other nodes learn from the phase that this node no longer counts as empty.
 func (n *node) claimEmptyDatadir(phase boot.Phase) error {
 	if err := n.checkStillEmpty(); err != nil {
 		return err
@@ -118,8 +120,8 @@ func (n *node) claimEmptyDatadir(phase boot.Phase) error {
 	return boot.SaveFirstStart(n.cfg.StateDir, phase)
 }
 
-// checkStillEmpty returns errDataAppeared if the datadir is no longer empty. It also saves that as the phase, so that the
-// other nodes stop considering this node empty.
+// checkStillEmpty returns errDataAppeared if the datadir is no longer empty. In that case it also saves
+// [boot.PhaseDataArrived], so that the other nodes stop considering this node empty.
 func (n *node) checkStillEmpty() error {
 	contents, _, err := inspectVolume(n.server.datadir)
 	if err != nil || contents == noData {
@@ -132,8 +134,9 @@ func (n *node) checkStillEmpty() error {
 	return errDataAppeared
 }
 
-// recordExistingData saves the phase for a datadir that this container has not just created. The data may become the
-// first primary's only if no sidecar has seen its server before, and that server was not a replica.
+// recordExistingData saves the first-start phase for a datadir that this container has not just created.
+// [boot.PhaseExistingData] offers the data as the cluster's initial data. It is saved only if no sidecar has seen this
+// server before, and the server was not a replica. Otherwise the phase is cleared. phase is the one that is saved now.
 func (n *node) recordExistingData(phase boot.Phase) error {
 	lastSeen, err := mysqld.LoadLastSeen(n.cfg.StateDir)
 	neverSeen := err == nil && lastSeen.Datadir == ""
@@ -165,7 +168,8 @@ func (s *server) mayHaveBeenReplica() bool {
 	return false
 }
 
-// awaitRole polls the sidecar until it has decided whether this node starts as the primary or as a replica.
+// awaitRole polls the sidecar until the sidecar has decided whether this node starts as the primary or as a replica,
+// and returns that role. It returns errDataAppeared if the datadir was empty, and data appears in it during the wait.
 func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, error) {
 	lastLogged := ""
 	for {
@@ -253,16 +257,17 @@ func (n *node) provisionReplica(ctx context.Context) {
 	}
 }
 
-// canRequestProvisioning reports whether the node's mysqld responds and no other node is being cloned. Every new
-// cluster has to wait for both, and each refused request would log a warning.
+// canRequestProvisioning reports whether this node's mysqld responds, and no node holds the cluster-wide rebuild lease.
+// In a new cluster a replica always has to wait for these two conditions. A request made earlier would be refused, and
+// would log a warning.
 func canRequestProvisioning(status admin.Status) bool {
 	return status.Lease == nil && slices.ContainsFunc(status.Nodes, func(s admin.NodeStatus) bool {
 		return s.Name == status.Node && s.Health != state.HealthUnreachable
 	})
 }
 
-// hasJoined reports whether the server is already a replica or the primary. An earlier process of this container, or
-// an operator, may have made it one.
+// hasJoined reports whether the server is running, and is already a replica or the primary. An earlier start of this
+// container, or an operator, may have achieved that. It returns false if the sidecar does not answer.
 func (n *node) hasJoined(ctx context.Context) bool {
 	status, err := n.sidecarStatus(ctx)
 	if err != nil {

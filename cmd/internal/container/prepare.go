@@ -64,6 +64,7 @@ func prepare(ctx context.Context, opts Options) (*node, error) {
 	return n, err
 }
 
+// checkNames returns an error if the node name or the cluster name is invalid.
 func checkNames(environ envLookup) error {
 	err := errors.Join(peer.CheckName("node", nodeName(environ)), peer.CheckName("cluster", environ("RESILVER_CLUSTER_NAME")))
 	if err != nil {
@@ -72,7 +73,8 @@ func checkNames(environ envLookup) error {
 	return nil
 }
 
-// prepareKeys replaces the keys of the container's previous start.
+// prepareKeys deletes the key files of the container's previous start, and writes new ones, derived from the secret in
+// the environment. It first validates the names of the node and the cluster.
 func prepareKeys(environ envLookup) (*clustersecret.Keyring, error) {
 	if err := checkNames(environ); err != nil {
 		return nil, err

@@ -64,7 +64,8 @@ func Run(ctx context.Context, opts Options) error {
 		return err
 	}
 
-	// The switchover needs the sidecar, the supervisor and mysqld, so none of them is told to stop before it.
+	// When the container is told to stop, a primary may first switch over to another node. The switchover needs the
+	// sidecar, the supervisor and mysqld, so their context is cancelled only afterwards.
 	ctx, cancel := sidecar.DelayCancel(ctx, func(ctx context.Context) {
 		sidecar.RequestShutdownSwitchover(ctx, n.cfg.Admin.Socket, opts.Logger)
 	})
@@ -101,8 +102,8 @@ func Run(ctx context.Context, opts Options) error {
 // disconnectTimeout is a small part of the time that Docker gives a container to stop.
 const disconnectTimeout = time.Second
 
-// disconnectClients sets offline_mode before a shutdown. With replicas connected, MySQL would not stop within the time
-// that a container has for it.
+// disconnectClients sets offline_mode before mysqld is shut down, which closes the connections of clients and replicas.
+// With replicas connected, MySQL would not shut down before the container's stop timeout. Errors are ignored.
 func (n *node) disconnectClients() {
 	ctx, cancel := context.WithTimeout(context.Background(), disconnectTimeout)
 	defer cancel()

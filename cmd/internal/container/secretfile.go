@@ -48,7 +48,8 @@ func openKeyring(environ envLookup, dir string) (*clustersecret.Keyring, error) 
 	return clustersecret.Open(opts)
 }
 
-// secretOptions says where the cluster secret is read from or, on an arbiter, the credential.
+// secretOptions returns the options for a keyring in dir. They say where to read the cluster secret or, on an arbiter,
+// the credential that replaces it. It returns an error if the environment provides neither.
 func secretOptions(environ envLookup, dir string) (clustersecret.Options, error) {
 	opts := clustersecret.Options{
 		Cluster:  environ("RESILVER_CLUSTER_NAME"),
@@ -70,10 +71,11 @@ func secretOptions(environ envLookup, dir string) (clustersecret.Options, error)
 	return opts, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: %s", secretVariable, hint)
 }
 
-// ensureSidecarPasswordFile returns the file with the password that the sidecar's account has in mysqld, and creates it
-// at the first start. The file is in stateDir, so that a container that starts with another secret can still log in, and
-// changes nothing. If stateDir cannot be written, the file goes into the keyring's directory instead, because a full
-// disk must not keep the database from starting.
+// ensureSidecarPasswordFile returns the path of the file with the password of the sidecar's MySQL account. At the first
+// start it creates the file, with a password derived from the cluster secret. The file is kept in stateDir, so a
+// container that later starts with another secret still logs in with the original password, and does not change the
+// account. If stateDir cannot be written, the file goes into the keyring's directory instead, because a full disk must
+// not keep the database from starting.
 func ensureSidecarPasswordFile(ring *clustersecret.Keyring, stateDir string) (path string, err error) {
 	password, _ := ring.Passwords()
 	for _, path = range []string{filepath.Join(stateDir, bundle.PasswordFile), ring.KeyFilePath(bundle.PasswordFile)} {

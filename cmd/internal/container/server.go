@@ -116,10 +116,10 @@ func lookupUserIDs(name string) (uid, gid uint32, err error) {
 	return uint32(userID), uint32(groupID), errors.Join(userErr, groupErr)
 }
 
-// addMissingOptions reads the server's paths from its configured options, and adds the options that a cluster node
-// needs. It makes a relative socket path absolute, and overrides two settings that
-// packages make for an ordinary host: a loopback bind_address, which is
-// unreachable from outside the container, and log_error, which would hide the log in a file.
+// addMissingOptions copies the server's paths from its configured options into s, and collects in s the options that a
+// cluster node needs in addition. It replaces a missing or relative datadir or socket with the default. It also
+// overrides two settings that packages make for an ordinary host: a loopback bind_address, which is unreachable from
+// outside the container, and log_error, which would hide the log in a file.
 func (s *server) addMissingOptions(configured map[string]string, node string) {
 	s.relayLog = configured["relay_log"]
 	s.pidFile = configured["pid_file"]
@@ -191,9 +191,10 @@ func hasOtherAuthPlugin(configured map[string]string) bool {
 	})
 }
 
-// command returns mysqld's command line once the datadir exists. optionFile determines whether mysqld starts read-only.
-// The account statements come from standard input, because accounts with the FILE privilege could read the passwords in
-// a file, whereas a pipe is empty by the time mysqld accepts connections.
+// command returns the command line that runs mysqld on an initialized datadir. optionFile determines whether mysqld
+// starts read-only. mysqld reads its init file, which creates the accounts, from standard input. In a real file,
+// accounts with the FILE privilege could read the passwords, whereas a pipe is empty by the time mysqld accepts
+// connections.
 func (s *server) command(optionFile string) []string {
 	return slices.Concat(s.Prefix, []string{"--defaults-extra-file=" + optionFile}, s.Args, s.addedOptions, s.pluginOptions,
 		[]string{"--datadir=" + s.datadir, "--init-file=/dev/stdin", "--user=" + mysqlUser})

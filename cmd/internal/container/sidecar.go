@@ -69,8 +69,9 @@ func (n *node) forwardSIGHUP(ctx context.Context) {
 	}
 }
 
-// reapOrphans reaps zombies whose parents have exited, which is the duty of process 1. It must not reap this process's
-// own children. The code that starts a child waits for it at once, so only a zombie that two scans find is an orphan.
+// reapOrphans periodically reaps zombies whose parents have exited, which is the duty of process 1, until ctx is
+// cancelled. It must not reap the children that this process has started, because other code waits for those. That code
+// reaps them as soon as they exit. So a zombie counts as an orphan only if two consecutive scans find it.
 func reapOrphans(ctx context.Context) {
 	previousZombies := map[int]bool{}
 	for retry.Wait(ctx, reapInterval) == nil {

@@ -16,12 +16,12 @@ import (
 )
 
 // pageVariable names a port on which the container's host sees the status page as a client inside the container would.
-// It is separate from the sidecar's port, which users publish to load balancers. If Docker forwards that port through a
-// proxy, remote clients also appear to come from the host's address.
+// The sidecar's own HTTP port cannot be used for that, because users publish it to load balancers. If Docker forwards a
+// published port through a proxy, remote clients also appear to come from the host's address.
 const pageVariable = "RESILVER_PAGE_PORT"
 
-// listenForHost listens on the port in RESILVER_PAGE_PORT. It returns nil if that variable is not set, or if the sidecar
-// serves no status page.
+// listenForHost opens the port in RESILVER_PAGE_PORT, through which the container's host reaches the status page. It
+// returns nil if that variable is not set, or if the sidecar serves no status page.
 func (n *node) listenForHost(ctx context.Context) (net.Listener, error) {
 	port := n.environ(pageVariable)
 	if port == "" || n.cfg.HTTP.Listen == "" {

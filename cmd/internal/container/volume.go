@@ -9,8 +9,8 @@ import (
 )
 
 // restrictWrites removes other users' write permission from a world-writable datadir. The official mysql image gives
-// its volumes mode 1777, and bind mounts often have 777. The staging-place safety check refuses both, because any user
-// could put files among those of a clone.
+// its volumes mode 1777, and bind mounts often have 777. A rebuild refuses both modes (safety check staging-place),
+// because any user could put files among those of a clone.
 func restrictWrites(datadir string) error {
 	info, err := os.Stat(datadir)
 	if err != nil || info.Mode()&0o002 == 0 {
@@ -22,8 +22,9 @@ func restrictWrites(datadir string) error {
 // takeOverData makes mysqld's user the owner of data that was written under another uid, on the host or by another
 // image. The official entrypoints do this at every start, but resilver runs them only to initialize a datadir.
 //
-// The owner of the account table decides, so an ordinary start does not walk the datadir. That file is changed last,
-// so the next start completes an interrupted run.
+// It does nothing if mysqld's user already owns the files in accountTables, so an ordinary start does not walk the
+// datadir. Those files are changed last, so the next start completes an interrupted run. It also does nothing unless
+// this process runs as root.
 func (s *server) takeOverData() error {
 	root, err := os.OpenRoot(s.datadir)
 	if err != nil {
@@ -59,8 +60,8 @@ func (s *server) takeOverData() error {
 	return err
 }
 
-// takeOverFile changes the owner of one entry. It follows no symlink, and refuses a hard link, whose other name may be
-// outside the datadir.
+// takeOverFile makes mysqld's user the owner of one entry of the datadir. It follows no symlink. It refuses a file with
+// several hard links, because another of its names may be outside the datadir.
 func (s *server) takeOverFile(root *os.Root, name string) error {
 	info, err := root.Lstat(name)
 	if err != nil || s.owns(info) {

@@ -25,7 +25,8 @@ type Accounts struct {
 	Password      secret.Secret // the password of the sidecar's account; empty if none is known
 }
 
-// SidecarGrants describes the sidecar's own account.
+// SidecarGrants returns the options for creating the MySQL account with which the sidecar logs in. The account uses
+// socket authentication, unless a password is configured or MariaDB cannot offer that.
 func (a Accounts) SidecarGrants(cfg *config.Config) mysql.GrantsOptions {
 	grants := mysql.GrantsOptions{
 		Flavor:   a.Flavor,
@@ -75,8 +76,8 @@ func (p *planner) accountsThatCanExpire(ctx context.Context, sidecar mysql.Grant
 	return ownAccounts(accounts, sidecar), err
 }
 
-// ownAccounts keeps resilver's replication accounts, and the sidecar's if it logs in with a password. An account with
-// the sidecar's name at another host is not resilver's.
+// ownAccounts filters accounts down to resilver's replication accounts, and the sidecar's account if that logs in with
+// a password. An account with the sidecar's name at a host other than localhost is not resilver's.
 func ownAccounts(accounts []mysql.PasswordExpiry, sidecar mysql.GrantsOptions) []mysql.PasswordExpiry {
 	return slices.DeleteFunc(accounts, func(a mysql.PasswordExpiry) bool {
 		sidecarUsesIt := a.User == sidecar.Name && a.Host == "localhost" && sidecar.OSUser == ""
@@ -88,8 +89,8 @@ func ownAccounts(accounts []mysql.PasswordExpiry, sidecar mysql.GrantsOptions) [
 // created. It returns "" if there are none. If flavor is empty, the command works on both engines.
 //
 // The command disables the binary log. Otherwise a replica would get an errant transaction, and the primary's statement
-// would reach replicas that lack the accounts or still need them. The command reads super_read_only when it runs,
-// because the roles may have changed by then.
+// would reach replicas that lack the accounts or still need them. On MySQL the command turns super_read_only off, and
+// then restores it. It reads the value to restore when it runs, because another node may be the primary by then.
 //
 // It drops only accounts whose names resilver has chosen. Other clients may use an account that the operator has
 // configured as mysql.user, and on MariaDB the donor's account belongs to the server's package.

@@ -15,13 +15,15 @@ import (
 // This file updates mysqld's options when a node gets a new address. Replicas connect to report_host after a promotion,
 // so a stale value goes unnoticed until then.
 
-func isLocal(address string) bool {
+// isLocalAddress reports whether address is one of this host's IP addresses, other than a loopback address.
+func isLocalAddress(address string) bool {
 	return slices.ContainsFunc(localAddresses(), net.ParseIP(address).Equal)
 }
 
-// updatedReportHost returns the IP address that resilver's option file sets as report_host, and a version of that file
-// with the node's advertised address instead. The returned address is empty if no update is possible: the two
-// addresses are equal, or the option does not come from that file.
+// updatedReportHost prepares a change of report_host to the node's advertised address. It returns the IP address that
+// resilver's option file sets now, and that file with the advertised address in its place. The returned address is
+// empty if there is nothing to change: report_host is not an IP address, is already correct, or does not come from that
+// file.
 func (p *planner) updatedReportHost() (address string, updated file) {
 	address = sandbox.ParseOptions(p.Server.StartupOptions)["report_host"]
 	if net.ParseIP(address) == nil {
@@ -39,7 +41,9 @@ func (p *planner) updatedReportHost() (address string, updated file) {
 	return address, file{path, 0o644, replaced}
 }
 
-// refuseFormerAddress reports the operator's options that name the node's former address. They are never overridden.
+// refuseFormerAddress returns an error if the installation changes the node's address, and the operator's report_host
+// or bind_address still names the former one. resilver never overrides those options. If the host still has the former
+// address, it only adds a note.
 func (p *planner) refuseFormerAddress(context.Context) error {
 	if p.formerAdvertise == "" {
 		return nil
@@ -58,7 +62,7 @@ func (p *planner) refuseFormerAddress(context.Context) error {
 
 		problem := fmt.Errorf("mysqld's options set %s=%s, which is the former address of %s. Fix: change it to %s on %[3]s; `sudo grep -rsiE %[5]s /etc/mysql /etc/my.cnf*` finds it",
 			name, p.formerAdvertise, p.Node, p.Config.Cluster.Advertise, quote.Shell(strings.ReplaceAll(name, "_", "[-_]")))
-		if isLocal(p.formerAdvertise) { // replication may be meant to stay on that network
+		if isLocalAddress(p.formerAdvertise) { // replication may be meant to stay on that network
 			p.Notes = append(p.Notes, problem.Error())
 		} else {
 			problems = append(problems, problem)
@@ -67,8 +71,9 @@ func (p *planner) refuseFormerAddress(context.Context) error {
 	return errors.Join(problems...)
 }
 
-// planReportHost updates report_host in resilver's option file. It precedes the change of the configuration, after
-// which the former address is unknown.
+// planReportHost plans to change report_host in resilver's option file from the node's former address to its new one.
+// Any other value is left unchanged. This step must come before the configuration file is rewritten: if the
+// installation were interrupted in between, the next one would not know the former address.
 func (p *planner) planReportHost(context.Context) error {
 	configured, ownFile := p.updatedReportHost()
 	address := p.Config.Cluster.Advertise
@@ -76,7 +81,7 @@ func (p *planner) planReportHost(context.Context) error {
 		return nil
 	}
 	if configured != p.formerAdvertise { // the operator may have entered a NAT address
-		if !isLocal(configured) {
+		if !isLocalAddress(configured) {
 			p.Notes = append(p.Notes, fmt.Sprintf("%s sets report_host=%s, which is not an address of this host. "+
 				"If replicas cannot reach mysqld there, change it to %s and run `sudo resilver restart` on %s", ownFile.path, configured, address, p.Node))
 		}
@@ -89,7 +94,8 @@ func (p *planner) planReportHost(context.Context) error {
 	return err
 }
 
-// planAddressRestart asks for a restart while mysqld still runs with an address that its options no longer name.
+// planAddressRestart records that mysqld needs a restart if its options set report_host or bind_address to the node's
+// advertised address, but the running server still has another value.
 func (p *planner) planAddressRestart(context.Context) error {
 	s := p.Server
 	if s.joinsCluster() { // planOptions and planListenAddress cover a new node

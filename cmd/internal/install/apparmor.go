@@ -36,6 +36,7 @@ type appArmorProfile struct {
 	local string // the file for local additions; empty if the profile includes none
 }
 
+// appArmorProfile finds the AppArmor profile of mysqld's binary. It returns the zero value if there is none.
 func (p *planner) appArmorProfile() appArmorProfile {
 	path := appArmorDir + sandbox.AppArmorProfile(p.Root, p.Process.binary())
 	text, err := os.ReadFile(p.Root + path)
@@ -50,6 +51,7 @@ func (p *planner) appArmorProfile() appArmorProfile {
 	return profile
 }
 
+// binary returns the path of the mysqld executable, which may follow a dynamic loader on the command line.
 func (p Process) binary() string { return p.Program.Prefix[len(p.Program.Prefix)-1] }
 
 // appArmorMode returns the mode, such as enforce, in which the kernel has loaded a binary's profile, or "" if it has not.
@@ -64,7 +66,9 @@ func (m Machine) appArmorMode(binary string) string {
 	return ""
 }
 
-// refuseAppArmor reports an enforced profile that has no place for resilver's rules.
+// refuseAppArmor reports a problem if AppArmor enforces a profile for mysqld, and that profile includes no local file
+// to which resilver could add its rules. The problem is an error if the installation needs a clone, and otherwise a
+// note.
 func (p *planner) refuseAppArmor(context.Context) error {
 	binary := p.Process.binary()
 	if p.appArmorMode(binary) != "enforce" || p.appArmorProfile().local != "" {
@@ -104,7 +108,7 @@ func (p *planner) planAppArmor(context.Context) error {
 	return nil
 }
 
-// appArmorRule allows a directory and all below it.
+// appArmorRule returns an AppArmor rule that allows reading, writing and locking in dir and everything below it.
 func appArmorRule(dir string) string {
 	return strings.Replace(quote.AppArmor(dir), "/**", "/{,**}", 1) + " rwk," // an asterisk in dir is escaped
 }
@@ -114,8 +118,9 @@ func withoutAppArmorRules(text string) string {
 	return strings.Join(slices.DeleteFunc(strings.SplitAfter(text, "\n"), isOwnRule), "")
 }
 
-// changeAppArmorRules writes a profile's local file, and reloads the profile in its current mode if it is loaded. A
-// failed reload restores the file, so that the next attempt repeats both.
+// changeAppArmorRules adds a change that writes text to a profile's local file, and reloads the profile in its current
+// mode if it is loaded. If the reload fails, the file gets its previous text back, so that the next installation writes
+// and reloads again. action begins the description of the change.
 func (p *planner) changeAppArmorRules(action string, profile appArmorProfile, binary, previous, text string) {
 	p.addChange(action+profile.local, func(ctx context.Context) error {
 		mode := p.appArmorMode(binary)
@@ -137,8 +142,8 @@ func (p *planner) changeAppArmorRules(action string, profile appArmorProfile, bi
 	})
 }
 
-// removeAppArmorRules plans the removal of resilver's AppArmor rules, and leaves the operator's own rules in place.
-func (p *planner) removeAppArmorRules() {
+// planAppArmorRemoval plans the removal of resilver's AppArmor rules, and leaves the operator's own rules in place.
+func (p *planner) planAppArmorRemoval() {
 	paths, _ := filepath.Glob(p.Root + appArmorLocal + "*")
 	for _, path := range paths {
 		existing, _ := os.ReadFile(path)

@@ -68,7 +68,7 @@ func TestAppArmorRulesAreAddedAndRemoved(t *testing.T) {
 		if apply(p.planAppArmor); len(p.Changes) > 0 {
 			t.Errorf("%q: a second installation changes %v", loaded, p.Changes)
 		}
-		if got := apply(func(context.Context) error { p.removeAppArmorRules(); return nil }); got != own || strings.Join(*ran, "; ") != reload {
+		if got := apply(func(context.Context) error { p.planAppArmorRemoval(); return nil }); got != own || strings.Join(*ran, "; ") != reload {
 			t.Errorf("%q: uninstall ran %q, and left\n%s", loaded, *ran, got)
 		}
 	}

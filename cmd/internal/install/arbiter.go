@@ -9,7 +9,7 @@ import (
 	"resilver/healing/rebuild/journal"
 )
 
-// NeedsServer reports whether the installation must inspect this host's mysqld. from may be nil.
+// NeedsServer reports whether the installation must inspect this host's mysqld. from is the bundle to install, or nil.
 //
 // An arbiter ignores any mysqld on its host. A server that is being provisioned is left alone too: it is stopped and
 // replaced in the process, so what it reports would be misleading.

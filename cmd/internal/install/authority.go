@@ -33,7 +33,8 @@ const (
 // CASteps returns the steps in their order.
 func CASteps() []CAStep { return []CAStep{CATrust, CAIssue, CARetire} }
 
-// installedTrust reads the files that the installed configuration names. A file that cannot be read counts as empty.
+// installedTrust returns the CA certificates and the node's certificate, from the files that the installed
+// configuration names. A file that cannot be read counts as empty.
 func (p *planner) installedTrust() bundle.Trust {
 	read := func(key string) string {
 		text, _ := os.ReadFile(p.Root + p.tlsFile(key))
@@ -54,7 +55,8 @@ func (p *planner) tlsFile(key string) string {
 	return path
 }
 
-// refuseOtherCA refuses a bundle with which the node could not connect to its cluster.
+// refuseOtherCA refuses a bundle whose certificates do not match the CA that is installed, because the node could then
+// not connect to its cluster. It skips the check at a first installation, and with --replace-ca.
 func (p *planner) refuseOtherCA(context.Context) error {
 	if p.Bundle == nil || !p.installed || p.ReplaceCA != "" {
 		return nil
@@ -65,7 +67,8 @@ func (p *planner) refuseOtherCA(context.Context) error {
 	return err
 }
 
-// unpackCAStep takes from the bundle only the certificate files that the step changes.
+// unpackCAStep selects the certificate files to write for the requested step of replacing the CA, and stores them in
+// p.credentialFiles. It returns an error if this node has not completed the previous step.
 func (p *planner) unpackCAStep() error {
 	b := p.Bundle
 	if !p.installed {
@@ -116,7 +119,8 @@ func missedStepError(nodes string, step CAStep) error {
 		nodes, quote.Shell(string(step)))
 }
 
-// refuseOmittedNodes refuses a new CA that would leave out a member of the cluster.
+// refuseOmittedNodes refuses to replace the CA if the bundle does not list every member of the cluster, because an
+// omitted member would get no new certificate. It skips the check if the local sidecar does not answer.
 func (p *planner) refuseOmittedNodes(ctx context.Context) error {
 	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
 	if err != nil {
@@ -139,8 +143,9 @@ func (p *planner) refuseOmittedNodes(ctx context.Context) error {
 	return errors.Join(problems...)
 }
 
-// refuseEarlyCAStep refuses a step of replacing the CA if a node that responds now would no longer respond afterwards.
-// That node has missed the previous step.
+// refuseEarlyCAStep refuses a step of replacing the CA if another node has missed the previous step. It detects such a
+// node by comparing two queries: the node responds with the certificates that are installed here now, but not with
+// those that this step would install.
 func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 	if p.ReplaceCA == CATrust || p.QueryPeers == nil {
 		return nil
@@ -164,7 +169,8 @@ func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 	return missedStepError(strings.Join(lost, ", "), steps[slices.Index(steps, p.ReplaceCA)-1])
 }
 
-// RecoverCluster sets the cluster's settings to those in the configuration of one of its data nodes.
+// RecoverCluster fills in cluster's settings, such as the mode and the virtual IP, from the text of a data node's
+// configuration file. It returns an error if the file is that of another cluster, or of an arbiter.
 func RecoverCluster(cluster *bundle.Cluster, configuration string) error {
 	var name string
 	var arbiter bool

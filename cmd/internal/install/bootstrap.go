@@ -49,11 +49,12 @@ type roleFacts struct {
 	peers PeerInfo
 }
 
-// chooseRole decides what the server becomes, or why it cannot join the cluster.
+// chooseRole decides whether the server becomes the cluster's first primary, becomes a new replica, or stays what it
+// is. An error says why the server cannot join the cluster.
 //
-// A bundle names the first primary for ever, but the cluster may have moved on. So the named node takes that role only
-// at its first installation, and only if no peer knows of a primary. If the peers are merely unreachable, an empty
-// server restarts read-only, and its sidecar learns the truth from the quorum.
+// A bundle always names the same first primary, even after a switchover or failover. So the named node takes that role
+// only at its first installation, and only if no peer knows of a primary. Peers that are unreachable may know of one.
+// An empty first primary therefore restarts read-only, and its sidecar makes it writable only if the quorum agrees.
 func chooseRole(f roleFacts) (Role, error) {
 	isNamedPrimary := f.node == f.firstPrimary
 	clusterIsNew := !f.peers.HadPrimary && f.peers.Primary == ""
@@ -74,7 +75,7 @@ func chooseRole(f roleFacts) (Role, error) {
 	case isNamedPrimary && !f.installed && !f.peers.HadPrimary:
 		return "", fmt.Errorf("%s is to be the first primary, but %s is writable: run `SET GLOBAL read_only=ON` on %[2]s, and remove any option that turns it off", f.node, f.peers.Primary)
 	case f.hasSource && !f.installed && !f.peers.HadPrimary:
-		// A new cluster heals from the start, and would take this server for one of its replicas.
+		// A new cluster has automatic healing on from the start, and would take this server for one of its replicas.
 		return "", fmt.Errorf("%s already replicates from another server, and resilver never overwrites data to create a replica. "+
 			"Fix: if the nodes already form a cluster, run `resilver setup` without --primary; otherwise give %[1]s an empty server", f.node)
 	case f.hasSource:
@@ -95,6 +96,8 @@ func chooseRole(f roleFacts) (Role, error) {
 	return RoleUnchanged, nil
 }
 
+// notEmptyError returns the error for a server that cannot become a new replica, because it has data or replicas of its
+// own.
 func (f roleFacts) notEmptyError(clusterIsNew bool) error {
 	contents := f.contents
 	if contents == "" {
@@ -109,8 +112,9 @@ func (f roleFacts) notEmptyError(clusterIsNew bool) error {
 	return fmt.Errorf("%s is not empty (%s), and resilver never overwrites data to create a replica. %s", f.node, contents, fix)
 }
 
-// setsUpReplication reports whether resilver sets up replication on this node. Without a bundle, that is the case only
-// while an earlier installation is incomplete.
+// setsUpReplication reports whether this installation sets up replication, as it does with a bundle from `resilver
+// setup --primary`. Without a bundle, it is true only if an earlier installation began to make this node the first
+// primary or a new replica, and that is not complete yet.
 func (p *planner) setsUpReplication() bool {
 	if p.Bundle != nil {
 		return p.Bundle.Bootstrap != nil
@@ -118,7 +122,9 @@ func (p *planner) setsUpReplication() bool {
 	return p.phase == boot.PhaseFirstPrimary || p.phase == boot.PhaseProvisioning
 }
 
-// assignRole sets the plan's role, and marks the server so that it gets the options for that role.
+// assignRole decides whether the server becomes the first primary, becomes a new replica, or stays what it is, and
+// stores that in p.Role. If a standalone server joins the cluster, it also sets the fields of p.Server from which later
+// steps derive options such as server_id and report_host.
 func (p *planner) assignRole(ctx context.Context) error {
 	s := p.Server
 	contents, err := p.serverContents(ctx)
@@ -166,8 +172,8 @@ func newServerID() uint32 {
 	return reserved + rand.Uint32N(math.MaxInt32-reserved) //nolint:gosec // not a secret
 }
 
-// serverContents describes what the server holds beyond a fresh installation, by the same measure as the sidecar's
-// provision safety check.
+// serverContents describes the objects or transactions that the server has beyond those of a fresh installation. It
+// returns "" if the server is empty. The sidecar applies the same test before it provisions a server.
 func (p *planner) serverContents(ctx context.Context) (string, error) {
 	s := p.Server
 	accounts := Accounts{Flavor: s.Observation.Flavor, MysqldOSUser: s.User}
@@ -186,33 +192,35 @@ func (p *planner) serverContents(ctx context.Context) (string, error) {
 	return model.AbbreviateList(names), nil
 }
 
-// planFirstPrimary records that this node is the first primary. That precedes any other change, so that an interrupted
-// installation resumes in this role.
+// planFirstPrimary plans to record in the state directory that this node is the cluster's first primary, if that is its
+// role. This must come before any other change, so that an interrupted installation resumes in the same role.
 func (p *planner) planFirstPrimary(context.Context) error {
 	if p.Role != RoleFirstPrimary {
 		return nil
 	}
 
-	p.savePhase(boot.PhaseFirstPrimary, "record that "+p.Node+" is the first primary")
+	p.planSavePhase(boot.PhaseFirstPrimary, "record that "+p.Node+" is the first primary")
 	return nil
 }
 
-// planProvisioning records that the sidecar is to provision this empty server. That follows mysqld's restart, because a
-// running sidecar acts on the record at once.
+// planProvisioning plans to record in the state directory that the sidecar is to clone the primary onto this empty
+// server, if it is a new replica. This must come after mysqld's restart, because a running sidecar acts on the record
+// at once.
 func (p *planner) planProvisioning(context.Context) error {
 	if p.Role != RoleNewReplica {
 		return nil
 	}
 
-	p.savePhase(boot.PhaseProvisioning, "record that the sidecar is to provision this empty server as a replica")
+	p.planSavePhase(boot.PhaseProvisioning, "record that the sidecar is to provision this empty server as a replica")
 	p.Remaining = append(p.Remaining, fmt.Sprintf(
 		"The sidecar clones the primary onto %s once the primary is writable and the sidecars have a quorum, provided that %[1]s is still empty.", p.Node))
 	p.Notes = append(p.Notes, rootPasswordNote(p.Node))
 	return nil
 }
 
-// savePhase adds a change that saves the first-start phase, unless that phase is already saved.
-func (p *planner) savePhase(phase boot.Phase, description string) {
+// planSavePhase adds a change that saves the first-start phase, which tells the sidecar how this node gets its initial
+// data. It adds nothing if that phase is already saved.
+func (p *planner) planSavePhase(phase boot.Phase, description string) {
 	if p.phase == phase {
 		return
 	}
@@ -226,8 +234,9 @@ func (p *planner) savePhase(phase boot.Phase, description string) {
 	})
 }
 
-// planReplicationAccount creates the replication account on the primary, for the networks that lack one. It follows
-// mysqld's restart, so that the statements get GTIDs: a server that has executed no transaction cannot be a donor.
+// planReplicationAccount plans to create resilver's replication account on the primary, for the networks that lack one,
+// or to change the account's password. This must come after mysqld's restart, so that the statements get GTIDs: a
+// server that has executed no transaction cannot be a donor.
 func (p *planner) planReplicationAccount(ctx context.Context) error {
 	s := p.Server
 	account := p.Config.MySQL.Replication
@@ -250,7 +259,8 @@ func (p *planner) planReplicationAccount(ctx context.Context) error {
 	}
 	p.ChangesAccount = true
 	p.addChange(description, func(ctx context.Context) error {
-		// After an interruption, commits may be waiting for a replica that has yet to get the new password.
+		// An interrupted installation may have changed the password already. Commits may now be waiting for a
+		// semi-sync replica that has yet to get the new password, so the change is not repeated.
 		if p.NewReplicationPassword && s.commitsBlock(ctx) && s.acceptsPassword(ctx, password) {
 			return nil
 		}
@@ -269,8 +279,9 @@ func (p *planner) isCurrentPrimary() bool {
 	return p.Role == RoleUnchanged && !replicatesFromPeer && s.Observation.Writable() && p.peers.Primary == ""
 }
 
-// findExternalSource asks the sidecar whether a writable server with a source is the primary. Only the sidecar can tell
-// a source outside the cluster from a member.
+// findExternalSource sets p.externalSource if the server is the cluster's primary, and itself replicates from a server
+// outside the cluster. For a writable server with a source, it asks the local sidecar, because only the sidecar knows
+// whether that source is a member.
 func (p *planner) findExternalSource(ctx context.Context) error {
 	if p.Server == nil || !p.Server.IsReplica() || !p.Server.Observation.Writable() {
 		return nil
@@ -287,7 +298,9 @@ func (p *planner) findExternalSource(ctx context.Context) error {
 	return nil
 }
 
-// missingReplicationHosts returns the hosts for which the account must be written.
+// missingReplicationHosts returns the host patterns for which the replication account must be created or changed.
+// Normally those are the patterns that the bundle's nodes need and that have no account yet. A new password applies to
+// the existing accounts too.
 func (p *planner) missingReplicationHosts(ctx context.Context) ([]string, error) {
 	existing, err := p.Server.sql.ReplicationHosts(ctx, bundle.ReplicationUser)
 	if err != nil {
@@ -308,7 +321,8 @@ func (p *planner) missingReplicationHosts(ctx context.Context) ([]string, error)
 		return slices.Compact(slices.Sorted(slices.Values(slices.Concat(existing, wanted)))), nil
 	}
 
-	// An existing account may have another cluster's password, or may date from before the binary log was enabled.
+	// The first primary writes even the accounts that exist. They may have another cluster's password. They may also
+	// date from before the binary log was enabled, and the server needs a logged transaction to be a donor.
 	needsFirstTransaction := p.Server.Observation.Executed == "" && len(p.PendingRestart) == 0
 	if p.Role == RoleFirstPrimary && (!p.installed || needsFirstTransaction) {
 		return wanted, nil
@@ -316,7 +330,8 @@ func (p *planner) missingReplicationHosts(ctx context.Context) ([]string, error)
 	return slices.DeleteFunc(slices.Clone(wanted), func(host string) bool { return slices.Contains(existing, host) }), nil
 }
 
-// explainFirstPrimary says what happens to the first primary after its installation.
+// explainFirstPrimary adds sentences to p.Remaining that tell the operator what happens to the cluster's first primary
+// after the installation. It does nothing on other nodes.
 func (p *planner) explainFirstPrimary(context.Context) error {
 	if p.Role != RoleFirstPrimary {
 		return nil

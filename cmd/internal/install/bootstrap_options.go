@@ -20,8 +20,9 @@ var replicationOptions = []string{"log_bin", "log_slave_updates", "gtid_mode", "
 // joinsCluster reports whether the installation sets up replication on a server that was standalone so far.
 func (s *Server) joinsCluster() bool { return s.advertise != "" }
 
-// reportHostOption returns the option that tells the other nodes the server's address. Without it they would use its
-// host name, which they may be unable to resolve.
+// reportHostOption returns the report_host option, which tells the other nodes the server's address. Without that
+// option they would use the server's host name, which they may be unable to resolve. It returns nil if the operator has
+// set another report_host, or if bind_address already gives the address.
 func (s *Server) reportHostOption() []option {
 	configured := s.nextStartOptions()
 	chosenByOperator := configured["report_host"] != "" && configured["report_host"] != s.advertise
@@ -49,8 +50,10 @@ func bindsLoopbackOnly(bindAddress string) bool {
 	return !slices.ContainsFunc(strings.Split(bindAddress, ","), external)
 }
 
-// refuseOptions reports the operator's options that rule out replication. They are never overridden.
-func (p *planner) refuseOptions(context.Context) error {
+// refuseConflictingOptions returns an error for each option of the operator's that keeps the server from becoming a
+// cluster node. resilver never overrides such options. It checks only a standalone server on which the installation
+// sets up replication.
+func (p *planner) refuseConflictingOptions(context.Context) error {
 	s := p.Server
 	if !s.joinsCluster() && (!s.isNewReplica || !p.Provision) {
 		return nil
@@ -69,7 +72,8 @@ func (p *planner) refuseOptions(context.Context) error {
 	if address, isSet := persisted["bind_address"]; isSet && bindsLoopbackOnly(address) {
 		refuse("bind_address", address, "so no other node can connect")
 	}
-	// ParseOptions reads both skip_networking and skip_networking=OFF as networking=OFF, so the server decides.
+	// ParseOptions reads both skip_networking and skip_networking=OFF as networking=OFF. The running server's variable
+	// tells the two apart.
 	if configured["networking"] == "OFF" && s.Variables["skip_networking"] == "ON" {
 		refuse("skip_networking", "ON", "so no other node can connect")
 	}
@@ -88,8 +92,9 @@ func (p *planner) refuseOptions(context.Context) error {
 	return errors.Join(problems...)
 }
 
-// planReadOnlyStart restarts an empty first primary even if its options are complete. It may be the reinstalled
-// primary of a cluster whose other nodes are unreachable now, and must not be writable before a quorum has agreed.
+// planReadOnlyStart records that an empty, writable first primary needs a restart, even if it lacks no option. mysqld
+// is read-only after that restart. The server may be the reinstalled primary of an existing cluster whose other nodes
+// are unreachable now, so it must not be writable before a quorum has agreed.
 func (p *planner) planReadOnlyStart(context.Context) error {
 	unconfirmed := p.Role == RoleFirstPrimary && p.Empty && p.Server.Observation.Writable()
 	if unconfirmed && len(p.missingOptions.Restart) == 0 {

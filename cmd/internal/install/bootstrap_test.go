@@ -94,7 +94,7 @@ func TestOperatorOptionsAreNotOverridden(t *testing.T) {
 
 	s.StartupOptions = []string{"--skip-log-bin", "--gtid-mode=OFF", "--skip-networking", "--read-only=0"}
 	p.Empty = true
-	err := p.refuseOptions(t.Context())
+	err := p.refuseConflictingOptions(t.Context())
 	for _, want := range []string{"log_bin=OFF", "gtid_mode=OFF", "skip_networking=ON", "read_only=OFF"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("no %s in %v", want, err)
@@ -103,7 +103,7 @@ func TestOperatorOptionsAreNotOverridden(t *testing.T) {
 
 	s.StartupOptions = []string{"--log-bin=mysql-bin", "--server-id=7", "--report-host=db1.example.net"}
 	s.Observation.LogBin = true
-	if err := p.refuseOptions(t.Context()); err != nil {
+	if err := p.refuseConflictingOptions(t.Context()); err != nil {
 		t.Error(err)
 	}
 	for _, o := range s.requiredOptions(true) {

@@ -27,7 +27,8 @@ func (p *planner) reportCloneObstacle(problem error) error {
 	return nil
 }
 
-// refuseLayout reports directories that a rebuild could not swap.
+// refuseLayout reports a problem if the server's directories are laid out so that a rebuild could not replace them with
+// a clone. The problem is an error if the installation needs a clone, and otherwise a note.
 func (p *planner) refuseLayout(context.Context) error {
 	s := p.Server
 	_, _, dirsErr := s.writableDirs()
@@ -38,8 +39,9 @@ func (p *planner) refuseLayout(context.Context) error {
 	return nil
 }
 
-// refuseContents reports the tables of a first primary that a clone would not copy.
-func (p *planner) refuseContents(ctx context.Context) error {
+// refuseUnclonableData returns an error if the server is to be the cluster's first primary, and has tables that a clone
+// would leave empty, or encrypted data.
+func (p *planner) refuseUnclonableData(ctx context.Context) error {
 	if p.Role != RoleFirstPrimary || p.Empty {
 		return nil
 	}

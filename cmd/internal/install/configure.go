@@ -148,9 +148,10 @@ func (p *planner) adoptClusterSettings(bundleConfig string) error {
 	return p.setConfigKey("cluster.advertise", quote.YAML(wanted.Advertise))
 }
 
-// setMode sets policy.mode in this node's configuration. The comment after the value determines whether the
-// cluster-wide mode overrides it. heal gets [config.SetupComment], so that `resilver mode observe` still stops healing on
-// all nodes. observe gets another comment, so that this node keeps observing when the others heal.
+// setMode sets policy.mode in this node's configuration, and adjusts the YAML comment after the value. That comment
+// determines whether a cluster-wide mode overrides the value. The mode heal gets [config.SetupComment], which allows
+// the override, so that `resilver mode observe` still stops healing on all nodes. The mode observe gets another
+// comment, so that this node keeps observing when the others heal.
 func (p *planner) setMode(mode string) error {
 	if err := p.setConfigKey("policy.mode", mode); err != nil {
 		return err
@@ -164,8 +165,9 @@ func (p *planner) setMode(mode string) error {
 	return nil
 }
 
-// chooseFailover sets policy.failover to the requested value. If neither the command line nor the bundle has one, it
-// asks the operator, but only at the first installation on a server that already takes part in replication.
+// chooseFailover sets policy.failover to the value from the command line. If neither the command line nor the bundle
+// has a value, it may ask the operator. It asks only at a first installation, on a server that already takes part in
+// replication, in a cluster of at least three nodes. Without a value, the key stays unchanged.
 func (p *planner) chooseFailover(firstInstall bool) error {
 	var configured any
 	_ = getKey(p.configText, "policy.failover", &configured) // loadConfig reports the error

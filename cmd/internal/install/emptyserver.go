@@ -21,7 +21,9 @@ var setupEffects = []string{
 	"DELETE FROM mysql.user", "DELETE FROM mysql.db", "DELETE FROM mysql.global_priv", "UPDATE mysql.global_priv",
 }
 
-// hasOnlySetupGTIDs reports whether the binary logs show every executed transaction, and none that concerns data.
+// hasOnlySetupGTIDs reports whether the server has executed no transactions except those of its initial setup, such as
+// setting root's password. It reads the binary logs to find out. It returns false if they cannot be read, or lack an
+// executed transaction.
 func (s *Server) hasOnlySetupGTIDs(ctx context.Context) bool {
 	obs := s.Observation
 	if obs.Executed == "" {
@@ -63,8 +65,9 @@ func countGTIDs(set string) (count uint64) {
 	return count
 }
 
-// planGTIDReset clears the GTIDs that the initial account setup has left on a server that is to become a replica, where
-// they would be errant. It follows the steps that set the server read-only.
+// planGTIDReset plans to clear the GTIDs of a server that is to become a replica, if they come only from its initial
+// setup, such as setting root's password. On a replica they would be errant. This must come after the steps that set
+// the server read-only.
 func (p *planner) planGTIDReset(ctx context.Context) error {
 	s := p.Server
 	executed := s.Observation.Executed

@@ -39,12 +39,13 @@ type Options struct {
 	ReplicationLogin Login
 	// Failover is the value for policy.failover.
 	Failover string
-	// AskFailover prompts for that value at a first installation, if neither Failover nor the bundle has one. It may be
-	// nil.
+	// AskFailover prompts for policy.failover at a first installation, if neither Failover nor the bundle has a value.
+	// It may be nil.
 	AskFailover func() (string, error)
 	// Provision requests that an empty server be made a replica.
 	Provision bool
-	// ConfirmProvision asks the operator for that if Provision is not set. It may be nil.
+	// ConfirmProvision asks the operator whether to make an empty server a replica, if Provision is not set. It may be
+	// nil.
 	ConfirmProvision func(primary string) (bool, error)
 	// Join asks the sidecar at the admin socket to provision its server, and returns once the server replicates.
 	Join func(ctx context.Context, socket string) error
@@ -86,8 +87,8 @@ type Plan struct {
 	OtherCA bool
 }
 
-// planner builds a Plan. Its refuseX methods check preconditions, and its planX methods add changes to the plan.
-// Neither kind modifies the host.
+// planner builds a Plan. Its refuseX methods return an error if a precondition fails, and its planX methods add changes
+// to the plan. Neither kind modifies the host.
 type planner struct {
 	Options
 	Plan
@@ -182,7 +183,7 @@ func (p *planner) steps() (checks, changes []step) {
 		changes = []step{p.planBinary, p.planConfigFiles, p.planArbiterUnit, p.planVirtualIPUnits, p.planSidecar}
 
 	case p.Server == nil: // the configuration and certificates can be updated without mysqld
-		checks = []step{p.refuseClockSkew, p.refuseNameConflict, p.refuseVirtualIP, p.refuseNewPassword, p.checkMissingLogin}
+		checks = []step{p.refuseClockSkew, p.refuseNameConflict, p.refuseVirtualIP, p.checkPasswordChange, p.checkMissingLogin}
 		changes = []step{
 			p.planBinary,
 			p.planConfigFiles,
@@ -199,8 +200,8 @@ func (p *planner) steps() (checks, changes []step) {
 			p.refuseClockSkew,
 			p.refuseNameConflict,
 			p.refuseServer,
-			p.refuseOptions,
-			p.refuseContents,
+			p.refuseConflictingOptions,
+			p.refuseUnclonableData,
 			p.refuseMissingBackupTool,
 			p.refuseLayout,
 			p.refuseKernel,
@@ -208,10 +209,10 @@ func (p *planner) steps() (checks, changes []step) {
 			p.refuseVirtualIP,
 			p.refuseListenAddress,
 			p.refuseFormerAddress,
-			p.refuseNewPassword,
+			p.checkPasswordChange,
 		}
 		changes = []step{
-			p.planSourceLogin,
+			p.planSourceLoginTest,
 			p.planFirstPrimary,
 			p.planBinary,
 			p.planDonorUser,

@@ -15,7 +15,9 @@ import (
 
 const sysAdminDropIn = SidecarUnit + ".d/scattered.conf"
 
-// refuseKernel reports a MySQL server that cannot be cloned safely on this kernel.
+// refuseKernel reports a problem if this MySQL version can be cloned only in a kernel sandbox, and the sidecar can use
+// neither Landlock nor a mount namespace. The problem is an error if the installation needs a clone, and otherwise a
+// note.
 func (p *planner) refuseKernel(ctx context.Context) error {
 	// That the tool is installed is not enough: it also needs an account, which resilver does not create.
 	usesXtraBackup := p.Config != nil && slices.Contains(p.Config.Rebuild.Methods, config.MethodXtrabackup)

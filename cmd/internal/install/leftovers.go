@@ -146,8 +146,10 @@ func (p *planner) purgeOrKeep(leftovers []leftoverDir, purge bool) []KeptPath {
 	return kept
 }
 
-// planLeftoversFile writes leftoversFile. It lists each file, because other files may be added to a directory before
-// the purge. A failed write only adds a note, because a full disk must not prevent the removal of the package.
+// planLeftoversFile plans to write the list of paths that a later purge of the package removes or keeps; see
+// leftoversFile. For the state and configuration directories, the list names each of resilver's files, because other
+// files may be added there before the purge. A failed write only adds a note, because a full disk must not prevent the
+// removal of the package.
 func (p *planner) planLeftoversFile(leftovers []leftoverDir) {
 	p.addChange("record in "+leftoversFile+" which files are kept", func(context.Context) error {
 		var text strings.Builder

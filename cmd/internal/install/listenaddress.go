@@ -13,9 +13,10 @@ import (
 
 const listenFileHeader = "# Written by `resilver install`."
 
-// listenAddress returns the bind_address of mysqld's options, and the one that it will have after the installation.
-// They differ in two cases: a server that joins a cluster listens only on the loopback interface, as Debian's packages
-// do, or the value that an earlier installation chose does not cover the virtual IP.
+// listenAddress returns the bind_address that mysqld's options set now, and the one that they will set after the
+// installation. The installation widens it in two cases. In the first, a server that joins a cluster listens only on
+// the loopback interface, as with Debian's packages. In the second, the value that an earlier installation wrote does
+// not cover the virtual IP.
 func (p *planner) listenAddress() (configured, planned string) {
 	s := p.Server
 	configured = s.nextStartOptions()["bind_address"]
@@ -29,7 +30,8 @@ func (p *planner) listenAddress() (configured, planned string) {
 	return configured, configured
 }
 
-// wildcardAddress returns the narrowest wildcard for the node's own address and the virtual IP.
+// wildcardAddress returns the narrowest wildcard bind_address that covers both the node's own address and the virtual
+// IP.
 func (p *planner) wildcardAddress() string {
 	nodeIsIPv6 := strings.Contains(p.Server.advertise, ":")
 	virtualIP, isSet := p.Config.VirtualIP()
@@ -64,7 +66,8 @@ func (p *planner) isOwnListenAddress(bindAddress string) bool {
 	return isWildcard && strings.HasPrefix(comment, listenFileHeader) && options == location.section+"\nbind_address="+bindAddress+"\n"
 }
 
-// refuseListenAddress reports an operator's bind_address that excludes the virtual IP. It is never overridden.
+// refuseListenAddress returns an error if the operator has set a bind_address with which mysqld does not listen on the
+// virtual IP. resilver never overrides that option.
 func (p *planner) refuseListenAddress(context.Context) error {
 	_, planned := p.listenAddress()
 	if p.coversVirtualIP(planned) {
@@ -85,8 +88,9 @@ func (p *planner) refuseListenAddress(context.Context) error {
 		planned, virtualIP.Addr, options, p.Node)
 }
 
-// planListenAddress sets bind_address, and asks for a restart if the running server listens on too few addresses. The
-// server's package sets the option in its own file, so it goes into a file that is read after that.
+// planListenAddress plans to widen bind_address if the other nodes or the clients of the virtual IP could not connect.
+// It also records that mysqld needs a restart if the running server listens on too few addresses. The server's package
+// sets bind_address in its own option file, so the new value goes into a file that mysqld reads later.
 func (p *planner) planListenAddress(context.Context) error {
 	s := p.Server
 	configured, planned := p.listenAddress()
@@ -94,7 +98,7 @@ func (p *planner) planListenAddress(context.Context) error {
 	line := "bind_address=" + planned
 	location := locateOptionFiles(s.Program.Args)
 
-	// A failed restart needs the file that restores the running value.
+	// Keep an option file with the running value. revertOptions writes it if mysqld fails to restart.
 	if running != "" && running != planned && (planned != configured || p.isOwnListenAddress(configured)) {
 		p.runningListenFile = new(listenFile(location, running))
 	}

@@ -15,8 +15,9 @@ import (
 // lockFile is outside the sidecar's runtime directory, which systemd removes at each restart.
 const lockFile = "/run/resilver-install.lock"
 
-// Lock waits until no other installation runs on this host. One whose SSH connection was interrupted keeps running, so
-// a repeated `resilver setup --ssh` may meet it. waiting is called once if there is a wait.
+// Lock takes the lock that allows only one installation at a time on this host, and waits for it for up to
+// commandTimeout. It calls waiting once if it has to wait. An installation keeps running when its SSH connection is
+// interrupted, so a repeated `resilver setup --ssh` may find the lock taken.
 func (m Machine) Lock(ctx context.Context, waiting func()) (unlock func(), err error) {
 	f, err := os.OpenFile(m.Root+lockFile, os.O_CREATE|os.O_RDONLY, 0o600)
 	if err != nil {

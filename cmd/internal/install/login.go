@@ -49,7 +49,8 @@ func Connect(ctx context.Context, p Process, password secret.Secret, prompt func
 		refusals = append(refusals, err)
 	}
 	if prompt == nil {
-		// The second login, if any, is the one that the operator has provided.
+		// Report the refusal of the first login from a client option file, because the operator has provided that
+		// password. Without such a login, report the refusal of root without a password.
 		return nil, p.explainDenial(ctx, refusals[min(1, len(refusals)-1)])
 	}
 
@@ -66,7 +67,7 @@ func IsDenied(err error) bool {
 	return ok && refusal.Failure == state.FailureDenied
 }
 
-// explainDenial adds the fix to a refused login.
+// explainDenial extends the error of a refused login with advice on how to provide root's password.
 func (p Process) explainDenial(ctx context.Context, denial error) error {
 	const provide = "put root's password in the [client] section of /root/.my.cnf, with mode 0600, or pass --root-password-file FILE to `resilver install`"
 	log := p.logWithTemporaryPassword(ctx)
@@ -79,7 +80,8 @@ func (p Process) explainDenial(ctx context.Context, denial error) error {
 		"and run `mysql -uroot -p --connect-expired-password -e \"ALTER USER USER() IDENTIFIED BY 'NEW'\"`. Then %s", denial, quote.Shell(log), provide)
 }
 
-// logWithTemporaryPassword returns the error log if `mysqld --initialize` has written a password to it, or else "".
+// logWithTemporaryPassword returns the path of mysqld's error log if `mysqld --initialize` has written a temporary root
+// password to it. Otherwise it returns "".
 func (p Process) logWithTemporaryPassword(ctx context.Context) string {
 	const temporaryPasswordCode = "[MY-010454]"
 	options, _ := sandbox.OptionFiles(ctx, p.commandLine()) // without them, the fix is only less specific
@@ -90,8 +92,9 @@ func (p Process) logWithTemporaryPassword(ctx context.Context) string {
 	return path
 }
 
-// LoginOptional reports whether the bundle can be installed without a login to mysqld. That holds once the sidecar
-// has logged in, so that certificates can be renewed after a clone has changed root's password.
+// LoginOptional reports whether the bundle can be installed without an administrator's login to mysqld. That is the
+// case if the node's sidecar has logged in before, and no flag asks for a change inside mysqld. It allows certificates
+// to be renewed after a clone has changed root's password.
 func (opts Options) LoginOptional() bool {
 	needsServer := opts.Bundle == nil || opts.NewReplicationPassword || opts.Provision || opts.ReplicationLogin.User != ""
 	stateDir, _, err := config.LoadStateDir(opts.Root + bundle.ConfigDir + bundle.ConfigFile)
@@ -103,7 +106,9 @@ func (opts Options) LoginOptional() bool {
 	return err == nil && seen.Datadir != ""
 }
 
-// checkMissingLogin says what an installation without a login leaves out. A new address or virtual IP needs one.
+// checkMissingLogin handles an installation for which root could not log in to mysqld. It returns the login error if
+// the node's address or the virtual IP changes, because that needs a login. Otherwise it adds a note on what the
+// installation skips.
 func (p *planner) checkMissingLogin(context.Context) error {
 	if p.LoginErr == nil {
 		return nil

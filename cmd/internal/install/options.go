@@ -135,7 +135,8 @@ func onOff(enabled bool) string {
 	return "OFF"
 }
 
-// syncBinlogOption returns the one option that managed semi-sync requires and that is not a default of both engines.
+// syncBinlogOption returns the option sync_binlog=1. Of the options that resilver needs to manage semi-sync, it is the
+// only one that is not the default on both MySQL and MariaDB.
 func (s *Server) syncBinlogOption() option {
 	return option{
 		name:    "sync_binlog",
@@ -146,7 +147,9 @@ func (s *Server) syncBinlogOption() option {
 	}
 }
 
-// serverIDOption returns the option that gives a new node a unique server_id, unless its options have one.
+// serverIDOption returns the server_id option that a new node needs in order to have a unique id. It returns nil if the
+// option files or the command line already set one. A server that has logged transactions and is not a new replica
+// keeps its current id, and needs no option if that id is the default.
 func (s *Server) serverIDOption() []option {
 	id := option{
 		name:    "server_id",
@@ -249,7 +252,8 @@ func (s *Server) findMissingOptions(required []option) MissingOptions {
 			conflicts[opt.name] = true
 			missing.Conflicting = append(missing.Conflicting, s.describeConflict(opt, value))
 
-			// A persisted value concerns only the next start, and a replica must be read-only now.
+			// If the conflicting value comes only from SET PERSIST, the running server is still set read-only. The
+			// persisted value concerns only the next start, and a replica must be read-only now.
 			_, inFile := inFiles[opt.name]
 			if !inFile && strings.HasSuffix(opt.name, "read_only") && opt.current != opt.value {
 				missing.Globals[opt.name] = opt.value
@@ -260,7 +264,8 @@ func (s *Server) findMissingOptions(required []option) MissingOptions {
 			continue
 		}
 
-		// A running value may come from SET GLOBAL, which a restart undoes, or from SET PERSIST, which a rebuild undoes.
+		// An option that is already in effect still needs a line, unless it is the default. The running value may come
+		// from SET GLOBAL, which a restart undoes, or from SET PERSIST, which a rebuild undoes.
 		line := opt.name + "=" + opt.value
 		inEffect := strings.EqualFold(opt.current, opt.value)
 		if !opt.isIn(inFiles) && (!inEffect || !s.hasByDefault(opt)) {
@@ -280,6 +285,7 @@ func (s *Server) findMissingOptions(required []option) MissingOptions {
 	return missing
 }
 
+// describeConflict returns the note for a required option that the operator has set to another value.
 func (s *Server) describeConflict(opt option, value string) string {
 	text := fmt.Sprintf("%s=%s is set in the server's options and was left unchanged; resilver needs %s: %s", opt.name, value, opt.value, opt.reason)
 	if _, persisted := sandbox.ParseOptions(s.Persisted)[opt.name]; persisted {
@@ -288,7 +294,8 @@ func (s *Server) describeConflict(opt option, value string) string {
 	return text
 }
 
-// conflictsWith reports whether the option cannot take effect beside an operator's value.
+// conflictsWith reports whether value, which the operator has set for this option, differs from the required one. An
+// option whose values add up, such as ignore_db_dirs, never conflicts.
 func (o option) conflictsWith(value string) bool {
 	switch {
 	case slices.Contains(sandbox.CumulativeOptions, o.name):
@@ -299,6 +306,8 @@ func (o option) conflictsWith(value string) bool {
 	return !strings.EqualFold(value, sandbox.ParseValue(o.value))
 }
 
+// isIn reports whether options sets this option, to any value. If the option's values add up, they must include the
+// required one.
 func (o option) isIn(options map[string]string) bool {
 	value, isSet := options[o.name]
 	if slices.Contains(sandbox.CumulativeOptions, o.name) {
@@ -307,8 +316,9 @@ func (o option) isIn(options map[string]string) bool {
 	return isSet
 }
 
-// hasByDefault reports whether the option needs no line. The two GTID options always get one: their default depends on
-// the version, and mysqld does not start with only one of them.
+// hasByDefault reports whether the required value is the server's default, so that the option file needs no line for
+// it. It is always false for gtid_mode and enforce_gtid_consistency: their defaults depend on the version, and mysqld
+// does not start with only one of them.
 func (s *Server) hasByDefault(opt option) bool {
 	return !strings.Contains(opt.name, "gtid") && mysqld.ServerDefaults(s.Observation)[opt.name] == sandbox.ParseValue(opt.value)
 }

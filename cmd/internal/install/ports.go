@@ -94,6 +94,7 @@ func isBlocked(ctx context.Context, host, port string) bool {
 	return errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EPERM)
 }
 
+// firewall returns the name of the firewall tool that is installed on this host, or "" if it finds none.
 func (m Machine) firewall() string {
 	switch {
 	case m.exists("/usr/bin/firewall-cmd"):

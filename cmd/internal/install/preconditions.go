@@ -28,9 +28,10 @@ func (p *planner) checkFreeSpace(minBytes uint64, dirs ...string) error {
 	return nil
 }
 
-// refuseSystemd checks for ExecCondition=, which keeps mysqld stopped during a datadir swap. The version does not tell,
-// because Red Hat has added it to systemd 239.
-func (p *planner) refuseSystemd(ctx context.Context) error {
+// refuseOldSystemd returns an error if systemd lacks ExecCondition=, with which resilver keeps mysqld stopped during a
+// datadir swap. It looks for that property instead of checking the version, because Red Hat has backported it to
+// systemd 239.
+func (p *planner) refuseOldSystemd(ctx context.Context) error {
 	const anyService = "/org/freedesktop/systemd1/unit/systemd_2djournald_2eservice"
 	out, _ := p.Run(ctx, "busctl", "introspect", "org.freedesktop.systemd1", anyService, "org.freedesktop.systemd1.Service")
 
@@ -42,7 +43,8 @@ func (p *planner) refuseSystemd(ctx context.Context) error {
 		"Fix: update systemd, or run `resilver install --no-systemd` and start mysqld with `resilver supervise`")
 }
 
-// refuseServer refuses a server that resilver does not support, or that would be a second primary.
+// refuseServer returns an error for a server that resilver does not support, or that would be a second primary. It also
+// decides whether a standalone server becomes the first primary or a new replica, which later steps depend on.
 func (p *planner) refuseServer(ctx context.Context) error {
 	s := p.Server
 	if s.Observation.GroupMember {
@@ -96,7 +98,8 @@ func (s *Server) switchToGTIDStatements(channel string) string {
 // minFreeBytes is the free space that is required in the directories that the installation writes to.
 const minFreeBytes = 64 << 20
 
-// refuseMachine checks the service manager and the free disk space.
+// refuseMachine returns an error if the host has too little free disk space. Unless --no-systemd was given, it also
+// requires a systemd that is recent enough and that manages mysqld.
 func (p *planner) refuseMachine(ctx context.Context) error {
 	if !p.NoSystemd {
 		if !p.exists("/run/systemd/system") {
@@ -105,7 +108,7 @@ func (p *planner) refuseMachine(ctx context.Context) error {
 		if p.Process != nil && p.Process.Unit == "" {
 			return fmt.Errorf("the mysqld on %s is not managed by systemd, so resilver cannot stop and start it: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld", p.Process.Socket)
 		}
-		if err := p.refuseSystemd(ctx); err != nil {
+		if err := p.refuseOldSystemd(ctx); err != nil {
 			return err
 		}
 	}

@@ -31,8 +31,9 @@ func (p *planner) decideProvisioning(primary string) (err error) {
 	return nil
 }
 
-// planJoin asks the sidecar to provision an empty server. It is the last step, because it needs the running sidecar. If
-// resilver sets up replication, the sidecar provisions the server without a request.
+// planJoin adds a change that asks the sidecar to make this empty server a replica, by cloning another node. It is the
+// last step, because it needs the running sidecar. With a bundle from `resilver setup --primary` it adds nothing,
+// because the sidecar then provisions the server without a request.
 func (p *planner) planJoin(context.Context) error {
 	if !p.Provision || !p.Server.isNewReplica || p.setsUpReplication() {
 		return nil

@@ -22,8 +22,10 @@ import (
 // This file changes the password of resilver's replication account. The primary changes the account first. Connected
 // replicas are unaffected by that, and each then stores the new password.
 
-// refuseNewPassword checks that the node can take part in a change of the replication password.
-func (p *planner) refuseNewPassword(ctx context.Context) error {
+// checkPasswordChange returns an error if --new-replication-password was given, but this node cannot change the
+// password now. The node must be the writable primary or a read-only replica, and the cluster must keep its quorum.
+// Without that flag, it only adds a note if the bundle has another password than the node.
+func (p *planner) checkPasswordChange(ctx context.Context) error {
 	if !p.NewReplicationPassword {
 		p.notePasswordMismatch()
 		return nil
@@ -52,8 +54,9 @@ func receiverStoppedManually(source state.SourceStatus) bool {
 // peerStartTimeout is how long the sidecar of the previously installed node may take to respond again.
 const peerStartTimeout = 15 * time.Second
 
-// refuseQuorumLoss checks that the other sidecars have a quorum while this one is stopped. Two nodes never have that,
-// so for them it is enough that the other one responds.
+// refuseQuorumLoss returns an error if the other sidecars would have no quorum while this one is stopped. It gives them
+// peerStartTimeout to respond. A cluster of two nodes always loses its quorum then, so there it is enough that the
+// other sidecar responds.
 func (p *planner) refuseQuorumLoss(ctx context.Context) error {
 	if p.QueryPeers == nil {
 		return nil
@@ -81,7 +84,9 @@ func (p *planner) refuseQuorumLoss(ctx context.Context) error {
 	})
 }
 
-// notePasswordMismatch warns that an ordinary installation changes only the password's file.
+// notePasswordMismatch adds a note if the bundle has another replication password than the one that is installed.
+// Without --new-replication-password, the installation replaces only the password file, and mysqld keeps the old
+// password.
 func (p *planner) notePasswordMismatch() {
 	installed, err := os.ReadFile(p.Root + bundle.ConfigDir + bundle.ReplicationFile)
 	if err != nil || p.Bundle == nil || !p.setsUpReplication() || string(installed) == p.Bundle.Files[bundle.ReplicationFile] {
@@ -91,8 +96,9 @@ func (p *planner) notePasswordMismatch() {
 		"Unless you have changed it there too, run `resilver setup --cluster "+p.Bundle.Cluster+" --renew --ssh --new-replication-password`")
 }
 
-// sourceWithNewPassword returns the replica's connection settings with the bundle's password. It is false if the
-// replica's password is not to be changed.
+// sourceWithNewPassword returns the replica's settings for connecting to its source, with the bundle's replication
+// password in place of the current one. The bool is false if this server's password is not to be changed, or after an
+// error.
 func (p *planner) sourceWithNewPassword(ctx context.Context) (mysql.SourceConfig, bool, error) {
 	current := p.Server.Observation.Source()
 	if !p.NewReplicationPassword || p.externalSource || current == nil || current.User != bundle.ReplicationUser {
@@ -107,8 +113,10 @@ func (p *planner) sourceWithNewPassword(ctx context.Context) (mysql.SourceConfig
 	return source, err == nil, err
 }
 
-// planSourceLogin stops the installation before its first change unless the source accepts the new password.
-func (p *planner) planSourceLogin(ctx context.Context) error {
+// planSourceLoginTest adds a step that logs in to the replica's source with the new replication password. It is the
+// first step of the plan, so a refused login stops the installation before any change. It adds nothing unless this
+// replica's password is to change.
+func (p *planner) planSourceLoginTest(ctx context.Context) error {
 	source, changesPassword, err := p.sourceWithNewPassword(ctx)
 	if !changesPassword {
 		return err
@@ -124,8 +132,10 @@ func (p *planner) planSourceLogin(ctx context.Context) error {
 	return nil
 }
 
-// planSourcePassword stores the new password on a replica. The sidecar is stopped meanwhile, because it owns the
-// replication threads: it must not stop the I/O thread for a failover, only to have this step start it again.
+// planSourcePassword adds a change that makes a replica reconnect to its source with the new replication password.
+// Under systemd the sidecar is stopped during that change, because the sidecar also controls the replication threads.
+// Otherwise the sidecar might stop the I/O thread for a failover, and this change would start the thread again. It
+// returns an error if the sidecar must not be stopped now, during a clone or a restart of mysqld.
 func (p *planner) planSourcePassword(ctx context.Context) error {
 	source, changesPassword, err := p.sourceWithNewPassword(ctx)
 	if !changesPassword {
@@ -157,8 +167,9 @@ func (p *planner) planSourcePassword(ctx context.Context) error {
 // semiSyncReplicaTimeout is longer than managed semi-sync takes to give up on an unreachable replica.
 const semiSyncReplicaTimeout = time.Minute
 
-// awaitSemiSyncReplica waits while commits would block. MariaDB admits no login while an account statement waits for
-// semi-sync, so the replica that could acknowledge it would be locked out.
+// awaitSemiSyncReplica waits until enough semi-sync replicas are connected for a commit to return, and fails after
+// semiSyncReplicaTimeout. It must be called before an account is changed. While such a statement waits for a semi-sync
+// acknowledgement, MariaDB admits no login, so no replica could connect to send the acknowledgement.
 func (s *Server) awaitSemiSyncReplica(ctx context.Context) error {
 	return retry.Until(ctx, semiSyncReplicaTimeout, time.Second, func() (bool, error) {
 		if s.commitsBlock(ctx) {

@@ -51,7 +51,7 @@ func TestPasswordChangePreconditions(t *testing.T) {
 			return peers
 		}
 
-		err := p.refuseNewPassword(ctx)
+		err := p.checkPasswordChange(ctx)
 		if (err != nil) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("%s: %v, want %q", name, err, c.refusal)
 		}
@@ -63,13 +63,13 @@ func TestPasswordChangePreconditions(t *testing.T) {
 func TestPasswordChangeWithExternalSource(t *testing.T) {
 	p := passwordPlanner(state.SourceStatus{User: bundle.ReplicationUser}, "db2")
 	p.Server.Observation.ReadOnly = false
-	if err := p.refuseNewPassword(t.Context()); err == nil || !strings.Contains(err.Error(), "neither") {
+	if err := p.checkPasswordChange(t.Context()); err == nil || !strings.Contains(err.Error(), "neither") {
 		t.Errorf("a writable server that no sidecar reports as the primary: %v", err)
 	}
 
 	p.externalSource = true
 	_, changesSource, _ := p.sourceWithNewPassword(t.Context())
-	if err := p.refuseNewPassword(t.Context()); err != nil || !p.isCurrentPrimary() || changesSource {
+	if err := p.checkPasswordChange(t.Context()); err != nil || !p.isCurrentPrimary() || changesSource {
 		t.Errorf("%v; primary: %t, changes the source's password: %t", err, p.isCurrentPrimary(), changesSource)
 	}
 }

@@ -33,9 +33,12 @@ const (
 	maxLogBytes = 1 << 20
 )
 
-// planRestart restarts mysqld if options require it and a restart is allowed.
+// planRestart plans a restart of mysqld if new options require one. If a restart is not allowed, it lists those options
+// in p.PendingRestart instead. It returns an error if the restart could trigger a failover, or if mysqld's options are
+// unfit for a restart.
 func (p *planner) planRestart(ctx context.Context) error {
-	// A first primary without replicas cannot be failed over.
+	// The lease file exists on a primary with automatic failover. A server that is only now joining the cluster has no
+	// replicas, so it cannot be failed over.
 	mayFailOver := p.exists(filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)) && !p.Server.joinsCluster()
 
 	switch {
@@ -56,7 +59,8 @@ func (p *planner) planRestart(ctx context.Context) error {
 	return p.refuseInvalidOptions(ctx)
 }
 
-// refuseInvalidOptions checks the operator's options, which may have changed since mysqld's last start.
+// refuseInvalidOptions returns a [checkError] if mysqld would not start with its current option files, or if a restart
+// would undo a setting that replication depends on. The operator may have edited the files since mysqld's last start.
 func (p *planner) refuseInvalidOptions(ctx context.Context) error {
 	s := p.Server
 	problems := p.lostSettings()
@@ -113,10 +117,12 @@ func (p *planner) restartServer(ctx context.Context) error {
 	return fmt.Errorf("mysqld did not start with the new options (%w). resilver has taken them back, and mysqld is running again. Fix: correct that error on %s", startErr, p.Node)
 }
 
-// startServer runs a systemctl command and waits for mysqld. systemd reports success even if the start guard refuses.
+// startServer runs `systemctl VERB` on mysqld's unit, where verb is start or restart, and waits until mysqld responds.
+// The exit status of systemctl is not enough: it reports success even if `resilver start-guard`, the unit's
+// ExecCondition, has prevented the start.
 func (p *planner) startServer(ctx context.Context, verb string) error {
 	s := p.Server
-	if err := p.runWhileServerWorks(ctx, "systemctl", verb, s.Unit); err != nil {
+	if err := p.runUnlessServerStalls(ctx, "systemctl", verb, s.Unit); err != nil {
 		return err
 	}
 
@@ -129,8 +135,9 @@ func (p *planner) startServer(ctx context.Context, verb string) error {
 	})
 }
 
-// runWhileServerWorks runs a command that waits for mysqld's shutdown or recovery, for as long as those make progress.
-func (p *planner) runWhileServerWorks(ctx context.Context, argv ...string) error {
+// runUnlessServerStalls runs a command that waits for mysqld's shutdown or recovery. It cancels the command if mysqld
+// makes no progress for commandTimeout, or after restartTimeout in total.
+func (p *planner) runUnlessServerStalls(ctx context.Context, argv ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 
@@ -145,7 +152,9 @@ func (p *planner) runWhileServerWorks(ctx context.Context, argv ...string) error
 	})
 }
 
-// revertOptions restores resilver's option files to the settings with which the server was running.
+// revertOptions restores resilver's option files to the settings with which the server was running before a failed
+// restart. If the server was writable and sidecarRuns is false, it also removes the read-only options, because no
+// sidecar would make the server writable again.
 func (p *planner) revertOptions(sidecarRuns bool) error {
 	s := p.Server
 	location := locateOptionFiles(s.Program.Args)
@@ -187,7 +196,7 @@ func (p *planner) watchErrorLog() func(context.Context) string {
 	}
 }
 
-// readLog returns a part of a file that mysqld writes, or "" if it cannot be read.
+// readLog returns up to maxLogBytes of a log file, starting at offset. It returns "" if the file cannot be read.
 func readLog(path string, offset int64) string {
 	f, err := safefile.Open(path)
 	if err != nil {

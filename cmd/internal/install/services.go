@@ -12,7 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// planUnits installs the systemd units and drop-ins of a data node, and enables the finish unit.
+// planUnits plans to write the systemd units and drop-ins of a data node. It also enables resilver-finish.service,
+// which completes an interrupted datadir swap before mysqld starts.
 func (p *planner) planUnits(ctx context.Context) error {
 	if p.NoSystemd {
 		return nil
@@ -49,7 +50,9 @@ func (p *planner) packageHasUnits() bool {
 	return p.packaged && slices.Contains([]string{"/usr", "/usr/local"}, prefix)
 }
 
-// planUnitFiles writes units and drop-ins. It reloads systemd if one has changed, now or in an interrupted installation.
+// planUnitFiles plans to write the units and drop-ins that are not up to date, followed by `systemctl daemon-reload`.
+// It also plans that reload if systemd says that one of affectedUnits needs it, as after an interrupted installation.
+// If a file of the sidecar's unit changes, it records that the sidecar must be restarted.
 func (p *planner) planUnitFiles(ctx context.Context, files []file, affectedUnits ...string) error {
 	reload := false
 	for _, f := range files {

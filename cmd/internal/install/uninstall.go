@@ -47,8 +47,10 @@ type Removal struct {
 	Warning string
 }
 
-// PlanUninstall plans an uninstallation, and changes nothing. It refuses during a rebuild. The changes are ordered so that
-// mysqld can start after each of them: a start guard whose binary is gone would keep mysqld down.
+// PlanUninstall plans an uninstallation, and changes nothing. It refuses during a rebuild, and on a primary whose
+// semi-sync resilver manages. The changes are ordered so that mysqld can start after each of them. In particular the
+// binary is removed last, because mysqld's unit runs `resilver start-guard` before each start until its drop-in is
+// gone.
 func PlanUninstall(ctx context.Context, opts RemoveOptions) (*Removal, error) {
 	p := &planner{Options: Options{Machine: opts.Machine}, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
 	configPath := p.Root + bundle.ConfigDir + bundle.ConfigFile
@@ -61,7 +63,7 @@ func PlanUninstall(ctx context.Context, opts RemoveOptions) (*Removal, error) {
 	if err := p.refuseUnfinishedRebuild(ctx, lastSeen.Datadir); err != nil {
 		return nil, err
 	}
-	if err := p.checkSemiSyncReleased(ctx); err != nil {
+	if err := p.refuseManagedSemiSync(ctx); err != nil {
 		return nil, err
 	}
 	if err := p.planWritableStart(lastSeen); err != nil {
@@ -75,8 +77,8 @@ func PlanUninstall(ctx context.Context, opts RemoveOptions) (*Removal, error) {
 	}
 
 	p.planUnitRemoval(ctx)
-	p.removeAppArmorRules()
-	removal.Warning = p.uninstallVirtualIP()
+	p.planAppArmorRemoval()
+	removal.Warning = p.planVirtualIPUninstall()
 	p.planFencingRemoval(lastSeen)
 
 	leftovers := p.listLeftovers(stagingAreas(lastSeen, p.Config.Rebuild.StagingDir))
@@ -90,8 +92,8 @@ func PlanUninstall(ctx context.Context, opts RemoveOptions) (*Removal, error) {
 	return removal, nil
 }
 
-// loadConfigOrDefault falls back to the defaults, with the file's state_dir if that can be read. A missing or invalid
-// configuration must not prevent an uninstallation.
+// loadConfigOrDefault loads the configuration file at path. If that fails, it returns the defaults, with the file's
+// state_dir if that key can be read. A missing or invalid configuration must not prevent an uninstallation.
 func loadConfigOrDefault(path string) *config.Config {
 	if cfg, err := config.LoadFile(path); err == nil {
 		return cfg
@@ -104,7 +106,8 @@ func loadConfigOrDefault(path string) *config.Config {
 	return cfg
 }
 
-// describeServerCleanup tells the operator about resilver's option file and accounts, which an uninstallation keeps.
+// describeServerCleanup fills in the path of resilver's option file and the command that drops resilver's accounts. An
+// uninstallation keeps the file and the accounts, so the operator is told how to remove them.
 func (p *planner) describeServerCleanup(removal *Removal, lastSeen mysqld.LastSeen, configPath string) {
 	ownFile := locateOptionFiles(lastSeen.CommandLine.Args).ownFile
 	if filepath.IsAbs(ownFile) && p.exists(ownFile) {
@@ -121,8 +124,9 @@ func (p *planner) describeServerCleanup(removal *Removal, lastSeen mysqld.LastSe
 	}
 }
 
-// planFencingRemoval removes the configuration of the primary lease, with which a supervisor would keep fencing mysqld.
-// On the primary it also removes the file that makes mysqld start read-only.
+// planFencingRemoval plans to remove the configuration file of the primary lease, if it exists. With that file,
+// `resilver supervise` would keep fencing mysqld after the sidecar is gone. On the primary it also plans to remove the
+// file that makes mysqld start read-only.
 func (p *planner) planFencingRemoval(lastSeen mysqld.LastSeen) {
 	leaseConfig := filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)
 	if !p.exists(leaseConfig) {
@@ -152,9 +156,10 @@ func (p *planner) reachablePeers(ctx context.Context) (self string, peers []stri
 	return status.Node, peers
 }
 
-// checkSemiSyncReleased refuses to leave a primary with managed semi-sync behind. Its commits would block indefinitely
-// once the replicas had restarted. A sidecar that does not answer cannot prevent its removal.
-func (p *planner) checkSemiSyncReleased(ctx context.Context) error {
+// refuseManagedSemiSync refuses to uninstall on a primary whose semi-sync resilver manages. The replicas would lose
+// their semi-sync settings at their next restart, and the primary's commits would then block indefinitely. On a
+// replica, or without a quorum, it only adds a note. If the sidecar does not answer, the uninstallation may proceed.
+func (p *planner) refuseManagedSemiSync(ctx context.Context) error {
 	var status admin.Status
 	if daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket); err == nil {
 		status, _ = daemon.Status(ctx)
@@ -172,8 +177,9 @@ func (p *planner) checkSemiSyncReleased(ctx context.Context) error {
 	return nil
 }
 
-// refuseUnfinishedRebuild refuses while a rebuild's records exist, or while the sidecar is busy. Only those records show
-// which datadir is the valid one, and whether the server accepted clients and writes before the rebuild.
+// refuseUnfinishedRebuild returns an error if the files that record a rebuild in progress exist, or if the sidecar is
+// cloning or restarting mysqld. Only those files show which datadir is the valid one, and whether the server accepted
+// clients and writes before the rebuild.
 func (p *planner) refuseUnfinishedRebuild(ctx context.Context, liveDatadir string) error {
 	const fix = "run `resilver cancel` if it is still cloning or waiting to swap; otherwise wait until `resilver status` shows no rebuild, then retry"
 

@@ -23,7 +23,8 @@ const (
 	virtualIPStateFile = "virtual-ip.json"
 )
 
-// address returns the virtual IP in this host's network stack.
+// address returns the object that checks for, adds and removes the virtual IP on this host. Tests replace it through
+// m.Address.
 func (m Machine) address(virtualIP config.VirtualIP) vip.Address {
 	if m.Address != nil {
 		return m.Address(virtualIP)
@@ -40,7 +41,8 @@ func (p *planner) sidecarVirtualIP() config.VirtualIP {
 	return virtualIP
 }
 
-// adoptVirtualIP applies the bundle's choice to an existing configuration.
+// adoptVirtualIP sets, changes or clears node.virtual_ip in an existing configuration, as the bundle asks. It does
+// nothing if the bundle says nothing about a virtual IP.
 func (p *planner) adoptVirtualIP() error {
 	var current string
 	if err := getKey(p.configText, virtualIPKey, &current); err != nil {
@@ -71,7 +73,8 @@ func satisfiesVirtualIP(current, wanted string) bool {
 	return have.Addr == want.Addr && (want.Device == "" || want.Device == have.Device)
 }
 
-// refuseVirtualIP reports why this host could not hold the virtual IP.
+// refuseVirtualIP returns an error if a virtual IP is configured, but this host's network interfaces or its packaged
+// resilver binary cannot support it.
 func (p *planner) refuseVirtualIP(ctx context.Context) error {
 	virtualIP, isSet := p.Config.VirtualIP()
 	if !isSet {
@@ -121,9 +124,10 @@ func (p *planner) refuseOlderPackage(ctx context.Context) error {
 	return nil
 }
 
-// planFormerVirtualIPRemoval removes the virtual IP from a host whose configuration no longer has node.virtual_ip. It
-// must precede the removal of the drop-ins: a sidecar that runs with the key would put the address back, and one
-// without the capabilities could not remove it.
+// planFormerVirtualIPRemoval plans to remove the virtual IP from a host whose configuration no longer has
+// node.virtual_ip. The sidecar is restarted first, because one that still runs with the key would put the address back.
+// This step must come before the removal of the drop-ins that grant the network capabilities, because without those the
+// sidecar could not remove the address.
 func (p *planner) planFormerVirtualIPRemoval(context.Context) error {
 	former := p.sidecarVirtualIP()
 	if _, isSet := p.Config.VirtualIP(); isSet || p.NoSystemd || !former.Addr.IsValid() {
@@ -147,9 +151,11 @@ func (p *planner) removeAddress(virtualIP config.VirtualIP) {
 	})
 }
 
-// uninstallVirtualIP plans the removal of the address, and returns a warning if this host holds it. The units must be
-// stopped first. Without a lease the address has no time limit, and would stay on this host when the role moves.
-func (p *planner) uninstallVirtualIP() (warning string) {
+// planVirtualIPUninstall plans the removal of the virtual IP from this host, and returns a warning if the host has the
+// address now. The caller must have planned to stop resilver's units first. The address must be removed explicitly:
+// without the primary lease of automatic failover it does not expire, and would stay on this host after another node
+// became the primary.
+func (p *planner) planVirtualIPUninstall() (warning string) {
 	// The sidecar's record comes first: the configuration may be broken, or edited since the sidecar started.
 	virtualIP := p.sidecarVirtualIP()
 	if !virtualIP.Addr.IsValid() {

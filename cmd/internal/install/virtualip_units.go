@@ -19,8 +19,10 @@ const (
 	sidecarCapabilities = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
 )
 
-// planVirtualIPUnits writes or removes the drop-ins, and notes which units must be restarted. It also looks at the
-// running processes, because an installation may have been interrupted, and a reload grants no capabilities.
+// planVirtualIPUnits plans to write or remove the drop-ins that give the sidecar and the fence unit the capabilities
+// for the virtual IP. It records which of the two units must be restarted. A unit also needs a restart if its running
+// process lacks the capabilities: an earlier installation may have been interrupted after it wrote the drop-in, and a
+// daemon-reload does not change a running process.
 func (p *planner) planVirtualIPUnits(ctx context.Context) error {
 	if p.NoSystemd {
 		return nil
@@ -67,9 +69,9 @@ func (p *planner) syncVirtualIPDropIn(unit string, wanted bool) (changed bool, e
 	return true, nil
 }
 
-// planFenceRestart restarts the fence unit if its capabilities have changed. It must follow planSidecar. The primary is
-// fenced unless one of the two processes renews its lease, so they restart one after the other, and the fence process,
-// which is slower to take over, restarts last.
+// planFenceRestart plans to restart the fence unit if its capabilities have changed. That unit renews the primary lease
+// when the sidecar does not, and the primary is fenced if neither does. So the two processes restart one after the
+// other. The fence process is slower to take over the renewal, so it restarts last: this step must follow planSidecar.
 func (p *planner) planFenceRestart(context.Context) error {
 	if p.restartFence {
 		p.addCommand("systemctl", "try-restart", fenceUnit)
@@ -77,8 +79,9 @@ func (p *planner) planFenceRestart(context.Context) error {
 	return nil
 }
 
-// FenceCannotRenewVirtualIP reports whether the running fence unit lacks what its drop-in grants, or will lack it after
-// its next restart. It is false if that cannot be determined, as on a host without systemd.
+// FenceCannotRenewVirtualIP reports whether the running fence unit lacks CAP_NET_ADMIN or netlink sockets, now or after
+// its next restart. The unit needs both to keep the virtual IP from expiring while the sidecar is down. The result is
+// false if the unit is not running, or if systemd cannot be asked.
 func (m Machine) FenceCannotRenewVirtualIP(ctx context.Context) bool {
 	if m.mainPID(ctx, fenceUnit) == 0 {
 		return false

@@ -29,8 +29,9 @@ func configuredWebhook(text string) (config.Notify, error) {
 	return current, err
 }
 
-// adoptWebhook applies the bundle's choice to a new or existing configuration. It writes notify.webhook_format only
-// if the value changes, because older releases reject that key.
+// adoptWebhook sets or removes the webhook keys in the configuration, as the bundle asks. It does nothing if the bundle
+// says nothing about a webhook. It writes notify.webhook_format only if the value changes, because older releases
+// reject that key.
 func (p *planner) adoptWebhook(ctx context.Context) error {
 	if p.Bundle.Webhook == "" {
 		return nil
@@ -60,7 +61,8 @@ func (p *planner) adoptWebhook(ctx context.Context) error {
 	return p.setConfigKey(webhookFormatKey, quote.YAML(p.Bundle.Webhook))
 }
 
-// removeWebhook removes setup's webhook, and keeps an operator's.
+// removeWebhook plans to delete the URL file of the webhook that `resilver setup` configured, and clears the
+// configuration keys that refer to it. A webhook that the operator has configured with another file is kept.
 func (p *planner) removeWebhook(current config.Notify) error {
 	if p.exists(clusterWebhookPath) {
 		p.addChange("delete "+clusterWebhookPath, func(context.Context) error { return os.Remove(p.Root + clusterWebhookPath) })
@@ -95,8 +97,8 @@ func (p *planner) refusePackageWithoutWebhook(ctx context.Context) error {
 	return nil
 }
 
-// RecoverWebhook gives the cluster the webhook that setup has configured on a node. installed has that node's files by
-// name. An operator's own webhook stays a setting of its node.
+// RecoverWebhook copies into cluster the webhook that `resilver setup` has configured on a node. installed holds the
+// contents of that node's files, by name. A webhook that the operator has configured for that node alone is not copied.
 func RecoverWebhook(cluster *bundle.Cluster, installed map[string]string) error {
 	current, err := configuredWebhook(installed[bundle.ConfigFile])
 	if err != nil || current.WebhookFile != clusterWebhookPath {

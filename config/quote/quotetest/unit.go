@@ -13,7 +13,8 @@ import (
 // systemdBinary can parse units and dump their settings, with --test.
 const systemdBinary = "/lib/systemd/systemd"
 
-// ParseUnit returns a unit's settings as systemd has parsed them. A command has one argument per line.
+// ParseUnit has systemd parse the text of a service unit, and returns the values of each setting, by name. The value of
+// a command, such as ExecStart, has one argument per line.
 func ParseUnit(t *testing.T, unit string) map[string][]string {
 	t.Helper()
 	if _, err := os.Stat(systemdBinary); err != nil {
@@ -46,6 +47,7 @@ func ParseUnit(t *testing.T, unit string) map[string][]string {
 	return parseDump(t, dump)
 }
 
+// parseDump extracts the settings of one unit from the output of `systemd --test`.
 func parseDump(t *testing.T, dump string) map[string][]string {
 	t.Helper()
 	settings, command := map[string][]string{}, ""
