@@ -61,7 +61,7 @@ func failoverEvent(change state.RoleChange) event {
 	return e.escalatedIfLost(f)
 }
 
-// failoverUpdateEvent corrects what the failover's message said about data loss.
+// failoverUpdateEvent returns the event that corrects what the first message about a failover said about data loss.
 func failoverUpdateEvent(change state.RoleChange) event {
 	f := change.Failover
 	e := event{
@@ -134,6 +134,8 @@ func historyEvent(r model.Record) (event, bool) {
 	return e, true
 }
 
+// operationName returns the name that messages use for the operation in a history record, such as "rebuild" or "row
+// repair".
 func operationName(r model.Record) string {
 	switch {
 	case r.IsDrill(), r.IsRollback():

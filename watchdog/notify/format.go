@@ -124,7 +124,8 @@ func encode(m Message, format string) ([]byte, error) {
 	return json.Marshal(service.payload(state.Abbreviate(plainText(m.Text), maxChatText)))
 }
 
-// addQuery adds the format's parameters to a URL. It keeps the existing ones as they are written.
+// addQuery adds to a webhook URL the query parameters that the format's chat service needs, unless the URL already has
+// them. It does not re-encode the existing parameters.
 func addQuery(u *url.URL, format string) {
 	service, _ := serviceWithFormat(format)
 	for name, value := range service.query {
@@ -160,8 +161,8 @@ func (e *FormatError) Error() string {
 	return fmt.Sprintf("the URL belongs to %s, which needs the format %s and does not display %s", e.Service, e.Want, e.Have)
 }
 
-// CheckFormat returns a [*FormatError] or nil. A request cannot replace this check: Teams responds with 202 to any
-// JSON, and discards it later.
+// CheckFormat returns a [*FormatError] if the URL belongs to a known chat service that does not display the format, and
+// otherwise nil. A test request cannot replace this check: Teams responds with 202 to any JSON, and discards it later.
 func CheckFormat(address secret.Secret, format string) error {
 	service, isKnown := serviceWithFormat(DetectFormat(address))
 	if !isKnown || format == service.format || slices.Contains(service.alsoDisplays, format) {

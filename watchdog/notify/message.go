@@ -102,8 +102,8 @@ var (
 	spaces = regexp.MustCompile(` {2,}`)
 )
 
-// plainText removes what chat services would turn into a mention, a link or formatting. Escaping is no option, because
-// each service has its own.
+// plainText returns text without the characters that chat services would turn into a mention, a link or formatting.
+// Escaping them is no option, because each service has its own way of escaping.
 func plainText(text string) string {
 	text = strings.NewReplacer("@", "(at)", "://", ": //").Replace(text)
 	return strings.TrimSpace(spaces.ReplaceAllString(markup.ReplaceAllString(text, " "), " "))

@@ -70,13 +70,14 @@ type Notifier struct {
 	failure        Failure
 }
 
-// Failure is the last request of a node, if that failed.
+// Failure is the time and the error of this node's last webhook request.
 type Failure struct {
 	At  time.Time
 	Err error // nil if the last request succeeded, or none was made
 }
 
-// New loads the messages that an earlier process has left. It sends nothing until it runs.
+// New returns a Notifier with the queued messages that an earlier process has saved. It sends nothing until
+// [Notifier.Run] is called.
 func New(o Options) (*Notifier, error) {
 	if o.Cluster == "" || o.Node == "" || o.StateDir == "" || o.Observe == nil || o.Peers == nil || o.Send == nil || o.Count == nil || o.Logger == nil {
 		return nil, errors.New("notify: an option is missing")
@@ -93,8 +94,8 @@ func New(o Options) (*Notifier, error) {
 
 func (n *Notifier) path() string { return filepath.Join(n.opts.StateDir, stateFile) }
 
-// Run observes the cluster and sends messages until ctx is done, which also cancels a running request. It does not fail
-// if requests or writes do.
+// Run observes the cluster and sends messages until ctx is done, which also cancels a running request. It always
+// returns nil: failed webhook requests and failed writes of the state file are only logged.
 func (n *Notifier) Run(ctx context.Context) error {
 	var sender sync.WaitGroup
 	sender.Go(func() { n.sendLoop(ctx) })
@@ -115,7 +116,8 @@ func (n *Notifier) Run(ctx context.Context) error {
 	return nil
 }
 
-// observe queues the messages that are due, and reports whether the outbox is idle.
+// observe takes a snapshot of the cluster, queues the messages that are due, and logs those that a full queue has
+// dropped. idle means that no message is queued, and no problem is present or waiting to be reported as resolved.
 func (n *Notifier) observe() (idle bool) {
 	snapshot := n.opts.Observe()
 
@@ -151,7 +153,8 @@ func (n *Notifier) save() {
 	})
 }
 
-// Ledger returns what the other nodes need to know to avoid sending duplicates.
+// Ledger returns what the other nodes need to know to avoid sending duplicates: the messages that were delivered, the
+// problems that this node sees, the message that it is sending, and what remains of a Retry-After.
 func (n *Notifier) Ledger() model.NotificationLedger {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -163,7 +166,8 @@ func (n *Notifier) Ledger() model.NotificationLedger {
 	}
 }
 
-// readLedgers merges the other nodes' ledgers into the outbox, and returns them.
+// readLedgers asks the other nodes for their ledgers, which say what each has delivered, is sending and sees as a
+// problem. It removes the delivered messages from this node's queue, and returns the ledgers.
 func (n *Notifier) readLedgers(ctx context.Context) []model.NotificationLedger {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
@@ -186,7 +190,8 @@ func (n *Notifier) sendLoop(ctx context.Context) {
 	}
 }
 
-// sendNext makes one attempt to deliver the oldest message, unless another node does or has.
+// sendNext makes one attempt to deliver the oldest queued message. It sends nothing if another node is sending that
+// message or has delivered it, or during a backoff. After a failure it schedules a retry, or drops the message.
 func (n *Notifier) sendNext(ctx context.Context) {
 	next, ok := n.claimNext()
 	if !ok {
@@ -215,7 +220,8 @@ func (n *Notifier) sendNext(ctx context.Context) {
 	n.save()
 }
 
-// claimNext claims the oldest queued message. It returns false if there is none, or during a backoff.
+// claimNext returns the oldest queued message, and records that this node is about to send it, so that the other nodes
+// do not. It returns false if the queue is empty, or during a backoff.
 func (n *Notifier) claimNext() (queued, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -239,7 +245,8 @@ func (n *Notifier) isQueued(q queued) bool {
 	return n.outbox.index(q.Message.ID) >= 0
 }
 
-// scheduleRetry counts a failed attempt. If it was the last, it removes the message and returns false.
+// scheduleRetry counts a failed attempt to send q, and sets the time of the next one. After maxAttempts, or an HTTP
+// status that is not temporary, it removes the message from the queue instead and returns false.
 func (n *Notifier) scheduleRetry(q queued, err error) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -293,7 +300,8 @@ func (n *Notifier) reportDropped(q queued, cause error) {
 	n.opts.Logger.Error("webhook message dropped", "id", q.Message.ID, "text", q.Message.Text, "error", cause)
 }
 
-// LastFailure returns the result of this node's last request.
+// LastFailure returns the time and the error of this node's last webhook request. Err is nil if that request succeeded,
+// or none was made.
 func (n *Notifier) LastFailure() Failure {
 	n.mu.Lock()
 	defer n.mu.Unlock()

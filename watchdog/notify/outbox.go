@@ -15,7 +15,7 @@ const (
 	maxQueued = 100
 	// maxAge is how late an event is still sent, as by a node that was down.
 	maxAge = 24 * time.Hour
-	// keepEvents is how long the marks of events are kept. It exceeds maxAge by more than any clock skew.
+	// keepEvents is how long a sent event is remembered. It exceeds maxAge by more than any clock skew.
 	keepEvents = 2 * maxAge
 
 	resolveAfter = 30 * time.Second
@@ -95,6 +95,8 @@ func (o *outbox) observe(s Snapshot, now time.Time) (dropped []queued) {
 	return dropped
 }
 
+// queueEvents queues a message for each event that has not been queued or delivered before. It skips events that are
+// older than maxAge, or from before this node had a webhook. It also forgets the records of old events.
 func (o *outbox) queueEvents(events []event, now time.Time) {
 	for _, e := range events {
 		_, known := o.Raised[e.key]
@@ -110,13 +112,16 @@ func (o *outbox) queueEvents(events []event, now time.Time) {
 	maps.DeleteFunc(o.Delivered, isExpired)
 }
 
-// isMarkExpired reports whether a mark is no longer needed. Those of problems are kept, because they number the ids.
+// isMarkExpired reports whether the record (mark) of a topic's last message is old enough to be forgotten. That applies
+// only to events. The record of a problem never expires, because its sequence number gives the id of the next message
+// about that problem.
 func isMarkExpired(topic string, mark model.NotificationMark, now time.Time) bool {
 	_, isProblem := problemOf(topic)
 	return !isProblem && now.Sub(mark.At.Time) > keepEvents
 }
 
-// problemOf is the inverse of [Problem.topic]. ok is false for an event, and for a problem of a newer release.
+// problemOf parses a topic of the form "kind" or "kind:node" into the problem that it names; see [Problem.topic]. ok is
+// false for the topic of an event, and for a kind of problem that only a newer release knows.
 func problemOf(topic string) (p Problem, ok bool) {
 	kind, node, _ := strings.Cut(topic, ":")
 	_, ok = problemKinds[Kind(kind)]
@@ -209,13 +214,15 @@ func problemID(topic string, mark model.NotificationMark) string {
 	return fmt.Sprintf("%s:%d", topic, mark.Sequence)
 }
 
+// add queues a message, and records it as the latest of its topic, which is the event or problem that it is about.
 func (o *outbox) add(topic string, mark model.NotificationMark, m Message) {
 	o.Raised[topic] = mark
 	o.Queue = append(o.Queue, queued{Topic: topic, Mark: mark, Message: m.withEnvelope(o.cluster, o.node, mark.At.Time)})
 	o.changed = true
 }
 
-// merge takes in what another node has delivered, and the problems that it sees.
+// merge updates the outbox from another node's report. It removes the messages that were already delivered from the
+// queue. For each problem that the other node still sees, it restarts the wait before that problem counts as resolved.
 func (o *outbox) merge(other model.NotificationLedger, now time.Time) {
 	for topic, mark := range other.Delivered {
 		if !isMarkExpired(topic, mark, now) {
@@ -223,7 +230,7 @@ func (o *outbox) merge(other model.NotificationLedger, now time.Time) {
 		}
 	}
 
-	// Nodes that disagree would otherwise report and resolve a problem in turns.
+	// Otherwise this node would resolve a problem that the other node then reports again, over and over.
 	for _, topic := range other.Problems {
 		delete(o.absentSince, topic)
 	}
@@ -250,5 +257,5 @@ func (o *outbox) index(id string) int {
 	return slices.IndexFunc(o.Queue, func(q queued) bool { return q.Message.ID == id })
 }
 
-// idle reports whether nothing is queued, wrong, or waiting to be resolved.
+// idle reports whether no message is queued, and no problem is present or waiting to be reported as resolved.
 func (o *outbox) idle() bool { return len(o.Queue)+len(o.present)+len(o.absentSince) == 0 }

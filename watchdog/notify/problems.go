@@ -76,8 +76,8 @@ var problemKinds = map[Kind]struct {
 	KindCertificateExpired:  {Critical, "No node has an expired certificate any more."},
 }
 
-// Problems lists what is wrong now. Without quorum it lists only that and certificates, which may be the cause,
-// because this node's view may be outdated.
+// Problems lists the cluster's current problems. Without quorum, this node's view may be outdated. It then lists only
+// the loss of quorum, and certificate problems, which may have caused that loss.
 func Problems(s Snapshot) []Problem {
 	if !s.Status.Quorum {
 		noQuorum := Problem{Kind: KindNoQuorum, After: afterOutage, Text: noQuorumText(s.Status)}
@@ -108,7 +108,8 @@ func noQuorumText(s admin.Status) string {
 	return text + ". Start the sidecars or restore the network."
 }
 
-// certificateProblems returns at most one problem of each kind, because all certificates usually expire together.
+// certificateProblems returns the problems of expired certificates, expiring certificates and expiring CAs. It combines
+// all warnings of one kind into one problem, because all certificates usually expire together.
 func certificateProblems(s admin.Status) []Problem {
 	texts := map[Kind]string{}
 	for _, w := range s.Certificates {
@@ -127,7 +128,7 @@ func certificateProblems(s admin.Status) []Problem {
 		switch {
 		case texts[kind] != "":
 			all = append(all, Problem{Kind: kind, After: afterGossip, Text: strings.TrimSpace(texts[kind])})
-		case s.HasExpiredCertificate(): // expiring does not resolve the warning
+		case s.HasExpiredCertificate(): // a certificate that has now expired must not resolve the warning
 			all = append(all, Problem{Kind: kind, Undecided: true})
 		}
 	}
@@ -256,7 +257,8 @@ func nodeProblem(s Snapshot, name string) (Problem, bool) {
 	return p, true
 }
 
-// memberStatus describes any member like a data node. One that gossip has never seen is unreachable.
+// memberStatus returns the status of a cluster member, which may be a data node or an arbiter. An arbiter that is not
+// healthy, and a member that gossip has never seen, get the condition that their sidecar is unreachable.
 func memberStatus(s admin.Status, name string) admin.NodeStatus {
 	if i := slices.IndexFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Name == name }); i >= 0 {
 		return s.Nodes[i]

@@ -44,20 +44,22 @@ func NewWebhook(cfg config.Notify, proxy func(*http.Request) (*url.URL, error)) 
 	}}
 }
 
-// CheckFile returns why the file yields no URL, or nil.
+// CheckFile returns an error if no valid URL can be read from the webhook's file.
 func (w *Webhook) CheckFile() error {
 	_, err := w.url()
 	return err
 }
 
-// FormatMismatch returns nil unless the file has the URL of a known service that does not display the format. Send does
-// not check this, because a URL of Teams Workflows may also lead to a custom flow that reads the JSON.
+// FormatMismatch returns an error if the webhook's URL belongs to a known chat service that does not display the
+// configured format, and otherwise nil. Send does not check this, because a URL of Teams Workflows may also lead to a
+// custom flow that reads the JSON.
 func (w *Webhook) FormatMismatch() *FormatError {
 	address, _ := w.url() // CheckFile reports the error
 	mismatch, _ := errors.AsType[*FormatError](CheckFormat(address, w.format))
 	return mismatch
 }
 
+// url reads the webhook's URL from its file, and gives up if the read takes longer than statedir.SyncTimeout.
 func (w *Webhook) url() (secret.Secret, error) {
 	result, err := w.reads.Read(statedir.SyncTimeout, func() urlResult {
 		address, err := ReadURL(w.file)
@@ -69,7 +71,8 @@ func (w *Webhook) url() (secret.Secret, error) {
 	return result.url, result.err
 }
 
-// Send makes one request. The error is a [*StatusError] if the receiver responded with a status other than 2xx.
+// Send posts a message to the webhook once. The error is a [*StatusError] if the HTTP server responded with a status
+// other than 2xx.
 func (w *Webhook) Send(ctx context.Context, m Message) error {
 	address, err := w.url()
 	if err != nil {
@@ -121,7 +124,8 @@ func (e *StatusError) Error() string {
 // Temporary reports whether the same request may succeed later.
 func (e *StatusError) Temporary() bool { return e.Code == http.StatusTooManyRequests || e.Code >= 500 }
 
-// retryAfter reads a number of seconds or a date (RFC 9110, section 10.2.3). It returns 0 for anything else.
+// retryAfter returns the wait that a Retry-After header asks for, as a number of seconds or a date (RFC 9110, section
+// 10.2.3). It returns 0 for anything else.
 func retryAfter(header string, now time.Time) time.Duration {
 	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil {
 		return time.Duration(seconds) * time.Second
@@ -132,8 +136,9 @@ func retryAfter(header string, now time.Time) time.Duration {
 	return 0
 }
 
-// withoutURL replaces an error of net/http by a fixed description. Unwrapping the url.Error is not enough: the errors
-// inside name the host, which is the secret with some services, or quote the response.
+// withoutURL replaces an error of net/http by a fixed description that reveals no part of the secret webhook URL.
+// Unwrapping the url.Error is not enough: the errors inside name the host, which is the secret with some services, or
+// quote the response.
 func withoutURL(err error) error {
 	_, isDNS := errors.AsType[*net.DNSError](err)
 	_, isCertificate := errors.AsType[*tls.CertificateVerificationError](err)

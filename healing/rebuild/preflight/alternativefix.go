@@ -12,9 +12,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkAlternativeFix looks for faults that resemble missing data, but that a clone would not fix or is not needed for.
-// For example, files that mysqld cannot read appear to be missing, and a statement on a lost temporary table would fail
-// on a clone too.
+// checkAlternativeFix records advice for a replication fault that resembles missing data, but that a clone would not
+// fix or is not needed for. For example, files that mysqld cannot read appear to be missing, and a statement on a lost
+// temporary table would fail on a clone too. For a manual rebuild it records no advice, only the binary log of a
+// LOST_EVENTS incident.
 func (c *factCollector) checkAlternativeFix() {
 	if !c.facts.Self.Reachable {
 		return
@@ -36,8 +37,9 @@ func (c *factCollector) checkAlternativeFix() {
 	}
 }
 
-// incidentLog returns the binary log with the LOST_EVENTS incident if a MariaDB primary is still writing it.
-// MariaDB sends the incident to every replica that starts in that log, even at a later GTID.
+// incidentLog returns the name of the primary's binary log in which this replica has met a LOST_EVENTS incident, if the
+// primary is still writing that log. Otherwise, and always on MySQL, it returns "". MariaDB sends the incident to every
+// replica that starts in that log, even at a later GTID.
 func (c *factCollector) incidentLog() string {
 	log, _, _ := strings.Cut(c.facts.Primary.Report.Log, "@")
 	if c.facts.Self.Flavor != "mariadb" || log != c.facts.Self.Source().Log {

@@ -33,7 +33,8 @@ type Options struct {
 	FetchOrigin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)
 	// Dataless returns this server's errant GTIDs that are known to change no data. It may be nil.
 	Dataless func() model.DatalessGTIDs
-	// NeverAcknowledged, if set, is as in [state.TailEvidence].
+	// NeverAcknowledged reports whether no client saw the errant transactions in span succeed, because they were still
+	// waiting for a semi-sync acknowledgement when this node failed as the primary. It may be nil.
 	NeverAcknowledged func(span state.WriteSpan, self state.Observation) bool
 	// User and Password are the replication credentials to use if the live server has none stored. Password is called
 	// at each use, because it may change. It may be nil.
@@ -43,7 +44,8 @@ type Options struct {
 	DebianConfig string
 }
 
-// MaintenanceLogin reads the host's maintenance login, which a rebuild keeps.
+// MaintenanceLogin reads from debian.cnf the account with which the host's package scripts log in to mysqld. A rebuild
+// keeps that account. The result is the zero value if no such file is configured.
 func (o *Options) MaintenanceLogin() (mysql.MaintenanceLogin, error) {
 	if o.DebianConfig == "" {
 		return mysql.MaintenanceLogin{}, nil
@@ -74,15 +76,15 @@ type Checker struct {
 	blockers        cachedBlockers
 	diskUsage       map[datadir.Ref]cachedDiskUsage // the sizes of old datadirs
 
-	// These serve policy.ListingsRecent.
+	// These run slow queries in the background for requests that accept an earlier result (policy.ListingsRecent).
 	tablespaceListing listing
 	objectListing     listing
 }
 
-// GatherFacts collects what a rebuild's guards need to know about the local server, its disks, the donor candidates and
-// the primary. The primary is queried last, so that its GTID set covers the sets read before. It writes only scratch
-// files in and next to the staging area, with which it tests the swap, and on MariaDB the record of errant GTIDs in
-// state_dir.
+// GatherFacts collects what a rebuild's safety checks need to know about the local server, its disks, the donor
+// candidates and the primary. The primary is queried last, so that its GTID set is at least as recent as those of the
+// other nodes. GatherFacts writes only scratch files in and next to the staging area, with which it tests the swap of
+// the datadirs, and on MariaDB the record of errant GTIDs in state_dir.
 func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.RebuildRequest) policy.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.ReadLogsTimeout)
 	defer cancel()
@@ -105,7 +107,8 @@ func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.R
 	return collector.facts
 }
 
-// collect runs all checks in order. requestedDonor is the only candidate to query, or "" for all.
+// collect runs the checks that apply to the requested operation, and stores their results in c.facts. requestedDonor is
+// the only donor candidate to query, or "" for all.
 func (c *factCollector) collect(requestedDonor string) {
 	c.facts.Self = c.checker.Server.Observe(c.ctx)
 	if !c.facts.Self.Reachable {
@@ -178,7 +181,7 @@ func (c *factCollector) checkLocalNode() {
 	c.checkMethods()
 	c.checkStartsReadOnly()
 	c.checkNextServerID()
-	if !c.provision && !c.rejoin { // those log in to the primary, so collect checks them once it has answered
+	if !c.provision && !c.rejoin { // for those two, collect checks the account once the primary has answered
 		c.checkReplicationAccount()
 	}
 	if !c.provision {
@@ -217,7 +220,7 @@ type factCollector struct {
 }
 
 // isServerKnown reports whether the local mysqld is either reachable or known to be down. Otherwise the checks of that
-// server are skipped, and the "server" guard fails.
+// server are skipped, and the safety check "server" fails.
 func (c *factCollector) isServerKnown() bool { return c.facts.Self.Reachable || c.isDown() }
 
 // isDown reports whether the local mysqld is known to be down. The checks then use its last known state.

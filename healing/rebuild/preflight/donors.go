@@ -44,6 +44,7 @@ func (c *factCollector) queryPeers(requestedDonor string) {
 	}
 }
 
+// queryPeer asks one node's sidecar for its state. A failure is returned in the result's Err field.
 func (c *factCollector) queryPeer(node string) policy.DonorFacts {
 	ctx, cancel := context.WithTimeout(c.ctx, PeerTimeout)
 	defer cancel()
@@ -55,8 +56,9 @@ func (c *factCollector) queryPeer(node string) policy.DonorFacts {
 	return policy.DonorFacts{Node: node, State: &peerState}
 }
 
-// compareGTIDs finds the errant GTIDs of this node and of each donor candidate, and what each candidate lacks. It
-// returns this node's executed GTID set.
+// compareGTIDs records in c.facts the errant GTIDs of this node and of each donor candidate, and the transactions that
+// each candidate lacks. On MariaDB it also stores this node's errant GTIDs in state_dir. It returns this node's
+// executed GTID set, or "" if the sets cannot be compared.
 func (c *factCollector) compareGTIDs() (executed string) {
 	if reason := c.whyCannotCompare(); reason != "" {
 		c.facts.Errant.Err = reason
@@ -117,8 +119,10 @@ func (c *factCollector) whyCannotCompare() string {
 	return c.facts.PrimaryErr
 }
 
-// runErrantChecks compares each GTID set with the primary's. A replica can be ahead of its source's own set for a
-// moment. So if any result needs confirmation, the comparison is repeated for up to the policy's ErrantConfirm.
+// runErrantChecks fills in each check with the GTIDs of its set that the primary lacks. A replica can receive a
+// transaction a moment before the primary lists it as executed, and the transaction then only appears errant. So if
+// needsConfirmation is true for any result, the comparison is repeated with fresh GTID sets from the primary, for up to
+// the policy's ErrantConfirm.
 func (c *factCollector) runErrantChecks(checks []*gtids.ErrantCheck, needsConfirmation func(*gtids.ErrantCheck) bool) {
 	refetchPrimary := func(ctx context.Context) (model.PeerState, error) {
 		return FetchPeerState(ctx, c.checker.Peers, c.role.Primary)
@@ -131,7 +135,8 @@ func (c *factCollector) runErrantChecks(checks []*gtids.ErrantCheck, needsConfir
 	}
 }
 
-// isAlreadyConfirmed reports whether a check is this node's, and has found the same errant set as a recent run.
+// isAlreadyConfirmed reports whether check is of this node's GTIDs, and has found the same errant set as a recent run
+// of the checks. Such a set need not be compared with the primary's again.
 func (c *factCollector) isAlreadyConfirmed(check *gtids.ErrantCheck) bool {
 	c.checker.mu.Lock()
 	defer c.checker.mu.Unlock()
@@ -141,8 +146,8 @@ func (c *factCollector) isAlreadyConfirmed(check *gtids.ErrantCheck) bool {
 		cached.serverUUID == c.facts.Self.ServerUUID && cached.isFresh()
 }
 
-// localGTIDs returns the local server's executed GTIDs, without and with those that it has only received. If the server
-// is down, they are read from its logs.
+// localGTIDs returns the local server's executed GTID set, and that set together with the GTIDs in its relay logs. If
+// the server is down, both are read from its log files.
 func (c *factCollector) localGTIDs() (executed, executedOrReceived string, err error) {
 	if c.isDown() {
 		return c.checker.GTIDsFromLogs(c.ctx, c.lastSeen)
@@ -151,8 +156,9 @@ func (c *factCollector) localGTIDs() (executed, executedOrReceived string, err e
 	return c.facts.Self.Executed, executedOrReceived, err
 }
 
-// checkDonorGTIDs records which transactions a donor candidate lacks that the primary has purged, or that this node
-// needs. The caller checks that the candidate has no errant GTIDs, because that needs confirmation.
+// checkDonorGTIDs records in donor two sets of transactions that this donor candidate lacks. Purged has those that are
+// no longer in the primary's binary logs. Missing has those that a clone for this node must contain. The caller checks
+// separately whether the candidate has errant GTIDs, because that may take repeated comparisons.
 func (c *factCollector) checkDonorGTIDs(donor *policy.DonorFacts, localExecuted string) {
 	donorExecuted := donor.State.Observation.Executed
 	donor.Purged = policy.CheckResultOf(c.facts.Primary.Observation.PurgedBeyond(donorExecuted))

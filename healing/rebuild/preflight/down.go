@@ -15,8 +15,8 @@ import (
 // state counts as unknown.
 const defaultExitWait = 5 * time.Second
 
-// checkDownServer determines whether an unreachable mysqld is really down. If so, its last known state replaces the
-// failed observation.
+// checkDownServer determines whether an unreachable mysqld is really down, and records the result in c.facts.Down. If
+// mysqld is down and its last known state allows a rebuild, that state replaces the failed observation in c.facts.Self.
 func (c *factCollector) checkDownServer() {
 	lastSeen, err := c.checker.LastSeen()
 	down := &policy.DownServer{Since: lastSeen.Observation.At}

@@ -18,8 +18,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// cachedErrantTrace is what the local logs showed about a set of errant GTIDs. It is cached because reading large logs
-// is slow, and a rebuild that other guards block is planned again and again.
+// cachedErrantTrace is the result of reading a set of errant transactions from the local binary and relay logs. It is
+// cached because reading large logs is slow, and a rebuild that other safety checks block is planned again and again.
 type cachedErrantTrace struct {
 	set        string
 	serverUUID string
@@ -38,11 +38,12 @@ const (
 	traceCacheTTL = time.Minute
 	// failedTraceCacheTTL applies if the trace was inconclusive, for example because a tool is missing.
 	failedTraceCacheTTL = 10 * time.Second
-	// traceCostFactor keeps a slow trace for this many times its duration, so that the logs are idle most of the time.
+	// traceCostFactor keeps a slow trace for this many times its duration, so that little time goes to reading logs.
 	traceCostFactor = 20
 )
 
-// isFresh reports whether the trace is recent enough to be reused.
+// isFresh reports whether this result of reading the logs is recent enough to be reused. It expires sooner after an
+// error that a retry may fix, and later if the logs were slow to read.
 func (t cachedErrantTrace) isFresh() bool {
 	ttl := traceCacheTTL
 	_, isPermanent := errors.AsType[*archive.NotArchivableError](t.err)
@@ -52,8 +53,9 @@ func (t cachedErrantTrace) isFresh() bool {
 	return time.Since(t.at) < max(ttl, traceCostFactor*t.took)
 }
 
-// analyzeErrant determines what this node's errant transactions do. If they change no data, they do not block a
-// rebuild. Otherwise it checks whether they can be archived, if that is allowed.
+// analyzeErrant reads what this node's errant transactions do, and records in c.facts whether they can be discarded,
+// rolled back or archived. If they can be discarded because they change no data, it clears c.facts.Errant.Problem, so
+// that they do not block a rebuild.
 func (c *factCollector) analyzeErrant() {
 	set := c.facts.Errant.Problem
 	if c.facts.Errant.UnknownReason() != "" || set == "" || c.provision { // an empty server has nothing to analyze
@@ -104,7 +106,8 @@ func (c *factCollector) analyzeErrant() {
 	}
 }
 
-// checkArchivable returns whether the traced transactions can be archived. reuseErr is the result of
+// checkArchivable returns whether the errant transactions in trace can be archived. A permanent obstacle becomes the
+// result's Problem, and any other error makes the result inconclusive. reuseErr is the result of
 // [archive.CheckGTIDReuse].
 func checkArchivable(trace cachedErrantTrace, reuseErr error) policy.CheckResult {
 	var err error
@@ -139,8 +142,9 @@ func (c *factCollector) advanceSequenceHint(set string) string {
 	return hint
 }
 
-// checkMySQLGTIDReuse returns a problem and its fix if a rebuilt MySQL server would reuse the GTIDs of harmless errant
-// transactions. That can happen only with a rollback or --wipe-first, because other rebuilds change the server_uuid.
+// checkMySQLGTIDReuse returns a problem and its fix if a rebuilt MySQL server would assign the GTIDs in set to new
+// transactions. set has errant transactions that change no data, which the rebuild discards. Reuse can happen only with
+// a rollback or --wipe-first, because other rebuilds change the server_uuid.
 func (c *factCollector) checkMySQLGTIDReuse(set string) (problem, hint string) {
 	keepsServerUUID := c.rollback || c.wipeFirst
 	if c.facts.Self.Flavor == "mariadb" || !keepsServerUUID {
@@ -158,8 +162,9 @@ func (c *factCollector) checkMySQLGTIDReuse(set string) (problem, hint string) {
 		"commit an empty transaction for each of these GTIDs on the primary: `SET gtid_next='GTID'; BEGIN; COMMIT; SET gtid_next='AUTOMATIC'`"
 }
 
-// traceErrant reads from the local logs what the errant transactions in set do. It reuses or extends the cached trace
-// if it can.
+// traceErrant reads from the local logs what the errant transactions in set do, and caches the result. If the cached
+// result is for the same set, it is returned instead. So is one for a part of set that already changes data. If that
+// part changes no data, only the other transactions are read, except for a rejoin.
 func (c *factCollector) traceErrant(set string) cachedErrantTrace {
 	trace := cachedErrantTrace{set: set, serverUUID: c.facts.Self.ServerUUID, at: time.Now()}
 	paths, err := c.readPathVariables()
@@ -206,8 +211,9 @@ func (c *factCollector) traceErrant(set string) cachedErrantTrace {
 	return trace
 }
 
-// cachedTrace returns the last errant trace. It is valid if it is recent, is of the same server, includes what this
-// request needs, and the binary logs have not been reset since.
+// cachedTrace returns the last result of reading errant transactions from the logs. The result is valid if it is
+// recent, is of the same server, and the binary logs have not been reset since. For a rejoin, it must also say whether
+// the transactions can be rolled back.
 func (c *factCollector) cachedTrace(logs binlog.Logs, newestLog string) (cached cachedErrantTrace, isValid bool) {
 	c.checker.mu.Lock()
 	cached = c.checker.errantTrace
@@ -272,7 +278,8 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, set, already
 }
 
 // FindErrant returns the transactions that this replica has and its primary lacks, and what they do. known is the
-// previous result. It is returned unchanged on an error, or if it was complete and the set is still the same.
+// result of the previous call. FindErrant returns known unchanged on an error. It also does so if the errant set is
+// still the same, and the previous call was able to analyze it.
 func (c *Checker) FindErrant(ctx context.Context, view state.View, known model.ErrantTransactions) (model.ErrantTransactions, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.ReadLogsTimeout)
 	defer cancel()
@@ -303,8 +310,9 @@ func (c *Checker) FindErrant(ctx context.Context, view state.View, known model.E
 	return collector.facts.ErrantTransactions, nil
 }
 
-// findErrantGTIDs observes this node and the primary, and returns this node's errant GTIDs, including recorded ones. A
-// result that equals knownSet is not confirmed again.
+// findErrantGTIDs observes this node and the primary, and returns this node's errant GTIDs. On MariaDB they include
+// those in the stored [ErrantRecord], which it updates. A set that differs from knownSet is confirmed by repeating the
+// comparison.
 func (c *factCollector) findErrantGTIDs(knownSet string) (string, error) {
 	c.facts.Self = c.checker.Server.Observe(c.ctx)
 	if !c.facts.Self.Reachable {
@@ -315,7 +323,7 @@ func (c *factCollector) findErrantGTIDs(knownSet string) (string, error) {
 		return "", err
 	}
 
-	// The primary is read last, so that its set covers the one read before.
+	// The primary is read last, so that its GTID set is at least as recent as this node's.
 	primary, err := FetchPeerState(c.ctx, c.checker.Peers, c.role.Primary)
 	if err != nil {
 		return "", err
@@ -353,8 +361,9 @@ func (c *factCollector) isKnownDataless(set string) bool {
 	return err == nil && unchecked == ""
 }
 
-// purgedWithData returns what this node lacks and the primary has purged. On MySQL the primary's
-// GTIDs without data do not count, because this node covers them with empty transactions.
+// purgedWithData returns the GTIDs that this node has not executed and that the primary has purged from its binary
+// logs. On MySQL it omits the primary's GTIDs that are known to change no data, because this node commits empty
+// transactions in their place.
 func (c *factCollector) purgedWithData() (string, error) {
 	primary := c.facts.Primary
 	missing, err := primary.Observation.PurgedBeyond(c.facts.Self.Executed)

@@ -57,8 +57,9 @@ func (o *Options) loadErrantRecord() (record ErrantRecord, dataID string, record
 	return record, dataID, records, nil
 }
 
-// AddHiddenErrant extends the errant GTIDs that a comparison has just found by the recorded ones that the primary's
-// sequence numbers now hide; see [ErrantRecord].
+// AddHiddenErrant returns the errant GTIDs that a comparison has just found (visible), together with earlier ones that
+// a comparison can no longer find. On MariaDB that happens once the primary's sequence numbers have passed an errant
+// GTID, so such GTIDs are taken from the stored [ErrantRecord]. On MySQL it returns visible unchanged.
 func (o *Options) AddHiddenErrant(visible string, primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
 		return visible, nil
@@ -85,7 +86,8 @@ func (e ErrantRecord) hiddenBy(primary state.Observation) (string, error) {
 	return gtidset.Subtract(e.GTIDs, visible)
 }
 
-// recordErrant adds set to the current datadir's errant record. A new record also stores the primary's position.
+// recordErrant adds set to the errant GTIDs that are stored in state_dir for the current datadir. A new record also
+// stores the primary's position. It does nothing on MySQL, which needs no such record.
 func (o *Options) recordErrant(set string, primary state.Observation) error {
 	if primary.Flavor != "mariadb" || set == "" {
 		return nil
@@ -201,7 +203,8 @@ func (o *Options) hasSameTransaction(ctx context.Context, node, gtid string) (bo
 	return remote.GTID == local.GTID && remote.At == local.At, nil
 }
 
-// mergeAndRecordErrant adds the hidden errant GTIDs to those just found, and stores and returns the result.
+// mergeAndRecordErrant returns the errant GTIDs that a comparison has just found (visible), together with the stored
+// ones that a MariaDB primary's sequence numbers now hide. On MariaDB it also stores the result; see [ErrantRecord].
 func (o *Options) mergeAndRecordErrant(visible string, primary state.Observation) (string, error) {
 	set, err := o.AddHiddenErrant(visible, primary)
 	if err != nil {
@@ -214,7 +217,8 @@ func (o *Options) mergeAndRecordErrant(visible string, primary state.Observation
 var refusedGTIDPattern = regexp.MustCompile(`GTID (\d+-\d+-\d+)`)
 
 // checkUnrecordedErrant returns an error if a MariaDB primary refuses this replica because of a transaction that the
-// primary lacks, although no errant GTID is known. The primary's sequence numbers then hid it before it was detected.
+// primary lacks, although no errant GTID is known. This happens if the primary's sequence numbers passed the errant
+// GTID before resilver first compared the two GTID sets.
 func (c *factCollector) checkUnrecordedErrant() error {
 	hasKnownErrant := c.facts.Errant.Problem != "" || c.facts.ErrantTransactions.GTIDs != ""
 	if c.facts.Self.Flavor != "mariadb" || hasKnownErrant {

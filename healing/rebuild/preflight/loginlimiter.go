@@ -18,7 +18,8 @@ import (
 // maxAbortedLogins is how many logins in a row may break off. A server blocks the host after max_connect_errors.
 const maxAbortedLogins = 3
 
-// maxLateLogins is how many more are tried if the server did not respond, after 1, 2, 4... minutes.
+// maxLateLogins is how many more logins are tried after maxAbortedLogins if the server did not respond. They follow
+// after 1, 2, 4... minutes.
 const maxLateLogins = 5
 
 // LoginLimiter makes test logins safe to repeat. Failed logins lock the account (FAILED_LOGIN_ATTEMPTS,
@@ -32,7 +33,8 @@ type LoginLimiter struct {
 	servers map[string]*limitedTester // by node
 }
 
-// LimitedCheck returns a [LoginCheck] that is safe to call repeatedly, because it does not repeat harmful logins.
+// LimitedCheck returns a function that tests this node's replication login on candidates for the primary role. It is
+// safe to call repeatedly, because it does not repeat failed logins that could lock the account or block the host.
 func (l *LoginLimiter) LimitedCheck(opts *Options) LoginCheck {
 	return func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
 		testerFor := func(candidate *model.PeerState) loginTester { return l.testerFor(candidate, opts.Server) }
@@ -40,7 +42,8 @@ func (l *LoginLimiter) LimitedCheck(opts *Options) LoginCheck {
 	}
 }
 
-// UnlimitedCheck returns a [LoginCheck] that always logs in. A successful login resets the limits for that server.
+// UnlimitedCheck returns a function that tests this node's replication login on candidates for the primary role,
+// regardless of earlier failures. After a successful login, the limiter forgets the failures on that server.
 func (l *LoginLimiter) UnlimitedCheck(opts *Options) LoginCheck {
 	return func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
 		testLogin := opts.ReplicationLoginCheck(ctx, self, view)
@@ -60,7 +63,9 @@ func (l *LoginLimiter) forget(node string) {
 	delete(l.servers, node)
 }
 
-// testerFor wraps base in the tester that remembers the failed logins to a peer's current mysqld process.
+// testerFor returns the login tester that remembers the failed logins to a peer's current mysqld process. If there is
+// none yet, or that mysqld has restarted, it creates one that logs in through base. It also tells the tester whether
+// the peer lags.
 func (l *LoginLimiter) testerFor(peer *model.PeerState, base loginTester) loginTester {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,7 +85,7 @@ func (l *LoginLimiter) testerFor(peer *model.PeerState, base loginTester) loginT
 	return tester
 }
 
-// limitedTester logs in to one mysqld process.
+// limitedTester tests logins to one mysqld process, and limits how often the failed ones are repeated.
 type limitedTester struct {
 	tester      loginTester
 	serverStart time.Time
@@ -101,8 +106,8 @@ type failedLogin struct {
 	lagging bool      // the server may not have applied a change of the account yet
 }
 
-// setLagging records whether the server lags. Once it has caught up, the logins that failed during the lag may be tried
-// again.
+// setLagging records whether the server lags behind its source. Once the server has caught up, the logins that failed
+// during the lag may be tried again, because it may have applied a change of the account since.
 func (t *limitedTester) setLagging(lagging bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -113,7 +118,8 @@ func (t *limitedTester) setLagging(lagging bool) {
 	}
 }
 
-// TryLogin tests a login, unless its earlier failures make another attempt harmful.
+// TryLogin tests a login with the given settings. If they have failed before, and another failure could lock the
+// account or block the host, it returns an error without logging in.
 func (t *limitedTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,7 +155,10 @@ func (t *limitedTester) OffersTLS(ctx context.Context, source mysql.SourceConfig
 	return offers, err
 }
 
-// try calls login, unless another failure could lock the account or block the host. It then returns the last error.
+// try calls login and records its result, unless another failure could lock the account or block the host. In that case
+// it returns an error without calling login, normally the previous one. A login that the server has rejected is not
+// repeated. One that breaks off is tried maxAbortedLogins times, and then at most maxLateLogins more times with growing
+// pauses.
 func (f *failedLogin) try(login func() error) error {
 	if mysql.LoginRejected(f.err) {
 		return f.err

@@ -36,7 +36,10 @@ func (o *Options) NextSource(
 	return o.nextSource(ctx, self, primary, view, o.Server)
 }
 
-// nextSource is [Options.NextSource] with the given means of testing logins.
+// nextSource returns the configuration with which this node should replicate from primary. It tries the known
+// replication accounts through tester, and uses the first that primary accepts. If none is accepted, the configuration
+// has the accounts that only mysqld can test. If there are none of those either, it fails. [Options.NextSource] gives
+// the order of the accounts.
 func (o *Options) nextSource(
 	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View, tester loginTester,
 ) (mysql.SourceConfig, error) {
@@ -156,8 +159,9 @@ func (c *accountChoice) tryLogin(ctx context.Context, login mysql.Login) bool {
 	return err == nil
 }
 
-// fallback is called if no account was accepted. It returns a configuration with the untested accounts, or an error if
-// there are none. queryErr is why some nodes have not reported their accounts.
+// fallback returns the configuration to use after the source has accepted none of the accounts. It has the accounts
+// that the sidecar could not test, for mysqld to try. If there are none, fallback returns an error. queryErr is why
+// some nodes have not reported their accounts.
 func (c *accountChoice) fallback(queryErr error) (mysql.SourceConfig, error) {
 	if len(c.untested) > 0 {
 		c.source.User, c.source.Password = c.untested[0].User, c.untested[0].Password
@@ -197,6 +201,7 @@ const (
 // of the password. It does so by default.
 const mariaDBVerifiesTLSSince = 110400
 
+// verifiesTLSWithoutCA reports whether a server's version supports verifying a source's certificate without a CA.
 func verifiesTLSWithoutCA(obs state.Observation) bool {
 	return obs.Flavor == "mariadb" && obs.VersionNumber >= mariaDBVerifiesTLSSince
 }
@@ -247,9 +252,10 @@ func (o *Options) newSourceConfig(
 	return source, err
 }
 
-// clusterTLSSettings returns the TLS settings of the other replicas. Only if none reports any does it use the former
-// settings of the primary and of this node, whose CA may have been retired since. If there are none either, a failed
-// query is an error, because that node may use TLS.
+// clusterTLSSettings returns the TLS settings with which the other replicas replicate. If none reports any, it returns
+// the settings that the primary and this node (own) last used as replicas. Those come second because their CA may have
+// been retired since. If there are no settings at all, it returns the errors of the nodes that did not answer, because
+// those nodes may use TLS.
 func clusterTLSSettings(others replicaAccounts, own *model.SourceTLS) ([]model.SourceTLS, error) {
 	var settings []model.SourceTLS
 	add := func(tls *model.SourceTLS) {
@@ -273,8 +279,9 @@ func clusterTLSSettings(others replicaAccounts, own *model.SourceTLS) ([]model.S
 	return nil, errors.Join(others.queryErr, others.promotedErr)
 }
 
-// strongestTLS returns the first of the strongest candidates whose CA and CRL files exist on this node. If there is
-// none, it fails rather than fall back to weaker settings.
+// strongestTLS picks the strictest of the candidate TLS settings. Among equally strict ones, it returns the first whose
+// CA and CRL files exist on this node. If all of those lack a file, it fails rather than fall back to weaker settings.
+// It returns zero settings if no candidate uses TLS.
 func strongestTLS(candidates []model.SourceTLS, datadir string) (model.SourceTLS, error) {
 	maxStrength := 0
 	for _, tls := range candidates {
@@ -298,8 +305,10 @@ func strongestTLS(candidates []model.SourceTLS, datadir string) (model.SourceTLS
 		errNoAccount, missingFile)
 }
 
-// mergeOwnTLS makes tls at least as strong as this server's own former settings, if their files still exist. It drops a
-// client certificate that this node does not have; the source will refuse the login if it requires one.
+// mergeOwnTLS returns tls combined with the TLS settings that this server last used as a replica (own). It prefers own
+// if that is stricter and its CA and CRL files still exist. It also takes this server's client certificate from own,
+// and the TLS versions and ciphers if tls names none. A client certificate whose files are not on this node is dropped;
+// the source will refuse the login if it requires one.
 func mergeOwnTLS(tls model.SourceTLS, own *model.SourceTLS, datadir string) model.SourceTLS {
 	if own != nil && own.TLS {
 		if own.Strength() > tls.Strength() && firstMissingTrustFile(datadir, *own) == "" {

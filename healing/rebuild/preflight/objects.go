@@ -31,8 +31,8 @@ func (c *Checker) ResetLocalObjectsCache() {
 	c.localObjects = cachedLocalObjects{}
 }
 
-// checkLocalObjects lists the objects that a rebuild could lose: those that the primary and at least one donor
-// candidate lack.
+// checkLocalObjects records the objects, such as tables and accounts, that a rebuild could lose. These are the objects
+// of this node that the primary lacks, unless every other reachable donor candidate has them.
 func (c *factCollector) checkLocalObjects() {
 	if c.facts.Down != nil || !c.facts.Self.Reachable || c.facts.Primary == nil {
 		return
@@ -153,8 +153,9 @@ func (c *factCollector) checkUserObjects() {
 	c.facts.Provision.UserObjects = policy.CheckResultOf(model.AbbreviateList(names), err)
 }
 
-// checkExtensions checks that the node-specific contents of the mysql schema are known, so that they can be restored
-// in the clone.
+// checkExtensions checks that this server's plugins, components and other unreplicated entries of the mysql schema can
+// be read, or were recorded before mysqld went down. A clone has the donor's entries, so the rebuild must restore this
+// server's own.
 func (c *factCollector) checkExtensions() {
 	var err error
 	switch {

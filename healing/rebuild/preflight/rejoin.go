@@ -14,7 +14,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkRejoin checks whether this node can start replicating from the primary without a clone.
+// checkRejoin records whether this node can start replicating from the primary without a clone. It cannot if the
+// primary has purged transactions that this node needs, or if a crash may have left this node with data that
+// replication would not correct.
 func (c *factCollector) checkRejoin() {
 	if !c.facts.Self.Reachable || c.facts.Primary == nil || c.facts.Errant.UnknownReason() != "" {
 		return
@@ -40,7 +42,8 @@ func (c *factCollector) checkRejoin() {
 	}
 }
 
-// checkDespiteTimeouts repeats a check whose query has timed out, because an inconclusive result costs a full clone.
+// checkDespiteTimeouts runs check and returns its result. It tries up to three times if the check's query times out,
+// because an inconclusive result costs a full clone.
 func checkDespiteTimeouts(check func() (problem string, err error)) policy.CheckResult {
 	const attempts = 3
 	for attempt := 1; ; attempt++ {
@@ -82,7 +85,8 @@ func (c *factCollector) checkCrashRisk(errantSet string) (problem string, err er
 	return problem, err
 }
 
-// checkUndo records whether the logs suffice to roll the errant transactions back, and which rows that would change.
+// checkUndo records in t whether the logs suffice to roll the errant transactions back, and which tables and how many
+// rows that would change.
 func (t *cachedErrantTrace) checkUndo(ctx context.Context, transactions *archive.ErrantTransactions) {
 	undo, err := transactions.Undo(ctx)
 	if notArchivable, ok := errors.AsType[*archive.NotArchivableError](err); ok {

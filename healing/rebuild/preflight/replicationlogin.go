@@ -12,20 +12,25 @@ import (
 	"resilver/watchdog/state"
 )
 
-// LoginCheck is the type of [Options.ReplicationLoginCheck].
+// LoginCheck prepares a test of this node's replication login. The function that it returns logs in to one candidate
+// for the primary role. [Options.ReplicationLoginCheck] is a LoginCheck.
 type LoginCheck func(ctx context.Context, self state.Observation, view state.View) func(candidate *model.PeerState) model.LoginResult
 
-// ReplicationLoginCheck returns a function that tests whether this node could log in to a candidate, if that became the
-// primary. It chooses accounts as [Options.NextSource] does, and may be called concurrently until ctx is cancelled.
+// ReplicationLoginCheck returns a function that tests whether this node could log in to another node for replication,
+// if that candidate became the primary. The function chooses accounts as [Options.NextSource] does, and may be called
+// concurrently until ctx is cancelled.
 //
-// It always logs in, so it is meant for an operator's request. A loop must use [LoginLimiter].
+// The function repeats even logins that have failed before, which can lock the account. So it is meant for an
+// operator's request, and a loop must use [LoginLimiter].
 func (o *Options) ReplicationLoginCheck(
 	ctx context.Context, self state.Observation, view state.View,
 ) func(candidate *model.PeerState) model.LoginResult {
 	return o.loginCheck(ctx, self, view, func(*model.PeerState) loginTester { return o.Server })
 }
 
-// loginCheck is [Options.ReplicationLoginCheck] with a separate login tester for each candidate.
+// loginCheck returns a function that tests whether this node could log in to a candidate for replication, if that
+// candidate became the primary. testerFor chooses how the logins to each candidate are made. If mysqld may be in
+// another network namespace than the sidecar, no login is made, and every result is "untested".
 func (o *Options) loginCheck(
 	ctx context.Context, self state.Observation, view state.View, testerFor func(*model.PeerState) loginTester,
 ) func(candidate *model.PeerState) model.LoginResult {
@@ -72,7 +77,8 @@ func (s cachedSourceServer) SourceConfig(context.Context) (mysql.SourceConfig, e
 	return s.source()
 }
 
-// testReplicationLogin tries the available replication accounts on a candidate, and returns the best outcome.
+// testReplicationLogin tries the available replication accounts on a candidate for the primary role, and returns the
+// best outcome among those logins.
 func (o *Options) testReplicationLogin(
 	ctx context.Context, self state.Observation, candidate *model.PeerState, view state.View, tester loginTester,
 ) model.LoginResult {
@@ -111,7 +117,8 @@ func (r *recordingLoginTester) OffersTLS(ctx context.Context, source mysql.Sourc
 	return offers, err
 }
 
-// record classifies and stores the result of one login.
+// record classifies the result of one login, and appends it to r.logins. It ignores a login that has failed without a
+// password.
 func (r *recordingLoginTester) record(ctx context.Context, source mysql.SourceConfig, err error) {
 	login := model.LoginResult{Outcome: model.LoginUntested, User: source.User, Reason: oneLine(err)}
 	switch {

@@ -70,9 +70,9 @@ func rollbackResult(err error) policy.CheckResult {
 	return policy.CheckResultOf("", err)
 }
 
-// PlanRollback returns the newest quarantined datadir, which is the only one that is never pruned, and the swap that
-// restores it. It changes nothing. If that datadir cannot be used, the error is a *rollbackError or a
-// *datadir.LayoutError.
+// PlanRollback returns the datadir that the last rebuild moved aside (quarantined), and the swap that restores it. Only
+// that old datadir is considered, because older ones may be pruned. PlanRollback changes nothing. If the datadir cannot
+// be used, the error is a *rollbackError or a *datadir.LayoutError.
 func PlanRollback(
 	area datadir.StagingArea, paths map[string]string, self state.Observation, externalTablespaces []string,
 ) (datadir.Quarantined, swap.Swap, error) {

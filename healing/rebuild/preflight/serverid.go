@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// checkNextServerID determines the server_id with which mysqld would start on the clone. A value from SET PERSIST
-// counts only if rebuild.preserve includes mysqld-auto.cnf. An init_file that sets the id is not considered.
+// checkNextServerID records the server_id with which mysqld would start on the clone. A value from SET PERSIST counts
+// only if rebuild.preserve includes mysqld-auto.cnf. An init_file that sets the id is not considered.
 func (c *factCollector) checkNextServerID() {
 	if !c.isServerKnown() {
 		return
@@ -69,8 +69,9 @@ func (c *factCollector) readNextServerID(dir datadir.Ref, usePersisted bool) (po
 	return resolveServerID(fileOptions, commandLine.Args, persisted["server_id"])
 }
 
-// resolveServerID applies mysqld's order of precedence: the persisted value, the command line, the option files, and
-// then the default, which is 1 on both engines.
+// resolveServerID returns the server_id that mysqld would use, and where that value is set. It follows mysqld's order
+// of precedence: the value from SET PERSIST, the command line, the option files, and then the default, which is 1 on
+// both engines.
 func resolveServerID(fileOptions, args []string, persisted string) (policy.NextServerID, error) {
 	options := sandbox.ParseOptions(slices.Concat(fileOptions, args))
 	loadsPersisted := options["persisted_globals_load"] != "OFF" && !slices.Contains(args, "--no-defaults")

@@ -39,7 +39,7 @@ func (c *factCollector) checkStartsReadOnly() {
 }
 
 // serviceStartsReadOnly reports whether the service manager can start mysqld fully read-only. That is possible only on
-// MariaDB, because MySQL would need super_read_only.
+// MariaDB. On MySQL, read_only alone is not enough, because it also takes super_read_only.
 func (c *factCollector) serviceStartsReadOnly() bool {
 	if c.facts.Self.Flavor != "mariadb" {
 		return false
@@ -48,10 +48,11 @@ func (c *factCollector) serviceStartsReadOnly() bool {
 	return err == nil && status.SupportsReadOnlyStart
 }
 
-// recheckInOptionFiles returns "" if the current options make mysqld start read-only, and otherwise writableReason.
+// recheckInOptionFiles reads mysqld's option files and command line, and returns "" if they make it start read-only.
+// Otherwise it returns writableReason, which is the running server's own explanation of why it would start writable.
 //
-// The server's own answer is not enough. It reflects the options of its last start, and is lost once SET GLOBAL has
-// changed the variable, as a switchover or an external failover tool does.
+// That explanation is not enough. It reflects the options of the last start, and the server no longer knows them once
+// SET GLOBAL has changed the read-only variable, as a switchover or an external failover tool does.
 func (c *factCollector) recheckInOptionFiles(writableReason string) (string, error) {
 	live := c.area.Live
 	if live.Path == "" { // the datadir cannot be swapped, but the server may still start read-only
@@ -73,8 +74,8 @@ func (c *factCollector) recheckInOptionFiles(writableReason string) (string, err
 	return writableReason, nil
 }
 
-// startsWritableReason returns why, by its own account, mysqld would not start read-only, or "". It also returns
-// mysqld's command-line arguments.
+// startsWritableReason returns why mysqld would not start read-only, or "" if it would. It also returns mysqld's
+// command-line arguments. It asks the running server, or uses the last recorded answer if the server is down.
 func (c *factCollector) startsWritableReason() (reason string, args []string, err error) {
 	if c.isDown() {
 		return c.lastSeen.StartsWritableReason, c.lastSeen.CommandLine.Args, nil
@@ -95,7 +96,8 @@ func (c *factCollector) checkService() {
 	}
 }
 
-// findServiceProblem returns "" if the service manager responds, can be used, and manages the local mysqld's process.
+// findServiceProblem returns why the service manager could not stop and start the local mysqld for a rebuild. It
+// returns "" if the service manager responds, can be used, and manages that mysqld's process.
 func (c *factCollector) findServiceProblem() (problem string, err error) {
 	status, err := c.checker.Service.Status(c.ctx)
 	if err != nil {
@@ -151,7 +153,8 @@ func (c *factCollector) listBlockers() ([]mysql.Blocker, error) {
 	return list, nil
 }
 
-// checkOfflineBlockers looks for sessions that would make the stop step fail after hours of cloning.
+// checkOfflineBlockers records the sessions that would keep a rebuild from taking the server offline. Without this
+// check, the rebuild would fail on them only after hours of cloning.
 func (c *factCollector) checkOfflineBlockers() {
 	// A primary is never taken offline, so it is spared the query.
 	if !c.isServerKnown() || c.role.Role == state.RolePrimary {

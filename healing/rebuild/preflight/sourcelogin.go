@@ -101,7 +101,9 @@ func (c *factCollector) sourceConfig() (source mysql.SourceConfig, err error) {
 	return source, nil
 }
 
-// WithPassword fills in the configured credentials if source has no stored password, as the rebuild's attach step does.
+// WithPassword returns source unchanged if it has a password. Otherwise it fills in the configured replication
+// password, and the configured user if there is one. A rebuild does the same when it configures replication on the
+// clone.
 func (o *Options) WithPassword(source mysql.SourceConfig) mysql.SourceConfig {
 	if source.Password.IsZero() {
 		source.Password = o.ConfiguredPassword()
@@ -177,7 +179,7 @@ func (l *loginCache) check(
 		l.retryDelay = 0
 		l.validUntil = time.Now().Add(loginValidFor)
 		return "", nil
-	case errors.Is(err, mysql.ErrLoginUntested): // such a login never succeeds here, so nothing else would clear it
+	case errors.Is(err, mysql.ErrLoginUntested): // it never succeeds here, so an old refusal would stay forever
 		l.refusal = ""
 	case refused:
 		if l.refusal == "" {
@@ -248,7 +250,8 @@ func (s *sourceCache[T]) get(source mysql.SourceConfig, fetch func() (value T, c
 	return value
 }
 
-// TryLogin tests a login, unless it has recently turned out to be one that only mysqld can test.
+// TryLogin tests a login from the sidecar. If the same login has recently turned out to be one that only mysqld can
+// test, it returns that error again without logging in.
 func (t cachingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	return t.checker.untestedLogins.get(source, func() (error, bool) {
 		err := t.checker.Server.TryLogin(ctx, source)
@@ -256,7 +259,7 @@ func (t cachingLoginTester) TryLogin(ctx context.Context, source mysql.SourceCon
 	})
 }
 
-// OffersTLS reports whether the source offers TLS. Errors are not cached.
+// OffersTLS reports whether the source offers TLS. The answer is cached for sourceCacheTTL, but an error is not.
 func (t cachingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (offers bool, err error) {
 	offers = t.checker.tlsOffers.get(source, func() (bool, bool) {
 		offers, err = t.checker.Server.OffersTLS(ctx, source)

@@ -51,8 +51,9 @@ func (c *factCollector) checkSpace() {
 	}
 }
 
-// checkExternalSpace checks the file systems outside the datadir. If one has less space to spare than the datadir's, it
-// replaces the space facts with those of the tightest one, and returns that. Otherwise it returns nil.
+// checkExternalSpace checks the free space for the server's directories outside the datadir. If one of their file
+// systems has less space to spare than the datadir's, it overwrites the free and required bytes in c.facts with those
+// of the file system that has the least, and returns that requirement. Otherwise it returns nil.
 func (c *factCollector) checkExternalSpace(requirements []layout.SpaceRequirement) (tightest *layout.SpaceRequirement) {
 	for _, requirement := range requirements {
 		free, total, err := datadir.FreeSpace(requirement.Dir.Path)
@@ -95,7 +96,8 @@ type cachedDiskUsage struct {
 	complete bool // false if the measurement timed out, so that bytes is a lower bound
 }
 
-// listOldDatadirs records the quarantined directories on a device, with their sizes.
+// listOldDatadirs records the directories on a device that earlier rebuilds have moved aside (quarantined), with their
+// sizes.
 func (c *factCollector) listOldDatadirs(device uint64) {
 	quarantined, err := c.area.ListQuarantined()
 	if err != nil {
@@ -173,7 +175,8 @@ func (c *factCollector) checkMemory() {
 	c.facts.Memory = policy.CheckResultOf(describeMemoryShortage(available, limit, required), err)
 }
 
-// describeMemoryShortage returns "" if there is no limit, or enough memory is available.
+// describeMemoryShortage returns a message if less than the required memory is available under the container's or
+// unit's limit. It returns "" if there is enough, or no limit.
 func describeMemoryShortage(available, limit, required int64) string {
 	if limit == 0 || available >= required {
 		return ""

@@ -275,8 +275,8 @@ func (c *factCollector) listExternalTablespaces() ([]string, error) {
 // checkDonorTablespaces checks that the external tablespaces of every donor candidate can be stored at the same paths
 // on this node.
 //
-// A candidate's list may be minutes old. A clone with a tablespace in an unexpected directory is discarded, and the
-// next attempt knows that directory.
+// A candidate's list of tablespaces may be minutes old. If a clone turns out to have a tablespace in an unexpected
+// directory, that clone is discarded, and the next attempt knows the directory.
 func (c *factCollector) checkDonorTablespaces() {
 	if c.datadirPath == "" {
 		return // checkStaging has recorded the reason

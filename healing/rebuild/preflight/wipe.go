@@ -66,9 +66,9 @@ func (c *factCollector) bytesFreedByWipe() (total int64, err error) {
 	return total, nil
 }
 
-// verifySourceLogin requires a successful login to the source. Unlike the source-account guard, it does not accept an
-// inconclusive test. The exception is a login that only mysqld can test, because the wipe step has mysqld do that
-// before it takes the server offline.
+// verifySourceLogin tests the replication login before a wipe, without using the cache. Unlike the safety check
+// source-account, it does not pass if the test is inconclusive. The exception is a login that only mysqld can test.
+// That passes here, because the wipe step has mysqld test it before taking the server offline.
 func (c *factCollector) verifySourceLogin() policy.CheckResult {
 	source, err := c.sourceConfig()
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 // maxDescriptions limits the description of very many transactions.
 const maxDescriptions = 50
 
-// Effects summarises what the transactions do. The result is dataless only if each of them is, and describes the
-// dataless ones only in that case.
+// Effects summarises what the transactions do. The result's Dataless is set only if none of them changes data. If some
+// do change data, the descriptions cover only those.
 func (e *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error) {
 	total := binlog.Effect{Dataless: true}
 	var datalessDescriptions []string
@@ -51,7 +51,8 @@ func addDescriptions(list, more []string) []string {
 	return list
 }
 
-// effectOf describes one transaction. One that empties tables is dataless only if all of them are volatile.
+// effectOf returns what one transaction does. A transaction that empties tables counts as changing no data only if each
+// of them is a MEMORY table or does not exist.
 func (e *ErrantTransactions) effectOf(ctx context.Context, t binlog.Transaction) (binlog.Effect, error) {
 	effect, err := binlog.Describe(t, e.finder.Self.ServerID)
 	if err == nil && effect.Dataless && len(effect.Emptied) > 0 {
@@ -60,9 +61,9 @@ func (e *ErrantTransactions) effectOf(ctx context.Context, t binlog.Transaction)
 	return effect, err
 }
 
-// allVolatile reports whether each table is a MEMORY table or does not exist, both here and on the primary. A restart
-// empties MEMORY tables, and the server then logs that automatically. If a dead server or an older release cannot list
-// its tables, they count as holding data.
+// allVolatile reports whether each table is a MEMORY table or does not exist, both on this server and on the primary.
+// Emptying such a table loses no data: a restart empties MEMORY tables, and the server then logs that automatically.
+// The result is false if the tables cannot be listed, because a server is down or a sidecar runs an older release.
 func (f *Finder) allVolatile(ctx context.Context, tables []binlog.Table) (bool, error) {
 	if f.durable == nil {
 		err := f.loadDurableTables(ctx)
@@ -85,6 +86,8 @@ func (f *Finder) allVolatile(ctx context.Context, tables []binlog.Table) (bool, 
 	return true, nil
 }
 
+// loadDurableTables fills in f.durable with the objects of this server and of the primary. An entry is false only if
+// the object is a MEMORY table on each server that has it.
 func (f *Finder) loadDurableTables(ctx context.Context) error {
 	local, err := f.Objects(ctx)
 	if err != nil {

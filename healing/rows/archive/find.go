@@ -30,7 +30,7 @@ type Finder struct {
 	// PrimaryContents tells which of the primary's tables use the MEMORY engine.
 	PrimaryContents model.Contents
 
-	durable map[string]bool // by object key: it survives a restart on either server; loaded on first use
+	durable map[string]bool // by object key: whether its data survives a restart on either server; loaded lazily
 }
 
 // NotArchivableError means that errant transactions cannot be archived, and that a retry will not help.
@@ -58,7 +58,8 @@ func (e *ErrantTransactions) Bytes() (total int64) {
 	return total
 }
 
-// Find locates all transactions of an errant GTID set, or fails. archived are GTIDs that need not be found again.
+// Find locates all transactions of an errant GTID set in the server's logs, and fails if one is missing. archived are
+// errant GTIDs that the caller has already dealt with, and that need not be found again.
 //
 // Executed transactions come from the binary logs, which are read back to a file that begins before the whole set.
 // Those that were only received come from the relay logs. A *NotArchivableError is permanent.
@@ -111,6 +112,8 @@ func markPermanent(err error) error {
 	return err
 }
 
+// findInBinaryLogs returns the transactions in the binary logs that match query, or none if binary logging is off. It
+// returns a *NotArchivableError if the earliest of them have been purged.
 func (f *Finder) findInBinaryLogs(ctx context.Context, query binlog.Query) ([]binlog.Transaction, error) {
 	if !f.Self.LogBin {
 		return nil, nil
@@ -153,7 +156,8 @@ func (f *Finder) addFromRelayLogs(ctx context.Context, query binlog.Query, list 
 	return list, nil
 }
 
-// checkComplete verifies that list has every transaction of set.
+// checkComplete returns a *NotArchivableError unless list has every transaction of set. known are the GTIDs that need
+// not be in list, because the primary has them or they were dealt with earlier.
 //
 // A MariaDB GTID stands for all earlier ones of the same server, so finding it is not enough. This server's own
 // transactions are all in its binary logs, which have been read from before the first. Those of other servers must be
@@ -197,9 +201,9 @@ func (f *Finder) notInList(set string, list []binlog.Transaction) (string, error
 	return gtidset.Subtract(set, have)
 }
 
-// CheckGTIDReuse refuses to archive GTIDs that the rebuilt server could assign to other transactions. cloneGTIDs is
-// what its clone has executed. It never refuses on MySQL, where the server gets a new server_uuid instead; see
-// mysql.ReusableGTIDs.
+// CheckGTIDReuse returns a *NotArchivableError if a rebuilt MariaDB server could assign GTIDs of the errant set to
+// other transactions. cloneGTIDs is the executed GTID set of the clone that the server would start on. On MySQL reuse
+// is no obstacle, because the server gets a new server_uuid instead; see mysql.ReusableGTIDs.
 func CheckGTIDReuse(set, cloneGTIDs string, self state.Observation) error {
 	reusable, err := mysql.ReusableGTIDs(set, cloneGTIDs, self)
 	if err == nil && reusable != "" && self.Flavor == "mariadb" {

@@ -17,8 +17,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Save writes the transactions as binary logs that the engine's tool can replay, and saves m with these files added. It
-// reads the files back, and fails unless they contain exactly the errant set.
+// Save writes the transactions to dir as binary logs that mysqlbinlog or mariadb-binlog can replay. It reads the files
+// back, and fails unless they contain exactly the errant set. It then adds the files to the manifest m, and saves and
+// returns that manifest.
 func (e *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, error) {
 	m.Files = append([]File{}, m.Files...)
 	segments, err := e.segments()
@@ -75,8 +76,9 @@ type logSegment struct {
 	skipReason   string // see File.SkipReason
 }
 
-// segments divides the transactions into archive files. Those that only remove something get their own files, which are
-// not replayed: a TRUNCATE that a restarted server has logged for its MEMORY table would empty the primary's.
+// segments divides the transactions into archive files. Transactions that only empty or drop something go into separate
+// files, which the replay commands skip. For example, a restarted server logs a TRUNCATE for each MEMORY table, and
+// replaying that would empty the primary's table.
 func (e *ErrantTransactions) segments() ([]logSegment, error) {
 	var segments []logSegment
 	for _, group := range groupByFormat(e.transactions) {

@@ -7,11 +7,14 @@ import (
 	"resilver/watchdog/state"
 )
 
-// maxSpanTransactions bounds the work of Span. Each session leaves at most one commit waiting.
+// maxSpanTransactions bounds the work of Span. Each session can have only one commit waiting for a semi-sync
+// acknowledgement, so a failed primary cannot have left more than it had sessions.
 const maxSpanTransactions = 20_000
 
-// Span returns when the transactions that change data were written. It is zero if there are none, or too many to be the
-// commits that a failed primary left waiting.
+// Span returns the times of the first and the last transaction that changes data, the GTIDs of all such transactions,
+// and the time of a shutdown after them. This helps to tell whether they are commits that were still waiting for a
+// semi-sync acknowledgement when the primary failed. The result is zero if no transaction changes data, or if there are
+// too many to be such commits.
 func (e *ErrantTransactions) Span(ctx context.Context) (span state.WriteSpan, err error) {
 	if len(e.transactions) > maxSpanTransactions {
 		return span, nil

@@ -80,7 +80,9 @@ type undoBuilder struct {
 	lastWithData string // the latest errant GTID so far that changes data
 }
 
-// add processes the next transaction of the binary log, errant or not.
+// add processes the next transaction of the binary log, and collects its row changes if it is errant. It returns a
+// *NotArchivableError if the transaction rules out a flashback, for example because it is not errant and follows an
+// errant one that changes data.
 func (b *undoBuilder) add(t *rowlog.Transaction) error {
 	start, errant := b.errantStarts[t.GTID]
 	if !errant {

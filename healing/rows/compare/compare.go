@@ -138,7 +138,8 @@ func (c *Comparison) Fetch(ctx context.Context, ranges []model.TableRange) (mode
 	return response, nil
 }
 
-// CompareRanges compares ranges in order, until all are done or, if until is not zero, that time has passed.
+// CompareRanges compares the ranges with the primary's in order, and passes differences and progress to the callbacks
+// in Options. If until is not zero, it stops at that time without an error, even if ranges are left.
 func (c *Comparison) CompareRanges(ctx context.Context, ranges []model.TableRange, until time.Time) error {
 	c.prefetched = nil
 	inTime := func() bool { return until.IsZero() || time.Now().Before(until) }
@@ -183,6 +184,7 @@ const (
 	roundDifferences = 200
 )
 
+// full reports whether the round has reached one of its limits, so that it should be passed to the callbacks.
 func (r *round) full() bool {
 	return r.read.Seconds >= roundSeconds || time.Since(r.began) >= roundDuration || len(r.differ) >= roundDifferences
 }
@@ -198,7 +200,8 @@ func (r *round) add(batch model.Checksums, differ []Difference) {
 	r.read.Bytes += batch.Bytes
 }
 
-// report passes a round to the callbacks.
+// report passes a round's differences to Options.OnDifference, if there are any, and then its progress to
+// Options.OnProgress.
 func (c *Comparison) report(ctx context.Context, r *round) error {
 	if len(r.differ) > 0 {
 		if err := c.opts.OnDifference(ctx, r.differ); err != nil {
@@ -211,7 +214,9 @@ func (c *Comparison) report(ctx context.Context, r *round) error {
 	return c.opts.OnProgress(ctx, r.left, r.read)
 }
 
-// advance compares one more snapshot and adds it to the round. It retries until Options.Timeout.
+// advance compares as much of the round's remaining ranges as the primary reads in one snapshot, and adds the result to
+// the round. It first waits while a replica lags. It retries transient errors and empty responses until
+// Options.Timeout.
 func (c *Comparison) advance(ctx context.Context, r *round) error {
 	if err := c.throttle(ctx); err != nil {
 		return err
@@ -256,8 +261,9 @@ func (c *Comparison) finishBatch(ranges []model.TableRange, batch model.Checksum
 	return remainingRanges(ranges, &batch)
 }
 
-// compareBatch requests the chunks of one snapshot, brings the local server to its position, and reads the same chunks
-// there.
+// compareBatch asks the primary for the checksums of as many chunks as it reads in one snapshot. It then brings the
+// local server to the GTID position of that snapshot, and computes the same checksums there. It returns the primary's
+// response, and the chunks that differ.
 func (c *Comparison) compareBatch(ctx context.Context, ranges []model.TableRange) (model.Checksums, []Difference, error) {
 	response := c.nextResponse(ctx, ranges)
 	batch := response.sums

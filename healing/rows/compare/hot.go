@@ -19,8 +19,10 @@ const (
 	hotAttempts    = 5
 )
 
-// dismissHot removes the ranges that differed only because they are hot. It does not pause between reads, and leaves
-// ranges that do not change to the caller.
+// dismissHot returns found without the ranges that differed only because they are hot, which means written so often
+// that any two reads differ. It compares the ranges again up to hotAttempts times without a pause, while it samples
+// their states on the replica. It stops early once the checksums no longer change, and leaves it to the caller to
+// confirm those ranges.
 func (c *Comparison) dismissHot(ctx context.Context, found []Difference) ([]Difference, error) {
 	if c.opts.Sample == nil {
 		return found, nil
@@ -48,8 +50,9 @@ func sampleKeyOf(rangeID string, c model.Chunk) sampleKey {
 	return sampleKey{rangeID, c.Rows, c.Sum, c.ColumnSignature}
 }
 
-// compareWhileSampling compares ranges again, and returns those in which the primary's checksum matches neither the
-// local one nor a sample.
+// compareWhileSampling compares the ranges again, while a goroutine keeps computing the checksums of the small ones on
+// the replica. It returns the ranges in which the primary's checksum matches neither the regular local read nor any of
+// those samples.
 func (c *Comparison) compareWhileSampling(ctx context.Context, found []Difference) ([]Difference, error) {
 	var chunks []model.Chunk
 	var rangeIDs []string

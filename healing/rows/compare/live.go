@@ -13,7 +13,7 @@ import (
 // ErrRebuilding means that the server's data is about to be replaced.
 var ErrRebuilding = errors.New("the node is being rebuilt")
 
-// LiveReplica is a replica that is compared while it serves, and its applier runs.
+// LiveReplica is a replica that is compared while it serves clients and its applier keeps running.
 type LiveReplica struct {
 	Server interface {
 		ExecutedGTIDs(ctx context.Context) (string, error)
@@ -22,8 +22,9 @@ type LiveReplica struct {
 	StallTimeout func() time.Duration
 }
 
-// WaitForPosition waits until the replica has applied the position. It polls quickly at first, because every write
-// that the replica applies beyond the position makes a chunk differ.
+// WaitForPosition waits until the replica has applied the GTID position. It returns a *BlockedError if a rebuild of the
+// node begins, or after the stall timeout. It polls quickly at first, because every write that the replica applies
+// beyond the position makes a chunk differ.
 func (l LiveReplica) WaitForPosition(ctx context.Context, position string) error {
 	stall := l.StallTimeout()
 	began := time.Now()

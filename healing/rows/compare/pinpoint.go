@@ -21,8 +21,9 @@ const (
 // maxRangesToSplit is the most ranges that are split further. If more differ, the rows are unlikely to be far apart.
 const maxRangesToSplit = 500
 
-// Pinpoint narrows chunks that differed once down to small ranges that really differ. busy are the ranges that were
-// written during every read, and remain undecided.
+// Pinpoint takes chunks whose checksums differed once, and compares them repeatedly and in smaller pieces. differ are
+// the small ranges that really differ. busy are the ranges that clients wrote to during every read, so that it is
+// unknown whether they differ.
 func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []model.TableRange, err error) {
 	if found, err = c.recheckWhileShrinking(ctx, found); err != nil {
 		return nil, nil, err
@@ -47,8 +48,10 @@ func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ [
 	return append(differ, more...), Ranges(undecided), err
 }
 
-// narrow splits differing ranges into chunks of 200 rows, and then of 10. If most of the small chunks differ too, the
-// rows are adjacent, and it returns the larger chunks, which are far fewer.
+// narrow compares the ranges again in chunks of 200 rows, then the differing ones in chunks of 10, and returns the
+// small chunks that differ. It returns the differing 200-row chunks instead if there are too many of them to split. It
+// also does so if most of the small chunks differ, because the rows are then adjacent, and the large chunks are far
+// fewer.
 func (c *Comparison) narrow(ctx context.Context, found []Difference) ([]Difference, error) {
 	coarse, _, err := c.CompareInChunks(ctx, Ranges(found), 200)
 	if err != nil || len(coarse) > maxRangesToSplit {
@@ -62,8 +65,9 @@ func (c *Comparison) narrow(ctx context.Context, found []Difference) ([]Differen
 	return fine, err
 }
 
-// recheckWhileShrinking compares the ranges again for as long as each round clears over a quarter of them. If clients
-// write all over a table, many ranges differ once, but few of those differ twice.
+// recheckWhileShrinking compares the ranges again, and returns those that still differ. It repeats this for as long as
+// over a quarter of the ranges turn out equal each time. If clients write all over a table, many ranges differ once,
+// but few of those differ twice.
 func (c *Comparison) recheckWhileShrinking(ctx context.Context, found []Difference) ([]Difference, error) {
 	for len(found) > 0 {
 		again, err := c.compareOnce(ctx, Ranges(found))
@@ -78,7 +82,8 @@ func (c *Comparison) recheckWhileShrinking(ctx context.Context, found []Differen
 	return found, nil
 }
 
-// Recheck is like [Comparison.Pinpoint], for ranges that were found to differ some time ago.
+// Recheck compares ranges that were found to differ some time ago, and narrows those that still differ down to small
+// ranges. busy are the ranges that clients wrote to during every read, so that it is unknown whether they differ.
 func (c *Comparison) Recheck(ctx context.Context, ranges []model.TableRange) (differ []Difference, busy []model.TableRange, err error) {
 	found, err := c.compareOnce(ctx, ranges)
 	if err != nil {
@@ -87,8 +92,9 @@ func (c *Comparison) Recheck(ctx context.Context, ranges []model.TableRange) (di
 	return c.Pinpoint(ctx, found)
 }
 
-// confirm compares ranges repeatedly. It drops those that match, and separates those whose checksums stay the same from
-// those that keep changing.
+// confirm compares the ranges repeatedly, with growing pauses, and drops those that match. confirmed are the ranges
+// whose checksums stayed the same on each server for readsToConfirm reads in a row. undecided are those that were still
+// changing after maxConfirmReads.
 func (c *Comparison) confirm(ctx context.Context, found []Difference) (confirmed, undecided []Difference, err error) {
 	unchangedReads := map[string]int{}
 	previous := map[string]Difference{}

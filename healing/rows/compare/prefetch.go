@@ -16,8 +16,9 @@ type primaryResponse struct {
 	step int // of the window that was requested
 }
 
-// nextResponse returns the prefetched response, or else sends the request. It leaves the primary idle for at least a
-// third of the time, or a fifth with Options.Prefetch.
+// nextResponse returns the primary's checksums for the next part of ranges. It uses the prefetched response if there is
+// one, and otherwise sends a request. It pauses between requests, so that the primary is idle for at least a third of
+// the time, or a fifth with Options.Prefetch.
 func (c *Comparison) nextResponse(ctx context.Context, ranges []model.TableRange) primaryResponse {
 	if response := c.prefetched; response != nil {
 		c.prefetched = nil
@@ -47,7 +48,8 @@ func (c *Comparison) nextResponse(ctx context.Context, ranges []model.TableRange
 	return primaryResponse{sums, err, c.window.step}
 }
 
-// maxAge is how old the checksums may be that the primary has computed for another replica.
+// maxAge returns the age up to which this comparison accepts checksums that the primary has already computed for
+// another replica. It is 0 if the primary must compute new ones.
 func (c *Comparison) maxAge() time.Duration {
 	if c.opts.Since.IsZero() {
 		return 0
@@ -55,8 +57,9 @@ func (c *Comparison) maxAge() time.Duration {
 	return min(time.Since(c.opts.Since), c.window.maxAge())
 }
 
-// prefetch sends the next request in the background if Options.Prefetch is set. The returned function waits for the
-// response, and keeps it or cancels the request.
+// prefetch sends the request for the ranges in left in the background, if Options.Prefetch is set. The caller must call
+// finish. finish(true) waits for the response and stores it for the next call of nextResponse. finish(false) cancels
+// the request.
 func (c *Comparison) prefetch(ctx context.Context, left []model.TableRange) (finish func(keep bool)) {
 	if !c.opts.Prefetch || len(left) == 0 {
 		return func(bool) {}
@@ -75,8 +78,9 @@ func (c *Comparison) prefetch(ctx context.Context, left []model.TableRange) (fin
 	}
 }
 
-// remainingRanges returns the ranges that a response has not finished. The first continues after its last chunk. Only
-// chunks that continue that range count, because finished ranges may belong to the same table.
+// remainingRanges returns the ranges that the primary's response has not finished. If the response covers a part of the
+// first of them, that range is shortened to begin after this part. A chunk counts as such a part only if it begins
+// where the range does, because other chunks of the same table may belong to finished ranges.
 func remainingRanges(ranges []model.TableRange, batch *model.Checksums) []model.TableRange {
 	remaining := slices.Clone(ranges[batch.RangesDone:])
 	if len(remaining) == 0 || remaining[0].Random {

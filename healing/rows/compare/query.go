@@ -40,7 +40,7 @@ func (c *Comparison) query(ctx context.Context, request model.ChecksumRequest) (
 	}
 }
 
-// tightest returns the lowest of limits for which 0 means none.
+// tightest returns the lowest of the limits. A limit of 0 means no limit, so the result is 0 only if all of them are.
 func tightest(limits ...int) (lowest int) {
 	for _, limit := range limits {
 		if limit > 0 && (lowest == 0 || limit < lowest) {
@@ -57,8 +57,9 @@ func isPermanent(err error) bool {
 		errors.Is(err, model.ErrNotPrimary)
 }
 
-// relaxRowLimit returns to larger chunks after timeouts: at once when the slow table is finished, and step by step
-// within it, because the slowness may have been temporary.
+// relaxRowLimit allows larger chunks again after timeouts on the primary have reduced their size. The limit is lifted
+// at once if the batch finishes a range, because the slow table is then done. It is raised by one step if the batch has
+// many chunks, because the slowness may have been temporary.
 func (c *Comparison) relaxRowLimit(batch model.Checksums) {
 	switch {
 	case batch.RangesDone > 0:
@@ -74,8 +75,9 @@ type BlockedError struct{ error }
 // Unwrap returns the cause.
 func (e *BlockedError) Unwrap() error { return e.error }
 
-// throttle waits while a replica lags by more than Options.MaxLag. When a clone is compared, only lag that has grown
-// since the comparison began counts.
+// throttle waits while any replica lags by more than Options.MaxLag, and fails if that lasts longer than
+// Options.Timeout. Without Options.AllowAhead, as when a clone is compared, a replica counts only if its lag has grown
+// since the comparison began.
 func (c *Comparison) throttle(ctx context.Context) error {
 	began := time.Now()
 	logged := false

@@ -15,7 +15,7 @@ import (
 type window struct {
 	live bool // the local server keeps applying writes
 	step int  // index into windowSteps
-	// chunks were compared at this step, and differ of them differed.
+	// chunks counts the chunks that were compared at this step, and differ those of them that did not match.
 	chunks, differ int
 	sawWrites      bool
 	// shrunk counts how often the window was too large. Each time doubles the evidence needed to grow it again.
@@ -43,6 +43,7 @@ const (
 	firstLiveStep  = 3
 )
 
+// maxShrunk is the highest value of window.shrunk.
 const maxShrunk = 5
 
 func newWindow(live bool) window {
@@ -56,7 +57,8 @@ func (w *window) span() time.Duration { return windowSteps[w.step].span }
 
 func (w *window) rows() int { return windowSteps[w.step].rows }
 
-// maxAge is the age up to which checksums that the primary has computed for another replica are likely to match.
+// maxAge returns the age up to which checksums that the primary has computed for another replica are likely to match
+// the local ones. There is no limit until a chunk has differed, which suggests concurrent writes.
 func (w *window) maxAge() time.Duration {
 	if !w.sawWrites {
 		return math.MaxInt64
@@ -64,7 +66,10 @@ func (w *window) maxAge() time.Duration {
 	return max(w.span(), 150*time.Millisecond)
 }
 
-// observe adapts the window to the number of differing chunks in a batch that was requested at the given step.
+// observe adapts the duration of snapshots and the size of chunks to the result of a batch. differ is the number of the
+// batch's chunks that did not match. The window shrinks if more than an eighth of the chunks differ, and grows after
+// enough chunks with few or no differences. If the local server is not live, it always grows. step is the index into
+// windowSteps with which the batch was requested. A batch from another step than the current one causes no adjustment.
 func (w *window) observe(step int, batch *model.Checksums, differ int) {
 	w.sawWrites = w.sawWrites || differ > 0
 	if step != w.step { // prefetched before the last move
@@ -86,6 +91,7 @@ func (w *window) observe(step int, batch *model.Checksums, differ int) {
 	}
 }
 
+// move shrinks the window by the given number of steps, or grows it if that is negative, and resets the counts.
 func (w *window) move(steps int) {
 	w.step = min(max(w.step+steps, 0), len(windowSteps)-1)
 	w.chunks, w.differ = 0, 0

@@ -20,8 +20,9 @@ type comparison struct {
 	primary string // the recorded primary's server_uuid
 }
 
-// rejection remembers that the logs were read without a verdict, because reading them is expensive.
-// More errant transactions cannot change the result, but a primary that has more of them can.
+// rejection remembers that the binary logs were read, but did not show that the errant transactions change no data. It
+// delays the next attempt, because reading the logs is expensive. More errant transactions cannot change the result. It
+// can change if the primary receives some of the transactions, which are then no longer errant.
 type rejection struct {
 	shared string // the primary's part of this server's GTIDs
 	until  time.Time
@@ -35,8 +36,9 @@ const (
 	retryFactor     = 20
 )
 
-// classify extends the verdict by the GTIDs that this server wrote and the primary lacks, if none of
-// them changes data.
+// classify looks for GTIDs that this server wrote, that the primary lacks, and that have not been checked yet. It reads
+// their transactions from the binary logs. If none of them changes data, it adds them to the stored list of dataless
+// GTIDs. Otherwise it leaves the list as it is, and postpones the next attempt.
 func (t *Tracker) classify(ctx context.Context, obs state.Observation, view state.View) error {
 	own, _ := splitByWriter(obs.Executed, obs.ServerUUID)
 	now := comparison{own, view.Primary.ServerUUID}
@@ -92,7 +94,9 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 	return t.store(next)
 }
 
-// stillRejected reports whether another attempt would be too early. It uses only gossip.
+// stillRejected reports whether it is too early to read the binary logs again, after an attempt that found data changes
+// or failed. The wait ends early if gossip shows that the primary has since received more of this server's GTIDs. It
+// sends no request to another node.
 func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
 	if !time.Now().Before(t.rejected.until) {
 		return false
@@ -101,8 +105,8 @@ func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
 	return onPrimary == "" || state.ContainsGTID(t.rejected.shared, onPrimary)
 }
 
-// primaryState requests the primary's state. If it is dead, the result has only its last known GTID set. An
-// outdated set is safe: it only makes more transactions look errant.
+// primaryState asks the primary's sidecar for its state. If that sidecar or its mysqld does not answer, the result has
+// only the primary's last known GTID set. An outdated set is safe: it only makes more transactions look errant.
 func (t *Tracker) primaryState(ctx context.Context, view state.View) (model.PeerState, error) {
 	node := view.Primary.Node
 	answer, err := t.peerState(ctx, node)
@@ -128,8 +132,9 @@ type difference struct {
 
 var errHasData = errors.New("errant transactions change data")
 
-// inspect reads the unchecked transactions from the binary logs, by the rule that rebuilds use. It
-// returns a verdict without its GTIDs, and the kinds of the statements.
+// inspect reads the transactions of d.unchecked from the binary logs, and returns errHasData if any of them changes
+// data. It judges them in the same way as a rebuild does. On success, v identifies the datadir, the server and the logs
+// that were read, and the caller fills in its GTIDs. what lists the kinds of the statements.
 func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, what []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, mysqld.ReadLogsTimeout)
 	defer cancel()
@@ -178,7 +183,7 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 	if !ok {
 		return v, nil, errors.New("the binary logs do not contain " + d.unchecked)
 	}
-	if v.Last, err = binlog.FingerprintOf(newest); err != nil { // first, so that it cannot be of a later transaction
+	if v.Last, err = binlog.FingerprintOf(newest); err != nil { // before Effects, or it could be of a later transaction
 		return v, nil, err
 	}
 

@@ -17,8 +17,9 @@ const (
 	coverRetry = 5 * time.Second
 )
 
-// coverOnPrimary injects empty transactions for the other nodes' dataless GTIDs. These replicate, so
-// no node will ever request the originals.
+// coverOnPrimary commits, on this node as the writable primary, an empty transaction for each errant GTID of the other
+// nodes that changes no data. The empty transactions replicate, so no node will ever request the originals. It does
+// nothing while commits are stuck waiting for a semi-sync acknowledgement.
 func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, view state.View) error {
 	// Under load some commits always wait for a moment. They are stuck if none is acknowledged.
 	stuck := obs.SemiSync.Waiting > 0 && obs.SemiSync.Acknowledged == t.acknowledged
@@ -36,16 +37,19 @@ func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, vie
 	return errors.Join(errs...)
 }
 
+// isWritablePrimary reports whether the observed local server is the recorded primary and is writable, with no role
+// change in progress.
 func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 	record := t.opts.View().Primary
 	return record != nil && record.Node == t.opts.Node && record.ServerUUID == obs.ServerUUID && !record.ChangeInProgress() && obs.Writable()
 }
 
-// coverOnReplica injects empty transactions for the dataless GTIDs that the primary wrote while it was a replica.
+// coverOnReplica commits empty transactions on this replica for the GTIDs that the primary wrote while it was itself a
+// replica, and that change no data.
 //
-// A server without a source, or with errant transactions, is left alone: it covers them as it
-// rejoins. An empty transaction behind errant ones would prevent their rollback, and one in the
-// binary log after a crash would hide that crash.
+// It does nothing on a server that has no source, or has errant transactions. Such a server commits the empty
+// transactions when it rejoins as a replica. Committed now, they would follow the errant transactions and prevent their
+// rollback. After a crash, they would also hide that crash in the binary log.
 func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, view state.View) error {
 	if len(obs.Sources) == 0 || view.Primary.ChangeInProgress() || len(t.nodesToCover(obs, view, view.Primary.Node)) == 0 {
 		return nil
@@ -67,7 +71,9 @@ func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, vie
 	})
 }
 
-// nodesToCover selects the nodes that, according to gossip, have dataless GTIDs that this server lacks.
+// nodesToCover returns those of the nodes for whose errant GTIDs this server should now commit empty transactions.
+// According to gossip, such a node has GTIDs that change no data and that this server lacks, and resilver may act on
+// both nodes. The result is empty on MariaDB, and during the pause after a failed attempt.
 func (t *Tracker) nodesToCover(obs state.Observation, view state.View, nodes ...string) (selected []string) {
 	if obs.Flavor != "mysql" || time.Now().Before(t.nextCover) {
 		return nil
@@ -84,8 +90,9 @@ func (t *Tracker) nodesToCover(obs state.Observation, view state.View, nodes ...
 	return selected
 }
 
-// cover fetches a node's dataless errant GTIDs, and injects empty transactions for them on this server. allowed is
-// called right before that, with both servers' current state.
+// cover asks a node for its errant GTIDs that change no data, and commits empty transactions with those GTIDs on this
+// server. Right before that, it calls allowed with the state of this server (here) and of that node (there), and
+// commits nothing if the result is false. If nothing was committed, the next attempt is postponed by coverRetry.
 func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx context.Context, here, there state.Observation) (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()

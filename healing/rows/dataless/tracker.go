@@ -55,7 +55,8 @@ type Options struct {
 	Logger      *slog.Logger
 }
 
-// Tracker finds and covers errant GTIDs without data.
+// Tracker finds the local server's errant GTIDs that change no data. On MySQL it also commits empty transactions for
+// such GTIDs of other nodes.
 type Tracker struct {
 	opts     Options
 	observed chan state.Observation
@@ -75,14 +76,15 @@ type Tracker struct {
 // peerTimeout bounds a request to another sidecar, which may be dead.
 const peerTimeout = time.Second
 
-// New loads the stored verdict.
+// New returns a Tracker with the list of dataless GTIDs that an earlier process has stored.
 func New(opts Options) *Tracker {
 	t := &Tracker{opts: opts, observed: make(chan state.Observation, 1)}
 	t.load()
 	return t
 }
 
-// Notify passes on the result of a probe, and never blocks. Only one goroutine may call it.
+// Notify hands the latest observation of the local mysqld to [Tracker.Run], and never blocks. Only one goroutine may
+// call it.
 func (t *Tracker) Notify(obs state.Observation) {
 	select {
 	case <-t.observed: // drop an outdated one that Run has not taken yet
@@ -106,7 +108,9 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
-// Step classifies and covers GTIDs for one observation. It must not be called concurrently with Run.
+// Step does the tracker's work for one observation of the local mysqld. It drops the stored list of errant GTIDs that
+// change no data if that is outdated, and on a replica adds new ones. On MySQL it then commits empty transactions for
+// such GTIDs of other nodes. It must not be called concurrently with Run.
 func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
 	view := t.opts.View()
 	if !obs.Reachable || view.Primary == nil || t.opts.Busy() {

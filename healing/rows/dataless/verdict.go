@@ -13,9 +13,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// verdict lists the errant GTIDs that change no data, and is stored in dataless.json.
-// Other nodes skip its GTIDs, so it must be dropped before
-// the server can give one of them to another transaction. The other fields detect that.
+// verdict lists the errant GTIDs that change no data, and is stored in dataless.json. Other nodes skip these GTIDs, so
+// the list must be dropped before the server can assign one of them to another transaction, as after a reset of its
+// binary logs. The other fields serve to detect that.
 type verdict struct {
 	model.DatalessGTIDs
 	DataID     string             `json:"data"`   // mysqld.LastSeen.DataID
@@ -52,8 +52,9 @@ func (t *Tracker) store(v verdict) error {
 	return statedir.Store(t.path(), v)
 }
 
-// Current returns this server's errant GTIDs without data. It does not query the server. If there
-// are any, it reads a few bytes of the binary logs to check that the verdict still applies.
+// Current returns this server's errant GTIDs that are known to change no data. It does not query the server, but reads
+// a few bytes of the binary logs to check that the GTIDs still name the same transactions. If they do not, or that
+// check fails, the result is empty.
 func (t *Tracker) Current() model.DatalessGTIDs {
 	v := t.stored()
 	if v.GTIDs == "" {
@@ -74,14 +75,17 @@ func logsOf(last *mysqld.LastSeen) binlog.Logs {
 	return binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
 }
 
-// checkedRecently reports whether this process has checked the verdict within the last few probes.
+// checkedRecently reports whether this sidecar process has confirmed within Options.MaxReportAge that the stored list
+// of dataless GTIDs is still valid.
 func (t *Tracker) checkedRecently() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Since(t.checkedAt) < t.opts.MaxReportAge
 }
 
-// applies reports whether the GTIDs still name the transactions that were classified.
+// applies reports whether the verdict's GTIDs still name the transactions that were found to change no data. They do
+// not if the datadir or the server_uuid has changed, or if the binary logs were reset. checkedRecently means that this
+// was last confirmed only a few probes ago.
 func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, error) {
 	logs := logsOf(last)
 	if _, err := logs.Newest(); err != nil { // the files are not known, or not readable
@@ -104,7 +108,9 @@ func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, er
 	return err == nil && state.ContainsGTID(head, v.Last.GTID), err
 }
 
-// revalidate drops a verdict that no longer applies or that no node needs any more, and records the newest binary log.
+// revalidate clears the stored list of dataless GTIDs if the datadir or the binary logs were replaced, or if every
+// member has those GTIDs by now. Otherwise it records the newest binary log, by which a later check detects a reset of
+// the logs.
 func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view state.View) error {
 	v := t.stored()
 	if v.GTIDs == "" {
@@ -115,7 +121,7 @@ func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view st
 	if err != nil {
 		return err
 	}
-	newest, err := logsOf(&last).Newest() // before the check, so that it cannot hide a reset
+	newest, err := logsOf(&last).Newest() // read first, so that a reset after the check is still detected later
 	if err != nil {
 		return err
 	}

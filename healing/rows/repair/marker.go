@@ -41,7 +41,8 @@ type marker struct {
 	Scan bool `json:"scan,omitempty"`
 }
 
-// readMarker returns a datadir's marker, or nil if it has none.
+// readMarker reads the file in which row repairs record the tables that they have changed in a datadir. It returns nil
+// if there is none.
 func readMarker(dir string) (*marker, error) {
 	data, err := datadir.ReadRepairMarker(dir)
 	if err != nil || data == nil {
@@ -63,7 +64,8 @@ func readMarker(dir string) (*marker, error) {
 	return m, nil
 }
 
-// readRepairableMarker is like readMarker, but fails if only a clone can fix the data.
+// readRepairableMarker reads a datadir's record of row repairs, or returns nil if there is none. It fails if the record
+// shows that an older release skipped rows, because only a clone can fix such data.
 func readRepairableMarker(dir string) (*marker, error) {
 	m, err := readMarker(dir)
 	if m != nil && m.Version == markerVersionSkipped {
@@ -94,8 +96,9 @@ type Unverified struct {
 	dir    string
 }
 
-// LoadUnverified reads the unverified tables from a datadir's marker. It returns nil if there is none, or if a
-// comparison cannot verify the data.
+// LoadUnverified returns the tables in a datadir that row repairs have changed, and that have not been compared with
+// the primary's since. It returns nil if the datadir has no repair marker. It also returns nil if an older release
+// skipped rows, because a comparison cannot verify such data.
 func LoadUnverified(dir string) (*Unverified, error) {
 	m, err := readMarker(dir)
 	if err != nil || m == nil || m.Version == markerVersionSkipped {
@@ -116,7 +119,9 @@ func LoadUnverified(dir string) (*Unverified, error) {
 
 var errRepairedAgain = errors.New("another row repair ran in the meantime")
 
-// MarkCompared removes the marker, unless another repair has changed it. The caller must have saved any differences.
+// MarkCompared records that the tables have been compared, by removing the repair marker from the datadir. It fails if
+// another repair has changed the marker since it was loaded. The caller must first save any differences that the
+// comparison has found.
 func (u *Unverified) MarkCompared() error {
 	current, err := readMarker(u.dir)
 	if err != nil {
@@ -156,9 +161,9 @@ func (m *marker) add(tables []model.TrackedTable) {
 	m.At = state.StampOf(time.Now())
 }
 
-// DataCondition returns the condition that a datadir's marker implies, or nil. Repaired tables are unverified until they
-// have been compared. The repair counts as unfinished if an older release skipped rows, or if the marker is unreadable
-// and might say so.
+// DataCondition returns the health condition that row repairs have left in a datadir, or nil if there is none. It is
+// RowsUnverified until the repaired tables have been compared with the primary's. It is RepairUnfinished if an older
+// release skipped rows, or if the repair marker is unreadable, so that this cannot be ruled out.
 func DataCondition(dir string) *state.Condition {
 	m, err := readMarker(dir)
 	path := filepath.Join(dir, datadir.RepairMarkerName)
@@ -183,8 +188,8 @@ func namesOf[T fmt.Stringer](tables []T) (out []string) {
 	return out
 }
 
-// RestoreSuperReadOnly turns super_read_only back on if an interrupted repair may have left it off. It only logs an
-// error, because a server that has stopped has lost the change anyway.
+// RestoreSuperReadOnly turns super_read_only back on if the repair marker in dir shows that it was on before a repair.
+// An error is only logged, because a mysqld that has stopped has lost the repair's change of that variable anyway.
 func RestoreSuperReadOnly(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()

@@ -20,7 +20,8 @@ import (
 const (
 	// maxStops is the number of applier errors beyond which a clone is the better remedy.
 	maxStops = 2000
-	// maxTries limits the rounds for rows that the relay log has only in part. The scan finds what is left.
+	// maxTries limits how often a repair overwrites rows that the relay log could not restore reliably. The background
+	// scan finds what is left.
 	maxTries = 3
 )
 
@@ -51,7 +52,7 @@ type Options struct {
 	// BeforePause, if set, is called before [Repair.Run] stops replication at a position. After an error, the rows
 	// that need this are left to the scan.
 	BeforePause func(context.Context) error
-	// ApplyUntil stops replication at a position; see threads.Hold.
+	// ApplyUntil lets the replica apply up to a GTID position, and stops it there; see threads.Hold.
 	ApplyUntil func(ctx context.Context, channel, position string, stall time.Duration) error
 	// ResumeReplication starts replication and checks that it runs. A *mysql.ApplierError means that it has stopped
 	// again.
@@ -92,8 +93,9 @@ func (r *Repair) Progress() (model.RepairSummary, int64) {
 	return r.summary, r.bytes
 }
 
-// Run fixes one applier error after another until the replica replicates. Every row is saved to a file before it is
-// replaced, so nothing is lost if Run is interrupted. Rows that no transaction touches are left to the scan.
+// Run fixes one applier error after another, until replication keeps running. Every row is saved to a file before it is
+// replaced, so nothing is lost if Run is interrupted. Differing rows that no failed transaction touches are left to the
+// background scan.
 func (r *Repair) Run(ctx context.Context) error {
 	if err := r.writeMarker(ctx); err != nil {
 		return err
@@ -112,9 +114,10 @@ func (r *Repair) Run(ctx context.Context) error {
 	return err
 }
 
-// replaceUncertainRows overwrites rows with the primary's values at one position. These are rows with partial images in
-// the relay log, or rows that were removed because of a duplicate unique value. If that fails, they are left to the
-// scan.
+// replaceUncertainRows stops the applier at the primary's position, and overwrites the rows in ranges with the
+// primary's. These are rows that the relay log could not restore reliably: it has only some of their columns, or they
+// were removed because of a duplicate unique value. A failure is only logged, and leaves the rows to the background
+// scan. The result is an error only if ctx has ended.
 func (r *Repair) replaceUncertainRows(ctx context.Context, ranges []model.TableRange) error {
 	var err error
 	if r.opts.BeforePause != nil {
@@ -133,7 +136,8 @@ func (r *Repair) replaceUncertainRows(ctx context.Context, ranges []model.TableR
 	return nil
 }
 
-// writeMarker records what must be restored if this process dies. It keeps the content of an earlier marker.
+// writeMarker writes the repair marker to the datadir. The marker records whether super_read_only was on, so that it
+// can be restored if the sidecar dies during the repair. It keeps the tables and that setting from an earlier marker.
 func (r *Repair) writeMarker(ctx context.Context) error {
 	dir := r.opts.StagingArea.Live.Path
 	previous, err := readRepairableMarker(dir)
@@ -153,7 +157,8 @@ func (r *Repair) writeMarker(ctx context.Context) error {
 	return r.marker.save(dir)
 }
 
-// markUnverified adds tables to the marker, so that the scan compares them.
+// markUnverified adds tables to the repair marker in the datadir, so that the background scan compares them with the
+// primary's.
 func (r *Repair) markUnverified(ctx context.Context, tables []model.TableName) error {
 	tracked, err := r.opts.Server.TrackTables(ctx, tables)
 	if err != nil {
@@ -204,7 +209,8 @@ func (r *Repair) fixUntilReplicating(ctx context.Context) (uncertain []model.Tab
 	}
 }
 
-// countStop adds the rows for one applier error to the summary. It fails if the repair is not making progress.
+// countStop counts one stop of the applier, and adds the rows that were restored for it to the summary. It fails after
+// more than maxStops stops. It also fails if the applier has stopped at lastGTID again and there was no row to restore.
 func (r *Repair) countStop(restored mysql.RestoredRows, lastGTID string) error {
 	if restored.GTID == lastGTID && restored.RepairCounts == (mysql.RepairCounts{}) && len(restored.Missing) == 0 {
 		return fmt.Errorf("cannot apply %s, although no rows are missing or conflicting", lastGTID)
@@ -220,8 +226,9 @@ func (r *Repair) countStop(restored mysql.RestoredRows, lastGTID string) error {
 	return nil
 }
 
-// restoreRows restores the rows that the failed transaction expects. It retries transient errors, such as a lock wait.
-// Retries use no lookahead, because the locked row may belong to a later transaction.
+// restoreRows restores the rows that the failed transaction expects, and normally also those of the next transactions
+// in the relay log (the lookahead). It retries transient errors, such as a lock wait timeout. Retries use no lookahead,
+// because the locked row may belong to a later transaction.
 func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
 	record := func(restored mysql.RestoredRows, statements string) error {
 		return errors.Join(r.markUnverified(ctx, restored.Tables), r.saveOldRows(restored.RepairCounts, statements))
@@ -246,8 +253,9 @@ func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
 	}
 }
 
-// insertFromPrimary inserts the primary's current version of rows whose images in the relay log are incomplete. They
-// are correct once the replica has caught up, and are compared then.
+// insertFromPrimary fetches missing rows from the primary and inserts them. It is for rows of which the relay log has
+// only some columns. The primary's version may be ahead of the replica, so the rows are correct only once the replica
+// has caught up, and are compared then.
 func (r *Repair) insertFromPrimary(ctx context.Context, ranges []model.TableRange) error {
 	for len(ranges) > 0 {
 		batch, err := r.comparison.Fetch(ctx, ranges)

@@ -66,8 +66,9 @@ func (r *Repair) checkResponse(batch model.Checksums, requested []model.TableRan
 	return nil
 }
 
-// writeBatch stops the replica at the response's position, and writes its rows. A conflict with an extra row is only
-// recorded, so that the other ranges are still repaired.
+// writeBatch lets the replica apply up to the position of the primary's response, stops it there, and writes the
+// response's rows. If a row conflicts with one that only the replica has, the error is stored in r.conflict instead of
+// being returned, so that the other ranges are still repaired.
 func (r *Repair) writeBatch(ctx context.Context, batch model.Checksums) error {
 	if err := r.applyUntil(ctx, batch.Position); err != nil {
 		return err
@@ -100,7 +101,7 @@ func (r *Repair) errTooManyRows() error {
 	return fmt.Errorf("more than %d rows differ (repair.max_rows)", r.opts.MaxRows)
 }
 
-// applyUntil stops the replica at a position.
+// applyUntil lets the replica apply transactions up to a GTID position, and stops the applier there.
 func (r *Repair) applyUntil(ctx context.Context, position string) error {
 	return r.opts.ApplyUntil(ctx, r.opts.Channel, position, r.opts.StallTimeout)
 }

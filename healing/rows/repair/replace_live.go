@@ -15,8 +15,9 @@ import (
 // maxReplaceAttempts allows for a replica that is ahead of the primary's response, as a running one is at first.
 const maxReplaceAttempts = 5
 
-// Replace overwrites ranges on a serving replica with the primary's rows. Each response of the primary is written in one
-// transaction, while the SQL thread is briefly stopped at its position. Call [CleanUp] afterwards, whatever the result.
+// Replace overwrites key ranges with the primary's rows, on a replica that keeps serving clients. Each response of the
+// primary is written in one transaction, while the SQL thread is briefly stopped at the GTID position of that response.
+// Call [CleanUp] afterwards, whatever the result.
 func Replace(ctx context.Context, opts Options, ranges []model.TableRange) (model.RepairSummary, error) {
 	r := New(opts)
 	for _, keyRange := range ranges {
@@ -53,13 +54,15 @@ func Replace(ctx context.Context, opts Options, ranges []model.TableRange) (mode
 // rangesPerPause is how many ranges are replaced each time that the applier is stopped.
 const rangesPerPause = 200
 
-// replaceAndResume replaces ranges, and then restarts the applier even if that has failed.
+// replaceAndResume overwrites ranges with the primary's rows. It then restarts the applier, even if the overwriting has
+// failed.
 func (r *Repair) replaceAndResume(ctx context.Context, ranges []model.TableRange) error {
 	return errors.Join(r.replaceAndHalt(ctx, ranges), r.opts.ResumeReplication(context.WithoutCancel(ctx)))
 }
 
-// replaceAndHalt replaces ranges, and leaves the applier stopped. It retries if the replica was ahead of the primary's
-// response. When it removes extra rows, it repeats until nothing changes, because a removed row may have blocked others.
+// replaceAndHalt overwrites ranges with the primary's rows, and leaves the applier stopped. It retries if the replica
+// was already past the position of the primary's response. If rows that only the replica has are to be removed, it also
+// repeats until nothing changes, because such a row may have blocked the insert of another by a unique key.
 func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) (err error) {
 	for range maxReplaceAttempts {
 		changedBefore := r.summary.Removed + r.summary.Added
@@ -74,8 +77,9 @@ func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) 
 	return err
 }
 
-// CleanUp restores super_read_only after [Replace], and removes the marker unless it is still needed. It also works
-// after an earlier process has died during Replace.
+// CleanUp restores super_read_only after [Replace]. It removes the repair marker from the datadir, unless the marker
+// lists tables that still have to be compared, or shows that an older release skipped rows. CleanUp also works after an
+// earlier process has died during Replace.
 func CleanUp(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) error {
 	RestoreSuperReadOnly(ctx, server, dir, log)
 

@@ -24,7 +24,10 @@ const (
 	crashRepairRetry = 10 * time.Second
 )
 
-// requestAfterCrash requests a comparison of all tables that have not been compared since a crash.
+// requestAfterCrash queues a comparison of all tables that have not been compared since a crash of this server or of
+// the primary. For the same crash, it does so again after crashRetry, once the previous request has finished. It also
+// makes postponed row repairs due: all of them once the crashed primary is trusted again, and otherwise, after this
+// server's own crash, those that met a transient obstacle.
 func (s *Scanner) requestAfterCrash() {
 	crash := s.opts.AfterCrash()
 	if s.disabledReason() != "" {
@@ -55,7 +58,9 @@ func (s *Scanner) requestAfterCrash() {
 	clear(s.stored.Repaired)
 }
 
-// EqualSince returns the start of the last comparison that found all rows equal, or zero if there was none.
+// EqualSince returns the time since which every table has been found equal to the primary's. It is zero if a table has
+// not been compared, or if rows differ. If the primary has no table that can be compared, it returns when the tables
+// were last listed.
 func (s *Scanner) EqualSince() time.Time {
 	if verified := s.VerifiedSince(); !verified.IsZero() {
 		return verified.Time

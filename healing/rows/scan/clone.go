@@ -106,8 +106,10 @@ const samplesPerRound = 200
 // smallTableBytes is the size up to which a table is compared in full instead of sampled.
 const smallTableBytes = 1 << 20
 
-// compareSample compares the tables that First selects in full. Until the sampling time is over, it then compares one
-// chunk of every other table in random order, and further chunks of the large tables.
+// compareSample compares a sample of the clone's rows with the primary's. The tables for which clone.First is true are
+// compared in full. Then, until clone.Sample has passed, it visits the other tables in random order, and compares each
+// small table in full and one random chunk of each large one. Any time that is left goes to more random chunks of the
+// large tables.
 func (clone *Clone) compareSample(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
 	var inFull, sampled []model.TableRange
 	var totalBytes int64
@@ -178,6 +180,8 @@ func (e *DiffersError) Error() string {
 	return text
 }
 
+// chunkText describes the contents of chunk c for a message. other is the chunk with whose columns those of c are
+// compared.
 func chunkText(c, other model.Chunk) string {
 	switch {
 	case c.Rows == model.TooManyRows:

@@ -61,8 +61,8 @@ func (d *difference) trackedTables() []model.TrackedTable {
 // unresolved reports whether the rows still differ, or have not been examined yet.
 func (d *difference) unresolved() bool { return d.Any() || d.Reason != "" || d.CheckedAt.IsZero() }
 
-// postpone schedules another examination after one that showed nothing. A difference whose rows were never counted
-// needs a reason, or it would look resolved.
+// postpone schedules an early recheck after an inconclusive examination. If the difference is unresolved and has no
+// Reason yet, it sets the given one. Otherwise a difference whose rows were never counted would look resolved.
 func (d *difference) postpone(reason string) {
 	if d.unresolved() && d.Reason == "" {
 		d.Reason, d.Hint = reason, hintCheckAgain
@@ -75,7 +75,8 @@ const hintCheckAgain = "wait for resilver to check again"
 // conditionsBySeverity are the conditions that a difference can cause, the most severe last.
 var conditionsBySeverity = []state.ID{state.RowsExtra, state.RowsDifferOnSeveral, state.RowsDiffer}
 
-// severity returns an index into conditionsBySeverity.
+// severity ranks the difference as an index into conditionsBySeverity. Rows that only this replica has rank lowest,
+// then rows that differ on other replicas too, then all other differences.
 func (d *difference) severity() int {
 	id := state.RowsDiffer
 	if d.Missing+d.Changed == 0 && !d.Truncated && d.Extra > 0 {
@@ -100,7 +101,8 @@ func (d *difference) due(now time.Time) bool {
 	return now.Sub(d.CheckedAt.Time) >= interval || inFuture(d.CheckedAt)
 }
 
-// recordDifferences rechecks chunks whose checksums differed once, and stores the ranges that really differ.
+// recordDifferences rechecks chunks whose checksums differed once, and stores the ranges that really differ. If a range
+// was written to during every check, its table's comparison is marked as incomplete.
 func (s *Scanner) recordDifferences(ctx context.Context, c *compare.Comparison, found []compare.Difference) error {
 	// One chunk is enough to show that a table's definition differs.
 	mismatched := map[model.TableName]bool{}
@@ -149,7 +151,9 @@ func definitionDiffers(d *compare.Difference) bool {
 	return d.Local.Rows == -1 || d.Local.ColumnSignature != d.Primary.ColumnSignature
 }
 
-// addDifference adds a range to its table's difference, and makes that due for an examination.
+// addDifference adds a differing range to the record of its table's differences, and makes that record due for an
+// examination. The first range of a new comparison replaces those of the previous one. If the table is missing on this
+// replica or has other columns, only that fact is noted. tracked has the tables' InnoDB ids.
 func (s *persistentState) addDifference(found *compare.Difference, tracked []model.TrackedTable) {
 	name := found.Primary.TableName
 	table := s.find(name)
@@ -192,8 +196,9 @@ func (s *persistentState) differenceFor(name model.TableName) *difference {
 	return d
 }
 
-// dueDifferences returns the differences to examine now. Those of tables that must first be compared after a repair
-// are left out.
+// dueDifferences returns the known differences that are due to be examined again. It omits those of tables that a row
+// repair has changed and that have not been compared since. If an operator has asked to delete a table's extra rows, it
+// notes that in the difference.
 func (s *Scanner) dueDifferences() (due []*difference) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -38,7 +38,8 @@ type diffRange struct {
 // hasMissingOrChanged reports whether a difference is more than extra rows.
 func hasMissingOrChanged(rows model.RowDiff) bool { return rows.Missing+rows.Changed > 0 }
 
-// sum adds up either the ranges that are shared with other replicas, or those that differ only on this one.
+// sum adds up the counts of differing rows. If shared is true, it counts the ranges that also differ on other replicas,
+// and otherwise those that differ only on this replica.
 func (a *diffAnalysis) sum(shared bool) (total model.RowDiff) {
 	for _, r := range a.ranges {
 		if r.shared == shared {
@@ -92,8 +93,9 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 
 const reasonBusy = "the rows were being modified during every check"
 
-// examineConfirmed reads the rows of ranges that are known to differ, consults the other replicas, and then repairs
-// the rows or explains why not.
+// examineConfirmed reads the rows of ranges that are known to differ, and checks whether they differ on other replicas
+// too. It then repairs the rows or records why not. It returns the updated difference, or nil if no rows differ any
+// more.
 func (s *Scanner) examineConfirmed(ctx context.Context, primary string, c *compare.Comparison, d difference) (*difference, error) {
 	// Split the ranges into single rows, because another replica may differ in other rows of the same range.
 	if len(d.Ranges) <= maxRangesToSplit {
@@ -132,7 +134,9 @@ const maxRangesToSplit = 100
 // maxStatementBytes limits the SQL text that is saved for a table's differing rows.
 const maxStatementBytes = 64 << 20
 
-// readRows fetches the primary's rows for a difference, compares them with the local ones, and fills in a.
+// readRows fetches the primary's rows in the ranges of d, compares them with the local rows, and stores the result in
+// a. It stops early, and marks the result as truncated, if there are too many rows or they cannot be read. Rows that
+// cannot be read are reported in a, not as an error.
 func (s *Scanner) readRows(ctx context.Context, c *compare.Comparison, d *difference, a *diffAnalysis) error {
 	justSplit := false
 	for remaining := d.Ranges; len(remaining) > 0; {
@@ -241,7 +245,9 @@ func (a *diffAnalysis) extraRowsAdvice(d *difference) (reason, fix string) {
 	return "the primary lacks these rows, which may be intentional", fix
 }
 
-// exceedsMaxRows reports whether a repair would change more than repair.max_rows. Rows that it would keep do not count.
+// exceedsMaxRows reports whether a repair would change more rows than repair.max_rows. Rows that also differ on other
+// replicas do not count, because a repair leaves them alone. Rows that only this replica has count only if an operator
+// has asked to delete them.
 func (a *diffAnalysis) exceedsMaxRows(d *difference) bool {
 	rows := a.sum(false)
 	rows.Truncated = a.rows.Truncated

@@ -98,7 +98,8 @@ type extraRowsWriter struct {
 	result  model.ExtraRows
 }
 
-// saveFromServer saves a difference's extra rows from every table that may contain them now.
+// saveFromServer reads the rows of a difference that only this replica has from the running server, and saves them. The
+// table may have been renamed or rebuilt since the scan, so it reads every table that may contain the rows now.
 func (w *extraRowsWriter) saveFromServer(ctx context.Context, d *difference) error {
 	names, newer, err := w.scanner.opts.Server.FindTrackedTables(ctx, d.trackedTables())
 	if err != nil {
@@ -113,7 +114,9 @@ func (w *extraRowsWriter) saveFromServer(ctx context.Context, d *difference) err
 	return nil
 }
 
-// saveTable saves the rows of one table that the primary does not have now, however far this replica is behind.
+// saveTable saves the local rows of one table that the primary does not have now. It does not wait for this replica to
+// catch up. It searches the ranges of d, or the whole table if those ranges are incomplete or were recorded under
+// another table name.
 func (w *extraRowsWriter) saveTable(ctx context.Context, d *difference, name model.TableName) error {
 	server := w.scanner.opts.Server
 	lastKey, err := server.LastKey(ctx, name)
@@ -174,7 +177,8 @@ func (w *extraRowsWriter) saveRanges(ctx context.Context, c *compare.Comparison,
 	return nil
 }
 
-// saveFromDiffFile copies the statements that were saved when the rows were found. It fails if those are incomplete.
+// saveFromDiffFile saves a table's extra rows while mysqld is unreachable, by copying the statements that the scan
+// wrote when it found the rows. It returns an error afterwards if those statements may not cover all extra rows.
 func (w *extraRowsWriter) saveFromDiffFile(d *difference) error {
 	if d.Listed > 0 {
 		statements, err := w.area.ReadDifferingRows(d.File)

@@ -18,8 +18,9 @@ const otherReplicaAttempts = 8
 // rangesPerRequest is how many ranges are read on one node before the other node reads them.
 const rangesPerRequest = 200
 
-// compareOtherReplicas returns the other replicas that also differ from the primary in the rows that are missing or
-// changed on this one, and marks those ranges as shared. If that is unknown for a replica, it also returns the reason.
+// compareOtherReplicas checks whether the rows that are missing or changed on this replica also differ from the
+// primary's on other replicas. It returns those replicas as alsoOn, and sets shared on the affected elements of ranges.
+// inconclusiveReason is set if a replica could not be checked, or if its lag or its state may explain the difference.
 func (s *Scanner) compareOtherReplicas(ctx context.Context, primary string, ranges []diffRange) (alsoOn []string, inconclusiveReason string, err error) {
 	var toRepair []model.TableRange
 	for _, r := range ranges {
@@ -95,9 +96,10 @@ func (s *Scanner) rangesDifferingOn(ctx context.Context, primary, node string, r
 	return ranges, nil
 }
 
-// markSharedDifferences marks the local ranges in which node lacks some of the same rows of the primary, and reports
-// whether there are any. differing are the ranges whose checksums differ on node. If their rows cannot be sent, all of
-// them count as shared.
+// markSharedDifferences finds out whether another replica (node) lacks any of the primary's rows that are also missing
+// or changed on this replica. It sets shared on each element of local in which that is so, and reports whether there
+// was one. differing are the ranges whose checksums differ between node and the primary. If the rows themselves cannot
+// be fetched, all of those ranges count as shared.
 func (s *Scanner) markSharedDifferences(ctx context.Context, primary, node string, differing []model.TableRange, local []diffRange) (bool, error) {
 	rowsOn := map[string]map[string]bool{}
 	rowsUnavailable := false
@@ -138,7 +140,8 @@ func (s *Scanner) markSharedDifferences(ctx context.Context, primary, node strin
 // errNoTable means that a node does not have the table, for example because of replication filters.
 var errNoTable = errors.New("the table does not exist")
 
-// fetchChunks returns exactly one chunk from a node for each range.
+// fetchChunks asks a node for the checksums of the ranges, and also for their rows if request says so. It returns
+// exactly one chunk for each range, or errNoTable if the node's response does not have that.
 func (s *Scanner) fetchChunks(ctx context.Context, node string, request model.ChecksumRequest, ranges []model.TableRange) ([]model.Chunk, error) {
 	for i := range ranges {
 		ranges[i].SingleChunk = true

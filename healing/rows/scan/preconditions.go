@@ -78,7 +78,7 @@ func (s *Scanner) checkConflicts() error {
 	if !s.opts.Idle() {
 		return compare.ErrRebuilding
 	}
-	if lease := s.opts.Leases.State().ActiveLease(); lease != nil && !s.urgent() && !s.repairsBesideRebuild() {
+	if lease := s.opts.Leases.State().ActiveLease(); lease != nil && !s.urgent() && !s.mayRepairDuringRebuild() {
 		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", lease.Holder, lease.Trigger)
 	}
 	if condition := repair.DataCondition(s.opts.Datadir()); condition != nil && condition.ID == state.RepairUnfinished {
@@ -87,9 +87,10 @@ func (s *Scanner) checkConflicts() error {
 	return nil
 }
 
-// repairsBesideRebuild reports whether known differences are due for a repair that need not wait for another node's
-// rebuild. Routine comparisons do wait.
-func (s *Scanner) repairsBesideRebuild() bool {
+// mayRepairDuringRebuild reports whether the rebuild lease is held, this node may repair rows regardless, and a known
+// difference is due to be examined. Such repairs go ahead during another node's rebuild, whereas routine comparisons
+// wait.
+func (s *Scanner) mayRepairDuringRebuild() bool {
 	cluster := s.opts.Leases.State()
 	if cluster.ActiveLease() == nil || cluster.RepairLeaseBlocker(s.opts.Node) != "" {
 		return false

@@ -46,7 +46,8 @@ func (s *Scanner) nextTables() []*tableState {
 	return nil
 }
 
-// requestedTablesLocked returns the tables that requests still wait for, apart from those in except.
+// requestedTablesLocked returns the tables that scan requests still wait for, apart from those in except. named are
+// those that a request lists by name, and unnamed those that only a request for all tables covers.
 func (s *Scanner) requestedTablesLocked(except []*tableState) (named, unnamed []*tableState) {
 	for _, t := range s.stored.Tables {
 		wantedBy := func(r *request) bool { return r.remaining[t.TableName] }
@@ -63,15 +64,16 @@ func (s *Scanner) requestedTablesLocked(except []*tableState) (named, unnamed []
 	return named, unnamed
 }
 
-// urgent reports whether this node is unfit to be a donor or a candidate until the comparison has finished.
+// urgent reports whether tables must be compared because of a row repair or a crash. Until that comparison has
+// finished, this node can be neither a clone donor nor a candidate for promotion.
 func (s *Scanner) urgent() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.unverified != nil || slices.ContainsFunc(s.requests, func(r *request) bool { return r.afterCrash })
 }
 
-// urgentWorkBlocked reports whether urgent work waits for a precondition, such as running replication.
-// It queries no server.
+// urgentWorkBlocked reports whether a comparison after a row repair or a crash is waiting for a precondition, such as
+// running replication. It queries no server.
 func (s *Scanner) urgentWorkBlocked() bool {
 	_, err := s.currentPrimary()
 	return err != nil && s.urgent()
@@ -95,8 +97,8 @@ func (s *Scanner) urgentWorkArrived() bool {
 	return err == nil && repaired != nil && (s.unverified == nil || repaired.At.After(s.unverified.At.Time))
 }
 
-// needRepair reports whether one of the tables has differences that were not examined yet.
-func (s *Scanner) needRepair(tables []*tableState) bool {
+// hasUnexaminedDifferences reports whether one of the tables has differing rows that have not been examined yet.
+func (s *Scanner) hasUnexaminedDifferences(tables []*tableState) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.stored.Differences, func(d *difference) bool {

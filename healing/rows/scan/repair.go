@@ -25,7 +25,8 @@ const unlimitedBudget = 1 << 30
 // repairTimeout limits a repair, because the applier is stopped meanwhile.
 const repairTimeout = time.Minute
 
-// repairOrExplain repairs the analysed rows, or records in d why it does not. It returns d.
+// repairOrExplain repairs the rows that the analysis a has found to differ. If it must not or the repair fails, it
+// records the reason and the advice in d, and saves both versions of the rows to a file for the operator. It returns d.
 func (s *Scanner) repairOrExplain(ctx context.Context, primary string, d *difference, a *diffAnalysis) (*difference, error) {
 	previousReason, previousHint := d.Reason, d.Hint
 	d.RowDiff = a.rows
@@ -149,7 +150,9 @@ func (s *Scanner) writeDiffFile(d *difference, statements string) error {
 	return err
 }
 
-// repairUnderLease acquires the lease, replaces the rows with the primary's, and records the repair in the history.
+// repairUnderLease acquires the cluster's rebuild lease, replaces the differing rows with the primary's, and releases
+// the lease with a record for the history. It refuses a repair that would block the primary's commits. A MariaDB
+// replica leaves managed semi-sync for the duration.
 func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *difference, a *diffAnalysis) (summary model.RepairSummary, err error) {
 	area, err := s.stagingArea()
 	if err != nil {
@@ -200,7 +203,9 @@ func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *diffe
 	return summary, err
 }
 
-// replaceRows writes the primary's rows under a hold on the replication threads. A failover cancels it.
+// replaceRows overwrites the rows that differ only on this replica with the primary's. It first takes a hold on the
+// replication threads, which is the exclusive permission to stop and start them. A failover ends that hold, and so
+// cancels the repair.
 func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area datadir.StagingArea, lease model.Lease, d *difference, a *diffAnalysis) (model.RepairSummary, error) {
 	hold, err := s.opts.Threads.Take(threads.Scan)
 	if err != nil {
@@ -252,6 +257,8 @@ func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area data
 	return summary, errors.Join(err, s.cleanUp(context.WithoutCancel(ctx), area))
 }
 
+// cleanUp restores super_read_only after a row repair, removes the repair marker unless it is still needed, and saves
+// that no repair is running.
 func (s *Scanner) cleanUp(ctx context.Context, area datadir.StagingArea) error {
 	if err := repair.CleanUp(ctx, s.opts.Server, area.Live.Path, s.opts.Logger); err != nil {
 		return fmt.Errorf("clean up after row repair: %w", err)
@@ -272,7 +279,10 @@ func (a *diffAnalysis) rangesToRepair() (ranges []model.TableRange) {
 // errAcknowledges means that the primary's commits would wait for this replica.
 var errAcknowledges = errors.New("on MariaDB, row repair briefly stops the I/O thread, which would block commits on the primary while they wait for the replica's semi-sync acknowledgement")
 
-// checkCommitsContinue fails if a repair would block the primary's commits.
+// checkCommitsContinue returns an error if a row repair would block the primary's commits. On MariaDB a repair briefly
+// stops the I/O thread, so this replica sends no semi-sync acknowledgements. That is harmless if the primary has enough
+// other replicas, or does not wait for any. It is also allowed if resilver manages semi-sync and the mode is not
+// strict, because the replica then leaves semi-sync first.
 func (s *Scanner) checkCommitsContinue(ctx context.Context, primary string) error {
 	self := s.opts.LastObservation()
 	if self.Flavor != "mariadb" || !self.SemiSync.Replica {
@@ -296,7 +306,9 @@ func (s *Scanner) checkCommitsContinue(ctx context.Context, primary string) erro
 	return nil
 }
 
-// leaveSemiSync takes a MariaDB replica out of managed semi-sync. MySQL's I/O thread keeps running during a repair.
+// leaveSemiSync takes a MariaDB replica out of the semi-sync that resilver manages, because a row repair stops its I/O
+// thread. The returned function brings the replica back in. On MySQL it does nothing, because the I/O thread keeps
+// running during a repair.
 func (s *Scanner) leaveSemiSync(ctx context.Context) (rejoin func(), err error) {
 	if s.opts.LeaveSemiSync == nil || s.opts.LastObservation().Flavor != "mariadb" {
 		return func() {}, nil
@@ -307,6 +319,8 @@ func (s *Scanner) leaveSemiSync(ctx context.Context) (rejoin func(), err error) 
 	return rejoin, nil
 }
 
+// saveRepairing records on disk whether a row repair is running, so that the next sidecar process can clean up if this
+// one dies.
 func (s *Scanner) saveRepairing(repairing bool) error {
 	s.mu.Lock()
 	s.stored.Repairing = repairing

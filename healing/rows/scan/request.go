@@ -32,7 +32,8 @@ type request struct {
 	remaining map[model.TableName]bool
 }
 
-// resolveTables determines once which tables the request covers, and restarts their comparisons from the beginning.
+// resolveTables fills in r.remaining with the tables that the request has to compare, and restarts their comparisons
+// from the first row. Only the first call has an effect.
 func (r *request) resolveTables(stored *persistentState) {
 	if r.listed {
 		return
@@ -152,8 +153,9 @@ func (s *Scanner) checkScannable(tables []model.TableName) error {
 	return nil
 }
 
-// awaitsExaminationLocked reports whether a request covers a difference that cannot be examined until its table has
-// been compared again after a repair. A table whose comparison has failed does not keep the request open.
+// awaitsExaminationLocked reports whether a scan request must stay open for differing rows in one of its tables that
+// have not been examined yet. That is so while a row repair has changed the table, and the examination waits for the
+// table to be compared again. A table whose comparison has failed does not keep the request open.
 func (s *Scanner) awaitsExaminationLocked(r *request) bool {
 	unverified, _ := s.unverifiedTablesLocked()
 	return slices.ContainsFunc(s.stored.Differences, func(d *difference) bool {
@@ -162,7 +164,8 @@ func (s *Scanner) awaitsExaminationLocked(r *request) bool {
 	})
 }
 
-// hasWork reports whether a request, a repair, a known difference or scan.every calls for a pass.
+// hasWork reports whether the scanner has anything to do: a requested scan, repaired tables to compare, a known
+// difference to recheck, or a table or a listing of the tables that is due by scan.every.
 func (s *Scanner) hasWork() bool {
 	interval := s.opts.Settings().Interval
 	now := time.Now()
@@ -179,8 +182,8 @@ func (s *Scanner) hasWork() bool {
 	return interval > 0 && (now.Sub(s.listedAt) > listInterval(interval) || s.stored.anyDue(dueBefore(interval)))
 }
 
-// dueBefore returns the time before which a table must have been last compared to be due. That leaves a quarter of the
-// interval for the comparison.
+// dueBefore returns the cutoff for periodic scans: a table is due if it was last compared before that time. The cutoff
+// is three quarters of the interval ago, which leaves a quarter for the comparison itself.
 func dueBefore(interval time.Duration) time.Time { return time.Now().Add(-interval / 4 * 3) }
 
 // shouldInterruptLocked reports whether the running comparison was stopped, is no longer needed, or must yield to a new
@@ -191,7 +194,8 @@ func (s *Scanner) shouldInterruptLocked(interval time.Duration) bool {
 	return s.stopped || unneeded || newRequest
 }
 
-// inHurry reports whether a request or a repair is waiting for the scan, or a table is overdue.
+// inHurry reports whether the scan should run with less throttling. That is so if a scan was requested, repaired tables
+// are waiting to be compared, or a table is overdue.
 func (s *Scanner) inHurry(interval time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

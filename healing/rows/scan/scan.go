@@ -92,7 +92,7 @@ type Scanner struct {
 	waitReason string // why the scan cannot continue now
 
 	unverified      *repair.Unverified // the tables that a repair has left to be compared, if any
-	newerTables     []model.TableName  // those of them that were created later, and only may hold the repaired rows
+	newerTables     []model.TableName  // those of them that were created after the repair, and might hold its rows
 	localOnlyTables []model.TableName  // those of newerTables that the primary does not have
 
 	crash            AfterCrash // the last result of Options.AfterCrash
@@ -203,7 +203,8 @@ func (s *Scanner) wakeUp() {
 	}
 }
 
-// runPass compares the tables that are due, and examines the known differences.
+// runPass does one round of the scanner's work. It cleans up after an interrupted row repair, compares the tables that
+// are due with the primary's, and rechecks and repairs the known differences. An error says why the scan has to wait.
 func (s *Scanner) runPass(ctx context.Context) error {
 	if err := s.finishInterruptedRepair(ctx); err != nil {
 		return err
@@ -227,7 +228,7 @@ func (s *Scanner) runPass(ctx context.Context) error {
 	if err != nil || primary == "" {
 		return err
 	}
-	if !s.urgent() && s.repairsBesideRebuild() {
+	if !s.urgent() && s.mayRepairDuringRebuild() {
 		return s.examineDifferences(ctx, primary)
 	}
 
@@ -287,8 +288,8 @@ func (s *Scanner) discardStaleState() {
 	s.applyExcludeLocked(settings)
 }
 
-// applyExcludeLocked applies the current verify.exclude to the table list and the requests, and reports whether it has
-// changed.
+// applyExcludeLocked applies the current verify.exclude to the table list and the requests, and reports whether that
+// setting has changed.
 func (s *Scanner) applyExcludeLocked(settings Settings) bool {
 	if !s.stored.setExclude(settings.Exclude) {
 		return false
@@ -331,6 +332,10 @@ func (s *Scanner) refreshTableList(ctx context.Context, primary string) error {
 	return s.save()
 }
 
+// tableListIsCurrentLocked reports whether the stored list of the primary's tables can be used without fetching it
+// again. Normally it can if it is recent. After a row repair, a list of any age will do if it has all repaired tables
+// and one of them is due. Otherwise the list must also be newer than the repair, and is fetched again every
+// missingTableRetry while it lacks a repaired table.
 func (s *Scanner) tableListIsCurrentLocked() bool {
 	recent := time.Since(s.listedAt) < listInterval(s.opts.Settings().Interval)
 	if s.unverified == nil {

@@ -66,7 +66,8 @@ type repairedRow struct {
 	At    state.Stamp     `json:"at"`
 }
 
-// loadState always returns a usable state. Without a valid file it starts from scratch, which only costs time.
+// loadState reads the scanner's saved state. If the file is missing, unreadable or of another version, it returns an
+// empty state, so that the scan starts from scratch. The state is usable even if there is an error.
 func loadState(stateDir string) (*persistentState, error) {
 	s := new(persistentState)
 	exists, err := statedir.Load(filepath.Join(stateDir, fileName), s)
@@ -155,7 +156,8 @@ func (t *tableState) due(since time.Time) bool {
 	return stale && retryAllowed
 }
 
-// inFuture reports whether the clock has been set back since a timestamp was taken, which makes it meaningless.
+// inFuture reports whether a timestamp is more than a minute in the future. The clock has then been set back since it
+// was taken, which makes the timestamp meaningless.
 func inFuture(s state.Stamp) bool { return s.After(time.Now().Add(time.Minute)) }
 
 func (s *persistentState) anyDue(since time.Time) bool {

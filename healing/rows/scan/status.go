@@ -97,8 +97,9 @@ func (s *Scanner) VerifiedSince() state.Stamp {
 	return status.VerifiedAt
 }
 
-// DataCondition returns the condition for the most severe unresolved difference, or nil. The replica keeps serving,
-// because other replicas may be no better. The probe waits for this method, so it must not call LastObservation.
+// DataCondition returns the health condition for the most severe unresolved difference, or nil if there is none. The
+// replica keeps serving clients despite the condition, because other replicas may be no better. The health probe waits
+// for this method, so the method must not ask for the probe's result through Options.LastObservation.
 func (s *Scanner) DataCondition() *state.Condition {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -65,15 +65,15 @@ func (s *Scanner) startTables(tables []*tableState) []model.TableRange {
 	return ranges
 }
 
-// afterBatch records the progress and throttles the comparison. It returns errPreempted if a table that has just been
-// finished needs a repair.
+// afterBatch records the progress of a comparison after a batch of chunks, and then pauses to throttle it. It returns
+// errPreempted instead of pausing if a table that has just been finished has differing rows to examine.
 func (s *Scanner) afterBatch(ctx context.Context, primary string, tables []*tableState, remaining []model.TableRange, batch model.Checksums) error {
 	if err := s.saveProgress(tables, remaining, batch); err != nil {
 		return err
 	}
 
 	done := len(tables) - len(remaining)
-	if s.needRepair(tables[done-batch.RangesDone : done]) {
+	if s.hasUnexaminedDifferences(tables[done-batch.RangesDone : done]) {
 		return errPreempted
 	}
 	return s.pauseAfterBatch(ctx, primary, batch)
@@ -83,8 +83,9 @@ func (s *Scanner) afterBatch(ctx context.Context, primary string, tables []*tabl
 // on either server keep the privileges that they started with.
 const maxConsecutiveFailures = 4
 
-// recordFailure attributes an error to the first unfinished table. After several failures in a row, it postpones that
-// table and returns nil, so that the other tables are still compared.
+// recordFailure counts a comparison's error against the first unfinished table, and returns the error. After
+// maxConsecutiveFailures in a row, it postpones that table and returns nil, so that the other tables are still
+// compared.
 func (s *Scanner) recordFailure(tables []*tableState, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,8 +124,8 @@ func (s *Scanner) latestStart(tables []*tableState) time.Time {
 // errPreempted interrupts a comparison for more urgent work. The comparison continues later from where it stopped.
 var errPreempted = errors.New("other work is more urgent")
 
-// compareOptions completes opts with what all comparisons with the primary share. Without opts.SyncTo, the comparison
-// reads the live server while its applier runs.
+// compareOptions returns opts with the settings that all comparisons with the primary share. If opts.SyncTo is nil, it
+// also sets the comparison up to read the live local server while its applier runs.
 func (s *Scanner) compareOptions(settings Settings, primary string, opts compare.Options) compare.Options {
 	opts.Primary = primary
 	opts.Mode = state.TriggerScan
@@ -164,7 +165,9 @@ func (s *Scanner) saveProgress(tables []*tableState, remaining []model.TableRang
 	return s.save()
 }
 
-// recordProgress finishes the tables that come before the remaining ranges, and records the position in the next one.
+// recordProgress records how far a comparison of tables has come. remaining has one range for each unfinished table,
+// and these are the last ones in tables. The tables before them are marked as compared, and the first unfinished one
+// stores the key that it has reached.
 func (s *Scanner) recordProgress(tables []*tableState, remaining []model.TableRange, batch model.Checksums) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,8 +34,10 @@ type readRate struct {
 	current float64
 }
 
-// pauseAfter returns how long to pause after a batch, and whether the primary is overloaded. The comparison itself
-// already pauses for half of the read time, which is subtracted.
+// pauseAfter returns how long the scan should pause after a batch, and whether the primary is overloaded. The pause is
+// proportional to the time that the primary took to read the batch, and shorter if hurry is set. It is longer if the
+// primary reads much slower than at its best, or to stay below maxRate bytes per second. The comparison itself already
+// pauses for half of the read time, so that is subtracted.
 func (r *readRate) pauseAfter(batch model.Checksums, maxRate int64, hurry bool) (pause time.Duration, overloaded bool) {
 	pausePerSecondRead := float64(dutyCycleDivisor - 1)
 	if hurry {

@@ -61,8 +61,9 @@ func (s *Scanner) loadUnverified(ctx context.Context) error {
 	return nil
 }
 
-// unverifiedTablesLocked returns the repaired tables that have not been compared since, and those of them that are due
-// now. A table that the primary does not list stays unverified, because the primary may already have renamed it.
+// unverifiedTablesLocked returns the tables that a row repair has changed and that have not been compared since, and
+// those of them that are due now. It restarts any of their comparisons that began before the repair. A table that the
+// primary does not list stays unverified, because the primary may already have renamed it.
 func (s *Scanner) unverifiedTablesLocked() (all, due []*tableState) {
 	if s.unverified == nil {
 		return nil, nil
@@ -107,9 +108,10 @@ func (s *Scanner) listedAllLocked(tables []model.TableName) bool {
 	return !s.listedAt.IsZero() && !slices.ContainsFunc(tables, func(t model.TableName) bool { return s.stored.find(t) == nil })
 }
 
-// findLocalOnlyTables determines which of newerTables exist only on this replica, and therefore need no comparison. A
-// table is local if the primary does not list it after it was seen here, and it still exists here once this replica has
-// applied everything that the primary had by then.
+// findLocalOnlyTables determines which of s.newerTables exist only on this replica, and adds them to s.localOnlyTables,
+// because they need no comparison. A table that the primary does not list may merely have been dropped or renamed
+// there. So this replica first catches up with the primary after a fresh listing, and the table counts as local only if
+// it still exists here then.
 func (s *Scanner) findLocalOnlyTables(ctx context.Context, primary string) error {
 	var candidates []model.TableName
 	s.mu.Lock()
@@ -187,9 +189,10 @@ func (s *Scanner) finishVerification(ctx context.Context) error {
 	return nil
 }
 
-// closeDifference handles a difference whose ranges no longer differ or apply, and returns nil if it can be dropped. If
-// the table was renamed or rebuilt, the tables that may hold its rows now are first marked for a comparison, as after a
-// repair. keyChanged includes the table of the same name.
+// closeDifference handles a difference whose ranges now match the primary's or no longer apply. It returns nil if the
+// difference can be dropped, and d after an error. If the table was renamed or rebuilt, the differing rows may be in
+// other tables now, so those are first marked for a full comparison. With keyChanged, which means that the primary key
+// has changed, the table itself is compared again too.
 func (s *Scanner) closeDifference(ctx context.Context, d *difference, keyChanged bool) (*difference, error) {
 	names, newer, err := s.opts.Server.FindTrackedTables(ctx, d.trackedTables())
 	if err != nil {
@@ -215,8 +218,8 @@ func (s *Scanner) closeDifference(ctx context.Context, d *difference, keyChanged
 	return nil, nil //nolint:nilnil // the comparison will find the rows again
 }
 
-// UnverifiedRepairs returns the condition for repaired tables in a datadir that have not been compared yet, including
-// what blocks the comparison. It returns nil if there are none.
+// UnverifiedRepairs returns the health condition that row repairs have left in a datadir, or nil if there is none. If
+// repaired tables have not been compared yet, the condition also says what blocks their comparison.
 func (s *Scanner) UnverifiedRepairs(dir string) *state.Condition {
 	condition := repair.DataCondition(dir)
 

@@ -86,7 +86,8 @@ func (c *Checker) Run(ctx context.Context) error {
 	}
 }
 
-// check compares the schema with the primary's once. If the node is not replicating, the last result stays.
+// check compares this replica's schema with the primary's once, and stores the missing objects. It clears the result on
+// the primary, and on a filtered or delayed replica. If the node is not replicating, the last result stays.
 func (c *Checker) check(ctx context.Context) error {
 	obs := c.opts.LastObservation()
 	source := obs.Source()

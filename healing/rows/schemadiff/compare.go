@@ -27,8 +27,9 @@ const (
 	checkPause      = time.Second
 )
 
-// Missing returns the objects that the replica persistently lacks, of those that are in the primary's snapshot and stay
-// unchanged there.
+// Missing returns the objects of the primary's schema snapshot that the replica lacks, or has with another definition.
+// It checks up to checksToConfirm times, each time after the replica has caught up, and returns only the objects that
+// were missing every time. It ignores objects that change on the primary meanwhile.
 func (c *Comparison) Missing(ctx context.Context, snapshot model.SchemaSnapshot) (missing []string, err error) {
 	for i := range checksToConfirm {
 		if i > 0 {

@@ -66,7 +66,9 @@ func (d *ErrantDetector) Run(ctx context.Context) error {
 	return nil
 }
 
-// check looks for errant transactions if the source has changed, the replica has written, or a check is due.
+// check looks for errant transactions and stores the result, but only if there is a reason to look. The reasons are
+// that the datadir, the source or the primary has changed, that the periodic check is due, or that a replica without
+// known errant transactions has committed one itself. On the primary, it clears the result.
 func (d *ErrantDetector) check(ctx context.Context) error {
 	view := d.opts.Cluster.View()
 	obs := d.opts.LastObservation()

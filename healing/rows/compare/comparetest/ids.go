@@ -11,7 +11,7 @@ import (
 // IDs maps a server's tables to their InnoDB ids. If it is nil, tables are identified only by name.
 type IDs map[model.TableName]uint64
 
-// TrackTables imitates mysql.Server.TrackTables.
+// TrackTables returns each table with its id and the highest id of any table, like mysql.Server.TrackTables.
 func (ids IDs) TrackTables(_ context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
 	tracked := make([]model.TrackedTable, len(tables))
 	for i, name := range tables {
@@ -24,7 +24,8 @@ func (ids IDs) TrackTables(_ context.Context, tables []model.TableName) ([]model
 	return tracked, nil
 }
 
-// FindTrackedTables imitates mysql.Server.FindTrackedTables.
+// FindTrackedTables returns in found the tables that now have the tracked ids, like mysql.Server.FindTrackedTables. If
+// an id is gone, found has the table of the same name, if any, and newer has the tables that were created since.
 func (ids IDs) FindTrackedTables(_ context.Context, tracked []model.TrackedTable) (found, newer []model.TableName, _ error) {
 	for _, t := range tracked {
 		if len(t.IDs) == 0 {

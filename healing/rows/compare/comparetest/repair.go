@@ -5,7 +5,8 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// Diff compares the local rows with those of each chunk, like mysql.Server.DiffRows.
+// Diff returns, for each of the primary's chunks in want, the rows that are missing, changed or extra in these tables,
+// like mysql.Server.DiffRows.
 func (ts Tables) Diff(want []model.Chunk) (diffs []model.RowDiff) {
 	for _, chunk := range want {
 		table := ts[chunk.TableName]
