@@ -49,8 +49,8 @@ func Filename(variables map[string]string) (string, error) {
 	return name, nil
 }
 
-// Open has a running server dump its buffer pool, and opens the file. If that fails, it opens the previous dump, which
-// fits the same data files.
+// Open makes a running server dump its buffer pool, and opens the dump file. If the dump fails, or the server is
+// configured not to dump or is still loading its pool, Open opens the previous dump, which fits the same data files.
 func Open(ctx context.Context, server *mysql.Server, log *slog.Logger) (*os.File, error) {
 	variables, err := server.Variables(ctx, "datadir", "innodb_data_home_dir", mysql.BufferPoolFilename, mysql.BufferPoolDumpAtShutdown)
 	if err != nil {
@@ -172,7 +172,8 @@ func replace(dir *asuser.Dir, from, to string) error {
 // firstLine matches the start of a dump: a tablespace id and a page number.
 var firstLine = regexp.MustCompile(`^\d+,\d+\n`)
 
-// checkReplaceable fails if the name belongs to anything but a dump. SET GLOBAL accepts the name of a data file too.
+// checkReplaceable returns an error if the named file exists and holds something other than a buffer pool dump. The
+// name comes from innodb_buffer_pool_filename, which SET GLOBAL can also set to the name of a data file.
 func checkReplaceable(dir *asuser.Dir, name string) error {
 	file, err := dir.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {

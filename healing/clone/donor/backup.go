@@ -42,7 +42,7 @@ type backup struct {
 // The caller must call the returned function, which runs the tool and streams its output. The stream gets its trailer
 // only if the tool exits with status 0 and prints its success message. The function aborts when the token becomes
 // invalid, the recipient disconnects or stops reading, or ctx is cancelled. When it returns, the connection is closed,
-// the tool has exited, and the hold on the SQL thread is released.
+// the tool has exited, and the backup has given up any control that it took of the SQL thread.
 func (d *Donor) Backup(
 	ctx context.Context, lease Lease, name tool.Name, parallel int,
 ) (func(context.Context, net.Conn) error, error) {
@@ -130,8 +130,9 @@ func endStream(conn net.Conn, recipientClosed <-chan struct{}) error {
 	return nil
 }
 
-// stream runs the tool. If the tool may stop a running SQL thread, stream first takes a hold on that thread. A failover
-// revokes the hold, which cancels the backup.
+// stream runs the backup tool and sends its output to conn. If the tool may stop a running SQL thread, stream first
+// takes exclusive control of the replication threads (a hold), so that the SQL thread is started again afterwards. A
+// failover revokes the hold, which cancels the backup.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 	if !b.mayStopApplier || !b.server.ApplierRunning {
 		return b.runTool(ctx, conn)
@@ -235,8 +236,9 @@ var blamelessErrors = []error{
 	errOverrunInStall,
 }
 
-// send streams the tool's output. On a harmful stall it kills only the tool, which releases its locks at once. The
-// stream stays open, so that the recipient learns the reason when data flows again.
+// send copies the backup tool's output from pipe to the recipient. If the backup stalls in a way that harms the donor
+// or spoils the backup, send kills the tool, which releases its locks at once. The connection stays open, so that the
+// recipient learns the reason when data flows again.
 func (b *backup) send(ctx context.Context, conn net.Conn, pipe *os.File, process *tool.Process) error {
 	output := newToolOutput(pipe)
 	killReason := make(chan error, 1)

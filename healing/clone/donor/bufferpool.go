@@ -9,8 +9,8 @@ import (
 	"resilver/healing/clone/bufferpool"
 )
 
-// BufferPoolDump checks the token. The returned function sends the dump that open provides, and aborts if the token
-// becomes invalid.
+// BufferPoolDump accepts a request for the buffer pool dump, after checking the token of the rebuild lease. The
+// returned function sends the file that open provides over a connection, and aborts if the token becomes invalid.
 func (d *Donor) BufferPoolDump(
 	ctx context.Context, lease Lease, open func(context.Context) (*os.File, error),
 ) (func(context.Context, net.Conn) error, error) {
@@ -38,7 +38,8 @@ func (d *Donor) BufferPoolDump(
 			return err
 		}
 
-		// Closing first could discard what the recipient has not read. It sends nothing, and then closes.
+		// Wait for the recipient to close the connection, because closing first could discard data that it has not
+		// read. The recipient sends nothing, so this read returns only then.
 		_, _ = conn.Read(make([]byte, 1))
 		return nil
 	}, nil

@@ -58,8 +58,10 @@ func backupArgv(name tool.Name, program string, settings Settings, server Server
 	return append(argv, settings.Args...)
 }
 
-// optionFileArgs returns the arguments of mysqld that select option files. The tools accept only one that names a file,
-// and only as their first argument. mysqld, too, uses only the first of these three that it has.
+// optionFileArgs picks from mysqld's arguments those that select option files, so that a backup tool reads the same
+// files. It returns at most one of --no-defaults, --defaults-file and --defaults-extra-file, in that order of
+// preference, as mysqld does. The tools accept only one, and only as their first argument. Any --defaults-group-suffix
+// follows it.
 func optionFileArgs(args []string) []string {
 	find := func(prefixes ...string) []string {
 		for _, prefix := range prefixes {

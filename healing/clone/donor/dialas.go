@@ -74,7 +74,8 @@ func lookUpNonRootUser(name string) (uid, gid uint32, err error) {
 	return uint32(uid64), uint32(gid64), nil
 }
 
-// connectAs connects with these ids. The calling thread keeps them, so it must not be used again.
+// connectAs switches the calling OS thread to uid and gid, and then connects to the unix socket. The thread keeps those
+// ids, so the caller must discard it afterwards.
 func connectAs(ctx context.Context, uid, gid uint32, socket string) (net.Conn, error) {
 	if err := setThreadIDs(uid, gid); err != nil {
 		return nil, err

@@ -46,7 +46,8 @@ type Mysqld struct {
 	Tools   *tool.Finder
 }
 
-// Dial connects as OSUser, whose only privilege is to clone the server.
+// Dial connects to mysqld's socket as the system user OSUser, whose database account may only clone the server. It
+// fails instead if the connection would make systemd start a stopped mysqld.
 func (m *Mysqld) Dial(ctx context.Context) (net.Conn, error) {
 	if err := service.MayConnect(ctx, m.Service); err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func (m *Mysqld) Dial(ctx context.Context) (net.Conn, error) {
 	return DialAs(ctx, m.OSUser(), m.Socket)
 }
 
-// BackupState implements [Server].
+// BackupState reads MariaDB's redo log position and size, and whether a lock blocks DDL.
 func (m *Mysqld) BackupState(ctx context.Context) (mysql.BackupState, error) {
 	return m.SQL.BackupState(ctx)
 }
@@ -78,8 +79,9 @@ func (m *Mysqld) Info(ctx context.Context) (ServerInfo, error) {
 	return m.serverInfo(ctx, obs)
 }
 
-// checkPrivilegesAndLocks finds two problems that mariadb-backup would notice late. A missing privilege would fail the
-// backup only at its end, and another session's lock would block it midway.
+// checkPrivilegesAndLocks returns an error if the backup account lacks a privilege, or another session holds a lock
+// that would block the backup. mariadb-backup itself would notice both late: the privilege only at the end of the
+// backup, and the lock midway.
 func (m *Mysqld) checkPrivilegesAndLocks(ctx context.Context, obs state.Observation) error {
 	missing, err := m.SQL.MissingForDonor(ctx, AccountName(obs))
 	if err != nil {

@@ -73,6 +73,7 @@ func (d *Donor) CleanUp(ctx context.Context) error {
 	}
 }
 
+// cleanUpIfIdle cleans up after an interrupted backup, unless a new backup is running.
 func (d *Donor) cleanUpIfIdle() error {
 	select {
 	case d.backupSlot <- struct{}{}:
@@ -84,7 +85,8 @@ func (d *Donor) cleanUpIfIdle() error {
 }
 
 // cleanUp kills the backup tool that the record on disk names, if there is a record, and removes the record. If the
-// record cannot be parsed, cleanUp assumes that the tool has stopped the SQL thread.
+// record says that the tool may have stopped the SQL thread, or cannot be parsed, cleanUp arranges for that thread to
+// be started again.
 func (d *Donor) cleanUp() error {
 	text, err := os.ReadFile(RecordPath(d.opts.StateDir))
 	if errors.Is(err, fs.ErrNotExist) {

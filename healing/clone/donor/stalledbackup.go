@@ -65,7 +65,8 @@ func (o *toolOutput) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// stallState returns when data last moved, and whether the tool is waiting for the stream.
+// stallState returns when data last moved, and whether the backup tool is blocked because the stream to the recipient
+// does not take its output.
 func (o *toolOutput) stallState() (since time.Time, blocked bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -65,8 +65,9 @@ func (g *streamGate) watch(ctx context.Context, abort context.CancelCauseFunc) {
 	}
 }
 
-// pace delays a write of n bytes to keep the rate limit. It then checks the token if that is overdue, so that a process
-// that was frozen does not rely on an old check.
+// pace blocks until n bytes may be sent: the rate limit must allow them, and the lease token must be valid. It checks
+// the token again if the last check is older than checkInterval, so that a sidecar that was frozen does not rely on an
+// old check.
 func (g *streamGate) pace(ctx context.Context, n int) error {
 	for g.limit != nil && n > 0 {
 		part := min(n, max(1, g.limit.Burst()))
@@ -78,7 +79,8 @@ func (g *streamGate) pace(ctx context.Context, n int) error {
 	return g.awaitValid(ctx, g.checkInterval)
 }
 
-// awaitValid is verify, but waits while the token's state is unknown.
+// awaitValid returns nil if the lease token is valid, or was found valid within maxAge. While this node's Raft state
+// cannot tell, it retries for up to maxPause.
 func (g *streamGate) awaitValid(ctx context.Context, maxAge time.Duration) error {
 	return awaitKnownToken(ctx, g.maxPause, func() error { return g.verify(maxAge) })
 }

@@ -11,9 +11,10 @@ import (
 	"resilver/healing/clone/transfer"
 )
 
-// Tunnel checks the token and connects to mysqld. The caller must call the returned function, which proxies a
-// connection to mysqld until both sides are done, and then closes both. If the token becomes invalid, that function
-// aborts with the error from CheckToken.
+// Tunnel accepts a request for a tunnel to the local mysqld: it checks the token of the rebuild lease, and connects to
+// mysqld. The caller must call the returned function with the recipient's connection. That function copies data between
+// the two connections until both are done, and then closes them. It aborts with the error from CheckToken if the token
+// becomes invalid.
 func (d *Donor) Tunnel(ctx context.Context, lease Lease) (func(context.Context, net.Conn) error, error) {
 	gate, err := d.admit(ctx, lease)
 	if err != nil {
@@ -36,8 +37,9 @@ func (d *Donor) Tunnel(ctx context.Context, lease Lease) (func(context.Context, 
 	}, nil
 }
 
-// chunkSizeFor returns the largest write under a rate limit, or 0 without a limit. Small writes keep the pauses far
-// below the 30 s after which CLONE considers a connection dead.
+// chunkSizeFor returns the maximum size of one write: a tenth of a second's worth at the rate limit, but at least 4
+// KiB. It returns 0 if there is no limit. Small writes keep the pauses between them far below the 30 s after which
+// CLONE considers a connection dead.
 func chunkSizeFor(limiter *rate.Limiter) int {
 	if limiter == nil || limiter.Limit() == rate.Inf {
 		return 0

@@ -54,11 +54,12 @@ func NewClone(opts CloneOptions) (*Clone, error) {
 	return &Clone{opts: opts}, nil
 }
 
-// Name implements [Method].
+// Name returns "clone", the method's name in the configuration.
 func (c *Clone) Name() string { return "clone" }
 
-// Eligible requires a supported version of MySQL, and that the scratch server can be kept away from the live server's
-// files. Otherwise it returns false and the reason.
+// Eligible reports whether the clone plugin can be used on this node, and if not, why. The server must be a supported
+// version of MySQL, and it must be possible to keep the scratch server (the temporary mysqld that runs CLONE) away from
+// the live server's files.
 func (c *Clone) Eligible(_ context.Context, facts Facts) (bool, string) {
 	if facts.Flavor != "mysql" {
 		return false, fmt.Sprintf("the clone plugin requires MySQL, but the server is %s", cmp.Or(facts.Flavor, "unknown"))
@@ -79,7 +80,7 @@ func (c *Clone) Eligible(_ context.Context, facts Facts) (bool, string) {
 	return true, ""
 }
 
-// Stage clones the donor into job.Staging.
+// Stage clones the donor into job.CloneDir.
 func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error) {
 	if job.Tunnel == nil {
 		return Copy{}, errors.New("clone from the donor: no tunnel is available")
@@ -183,7 +184,8 @@ func (r *cloneRun) removeStaging() error {
 	return nil
 }
 
-// attempt starts a scratch server, runs CLONE on it, and kills it.
+// attempt makes one attempt to clone: it starts a scratch server (an empty temporary mysqld), runs CLONE on that
+// server, and then kills the server.
 func (r *cloneRun) attempt(ctx context.Context) error {
 	scratch, err := sandbox.StartScratch(ctx, sandbox.Options{
 		CommandLine: r.job.CommandLine,

@@ -139,8 +139,8 @@ var configErrorPattern = regexp.MustCompile(`Clone Configuration ([a-z_]+): Dono
 // cloned data. "Cloning Remote Data" in the MySQL manual lists those that must match.
 var adoptableSettings = []string{"character_set_server", "collation_server", "character_set_filesystem", "innodb_page_size"}
 
-// adoptDonorSetting handles a CLONE that failed because a setting differs from the donor's. It stores the donor's value
-// for the next scratch server, and reports whether a retry can help.
+// adoptDonorSetting reports whether err says that a setting differs from the donor's, and a retry with the donor's
+// value can help. If so, it stores that value for the temporary mysqld of the next attempt.
 func (r *cloneRun) adoptDonorSetting(err error) bool {
 	_, text := parseCloneError(err)
 	match := configErrorPattern.FindStringSubmatch(text)
@@ -187,7 +187,8 @@ func (r *cloneRun) explainError(err error) error {
 	return &RefusedError{Errno: number, Hint: hint, Text: text, Err: err}
 }
 
-// hintFor returns the advice for a MySQL error number that means the same on both servers, or "".
+// hintFor returns the advice for the MySQL error number of a failed CLONE, or "". It covers only errors whose meaning
+// does not depend on whether the donor or the local temporary mysqld raised them.
 func (r *cloneRun) hintFor(number int) string {
 	account := r.method.opts.Account + "@localhost"
 	switch number {

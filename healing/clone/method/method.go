@@ -24,7 +24,7 @@ type Method interface {
 	Name() string
 	// Eligible reports whether the method can be used on this node. If not, it also returns the reason.
 	Eligible(ctx context.Context, facts Facts) (bool, string)
-	// Stage copies the donor's data into job.Staging. It calls report with its progress; the total may grow. If it
+	// Stage copies the donor's data into job.CloneDir. It calls report with its progress; the total may grow. If it
 	// fails or ctx is cancelled, it leaves no process running, but the caller must remove the partial copy.
 	Stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error)
 	// Prepare turns the staged copy into a datadir on which a server can start. If ctx is cancelled, it aborts and

@@ -64,11 +64,12 @@ func newPhysical(name tool.Name, opts PhysicalOptions) (*Physical, error) {
 	return &Physical{name: name, opts: opts, tools: tool.Finder{Dirs: opts.Dirs}}, nil
 }
 
-// Name implements [Method].
+// Name returns the name of the backup tool, which is also the method's name in the configuration.
 func (p *Physical) Name() string { return string(p.name) }
 
-// Eligible requires that the tool is installed on this node, and matches the server's flavor and release series. The
-// donor checks its own tool when it receives the request.
+// Eligible reports whether the backup tool can be used on this node, and if not, why. The tool must be installed and
+// match the server's flavor and release series. xtrabackup is not used with external tablespaces. The donor checks its
+// own tool when it receives the request.
 func (p *Physical) Eligible(ctx context.Context, facts Facts) (bool, string) {
 	if _, err := p.tools.FindCompatible(ctx, p.name, facts.Flavor, facts.VersionNumber); err != nil {
 		return false, err.Error()
@@ -79,7 +80,7 @@ func (p *Physical) Eligible(ctx context.Context, facts Facts) (bool, string) {
 	return true, ""
 }
 
-// Stage has the donor make a backup and unpacks it into job.Staging.
+// Stage has the donor make a backup and unpacks it into job.CloneDir.
 func (p *Physical) Stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error) {
 	out, err := p.stage(ctx, job, report)
 	if err != nil {
@@ -88,6 +89,7 @@ func (p *Physical) Stage(ctx context.Context, job Job, report func(done, total i
 	return out, nil
 }
 
+// stage requests a backup from the donor, unpacks it into job.CloneDir, and reads its GTID position.
 func (p *Physical) stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error) {
 	if job.Backup == nil {
 		return Copy{}, errors.New("cannot request a backup from the donor")

@@ -23,6 +23,7 @@ func (p *Physical) Prepare(ctx context.Context, job Job) error {
 	return nil
 }
 
+// prepare runs the backup tool with --prepare on the staged clone, and checks the result. It aborts if the tool stalls.
 func (p *Physical) prepare(ctx context.Context, job Job) error {
 	binaries, err := p.tools.Find(p.name)
 	if err != nil {
@@ -101,8 +102,9 @@ func (p *Physical) checkPrepared(dir *asuser.Dir, before checkpoints) error {
 // maxIndexLine is the longest path that mysqld accepts, with its newline.
 const maxIndexLine = 513
 
-// removeDonorBinlog deletes the donor's last binary log and its index, which XtraBackup adds to every backup. The
-// index has the donor's path, which mysqld would open on this host. The test-start restores the GTIDs without them.
+// removeDonorBinlog deletes from a clone the donor's last binary log and its index, which XtraBackup adds to every
+// backup. The index holds the log's path on the donor, and mysqld would open that path on this host. The clone's GTIDs
+// are restored without these files when it is test-started.
 func removeDonorBinlog(dir *asuser.Dir) error {
 	_, binlogInfo, err := readInfoFile(dir, binlogInfoNames)
 	if err != nil {

@@ -36,8 +36,9 @@ var (
 	dataFile = regexp.MustCompile(`^(?:.*/)?(\w[\w.-]*:\d+[KMGkmg]?(?::autoextend|:autoshrink|:max:\d+[KMGkmg]?)*)$`)
 )
 
-// restrictOptions rewrites the clone's option file so that the donor chooses no path or library. It returns the
-// arguments that --prepare needs in addition. pluginDir is the recipient's own, or "" if that is unknown.
+// restrictOptions removes all paths and libraries from the option file that came with the backup, so that the donor
+// cannot make --prepare open or load them. Only known compression plugins are kept, and are loaded from pluginDir, this
+// node's plugin directory ("" if unknown). It returns the extra arguments that --prepare needs for them.
 func restrictOptions(dir *asuser.Dir, pluginDir string) (args []string, err error) {
 	received, err := dir.Read(backupOptionFile, maxInfoFileSize)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -55,8 +56,9 @@ func restrictOptions(dir *asuser.Dir, pluginDir string) (args []string, err erro
 	return args, dir.Write(backupOptionFile, []byte(kept), 0o640)
 }
 
-// allowedOptions returns an option file with only the format options of text, and the compression providers that
-// text loads, as entries for plugin_load.
+// allowedOptions filters the text of the donor's option file. kept is an option file with only the options that
+// describe the format of the data files. providers lists the known compression plugins that text loads, as entries for
+// plugin_load.
 func allowedOptions(text string) (kept string, providers []string, err error) {
 	values := map[string]string{}
 	for line := range strings.Lines(text) {

@@ -18,7 +18,7 @@ const extractorExitGrace = 2 * time.Second
 
 var errExtractorExited = errors.New("exited before the end of its input")
 
-// unpack extracts the stream into job.Staging with program (mbstream or xbstream), and returns the stream's size.
+// unpack extracts the stream into job.CloneDir with program (mbstream or xbstream), and returns the stream's size.
 //
 // The extractor takes any EOF for the end of a complete backup, so its input is closed only after the stream's trailer
 // has been verified.

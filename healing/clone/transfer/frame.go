@@ -219,7 +219,8 @@ func (f *frameReader) readFrame() (kind byte, payload []byte, err error) {
 	return header[0], payload, nil
 }
 
-// connectionLost wraps the error of a read that needed more data.
+// connectionLost wraps a read error in ErrConnectionLost. More data was expected, so io.EOF becomes
+// io.ErrUnexpectedEOF.
 func connectionLost(err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF

@@ -25,9 +25,9 @@ type Flow struct {
 	dst, src net.Conn
 }
 
-// Proxy copies data between two connections in both directions, and then closes both. forward applies only to the
-// data read from the first one. An EOF in one direction is passed on as a half-close, while the other continues. Proxy
-// returns when both directions have reached EOF, one has failed, or ctx is cancelled.
+// Proxy copies data between two connections in both directions, and then closes both. forward throttles and counts only
+// the data that is read from the connection from. An EOF in one direction is passed on as a half-close, while the other
+// direction continues. Proxy returns when both directions have reached EOF, one has failed, or ctx is cancelled.
 func Proxy(ctx context.Context, from, to net.Conn, forward Flow) error {
 	forward.src, forward.dst = from, to
 	backward := Flow{src: to, dst: from}
@@ -91,6 +91,7 @@ func readAvailable(src io.Reader, buf []byte) (int, error) {
 	return total, err
 }
 
+// write waits for Throttle, writes b to the destination, and reports the bytes written to OnBytes.
 func (f *Flow) write(ctx context.Context, b []byte) error {
 	if f.Throttle != nil {
 		if err := f.Throttle(ctx, len(b)); err != nil {

@@ -76,7 +76,8 @@ func (o *SendOptions) errorPayload(err error) []byte {
 	return append(payload, oneLine(err.Error())...)
 }
 
-// sendBody sends the size estimate and the data, but not the trailer. It returns the producer's result.
+// sendBody sends the size estimate and all data from o.From, but not the trailer. At the end of the data it returns the
+// result of o.Finish.
 func (o *SendOptions) sendBody(ctx context.Context, frames *frameWriter) error {
 	if o.Total > 0 {
 		if err := frames.writeControlFrame(kindTotal, binary.BigEndian.AppendUint64(nil, uint64(o.Total))); err != nil {

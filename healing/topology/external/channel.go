@@ -43,6 +43,7 @@ type Position struct {
 
 func (c Channel) exists() bool { return c.Host != "" }
 
+// finished reports whether resilver has stopped the channel on a former primary, and saved its final position.
 func (c Channel) finished() bool { return !c.Final.At.IsZero() }
 
 func (c Channel) address() string { return net.JoinHostPort(c.Host, strconv.Itoa(c.Port)) }

@@ -64,7 +64,7 @@ type Tracker struct {
 	condition state.Condition
 }
 
-// Init loads what an earlier sidecar process has saved.
+// Init sets the Tracker's options, and loads the channel that an earlier sidecar process has saved.
 func (t *Tracker) Init(opts Options) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,11 +85,13 @@ func (t *Tracker) current() Channel {
 	return t.channel
 }
 
-// FeedsPrimary reports whether src is the external source, and this node has not been replaced as the primary.
+// FeedsPrimary reports whether src is the tracked channel from outside the cluster, and no other node has replaced this
+// one as the primary.
 func (t *Tracker) FeedsPrimary(src *state.SourceStatus) bool {
 	return t.current().matches(src) && !t.replacedIn(t.opts.Consensus.Primary())
 }
 
+// replacedIn reports whether the primary record names a node other than this one.
 func (t *Tracker) replacedIn(record *state.PrimaryRecord) bool {
 	return record != nil && record.Node != t.opts.Node
 }
@@ -130,6 +132,9 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
+// handle acts on one probe of the local server, and updates the node's condition. On the primary it saves the state of
+// a channel from outside the cluster. On a former primary it stops and removes that channel. It forgets a saved channel
+// that no longer needs attention.
 func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 	record := t.opts.Consensus.Primary()
 	if record == nil || !obs.Reachable || len(obs.Sources) > 1 { // several channels have their own condition
@@ -152,11 +157,11 @@ func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 		t.report(record, obs, nil) // stopping can take long, and the node must not serve reads meanwhile
 		err = t.detach(ctx)
 	case serving && t.isExternal(src):
-		err = t.follow(ctx, obs, src)
+		err = t.trackChannel(ctx, obs, src)
 	case !channel.exists():
 	case serving && !channel.finished(): // an operator has removed the channel
 		err = t.save(Channel{})
-	case (replaced || channel.finished()) && t.noticeObsolete(record):
+	case (replaced || channel.finished()) && t.removalHandled(record):
 		err = t.save(Channel{})
 	}
 
@@ -164,8 +169,9 @@ func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 	return err
 }
 
-// isExternal judges the channel of a writable primary. A promotion stops both threads, so a channel that was never
-// seen started is taken for a leftover from the server's time as a replica. It need not have connected.
+// isExternal reports whether src, the replication channel of a writable primary, replicates from outside the cluster.
+// The channel must be started, or be tracked already, but need not have connected. A promotion stops both threads, so a
+// channel that was never seen started is taken for a leftover from the server's time as a replica.
 func (t *Tracker) isExternal(src *state.SourceStatus) bool {
 	if src == nil || t.belongsToCluster(src) {
 		return false
@@ -178,9 +184,10 @@ func (t *Tracker) belongsToCluster(src *state.SourceStatus) bool {
 	return t.opts.View().IsClusterNode(src) || slices.Contains(t.opts.Consensus.State().FormerPrimaries, src.UUID)
 }
 
-// follow saves the state of the primary's channel. After a restart it first restores the previous state,
-// whatever skip_replica_start says.
-func (t *Tracker) follow(ctx context.Context, obs *state.Observation, src *state.SourceStatus) error {
+// trackChannel saves the settings of the primary's external channel, and whether the channel is started. If mysqld has
+// restarted since the last save, it first starts or stops the channel so that it is as before, whatever
+// skip_replica_start says. It does not do that in observe mode.
+func (t *Tracker) trackChannel(ctx context.Context, obs *state.Observation, src *state.SourceStatus) error {
 	before := t.current()
 	now := Channel{
 		Name:        src.Channel,
@@ -212,7 +219,8 @@ func (t *Tracker) follow(ctx context.Context, obs *state.Observation, src *state
 	return t.save(now)
 }
 
-// detach stops a former primary's channel, and removes it once its position is on disk.
+// detach stops the external channel of a former primary, saves the channel's final position on disk, and then removes
+// the channel from mysqld. It does nothing unless mayDetach allows it.
 func (t *Tracker) detach(ctx context.Context) error {
 	if err := t.opts.Consensus.ReadBarrier(ctx); err != nil {
 		return fmt.Errorf("confirm the primary: %w", err)
@@ -252,17 +260,17 @@ func (t *Tracker) detach(ctx context.Context) error {
 	})
 }
 
-// mayDetach reports whether the node was replaced, and resilver is in charge of it. resilver completes its own role
-// changes in any mode.
+// mayDetach reports whether resilver may remove this node's external channel. Another node must be the primary. If
+// resilver did not promote that node itself, it must also be neither paused on this node nor in observe mode.
 func (t *Tracker) mayDetach() bool {
 	consensus := t.opts.Consensus.State()
 	handsOff := t.opts.ObserveOnly() || consensus.PausedOn(t.opts.Node)
 	return t.replacedIn(consensus.Primary) && (consensus.Primary.PromotedByResilver() || !handsOff)
 }
 
-// noticeObsolete reports whether the operator has dealt with a removed channel, by setting it up on the primary or
-// by deleting the file.
-func (t *Tracker) noticeObsolete(record *state.PrimaryRecord) bool {
+// removalHandled reports whether the status message about a removed channel is no longer needed. That is so once the
+// operator has set up an external source on the new primary, or has deleted the file with the saved channel.
+func (t *Tracker) removalHandled(record *state.PrimaryRecord) bool {
 	primary := t.opts.View().Nodes[record.Node]
 	if t.replacedIn(record) && primary.ReportedState().Has(state.ExternalSource) {
 		return true
@@ -271,7 +279,8 @@ func (t *Tracker) noticeObsolete(record *state.PrimaryRecord) bool {
 	return errors.Is(err, fs.ErrNotExist) && !t.unsaved
 }
 
-// save takes effect in memory even if the file cannot be written. The next call then tries again.
+// save makes channel the tracked channel and writes it to the state file, or removes the file if channel is zero. The
+// change takes effect in memory even if the file cannot be written. The next call then tries again.
 func (t *Tracker) save(channel Channel) error {
 	if channel == t.current() && !t.unsaved {
 		return nil
@@ -291,7 +300,8 @@ func (t *Tracker) save(channel Channel) error {
 	return err
 }
 
-// report sets the node's condition. err is that of the last action.
+// report sets the status condition that describes the external channel: running, stopped, left on a former primary, or
+// removed. err is the failure of the last attempt to manage the channel, or nil, and is quoted in the condition.
 func (t *Tracker) report(record *state.PrimaryRecord, obs *state.Observation, err error) {
 	channel := t.current()
 	src := cmp.Or(obs.External, obs.Source())

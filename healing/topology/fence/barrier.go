@@ -8,10 +8,10 @@ import (
 )
 
 // NoteBarrier records that the semi-sync replicas have received everything that the server had logged when obs was
-// taken. Commits that were unprotected until then no longer count against a later failover.
-//
-// The probes would find that out too, but the server may fail before the next one. If the disk hangs, the evidence
-// stays, and the worst outcome is a needless report of data loss.
+// taken. A later failover then does not report data loss for earlier commits that no replica had acknowledged. It does
+// nothing unless obs shows semi-sync active. The periodic probes would reach the same conclusion, but the server may
+// fail before the next one. If the disk hangs, the record of unacknowledged commits is not cleared, which at worst
+// causes a needless report of data loss.
 func (h *LeaseHolder) NoteBarrier(ctx context.Context, obs state.Observation) {
 	if !obs.SemiSync.On || obs.SemiSync.FellBackToAsync {
 		return

@@ -43,7 +43,8 @@ type loadedConfig struct {
 // NewBoundedStore returns a store that limits how long a holder waits for disk.
 func NewBoundedStore(disk DiskStore) *BoundedStore { return &BoundedStore{disk: disk} }
 
-// LoadLeaseConfig implements [Store]. After a timeout it returns an error, and the holder keeps its lease.
+// LoadLeaseConfig returns the saved lease, or nil if there is none. If the disk does not respond in time, it returns an
+// error, and the caller keeps the lease that it has.
 func (b *BoundedStore) LoadLeaseConfig() (*LeaseConfig, error) {
 	loaded, err := b.config.Read(statedir.ShortTimeout, func() loadedConfig {
 		lease, err := b.disk.LoadLeaseConfig()
@@ -62,8 +63,9 @@ func (b *BoundedStore) LoadLeaseConfig() (*LeaseConfig, error) {
 	return loaded.lease, nil
 }
 
-// SaveLeaseConfig implements [Store]. A save that times out is undone when the disk returns. The sidecar keeps its
-// previous lease after an error, and the standby process must not enforce a different one.
+// SaveLeaseConfig saves the lease, or removes the saved one if lease is nil. If the write times out, it returns an
+// error, and queues a second write that restores the previous lease once the disk responds. That is needed because the
+// sidecar keeps its previous lease after an error, and the standby fence process must not enforce a different one.
 func (b *BoundedStore) SaveLeaseConfig(lease *LeaseConfig) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -79,7 +81,8 @@ func (b *BoundedStore) SaveLeaseConfig(lease *LeaseConfig) error {
 	return err
 }
 
-// Read implements [Store].
+// Read returns the state that the standby fence process, or the sidecar if standby is false, has published. If the disk
+// does not respond in time, it returns the last state that it has read.
 func (b *BoundedStore) Read(standby bool) HolderState {
 	slot := &b.sidecarSlot
 	if standby {
@@ -88,15 +91,18 @@ func (b *BoundedStore) Read(standby bool) HolderState {
 	return slot.Latest(func() HolderState { return b.disk.Read(standby) })
 }
 
-// Write implements [Store]. After a timeout, the newest state is written when the disk returns.
+// Write publishes the state of the standby fence process, or of the sidecar if standby is false. If the disk does not
+// respond in time, it returns an error, and the newest state is written once the disk responds.
 func (b *BoundedStore) Write(standby bool, s HolderState) error {
 	return b.slotWrites.Write(statedir.ShortTimeout, func() error { return b.disk.Write(standby, s) })
 }
 
-// StandbyRunning implements [Store].
+// StandbyRunning reports whether the standby fence process is running. If the disk does not respond in time, it returns
+// the last known answer.
 func (b *BoundedStore) StandbyRunning() bool { return b.standbyRunning.Latest(b.disk.StandbyRunning) }
 
-// Drained implements [DrainMark].
+// Drained reports whether the clients of the mysqld process p were disconnected for a shutdown. If the disk does not
+// respond in time, it returns the last known answer.
 func (b *BoundedStore) Drained(p proc.Identity) bool {
 	drained := b.drained.Latest(func() *proc.Identity {
 		if b.disk.Drained(p) {
@@ -107,7 +113,8 @@ func (b *BoundedStore) Drained(p proc.Identity) bool {
 	return drained != nil && *drained == p
 }
 
-// ClearDrained implements [DrainMark].
+// ClearDrained removes the record that mysqld's clients were disconnected for a shutdown. It fails if the disk does not
+// respond in time.
 func (b *BoundedStore) ClearDrained() error {
 	return b.drainWrites.Write(statedir.ShortTimeout, b.disk.ClearDrained)
 }

@@ -5,7 +5,9 @@ import (
 	"errors"
 )
 
-// fenceIfDue fences the server if the lease is about to expire, or if a shutdown endangers waiting commits.
+// fenceIfDue fences the server (sets it read-only, or kills it) if the primary lease is about to expire. It also does
+// so if mysqld is shutting down while commits wait for semi-sync, because the shutdown would confirm those commits to
+// their clients.
 func (h *LeaseHolder) fenceIfDue(ctx context.Context, lease *LeaseConfig) {
 	h.mu.Lock()
 	urgent := h.shutdown.urgent
@@ -24,8 +26,9 @@ func (h *LeaseHolder) fenceIfDue(ctx context.Context, lease *LeaseConfig) {
 	}
 }
 
-// Fence sets the server read-only, and kills it if that does not succeed before the lease expires. A healthy server
-// that accepts no new session, for example at max_connections, may therefore be killed.
+// Fence sets the server read-only, and kills mysqld if that does not succeed before the lease expires. A healthy server
+// that accepts no new session, for example at max_connections, may therefore be killed. Fence does nothing if there is
+// no lease, or if the server is known to be read-only or down.
 func (h *LeaseHolder) Fence(ctx context.Context, reason string) {
 	h.fenceLock <- struct{}{}
 	defer func() { <-h.fenceLock }()
@@ -78,8 +81,8 @@ func (h *LeaseHolder) Fence(ctx context.Context, reason string) {
 	h.opts.OnFenced()
 }
 
-// mayBecomeWritableTooLate reports whether a SetWritable is still in progress when the lease is about to expire. It
-// could undo read_only at any later time, so only a kill is safe.
+// mayBecomeWritableTooLate reports whether a call of SetWritable is still in progress although the lease is about to
+// expire. That call could turn read_only off at any later time, so only killing mysqld is safe.
 func (h *LeaseHolder) mayBecomeWritableTooLate(lease *LeaseConfig) bool {
 	return h.combinedState().WritablePending && h.remaining() <= lease.killMargin()+lease.interval()/2
 }

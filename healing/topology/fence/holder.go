@@ -42,7 +42,8 @@ type Options struct {
 	SkippedAcks *SkippedAcks
 }
 
-// DrainMark names the mysqld whose clients were disconnected for a shutdown; see [FileStore.MarkDrained].
+// DrainMark records which mysqld process was drained: its clients were disconnected in preparation for a shutdown. See
+// [FileStore.MarkDrained].
 type DrainMark interface {
 	Drained(p proc.Identity) bool
 	ClearDrained() error
@@ -109,8 +110,9 @@ func (h *LeaseHolder) setLease(lease *LeaseConfig) {
 	h.lease = lease
 }
 
-// Arm makes both holders enforce the lease. A disarmed holder renews it first, and returns [model.ErrNoQuorum] if
-// that fails: arming without a valid lease would fence a writable server at once.
+// Arm saves the primary lease, so that the sidecar and the standby fence process both enforce it. If no lease was being
+// enforced, Arm first has a quorum grant it, and returns [model.ErrNoQuorum] if that fails. Enforcing a lease that was
+// never granted would fence a writable server at once.
 func (h *LeaseHolder) Arm(ctx context.Context, lease LeaseConfig) error {
 	previous := h.ActiveLease()
 	if reflect.DeepEqual(previous, &lease) {
@@ -144,14 +146,14 @@ func (h *LeaseHolder) Disarm() error {
 	return nil
 }
 
-// StandbyRunning reports whether the standby process is running.
+// StandbyRunning reports whether the standby fence process, which enforces the lease if the sidecar dies, is running.
 func (h *LeaseHolder) StandbyRunning() bool { return h.opts.Store.StandbyRunning() }
 
 // ProcessExited reports whether the process has exited.
 func (h *LeaseHolder) ProcessExited(p proc.Identity) bool { return h.opts.Node.ProcessExited(p) }
 
-// publish changes this holder's state and writes it to the store for the other holder. The change takes effect in
-// this process even if the write fails.
+// publish applies change to this process's state, and writes the state to the store for the other lease holder (the
+// sidecar or the standby fence process). The change takes effect in this process even if the write fails.
 func (h *LeaseHolder) publish(change func(*HolderState)) error {
 	h.mu.Lock()
 	change(&h.own)
@@ -168,7 +170,8 @@ func (h *LeaseHolder) states() (own, other HolderState) {
 	return h.own, h.other
 }
 
-// readOther refreshes the other holder's state. It keeps the previous one if the store cannot be read.
+// readOther reloads the state that the other lease holder (the sidecar or the standby fence process) has published. It
+// keeps the previous state if the store cannot be read.
 func (h *LeaseHolder) readOther() {
 	if other := h.opts.Store.Read(!h.opts.Standby); other != (HolderState{}) {
 		h.mu.Lock()
@@ -177,7 +180,7 @@ func (h *LeaseHolder) readOther() {
 	}
 }
 
-// combinedState merges the states of both holders, taking the newer value of each field.
+// combinedState merges the states of the sidecar and the standby fence process, taking the newer value of each field.
 func (h *LeaseHolder) combinedState() HolderState {
 	merged, other := h.states()
 	if other.ObservedAt > merged.ObservedAt {
@@ -212,8 +215,8 @@ func (h *LeaseHolder) NoteReadOnly() {
 	})
 }
 
-// Fenced reports whether a holder has fenced the server since it was last made writable. This tells fencing apart
-// from an operator's read_only=ON.
+// Fenced reports whether the sidecar or the standby fence process has fenced the server since it was last made
+// writable. This tells fencing apart from an operator's read_only=ON.
 func (h *LeaseHolder) Fenced() bool {
 	h.readOther()
 	s := h.combinedState()
@@ -228,8 +231,9 @@ func (h *LeaseHolder) FencedAt() time.Time {
 	return time.Now().Add(h.combinedState().FencedAt - h.opts.Clock())
 }
 
-// UnprotectedAt returns when a holder last found that clients could receive an OK without any replica's
-// acknowledgement. It is zero if none has since the host booted, or since [LeaseHolder.NoteBarrier].
+// UnprotectedAt returns when a probe last found that clients could receive an OK for a commit without any replica's
+// acknowledgement. It is zero if that has not happened since the host booted, or if the replicas have since received
+// those commits (see [LeaseHolder.NoteBarrier]).
 func (h *LeaseHolder) UnprotectedAt() time.Time {
 	h.readOther()
 	s := h.combinedState()
@@ -242,17 +246,20 @@ func (h *LeaseHolder) UnprotectedAt() time.Time {
 // onClock converts a recent time to a reading of Options.Clock.
 func (h *LeaseHolder) onClock(t time.Time) time.Duration { return h.opts.Clock() - time.Since(t) }
 
-// Fencing reports whether the server may be being fenced right now, by a holder or for a shutdown. Unlike Fenced, it
-// does not stay true for a server that an operator has made writable again.
+// Fencing reports whether fencing may be in progress: the server was fenced less than one lease TTL ago, or its clients
+// were disconnected for a shutdown. Unlike Fenced, it does not stay true for a server that an operator has made
+// writable again.
 func (h *LeaseHolder) Fencing() bool {
 	lease := h.ActiveLease()
 	return lease != nil && time.Since(h.FencedAt()) < lease.TTL || h.Drained()
 }
 
-// Drained reports whether the server is being prepared for a shutdown. That sets it read-only and may turn semi-sync
-// off, and neither must be taken for an operator's choice.
+// Drained reports whether the clients of mysqld were disconnected in preparation for a shutdown. That preparation also
+// sets the server read-only and may turn semi-sync off, and callers must not take either for an operator's choice. It
+// is false without a lease.
 func (h *LeaseHolder) Drained() bool { return h.drained(h.ActiveLease()) }
 
+// drained reports whether the clients of the lease's mysqld were disconnected for a shutdown. lease may be nil.
 func (h *LeaseHolder) drained(lease *LeaseConfig) bool {
 	return lease != nil && h.opts.DrainMark != nil && h.opts.DrainMark.Drained(lease.Process)
 }
@@ -260,8 +267,8 @@ func (h *LeaseHolder) drained(lease *LeaseConfig) bool {
 // remaining returns the time until the lease expires.
 func (h *LeaseHolder) remaining() time.Duration { return h.combinedState().ExpiresAt - h.opts.Clock() }
 
-// WritableFor returns how long the lease still rules out another primary, or 0 if the server no longer takes writes.
-// armed is false if there is no lease.
+// WritableFor returns the time left on the primary lease, during which no other node can become the primary. remaining
+// is 0 if the server is fenced, read-only or down. armed is false if no lease is being enforced.
 func (h *LeaseHolder) WritableFor() (remaining time.Duration, armed bool) {
 	if h.ActiveLease() == nil {
 		return 0, false
@@ -272,10 +279,12 @@ func (h *LeaseHolder) WritableFor() (remaining time.Duration, armed bool) {
 	return max(h.remaining(), 0), true
 }
 
-// SetWritable calls setWritable to make the server writable. An armed holder renews the lease first.
+// SetWritable calls setWritable to make the server writable. If a primary lease is being enforced, it renews the lease
+// first, and fails if no quorum grants that.
 //
-// setWritable must call checkLease immediately before it changes the server. WritablePending is published by then, so
-// however long this process freezes afterwards, the standby process assumes a writable server and fences it.
+// setWritable must call checkLease immediately before it changes the server, and give up on an error. By then the
+// standby fence process has been told that the server may become writable (WritablePending). So even if this process
+// freezes after the check, the standby process fences the server before the lease expires.
 func (h *LeaseHolder) SetWritable(ctx context.Context, setWritable func(checkLease func() error) error) error {
 	// Wait for a Fence in progress to finish.
 	h.fenceLock <- struct{}{}
@@ -315,7 +324,8 @@ func (h *LeaseHolder) SetWritable(ctx context.Context, setWritable func(checkLea
 	return err
 }
 
-// Run probes, renews and fences whenever the holder is armed, until ctx is cancelled.
+// Run probes mysqld, renews the primary lease, and fences mysqld if the lease is about to expire, until ctx is
+// cancelled. It is idle while there is no lease to enforce.
 func (h *LeaseHolder) Run(ctx context.Context) error {
 	defer h.tasks.Wait()
 	var loops sync.WaitGroup
@@ -341,7 +351,8 @@ func (h *LeaseHolder) Run(ctx context.Context) error {
 	return nil
 }
 
-// reloadLease makes the standby process adopt the lease that the sidecar last saved.
+// reloadLease makes the standby fence process adopt the lease that the sidecar last saved. In the sidecar it does
+// nothing.
 func (h *LeaseHolder) reloadLease() {
 	if !h.opts.Standby {
 		return
@@ -351,7 +362,8 @@ func (h *LeaseHolder) reloadLease() {
 	}
 }
 
-// repeatWhileArmed calls do perInterval times in each renewal interval, and sleeps while the holder is disarmed.
+// repeatWhileArmed calls do perInterval times in each renewal interval, until ctx is cancelled. It sleeps while there
+// is no lease to enforce.
 func (h *LeaseHolder) repeatWhileArmed(
 	ctx context.Context, perInterval time.Duration, do func(context.Context, *LeaseConfig),
 ) {
@@ -379,7 +391,8 @@ func (h *LeaseHolder) StandsIn() bool {
 	return h.opts.Standby && lease != nil && !h.standbyIdle(lease)
 }
 
-// standbyIdle reports whether this is the standby process and the sidecar has recently tried to renew the lease.
+// standbyIdle reports whether this is the standby fence process and it can leave probes and renewals to the sidecar,
+// because the sidecar has recently tried to renew the lease.
 func (h *LeaseHolder) standbyIdle(lease *LeaseConfig) bool {
 	if !h.opts.Standby {
 		return false

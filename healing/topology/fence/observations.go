@@ -29,6 +29,8 @@ type observationHistory struct {
 // settleTime is longer than any commit waits for healthy replicas.
 const settleTime = 30 * time.Second
 
+// add records a probe of the primary. It updates when commits last made progress, and which probe is the newest whose
+// transactions all count as acknowledged.
 func (h *observationHistory) add(obs observation) {
 	commitsWaiting := obs.SemiSync.On && obs.SemiSync.Waiting > 0
 	if !commitsWaiting || h.last.Reachable && obs.SemiSync.Acknowledged != h.last.SemiSync.Acknowledged {
@@ -47,10 +49,12 @@ func (h *observationHistory) add(obs observation) {
 	}
 }
 
-// stalled reports whether commits waited at the last probe, and none was acknowledged since the one before.
+// stalled reports whether commits were waiting for a semi-sync acknowledgement at the last probe, and none had been
+// acknowledged since the probe before it.
 func (h *observationHistory) stalled() bool { return h.last.at > h.lastProgress }
 
-// report returns the state to send with a renewal, or nil before the first observation.
+// report returns the primary's GTIDs and semi-sync state, to be sent with a lease renewal. It returns nil before the
+// first probe.
 func (h *observationHistory) report(now time.Duration) *model.LastSeen {
 	if !h.last.Reachable {
 		return nil

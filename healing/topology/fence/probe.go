@@ -18,8 +18,9 @@ type probeResult struct {
 	drained      bool // its clients were disconnected for a shutdown
 }
 
-// unprotected reports whether clients can receive an OK for a commit that no replica has. A shutdown ends the wait
-// for acknowledgements, unless the server was read-only or drained by then.
+// unprotected reports whether clients can receive an OK for a commit that no replica has. That is so on a writable
+// server without active semi-sync. It is also so on a server that shuts down while it may be writable, because a
+// shutdown ends the wait for acknowledgements. It is never so if the clients were disconnected beforehand (drained).
 func (r *probeResult) unprotected(mayBeWritable bool) bool {
 	switch {
 	case r.drained:
@@ -30,7 +31,8 @@ func (r *probeResult) unprotected(mayBeWritable bool) bool {
 	return r.Writable() && (!r.SemiSync.On || r.SemiSync.FellBackToAsync)
 }
 
-// probe finds out whether mysqld is alive and whether it accepts writes.
+// probe finds out whether mysqld is alive and whether it accepts writes, and records the result. The standby fence
+// process skips this while the sidecar is active.
 func (h *LeaseHolder) probe(ctx context.Context, lease *LeaseConfig) {
 	if h.standbyIdle(lease) {
 		return
@@ -40,6 +42,8 @@ func (h *LeaseHolder) probe(ctx context.Context, lease *LeaseConfig) {
 	h.recordProbe(lease, h.probeServer(ctx, lease))
 }
 
+// probeServer queries the local mysqld. If the query fails, it checks the socket, process or TCP port to tell whether
+// mysqld is alive, shutting down or gone.
 func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probeResult {
 	observeCtx, cancel := context.WithTimeout(ctx, 2*lease.interval())
 	obs := h.opts.Node.Observe(observeCtx)
@@ -69,8 +73,9 @@ func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probe
 	return result
 }
 
-// stillDrained reports whether the server was drained for a shutdown. It removes the mark if the server is online
-// again, because it was restarted or the shutdown was called off.
+// stillDrained reports whether mysqld's clients were disconnected for a shutdown, and are still locked out. If obs
+// shows the server online again, because it was restarted or the shutdown was called off, it clears the saved
+// [DrainMark] and returns false.
 func (h *LeaseHolder) stillDrained(lease *LeaseConfig, obs *state.Observation) bool {
 	if !h.drained(lease) {
 		h.drainNoticedAt.Store(nil)
@@ -89,6 +94,8 @@ func (h *LeaseHolder) stillDrained(lease *LeaseConfig, obs *state.Observation) b
 	return false
 }
 
+// recordProbe updates the holder's state from a probe: whether mysqld is alive, writable or shutting down, its GTIDs,
+// and whether it could commit without a semi-sync acknowledgement.
 func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
 	mayBeWritable := h.MayBeWritable()
 	before := h.combinedState()

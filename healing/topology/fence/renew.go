@@ -11,8 +11,9 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// heartbeat sends the periodic renewal. If mysqld is down and known not to be writable, it only reports that and lets
-// the lease expire.
+// heartbeat sends the periodic renewal of the primary lease to the other nodes. If mysqld is down and known not to be
+// writable, the message only reports that and does not extend the lease. The standby fence process sends nothing while
+// the sidecar is active.
 func (h *LeaseHolder) heartbeat(ctx context.Context, lease *LeaseConfig) {
 	// Give this interval's probe a head start, so that the renewal carries its result.
 	if retry.Wait(ctx, lease.interval()/10) != nil || h.standbyIdle(lease) {
@@ -46,14 +47,14 @@ func (h *LeaseHolder) renewalRequest(lease *LeaseConfig, extend bool) (req model
 	}, attached
 }
 
-// renew sends a renewal to all voters, and returns as soon as a quorum has granted it. Unless extend is set, the
-// renewal only reports the server's state.
+// renew asks all members to renew the primary lease, and returns as soon as a quorum has granted that. Unless extend is
+// set, the request only reports the server's state.
 //
 // It also succeeds without a quorum if every sidecar that did not grant it is known not to be running. That is safe
 // because a stopped sidecar takes no part in a failover, and waits a whole TTL after it starts. A sidecar is known
 // not to be running if its host refuses the connection while its mysqld answers and replicates from this one. A
-// firewall that rejects the host's traffic would not allow the latter. Arbiters need not answer then, because only a
-// data node's sidecar runs a failover.
+// firewall that rejects all of the host's traffic would block its mysqld too. Arbiters need not answer in that case,
+// because only a data node's sidecar runs a failover.
 func (h *LeaseHolder) renew(ctx context.Context, lease *LeaseConfig, extend bool) error {
 	sentAt := h.opts.Clock()
 	req, attached := h.renewalRequest(lease, extend)
@@ -109,7 +110,9 @@ type arbiterError struct{ error }
 
 func (e arbiterError) Unwrap() error { return e.error }
 
-// requestVote returns nil if the member grants the renewal. The primary always votes for itself.
+// requestVote asks member m to grant a lease renewal, and returns nil if it does. The primary always grants its own.
+// attached says that m's mysqld is connected to this one as a replica; a refused connection to m's sidecar is then a
+// sidecarDownError. An unreachable arbiter gives an arbiterError.
 func (h *LeaseHolder) requestVote(
 	ctx context.Context, lease *LeaseConfig, m Member, req model.LeaseRenewal, attached bool,
 ) error {
@@ -129,8 +132,9 @@ func (h *LeaseHolder) requestVote(
 	return fmt.Errorf("%s: %w", m.Name, err)
 }
 
-// onlySidecarsDown reports whether every failure is a stopped sidecar whose mysqld still answers, or one of
-// too few arbiters to form a quorum.
+// onlySidecarsDown reports whether a lease renewal may succeed without a quorum, given the errors of the members that
+// did not grant it. Each error must come from a replica whose sidecar is stopped but whose mysqld still answers, or
+// from an unreachable arbiter. Those arbiters must be too few to form a quorum on their own.
 func (h *LeaseHolder) onlySidecarsDown(ctx context.Context, lease *LeaseConfig, failures []error) bool {
 	ofDataNodes := slices.DeleteFunc(slices.Clone(failures), func(err error) bool {
 		_, arbiter := errors.AsType[arbiterError](err)

@@ -16,9 +16,10 @@ type shutdownTracker struct {
 	urgent  bool          // it must be killed now, not only when the lease ends
 }
 
-// observe records a probe that found the server shutting down, and reports whether it counts as
-// fenced. If it does not by the end of the lease, it is killed. renewed is when the last successful
-// renewal was sent.
+// observe records a probe, made at time at, that found mysqld shutting down. It reports whether the server counts as
+// fenced, which means that it can no longer confirm a commit that no replica has. A server that does not count as
+// fenced by the end of the lease is killed. If commits are stuck waiting for semi-sync, observe sets s.urgent to have
+// it fenced at once. renewed is when the last successful lease renewal was sent.
 func (s *shutdownTracker) observe(at, renewed, interval time.Duration, seen *observationHistory) (fenced bool) {
 	if s.since == 0 {
 		s.since = at
@@ -31,7 +32,8 @@ func (s *shutdownTracker) observe(at, renewed, interval time.Duration, seen *obs
 		s.urgent = true
 		return false
 	case renewed > s.since:
-		// No commit was stalled, the node is not isolated, and no new commit starts.
+		// No commit was stuck, and no new one can start. A renewal since the shutdown began shows that the node is not
+		// isolated.
 		return true
 	}
 

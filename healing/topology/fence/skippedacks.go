@@ -34,10 +34,12 @@ type ackRecord struct {
 // ackRecordOffset is the record's place in the slots file, which can be written on a full disk.
 const ackRecordOffset = drainedOffset + slotSize
 
+// next returns the record updated with the server's current semi-sync counters. Outstanding is set when more commits
+// have completed without an acknowledgement, and cleared when a later commit has been acknowledged.
 func (r ackRecord) next(counters state.SemiSync) ackRecord {
 	now := ackRecord{Acknowledged: int64(counters.Acknowledged), Unacknowledged: int64(counters.Unacknowledged)}
 	if now.Unacknowledged != r.Unacknowledged {
-		// A restart or FLUSH STATUS resets the counters, which settles nothing.
+		// A restart or FLUSH STATUS resets the counters. That does not show that a replica has the commits.
 		now.Outstanding = r.Outstanding || now.Unacknowledged > 0
 		return now
 	}
@@ -49,7 +51,8 @@ func (r ackRecord) next(counters state.SemiSync) ackRecord {
 	return r
 }
 
-// afterBarrier settles the commits that the counters include. A probe may have counted more meanwhile.
+// afterBarrier returns the record with Outstanding cleared, given that the replicas have received every commit that
+// counters includes. It returns r unchanged if a probe has meanwhile counted more unacknowledged commits than that.
 func (r ackRecord) afterBarrier(counters state.SemiSync) ackRecord {
 	covered := int64(counters.Unacknowledged)
 	if r.Unacknowledged > covered || r.Unacknowledged == covered && !r.Outstanding {
@@ -81,7 +84,7 @@ func (s *SkippedAcks) load() (record ackRecord, err error) {
 	return record, err
 }
 
-// update writes to the disk only if the record changes.
+// update applies change to the saved record. It writes and syncs the file only if the record has changed.
 func (s *SkippedAcks) update(change func(ackRecord) ackRecord) error {
 	record, err := s.load()
 	next := change(record)
@@ -97,8 +100,8 @@ func (s *SkippedAcks) update(change func(ackRecord) ackRecord) error {
 	return errors.Join(err, file.Sync(), file.Close())
 }
 
-// noteCounters saves a probe's counters in the background, because a hung disk must not delay the probes. If an update
-// is still running, the next probe makes up for this one.
+// noteCounters saves a probe's semi-sync counters in the background, because a hung disk must not delay the probes. If
+// an earlier save is still running, it skips this one, and the next probe saves newer counters.
 func (h *LeaseHolder) noteCounters(counters state.SemiSync) {
 	skipped := h.opts.SkippedAcks
 	if skipped == nil || !skipped.updating.TryLock() {
@@ -111,7 +114,9 @@ func (h *LeaseHolder) noteCounters(counters state.SemiSync) {
 	})
 }
 
-// noteFinalCounters covers the time between the last probe and the kill of mysqld. ctx ends when the kill is due.
+// noteFinalCounters reads and saves the semi-sync counters once more during fencing, because killing mysqld would lose
+// what they have counted since the last probe. It waits only for the read, and for at most half a renewal interval. ctx
+// ends when the kill is due.
 func (h *LeaseHolder) noteFinalCounters(ctx context.Context, lease *LeaseConfig) {
 	skipped := h.opts.SkippedAcks
 	if skipped == nil {

@@ -12,11 +12,11 @@ import (
 // stepDownTimeout is how long a primary that steps down may take to become read-only before it is killed.
 const stepDownTimeout = 5 * time.Second
 
-// StepDown fences the server although no lease is about to expire, and also works without a lease. It calls inspect
-// after the attempt to set the server read-only, and then kills the process if that attempt has failed or inspect
-// returns an error.
+// StepDown fences a primary that gives up its role voluntarily, with or without a lease. It tries to set the server
+// read-only, and then calls inspect. If either fails, it kills the mysqld process and returns true.
 //
-// A killed mysqld may linger with threads that wait for a hung disk. They never run again, so it counts as fenced.
+// A killed mysqld may linger with threads that wait for a hung disk. Those threads never run again, so the server
+// counts as fenced.
 func (h *LeaseHolder) StepDown(
 	ctx context.Context, process proc.Identity, inspect func() error,
 ) (killed bool, err error) {

@@ -82,7 +82,7 @@ func (f FileStore) load() (s configFile, found bool, err error) {
 	return s, found && err == nil, err
 }
 
-// LoadLeaseConfig implements [Store].
+// LoadLeaseConfig reads the saved lease. It returns nil if there is none.
 func (f FileStore) LoadLeaseConfig() (*LeaseConfig, error) {
 	s, found, err := f.load()
 	if !found {
@@ -91,14 +91,16 @@ func (f FileStore) LoadLeaseConfig() (*LeaseConfig, error) {
 	return &s.LeaseConfig, nil
 }
 
-// LoadStandbyConfig returns the settings saved with the lease, or false if there are none.
+// LoadStandbyConfig returns the connection settings of the standby fence process, which are saved with the lease. It
+// returns false if there are none or they cannot be read.
 func (f FileStore) LoadStandbyConfig() (StandbyConfig, bool) {
 	s, found, _ := f.load() // the sidecar reports the error
 	return s.StandbyConfig, found
 }
 
-// UpdateStandbyConfig saves the settings with the current lease if they have changed, as after an edit of the
-// sidecar's configuration. They are otherwise saved only when the lease changes.
+// UpdateStandbyConfig rewrites the saved lease if the settings for the standby fence process in it differ from
+// f.StandbyConfig, as after an edit of the sidecar's configuration. Those settings are otherwise saved only when the
+// lease changes.
 func (f FileStore) UpdateStandbyConfig() error {
 	saved, found, _ := f.load() // the holder reports the error
 	if !found || saved.StandbyConfig == f.StandbyConfig {
@@ -107,7 +109,7 @@ func (f FileStore) UpdateStandbyConfig() error {
 	return f.SaveLeaseConfig(&saved.LeaseConfig)
 }
 
-// SaveLeaseConfig implements [Store].
+// SaveLeaseConfig saves the lease together with f.StandbyConfig, or removes the file if lease is nil.
 func (f FileStore) SaveLeaseConfig(lease *LeaseConfig) error {
 	if lease == nil {
 		return statedir.Remove(filepath.Join(f.Dir, LeaseConfigFile))
@@ -126,12 +128,14 @@ func slotOffset(standby bool) int64 {
 	return 0
 }
 
-// checksum includes the boot ID, so that a reboot invalidates every slot.
+// checksum returns the CRC-32 of the host's boot ID and a slot's content. Because of the boot ID, a reboot invalidates
+// every slot.
 func checksum(slot []byte) uint32 {
 	return crc32.ChecksumIEEE(append([]byte(proc.BootID()), slot...))
 }
 
-// Read implements [Store].
+// Read returns the state that the standby fence process, or the sidecar if standby is false, has published. It returns
+// the zero state if that is unreadable or was written before the last reboot.
 func (f FileStore) Read(standby bool) (s HolderState) {
 	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {
@@ -148,7 +152,8 @@ func (f FileStore) Read(standby bool) (s HolderState) {
 	return s
 }
 
-// Write implements [Store].
+// Write publishes the state of the standby fence process, or of the sidecar if standby is false, by overwriting that
+// process's slot in the shared file.
 func (f FileStore) Write(standby bool, s HolderState) error {
 	file, err := f.openSlots(os.O_WRONLY | os.O_CREATE)
 	if err != nil {
@@ -164,6 +169,8 @@ func (f FileStore) Write(standby bool, s HolderState) error {
 // drainedOffset is where the slots file names the process whose clients were disconnected for a shutdown.
 const drainedOffset = 2 * slotSize
 
+// drainedMark returns the bytes that MarkDrained stores to identify the mysqld process p: a checksum of its PID and
+// start time.
 func drainedMark(p proc.Identity) []byte {
 	return binary.BigEndian.AppendUint32(nil, checksum(fmt.Appendf(nil, "%d %d", p.PID, p.StartTicks)))
 }
@@ -178,10 +185,12 @@ func (f FileStore) MarkDrained(p proc.Identity) error {
 	return errors.Join(err, file.Close())
 }
 
-// ClearDrained undoes MarkDrained.
+// ClearDrained removes the record that mysqld's clients were disconnected for a shutdown, by overwriting it with an
+// impossible PID.
 func (f FileStore) ClearDrained() error { return f.MarkDrained(proc.Identity{PID: -1}) }
 
-// Drained reports whether MarkDrained was last called for this process.
+// Drained reports whether the clients of the mysqld process p were disconnected for a shutdown, as recorded by
+// [FileStore.MarkDrained].
 func (f FileStore) Drained(p proc.Identity) bool {
 	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {
@@ -209,7 +218,7 @@ func (f FileStore) AcquireStandbyLock() (release func() error, err error) {
 	return file.Close, nil
 }
 
-// StandbyRunning implements [Store].
+// StandbyRunning reports whether the standby fence process is running, by testing the file lock that it holds.
 func (f FileStore) StandbyRunning() bool {
 	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {

@@ -31,8 +31,10 @@ type LeaseVoter struct {
 	shutdown         model.Shutdown
 }
 
-// NewLeaseVoter must be called after the sidecar's port is listening. Until then the primary may renew without this
-// voter (see LeaseHolder.renew), and the promise assumed at startup has to cover those renewals.
+// NewLeaseVoter returns a voter, which grants renewals of the primary lease to the node that record names. It must be
+// called after the sidecar's port is listening. While the port refuses connections, the primary may renew its lease
+// without this voter (see LeaseHolder.renew). A new voter assumes that it has just granted a renewal, and that assumed
+// renewal must not be older than any that it has missed.
 func NewLeaseVoter(record func() *state.PrimaryRecord) *LeaseVoter {
 	return &LeaseVoter{record: record, started: time.Now()}
 }
@@ -43,8 +45,10 @@ const maxShutdownTime = 30 * time.Second
 // withDrift adds 1% for clock drift between hosts, a hundred times the error of a bad quartz.
 func withDrift(d time.Duration) time.Duration { return d + d/100 }
 
-// Renew promises node not to agree to another primary for one TTL, or returns why it refuses. A request with a newer
-// epoch than the local record is trusted, because a promise can only delay a failover.
+// Renew handles node's request to renew its primary lease. It returns nil to grant the request: if req.Extend is set,
+// this voter then promises not to agree to another primary for one TTL. It returns an error if another node is the
+// primary, or a failover is in progress. A request with a newer epoch than the local primary record is granted, because
+// a promise can only delay a failover. Renew also records what the request reports about the primary's mysqld.
 func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -99,8 +103,9 @@ func (v *LeaseVoter) trackPrimary(node string) {
 	}
 }
 
-// Liveness returns what this voter knows about the recorded primary, and the epoch of the record (0 without a lease).
-// If that record is at [state.StageLeaseExpiring], LeaseRemaining can only decrease.
+// Liveness returns what this voter knows about the primary: when it last responded and renewed, and how long its lease
+// may still last. It also returns the epoch of the primary record. Both are zero if the primary has no lease. Once the
+// record is at [state.StageLeaseExpiring], renewals are refused, so LeaseRemaining can only decrease.
 func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -149,10 +154,9 @@ func (v *LeaseVoter) Run(
 	return nil
 }
 
-// recordProbe records the result of a probe, unless a renewal has arrived since it was sent.
-//
-// An answer counts as a sign of life, except from a read-only server. Together with the missing renewals, that is the
-// evidence that the primary has fenced itself. It cannot become writable again without a quorum.
+// recordProbe records the reply to a probe of the primary's mysqld that was sent at asked. It ignores the reply if a
+// lease renewal has arrived since then. Any answer counts as a sign of life, unless the server is read-only. A primary
+// that is read-only and has stopped renewing has fenced itself, and cannot become writable again without a quorum.
 func (v *LeaseVoter) recordProbe(node string, asked time.Time, reply model.ProbeReply) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

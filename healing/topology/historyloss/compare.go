@@ -32,6 +32,8 @@ type comparison struct {
 
 func (c comparison) sameServer() bool { return c.previous.ServerUUID == c.current.ServerUUID }
 
+// newComparison pairs the primary's saved state with its current gossip report, and determines whether it is still the
+// same server and whether its binary logs were reset.
 func (d *Detector) newComparison(primary state.NodeView, local state.Observation, localBinlog string) comparison {
 	c := comparison{
 		previous: d.state.Primary,
@@ -61,8 +63,9 @@ func (d *Detector) newComparison(primary state.NodeView, local state.Observation
 	return c
 }
 
-// compare compares the primary's GTID set with the saved one, and saves it if nothing is missing.
-// Comparisons are rate-limited, so most calls are not conclusive.
+// compare compares the primary's GTID set with the one saved earlier. It returns a loss if the primary lacks
+// transactions that this node has, and otherwise saves the current set for the next comparison. conclusive is false if
+// there is no result yet, usually because comparisons are rate-limited.
 func (d *Detector) compare(
 	ctx context.Context, primary state.NodeView, local state.Observation, localBinlog string,
 ) (loss *model.HistoryLoss, conclusive bool, err error) {
@@ -112,7 +115,10 @@ func (d *Detector) localOutdated(local state.Observation, localBinlog string) bo
 	return d.state.LocalExecuted == "" || d.state.LocalBinlog != localBinlog || restarted
 }
 
-// confirmWithPrimary completes a comparison by querying the primary, because gossip is only a hint.
+// confirmWithPrimary completes a comparison with a GTID set that it queries from the primary, because gossip is only a
+// hint. It returns a loss if the primary lacks transactions that this node has, and an operator must decide about them.
+// Otherwise it saves the current GTID sets for the next comparison. conclusive is false after an error, and while a new
+// primary may still be applying its relay logs.
 func (d *Detector) confirmWithPrimary(ctx context.Context, c comparison) (loss *model.HistoryLoss, conclusive bool, err error) {
 	peer, err := d.opts.Peers.State(ctx, c.current.Node)
 	if err != nil {
@@ -162,7 +168,8 @@ func (d *Detector) confirmWithPrimary(ctx context.Context, c comparison) (loss *
 	return newLoss(c, lost), true, nil
 }
 
-// lostByPrimary returns the saved GTIDs that the primary lacks or may have reused.
+// lostByPrimary returns the GTIDs that the primary had at the previous comparison and now lacks, or may have reused
+// after a reset of its binary logs.
 func (d *Detector) lostByPrimary(c comparison, primary state.Observation) (string, error) {
 	lost, err := gtidset.Lost(c.previous.Executed, primary.Executed)
 	if err != nil {
@@ -236,7 +243,8 @@ func (d *Detector) holdsLostTransactions(
 	return gtidsOverlap(errant, lost)
 }
 
-// gtidsOverlap reports whether subtracting either GTID set changes the other.
+// gtidsOverlap reports whether two GTID sets have a transaction in common. It tests whether subtracting either set
+// changes the other.
 func gtidsOverlap(a, b string) (bool, error) {
 	onlyA, err := gtidset.Subtract(a, b)
 	if err != nil {

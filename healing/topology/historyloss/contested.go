@@ -12,9 +12,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// trackContested covers a restarted primary that has lost transactions, and that an operator makes writable anyway.
-// Its clients can reuse their GTIDs between two checks, after which the GTID sets show no difference. So this node
-// notes the first of them while the primary is still read-only, and compares that transaction afterwards.
+// trackContested detects a primary that has lost transactions in a restart, and that an operator makes writable anyway.
+// New writes can reuse the lost GTIDs between two checks, after which the GTID sets show no difference. So while the
+// primary is still read-only, this node saves the first lost GTID as Contested. Once the primary is writable, it checks
+// whether that GTID names the same transaction on both nodes, and records a loss if not.
 func (d *Detector) trackContested(ctx context.Context, view state.View, local mysqld.LastSeen) error {
 	record := d.opts.Leases.State().Primary
 	if record == nil || record.Node == d.opts.Node && d.state.Contested == "" {
@@ -47,7 +48,8 @@ func (d *Detector) trackContested(ctx context.Context, view state.View, local my
 	return d.update(func(s *persistentState) { s.Contested = "" })
 }
 
-// compareContested records a loss unless the primary shows that it has regained the transaction.
+// compareContested compares the saved Contested GTID, which the primary called name had lost, on this node and on the
+// primary. It records a loss unless the primary has that GTID again with the same commit time.
 func (d *Detector) compareContested(ctx context.Context, name string, local mysqld.LastSeen, localBinlog string) error {
 	if err := d.requireServer(ctx); err != nil {
 		return err
@@ -71,7 +73,8 @@ func (d *Detector) compareContested(ctx context.Context, name string, local mysq
 	}, localBinlog)
 }
 
-// loggedCommitTime returns a transaction's original timestamp, or 0 if this node's binary logs do not have it.
+// loggedCommitTime returns a transaction's original commit time in Unix microseconds, from this node's binary logs. It
+// returns 0 if the logs do not have the transaction, or if a replication filter makes the time unreliable.
 func loggedCommitTime(ctx context.Context, local mysqld.LastSeen, gtid string) (int64, error) {
 	logs := binlog.LogsOf(local.Datadir, local.Paths, "log_bin", false)
 	src := local.Observation.Source()
@@ -86,7 +89,9 @@ func loggedCommitTime(ctx context.Context, local mysqld.LastSeen, gtid string) (
 	return origin.At, nil
 }
 
-// compareWithPrimary returns diverged if the primary lacks a GTID, or has given it to another transaction.
+// compareWithPrimary checks whether the primary has the transaction ours, by its GTID and commit time. The verdict is
+// shared if both match, diverged if the primary lacks the GTID or has it with another commit time, and inconclusive if
+// either commit time is unknown. It also returns its probe of the primary.
 func (d *Detector) compareWithPrimary(ctx context.Context, ours model.TransactionOrigin) (verdict, state.Observation, error) {
 	name, primary, err := d.observePrimary(ctx)
 	if err != nil {

@@ -119,7 +119,8 @@ func (d *Detector) Run(ctx context.Context) error {
 	return nil
 }
 
-// DataCondition returns the condition that a recorded loss implies for this node's data, or nil.
+// DataCondition returns the status condition of this node if a loss of transactions on a primary is recorded for its
+// current data, or nil.
 func (d *Detector) DataCondition() *state.Condition {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -137,7 +138,8 @@ func (d *Detector) DataID() string {
 	return d.state.DataID
 }
 
-// check runs one round. Only checkPrimary needs this node to replicate from a writable primary.
+// check runs all periodic checks once, unless this node's data cannot be identified. Only checkPrimary needs this node
+// to replicate from a writable primary; the other steps also work without one.
 func (d *Detector) check(ctx context.Context) error {
 	local, err := d.opts.LastSeen.LastSeen()
 	if err != nil || local.Datadir == "" {
@@ -157,8 +159,9 @@ func (d *Detector) check(ctx context.Context) error {
 	)
 }
 
-// checkPrimary checks the primary once. It applies `resilver accept` last, because the operator may have
-// accepted a loss that this node detects only now.
+// checkPrimary checks once whether the primary has lost transactions, and records such a loss or clears one that was
+// resolved. It applies a new `resilver accept` (the operator's choice of a source of truth) last, because that choice
+// may cover a loss that this node detects only now.
 func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysqld.LastSeen) (err error) {
 	primaryName := state.RoleOf(view, d.opts.Node, d.opts.MaxReportAge).Primary
 	primary, known := view.Nodes[primaryName]
@@ -203,8 +206,8 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 	return d.applyAcceptance(ctx, local)
 }
 
-// requireServer fails while this node's mysqld is down. Its last observation may then lack transactions, so a
-// conclusion from it must not be saved.
+// requireServer returns an error if this node's mysqld does not answer a query. The last probe of a server that is down
+// may lack transactions, so callers must not save a conclusion from it.
 func (d *Detector) requireServer(ctx context.Context) error {
 	_, err := d.opts.Server.ExecutedGTIDs(ctx)
 	return err
@@ -223,9 +226,10 @@ func (d *Detector) recordLoss(ctx context.Context, loss *model.HistoryLoss, loca
 	})
 }
 
-// trackReportedLoss runs on the primary and records a loss that other nodes report, because the
-// primary's own record of the transactions was lost with them. The loss matters once another node
-// becomes the primary.
+// trackReportedLoss runs on the primary, and records that it has lost transactions if other nodes report so. The
+// primary cannot detect that itself, because its own record of the transactions was lost with them. The loss matters
+// once another node becomes the primary. It is cleared when all other nodes have been reachable for unrecoverableAfter
+// without reporting it.
 func (d *Detector) trackReportedLoss(view state.View) error {
 	holders, allReachable := d.lossHolders(view)
 	loss := d.state.loss()
@@ -318,8 +322,9 @@ func (d *Detector) trackDataID(local mysqld.LastSeen) bool {
 	return err == nil
 }
 
-// applyAcceptance applies a new `resilver accept`. It clears the loss on the accepted node. Every other
-// node keeps its loss and adds the operator's decision to it.
+// applyAcceptance applies a new `resilver accept`, by which an operator has declared one node the source of truth, to a
+// loss of transactions that is recorded on this node. On the accepted node it clears the loss. Any other node keeps the
+// loss, and adds the operator's decision to it. A loss that the decision does not cover stays as it is.
 func (d *Detector) applyAcceptance(ctx context.Context, local mysqld.LastSeen) (err error) {
 	accepted := d.opts.Leases.State().Accepted
 	if accepted == nil || accepted.At == d.state.Accepted {
@@ -354,8 +359,8 @@ func (d *Detector) applyAcceptance(ctx context.Context, local mysqld.LastSeen) (
 	})
 }
 
-// clearLossIfReset clears another node's loss if this node's GTID history has been reset since, which
-// means that an operator has resolved the loss manually.
+// clearLossIfReset clears the record that a primary on another node has lost transactions, if this node's own GTID
+// history has been reset since. Such a reset means that an operator has resolved the loss manually.
 func (d *Detector) clearLossIfReset(ctx context.Context, loss *model.HistoryLoss, localBinlog string) error {
 	if loss.Primary == d.opts.Node {
 		return nil

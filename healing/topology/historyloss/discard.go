@@ -10,7 +10,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Status tells the other nodes what this one knows about its own history and the primary's.
+// Status returns, for the other nodes, which `resilver accept` this node has applied and with what result, and what the
+// primary had when it last took writes.
 func (d *Detector) Status() *model.HistoryStatus {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -25,7 +26,9 @@ func (d *Detector) Status() *model.HistoryStatus {
 	}
 }
 
-// applyDiscards records what a new `resilver accept` discards on this node, whether or not a loss was detected here.
+// applyDiscards handles a new `resilver accept`, by which an operator has declared one node the source of truth. If
+// this node has transactions that the accepted node lacks, it records them as a loss, even if it has not detected one
+// itself.
 func (d *Detector) applyDiscards(ctx context.Context, local mysqld.LastSeen, localBinlog string) error {
 	accepted := d.opts.Leases.State().Accepted
 	if accepted == nil || accepted.At.Equal(d.state.DiscardsApplied.Time) {
@@ -54,7 +57,9 @@ func (d *Detector) applyDiscards(ctx context.Context, local mysqld.LastSeen, loc
 	})
 }
 
-// noteCompareError publishes why this node cannot be promoted yet, and logs each new cause.
+// noteCompareError stores, for [Detector.Status], why this node could not be compared with the node that an operator
+// has declared the source of truth. It logs each new cause, and a nil err clears it. The node cannot be promoted until
+// the comparison succeeds.
 func (d *Detector) noteCompareError(err error) {
 	cause := ""
 	if err != nil {
@@ -69,8 +74,9 @@ func (d *Detector) noteCompareError(err error) {
 	d.compareError = cause
 }
 
-// discardedHere returns what the decision means for this node's current data, or nil. A loss without a resolution
-// needs another decision.
+// discardedHere returns, as a loss, the transactions of this node that `resilver accept` discards because the accepted
+// node lacks them. It returns nil if there are none. If the loss has no Resolution, it is unclear whether the
+// operator's decision covers them, and the operator must decide again.
 func (d *Detector) discardedHere(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (none *model.HistoryLoss, err error) {
 	listed := accepted.DivergenceOf(d.opts.Node)
 	if listed == nil || !listed.Covers(d.state.DataID) {
@@ -104,7 +110,9 @@ func (d *Detector) discardedHere(ctx context.Context, accepted *model.Acceptance
 	return loss, d.resolve(ctx, loss, accepted, local)
 }
 
-// resolve adds the decision to a loss that it does not list, unless someone may have written on this node since.
+// resolve marks loss as settled by `resilver accept`, so that this node's extra transactions may be discarded. It is
+// for a loss that the command did not list. If someone may have written on this node since the command, resolve leaves
+// the loss unsettled and says so in its description.
 func (d *Detector) resolve(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance, local mysqld.LastSeen) error {
 	own := state.WrittenOn(local.Observation.Executed, local.Observation.ServerUUID)
 	written, err := d.writtenSince(ctx, own, accepted.Position, local)
@@ -153,8 +161,8 @@ func (d *Detector) observePrimary(ctx context.Context) (name string, primary sta
 	return record.Node, peer.Observation, err
 }
 
-// withdrawDiscardIfWritten asks for a new decision if someone has written on this node after the last one. The
-// rebuild would discard those transactions too.
+// withdrawDiscardIfWritten reopens a loss that `resilver accept` has settled, if someone has written on this node
+// since. The operator must then decide again, because the rebuild of this node would discard the new transactions too.
 func (d *Detector) withdrawDiscardIfWritten(local state.Observation) error {
 	loss := d.state.loss()
 	if loss == nil || loss.OwnGTIDs == nil {
@@ -171,15 +179,18 @@ func (d *Detector) withdrawDiscardIfWritten(local state.Observation) error {
 	return d.update(func(s *persistentState) { s.Losses[s.DataID] = *loss })
 }
 
-// mayHaveJoinedAfter reports whether the decision may have been made without this node. A member whose sidecar was not
-// running then is listed.
+// mayHaveJoinedAfter reports whether this node may have joined the cluster after the operator ran `resilver accept`:
+// the decision does not name the node, and this sidecar started later. A node that was already a member would be named
+// even if its sidecar was down.
 func (d *Detector) mayHaveJoinedAfter(accepted *model.Acceptance) bool {
 	hasList := !accepted.Position.At.IsZero()
 	named := accepted.Node == d.opts.Node || accepted.DivergenceOf(d.opts.Node) != nil
 	return hasList && !named && d.startedAt.After(accepted.At.Time)
 }
 
-// predates reports whether a loss happened before the decision. It may have been detected only afterwards.
+// predates reports whether the primary lost the transactions before the operator ran `resilver accept`. A loss that was
+// detected only afterwards counts too if the accepted mysqld has run ever since, because it cannot have lost anything
+// meanwhile.
 func (d *Detector) predates(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance) (bool, error) {
 	if accepted.Position.StartedAt.IsZero() || !loss.Since.After(accepted.At.Time) {
 		return true, nil

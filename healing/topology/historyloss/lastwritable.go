@@ -5,9 +5,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// trackLastWritable remembers what the primary had, and when, the last time that it took writes. Every data node does
-// so, because the primary's own sidecar may die with it, or be restored with it. The value is saved only once the
-// writes or this sidecar stop.
+// trackLastWritable remembers when the primary was last seen writable, and its GTID set at that time. Every data node
+// does so, because the primary's own sidecar may die with the primary, or be restored from a backup with it. The value
+// is written to disk only once the primary is no longer seen writable, or this sidecar stops.
 func (d *Detector) trackLastWritable(view state.View, local state.Observation) error {
 	record := d.opts.Leases.State().Primary
 	if record == nil {

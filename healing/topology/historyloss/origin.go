@@ -30,7 +30,9 @@ type historyScope struct {
 	binlog     string // the primary's newest binary log
 }
 
-// covers reports whether a check made for s is still valid for current.
+// covers reports whether the result of a check for reused GTIDs, made for s, is still valid for current. It is not if
+// this node's data or the primary has changed, or if the primary's binary logs were reset or are known for the first
+// time.
 func (s historyScope) covers(current historyScope) bool {
 	if s.dataID != current.dataID || s.serverUUID != current.serverUUID {
 		return false
@@ -39,9 +41,10 @@ func (s historyScope) covers(current historyScope) bool {
 	return !binlogNewlyKnown && !binlog.WasReset(s.binlog, current.binlog)
 }
 
-// detectReusedGTIDs detects GTIDs that the primary reused before compare could notice: while this
-// sidecar was down or just starting. It runs sameOrigin once for each primary, and again after each
-// reset of its binary logs. An inconclusive check is not a loss, because binary logs get purged.
+// detectReusedGTIDs returns a loss if the primary has given old GTIDs to new transactions, and otherwise nil. It covers
+// a reuse that the periodic comparison of GTID sets has missed because this sidecar was down or just starting. It
+// checks once for each primary, and again after each reset of the primary's binary logs. An inconclusive check is
+// repeated later and is not a loss, because binary logs get purged.
 func (d *Detector) detectReusedGTIDs(ctx context.Context, primary state.NodeView, local mysqld.LastSeen) *model.HistoryLoss {
 	if primary.Node == d.opts.Node {
 		return nil
@@ -78,8 +81,9 @@ func (d *Detector) detectReusedGTIDs(ctx context.Context, primary state.NodeView
 	}
 }
 
-// sameOrigin takes the primary's oldest GTID that is in both nodes' binary logs, and reports whether it
-// has the same timestamp on both. It also returns true if the logs cannot be compared.
+// sameOrigin reports whether a GTID names the same transaction on this node and on the primary. It takes the oldest
+// GTID written by the primary that is in both nodes' binary logs, and compares the timestamps, and if necessary the
+// content. It also returns true if this node's logs are unsuitable for that. With an error, the result means nothing.
 func (d *Detector) sameOrigin(ctx context.Context, primary state.NodeView, local mysqld.LastSeen) (bool, error) {
 	logs := binlog.LogsOf(local.Datadir, local.Paths, "log_bin", false)
 	if logs.Basename == "" {

@@ -25,7 +25,8 @@ type Survey struct {
 	Previous *model.Acceptance
 }
 
-// Run compares the others with node.
+// Run compares each of the other nodes with node, which the operator declares the source of truth. It returns that
+// decision, with node's position and the nodes that have extra transactions or could not be compared.
 func (s Survey) Run(ctx context.Context, node string, others []string) (model.Acceptance, error) {
 	answers, errs := s.askAll(ctx, others)
 
@@ -65,8 +66,10 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 	return accepted, nil
 }
 
-// mustList completes a node's entry, and reports whether the decision needs it. The primary may have reused the GTIDs
-// that the previous decision discarded, so that decision is passed on until the node has applied it.
+// mustList reports whether `resilver accept` must list a node, because the node has transactions to discard or could
+// not be compared. It also fills in the remaining fields of the node's entry, found. If the node has not applied the
+// previous `resilver accept` yet, the entry carries that decision along. A comparison could miss what it discarded,
+// because the primary may have reused those GTIDs.
 func (s Survey) mustList(found *model.Divergence, node *model.FailoverStatus) bool {
 	reported := node.Report.ReportedState()
 	found.ReportsLoss = reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory)
@@ -98,7 +101,8 @@ func (s Survey) askAll(ctx context.Context, nodes []string) ([]model.FailoverSta
 	return answers, errs
 }
 
-// compare finds the transactions with data that a node has, counting its relay log, and that the primary lacks.
+// compare returns the transactions that node has, counting its relay log, and that the primary lacks. It ignores
+// transactions that change no data.
 func (s Survey) compare(node *model.FailoverStatus, primary state.Observation) (model.Divergence, error) {
 	obs := node.Observation
 	found := model.Divergence{OwnGTIDs: state.WrittenOn(obs.Executed, obs.ServerUUID)}

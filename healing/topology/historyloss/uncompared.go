@@ -19,13 +19,14 @@ import (
 type verdict int
 
 const (
-	shared verdict = iota // or the transaction is not subject to the decision
-	inconclusive
-	diverged
+	shared       verdict = iota // the primary has it, or `resilver accept` does not cover it
+	inconclusive                // that cannot be determined
+	diverged                    // the primary lacks it
 )
 
-// divergedBefore looks for a transaction that this node had before a decision that it has not applied yet, and that the
-// primary lacks. It returns the one with the worst verdict.
+// divergedBefore looks for a transaction that this node had before `resilver accept` was run, and that the primary
+// lacks. It checks the latest such decision, and earlier ones that this node has not applied yet. It returns the GTID
+// with the worst verdict (diverged, then inconclusive), or the verdict shared if there is none.
 func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (gtid string, worst verdict, err error) {
 	if record := d.opts.Leases.State().Primary; record != nil && record.Node == d.opts.Node {
 		return "", shared, nil // an operator has promoted it since
@@ -55,7 +56,8 @@ func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptanc
 	return gtid, worst, nil
 }
 
-// originsBeyond is firstBeyond with commit times, which are 0 if unknown.
+// originsBeyond returns the first GTID of each range that this node has received and that position lacks. Each comes
+// with its commit time from this node's binary logs, which is 0 if unknown.
 func (d *Detector) originsBeyond(ctx context.Context, local mysqld.LastSeen, position model.AcceptedPosition) (origins []model.TransactionOrigin, err error) {
 	primary := state.Observation{Executed: position.Executed, ServerID: position.ServerID, Replicated: position.Replicated}
 	beyond, err := firstBeyond(local.Observation, primary)
@@ -79,7 +81,7 @@ func (d *Detector) originsBeyond(ctx context.Context, local mysqld.LastSeen, pos
 	return slices.DeleteFunc(origins, func(o model.TransactionOrigin) bool { return o.At == 0 && dated[placeInSequence(o.GTID)] }), nil
 }
 
-// placeInSequence removes the server id from a MariaDB GTID.
+// placeInSequence returns a MariaDB GTID as domain-sequence, without its server id. It returns a MySQL GTID unchanged.
 func placeInSequence(gtid string) string {
 	if gtidset.IsMySQL(gtid) {
 		return gtid
@@ -88,8 +90,11 @@ func placeInSequence(gtid string) string {
 	return fmt.Sprintf("%s-%d", source.Domain(), number)
 }
 
-// judge decides about a transaction beyond the accepted position. Writes on a replica, and those that a failover left
-// on a former primary, are left to policy.errant, because the operator was not shown them.
+// judge decides whether `resilver accept` discards ours, a transaction of this node that the accepted node lacked at
+// that time. The verdict is diverged if so, and inconclusive if that cannot be told. It is shared if the primary has
+// the transaction, or if the decision does not cover it. The decision covers no later transaction. Nor does it cover
+// writes on a replica, or those that a failover left on a former primary: the operator was not shown them, so
+// policy.errant handles them.
 func (d *Detector) judge(ctx context.Context, ours model.TransactionOrigin, decision model.EarlierAcceptance, local state.Observation) (verdict, error) {
 	position := decision.Position
 	dated := ours.At != 0
@@ -122,7 +127,8 @@ func (d *Detector) leftByFailover(ours model.TransactionOrigin, server string) b
 	})
 }
 
-// requireApplied fails for a transaction that is only in the relay log. It can be dated once it is applied.
+// requireApplied returns an error if this node has not applied the transaction yet. Its commit time is read from the
+// binary logs, so it is unknown while the transaction is only in the relay log.
 func (d *Detector) requireApplied(gtid string, local state.Observation) error {
 	unapplied, err := gtidset.Subtract(gtid, local.Executed)
 	if err == nil && unapplied != "" {
@@ -131,7 +137,7 @@ func (d *Detector) requireApplied(gtid string, local state.Observation) error {
 	return err
 }
 
-// clonedSince reports whether a rebuild has replaced this node's data with a later clone.
+// clonedSince reports whether a rebuild that started after at has replaced this node's data with a clone.
 func (d *Detector) clonedSince(at state.Stamp) bool {
 	return slices.ContainsFunc(d.opts.Leases.State().History, func(r model.Record) bool {
 		cloned := r.ReplacesData() && !r.IsRollback() && r.Method != model.MethodRepair && r.Method != model.MethodFlashback
@@ -140,7 +146,8 @@ func (d *Detector) clonedSince(at state.Stamp) bool {
 	})
 }
 
-// writtenSince reports whether any of this node's own GTIDs may be newer than the accepted position.
+// writtenSince reports whether any transaction in own, the GTIDs written on this node itself, may have been committed
+// after position was recorded by `resilver accept`. An unknown commit time counts as later.
 func (d *Detector) writtenSince(ctx context.Context, own string, position model.AcceptedPosition, local mysqld.LastSeen) (bool, error) {
 	if own == "" || position.At.IsZero() { // an older release records no position
 		return false, nil
@@ -162,7 +169,8 @@ func (d *Detector) writtenSince(ctx context.Context, own string, position model.
 	return false, nil
 }
 
-// clearlyBefore reports whether a commit time is known and earlier. MariaDB rounds it down to a second.
+// clearlyBefore reports whether a commit time, in Unix microseconds, is known (not 0) and more than a second before t.
+// The margin is needed because MariaDB rounds commit times down to a second.
 func clearlyBefore(committedAt int64, t state.Stamp) bool {
 	return committedAt != 0 && time.UnixMicro(committedAt).Add(time.Second).Before(t.Time)
 }

@@ -48,8 +48,8 @@ func (m *CommitMonitor) Conditions() []state.Condition {
 	return m.conditions
 }
 
-// DiskHangs reports whether a disk has made no progress from some time ago until this moment. Conditions may be a
-// second old.
+// DiskHangs reports whether a test write to the server's disks has, as of now, made no progress for at least
+// reportAfter. It is more current than Conditions, whose result may be a second old.
 func (m *CommitMonitor) DiskHangs() bool {
 	write := m.write.Load()
 	if write == nil {
@@ -74,7 +74,8 @@ func (m *CommitMonitor) Run(ctx context.Context) error {
 	return nil
 }
 
-// check collects new evidence.
+// check notes whether the server has committed anything since the last call. If not, it starts a test write to the
+// disks and looks for stuck commits, at most every checkInterval.
 func (m *CommitMonitor) check(ctx context.Context, obs *state.Observation) {
 	now := time.Now()
 	if obs.Reachable && obs.Executed != m.executed {
@@ -100,6 +101,7 @@ func (m *CommitMonitor) check(ctx context.Context, obs *state.Observation) {
 	}
 }
 
+// checkSessions updates waitingSince, the time since which every check has found sessions waiting in a commit.
 func (m *CommitMonitor) checkSessions(ctx context.Context, obs *state.Observation) {
 	if !obs.Writable() {
 		m.waitingSince = time.Time{}
@@ -116,7 +118,8 @@ func (m *CommitMonitor) checkSessions(ctx context.Context, obs *state.Observatio
 	}
 }
 
-// assess turns the evidence into conditions.
+// assess returns a condition for a disk that hangs, and one for commits that stall, if the checks have shown that for
+// at least reportAfter.
 func (m *CommitMonitor) assess(obs *state.Observation) (found []state.Condition) {
 	if write := m.write.Load(); write != nil {
 		dir, since := write.stalled()

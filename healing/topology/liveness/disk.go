@@ -42,6 +42,7 @@ func startDiskWrite(disk Disk, dirs []string) *diskWrite {
 	return w
 }
 
+// run makes a synced write on each device that holds one of dirs, and then marks the test as done.
 func (w *diskWrite) run(dirs []string) {
 	tested := map[uint64]bool{}
 	for _, dir := range dirs {
@@ -60,6 +61,7 @@ func (w *diskWrite) run(dirs []string) {
 	w.done = true
 }
 
+// begin records that the test has moved on to dir, which counts as progress. device is 0 if not known yet.
 func (w *diskWrite) begin(dir string, device uint64) {
 	sectors := w.disk.SectorsWritten(device)
 
@@ -95,15 +97,15 @@ func (w *diskWrite) stalled() (dir string, since time.Time) {
 // HostDisk implements [Disk] with the file systems of this host.
 type HostDisk struct{}
 
-// Device implements [Disk].
+// Device returns the number of the device that holds dir, or false if stat fails.
 func (HostDisk) Device(dir string) (device uint64, ok bool) {
 	var stat unix.Stat_t
 	err := unix.Stat(dir, &stat)
 	return stat.Dev, err == nil
 }
 
-// WriteAndSync implements [Disk]. It writes to a file without a name, so it leaves nothing in the directory. An fsync
-// alone would not do, because it succeeds on a frozen file system.
+// WriteAndSync writes and syncs one byte in dir, and so blocks while the disk hangs. The file has no name, so nothing
+// is left in the directory. An fsync alone would not do, because it succeeds on a frozen file system.
 //
 // Errors are ignored: a disk that returns one does not hang, and full or read-only disks have their own conditions.
 func (HostDisk) WriteAndSync(dir string) {
@@ -125,7 +127,8 @@ const sectorsWrittenField = 6
 
 const maxStatSize = 1 << 16
 
-// SectorsWritten implements [Disk]. File systems such as Btrfs, ZFS and NFS have no such counter.
+// SectorsWritten returns the kernel's count of sectors written to a block device, as text. It returns "" if there is no
+// such counter, as with Btrfs, ZFS and NFS.
 func (HostDisk) SectorsWritten(device uint64) string {
 	stat, err := safefile.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(device), unix.Minor(device)), maxStatSize)
 	fields := strings.Fields(string(stat))

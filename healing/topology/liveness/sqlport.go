@@ -80,6 +80,8 @@ func (p *PrimaryProbe) Run(ctx context.Context) error {
 	return nil
 }
 
+// test updates the results of Unreachable and LinkDown. If a test is due, it connects to the primary's SQL port to do
+// so.
 func (p *PrimaryProbe) test(ctx context.Context) {
 	view := p.View()
 	obs := p.LastObservation()
@@ -91,8 +93,9 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 	}
 	p.noteConnection(src.Receiver.Running == state.ThreadRunning)
 
-	// If nothing arrives from the primary either, the link has failed rather than its port. Gossip still shows it as
-	// alive through a third node. This node could not replace it, and a report would keep its commits waiting for that.
+	// If the primary's lease renewals do not arrive either, the whole link to it has failed, not just its SQL port.
+	// Gossip may still show the primary as alive, through a third node. That case is not reported: this node could not
+	// replace the primary, and a report would keep the primary's commits waiting for a replacement.
 	primary := view.Nodes[view.Primary.Node]
 	testable := primary.Alive && primary.Reachable && !p.LeaseOverdue()
 	if !testable || p.Unreachable() != primary.Node {
@@ -131,7 +134,8 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 	}
 }
 
-// confirmAddress asks the primary for its address, unless the gossiped one is already trusted.
+// confirmAddress asks the primary's sidecar for the address of its mysqld, and remembers that the replication password
+// may be sent there. It does nothing if the address from gossip is already trusted.
 func (p *PrimaryProbe) confirmAddress(ctx context.Context, primary state.NodeView, src *state.SourceStatus) {
 	if p.trusts(primary.SQLAddress, src.Address()) {
 		return
@@ -149,7 +153,8 @@ func (p *PrimaryProbe) confirmAddress(ctx context.Context, primary state.NodeVie
 	p.confirmed = address
 }
 
-// trusts reports whether the replication password may be sent to an address. Gossip alone is not enough, because any
+// trusts reports whether the replication password may be sent to address. That must be source, the address from which
+// this replica replicates, or the one that the primary's sidecar has confirmed. Gossip alone is not enough, because any
 // holder of the gossip key, including an arbiter, can send a report in another node's name.
 func (p *PrimaryProbe) trusts(address, source string) bool {
 	p.mu.Lock()
@@ -157,7 +162,9 @@ func (p *PrimaryProbe) trusts(address, source string) bool {
 	return address == source || address == p.confirmed
 }
 
-// testLink tells a lost connection from an idle primary whose sidecar is down.
+// testLink updates the result of LinkDown. If the primary's sidecar is unreachable and the connected I/O thread
+// receives nothing, either the network has failed, or the primary is idle and only its sidecar is down. testLink then
+// connects to the primary's SQL port to tell which.
 func (p *PrimaryProbe) testLink(ctx context.Context, primary state.NodeView, src *state.SourceStatus) {
 	quiet := p.connected && src.Retrieved == p.received
 	if primary.Alive || !quiet || p.reachedAt != primary.SQLAddress {
@@ -173,7 +180,8 @@ func (p *PrimaryProbe) testLink(ctx context.Context, primary state.NodeView, src
 	p.linkDown.Store(connectFailed(err))
 }
 
-// noteConnection allows a rejected login again once the I/O thread has logged in with the same account.
+// noteConnection records whether the I/O thread is connected. If the thread has just connected, the replication account
+// works, so a login that the primary rejected earlier may be tried again.
 func (p *PrimaryProbe) noteConnection(connected bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,8 +220,10 @@ func (p *PrimaryProbe) Probe(ctx context.Context, node string) model.ProbeReply 
 	return model.NoReply
 }
 
-// loginAtSource stands in for a gossiped address that was never confirmed, if the node is this replica's source. Without
-// a login, a fenced primary would count as alive. A failure proves nothing, because only mysqld may reach that address.
+// loginAtSource reads read_only on node at the address from which this replica replicates. It is the fallback if the
+// password may not be sent to node's address from gossip: without any login, a fenced primary would count as alive. It
+// returns errNoLogin if node is not this replica's source, and also if the login fails. Such a failure proves nothing,
+// because the address may be reachable for mysqld but not for the sidecar.
 func (p *PrimaryProbe) loginAtSource(ctx context.Context, node string) (readOnly bool, err error) {
 	obs := p.LastObservation()
 	src := obs.Source()
@@ -235,7 +245,9 @@ func (p *PrimaryProbe) loginAtSource(ctx context.Context, node string) (readOnly
 // errNoLogin means that no connection was attempted.
 var errNoLogin = errors.New("the replication account cannot be used")
 
-// login reads read_only at the address, with this replica's account.
+// login logs in to the mysqld at address with this replica's replication account, and reads read_only. It returns
+// errNoLogin without connecting if the password is unknown, the address is not trusted with it, or the login has been
+// rejected before.
 func (p *PrimaryProbe) login(ctx context.Context, address string) (readOnly bool, err error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || state.AccountRefused(p.LastObservation()) {

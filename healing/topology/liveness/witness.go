@@ -31,7 +31,7 @@ func (w *PortWitness) Reached() string {
 	return ""
 }
 
-// Run tests the port whenever that is needed, until ctx is cancelled.
+// Run tests the primary's SQL port whenever a replica reports that it cannot connect there, until ctx is cancelled.
 func (w *PortWitness) Run(ctx context.Context) error {
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		w.test(ctx)
@@ -39,6 +39,8 @@ func (w *PortWitness) Run(ctx context.Context) error {
 	return nil
 }
 
+// test updates the result of Reached. While a replica reports that it cannot connect to the primary's SQL port, it
+// tries that port itself, at most every quietInterval.
 func (w *PortWitness) test(ctx context.Context) {
 	view := w.View()
 	reporters := view.NamesWhere(func(_ string, n state.NodeView) bool {

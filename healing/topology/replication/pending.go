@@ -79,8 +79,9 @@ func isRetryable(err error) bool {
 		errors.Is(err, mysql.ErrStatementTimeout)
 }
 
-// replicatesAgain reports whether replication has been started. After a switchover or failover only the I/O thread
-// counts, because MySQL's SQL thread keeps running throughout.
+// replicatesAgain reports whether src shows that replication has been started since an interrupted change of the
+// source. For a change that belongs to a switchover or failover, only the I/O thread counts, because MySQL's SQL thread
+// keeps running throughout.
 func replicatesAgain(change threads.SourceChange, src *state.SourceStatus) bool {
 	if change.Repoint != nil {
 		return src.Receiver.Running != state.ThreadStopped
@@ -88,7 +89,8 @@ func replicatesAgain(change threads.SourceChange, src *state.SourceStatus) bool 
 	return !src.BothStopped()
 }
 
-// completePending ends the pending source change, if any, of a server that replicates from src.
+// completePending removes the saved record of an unfinished source change, if there is one, on a server that already
+// replicates from src. If src is the source that the change aimed at, it first restores client access.
 func (r *Remediator) completePending(ctx context.Context, src *state.SourceStatus) error {
 	record, pending := r.Threads.Record(threads.Repoint)
 	change := record.SourceChange
@@ -101,8 +103,9 @@ func (r *Remediator) completePending(ctx context.Context, src *state.SourceStatu
 	return nil
 }
 
-// admitClients is the last step of a source change. The change stays pending until it succeeds, because nothing else
-// would bring a replicating server online.
+// admitClients restores client access to the server, and then removes the saved record of the source change, whose last
+// step this is. After a failure the record stays, so that the step is retried: nothing else would bring a replicating
+// server online.
 func (r *Remediator) admitClients(ctx context.Context) error {
 	if err := r.RestoreClientAccess(ctx); err != nil {
 		return fmt.Errorf("%w: restore client access: %w", model.ErrCausePersists, err)

@@ -56,7 +56,8 @@ func (r *Reconnector) Run(ctx context.Context) error {
 	}
 }
 
-// step makes one attempt if the I/O thread is waiting, the primary is back and the backoff has expired.
+// step restarts the I/O thread if it is waiting to reconnect, the primary is reachable again, and the backoff since the
+// last attempt has expired.
 func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 	obs := r.LastObservation()
 	src := obs.Source()

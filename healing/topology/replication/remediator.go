@@ -63,8 +63,9 @@ const (
 	refetchCheckTimeout = 10 * time.Second
 )
 
-// ApplyRemedy applies the remedy that the escalation has reached, if the server still has the assessed
-// fault. source names the node that the server replicates from.
+// ApplyRemedy starts or restarts replication, or fetches the relay logs again, according to assessed.Escalation. It
+// first confirms that the server still has the assessed fault, that it can log in to its source, and that no
+// transaction would be lost with the relay logs. source names the node that the server replicates from.
 func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
@@ -116,7 +117,8 @@ func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, sour
 	return retryableIfHeld(err)
 }
 
-// retryableIfHeld keeps a refusal by the owner of the threads from counting as a failed attempt.
+// retryableIfHeld wraps err in [model.ErrCausePersists] if it says that another operation controls the replication
+// threads. The refusal then does not count as a failed attempt. Other errors are returned unchanged.
 func retryableIfHeld(err error) error {
 	if errors.Is(err, threads.ErrHeld) {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)

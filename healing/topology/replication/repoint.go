@@ -36,17 +36,18 @@ type startPosition struct {
 	executed   string
 }
 
-// ReplicateFrom makes this node's server a replica of primary, unless it already replicates from it.
-// The server must be read-only, have no errant transactions, and need no purged binary logs.
+// ReplicateFrom makes this node's server a replica of primary, unless it already replicates from it. It fails if the
+// server is writable, has errant transactions, or needs binary logs that primary has purged.
 func (r *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.changeSource(ctx, threads.SourceChange{Primary: primary}, r.Threads.Take)
 }
 
-// Repoint is [Remediator.ReplicateFrom] for a switchover or failover. It also repoints a replica whose
-// SQL thread is stopped, broken or blocked by a lock, so that its I/O thread acknowledges the new
-// primary's commits.
+// Repoint makes this node's server a replica of the new primary during a switchover or failover. Unlike
+// [Remediator.ReplicateFrom], it takes the replication threads away from most other operations that control them. It
+// also repoints a replica whose SQL thread is stopped, broken or blocked by a lock, so that the I/O thread acknowledges
+// the new primary's commits.
 func (r *Remediator) Repoint(ctx context.Context, primary string, opts model.RepointOptions) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -55,8 +56,9 @@ func (r *Remediator) Repoint(ctx context.Context, primary string, opts model.Rep
 	return r.changeSource(ctx, threads.SourceChange{Primary: primary, Repoint: &opts}, seize)
 }
 
-// PrepareRepoint chooses the source settings for a replica that is about to be promoted. It returns an
-// error if this node's server could not replicate from that candidate.
+// PrepareRepoint chooses the settings with which this node will replicate from candidate, a replica that is about to be
+// promoted, and keeps them for the repoint that follows. It returns an error if this node's server could not replicate
+// from candidate.
 func (r *Remediator) PrepareRepoint(ctx context.Context, candidate string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -78,7 +80,9 @@ func (r *Remediator) PrepareRepoint(ctx context.Context, candidate string) error
 	return r.checkNotPurged(candidate, &peer, obs)
 }
 
-// changeSource checks that the change is safe, and applies it under a hold from take. The caller holds r.mu.
+// changeSource makes this node's server replicate from change.Primary, after checking that no transaction is lost and
+// that the server can catch up. take acquires exclusive control of the replication threads. The change is saved first,
+// so that it can be resumed after an interruption. The caller holds r.mu.
 func (r *Remediator) changeSource(
 	ctx context.Context, change threads.SourceChange, take func(threads.Holder) (*threads.Hold, error),
 ) error {
@@ -176,17 +180,18 @@ func (r *Remediator) takeSourceConfig(ctx context.Context, primary *model.PeerSt
 	return prepared.source, nil
 }
 
-// alreadyRefused reports whether the last source change used the same position, and the source refused
-// it because the replica is ahead.
+// alreadyRefused reports whether the last source change already tried the source and GTID set in start, and the source
+// refused because this replica is ahead of it.
 func (r *Remediator) alreadyRefused(start startPosition, obs state.Observation) bool {
 	src := obs.Source()
 	sameSource := src != nil && src.Host == start.host && src.Port == start.port
 	return sameSource && start == r.lastStart && state.FromObservation(obs).Has(state.AheadOfSource)
 }
 
-// checkNoDataLoss returns an error if this server has transactions that the primary lacks, or needs some that it has
-// purged. It queries the primary again, so that the primary's GTID set is newer than obs. As far as the options allow
-// them, it returns errant GTIDs that originated on this server, and unacknowledged ones that are only in the relay log.
+// checkNoDataLoss returns an error if this server has transactions that the primary lacks, or needs some that the
+// primary has purged. It queries the primary again, so that the primary's GTID set is newer than obs. allowed can
+// permit two kinds of extra transactions, which are then returned instead. errant is those that were written on this
+// server. discard is those of a failed primary that are only in the relay log, and for which no client received an OK.
 func (r *Remediator) checkNoDataLoss(
 	ctx context.Context, primary string, obs state.Observation, allowed model.RepointOptions,
 ) (errant, discard string, err error) {
@@ -220,8 +225,9 @@ func (r *Remediator) checkNoDataLoss(
 	return errant, discard, r.checkNotPurged(primary, &peer, obs)
 }
 
-// missingOnSource returns the server's transactions that the source lacks. That includes the relay log, which a change of
-// the source discards. If all unapplied ones are from the server unacknowledgedFrom, it returns them separately.
+// missingOnSource returns as errant the transactions that the server in obs has and source lacks. That includes those
+// in the relay log, which a change of the source discards. If all of them that are not applied yet were written by the
+// server unacknowledgedFrom, it returns that part as unacknowledged, and only the applied part as errant.
 func missingOnSource(obs, source state.Observation, unacknowledgedFrom string) (errant, unacknowledged string, err error) {
 	received, err := obs.ExecutedAndReceived()
 	if err != nil {
@@ -243,8 +249,8 @@ func missingOnSource(obs, source state.Observation, unacknowledgedFrom string) (
 	return applied, unapplied, nil
 }
 
-// checkCanCatchUp refuses a former primary that has lost transactions which it wrote itself.
-// Replication would skip them, so only a rebuild restores them.
+// checkCanCatchUp returns an error if this server is a former primary that has lost transactions which it wrote itself,
+// and which the current primary has. Replication would skip them, so only a rebuild restores them.
 func (r *Remediator) checkCanCatchUp(primary, obs state.Observation) error {
 	if len(obs.Sources) > 0 {
 		return nil

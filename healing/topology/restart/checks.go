@@ -28,7 +28,7 @@ func OverridableGuards() []string {
 	return []string{guardNodesUp, guardKeepServing, guardSemiSync, guardOptionFiles}
 }
 
-// facts is what the safety checks go by.
+// facts holds the state of this node and the cluster, which the safety checks of a restart evaluate.
 type facts struct {
 	node         string
 	self         state.Observation
@@ -52,7 +52,8 @@ type facts struct {
 	memoryTablesErr   error
 }
 
-// gatherCluster collects the facts that can change from one moment to the next.
+// gatherCluster reads the current state of Raft, gossip, the primary and this node's mysqld for the safety checks.
+// Unlike gather, it omits the slow checks, such as those of the option files.
 func (m *Manager) gatherCluster(ctx context.Context) *facts {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -80,6 +81,8 @@ func (m *Manager) gatherCluster(ctx context.Context) *facts {
 	return f
 }
 
+// gather collects everything that the safety checks of a restart need: the state of the cluster, MEMORY tables, nodes
+// with an older release, and whether mysqld would start correctly with its option files.
 func (m *Manager) gather(ctx context.Context) *facts {
 	// This only adds a warning. It comes first and gets little time, because it is slow with many tables.
 	listCtx, cancel := context.WithTimeout(ctx, memoryTablesTimeout)
@@ -100,8 +103,9 @@ func (m *Manager) gather(ctx context.Context) *facts {
 	return f
 }
 
-// findOutdated asks the primary and the Raft leader for something that older releases do not know. An arbiter cannot be
-// asked. If it leads and is too old, it refuses the lease.
+// findOutdated returns the name of the primary or the Raft leader if its sidecar is too old to support restarts, or "".
+// It finds out by requesting the node's GTID position, which older releases do not offer. An arbiter cannot be asked;
+// if it is the leader and too old, it refuses the rebuild lease later.
 func (m *Manager) findOutdated(ctx context.Context, cluster model.ConsensusState) string {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -133,12 +137,15 @@ func (f finding) err() error {
 	return hintedError{errors.New(f.reason), f.hint}
 }
 
-// requireReplica repeats the checks that keep the primary from being stopped.
+// requireReplica returns an error unless the cluster has a quorum and a writable primary, no role change is in
+// progress, and this node is a read-only replica. It is called again shortly before mysqld is stopped, so that the
+// primary is never stopped.
 func (f *facts) requireReplica() error {
 	return cmp.Or(f.checkQuorum().err(), f.checkPrimary().err(), f.checkReplica(model.RestartRequest{}).err())
 }
 
-// evaluate runs the safety checks. It omits those that an earlier failure leaves without facts.
+// evaluate runs the safety checks of a restart, applying the overrides in req, and returns their results and any
+// warnings. If there is no writable primary, or this node is not a replica, it omits the checks that depend on that.
 func (f *facts) evaluate(req model.RestartRequest) model.RestartCheck {
 	var check model.RestartCheck
 	passes := func(id, want string, found finding) bool {
@@ -176,6 +183,7 @@ const (
 	hintUpgrade = "upgrade resilver on all nodes"
 )
 
+// checkQuorum fails if Raft has no quorum, or a switchover or failover is in progress.
 func (f *facts) checkQuorum() finding {
 	switch cluster := f.cluster; {
 	case !cluster.Quorum:
@@ -186,6 +194,8 @@ func (f *facts) checkQuorum() finding {
 	return finding{value: "free"}
 }
 
+// checkLease fails unless this node can take the cluster-wide rebuild lease for a restart. That needs a quorum, no role
+// change, no sidecar of an older release, and no running rebuild or restart.
 func (f *facts) checkLease() finding {
 	quorum := f.checkQuorum()
 	switch cluster := f.cluster; {
@@ -205,17 +215,17 @@ func (f *facts) checkLease() finding {
 	return quorum
 }
 
-// leaseRefused describes the Raft leader's refusal.
+// leaseRefused converts the Raft leader's refusal to grant the rebuild lease into a failed safety check.
 func leaseRefused(refusal *model.Refusal) model.Guard {
 	guard := model.Guard{ID: "lease", Verdict: model.Fail, Want: "free", Reason: refusal.Reason, Hint: hintWait}
-	if refusal.Guard == "donor" { // only a leader that does not know restarts asks for one
+	if refusal.Guard == "donor" { // only a leader that is too old to support restarts demands a donor
 		guard.Reason, guard.Hint = "the Raft leader runs an older release of resilver", hintUpgrade
 	}
 	return guard
 }
 
-// checkPrimary protects the relay log, which a restart may discard. Without the primary, it may be the only copy of
-// acknowledged commits.
+// checkPrimary fails unless the recorded primary is up and writable. A restart may discard this replica's relay log,
+// and without the primary that log may be the only copy of acknowledged commits.
 func (f *facts) checkPrimary() finding {
 	const hint = "restore the primary first; see `resilver status`"
 	switch record := f.cluster.Primary; {
@@ -229,6 +239,8 @@ func (f *facts) checkPrimary() finding {
 	return finding{value: f.cluster.Primary.Node}
 }
 
+// checkReplica fails unless this node is a reachable, read-only replica with one source. In a rolling restart it must
+// also be replicating. The primary passes if req says that a switchover comes first.
 func (f *facts) checkReplica(req model.RestartRequest) finding {
 	switch {
 	case !f.self.Reachable:
@@ -249,7 +261,8 @@ func (f *facts) checkReplica(req model.RestartRequest) finding {
 	return finding{value: "not replicating"}
 }
 
-// otherNodes splits the other data nodes by a test.
+// otherNodes returns the names of the other data nodes, sorted, and divided into those that pass test and those that do
+// not.
 func (f *facts) otherNodes(test func(name string) bool) (passing, failing []string) {
 	for _, name := range slices.Sorted(slices.Values(f.cluster.DataNodes())) {
 		switch {
@@ -270,6 +283,7 @@ func listOrNone(names []string) string {
 	return strings.Join(names, ", ")
 }
 
+// checkNodesUp fails if mysqld or the sidecar is down or restarting on any other data node.
 func (f *facts) checkNodesUp() finding {
 	up, down := f.otherNodes(func(name string) bool {
 		node := f.view.Nodes[name]
@@ -284,6 +298,7 @@ func (f *facts) checkNodesUp() finding {
 	return found
 }
 
+// checkKeepServing fails if fewer than policy.keep_serving other nodes are healthy enough to serve clients.
 func (f *facts) checkKeepServing() finding {
 	serving, _ := f.otherNodes(func(name string) bool {
 		return f.view.StateOf(name, f.cluster.Primary.Node, f.maxReportAge).May(state.CountAsServing) == state.Yes
@@ -297,7 +312,8 @@ func (f *facts) checkKeepServing() finding {
 	return found
 }
 
-// acknowledges reports whether this node acknowledges the primary's commits. The primary will after a switchover.
+// acknowledges reports whether this node is a semi-sync replica that acknowledges the primary's commits. If this node
+// is the primary, it reports whether the node will be such a replica after a switchover.
 func (f *facts) acknowledges() bool {
 	if managed := f.cluster.Primary.ManagedSemiSync(); managed != nil {
 		return managed.InUse() && (f.isPrimary() || managed.IsActive(f.node))
@@ -309,8 +325,8 @@ func (f *facts) acknowledges() bool {
 	return f.primary.SemiSync.On && f.self.SemiSync.Replica && source != nil && source.Receiver.Running == state.ThreadRunning
 }
 
-// tooFewAcknowledgers reports whether the other replicas cannot acknowledge commits without this node. A switchover
-// does not change their number.
+// tooFewAcknowledgers reports whether this node is needed for semi-sync: it acknowledges commits, and too few other
+// replicas do. That also works for the primary, because a switchover does not change the number of semi-sync replicas.
 func (f *facts) tooFewAcknowledgers() bool {
 	if !f.acknowledges() {
 		return false
@@ -321,6 +337,8 @@ func (f *facts) tooFewAcknowledgers() bool {
 	return f.primary.SemiSync.Clients-1 < max(1, f.primary.SemiSync.RequiredAcks)
 }
 
+// checkSemiSync fails if the primary's commits would wait for this node's semi-sync acknowledgement while the node
+// restarts.
 func (f *facts) checkSemiSync() finding {
 	managed := f.cluster.Primary.ManagedSemiSync()
 	reason := "commits would wait for " + f.node + ", because too few other replicas acknowledge them"
@@ -339,6 +357,8 @@ func (f *facts) checkSemiSync() finding {
 	return finding{value: "commits would wait", reason: reason, hint: hint}
 }
 
+// checkOptionFiles fails if mysqld's option files are invalid, or lack a current setting that mysqld must not lose in
+// the restart.
 func (f *facts) checkOptionFiles() finding {
 	var reasons, hints []string
 	for _, lost := range f.lostSettings {
@@ -361,6 +381,7 @@ func (f *facts) checkOptionFiles() finding {
 	}
 }
 
+// checkStartsReadOnly fails unless mysqld is known to be read-only after its next start.
 func (f *facts) checkStartsReadOnly() finding {
 	switch {
 	case f.startsReadOnlyErr != nil:

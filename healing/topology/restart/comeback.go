@@ -32,7 +32,8 @@ const (
 	semiSyncTimeout = time.Minute
 )
 
-// pollServer waits until mysqld answers. It gives up if the service manager reports that it has failed.
+// pollServer waits until mysqld answers. It gives up if the restart is cancelled, if the service manager has given up
+// on mysqld or has seen it crash repeatedly, or if no mysqld process has run for grace.
 func (m *Manager) pollServer(ctx context.Context, grace time.Duration) error {
 	lastRunning := time.Now()
 	return retry.Until(ctx, noDeadline, pollInterval, func() (bool, error) {
@@ -73,8 +74,8 @@ func (m *Manager) awaitServer(ctx context.Context, grace time.Duration) error {
 	return nil
 }
 
-// notStarted describes a server that has not come back. It does not quote the error log, which may contain the values
-// of options.
+// notStarted returns the error for a mysqld that did not start again, with a hint that says which log to read. It does
+// not quote the error log, which may contain the values of options.
 func (m *Manager) notStarted(ctx context.Context, cause error) error {
 	j := m.current()
 	status, _ := m.opts.Instance.Service.Status(ctx) // it only adds details
@@ -100,8 +101,8 @@ func (m *Manager) notStarted(ctx context.Context, cause error) error {
 	return hintedError{fmt.Errorf("mysqld did not start again: %w", cause), hint}
 }
 
-// awaitReplica waits until the restarted server is no worse than before: read-only and, if it was, replicating,
-// caught up and acknowledging commits.
+// awaitReplica starts replication on the restarted server, and waits until the replica works as it did before. If it
+// was replicating, it must catch up. If it also acknowledged semi-sync commits, it must do so again.
 func (m *Manager) awaitReplica(ctx context.Context) error {
 	if err := m.startReplication(ctx); err != nil {
 		return fmt.Errorf("mysqld has restarted, but replication was not started: %w", err)
@@ -124,8 +125,9 @@ func (m *Manager) awaitReplica(ctx context.Context) error {
 	return nil
 }
 
-// startReplication starts the threads that ran before, as skip_replica_start requires. It also restores semi-sync
-// that the operator had enabled at runtime, because the next node's restart relies on it.
+// startReplication starts the replication threads that ran before the restart, because mysqld does not start them under
+// skip_replica_start. It also restores semi-sync that the operator had enabled at runtime, because the next node's
+// restart relies on it. It fails if the server is writable, or a role change has begun.
 func (m *Manager) startReplication(ctx context.Context) error {
 	j := m.current()
 	server := m.opts.Server
@@ -162,7 +164,8 @@ func (m *Manager) startReplication(ctx context.Context) error {
 	})
 }
 
-// awaitThreads waits until both threads run.
+// awaitThreads waits until the I/O and SQL threads both run, and returns the last probe. It fails after threadsTimeout,
+// if a thread has stopped with an error, or if the restart must end.
 func (m *Manager) awaitThreads(ctx context.Context) (obs state.Observation, err error) {
 	err = retry.Until(ctx, threadsTimeout, pollInterval, func() (bool, error) {
 		if err := m.checkMayWait(); err != nil {
@@ -186,9 +189,10 @@ func (m *Manager) awaitThreads(ctx context.Context) (obs state.Observation, err 
 	return obs, err
 }
 
-// awaitCaughtUp waits until the replica reaches a position of the primary within verify.max_lag of reading it. The
-// server's own lag is no use here, because it is 0 until the I/O thread has fetched the backlog. Each round must be
-// shorter than the last, or the replica is not gaining on the primary.
+// awaitCaughtUp waits until the replica's lag is at most verify.max_lag. It measures the lag in rounds: it reads the
+// primary's position, and times how long the replica takes to reach it. The lag that the server reports is no use here,
+// because it is 0 until the I/O thread has fetched the backlog. It fails if the rounds have not become shorter for
+// rebuild.stall_timeout. It does not wait for a delayed or filtered replica to catch up.
 func (m *Manager) awaitCaughtUp(ctx context.Context) error {
 	obs, err := m.awaitThreads(ctx)
 	if err != nil {
@@ -218,7 +222,8 @@ func (m *Manager) awaitCaughtUp(ctx context.Context) error {
 	}
 }
 
-// reachPrimary waits until the replica has applied what the primary has committed now, for as long as it advances.
+// reachPrimary reads the primary's current GTID position, and waits until this replica has applied it. It fails if the
+// replica stops making progress.
 func (m *Manager) reachPrimary(ctx context.Context) error {
 	var position string
 	err := retry.Until(ctx, threadsTimeout, pollInterval, func() (last bool, err error) {
@@ -242,7 +247,8 @@ func (m *Manager) reachPrimary(ctx context.Context) error {
 	return m.awaitPosition(ctx, position, m.awaitThreads)
 }
 
-// awaitAcknowledging waits until commits are protected as they were before the restart.
+// awaitAcknowledging waits until this replica acknowledges the primary's semi-sync commits again, or semi-sync has been
+// turned off. It fails after semiSyncTimeout.
 func (m *Manager) awaitAcknowledging(ctx context.Context) error {
 	return retry.Until(ctx, semiSyncTimeout, pollInterval, func() (bool, error) {
 		if err := m.checkMayWait(); err != nil {

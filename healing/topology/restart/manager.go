@@ -104,7 +104,7 @@ func New(opts Options) *Manager {
 	}
 	if m.job.Running() {
 		if m.job.Phase != model.RestartDraining {
-			// mysqld may be about to stop, so the owner must not start the I/O thread yet.
+			// mysqld may be about to stop. Take control of the threads, so that nothing starts the I/O thread yet.
 			m.hold = opts.Threads.Adopt(threads.Restart, m.job.threads())
 		}
 		m.accepted <- nil
@@ -120,7 +120,8 @@ func (m *Manager) current() job {
 	return m.job
 }
 
-// update changes the job, and saves it. The change holds for this process even if it cannot be saved.
+// update changes the state of the current restart, and saves it in [StateFile]. The change takes effect in this process
+// even if it cannot be saved.
 func (m *Manager) update(change func(*job)) error {
 	m.mu.Lock()
 	change(&m.job)
@@ -134,15 +135,17 @@ func (m *Manager) update(change func(*job)) error {
 	return nil
 }
 
-// note is update for a change that a later process can do without.
+// note changes and saves the state of the current restart, and only logs a failure to save it. It is for changes that
+// the next sidecar process does not need in order to resume the restart.
 func (m *Manager) note(change func(*job)) {
 	if err := m.update(change); err != nil {
 		m.opts.Logger.Warn("cannot save the state of the restart", "error", err)
 	}
 }
 
-// Conditions keep load balancers and automatic healing away from the node during a restart. A server that did not
-// start again is not rebuilt automatically either, because a clone does not fix its options.
+// Conditions returns the node's status condition while a restart is running, or after one has left mysqld down, and
+// otherwise nil. The condition keeps load balancers and automatic healing away from the node. A server that did not
+// start again must not be rebuilt automatically, because a clone does not fix its options.
 func (m *Manager) Conditions() []state.Condition {
 	switch j := m.current(); {
 	case j.Running():
@@ -153,7 +156,8 @@ func (m *Manager) Conditions() []state.Condition {
 	return nil
 }
 
-// RestartStatus implements [model.Restarter].
+// RestartStatus describes the running or last restart, including whether the restarted server is still warming up. It
+// is zero if there has been no restart.
 func (m *Manager) RestartStatus(ctx context.Context) (model.RestartStatus, error) {
 	status := m.current().RestartStatus
 
@@ -188,13 +192,14 @@ func (m *Manager) checkNotCancelled() error {
 	return nil
 }
 
-// checkMayWait ends a wait if the restart was cancelled, or must give way to a role change.
+// checkMayWait returns an error if the restart must stop waiting, because it was cancelled, a switchover or failover
+// has begun, or this node has become the primary.
 func (m *Manager) checkMayWait() error { return cmp.Or(m.checkNotCancelled(), m.checkRoleUnchanged()) }
 
-// Position implements [model.Restarter].
+// Position returns the GTID position of everything that this node's server has committed.
 func (m *Manager) Position(ctx context.Context) (string, error) { return m.opts.Server.Position(ctx) }
 
-// CheckRestart implements [model.Restarter].
+// CheckRestart runs the safety checks for a restart of this node's mysqld, and changes nothing.
 func (m *Manager) CheckRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
 	unlock, err := m.lockChecks(ctx)
 	if err != nil {
@@ -214,7 +219,8 @@ func (m *Manager) lockChecks(ctx context.Context) (unlock func(), err error) {
 	}
 }
 
-// BeginRestart implements [model.Restarter].
+// BeginRestart runs the safety checks. If they pass, it acquires the rebuild lease and hands the restart to
+// [Manager.Run], without waiting for it. A failed check or a refused lease is reported in the result, not as an error.
 func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
 	unlock, err := m.lockChecks(ctx)
 	if err != nil {
@@ -255,6 +261,8 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 // threads returns the threads that must run after the restart.
 func (j job) threads() threads.Set { return threads.Set{Receiver: j.Receiving, Applier: j.Applying} }
 
+// rememberReplication records whether the replica is replicating and acknowledging semi-sync commits, so that the
+// restart can wait for the same afterwards.
 func (j *job) rememberReplication(f *facts) {
 	j.Replicating = f.self.BothThreadsRunning()
 	j.Acknowledges = f.acknowledges()
@@ -283,13 +291,16 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 }
 
+// releaseReadOnlyStart withdraws the restart's request that the service manager start mysqld read-only.
 func (m *Manager) releaseReadOnlyStart() {
 	if err := m.opts.Instance.ReleaseReadOnlyStart(mysqld.ForRestart); err != nil {
 		m.opts.Logger.Warn("cannot remove the temporary read-only start option of mysqld", "error", err)
 	}
 }
 
-// carryOut runs the current job to its end. lease is nil if an earlier process began it.
+// carryOut performs the current restart, releases the rebuild lease, and saves the outcome. lease is nil if an earlier
+// sidecar process began the restart, which is then resumed. If ctx ends first, the restart is left for the next sidecar
+// process.
 func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 	var err error
 	if lease != nil {
@@ -325,11 +336,14 @@ func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 	m.opts.Logger.Info("restart finished", "restart", m.current().ID)
 }
 
+// release releases the rebuild lease, by its saved token if lease is nil. It only logs a failure, because the lease
+// expires anyway.
 func (m *Manager) release(ctx context.Context, lease model.Lease) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	// A Raft leader of an older release takes the lease for a rebuild's. This outcome does not count there either.
+	// A Raft leader of an older release mistakes this lease for that of a rebuild. With this outcome, it does not count
+	// the restart as a rebuild attempt.
 	record := model.Record{Trigger: state.TriggerRestart, Outcome: model.Cancelled, NotAttempted: true}
 	var err error
 	if lease != nil {

@@ -13,10 +13,11 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// noDeadline is the patience of a wait that a watch of its progress ends.
+// noDeadline is the timeout of a wait that has no time limit, and is aborted only when progress stalls.
 const noDeadline = 365 * 24 * time.Hour
 
-// serverWatch watches whichever mysqld runs on the datadir, also while it is still recovering.
+// serverWatch returns the options with which package stall detects that mysqld makes no progress in activity. They
+// select whichever mysqld process runs on the datadir, even one that is still in crash recovery.
 func (m *Manager) serverWatch(activity string) stall.Options {
 	j := m.current()
 	pid := func(ctx context.Context) int {
@@ -29,8 +30,8 @@ func (m *Manager) serverWatch(activity string) stall.Options {
 	return stall.Options{Activity: activity, PID: pid, Timeout: m.opts.Config().Rebuild.StallTimeout}
 }
 
-// awaitPosition waits until the replica has applied position, for as long as it advances. An error of probe ends the
-// wait.
+// awaitPosition waits until the replica has applied the GTID set position. It fails if the replica makes no progress
+// for rebuild.stall_timeout. It calls probe to observe the server while it waits, and returns any error of probe.
 func (m *Manager) awaitPosition(ctx context.Context, position string, probe func(context.Context) (state.Observation, error)) error {
 	watch := m.serverWatch("replication")
 	working, stop := stall.Watch(ctx, watch)

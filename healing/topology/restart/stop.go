@@ -71,7 +71,8 @@ var errNotStopped = errors.New("mysqld was not stopped")
 
 func notStopped(err error) error { return fmt.Errorf("%w: %w", errNotStopped, err) }
 
-// drain waits for load balancers, whose health checks fail since the restart began, and for running transactions.
+// drain gives load balancers time to notice the node's health check, which has been failing since the restart began. It
+// then waits up to policy.drain_timeout for client transactions to end. It does neither if that timeout is 0.
 func (m *Manager) drain(ctx context.Context) error {
 	timeout := m.opts.Config().Policy.DrainTimeout
 	if timeout == 0 {
@@ -88,7 +89,8 @@ func (m *Manager) drain(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// prepare does everything that precedes the stop, and returns the process that may then be stopped.
+// prepare gets mysqld ready to be stopped, and returns its process, which the caller must close. It saves the process's
+// identity, has the relay log applied if necessary, and repeats the safety checks.
 func (m *Manager) prepare(ctx context.Context, lease model.Lease) (*service.Process, error) {
 	obs := m.opts.Server.Observe(ctx)
 	if !obs.Reachable {
@@ -120,8 +122,9 @@ func (m *Manager) prepare(ctx context.Context, lease model.Lease) (*service.Proc
 	return process, nil
 }
 
-// applyRelayLog applies all commits that the replica has acknowledged, because a restart may discard the relay log.
-// Managed semi-sync has already made sure that another replica has them.
+// applyRelayLog stops the I/O thread of a semi-sync replica, and waits until the SQL thread has applied the relay log.
+// A restart may discard that log, and with it commits that the replica has acknowledged. It does nothing if resilver
+// manages semi-sync, because resilver has then already made sure that another replica has those commits.
 func (m *Manager) applyRelayLog(ctx context.Context) error {
 	if !m.stopsReceiver() {
 		return nil
@@ -148,13 +151,15 @@ func (m *Manager) applyRelayLog(ctx context.Context) error {
 	return nil
 }
 
-// stopsReceiver reports whether applyRelayLog stops the I/O thread.
+// stopsReceiver reports whether the I/O thread must be stopped, and the relay log applied, before the restart. That is
+// so for a running semi-sync replica, unless resilver manages semi-sync.
 func (m *Manager) stopsReceiver() bool {
 	j := m.current()
 	return j.Acknowledges && j.Replicating && m.opts.Leases.State().Primary.ManagedSemiSync() == nil
 }
 
-// holdThreads has the threads started again, however the restart ends. A role change pre-empts the hold.
+// holdThreads takes exclusive control of the replication threads (m.hold), and records which of them should be running.
+// Those are started again however the restart ends. A switchover or failover can take that control away.
 func (m *Manager) holdThreads(ctx context.Context) error {
 	err := threads.RetryWhileHeld(ctx, func() (err error) {
 		m.hold, err = m.opts.Threads.Take(threads.Restart)
@@ -177,7 +182,9 @@ func (m *Manager) holdThreads(ctx context.Context) error {
 	return m.hold.WillStop(m.current().threads())
 }
 
-// recheck is the last step before the stop. A promotion must be recorded in Raft first, so none can have begun.
+// recheck is the last step before mysqld is stopped. It confirms that this node is still a replica, that the restart
+// still has the rebuild lease and the replication threads, and that it was not cancelled. A promotion is recorded in
+// Raft before it begins, so this check would see one. It then arranges for mysqld to start read-only.
 func (m *Manager) recheck(ctx context.Context, lease model.Lease) error {
 	if err := m.gatherCluster(ctx).requireReplica(); err != nil {
 		return err
@@ -188,7 +195,8 @@ func (m *Manager) recheck(ctx context.Context, lease model.Lease) error {
 	return m.opts.Instance.HoldReadOnlyStart(mysqld.ForRestart)
 }
 
-// replaceProcess has the service manager shut process down and start the next one.
+// replaceProcess has the service manager stop the mysqld process and start a new one. It uses a single restart request
+// if the service manager supports that, and otherwise a stop and a start.
 func (m *Manager) replaceProcess(ctx context.Context, process *service.Process) error {
 	manager := m.opts.Instance.Service
 	if restarter, ok := manager.(service.Restarter); ok {
@@ -201,7 +209,8 @@ func (m *Manager) replaceProcess(ctx context.Context, process *service.Process) 
 		return err
 	}
 
-	// A sidecar that is told to exit starts mysqld first. Both requests have their own timeouts.
+	// Ignore cancellation: a sidecar that is told to exit must still start mysqld again. The stop request and the start
+	// request have their own timeouts.
 	ctx = context.WithoutCancel(ctx)
 	stopErr := manager.Stop(ctx, process, service.Shutdown)
 	m.opts.Failpoint("restart.stopped")
@@ -211,7 +220,9 @@ func (m *Manager) replaceProcess(ctx context.Context, process *service.Process) 
 	return m.start(ctx)
 }
 
-// start follows a stop request. It also lifts an older supervisor's hold if mysqld still runs.
+// start asks the service manager to start mysqld after a stop request, and records that no start is owed any more. It
+// is also called if the old mysqld still runs, because an older release of resilver's supervisor keeps mysqld from
+// starting again until it gets a start request.
 func (m *Manager) start(ctx context.Context) error {
 	if m.current().Process.Exited() {
 		m.awaitStopNoticed(ctx)
@@ -232,9 +243,9 @@ func (m *Manager) awaitStopNoticed(ctx context.Context) {
 	})
 }
 
-// survives finds out whether a stop request has reached the old process. It returns false once the process has
-// exited, and true if it keeps answering for grace, or its shutdown stalls. Cancelling the restart
-// does not shorten the wait, because it does not withdraw the stop request.
+// survives waits for the outcome of a request to stop mysqld, and reports whether the old process is still running. It
+// returns false once the process has exited, and true if the process keeps answering for grace, or its shutdown stalls.
+// Cancelling the restart does not shorten the wait, because that does not withdraw the stop request.
 func (m *Manager) survives(ctx context.Context, grace time.Duration) bool {
 	process := m.current().Process
 	lastSilent := time.Now()

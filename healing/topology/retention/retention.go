@@ -77,8 +77,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 	return nil
 }
 
-// UpcomingPurges returns the purge deadlines by replica, for this node's gossip report. It returns nil
-// if no replica has one, or if this node is not the primary.
+// UpcomingPurges returns, by replica, when this primary will purge binary logs that the replica still needs. The result
+// is for this node's gossip report. It is nil if no such purge is near, or if this node is not the primary.
 func (m *Monitor) UpcomingPurges() map[string]state.Stamp {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -108,8 +108,9 @@ func (m *Monitor) check(ctx context.Context) {
 	m.purges = model.EarliestPurges(deadlines)
 }
 
-// purgeDeadline returns when binary logs that the replica needs will be purged, or zero if that is not
-// soon. It queries the server as soon as the replica is at risk, and then every queryInterval.
+// purgeDeadline returns when this primary will purge binary logs that the replica node needs, or zero if that is not
+// soon. It queries mysqld as soon as the replica is stopped or lagging (see atRisk), and then every queryInterval. In
+// between it returns the last result.
 func (m *Monitor) purgeDeadline(ctx context.Context, node state.NodeView) time.Time {
 	replica := m.replicas[node.Node]
 	if replica == nil {
@@ -177,8 +178,8 @@ func (m *Monitor) logDeadlineChange(replica string, previous, current time.Time)
 // alreadyPurged reports whether deadline is the Unix epoch, which means that the logs are already gone.
 func alreadyPurged(deadline time.Time) bool { return deadline.Unix() == 0 }
 
-// atRisk returns the replica's lag, which is unknown if it is stalled, and whether it may need old
-// binary logs.
+// atRisk returns a replica's lag, and whether the replica may need old binary logs because it is disconnected, stopped,
+// unhealthy or lagging. The lag is unknown if the replica reports none, is unreachable or is being rebuilt.
 func (m *Monitor) atRisk(node state.NodeView) (state.Lag, bool) {
 	switch {
 	case node.Progress != nil && !node.Progress.IsDrill():

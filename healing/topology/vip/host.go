@@ -39,6 +39,7 @@ type placement struct {
 	present   bool
 }
 
+// hostRoute returns the virtual IP as a network of one address (/32 or /128).
 func (h Host) hostRoute() *net.IPNet {
 	return &net.IPNet{IP: h.Addr.AsSlice(), Mask: net.CIDRMask(h.Addr.BitLen(), h.Addr.BitLen())}
 }
@@ -46,8 +47,9 @@ func (h Host) hostRoute() *net.IPNet {
 // labelSuffix marks an IPv4 address as resilver's. By convention a label begins with the name of the interface.
 const labelSuffix = ":rv"
 
-// isOurs tells an address that Hold has added from one that the host has by other means. That may be the host's own,
-// if node.virtual_ip has a typo. IPv6 has no labels, but nobody configures a host's own address as deprecated.
+// isOurs reports whether resilver has added the address a to the host. An address that is there by other means may be
+// the host's own, if node.virtual_ip has a typo. resilver marks an IPv4 address with a label. IPv6 has no labels, so
+// there it recognizes the flags and the deprecated state: nobody configures a host's own address as deprecated.
 func isOurs(a netlink.Addr) bool {
 	if a.IP.To4() != nil {
 		return strings.HasSuffix(a.Label, labelSuffix)
@@ -59,7 +61,9 @@ func isOurs(a netlink.Addr) bool {
 // ipv6Flags turn off duplicate address detection, which would delay clients by a second, and the subnet route.
 const ipv6Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
 
-// locate finds the address, or else the interface for it.
+// locate returns whether the host has the virtual IP, and on which network interface. If the address is absent, it
+// returns the interface to add it to: the configured one, or else the one with the narrowest subnet that contains the
+// address. It returns [ErrNotOurs] if the host has the address but resilver did not add it.
 func (h Host) locate() (placement, error) {
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if errors.Is(err, netlink.ErrDumpInterrupted) { // an address changed meanwhile
@@ -100,13 +104,15 @@ func (h Host) locate() (placement, error) {
 	return inSubnet, nil
 }
 
-// Present reports whether the host has the address. It fails if the host could not take it.
+// Present reports whether the host has the virtual IP. It returns [ErrNoInterface] if no network interface fits the
+// address, and [ErrNotOurs] if the host has the address but resilver did not add it.
 func (h Host) Present() (bool, error) {
 	at, err := h.locate()
 	return at.present, err
 }
 
-// Hold adds the address, or resets its lifetime, which counts in whole seconds.
+// Hold adds the virtual IP to the host, or renews it. The kernel removes the address after lifetime, which is rounded
+// down to whole seconds.
 func (h Host) Hold(lifetime time.Duration) error {
 	at, err := h.locate()
 	if err != nil {
@@ -154,8 +160,9 @@ func (h Host) localRoute(at placement) *netlink.Route {
 // Remove takes the address off the host if resilver has added it, and resets the connections to it. A client that waits
 // for a reply would otherwise hang, because nothing could tell it that the address has moved.
 //
-// New connections must be refused first, or a client would reconnect and then hang. Deleting the address does that for
-// IPv6. An IPv4 host cannot send from a deleted address, so there only its route is deleted until the resets are sent.
+// New connections must be refused before the resets, or a client would reconnect and then hang. For IPv6, Remove
+// therefore deletes the address first. An IPv4 host cannot send resets from a deleted address, so for IPv4 it deletes
+// the address's local route, sends the resets, and then deletes the address.
 func (h Host) Remove() error {
 	at, err := h.locate()
 	if errors.Is(err, ErrNotOurs) || errors.Is(err, ErrNoInterface) {
@@ -192,7 +199,8 @@ func CheckCapabilities() error {
 	return nil
 }
 
-// explain turns the errors of a systemd sandbox into [ErrNotAllowed].
+// explain prefixes err with the action that failed. It also wraps [ErrNotAllowed] if err is one of the errors with
+// which a systemd sandbox denies the action.
 func explain(action string, err error) error {
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EAFNOSUPPORT) {
 		return fmt.Errorf("%s: %w (%w)", action, ErrNotAllowed, err)

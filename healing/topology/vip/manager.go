@@ -96,8 +96,8 @@ func (m *Manager) Failure() error {
 	return nil
 }
 
-// Release removes the address from a server that has just stopped taking writes. Only a later probe that finds it
-// writable brings the address back.
+// Release removes the virtual IP from this host. Call it when the server has just stopped taking writes. The address is
+// added again only after a probe that began later finds the server writable.
 func (m *Manager) Release() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -105,13 +105,16 @@ func (m *Manager) Release() {
 	m.report(m.remove())
 }
 
-// Sync brings the address in step with the role and the lease.
+// Sync adds, renews or removes the virtual IP once, according to whether this node is the writable primary and how long
+// its primary lease lasts. [Manager.Failure] returns any error.
 func (m *Manager) Sync() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.report(m.sync())
 }
 
+// sync adds, renews or removes the virtual IP as decide says, and announces it to the subnet when that is due. The
+// caller holds m.mu.
 func (m *Manager) sync() error {
 	present, err := m.opts.Address.Present()
 	if err != nil {
@@ -153,7 +156,8 @@ func (m *Manager) sync() error {
 	return nil
 }
 
-// decide returns whether the host should have the address, and for how long from now it may.
+// decide returns whether this host should have the virtual IP, which is so on the writable primary. lifetime is how
+// long the kernel may keep the address: until shortly before the primary lease expires, or [Forever] without a lease.
 func (m *Manager) decide() (wanted state.Eligibility, lifetime time.Duration) {
 	role := m.opts.Role()
 	wanted = role.WritablePrimary

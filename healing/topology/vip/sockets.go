@@ -24,7 +24,8 @@ func resetConnections(local netip.Addr) {
 	}
 }
 
-// destroy replaces netlink.SocketDestroy, which supports only IPv4 sockets.
+// destroy makes the kernel abort one TCP connection, and ignores errors. netlink.SocketDestroy does the same, but only
+// for IPv4 sockets.
 func destroy(socket *netlink.Socket) {
 	request := nl.NewNetlinkRequest(nl.SOCK_DESTROY, unix.NLM_F_ACK)
 	request.AddRawData(diagRequest(socket))

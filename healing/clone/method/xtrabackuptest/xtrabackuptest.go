@@ -28,7 +28,8 @@ func Install(t *testing.T, dir, release, mariaBin string) {
 
 var accountBlock = regexp.MustCompile("(?s)\n## XtraBackup\n.*?```sql\n(.*?);\\s*```")
 
-// AccountStatements returns the manual's statements that create the tool's account, for this system user.
+// AccountStatements returns the SQL statements from docs/rebuild.md that create XtraBackup's database account, with
+// user as the account's name.
 func AccountStatements(t *testing.T, user string) []string {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(goTool(t, "list", "-m", "-f", "{{.Dir}}"), "docs", "rebuild.md"))

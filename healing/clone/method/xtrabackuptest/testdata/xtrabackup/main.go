@@ -87,6 +87,8 @@ func run(args []string) error {
 	return takeBackup(context.Background())
 }
 
+// takeBackup copies the server's data with CLONE LOCAL, adds the metadata files that the real tool writes, and streams
+// the result to standard output.
 func takeBackup(ctx context.Context) error {
 	db, err := sql.Open("mysql", *user+"@unix("+*socket+")/?interpolateParams=true")
 	if err != nil {
@@ -175,7 +177,8 @@ func checkServer(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-// send streams a directory with the packer beside this program.
+// send writes a directory's files to standard output as a stream, using the xbstream that is installed beside this
+// program.
 func send(dir string) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -196,6 +199,7 @@ func send(dir string) error {
 	return pack.Run()
 }
 
+// applyLog imitates --prepare: it checks the backup's metadata files, and marks the backup as prepared.
 func applyLog(target string) error {
 	path := filepath.Join(target, "xtrabackup_checkpoints")
 	is, err := os.ReadFile(path)
@@ -223,6 +227,7 @@ func applyLog(target string) error {
 	return os.WriteFile(path, []byte(checkpoints("full-prepared")), 0o640)
 }
 
+// checkpoints returns the content of xtrabackup_checkpoints for a backup_type.
 func checkpoints(kind string) string {
 	return "backup_type = " + kind + "\nfrom_lsn = 0\nto_lsn = 20000000\nlast_lsn = 20000000\nflushed_lsn = 20000000\nredo_memory = 0\nredo_frames = 0\n"
 }
