@@ -41,16 +41,18 @@ type access struct {
 	readers, writers []string
 }
 
+// mayWrite reports whether the caller may make changes: it is root, the sidecar's own user, or listed in admin.writers.
 func (a access) mayWrite(c caller) bool {
 	return c.identified && (c.uid == 0 || c.uid == a.ownUID || isListed(c, a.writers))
 }
 
+// mayRead reports whether the caller may use the read-only routes: it may make changes, or is listed in admin.readers.
 func (a access) mayRead(c caller) bool {
 	return c.identified && (a.mayWrite(c) || isListed(c, a.readers))
 }
 
-// isListed reports whether list contains the caller, or one of its groups with a leading %, by name or by number.
-// A name that cannot be looked up matches nothing.
+// isListed reports whether list names the caller's user or one of the caller's groups. A group is written with a
+// leading %. Both may be given by name or by number. A name that cannot be looked up matches nothing.
 func isListed(c caller, list []string) bool {
 	if len(list) == 0 {
 		return false

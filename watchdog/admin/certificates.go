@@ -51,8 +51,9 @@ func (r Renewal) Fix(kind CertificateKind, nodes ...string) string {
 		"then `resilver install` with the new bundle on " + names
 }
 
-// CertificateWarnings turns the expiry times of each node into warnings, those of expired certificates first. Nodes
-// that need the same fix share a warning, because a cluster's certificates are usually issued together.
+// CertificateWarnings returns warnings about the node and CA certificates that have expired or soon will, earliest
+// expiry first. nodes holds the expiry times by node name. Nodes that need the same fix share a warning, because a
+// cluster's certificates are usually issued together.
 func CertificateWarnings(nodes map[string]state.CertificateExpiry, renewal Renewal, now time.Time) []CertificateWarning {
 	type group struct {
 		kind, renew CertificateKind // what expires, and what must be replaced
@@ -107,6 +108,8 @@ func (w CertificateWarning) summary() string {
 	return w.subjectAndVerb("expires", "expire") + " soon"
 }
 
+// describe returns the warning's text: whose certificates expire, and when. If they have already expired, it also
+// states the consequence.
 func (w CertificateWarning) describe(now time.Time) string {
 	at := w.NotAfter.UTC().Format(time.RFC3339)
 	if w.Expired {

@@ -40,7 +40,8 @@ func (e *UnreachableError) Error() string {
 // and an [*UnreachableError] if it does not respond. It is safe for concurrent use.
 type Client struct{ socket string }
 
-// Dial checks that the sidecar's socket accepts connections. Each request makes a connection of its own.
+// Dial returns a Client for the sidecar's socket, or an [*UnreachableError] if the socket does not accept a test
+// connection. No connection is kept open, because each request makes its own.
 func Dial(socket string) (*Client, error) {
 	c, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(context.Background(), "unix", socket)
 	if err != nil {
@@ -58,7 +59,7 @@ func (c *Client) Get(ctx context.Context, route string) (json.RawMessage, error)
 // Status returns the cluster as the node sees it.
 func (c *Client) Status(ctx context.Context) (Status, error) { return get[Status](ctx, c, "status") }
 
-// Plan returns what the node would do now.
+// Plan returns the recovery action that the node's sidecar would take now, and the results of its safety checks.
 func (c *Client) Plan(ctx context.Context) (Plan, error) { return get[Plan](ctx, c, "plan") }
 
 // Primary returns the recorded primary, confirmed by a quorum rather than read from the node's local state.
@@ -74,27 +75,32 @@ func (c *Client) RebuildHistory(ctx context.Context) ([]model.Record, error) {
 	return get[[]model.Record](ctx, c, "history")
 }
 
-// Rebuild starts a rebuild of the node, and returns once the lease is granted.
+// Rebuild starts replacing the node's data with a clone of another node. It returns once the node has been granted the
+// cluster's rebuild lease, and does not wait for the rebuild to finish.
 func (c *Client) Rebuild(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "rebuild", r)
 }
 
-// Rejoin makes the node replicate from the primary again. The response has no ID if no rebuild was needed.
+// Rejoin makes the node replicate from the primary again, and rebuilds the node only as a last resort. The response has
+// no ID if no rebuild was needed.
 func (c *Client) Rejoin(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "rejoin", r)
 }
 
-// Drill starts a drill (a test rebuild), and returns once the lease is granted.
+// Drill starts a drill (a test rebuild). It returns once the node has been granted the cluster's rebuild lease, and
+// does not wait for the drill to finish.
 func (c *Client) Drill(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "drill", r)
 }
 
-// Backup starts a backup, and returns once the lease is granted.
+// Backup starts a backup into the directory r.To. It returns once the node has been granted the cluster's rebuild
+// lease, and does not wait for the backup to finish.
 func (c *Client) Backup(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "backup", r)
 }
 
-// Rollback starts restoring the datadir that the last rebuild replaced, and returns once the lease is granted.
+// Rollback starts restoring the datadir that the last rebuild replaced. It returns once the node has been granted the
+// cluster's rebuild lease, and does not wait for the rollback to finish.
 func (c *Client) Rollback(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "rollback", r)
 }
@@ -120,13 +126,15 @@ func (c *Client) Resume(ctx context.Context, r ResumeRequest) error {
 	return c.post(ctx, "resume", r, nil)
 }
 
-// AckDataLoss acknowledges every failover that lost data, or may have.
+// AckDataLoss records that the operator has taken note of every failover that lost data or may have, and returns those
+// failovers.
 func (c *Client) AckDataLoss(ctx context.Context) (out AckDataLossResponse, err error) {
 	err = c.post(ctx, "ack/data-loss", struct{}{}, &out)
 	return out, err
 }
 
-// Ack resets the circuit breaker, and revokes a lease whose holder is stuck in the critical phase.
+// Ack resets the circuit breaker, which blocks all rebuilds while it is open. It also revokes the rebuild lease if the
+// node that holds it has been in the critical phase of its rebuild, which follows the cloning, for too long.
 func (c *Client) Ack(ctx context.Context) (out AckResponse, err error) {
 	err = c.post(ctx, "ack", struct{}{}, &out)
 	return out, err
@@ -155,7 +163,8 @@ func (c *Client) Switchover(ctx context.Context, r model.SwitchoverRequest) (out
 	return get[model.SwitchoverResult](ctx, c, "switch?"+query.Encode())
 }
 
-// PrepareShutdown announces that mysqld is about to be stopped, and returns when it may be.
+// PrepareShutdown tells the sidecar that its mysqld is about to be stopped, and returns once the caller may stop
+// mysqld. With policy.switchover_on_shutdown, a primary first switches over to a replica.
 func (c *Client) PrepareShutdown(ctx context.Context) (out model.ShutdownResult, err error) {
 	err = c.post(ctx, "before-stop", struct{}{}, &out)
 	return out, err
@@ -166,6 +175,7 @@ func (c *Client) SetWritable(ctx context.Context, r SetWritableRequest) error {
 	return c.post(ctx, "open", r, nil)
 }
 
+// get sends a GET request for route, and returns the JSON response decoded as T.
 func get[T any](ctx context.Context, c *Client, route string) (T, error) {
 	var out T
 	raw, err := c.Get(ctx, route)
@@ -178,6 +188,7 @@ func get[T any](ctx context.Context, c *Client, route string) (T, error) {
 	return out, nil
 }
 
+// post sends in as the JSON body of a POST request for route, and decodes the response into out, unless out is nil.
 func (c *Client) post(ctx context.Context, route string, in, out any) error {
 	raw, err := c.do(ctx, http.MethodPost, route, in)
 	if err != nil || out == nil {
@@ -189,7 +200,8 @@ func (c *Client) post(ctx context.Context, route string, in, out any) error {
 	return nil
 }
 
-// do sends a request and returns the body of a successful response. in is encoded as the JSON body.
+// do sends a request with in as its JSON body, and returns the body of a successful response. It returns an
+// [*UnreachableError] if the sidecar does not respond, and an [*Error] if the sidecar rejects the request.
 func (c *Client) do(ctx context.Context, method, route string, in any) (json.RawMessage, error) {
 	requestCtx, cancel := context.WithTimeout(ctx, longTimeout+writeTimeout)
 	defer cancel()

@@ -25,7 +25,7 @@ type ConfigRequest struct {
 	Set map[string]*string `json:"set"`
 }
 
-// Config returns the configuration of the cluster's nodes.
+// Config returns each node's values of the configuration keys that can be set cluster-wide.
 func (c *Client) Config(ctx context.Context) (Config, error) { return get[Config](ctx, c, "config") }
 
 // Configure sets keys for all nodes, and returns the resulting configuration.

@@ -21,16 +21,17 @@ type Daemon interface {
 	RebuildHistory(ctx context.Context) ([]model.Record, error)
 	// Events returns the events since a time, oldest first.
 	Events(ctx context.Context, since time.Time) ([]model.Event, error)
+	// Lease returns this node's copy of the Raft state, which includes the rebuild lease.
 	Lease(ctx context.Context) (model.ConsensusState, error)
 	// Primary returns the recorded primary, confirmed by a quorum.
 	Primary(ctx context.Context) (Primary, error)
 	// Doctor checks this node and its connections to the others. It changes nothing.
 	Doctor(ctx context.Context) (Doctor, error)
 
-	// Rebuild starts a rebuild, drill, backup or rollback, depending on r.Trigger. It returns when the lease is granted
-	// or a safety check refuses.
+	// Rebuild starts a rebuild, drill, backup or rollback, depending on r.Trigger. It returns when the rebuild lease is
+	// granted or a safety check refuses.
 	Rebuild(ctx context.Context, r RebuildRequest) (RebuildResponse, error)
-	// Cancel cancels this node's rebuild, unless that has already stopped mysqld.
+	// Cancel cancels this node's rebuild, unless the rebuild has already stopped mysqld.
 	Cancel(ctx context.Context, by string) (CancelResponse, error)
 	Pause(ctx context.Context, p model.Pause) error
 	// Resume ends the pause of a node, or that of the cluster if node is empty.
@@ -62,7 +63,7 @@ type Daemon interface {
 	Config(ctx context.Context) (Config, error)
 	// Configure sets or unsets cluster-wide keys.
 	Configure(ctx context.Context, r ConfigRequest, by string) (Config, error)
-	// TestWebhook sends a test message to this node's webhook, and returns once the receiver has accepted it.
+	// TestWebhook sends a test message to this node's webhook, and returns once the endpoint has accepted it.
 	TestWebhook(ctx context.Context, by string) (WebhookTest, error)
 
 	// Scan returns the progress of comparing this node's rows with the primary's.
@@ -98,7 +99,7 @@ type RebuildRequest struct {
 	Trigger string `json:"-"` // manual | drill | backup | rollback
 }
 
-// RebuildResponse describes the operation for which the lease was granted.
+// RebuildResponse describes the operation for which the rebuild lease was granted.
 type RebuildResponse struct {
 	ID     string `json:"id"`
 	Donor  string `json:"donor" api:"always"`
@@ -138,11 +139,11 @@ type AcceptResponse struct {
 	// Compared means that Discarded is complete and recorded. It is false with RoleOnly, and from older releases.
 	Compared  bool               `json:"compared,omitempty"`
 	Discarded []model.Divergence `json:"discarded,omitempty"`
-	// OlderLeader names a Raft leader that has recorded the decision without that list.
+	// OlderLeader names a Raft leader that has recorded the decision without Discarded.
 	OlderLeader string `json:"older_leader,omitempty"`
-	// Upgrade names the nodes whose older release ignores that list.
+	// Upgrade names the nodes whose older release ignores Discarded.
 	Upgrade []string `json:"upgrade,omitempty"`
-	// Incomplete means that a node is known to keep its discarded transactions for that reason.
+	// Incomplete means that a node is known to keep its discarded transactions because of an older release.
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 
@@ -163,8 +164,10 @@ type ResumeRequest struct {
 	Node string `json:"node"` // empty for the pause of the whole cluster
 }
 
-// NewAckResponse derives what an ack has reset from the Raft state before and after it. The ack revoked a critical lease only if
-// the lease's record says "failed"; if the holder finished at that moment, the record has another outcome.
+// NewAckResponse returns what `resilver ack` has reset, given the Raft state before and after that command. The
+// response has the circuit breaker as it was before, and the rebuild lease if the command revoked it. Only a lease in
+// its critical phase can be revoked, and the history then records its rebuild as failed. Any other outcome means that
+// the rebuild happened to finish at the same moment.
 func NewAckResponse(before, after model.ConsensusState) AckResponse {
 	response := AckResponse{Breaker: new(before.Breaker)}
 

@@ -43,7 +43,8 @@ func (e *Error) guardIDs() []string {
 	return ids
 }
 
-// Refuse returns a refusal that lists those of the safety checks that do not pass.
+// Refuse returns the error for a request that safety checks do not allow. It lists the checks in guards that do not
+// pass, with their reasons.
 func Refuse(guards []model.Guard) *Error {
 	failing := model.Failing(guards)
 	reasons := make([]string, len(failing))

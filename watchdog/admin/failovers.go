@@ -28,7 +28,8 @@ type AckDataLossResponse struct {
 	Failovers []model.Record `json:"failovers" api:"always"`
 }
 
-// recentFailovers returns the last failover, if it is recent, and all failovers with an unacknowledged data loss.
+// recentFailovers returns the failovers that `resilver status` shows: the last one if it is younger than
+// recentFailoverAge, and all whose data loss no operator has acknowledged yet.
 func recentFailovers(consensus model.ConsensusState, now time.Time) []RecentFailover {
 	var out []RecentFailover
 	for i, s := range consensus.Failovers {
@@ -54,11 +55,13 @@ func recentFailovers(consensus model.ConsensusState, now time.Time) []RecentFail
 	return out
 }
 
-// recoveryStep returns the operator's next step towards recovering the transactions that a failover lost.
+// recoveryStep returns advice on how to recover the transactions that the failover s lost. They exist only on the
+// former primary, s.From, so the advice depends on whether that node has come back, and on whether a rebuild in history
+// has archived or discarded them.
 func recoveryStep(s state.RoleChange, history []model.Record) string {
 	const checkApplication = "check the application's last writes before the failover"
 
-	// Only the first rebuild after the failover can have archived them.
+	// Only the former primary's first rebuild after the failover can have archived the lost transactions.
 	for _, r := range slices.Backward(history) {
 		if r.Node != s.From || r.Started.Before(s.Failover.LastAliveAt.Time) {
 			continue
@@ -72,7 +75,7 @@ func recoveryStep(s state.RoleChange, history []model.Record) string {
 	}
 
 	switch missing := s.Failover.Missing; {
-	case !missing.Compared && s.Failover.PromotedGTIDs == "": // nothing will be counted
+	case !missing.Compared && s.Failover.PromotedGTIDs == "": // the lost transactions will never be counted
 		return checkApplication + ", and " + s.From + " for errant transactions"
 	case !missing.Compared:
 		return fmt.Sprintf("bring %s back with its datadir to recover the transactions (if that is gone or it has already rejoined, %s)", s.From, checkApplication)

@@ -136,8 +136,9 @@ func (view jsonView) encodeField(field reflect.StructField) (_ jsonField, includ
 	return member, true
 }
 
-// redact returns what unauthenticated clients see of a field with these tag options: the value itself, a placeholder,
-// or the zero value.
+// redact returns what unauthenticated clients see of the field value v, given the options of the field's `api` tag.
+// Numbers, times, booleans and public fields are returned unchanged. Any other value may quote a server's data, and is
+// replaced by a placeholder text if the tag names one, and by the zero value otherwise.
 func (view jsonView) redact(v reflect.Value, options []string) reflect.Value {
 	switch v.Interface().(type) {
 	case bool, int, int64, uint64, float64, *float64, state.Seconds, state.Stamp:
@@ -151,7 +152,7 @@ func (view jsonView) redact(v reflect.Value, options []string) reflect.Value {
 
 	case visibility == "plain":
 		plain := view.value.FieldByName("Plain")
-		if plain.Len() == v.Len() { // the field quotes no server
+		if plain.Len() == v.Len() { // the field contains no text from a server
 			return plain
 		}
 		if plain.String() == "" {
@@ -165,7 +166,7 @@ func (view jsonView) redact(v reflect.Value, options []string) reflect.Value {
 	return reflect.Zero(v.Type())
 }
 
-// orNull returns a value that encodes an empty string as JSON null.
+// orNull returns text, or nil if text is empty, so that an empty string is encoded as JSON null.
 func orNull(text string) any {
 	if text == "" {
 		return nil
@@ -173,7 +174,8 @@ func orNull(text string) any {
 	return text
 }
 
-// encode returns value as JSON without escaping HTML characters. The encoder of the final response decides on that.
+// encode returns value as JSON. It does not escape HTML characters, because the result is embedded in a response whose
+// own encoder decides whether to escape them.
 func encode(value any) ([]byte, error) {
 	var buf bytes.Buffer
 	encoder := json.NewEncoder(&buf)

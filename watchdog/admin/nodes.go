@@ -55,7 +55,8 @@ func (c *Client) RemoveNode(ctx context.Context, r RemoveRequest) error {
 	return c.post(ctx, "node/remove", r, nil)
 }
 
-// GossipKey returns the path of the file that holds the current gossip key.
+// GossipKey returns the path of the file that holds the current gossip encryption key. With r.New, the cluster's key is
+// rotated first.
 func (c *Client) GossipKey(ctx context.Context, r KeyRequest) (out KeyResponse, err error) {
 	err = c.post(ctx, "node/key", r, &out)
 	return out, err

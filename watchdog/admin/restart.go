@@ -53,7 +53,8 @@ type RestartStep struct {
 	WriteDowntimeSeconds *float64 `json:"write_downtime_seconds,omitempty"`
 }
 
-// Failing returns the safety checks of all steps that do not pass, without repetitions.
+// Failing returns the safety checks that do not pass, collected from all steps. A check that fails in the same way in
+// several steps is listed once.
 func (p RestartPlan) Failing() (failing []model.Guard) {
 	seen := map[model.Guard]bool{}
 	for _, step := range p.Steps {

@@ -124,6 +124,8 @@ func handleUnknownRoute(r *http.Request, _ string) (any, error) {
 	return nil, UsageErrorf("unknown request %s %s; is the client newer than the sidecar?", r.Method, r.URL.Path)
 }
 
+// handlePlan returns what the sidecar would do now to recover this node, or the plan for the operation that a query
+// parameter selects.
 func (s *Server) handlePlan(r *http.Request, _ string) (any, error) {
 	query := r.URL.Query()
 	req := PlanRequest{
@@ -157,11 +159,14 @@ func (s *Server) handleEvents(r *http.Request, _ string) (any, error) {
 	return append([]model.Event{}, events...), err
 }
 
+// handleLease returns the rebuild lease and related fields from this node's copy of the Raft state.
 func (s *Server) handleLease(r *http.Request, _ string) (any, error) {
 	consensus, err := s.opts.Daemon.Lease(r.Context())
 	return newLease(consensus), err
 }
 
+// handleSwitchoverDryRun runs the safety checks of the switchover that the query parameters describe, and changes
+// nothing.
 func (s *Server) handleSwitchoverDryRun(r *http.Request, by string) (any, error) {
 	query := r.URL.Query()
 	return s.opts.Daemon.Switchover(r.Context(), model.SwitchoverRequest{
@@ -223,6 +228,8 @@ func (r RebuildRequest) validate(trigger string) error {
 // maxPause limits a timed pause. A JSON number can exceed the range of time.Duration, which would then overflow.
 const maxPause = 366 * 24 * time.Hour
 
+// pause validates the request, and suspends automatic recovery for one node or the whole cluster. by is the caller's
+// user name.
 func (s *Server) pause(ctx context.Context, req PauseRequest, by string) error {
 	if req.Reason == "" {
 		return UsageErrorf("a pause needs a reason, which the other operators will see")

@@ -26,12 +26,14 @@ type RevokeSecretsRequest struct {
 	Force bool `json:"force"` // even if that locks out a node
 }
 
-// Secrets asks all nodes which secrets they have.
+// Secrets returns the fingerprints of the cluster secrets that each node has. Containers derive their credentials from
+// such a secret.
 func (c *Client) Secrets(ctx context.Context) (Secrets, error) {
 	return get[Secrets](ctx, c, "secret")
 }
 
-// RevokeOldSecrets returns once this node has revoked the old secrets. The other nodes revoke them soon afterwards.
+// RevokeOldSecrets revokes all cluster secrets but the newest. It returns once this node has revoked them. The other
+// nodes do so soon afterwards.
 func (c *Client) RevokeOldSecrets(ctx context.Context, r RevokeSecretsRequest) (out Secrets, err error) {
 	err = c.post(ctx, "secret/end", r, &out)
 	return out, err

@@ -34,7 +34,9 @@ type SemiSync struct {
 	Summary string `json:"summary" api:"public"`
 }
 
-// NewSemiSync returns the status of managed semi-sync, or nil in manual mode. blocked says that commits are waiting.
+// NewSemiSync returns the status of the semi-sync replication that resilver manages, based on the Raft record of the
+// primary. policy is the value of policy.semi_sync, and blocked means that commits on the primary are waiting for a
+// replica. The result is nil if policy is manual and the record has no managed semi-sync.
 func NewSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked bool) *SemiSync {
 	managed := record.ManagedSemiSync()
 	if managed == nil {
@@ -69,8 +71,9 @@ func NewSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked
 	return s
 }
 
-// CheckAgainst downgrades a "protected" state, which comes from the Raft record, unless the report of the writable
-// primary confirms it. s may be nil.
+// CheckAgainst corrects a "protected" state that the nodes' current reports in view do not confirm. That state comes
+// from the Raft record alone. It becomes "unprotected" if the reports show that commits are not protected, and
+// "unknown" if no report younger than maxAge shows a writable primary. s may be nil.
 func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
 	if !s.Is(SemiSyncProtected) {
 		return
@@ -84,7 +87,8 @@ func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
 	}
 }
 
-// inactiveSemiSync returns the status while resilver does not manage semi-sync, or nil in manual mode.
+// inactiveSemiSync returns the status for a cluster in which policy.semi_sync asks resilver to manage semi-sync, but
+// that has not taken effect yet. It returns nil if policy is manual.
 func inactiveSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord) *SemiSync {
 	if policy == state.SemiSyncManual {
 		return nil
@@ -99,6 +103,7 @@ func inactiveSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord) *S
 	return s
 }
 
+// setState sets the state, and builds the summary line from the mode and text.
 func (s *SemiSync) setState(newState SemiSyncState, text string) {
 	s.State = newState
 	s.Summary = "semi-sync: " + string(s.Mode) + "; " + text

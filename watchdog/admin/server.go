@@ -107,8 +107,8 @@ func (s *Server) Serve(ctx context.Context) error {
 // handler returns the value to send as JSON, or an error. by is the caller's user name.
 type handler func(r *http.Request, by string) (any, error)
 
-// wrap adds what every route needs to a handler: authorization, limits on time and body size, the audit log, and
-// encoding of the response. write marks a route that makes changes.
+// wrap turns h into an http.Handler that also does what every route needs: it authorizes the caller, limits the time
+// and the body size, writes the audit log, and encodes the response. write is true for a route that makes changes.
 func (s *Server) wrap(route string, timeout time.Duration, write bool, h handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)

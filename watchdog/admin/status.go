@@ -55,7 +55,7 @@ type Status struct {
 	Failover *state.Readiness `json:"failover" api:"public"`
 	// SemiSync is null with policy.semi_sync: manual.
 	SemiSync *SemiSync `json:"semi_sync" api:"public"`
-	// Exceptions qualify what Failover and SemiSync promise; absent if there are none.
+	// Exceptions are the writes that a failover can lose although semi-sync works; absent if there are none.
 	Exceptions state.Exceptions `json:"exceptions,omitzero"`
 	// FirstStart says what will happen to this node's server if it has no data yet, or data that are not known to
 	// be the cluster's. It is null otherwise.
@@ -167,8 +167,8 @@ func NewStatus(cluster, node string, now state.Stamp, consensus model.ConsensusS
 	}
 }
 
-// NewNodeStatus converts a node's report into its API form. lease is the active lease, or nil. It alone determines whether
-// the node is shown as a donor.
+// NewNodeStatus converts the status that a node has gossiped into its entry in `resilver status`. lease is the active
+// rebuild lease, or nil. The node is shown as a clone's donor only if that lease names it as the donor.
 func NewNodeStatus(node state.NodeView, role state.Role, lease *model.LeaseInfo) NodeStatus {
 	status := NodeStatus{
 		Name:           node.Node,
@@ -251,7 +251,8 @@ type Primary struct {
 	Node string `json:"node" api:"always"`
 }
 
-// Lease is the response of `resilver lease`: the lease and related fields from this node's copy of the Raft state.
+// Lease is the response of `resilver lease`. It holds the rebuild lease, which a node needs in order to rebuild itself,
+// and related fields from this node's copy of the Raft state.
 type Lease struct {
 	ClusterID string           `json:"cluster_id" api:"always"`
 	Quorum    bool             `json:"quorum"`

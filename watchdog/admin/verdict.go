@@ -29,7 +29,8 @@ type Verdict struct {
 	Failover string `json:"failover" api:"public"`
 }
 
-// VerdictOf sums up a status, which may come from a sidecar of an older release.
+// VerdictOf returns the headline of `resilver status`: whether the cluster accepts writes, what its problems are, and
+// whether automatic failover is ready. s may come from a sidecar of an older release.
 func VerdictOf(s Status) Verdict {
 	v := Verdict{State: ClusterNoWrites, Failover: s.failoverSummary()}
 	writes := s.writes()
@@ -65,7 +66,8 @@ func VerdictOf(s Status) Verdict {
 	return v
 }
 
-// writes returns where client writes go. For a sidecar that is too old to report that, it is derived from the roles.
+// writes returns which node receives the clients' writes. A sidecar of an older release does not report that, so the
+// healthy primary, if there is one, is assumed to receive them.
 func (s *Status) writes() state.Writes {
 	if s.Writes != nil {
 		return *s.Writes
@@ -122,6 +124,8 @@ func (s *Status) problems() []string {
 	return out
 }
 
+// pausedNodes returns the names of the nodes whose automatic recovery is paused, as a list for a message, or "all
+// nodes" if the whole cluster is paused.
 func (s *Status) pausedNodes() string {
 	var names []string
 	for _, p := range s.Pauses {
@@ -177,8 +181,9 @@ func (n *NodeStatus) problem() string {
 	return ""
 }
 
-// failoverSummary describes whether automatic failover is on and ready. The text contains "failover:" only while it is
-// active, because the manual tells operators to wait for that prefix to appear or disappear.
+// failoverSummary describes whether automatic failover is on and ready. The text begins with "failover:" only while
+// automatic failover is on. That must stay so, because the manual tells operators to wait for this prefix to appear or
+// disappear.
 func (s *Status) failoverSummary() string {
 	if s.FailoverSeconds == nil {
 		return "automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)"

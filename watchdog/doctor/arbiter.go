@@ -2,7 +2,8 @@ package doctor
 
 import "resilver/watchdog/state"
 
-// EvaluateArbiter is [Evaluate] for a node without mysqld. It uses only Node, Quorum, Members, HasWebhook and Peers.
+// EvaluateArbiter runs the checks of `resilver doctor` for an arbiter, a node that votes in Raft but has no mysqld. Of
+// facts, it uses only Node, Quorum, Members, HasWebhook and Peers.
 func EvaluateArbiter(facts Facts) Findings {
 	var f Findings
 	f.Pass("role", "%s is an arbiter: it votes, and has no mysqld", facts.Node)
@@ -18,7 +19,8 @@ func EvaluateArbiter(facts Facts) Findings {
 	return f
 }
 
-// checkVoterCount warns about a cluster of two, which tolerates no failure although it has a replica.
+// checkVoterCount warns if the Raft cluster has exactly two members. Such a cluster has a replica, but loses its quorum
+// as soon as either node fails.
 func (f *Findings) checkVoterCount(members int) {
 	if members == 2 {
 		f.Warn("voters", state.TooFewVoters+"; there is then no failover or healing, and commits that wait for semi-sync stay blocked", state.AddArbiterHint)

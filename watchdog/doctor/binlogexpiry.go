@@ -12,8 +12,8 @@ var binlogLimits = []string{"binlog_expire_logs_seconds", "expire_logs_days", "m
 // binlogAutoPurge turns MySQL's expiry off, whatever its period is.
 const binlogAutoPurge = "binlog_expire_logs_auto_purge"
 
-// checkBinlogExpiry warns about servers that keep their binary logs until the disk is full. That is MariaDB's built-in
-// default, and resilver itself turns the binary log on but never purges it.
+// checkBinlogExpiry warns about servers that keep their binary logs until the disk is full. MariaDB does so by default,
+// and resilver turns the binary log on but never purges it. nodes holds the server variables by node name.
 func (f *Findings) checkBinlogExpiry(nodes map[string]map[string]string) {
 	var unlimited []string
 	setting := "binlog_expire_logs_seconds=2592000 (30 days)"

@@ -6,8 +6,9 @@ var warmUpVariables = []struct{ name, effect string }{
 	{"innodb_buffer_pool_dump_at_shutdown", "a restarted server, and any clone of it, loads an old buffer pool dump or none"},
 }
 
-// checkWarmUp mentions the servers that do not warm up their buffer pool. It does not warn, because an operator has
-// chosen that.
+// checkWarmUp adds a passing finding that names the servers on which saving or loading the buffer pool is turned off.
+// That is no warning, because both are on by default, so an operator has turned them off deliberately. settings holds
+// the server variables by node name.
 func (f *Findings) checkWarmUp(settings map[string]map[string]string) {
 	for _, variable := range warmUpVariables {
 		if nodes := groupNodesByValue(settings, variable.name)["OFF"]; len(nodes) > 0 {

@@ -39,12 +39,14 @@ type requirement struct {
 	static   bool                    // changing it needs a restart
 }
 
-// sourceVariable returns the spellings of a variable of semi-sync's source side.
+// sourceVariable returns both names of a semi-sync variable on the source: rpl_semi_sync_source_SUFFIX and the older
+// rpl_semi_sync_master_SUFFIX.
 func sourceVariable(suffix string) []string {
 	return []string{"rpl_semi_sync_source_" + suffix, "rpl_semi_sync_master_" + suffix}
 }
 
-// sourceEnabled accepts any value, because resilver turns the variable on at promotion. It only has to exist.
+// sourceEnabled requires only that rpl_semi_sync_source_enabled exists. It accepts any value, because resilver turns
+// the variable on when it promotes a node.
 var sourceEnabled = requirement{names: sourceVariable("enabled"), accepts: func(string) bool { return true }}
 
 var requirements = []requirement{
@@ -87,12 +89,14 @@ var requirements = []requirement{
 	},
 }
 
+// isLongTimeout reports whether a semi-sync timeout, given in milliseconds, is at least minSemiSyncTimeout.
 func isLongTimeout(value string) bool {
 	ms, err := strconv.ParseUint(value, 10, 64)
 	return err == nil && ms >= uint64(minSemiSyncTimeout.Milliseconds())
 }
 
-// find returns the variable's name and value on a server; the name is empty if the server lacks it.
+// find looks up the required variable in a server's settings, under each of its spellings. It returns the spelling that
+// the server uses and the value, or empty strings if the server lacks the variable.
 func (r requirement) find(settings map[string]string) (name, value string) {
 	for _, name := range r.names {
 		if value, has := settings[name]; has {
@@ -109,7 +113,8 @@ func (r requirement) isMetBy(value string) bool {
 	return strings.EqualFold(value, r.want)
 }
 
-// fix says how to set the variable to the wanted value on nodes.
+// fix returns instructions for the operator on how to set the variable name to the required value. nodes lists the
+// affected nodes, formatted for a message.
 func (r requirement) fix(name, nodes string) string {
 	line := name + "=" + r.want
 	if r.static {
@@ -125,9 +130,9 @@ func (r requirement) fix(name, nodes string) string {
 // primary returns the name of the primary, or "" if it is unknown.
 func (facts *Facts) primary() string { return cmp.Or(facts.Failover.Primary, facts.Role.Primary) }
 
-// checkDurability warns about everything that lets a failover lose acknowledged writes, and reports
-// whether all conditions for a lossless failover hold. A cluster with neither automatic failover
-// nor semi-sync expects no such guarantee, and gets no warnings.
+// checkDurability warns about everything that lets a failover lose acknowledged writes, and returns true if all
+// conditions for a lossless failover hold. settings holds the server variables by node name. A cluster with neither
+// automatic failover nor semi-sync expects no such guarantee, so it gets no warnings and the result is false.
 func (f *Findings) checkDurability(facts Facts, settings map[string]map[string]string) bool {
 	if facts.SemiSync.Wanted() {
 		return f.checkManagedSemiSync(facts)
@@ -165,7 +170,8 @@ func (f *Findings) checkDurability(facts Facts, settings map[string]map[string]s
 	return true
 }
 
-// checkSemiSyncState warns unless commits on the primary wait for replicas right now.
+// checkSemiSyncState warns if semi-sync does not protect the primary's commits now: it is off, has timed out, or has
+// too few replicas connected. status and settings are those of the primary's server.
 func (f *Findings) checkSemiSyncState(primary string, status state.SemiSync, settings map[string]string) {
 	const id = "semi-sync"
 

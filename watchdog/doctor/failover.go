@@ -20,8 +20,10 @@ type Failover struct {
 	MissingGrant     string              // the GRANT that is needed to move scheduled events to this node
 }
 
-// checkFailover reports whether a failed primary would be replaced, and whether its last writes would be lost. durable
-// is the result of checkDurability.
+// checkFailover adds findings on whether resilver would replace a failed primary automatically, and whether
+// acknowledged writes could be lost then. durable means that the servers' settings allow a lossless failover; see
+// checkDurability. With automatic failover, it also warns if node lacks the fence process, or the privileges to take
+// over the primary's scheduled events.
 func (f *Findings) checkFailover(node string, failover Failover, durable bool) {
 	const id = "failover"
 
@@ -67,8 +69,9 @@ func (f *Findings) checkFailover(node string, failover Failover, durable bool) {
 	}
 }
 
-// checkDurabilityExceptions warns once about each kind of write that a switchover or failover does not preserve. The
-// primary's exceptions come first. This node's matter once it is promoted, and are usually the same.
+// checkDurabilityExceptions warns about the writes that a switchover or failover can lose although semi-sync works,
+// such as writes to schemas that are not in the binary log. It covers the primary, and also this node, which may be
+// promoted. Both usually have the same problems, so each kind is reported once, for the primary if it applies there.
 func (f *Findings) checkDurabilityExceptions(facts Facts) {
 	warnings := append(facts.Failover.Exceptions.Warnings(facts.primary()), facts.Exceptions.Warnings(facts.Node)...)
 

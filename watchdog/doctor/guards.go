@@ -18,19 +18,24 @@ var rootCauseGuards = []string{"role-known", "server", "primary-alive"}
 // measuredGuards are the safety checks whose reason does not include the observed value.
 var measuredGuards = []string{"keep-serving", "single-source", "not-delayed", "same-filters", "primary-alive", "semi-sync", "versions", "disk-space"}
 
-// PlanRebuild evaluates the rebuild that an operator would request for a server. A drill would leave out the guards
-// that protect the node's clients.
+// PlanRebuild returns the policy's decision on a manual rebuild of server, so that doctor can report its safety checks.
+// evaluate computes the decision for a request. A server without a replication source is evaluated for provisioning, or
+// for a rejoin if it was the primary and cannot be provisioned. A drill (a test rebuild) is not evaluated, because it
+// would leave out the checks that protect the node's clients.
 func PlanRebuild(server state.Observation, wasPrimary bool, evaluate func(policy.RebuildRequest) model.Decision) model.Decision {
 	noSource := server.Reachable && len(server.Sources) == 0
 	decision := evaluate(policy.RebuildRequest{Manual: true, Provision: noSource})
 
-	// A former primary may hold the only copy of its last writes, so nothing may suggest that it should be empty.
+	// Provisioning requires an empty server. A former primary may hold the only copy of its last writes, so doctor must
+	// not suggest emptying it.
 	if noSource && wasPrimary && !canProvision(decision.Guards) {
 		return evaluate(policy.RebuildRequest{Manual: true, Rejoin: true})
 	}
 	return decision
 }
 
+// canProvision reports whether the safety check "provision" has passed, which allows turning an empty server into a
+// replica.
 func canProvision(guards []model.Guard) bool {
 	return slices.ContainsFunc(guards, func(g model.Guard) bool { return g.ID == "provision" && g.Verdict == model.Pass })
 }
@@ -69,8 +74,8 @@ func (f *Findings) addGuards(node string, guards []model.Guard, skip ...string) 
 	}
 }
 
-// addFailingGuard adds a warning if the check will pass again automatically or reflects an operator's choice, and a
-// failure otherwise.
+// addFailingGuard adds a finding for a safety check of a rebuild that does not pass. The finding is a warning if the
+// check will pass again automatically or reflects an operator's choice, and a failure otherwise.
 func (f *Findings) addFailingGuard(node string, g model.Guard) {
 	if policy.ClearsAutomatically(g) || slices.Contains(operatorChoiceGuards, g.ID) {
 		f.Warn(g.ID, g.Reason, cmp.Or(g.Hint, guardHint(g.ID, node)))
@@ -105,8 +110,9 @@ func guardHint(id, node string) string {
 	return cmp.Or(hintOverrides[id], policy.GuardHintForNode(id, node))
 }
 
-// checkCloneSize fails if a clone would exceed policy.max_bytes. The manual rebuild that doctor evaluates ignores this
-// limit, so it needs a check of its own.
+// checkCloneSize adds a failure if a clone of the given size would exceed limit, which is policy.max_bytes, or 0 for no
+// limit. Doctor's other findings come from the safety checks of a manual rebuild. Those ignore this limit, so it is
+// checked separately here.
 func (f *Findings) checkCloneSize(node string, bytes, limit int64) {
 	if limit > 0 && bytes > limit {
 		f.Fail("size", "a clone would exceed policy.max_bytes, so resilver will not rebuild "+node+" automatically", guardHint("size", node))

@@ -17,8 +17,9 @@ type loginAttempt struct {
 	from, to string
 }
 
-// checkReplicationLogins reports whether this node could replicate from each peer after a failover, and each peer from
-// this node. A server gets one warning, however many nodes it rejects.
+// checkReplicationLogins adds findings on whether the replication account can log in from this node to each peer's
+// server, and from each peer to this node's server. Replication needs these logins after a failover. Logins that fail
+// in the same way on the same server share one warning.
 func (f *Findings) checkReplicationLogins(facts Facts) {
 	var attempts []loginAttempt
 	for _, p := range facts.Peers {

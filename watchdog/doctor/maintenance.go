@@ -16,7 +16,9 @@ type MaintenanceLogin struct {
 	Err          error
 }
 
-// CheckMaintenanceLogin warns if the server denies the login. Other errors say nothing about the account.
+// CheckMaintenanceLogin adds a finding on whether the account in debian.cnf, which log rotation and package scripts
+// use, can log in to the server. It warns if the server denies the login, or if the sidecar may not read the file. Any
+// other error says nothing about the account, so the login is only noted as untested.
 func (f *Findings) CheckMaintenanceLogin(l MaintenanceLogin) {
 	const id = "maintenance-login"
 	switch {

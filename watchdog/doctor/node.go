@@ -131,7 +131,8 @@ func (f *Findings) checkPrimaryNextStart(facts Facts) {
 	}
 }
 
-// checkLostSettings reports the settings that a restart of mysqld would undo.
+// checkLostSettings adds a finding for each setting that a restart of mysqld would undo. The finding is a failure if
+// the loss is marked as fatal, and a warning otherwise.
 func (f *Findings) checkLostSettings(facts Facts) {
 	for _, lost := range facts.LostSettings {
 		report := f.Warn
@@ -199,8 +200,9 @@ func (f *Findings) checkDonor(facts Facts) {
 	}
 }
 
-// unreachableState describes a server that did not respond to doctor's own probe. If the watchdog's last probe found a
-// fault of the host, that state is used, because doctor's probe does not examine the host.
+// unreachableState returns the state that explains why mysqld did not respond to doctor's own probe. If the sidecar's
+// last periodic health check found a fault of the host, the state from that check is returned, because doctor's probe
+// does not examine the host. Otherwise the state is built from the error of doctor's probe.
 func (facts *Facts) unreachableState() state.State {
 	if facts.State.Is(state.HostFault) {
 		return facts.State
@@ -305,7 +307,7 @@ func guardsToSkip(facts Facts) []string {
 		skip = append(skip, "server", "service", "source-account")
 	}
 	if facts.Server.Writable() && len(facts.Server.Sources) == 0 {
-		// The server may be the primary, and that check's hint would make it read-only.
+		// The server may be the primary, and the hint of this check would tell the operator to make it read-only.
 		skip = append(skip, "starts-read-only")
 	}
 	if len(facts.UnitProblems) > 0 {

@@ -13,7 +13,8 @@ type ExpiringAccount struct {
 	Fix         string // the statement that turns expiry off
 }
 
-// CheckPasswordExpiry warns about each of a node's expiring accounts, however far off the date is.
+// CheckPasswordExpiry adds a warning for each of the given accounts on node, whose passwords will expire. It warns
+// however far off the expiry is.
 func (f *Findings) CheckPasswordExpiry(node string, accounts []ExpiringAccount) {
 	for _, a := range accounts {
 		effect := "the sidecar cannot log in, so it can neither heal nor promote " + node

@@ -37,8 +37,9 @@ func (p *Peer) HasSettings() bool { return p.Response != nil && p.Response.Err =
 // maxSkew is the largest tolerated difference between two nodes' clocks.
 const maxSkew = 2 * time.Second
 
-// checkPeer checks that a peer is reachable in both directions, that its options could be read, and that its clock is
-// right.
+// checkPeer adds findings on whether this node, self, and the peer p reach each other's ports, whether the peer's
+// mysqld options could be read, and whether their clocks agree. An unreachable peer gets a single finding, which is a
+// failure if there is no quorum.
 func (f *Findings) checkPeer(self string, p Peer, quorum bool) {
 	anyPortOpen := slices.ContainsFunc(p.PortChecks, func(c model.PortCheck) bool { return c.Err == "" || c.Connected })
 	if p.Node == "" || !p.Alive || !anyPortOpen && p.Response == nil {
@@ -70,7 +71,8 @@ func (f *Findings) checkPeer(self string, p Peer, quorum bool) {
 	f.checkClock(self, p)
 }
 
-// checkClock warns if a peer's clock certainly differs from this node's by more than maxSkew.
+// checkClock warns if the clocks of the peer and of this node, self, differ by more than maxSkew plus the uncertainty
+// of the measurement. Otherwise it adds a passing finding.
 func (f *Findings) checkClock(self string, p Peer) {
 	ahead, uncertainty := clockSkew(p)
 	if ahead.Abs()-uncertainty <= maxSkew {
@@ -95,7 +97,9 @@ func clockSkew(p Peer) (ahead, uncertainty time.Duration) {
 	return p.Response.Time.Add(oneWay).Sub(p.ReceivedAt), oneWay
 }
 
-// checkPorts adds a finding about peer for each port that from cannot reach on to. It reports whether all are reachable.
+// checkPorts adds a finding for each failed connection test in checks, and returns true if none has failed. The tests
+// were made from the node from to the node to. peer is whichever of the two is not the local node, and the findings are
+// attributed to it.
 func (f *Findings) checkPorts(from, to, peer string, checks []model.PortCheck) bool {
 	allReachable := true
 	for _, c := range checks {
@@ -151,7 +155,8 @@ func portFailureHint(check model.PortCheck, from, to string) string {
 	return fmt.Sprintf("allow connections from %s to port %s/%s on %s in the host and network firewalls", from, port, check.Net, to)
 }
 
-// addUnreachablePeer reports a peer whose sidecar does not respond. That is a failure only if there is no quorum.
+// addUnreachablePeer adds a finding for a peer whose sidecar does not respond to this node, self. The finding is a
+// warning while the cluster has quorum, and a failure otherwise.
 func (f *Findings) addUnreachablePeer(self string, p Peer, quorum bool) {
 	host := p.Node
 	text := "the sidecar on " + p.Node + " is unreachable"

@@ -16,7 +16,7 @@ type SemiSync struct {
 	Nodes map[string]model.SemiSyncStatus
 }
 
-// Wanted reports whether semi-sync is managed, or should be.
+// Wanted reports whether resilver manages semi-sync now, or policy.semi_sync on this node asks it to.
 func (s SemiSync) Wanted() bool {
 	return s.Record.InUse() || s.Mode == state.SemiSyncAuto || s.Mode == state.SemiSyncStrict
 }
@@ -31,8 +31,9 @@ func DurabilityObstacles(node string, settings map[string]string) (obstacles []m
 	return obstacles
 }
 
-// checkManagedSemiSync replaces the durability checks under policy.semi_sync: auto and strict. It reports whether a failover
-// would be lossless.
+// checkManagedSemiSync adds findings on the semi-sync replication that resilver manages under policy.semi_sync auto or
+// strict: what prevents it on any node, and whether it protects commits now. It returns true if a failover would be
+// lossless. checkDurability calls it instead of checking the servers' settings itself.
 func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	const id = "semi-sync"
 	record := facts.SemiSync.Record
@@ -68,8 +69,9 @@ func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	return record.Protected() && unobstructed
 }
 
-// explainNonAcknowledgers says why each ineligible replica does not acknowledge commits. That is a warning only if no
-// replica acknowledges, because a delayed or filtered replica is deliberate.
+// explainNonAcknowledgers adds a finding for each replica that is not eligible to send semi-sync acknowledgements, with
+// the reason. The findings are warnings only if no replica sends acknowledgements, because a delayed or filtered
+// replica is set up that way deliberately.
 func (f *Findings) explainNonAcknowledgers(facts Facts) {
 	for _, node := range slices.Sorted(maps.Keys(facts.SemiSync.Nodes)) {
 		status := facts.SemiSync.Nodes[node]

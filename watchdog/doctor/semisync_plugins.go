@@ -10,8 +10,9 @@ import (
 // built in, and keeps them.
 var oldPluginVariables = []string{"rpl_semi_sync_master_enabled", "rpl_semi_sync_slave_enabled"}
 
-// checkOldSemiSyncPlugins warns about the plugins that MySQL deprecated in 8.0.26 and no longer ships in 9.5. It checks
-// every node, whether or not semi-sync is on there, because a rolling upgrade can make any of them the primary.
+// checkOldSemiSyncPlugins warns about servers that have loaded semisync_master.so or semisync_slave.so. MySQL
+// deprecated these plugins in 8.0.26 and no longer ships them in 9.5. Every node is checked, even one on which
+// semi-sync is off, because a rolling upgrade can make any node the primary.
 func (f *Findings) checkOldSemiSyncPlugins(facts Facts, settings map[string]map[string]string) {
 	var nodes []string
 	for _, node := range slices.Sorted(maps.Keys(settings)) {

@@ -112,8 +112,9 @@ func SettingNames() []string {
 	return slices.Compact(out)
 }
 
-// compareSettings warns about server variables that differ between nodes, and fails on IDs that nodes share. nodes
-// holds the variables by node name.
+// compareSettings compares the server variables of the nodes. It adds a warning for each variable that should be equal
+// but differs, and a failure if nodes share a server_id or server_uuid. It also notes the servers that do not warm up
+// their buffer pool. nodes holds the variables by node name.
 func (f *Findings) compareSettings(nodes map[string]map[string]string) {
 	f.checkWarmUp(nodes)
 	if len(nodes) < 2 {
@@ -181,8 +182,9 @@ func comparableValue(variables map[string]string, name string) (string, bool) {
 	return value, has
 }
 
-// distinctElements returns the elements of a comma-separated value, such as sql_mode, that are missing from at least
-// one of all. It returns "none" if there are no such elements.
+// distinctElements shortens a comma-separated value, such as sql_mode, to the elements that set it apart. all holds the
+// values of all nodes, and the elements that occur in every one of them are dropped. It returns "none" if no element is
+// left.
 func distinctElements(value string, all []string) string {
 	var out []string
 	for part := range strings.SplitSeq(value, ",") {
@@ -201,8 +203,9 @@ type IgnoredSetting struct {
 	LocalOnly       bool // the key can only be set in each node's own file
 }
 
-// warnIgnoredSetting warns about a cluster-wide key that this node ignores. For a key that only an earlier release
-// allowed cluster-wide, the hint gives the line to add to each node's file.
+// warnIgnoredSetting warns about a configuration key that was set for the whole cluster, but that this node ignores. An
+// earlier release allowed some keys to be set cluster-wide that now belong in each node's own file. For such a key, the
+// hint gives the line to add to those files.
 func (f *Findings) warnIgnoredSetting(setting IgnoredSetting, facts Facts) {
 	isKnownKey := slices.ContainsFunc(facts.Files, func(n admin.NodeConfig) bool {
 		return n.Name == facts.Node && n.Key(setting.Path).Path != ""

@@ -2,7 +2,8 @@ package doctor
 
 import "slices"
 
-// checkWebhookCoverage warns if only some nodes have a webhook, as when it was set manually and a node was added later.
+// checkWebhookCoverage warns if some nodes have a webhook and others do not. That happens, for example, if the webhook
+// was configured by hand on each node and another node was added later.
 func (f *Findings) checkWebhookCoverage(facts Facts) {
 	nodes := map[bool][]string{facts.HasWebhook: {facts.Node}}
 	for _, p := range facts.Peers {

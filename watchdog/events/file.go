@@ -132,6 +132,7 @@ func readTail(path string) ([]byte, error) {
 	return content, err
 }
 
+// warnOnce logs that events in the file at path cannot be read. Only the first call logs anything.
 func (f *eventFile) warnOnce(path string, err error) {
 	if !f.warned.Swap(true) {
 		f.log.Warn("skipping unreadable events", "file", path, "error", err)

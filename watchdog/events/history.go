@@ -10,8 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Merge combines logged events with events derived from the history, and returns those at or after since, oldest
-// first. It drops the health event of a node that a rebuild has healed, because the rebuild's own event says so.
+// Merge returns the events at or after since, oldest first. They are the logged events, and events derived from the
+// rebuilds and failovers in history. A logged event that a node is healthy again is dropped if a rebuild caused it,
+// because the event for the end of that rebuild already says so.
 func Merge(logged []model.Event, history []model.Record, since time.Time) []model.Event {
 	var all []model.Event
 	for _, r := range history {
@@ -134,8 +135,9 @@ func endEvent(r model.Record) model.Event {
 	return recordEvent(r, r.Ended, text)
 }
 
-// healingDetails returns the end of the text for a healed node: how it was healed without a clone, and where its
-// unacknowledged transactions are archived. It is empty if neither applies.
+// healingDetails returns a suffix for the event text "healed in ...". The suffix says if the node was healed without a
+// clone, by row repair or flashback. It also names the archive, if any, of transactions whose commit no client saw
+// succeed. It is empty if neither applies.
 func healingDetails(r model.Record) string {
 	var text string
 	switch r.Method {
@@ -151,6 +153,7 @@ func healingDetails(r model.Record) string {
 	return text
 }
 
+// recordEvent returns an event with the given time and text about the operation in the history record r.
 func recordEvent(r model.Record, at state.Stamp, text string) model.Event {
 	return model.Event{Time: at, Node: r.Node, Kind: model.EventRebuild, Text: text, ID: r.ID}
 }

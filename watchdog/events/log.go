@@ -58,7 +58,8 @@ func New(opts Options) (*Log, error) {
 	return &Log{opts: opts, file: eventFile{path: filepath.Join(opts.StateDir, "events.log"), log: opts.Logger}}, nil
 }
 
-// Run records changes until ctx is done. It does not fail if the disk cannot be written.
+// Run takes a snapshot of the cluster at every interval, and stores an event for each change, until ctx is done. It
+// always returns nil, even if the disk cannot be written.
 func (l *Log) Run(ctx context.Context) error {
 	l.record(l.loadReportedState(time.Now()), time.Now())
 	for retry.Wait(ctx, retry.UntilNextTick(l.opts.Interval)) == nil {
@@ -72,8 +73,9 @@ func (l *Log) Run(ctx context.Context) error {
 
 func (l *Log) reportedStatePath() string { return filepath.Join(l.opts.StateDir, reportedStateFile) }
 
-// loadReportedState restores what the previous process has reported. If there was such a process, it returns an event
-// that says for how long no sidecar was running.
+// loadReportedState loads the cluster state that the previous sidecar process last reported, so that only changes since
+// then produce events. If there was such a process, it returns an event that says for how long no sidecar was running,
+// unless the sidecar is in a restart loop.
 func (l *Log) loadReportedState(now time.Time) []model.Event {
 	found, err := statedir.Load(l.reportedStatePath(), &l.reported)
 	if err != nil {
@@ -89,8 +91,9 @@ func (l *Log) loadReportedState(now time.Time) []model.Event {
 	return l.reported.RecordRestart(l.opts.Node, now.Sub(info.ModTime()), now)
 }
 
-// record writes new events to disk. While the disk fails, they wait in memory. With nothing to write, it touches the
-// state file once per heartbeatInterval.
+// record adds events to those that wait in memory, and writes all of them to disk. If the last write failed, the next
+// is attempted only after heartbeatInterval, unless the failure was a timeout. With nothing to write, it touches the
+// state file once per heartbeatInterval, to record that the sidecar is running.
 func (l *Log) record(events []model.Event, now time.Time) {
 	l.mu.Lock()
 	l.pending = append(l.pending, events...)
@@ -98,7 +101,7 @@ func (l *Log) record(events []model.Event, now time.Time) {
 	idle := len(l.pending) == 0 && l.writeErr == nil
 	l.mu.Unlock()
 
-	// A hung disk is tried every time, which only replaces the queued write.
+	// A timeout needs no back-off: while the disk hangs, another attempt only replaces the write that is queued.
 	backingOff := l.writeErr != nil && !errors.Is(l.writeErr, statedir.ErrTimeout)
 	due := now.Sub(l.lastWrite) >= heartbeatInterval
 	if !due && (idle || backingOff) {
@@ -113,7 +116,8 @@ func (l *Log) record(events []model.Event, now time.Time) {
 	l.lastWrite = now
 }
 
-// flush writes the pending events and the reported state. It logs the first of a series of failures.
+// flush saves the pending events and the reported state, and waits for the disk for a limited time. It stores the
+// result in l.writeErr, and logs a failure only if the previous write succeeded.
 func (l *Log) flush() {
 	reported, err := json.Marshal(&l.reported) // encoded now, because the write may run much later
 	if err == nil {
@@ -126,7 +130,8 @@ func (l *Log) flush() {
 	l.writeErr = err
 }
 
-// write appends the pending events to the file, and then saves the encoded ReportedState.
+// write appends the pending events to the event file, and drops them from memory once that has succeeded. It then saves
+// reported, a [ReportedState] encoded as JSON, in the state file.
 func (l *Log) write(reported json.RawMessage) error {
 	events := l.pendingEvents()
 	if err := l.file.append(events); err != nil {
@@ -139,8 +144,8 @@ func (l *Log) write(reported json.RawMessage) error {
 	return statedir.Store(l.reportedStatePath(), reported)
 }
 
-// touchStateFile records in the file's modification time that this process is running. If that fails, the next process
-// reports a longer gap than there was.
+// touchStateFile sets the state file's modification time to now. The next sidecar process reads that time to learn how
+// long no sidecar was running. If the call fails, that process reports a longer gap than there was.
 func (l *Log) touchStateFile(now time.Time) error { return os.Chtimes(l.reportedStatePath(), now, now) }
 
 func (l *Log) pendingEvents() []model.Event {
@@ -162,7 +167,8 @@ func (l *Log) Since(t time.Time) []model.Event {
 	return append(written, without(waiting, written)...)
 }
 
-// without deletes from events those that are also in other.
+// without returns events with those removed that are also in other. It modifies events in place. Two events are equal
+// if they have the same node, text and millisecond.
 func without(events, other []model.Event) []model.Event {
 	return slices.DeleteFunc(events, func(e model.Event) bool {
 		return slices.ContainsFunc(other, func(o model.Event) bool {

@@ -18,8 +18,9 @@ const (
 	starting = "starting"
 )
 
-// nodeEvent updates the tracker of a node from a snapshot. If the node's health has changed in a way that should be
-// reported, it returns the event and true.
+// nodeEvent feeds the health of the named node in the snapshot to t, which must be that node's tracker. It returns an
+// event and true if the health has changed and the change has lasted long enough to be reported. A node without a
+// recent status report counts as unreachable, unless it is the local node.
 func (t *Tracker) nodeEvent(name string, s Snapshot, now time.Time) (event model.Event, report bool) {
 	observed := observedState{name: unreachable}
 	debounce := unreachableDebounce
@@ -36,7 +37,7 @@ func (t *Tracker) nodeEvent(name string, s Snapshot, now time.Time) (event model
 			debounce = mismatchDebounce
 		}
 	case name == s.View.Self:
-		return model.Event{}, false // this sidecar is running, so it is only busy or has just started
+		return model.Event{}, false // its own report is late only because this sidecar is busy or just started
 	}
 
 	c, report := t.update(now, observed, debounce)
@@ -53,8 +54,9 @@ func (t *Tracker) nodeEvent(name string, s Snapshot, now time.Time) (event model
 	}, true
 }
 
-// healingRebuildID returns the ID of the rebuild that made the node healthy again, or "" if the change is not such a
-// recovery.
+// healingRebuildID returns the ID of the rebuild in history that made the node healthy again. It returns "" if the
+// change c is not a return to full health from a reported fault, or if no rebuild has healed the node since that fault
+// began.
 func (c *change) healingRebuildID(node string, history []model.Record) string {
 	if c.current.name != healthy || c.current.reason != "" || c.previous.State == "" || c.previous.State == unreachable {
 		return ""
@@ -68,8 +70,8 @@ func (c *change) healingRebuildID(node string, history []model.Record) string {
 	return ""
 }
 
-// isInTransition reports whether a node is in a temporary state that needs no event, because the history covers it or
-// it ends automatically.
+// isInTransition reports whether a node is in a temporary state, such as rebuilding, catching up or warming up, or its
+// health is not known yet. Such a state needs no event, because the rebuild history covers it or it ends automatically.
 func isInTransition(n *state.NodeView) bool {
 	return slices.Contains([]state.Health{state.HealthRebuilding, state.HealthCatchingUp, ""}, n.Health) ||
 		slices.Contains([]state.ID{state.Recovering, state.ProbeFailed, state.WarmingUp}, n.Reason) ||
@@ -79,7 +81,8 @@ func isInTransition(n *state.NodeView) bool {
 // maxQuoted limits the server text that an event quotes, in bytes.
 const maxQuoted = 200
 
-// observeNode reduces a node's report to the parts whose change is worth an event.
+// observeNode reduces the status that a node has gossiped to the parts whose change is worth an event: its health, the
+// reason for it, and the IDs of its conditions. Measurements such as the lag are left out.
 func observeNode(node *state.NodeView) observedState {
 	observed := observedState{name: string(node.Health), reason: string(node.Reason), report: &node.Report}
 
@@ -107,7 +110,8 @@ func observeNode(node *state.NodeView) observedState {
 	return observed
 }
 
-// description returns the abbreviated description from a node's report. It is empty for other observed states.
+// description returns the details and the suggested fix from the node's status report, shortened for an event. It is
+// empty if s has no report, as for an unreachable node or a subject that is not a node.
 func (s *observedState) description() state.Description {
 	if s.report == nil {
 		return state.Description{}
@@ -156,7 +160,8 @@ func (c *change) text() string {
 	}
 }
 
-// flappingSummary says how often the state has changed, and when changes will be reported again.
+// flappingSummary returns a text that says how often a flapping state has changed, what it is now, and when its changes
+// will be reported again.
 func (c *change) flappingSummary() string {
 	return fmt.Sprintf("%d state changes in %s, now %s; further changes are not reported until it has been stable for %s",
 		c.changes, state.FormatDuration(c.flappingFor), c.latestState, state.FormatDuration(stablePeriod))

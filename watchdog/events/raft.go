@@ -9,8 +9,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// raftEvents reports changes of the circuit breaker, the pauses and the accepted source of truth. It ignores a Raft
-// state that is older than the last one reported, as during the log replay after a start.
+// raftEvents returns events for what has changed in the Raft state since the last call: the circuit breaker, the pauses
+// of automatic recovery, and the node that an operator has declared the source of truth. It records the new state as
+// reported. It does nothing without quorum, or if consensus is older than the last reported state, as it is while the
+// Raft log is replayed after a start.
 func (r *ReportedState) raftEvents(consensus model.ConsensusState, now time.Time) []model.Event {
 	if !consensus.Quorum || consensus.ClusterID == "" {
 		return nil
@@ -43,7 +45,8 @@ func (r *ReportedState) raftEvents(consensus model.ConsensusState, now time.Time
 	return events
 }
 
-// breakerEvents reports that the circuit breaker has opened or closed since it was last reported.
+// breakerEvents returns an event if the circuit breaker, which suspends rebuilds while it is open, has opened or closed
+// since it was last reported.
 func (r *ReportedState) breakerEvents(breaker model.Breaker, now time.Time) []model.Event {
 	previous := r.Breaker
 	switch {
@@ -64,8 +67,9 @@ func (r *ReportedState) breakerEvents(breaker model.Breaker, now time.Time) []mo
 	return nil
 }
 
-// pauseEvents reports the pauses that have begun, were lifted or have expired since the last report. A pause that
-// another one for the same node replaces is not reported as lifted.
+// pauseEvents returns an event for each pause of automatic recovery that has begun, was lifted or has expired since the
+// last report. pauses are the current ones. If a new pause replaces another for the same node, the old one is not
+// reported as lifted.
 func (r *ReportedState) pauseEvents(pauses []model.Pause, now time.Time) (events []model.Event) {
 	for _, pause := range pauses {
 		if slices.ContainsFunc(r.Pauses, func(previous model.Pause) bool { return samePause(previous, pause) }) {

@@ -36,8 +36,9 @@ type Restarts struct {
 	Count int         `json:"times"`
 }
 
-// RecordRestart returns the event for a restart of this sidecar after it was down for gap. After flappingThreshold restarts
-// within flappingReminder, it returns none.
+// RecordRestart counts a restart of this sidecar, which was down for gap, and returns the event for it. To keep a
+// restart loop from flooding the log, restart number flappingThreshold within one flappingReminder period is reported
+// as a loop, and later restarts in that period return no event.
 func (r *ReportedState) RecordRestart(node string, gap time.Duration, now time.Time) []model.Event {
 	if now.Sub(r.Restarts.Since.Time) >= flappingReminder {
 		r.Restarts = Restarts{Since: state.StampOf(now)}
@@ -98,7 +99,8 @@ func (s *Snapshot) hasMember(name string) bool { return s.View.Member(name).Node
 // noPrimary is the tracked state while the primary is unknown.
 const noPrimary = "-"
 
-// primaryEvents reports that another node is the primary, or that the primary is unknown.
+// primaryEvents returns an event if the primary has changed or has become unknown, once that has lasted for a few
+// seconds. If the primary keeps changing, it returns a summary instead of an event for each change.
 func (r *ReportedState) primaryEvents(s Snapshot, now time.Time) []model.Event {
 	primary, whyUnknown := findPrimary(s)
 	debounce := stateDebounce
@@ -127,7 +129,9 @@ func (r *ReportedState) primaryEvents(s Snapshot, now time.Time) []model.Event {
 	return []model.Event{event}
 }
 
-// roleChangeEvents reports the outcome of a finished switchover. It marks the new primary as reported, so that
+// roleChangeEvents returns an event with the outcome of the switchover or aborted failover in record, the Raft record
+// of the primary, once it has finished. Each is reported once. A completed failover gets no event here, because [Merge]
+// derives its events from the history. In all these cases the recorded primary is marked as reported, so that
 // primaryEvents does not report the same change again.
 func (r *ReportedState) roleChangeEvents(record *state.PrimaryRecord, now time.Time) []model.Event {
 	if record.Stage() != state.StageDone || record.RoleChange.StartEpoch == r.LastRoleChange {
@@ -145,7 +149,8 @@ func (r *ReportedState) roleChangeEvents(record *state.PrimaryRecord, now time.T
 	return []model.Event{{Time: state.StampOf(now), Node: record.Node, Kind: model.EventPrimary, Text: record.RoleChange.Outcome()}}
 }
 
-// hookEvents reports the result of each new run of a node.on_role hook.
+// hookEvents returns an event with the result of each node's latest run of its node.on_role hook script, unless that
+// run has already been reported.
 func (r *ReportedState) hookEvents(view state.View, now time.Time) (events []model.Event) {
 	for name, node := range view.Nodes {
 		nodeState := node.ReportedState()
@@ -169,8 +174,8 @@ func (r *ReportedState) hookEvents(view state.View, now time.Time) (events []mod
 	return events
 }
 
-// findPrimary returns the primary according to this node's role or, failing that, any other node's. If there is none,
-// it returns noPrimary and the reason.
+// findPrimary returns the name of the primary. It tries to derive it from this node's replication role first, and then
+// from the role of each other node. If none of them leads to a primary, it returns noPrimary and the reason.
 func findPrimary(s Snapshot) (primary, whyUnknown string) {
 	ownRole := state.RoleOf(s.View, s.View.Self, s.MaxReportAge)
 	if ownRole.Primary != "" {
@@ -191,7 +196,8 @@ const (
 	isolated  = "cut-off"
 )
 
-// connectivityEvents reports that this node has become isolated from the cluster, or has reconnected.
+// connectivityEvents returns an event if this node has become isolated from the cluster or has reconnected, or if its
+// connection is flapping.
 func (r *ReportedState) connectivityEvents(s Snapshot, now time.Time) []model.Event {
 	isolation := model.IsolationOf(s.View, s.Lease, now)
 	observed := observedState{name: connected}

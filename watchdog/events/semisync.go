@@ -14,7 +14,8 @@ const (
 	unmanaged   = "manual"
 )
 
-// semiSyncEvents reports when managed semi-sync starts or stops protecting writes.
+// semiSyncEvents returns an event if the semi-sync replication that resilver manages has started or stopped protecting
+// writes, was turned off, or is flapping. record is the Raft record of the primary, or nil.
 func (r *ReportedState) semiSyncEvents(record *state.PrimaryRecord, now time.Time) []model.Event {
 	managed := record.ManagedSemiSync()
 	if record == nil || managed == nil && r.SemiSync.State == "" {

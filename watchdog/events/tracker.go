@@ -74,8 +74,12 @@ type change struct {
 	flappingFor      time.Duration // since the first of those changes
 }
 
-// update records an observation, and returns a change and true if an event is due. A new state is reported only after
-// it has lasted for debounce.
+// update records the observed state of the tracker's subject, and returns a change and true if an event is due:
+//
+//   - A new state is reported once it has lasted for debounce.
+//   - Different conditions within the same state are reported once they have lasted for detailDebounce.
+//   - After flappingThreshold changes, the subject is reported as flapping, and again once per flappingReminder. Until
+//     it has been unchanged for stablePeriod, only states that have not been reported yet cause another event.
 func (t *Tracker) update(now time.Time, observed observedState, debounce time.Duration) (c change, report bool) {
 	t.observe(now, observed)
 	c = change{previous: *t, current: observed, changes: t.changes, flappingFor: now.Sub(t.firstChange)}
@@ -126,7 +130,8 @@ func (t *Tracker) update(now time.Time, observed observedState, debounce time.Du
 	return c, true
 }
 
-// observe stores an observation, and counts it as a change if its name or reason differs from the previous one.
+// observe stores the observed state, and counts it towards flapping if its name or reason differs from the previous
+// one. The count starts again once nothing has changed for stablePeriod.
 func (t *Tracker) observe(now time.Time, observed observedState) {
 	if now.Sub(t.lastChange) >= stablePeriod {
 		t.changes = 0

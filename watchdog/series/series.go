@@ -55,8 +55,9 @@ func Supported(flavor string, version int) bool {
 	return slices.ContainsFunc(supported, func(s seriesInfo) bool { return s.flavor == flavor && version >= s.first && version <= s.last })
 }
 
-// SupportOf reports whether the automated tests run on a version's release series. If the version is newer than all
-// known series, treatedAs is the newest of them, such as 907 for 9.7. Otherwise it is 0.
+// SupportOf reports whether resilver's automated tests run on the release series of a server version, such as 80037 for
+// 8.0.37. A version that is newer than all known series is treated like the newest of them, and treatedAs is then that
+// series, such as 907 for 9.7. For any other version, treatedAs is 0.
 func SupportOf(flavor string, version int) (tested bool, treatedAs int) {
 	for _, s := range supported {
 		if s.flavor == flavor && version >= s.first && version <= s.last {

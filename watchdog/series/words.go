@@ -33,12 +33,15 @@ var words = func() map[string]map[string][]versionRange {
 	return all
 }()
 
-// Has reports whether a server version knows a word. It returns false for a word that is not in words.txt.
+// Has reports whether a server version, such as 80037 for 8.0.37, supports a word of the given kind, such as a
+// statement, variable or privilege. The answer comes from the table in words.txt, and is false for a word that is not
+// listed there.
 func Has(flavor string, version int, kind, word string) bool {
 	return slices.ContainsFunc(words[kind][strings.ToLower(word)], func(s versionRange) bool { return s.contains(flavor, version) })
 }
 
-// Keywords returns the sorted words of a kind that a server version knows.
+// Keywords returns the words of one kind, such as all statements or all variables, that a server version supports
+// according to words.txt. They are in lower case and sorted.
 func Keywords(flavor string, version int, kind string) []string {
 	var out []string
 	for word := range words[kind] {
@@ -50,7 +53,8 @@ func Keywords(flavor string, version int, kind string) []string {
 	return out
 }
 
-// Tables returns the system tables in words.txt. Each is a kind whose words are its columns.
+// Tables returns the sorted names of the system tables in words.txt, as SCHEMA.TABLE. Passing such a name as the kind
+// to [Has] or [Keywords] looks up the table's columns.
 func Tables() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(words)), func(kind string) bool { return !strings.Contains(kind, ".") })
 }
@@ -76,7 +80,8 @@ func (s versionRange) contains(flavor string, version int) bool {
 	return s.flavor == flavor && of >= s.first && (s.last == 0 || of <= s.last)
 }
 
-// parseWords parses words.txt. A line "[VERSIONS]" applies to the lines "KIND: WORD, WORD" that follow it.
+// parseWords parses words.txt, and returns the server versions that support each word, by kind and by lower-case word.
+// A line "[VERSIONS]" applies to the lines "KIND: WORD, WORD" that follow it.
 func parseWords(text string) (map[string]map[string][]versionRange, error) {
 	byKind := map[string]map[string][]versionRange{}
 	var versions []versionRange

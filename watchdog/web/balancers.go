@@ -15,8 +15,9 @@ const maxBalancerName = 128
 // "UP 2/3; address=10.0.0.11; port=3306; name=writes/db1; node=lb1; weight=1/1; scur=13/22; qcur=0".
 const haproxyStateHeader = "X-Haproxy-Server-State"
 
-// balancerOf identifies the load balancer that sent a health check, if it takes part in connection draining. done means
-// that it no longer sends clients to this server.
+// balancerOf identifies the load balancer that sent a health check, so that a switchover can wait until that balancer
+// has drained its connections. takesPart is true if the balancer identifies itself, by the query parameter "balancer"
+// or by HAProxy's state header. done means that the balancer no longer sends clients to this node's mysqld.
 func balancerOf(r *http.Request) (balancer drain.Balancer, done, takesPart bool) {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr) // the listener is TCP
 	named := func(kind drain.Kind, name string) drain.Balancer {

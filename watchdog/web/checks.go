@@ -19,7 +19,8 @@ type checkResponse struct {
 	Role       state.Role `json:"role"`
 	LagSeconds *float64   `json:"lag_seconds"`         // null if unknown, or on the primary
 	Reason     string     `json:"reason" api:"always"` // why the check fails
-	// Flaw is a known defect in the data of a candidate that passes because no other replica is better.
+	// Flaw is a known defect in the data of a replica that passes /candidate, the check for promotion, because no other
+	// replica is better.
 	Flaw string `json:"flaw,omitempty"`
 	// Draining means that a switchover is about to set this primary read-only. The check still passes until then,
 	// because most load balancers would otherwise cut off the running transactions.
@@ -44,7 +45,8 @@ func (o Options) registerHealthChecks(mux *http.ServeMux) {
 			}
 			return serving.WhyNoReads(maxLag)
 		},
-		// The lag of all replicas keeps growing once the primary is dead, so callers should pass a generous limit.
+		// This check passes if the replica may be promoted. The lag of all replicas keeps growing once the primary is
+		// dead, so callers should pass a generous limit.
 		"/candidate": func(ctx context.Context, serving *state.Serving, maxLag time.Duration) string {
 			if reason := serving.WhyNotReplica(maxLag); reason != "" {
 				return reason
@@ -60,15 +62,17 @@ func (o Options) registerHealthChecks(mux *http.ServeMux) {
 	}
 }
 
-// healthCheckHandler responds with status 200 if the check passes, 503 if it fails, and 400 for an invalid lag limit.
+// healthCheckHandler returns the handler of the load balancer health check at path. It responds with status 200 if
+// check passes, 503 if it fails, and 400 if the query parameter "lag" is invalid. For /primary, it also records whether
+// the calling load balancer has drained its connections to this node.
 func (o Options) healthCheckHandler(path string, check healthCheck) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if balancer, done, takesPart := balancerOf(r); takesPart && path == "/primary" {
 			o.Drain.Report(balancer, done)
 		}
 
-		// Read this first. The announcement is withdrawn after the role has moved, so the other order could
-		// combine the state of a primary with the end of its drain.
+		// Read the drain announcement before the node's state. A switchover withdraws the announcement after the
+		// primary role has moved. In the other order, a response could show the old primary as no longer draining.
 		draining := o.Drain.Announced()
 		serving := o.Node.Serving()
 		response := checkResponse{Node: serving.Node, Role: serving.OwnRole.Role, Draining: draining}

@@ -62,6 +62,8 @@ func (o Options) pageHandler(view func(any) json.Marshaler) http.Handler {
 	return mux
 }
 
+// writeResponse sends value as JSON. If err is not nil, it logs err instead, and responds with status 503 and no
+// details.
 func (o Options) writeResponse(w http.ResponseWriter, value any, err error) {
 	if err != nil {
 		o.Logger.Warn("status page request failed", "error", err)

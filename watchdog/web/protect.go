@@ -15,9 +15,10 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// protectPage adds access control to the status page. Clients that authenticate as http.web_config requires get the
-// full page, which includes server messages that may quote data. Other clients get the public page, and only on
-// loopback. The returned TLS configuration is for the whole port, and is nil without TLS.
+// protectPage returns a handler that serves the status page with access control. Clients that authenticate as
+// http.web_config requires are served by full, which includes server messages that may quote data. Other clients are
+// served by public if they connect on loopback, and are refused otherwise. The returned TLS configuration is for the
+// whole port, and is nil without TLS.
 func (o Options) protectPage(listener net.Listener, public, full http.Handler) (http.Handler, *tls.Config, error) {
 	guarded := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -44,9 +45,10 @@ func (o Options) protectPage(listener net.Listener, public, full http.Handler) (
 	return server.Handler, o.withLastGoodTLS(server.TLSConfig), nil
 }
 
-// withLastGoodTLS changes the toolkit's TLS configuration to fall back on the last settings and certificate that could
-// be read. The toolkit reads both for each connection, and health checks use the same port. A mistake in a file that is
-// deployed to all nodes would otherwise take all of them out of the load balancer. It returns nil if TLS is not in use.
+// withLastGoodTLS changes config, which comes from the Prometheus exporter toolkit, to keep using the last readable TLS
+// settings and certificate if their files become unreadable or invalid. The toolkit reads those files again for each
+// connection, and the load balancers' health checks use the same port. A mistake in a file that is deployed to all
+// nodes would otherwise take all of them out of the load balancer. It returns config, or nil if TLS is not in use.
 func (o Options) withLastGoodTLS(config *tls.Config) *tls.Config {
 	if config == nil || config.GetConfigForClient == nil {
 		return nil
@@ -105,18 +107,20 @@ var errListenerClosed = errors.New("nothing is accepted here")
 func (closedListener) Accept() (net.Conn, error) { return nil, errListenerClosed }
 func (closedListener) Close() error              { return nil }
 
-// CheckConfig returns the error that Listen would return for a web configuration file.
+// CheckConfig validates a file for http.web_config, which holds the TLS settings and passwords of the HTTP port. It
+// returns the error with which [Listen] would reject the file.
 func CheckConfig(file string) error { return toolkit.Validate(file) }
 
-// isAuthenticated reports whether a request that the toolkit has admitted came with a verified client certificate or a
-// password. It checks the connection for the certificate, not the file, because the connection or a port without TLS
-// may predate the file's current content.
+// isAuthenticated reports whether a request came with a verified client certificate or a valid password. The request
+// must already have passed the Prometheus exporter toolkit, which rejects wrong passwords. So the password was valid if
+// http.web_config requires one. For the certificate, the connection is checked instead of that file, because the
+// connection, or a port without TLS, may have been opened before the file demanded certificates.
 func (o Options) isAuthenticated(r *http.Request) bool {
 	return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 || o.Config != "" && requiresPassword(o.Config)
 }
 
-// requiresPassword reports whether a web configuration demands basic authentication. Like the toolkit, it reads the
-// file for each request.
+// requiresPassword reports whether the http.web_config file demands basic authentication. It reads the file on every
+// call, as the Prometheus exporter toolkit does for every request.
 func requiresPassword(file string) bool {
 	var c struct {
 		Users map[string]string `yaml:"basic_auth_users"`
@@ -125,8 +129,8 @@ func requiresPassword(file string) bool {
 	return err == nil && yaml.Unmarshal(text, &c) == nil && len(c.Users) > 0
 }
 
-// isLocal reports whether a request arrived on loopback with a loopback name in its Host header. The header is checked
-// against DNS rebinding, by which any web page in a local browser could otherwise read the status page.
+// isLocal reports whether a request arrived on loopback with a loopback name in its Host header. Checking the header
+// prevents DNS rebinding, by which any web page in a local browser could otherwise read the status page.
 func isLocal(r *http.Request) bool {
 	localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if localAddr == nil || !localAddr.IP.IsLoopback() {

@@ -168,9 +168,9 @@ func (w *Web) Serve(ctx context.Context) error {
 	return unixhttp.ServeUntil(ctx, w.http, w.serve, w.drainPendingRequests)
 }
 
-// drainPendingRequests stops accepting connections, and waits until the accepted ones have had a response. Without
-// it, http.Server.Shutdown would drop the requests that it has not read yet. If the service manager holds the port, new
-// connections wait for the next process.
+// drainPendingRequests stops accepting connections, and waits up to drainTimeout until the accepted ones have had a
+// response. Without this, http.Server.Shutdown would drop the requests that it has not read yet. If the service manager
+// holds the listening socket, new connections wait there for the next sidecar process.
 func (w *Web) drainPendingRequests() {
 	_ = w.listener.Close()
 	<-w.stoppedAccepting
@@ -191,7 +191,8 @@ func (w *Web) hasPendingConns() bool {
 // drainTimeout limits how long a shutdown waits for a connection that sends no request.
 const drainTimeout = time.Second
 
-// trackConnState is the server's ConnState hook. It maintains pendingConns.
+// trackConnState keeps a connection in pendingConns while it is new or has a request without a response, so that a
+// shutdown can wait for it. It is the server's ConnState hook.
 func (w *Web) trackConnState(conn net.Conn, connState http.ConnState) {
 	if connState == http.StateNew || connState == http.StateActive {
 		w.pendingConns.Store(conn, nil)
@@ -200,6 +201,8 @@ func (w *Web) trackConnState(conn net.Conn, connState http.ConnState) {
 	}
 }
 
+// serve accepts and serves connections, with TLS if that is configured, until the listener is closed. It then closes
+// stoppedAccepting.
 func (w *Web) serve() error {
 	defer close(w.stoppedAccepting)
 	if w.http.TLSConfig != nil {

@@ -28,8 +28,9 @@ var newToOldPrivileges = strings.NewReplacer("SET_ANY_DEFINER", "SET_USER_ID")
 // accepts syntax that has since been removed.
 type conn struct{ driver.Conn }
 
-// Options returns the option file lines that make a disguised MySQL behave like 8.0, which does not log the rows that
-// foreign keys change. It returns none without the build tag mysql80.
+// Options returns the option file lines that a newer MySQL needs in order to pose as 8.0 in tests. They make it leave
+// the rows that foreign keys change out of the binary log, as 8.0 does. Without the build tag mysql80, no server poses
+// as 8.0, and the result is nil.
 func Options() []string {
 	if !disguised {
 		return nil
@@ -37,8 +38,8 @@ func Options() []string {
 	return []string{"loose_innodb_native_foreign_keys=ON"}
 }
 
-// Open returns a connection pool for tests and the lab. With the build tag mysql80, its connections are disguised like
-// the product's.
+// Open returns a connection pool for tests and for the lab, the test clusters. With the build tag mysql80, its
+// connections make a newer MySQL appear as 8.0 (see [Disguise]), as resilver's own connections do with that tag.
 func Open(conf *mysql.Config) (*sql.DB, error) {
 	c, err := mysql.NewConnector(conf)
 	if err != nil {
@@ -52,7 +53,7 @@ func Open(conf *mysql.Config) (*sql.DB, error) {
 
 type connector struct{ driver.Connector }
 
-// Connect returns a disguised connection.
+// Connect opens a connection, and wraps it with [Disguise] so that a newer MySQL appears as 8.0.
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	made, err := c.Connector.Connect(ctx)
 	if err != nil {
@@ -82,7 +83,8 @@ func Disguise(c driver.Conn) driver.Conn {
 // taggedGTID matches a GTID with a tag, or a request to generate one.
 var taggedGTID = regexp.MustCompile(`(?i)(-[0-9a-f]{12}(:[0-9-]+)*|'AUTOMATIC):[a-z_]`)
 
-// translate rejects a statement that MySQL 8.0 would reject, and otherwise rewrites it for the real server.
+// translate returns a statement that was written for MySQL 8.0 in the syntax of the newer server that will run it. If
+// the statement uses a keyword or a tagged GTID that 8.0 lacks, translate returns a MySQL error instead, as 8.0 would.
 func translate(text string, args []driver.NamedValue) (string, error) {
 	if unknown := NewerWords(oldNumber, text); len(unknown) > 0 {
 		return "", &mysql.MySQLError{Number: 1064, Message: oldVersion + " does not know " + unknown[0] + " in: " + text}
@@ -95,7 +97,8 @@ func translate(text string, args []driver.NamedValue) (string, error) {
 	return oldToNewSyntax.Replace(text), nil
 }
 
-// ExecContext translates and executes a statement.
+// ExecContext executes a MySQL 8.0 statement on the newer server, after rewriting it in that server's syntax. It
+// rejects syntax that 8.0 lacks.
 func (c conn) ExecContext(ctx context.Context, text string, args []driver.NamedValue) (driver.Result, error) {
 	text, err := translate(text, args)
 	if err != nil {
@@ -104,7 +107,8 @@ func (c conn) ExecContext(ctx context.Context, text string, args []driver.NamedV
 	return c.Conn.(driver.ExecerContext).ExecContext(ctx, text, args)
 }
 
-// QueryContext translates and runs a query, and returns privileges under their old names.
+// QueryContext runs a MySQL 8.0 query on the newer server, after rewriting it in that server's syntax. It rejects
+// syntax that 8.0 lacks. In the results of SHOW GRANTS and SHOW PRIVILEGES, privileges get their 8.0 names.
 func (c conn) QueryContext(ctx context.Context, text string, args []driver.NamedValue) (driver.Rows, error) {
 	translated, err := translate(text, args)
 	if err != nil {
@@ -120,7 +124,7 @@ func (c conn) QueryContext(ctx context.Context, text string, args []driver.Named
 // grants wraps the result of SHOW GRANTS or SHOW PRIVILEGES, and renames the privileges to those of 8.0.
 type grants struct{ driver.Rows }
 
-// Next reads and translates the next row.
+// Next reads the next row, and replaces the privilege names in it with those of MySQL 8.0.
 func (g grants) Next(cells []driver.Value) error {
 	err := g.Rows.Next(cells)
 	for i, cell := range cells {

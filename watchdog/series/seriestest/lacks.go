@@ -62,8 +62,9 @@ func Aliases(text string) []string {
 	return out
 }
 
-// UnknownWords returns the words of a statement or fragment that a server version does not know according to words.txt. It
-// ignores quoted text and the given names.
+// UnknownWords returns the words in text, an SQL statement or a fragment of one, that a server version does not support
+// according to words.txt. It ignores comments, quoted text, aliases that text defines, and the lower-case identifiers
+// in names.
 func UnknownWords(flavor string, version int, text string, names ...string) []string {
 	if isPrivilegeList(flavor, version, text) {
 		return nil
@@ -102,8 +103,8 @@ func UnknownWords(flavor string, version int, text string, names ...string) []st
 	return out
 }
 
-// NewerWords returns the words of a statement that only later MySQL versions know. It ignores words that are not in
-// words.txt at all, because tests use more SQL than the product.
+// NewerWords returns the words in the SQL statement text that MySQL introduced after the release series of version. It
+// ignores words that are not in words.txt at all, because tests use more SQL than resilver itself does.
 func NewerWords(version int, text string) []string {
 	text = " " + strings.Join(word.FindAllString(strings.ToLower(quoted.ReplaceAllString(comment.ReplaceAllString(text, " "), " ")), -1), " ") + " "
 	return slices.DeleteFunc(slices.Clone(newerWordsBySeries()[version/100]), func(w string) bool { return !strings.Contains(text, " "+w+" ") })
@@ -141,7 +142,8 @@ func ParseVersion(version string) int {
 	return major*10000 + minor*100 + patch
 }
 
-// isPrivilegeList reports whether text is a list of privileges, each of which may have several words.
+// isPrivilegeList reports whether text is a comma-separated list of privileges that the server version supports, such
+// as "SELECT, REPLICATION CLIENT".
 func isPrivilegeList(flavor string, version int, text string) bool {
 	for right := range strings.SplitSeq(text, ", ") {
 		if !series.Has(flavor, version, series.Privilege, right) {

@@ -64,7 +64,8 @@ func Open(path string) (*Dir, error) {
 	return d, nil
 }
 
-// verifyOpened checks with the kernel that the opened directory really is at d.Path, and fills in d.file and d.Info.
+// verifyOpened returns an error if the path of the opened directory, as the kernel reports it, differs from d.Path.
+// That happens if d.Path contains a symbolic link. It also fills in d.file and d.Info.
 func (d *Dir) verifyOpened() error {
 	opened, err := d.root.OpenFile(".", unix.O_DIRECTORY, 0)
 	if err != nil {
@@ -89,7 +90,7 @@ func (d *Dir) verifyOpened() error {
 	return pathError("stat", d.Path, unix.Fstat(fd, &d.Stat_t))
 }
 
-// With opens a directory, calls do, and closes it.
+// With opens the directory at path, calls do with it, and then closes the directory.
 func With(path string, do func(*Dir) error) error {
 	d, err := Open(path)
 	if err != nil {
@@ -167,7 +168,7 @@ func (d *Dir) Create(name string, mode uint32) (f *os.File, err error) {
 		if f, err = d.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 			return err
 		}
-		if d.user != nil { // that user owns it already, unless this process cannot change its ids
+		if d.user != nil { // needed only if this process could not change its ids to those of the directory's owner
 			err = d.Owner().applyTo(f)
 		}
 
@@ -188,8 +189,8 @@ func (d *Dir) Write(name string, data []byte, mode uint32) error {
 	})
 }
 
-// replace writes a temporary file and renames it to name. It never writes into the existing entry, which may be a hard
-// link to another file.
+// replace atomically creates or replaces the file name: fill writes the content to a temporary file, which is then
+// synced and renamed. It never writes into the existing file, which may be a hard link to another one.
 func (d *Dir) replace(name string, mode uint32, fill func(*os.File) error) error {
 	temp := TempPrefix + rand.Text()
 	f, err := d.Create(temp, 0o600)
@@ -227,7 +228,9 @@ func (d *Dir) Mkdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	return made, nil
 }
 
-// Ensure is like [Dir.Mkdir], but accepts an existing directory, and completes one whose creation was interrupted.
+// Ensure opens the subdirectory name, and creates it first if it is missing. It sets the owner and mode of an existing
+// directory too, which completes a creation that was interrupted. It fails if an existing directory has another owner
+// and is not empty.
 func (d *Dir) Ensure(name string, mode uint32, owner Owner) (*Dir, error) {
 	if _, err := d.Stat(name); err == nil {
 		return d.adoptSubdir(name, mode, owner)
@@ -253,16 +256,17 @@ func (d *Dir) RemoveEmpty(name string) error {
 	return pathError("remove directory", d.Join(name), err)
 }
 
-// Rename moves an entry, and fails if the target exists.
+// Rename moves the entry name into the directory to, where it gets the name as. It fails if that name exists.
 func (d *Dir) Rename(name string, to *Dir, as string) error {
 	return d.rename(name, to, as, unix.RENAME_NOREPLACE)
 }
 
-// Exchange atomically swaps two entries.
+// Exchange atomically swaps the entry name in d with the entry named as in the directory to.
 func (d *Dir) Exchange(name string, to *Dir, as string) error {
 	return d.rename(name, to, as, unix.RENAME_EXCHANGE)
 }
 
+// rename calls renameat2(2) with the flags how, to move the entry name in d to the name as in the directory to.
 func (d *Dir) rename(name string, to *Dir, as string, how uint) error {
 	err := d.asUserOrRoot(func() error { return unix.Renameat2(int(d.file.Fd()), name, int(to.file.Fd()), as, how) })
 	if err != nil {
@@ -280,13 +284,15 @@ type CopyOptions struct {
 	Tee func(path string) io.Writer
 }
 
-// Copy copies an entry recursively. A copied directory keeps its owner. A copied file belongs to the owner of its new
-// directory, and has no set-user-ID bit. Copy refuses what a datadir's copy must not contain: symbolic links, special
-// files, and other file systems.
+// Copy copies the entry name recursively to the destination in opts. A copied directory keeps its owner. A copied file
+// belongs to the owner of its new directory, and has no set-user-ID bit. Copy fails on anything that a copy of a
+// datadir must not contain: a symbolic link, a special file, or an entry on another file system.
 func (d *Dir) Copy(ctx context.Context, name string, opts CopyOptions) error {
 	return d.copy(ctx, name, ".", opts)
 }
 
+// copy copies the entry name recursively, for [Dir.Copy]. pathInTree is the entry's path relative to the top of the
+// copied tree, and is passed to opts.Tee.
 func (d *Dir) copy(ctx context.Context, name, pathInTree string, opts CopyOptions) error {
 	info, err := d.Stat(name)
 	if err != nil {
@@ -331,6 +337,8 @@ func (d *Dir) copy(ctx context.Context, name, pathInTree string, opts CopyOption
 // copyChunkBytes is how much is copied between two checks of the context.
 const copyChunkBytes = 16 << 20
 
+// copyFile copies the regular file name to the destination in opts, and to the writer from opts.Tee, as far as these
+// are set. It stops if ctx is cancelled. pathInTree is passed to opts.Tee.
 func (d *Dir) copyFile(ctx context.Context, name, pathInTree string, mode uint32, opts CopyOptions) error {
 	from, err := d.Open(name)
 	if err != nil {

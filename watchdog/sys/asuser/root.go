@@ -28,8 +28,9 @@ type Owner struct {
 // Owner returns the entry's user and group.
 func (i Info) Owner() Owner { return Owner{UID: i.Uid, GID: i.Gid} }
 
-// asUserOrRoot runs work as the directory's user, and again as root if that is denied. This is needed to move or remove
-// a directory that root owns, or an entry of one, as the datadir is.
+// asUserOrRoot runs work as the directory's owner, and again as root if that fails for lack of permission. Root is
+// needed to move or remove a directory that root owns, or an entry in such a directory. The datadir itself is such an
+// entry.
 func (d *Dir) asUserOrRoot(work func() error) error {
 	err := d.user.do(work)
 	if d.user != nil && errors.Is(err, fs.ErrPermission) {
@@ -38,8 +39,9 @@ func (d *Dir) asUserOrRoot(work func() error) error {
 	return err
 }
 
-// OpenAny opens a regular file regardless of its owner. The caller must not pass its content on to the directory's
-// user; see safefile.OpenAnyOwnerAt.
+// OpenAny opens a regular file with this process's own privileges, regardless of the file's owner, and also returns the
+// file's stat. The directory's owner may have linked a file here that it cannot read itself, so the caller must not
+// disclose the content to that user; see safefile.OpenAnyOwnerAt.
 func (d *Dir) OpenAny(name string, flags int) (*os.File, Info, error) {
 	var info Info
 	f, err := safefile.OpenAnyOwnerAt(d.file, name, flags)
@@ -51,7 +53,8 @@ func (d *Dir) OpenAny(name string, flags int) (*os.File, Info, error) {
 	return f, info, err
 }
 
-// WriteFor is like [Dir.Write] for a file with another owner. The directory's owner cannot read it at any time.
+// WriteFor atomically creates or replaces a file that belongs to owner instead of the directory's owner. The file is
+// written with this process's own privileges, so the directory's owner cannot read it even while it is being written.
 func (d *Dir) WriteFor(owner Owner, name string, data []byte, mode uint32) error {
 	asSelf := *d
 	asSelf.user = nil
@@ -61,8 +64,9 @@ func (d *Dir) WriteFor(owner Owner, name string, data []byte, mode uint32) error
 	})
 }
 
-// adoptSubdir opens a subdirectory, and sets its owner and mode. One with another owner must be empty, because the user
-// may have renamed any neighbouring directory to that name.
+// adoptSubdir opens an existing subdirectory, and sets its owner and mode. It fails if the subdirectory belongs to
+// another user and is not empty. mysqld's user may have renamed any neighbouring directory to that name, and must not
+// gain that directory's content.
 func (d *Dir) adoptSubdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	sub, err := Open(d.Join(name))
 	if err != nil {
@@ -86,8 +90,8 @@ func (d *Dir) adoptSubdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	return sub, nil
 }
 
-// SetOwnerAndMode changes the directory's own owner and mode, including the special bits. Later operations run as that
-// owner.
+// SetOwnerAndMode changes the owner and mode of the directory itself, including the setuid, setgid and sticky bits.
+// Later operations on d run as the new owner.
 func (d *Dir) SetOwnerAndMode(owner Owner, mode uint32) error {
 	err := owner.applyTo(d.file)
 	if err == nil && d.Mode&0o7777 != mode {
@@ -97,8 +101,9 @@ func (d *Dir) SetOwnerAndMode(owner Owner, mode uint32) error {
 	return errors.Join(err, unix.Fstat(int(d.file.Fd()), &d.Stat_t))
 }
 
-// ChownTree changes the owner of entries recursively. It refuses hard links and whatever [Dir.Copy] refuses. If ctx is
-// cancelled, the changes so far stay, and another call completes them.
+// ChownTree changes the owner of the named entries recursively. It fails on a hard link, a symbolic link, a special
+// file, or an entry on another file system. If ctx is cancelled, the changes so far stay, and another call completes
+// them.
 func (d *Dir) ChownTree(ctx context.Context, owner Owner, names ...string) error {
 	for _, name := range names {
 		if err := context.Cause(ctx); err != nil {
@@ -118,8 +123,9 @@ func (d *Dir) ChownTree(ctx context.Context, owner Owner, names ...string) error
 	return nil
 }
 
-// chownEntry changes the owner of one entry. It opens the entry before checking it, so that it cannot be swapped in
-// between.
+// chownEntry changes the owner of one entry, and returns the entry's stat from before the change. It fails on a hard
+// link, and on anything but a regular file or directory on d's file system. The check and the change use the same open
+// descriptor, so that nobody can replace the entry between them.
 func (d *Dir) chownEntry(owner Owner, name string) (Info, error) {
 	f, info, err := d.openPathHandle(name)
 	if err != nil {
@@ -135,7 +141,8 @@ func (d *Dir) chownEntry(owner Owner, name string) (Info, error) {
 	return info, owner.applyTo(f)
 }
 
-// openPathHandle opens an entry with O_PATH, without following a link. That pins the inode and has no side effect.
+// openPathHandle opens an entry with O_PATH, without following a symbolic link, and also returns its stat. Such an open
+// has no side effect, and the descriptor keeps referring to the same inode even if the name is replaced.
 func (d *Dir) openPathHandle(name string) (*os.File, Info, error) {
 	var info Info
 	fd, err := unix.Openat(int(d.file.Fd()), name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
@@ -161,7 +168,8 @@ func (d *Dir) OwnerOf(name string) (Owner, error) {
 	return owner, err
 }
 
-// applyTo sets an open file's user, group and SELinux label, if they differ.
+// applyTo gives the open file f the user, group and SELinux label of o. It changes only what differs, and leaves the
+// label alone if o has none.
 func (o Owner) applyTo(f *os.File) error {
 	var st unix.Stat_t
 	err := unix.Fstat(int(f.Fd()), &st)
@@ -177,6 +185,7 @@ func (o Owner) applyTo(f *os.File) error {
 	return pathError("set SELinux label", f.Name(), unix.Setxattr(proc.FDPath(f.Fd()), labelAttribute, []byte(o.SELinuxLabel), 0))
 }
 
+// labelOf returns the SELinux label of an open file, or "" if it has none.
 func labelOf(f *os.File) (string, error) {
 	buf := make([]byte, 4096)
 	n, err := unix.Getxattr(proc.FDPath(f.Fd()), labelAttribute, buf)

@@ -14,7 +14,8 @@ import (
 // user is the identity with which a thread accesses files.
 type user struct{ uid, gid int }
 
-// userOf returns nil if no change of ids is needed or possible: for root, and if this process is not root.
+// userOf returns the identity with which to access the files of uid and gid. It returns nil, which stands for this
+// process's own identity, if uid is root, or if this process is not root and so cannot change its ids.
 func userOf(uid, gid uint32) *user {
 	if uid == 0 || os.Geteuid() != 0 {
 		return nil
@@ -43,13 +44,16 @@ func (u *user) groups() (gids []int) {
 	return gids
 }
 
-// RunAs runs work with a user's file permissions. Goroutines that work starts do not inherit them.
+// RunAs runs work with the file permissions of uid and gid. If this process is not root, work runs with the process's
+// own permissions. Goroutines that work starts do not inherit the changed permissions.
 func RunAs(uid, gid uint32, work func() error) error { return userOf(uid, gid).do(work) }
 
-// do runs work with the user's file system ids on this thread, which drops root's file privileges. Without CAP_SETUID,
-// as in the units of earlier releases, the ids do not change, but os.Root still confines the work to the directory.
+// do runs work with the file permissions of u instead of root's, by changing the file system ids of the calling thread.
+// If u is nil, it only calls work. Without CAP_SETUID, which the systemd units of earlier releases lack, the ids do not
+// change, but os.Root still confines the work to the directory.
 //
-// The thread is restored instead of discarded, because a child process that it has started would die with it.
+// Afterwards the thread's ids are restored. The thread cannot be discarded instead, because any child process that was
+// started from it would then get its parent-death signal.
 func (u *user) do(work func() error) error {
 	if u == nil {
 		return work()

@@ -74,7 +74,8 @@ type Conn struct {
 	free  int // bytes that can still be read without counting
 }
 
-// Add starts counting a connection, and closes another one if there are too many.
+// Add wraps conn so that it counts against the limit. If there are then too many connections, it closes the longest
+// idle one of the client that has the most.
 func (l *Limit) Add(conn net.Conn) *Conn {
 	c := &Conn{Conn: conn, limit: l, from: originOf(conn), free: l.opts.Free}
 	c.counted, c.stopCounting = context.WithCancel(context.Background())
@@ -93,8 +94,9 @@ func originOf(conn net.Conn) string {
 	return host
 }
 
-// Read counts the bytes that it has read, and returns them when it is this connection's turn. If they exceed the limit,
-// this connection may be the one that is closed.
+// Read reads from the connection, and counts the bytes against the port's limit. Before it returns them, it waits for
+// the port's read rate limit. If the port's byte limit is exceeded, connections of the heaviest client are closed. If
+// this connection is among them, Read returns net.ErrClosed. A released connection is read without any limit.
 func (c *Conn) Read(b []byte) (int, error) {
 	if c.counted.Err() != nil {
 		return c.Conn.Read(b)
@@ -125,8 +127,9 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// awaitTurn waits until the read rate allows this connection to continue. It queues on a channel instead of reserving a
-// slot at once, because closed connections would keep their reservations.
+// awaitTurn waits until the port's read rate limit allows this connection to continue, or until the connection is
+// closed or released. Connections queue on a channel, and only the first in the queue reserves a turn from the rate
+// limiter. If all of them reserved at once, closed connections would keep their reservations and delay the others.
 func (c *Conn) awaitTurn() {
 	select {
 	case c.limit.queue <- struct{}{}:
@@ -145,7 +148,8 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// removeLocked stops counting c. It may be called more than once.
+// removeLocked stops counting c and its bytes against the limit. The caller must hold l.mu. It may be called more than
+// once for the same connection.
 func (l *Limit) removeLocked(c *Conn) {
 	l.conns = slices.DeleteFunc(l.conns, func(other *Conn) bool { return other == c })
 	l.bytes -= c.bytes
@@ -153,7 +157,8 @@ func (l *Limit) removeLocked(c *Conn) {
 	c.stopCounting()
 }
 
-// updateAndEvict calls update under the lock, and then closes connections until the limits hold again.
+// updateAndEvict calls update with l.mu held. It then closes connections of the heaviest client until the numbers of
+// connections and bytes are within their limits again.
 func (l *Limit) updateAndEvict(update func()) {
 	var evicted []*Conn
 	l.mu.Lock()
@@ -165,7 +170,7 @@ func (l *Limit) updateAndEvict(update func()) {
 		}
 
 		c := heaviest(l.conns, weight)
-		_ = c.Conn.Close() // first, or it could be read like a released connection
+		_ = c.Conn.Close() // before removeLocked, after which Read would apply no limit
 		l.removeLocked(c)
 		evicted = append(evicted, c)
 	}
@@ -179,7 +184,8 @@ func (l *Limit) updateAndEvict(update func()) {
 	}
 }
 
-// heaviest returns the heaviest connection of the origin with the highest total weight. Among equals it picks the first.
+// heaviest picks the connection to evict. It finds the origin (a remote host or local uid) whose connections have the
+// highest total weight, and returns the one of them with the highest weight. Among equals it picks the first in conns.
 func heaviest(conns []*Conn, weight func(*Conn) int) *Conn {
 	byOrigin := map[string]int{}
 	for _, c := range conns {
@@ -190,9 +196,9 @@ func heaviest(conns []*Conn, weight func(*Conn) int) *Conn {
 	})
 }
 
-// Guard applies the limit to an HTTP server, and returns the listener that it must serve instead of inner. A request's
-// bytes count until it is answered, and closing a connection cancels its requests. Set the server's own ConnState and
-// ConnContext first, because Guard wraps them.
+// Guard applies the limit to an HTTP server, and returns the listener that the server must use instead of inner. The
+// bytes of a request count against the limit until the request is answered. Closing a connection cancels its requests.
+// If the server has its own ConnState or ConnContext, set them before the call, because Guard wraps them.
 func (l *Limit) Guard(server *http.Server, inner net.Listener) net.Listener {
 	connState := server.ConnState
 	server.ConnState = func(conn net.Conn, state http.ConnState) {
@@ -221,7 +227,8 @@ func (l *Limit) Guard(server *http.Server, inner net.Listener) net.Listener {
 	return listener{inner, l}
 }
 
-// countedConn returns the Conn beneath a connection that a guarded server has accepted.
+// countedConn returns the [Conn] beneath conn, unwrapping TLS if necessary. conn must have been accepted by a listener
+// from [Limit.Guard].
 func countedConn(conn net.Conn) *Conn {
 	if secure, ok := conn.(*tls.Conn); ok {
 		conn = secure.NetConn()
@@ -238,6 +245,7 @@ type listener struct {
 	limit *Limit
 }
 
+// Accept accepts the next connection, limits its kernel buffers if it is TCP, and counts it against the limit.
 func (l listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
@@ -249,8 +257,8 @@ func (l listener) Accept() (net.Conn, error) {
 	return l.limit.Add(conn), nil
 }
 
-// Logger returns a logger for messages that unauthenticated clients can cause. It passes a burst of lines, and then one
-// every ten seconds. The others are logged at level debug.
+// Logger returns a rate-limited version of l, for messages that unauthenticated clients can cause. It logs a burst of
+// 20 lines at their own level, and then one every ten seconds. The other lines are demoted to level debug.
 func Logger(l *slog.Logger) *slog.Logger {
 	return slog.New(rateLimitedHandler{l.Handler(), rate.NewLimiter(rate.Every(10*time.Second), 20)})
 }
@@ -260,6 +268,7 @@ type rateLimitedHandler struct {
 	lines *rate.Limiter
 }
 
+// Handle passes the record on to the wrapped handler, demoted to level debug if the rate limit is exceeded.
 func (h rateLimitedHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level > slog.LevelDebug && !h.lines.Allow() {
 		r.Level = slog.LevelDebug

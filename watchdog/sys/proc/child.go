@@ -75,8 +75,9 @@ func Start(cmd *exec.Cmd, opts ChildOptions) (*Child, error) {
 	return child, nil
 }
 
-// fork starts cmd, and returns a channel that is closed once it has exited. The kernel sends the
-// parent-death signal when the forking thread ends, not the process, so that thread is kept until then.
+// fork starts cmd, and returns a channel that is closed once the child has exited. It does not reap the child.
+// prepareThread, if not nil, first runs on the thread that forks. That thread is kept alive until the child exits,
+// because the kernel sends the parent-death signal as soon as the forking thread ends, even if its process lives on.
 func fork(cmd *exec.Cmd, prepareThread func() error) (<-chan struct{}, error) {
 	started := make(chan error, 1)
 	exited := make(chan struct{})
@@ -110,6 +111,8 @@ func fork(cmd *exec.Cmd, prepareThread func() error) (<-chan struct{}, error) {
 	return exited, <-started
 }
 
+// waitWithoutReaping waits until the child process pid has exited, and leaves it a zombie, so that its PID is not
+// reused yet.
 func waitWithoutReaping(pid int) {
 	for {
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
@@ -119,7 +122,8 @@ func waitWithoutReaping(pid int) {
 	}
 }
 
-// reap kills the rest of the process group first, while the zombie still reserves the group's ID.
+// reap kills the rest of the exited child's process group, then reaps the child and returns the result of cmd.Wait. The
+// order matters: until the child is reaped, its PID, which is also the group's ID, cannot be reused.
 func (c *Child) reap(cmd *exec.Cmd) error {
 	c.mu.Lock()
 	c.exited = true
@@ -129,7 +133,8 @@ func (c *Child) reap(cmd *exec.Cmd) error {
 	return cmd.Wait()
 }
 
-// Signal may be called at any time. SIGKILL goes to the whole group.
+// Signal sends sig to the child, and SIGKILL to the child's whole process group. It does nothing once the child has
+// exited, so it may be called at any time.
 func (c *Child) Signal(sig syscall.Signal) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,7 +148,8 @@ func (c *Child) Signal(sig syscall.Signal) {
 	_ = syscall.Kill(c.PID, sig)
 }
 
-// Kill kills the child and waits until it has been reaped. It may be called more than once.
+// Kill kills the child and its process group, and waits until the child has been reaped. It returns an error if that
+// takes longer than killTimeout. It may be called more than once.
 func (c *Child) Kill() error {
 	c.Signal(syscall.SIGKILL)
 
@@ -155,8 +161,9 @@ func (c *Child) Kill() error {
 	}
 }
 
-// Command returns a short-lived command in its own process group, which is killed when ctx ends. Unlike a
-// Child's group, it survives a normal exit: an operator's start script leaves mysqld running in it.
+// Command returns a command for a short-lived program, which will run in its own process group. The whole group is
+// killed if ctx ends while the program runs. If the program exits by itself, the rest of the group keeps running,
+// unlike that of a [Child], because an operator's start script leaves mysqld running in the group.
 func Command(ctx context.Context, argv []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -165,7 +172,8 @@ func Command(ctx context.Context, argv []string) *exec.Cmd {
 	return cmd
 }
 
-// Run runs a Command so that it is killed when this process dies. start is exec.Cmd.Start or a wrapper.
+// Run starts cmd, which must come from [Command], and waits for it to exit. The kernel kills the command if the calling
+// process dies. start is exec.Cmd.Start, or a function that wraps it.
 func Run(cmd *exec.Cmd, start func(*exec.Cmd) error) error {
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 
@@ -183,8 +191,9 @@ func onLockedThread(f func() error) error {
 	return f()
 }
 
-// OnDisposableThread runs f on a thread that ends with it, so that f may change the thread's user or
-// namespaces. That is never the main thread, whose user and mounts /proc shows as those of the process.
+// OnDisposableThread runs f on an OS thread that is destroyed when f returns, so that f may change the thread's user or
+// namespaces. It never uses the main thread, because /proc shows the user and mounts of that thread as those of the
+// whole process.
 func OnDisposableThread(f func() error) error {
 	result := make(chan error)
 	go func() {

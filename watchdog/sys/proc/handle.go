@@ -34,7 +34,7 @@ func (h *Handle) Close() error {
 	return err
 }
 
-// CheckExists returns unix.ESRCH if the process has been reaped.
+// CheckExists returns nil if the process still exists, even as a zombie, and unix.ESRCH once it has been reaped.
 func (h *Handle) CheckExists() error {
 	return unix.PidfdSendSignal(h.fd, 0, nil, 0)
 }
@@ -65,7 +65,8 @@ func (h *Handle) Wait(ctx context.Context) error {
 	}
 }
 
-// WaitForDying is Wait with a fixed timeout, for a process that has been killed or is already exiting.
+// WaitForDying waits until a process that has been killed, or is already exiting, has exited. It returns an error if
+// the process still exists after killTimeout.
 func (h *Handle) WaitForDying() error {
 	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
 	defer cancel()

@@ -35,7 +35,8 @@ func RecordOf(pid int) (Record, error) {
 	return Record{PID: pid, Start: strconv.FormatUint(stat.StartTicks, 10), Boot: boot}, err
 }
 
-// Identity converts the record. An empty or malformed one identifies no process.
+// Identity returns the [Identity] of the process that the record describes. For an empty or malformed record it returns
+// the zero Identity, which matches no process.
 func (r Record) Identity() Identity {
 	ticks, err := strconv.ParseUint(r.Start, 10, 64)
 	if err != nil {
@@ -44,7 +45,8 @@ func (r Record) Identity() Identity {
 	return Identity{BootID: r.Boot, PID: r.PID, StartTicks: ticks}
 }
 
-// Exited reports whether the process is known to have exited. A zombie has.
+// Exited reports whether the process is known to have exited. That includes a zombie, a reboot of the host, and a PID
+// that now belongs to another process. It returns false if /proc cannot tell.
 func (i Identity) Exited() bool {
 	stat, err := ReadStat(i.PID)
 	switch {
@@ -56,8 +58,8 @@ func (i Identity) Exited() bool {
 	return stat.StartTicks != i.StartTicks || stat.State == 'Z'
 }
 
-// Kill sends SIGKILL unless the process is known to have exited, and does not wait. Fencing uses it, and
-// must kill when in doubt.
+// Kill sends SIGKILL to the process unless it is known to have exited, and does not wait. The signal is sent even if
+// /proc cannot confirm the identity, because fencing a primary relies on this method and must kill when in doubt.
 func (i Identity) Kill() error {
 	handle, err := Open(i.PID)
 	if err == nil {
@@ -74,8 +76,9 @@ func (i Identity) Kill() error {
 	return handle.Signal(unix.SIGKILL)
 }
 
-// Find opens the process only if it is certainly the identified one, and never process 1. It also finds
-// a zombie, whose other threads may still be writing.
+// Find returns a handle of the identified process, which the caller must close. found is true only if the boot ID, PID
+// and start time all match, and never for process 1. A zombie is found too, because its other threads may still be
+// writing.
 func (i Identity) Find() (handle Handle, found bool, err error) {
 	if i.PID <= 1 {
 		return Handle{}, false, nil
@@ -106,7 +109,8 @@ func (i Identity) Find() (handle Handle, found bool, err error) {
 	return Handle{}, false, nil
 }
 
-// KillAndWait kills the process if Find finds it, and waits until it has exited.
+// KillAndWait kills the identified process and waits until it has exited. If no process certainly has this identity, it
+// kills nothing and found is false.
 func (i Identity) KillAndWait() (found bool, err error) {
 	handle, found, err := i.Find()
 	if !found {

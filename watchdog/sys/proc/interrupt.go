@@ -13,8 +13,9 @@ import (
 // threaded program, does not let the program block it, and ignores it if another process has sent it.
 const sigSetXID = unix.Signal(33)
 
-// InterruptThread makes a poll(2) in which a thread of another process waits fail with EINTR. It sends nothing unless
-// the thread belongs to that process and has a handler for the signal, which would otherwise kill the process.
+// InterruptThread sends a signal to the thread tid of the process pid, so that a poll(2) in which the thread waits
+// fails with EINTR. It returns an error and sends nothing if the thread does not belong to that process or has no
+// handler for the signal. Without a handler, the signal would kill the process.
 func InterruptThread(pid, tid int) error {
 	caught, err := caughtSignals(pid, tid)
 	if err != nil {
@@ -29,7 +30,8 @@ func InterruptThread(pid, tid int) error {
 	return nil
 }
 
-// caughtSignals returns the signals that have a handler. Bit 0 is signal 1.
+// caughtSignals returns a bit mask of the signals for which the thread tid of the process pid has a handler. Bit 0 is
+// signal 1.
 func caughtSignals(pid, tid int) (uint64, error) {
 	status, err := os.ReadFile(Path(pid, "task/"+strconv.Itoa(tid)+"/status"))
 	if err != nil {

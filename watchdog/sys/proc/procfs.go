@@ -37,7 +37,8 @@ type Stat struct {
 	StartTicks uint64 // clock ticks from boot to the start of the process
 }
 
-// Dying reports whether the process only waits to be reaped, or for its last threads to exit.
+// Dying reports whether the process is a zombie or dead: all that remains is for its last threads to exit and for its
+// parent to reap it.
 func (s Stat) Dying() bool {
 	return s.State == 'Z' || s.State == 'X'
 }
@@ -70,8 +71,8 @@ func Owner(pid int) (uid, gid uint32, err error) {
 	return uint32(status.UIDs[effective]), uint32(status.GIDs[effective]), nil
 }
 
-// Args returns the command line of a process, which has at least one element. procfs would drop empty
-// arguments at the end, and the command line is used to start another server.
+// Args returns the command line of a process, which has at least one element. Callers start another server with it, so
+// it must be exact. The procfs library is not used, because it drops empty arguments at the end.
 func Args(pid int) ([]string, error) {
 	cmdline, err := os.ReadFile(Path(pid, "cmdline"))
 	return strings.Split(strings.TrimSuffix(string(cmdline), "\x00"), "\x00"), err
@@ -95,8 +96,9 @@ func readBootID() (string, error) {
 	return strings.TrimSpace(string(id)), nil
 }
 
-// InitStartTime returns when process 1 of this host or container started; no earlier process survived
-// that. It is zero if unknown, or if this is process 1, because mysqld may then run in another container.
+// InitStartTime returns when process 1 of this host or container started. No process from before that time can still be
+// running here. The result is zero if the time is unknown. It is also zero if the calling process is itself process 1,
+// because mysqld may then run in another container.
 func InitStartTime() time.Time {
 	const tick = time.Second / 100 // USER_HZ
 
@@ -134,8 +136,8 @@ func Mounts() ([]Mount, error) {
 	return ParseMounts(string(mountinfo))
 }
 
-// ParseMounts parses a mountinfo file. procfs does not unescape paths, and rejects the whole file if the
-// options of any mount contain a space.
+// ParseMounts parses the content of a mountinfo file. The procfs library is not used, because it does not unescape
+// paths, and rejects the whole file if the options of any mount contain a space.
 func ParseMounts(mountinfo string) ([]Mount, error) {
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 

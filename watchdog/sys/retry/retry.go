@@ -24,8 +24,8 @@ func UntilNextTick(interval time.Duration) time.Duration {
 	return now.Truncate(interval).Add(interval).Sub(now)
 }
 
-// Until calls try at least once, and then at every interval until it reports done, the timeout has passed, or ctx is
-// cancelled. It returns the error of the last call.
+// Until calls try at least once, and then at every interval until try reports done, the timeout has passed, or ctx is
+// cancelled. It returns the error of the last call of try, which may be nil even after a timeout or cancellation.
 func Until(ctx context.Context, timeout, interval time.Duration, try func() (done bool, err error)) error {
 	deadline := time.Now().Add(timeout)
 	for {
@@ -36,8 +36,8 @@ func Until(ctx context.Context, timeout, interval time.Duration, try func() (don
 	}
 }
 
-// SinceBoot is the clock for leases. Unlike Go's monotonic clock, it keeps running while the machine is suspended, and
-// is the same in all processes.
+// SinceBoot returns the time since the host booted. Leases are timed with this clock because, unlike Go's monotonic
+// clock, it keeps running while the machine is suspended, and is the same in all processes.
 func SinceBoot() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

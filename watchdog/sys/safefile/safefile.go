@@ -23,24 +23,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Open opens the file at path for reading, as OpenAt does.
+// Open opens the regular file at path for reading. It refuses a symbolic link as the last element of path. It also
+// refuses a hard link to a file that the users who can write to its directory may not read.
 func Open(path string) (*os.File, error) {
 	return openPath(path, unix.O_NOFOLLOW, true)
 }
 
-// OpenFollowingLinks is like [Open], for a file that an administrator may have put behind a symbolic link. Such a link
-// is checked like a hard link.
+// OpenFollowingLinks opens the regular file at path for reading. Unlike [Open], it accepts a symbolic link, which an
+// administrator may have put there. It refuses a symbolic or hard link to a file that the users who can write to the
+// link's directory may not read.
 func OpenFollowingLinks(path string) (*os.File, error) { return openPath(path, 0, true) }
 
-// OpenAt opens a file in dir for reading. It follows no symbolic link, and refuses a hard link to a file that the
-// directory's writers cannot read.
+// OpenAt opens the regular file name in dir for reading. It refuses a symbolic link. It also refuses a hard link to a
+// file that the users who can write to dir may not read.
 func OpenAt(dir *os.File, name string) (*os.File, error) {
 	return open(dir, name, unix.O_RDONLY|unix.O_NOFOLLOW, true)
 }
 
-// OpenAnyOwnerAt is like [OpenAt] with open(2) flags, but accepts any owner's file. The caller must not disclose its
-// content: it may lock, sync or parse the file, or copy it with its owner and mode. Before writing, it must check the
-// owner and [HardLinked].
+// OpenAnyOwnerAt opens the regular file name in dir with the given open(2) flags, and refuses a symbolic link. Unlike
+// [OpenAt], it accepts a hard link to any user's file. The caller must therefore not disclose the content: it may lock,
+// sync or parse the file, or copy it with its owner and mode. Before writing, the caller must check the owner and
+// [HardLinked].
 func OpenAnyOwnerAt(dir *os.File, name string, flags int) (*os.File, error) {
 	return open(dir, name, flags|unix.O_NOFOLLOW, false)
 }
@@ -58,7 +61,8 @@ func ReadConfigFile(path string) ([]byte, error) {
 	return ReadAll(f, maxConfigFileBytes)
 }
 
-// ReadFile opens a file with [Open], and reads it with [ReadAll].
+// ReadFile returns the content of the regular file at path. It fails if the file is larger than maxBytes, or is a link
+// that [Open] refuses.
 func ReadFile(path string, maxBytes int64) ([]byte, error) {
 	f, err := Open(path)
 	if err != nil {
@@ -88,8 +92,9 @@ func Tail(f *os.File, maxBytes int64) string {
 	return string(end)
 }
 
-// HardLinked reports whether an open file, whose stat is st, has another name than the one that it was opened by. The
-// link count is not enough, because a planted name may have been removed since the open.
+// HardLinked reports whether the open file f, whose stat is st, has a name other than the one by which it was opened. A
+// link count of 1 does not rule that out: a user may have planted a hard link, and removed it after f was opened
+// through it. In that case /proc shows f's name as deleted.
 func HardLinked(f *os.File, st *unix.Stat_t) bool {
 	if st.Nlink != 1 {
 		return st.Nlink > 1
@@ -98,7 +103,8 @@ func HardLinked(f *os.File, st *unix.Stat_t) bool {
 	return err != nil || strings.HasSuffix(name, " (deleted)")
 }
 
-// openPath opens the parent directory of path, and then the file within it as [open] does.
+// openPath opens the regular file at path with the given open(2) flags. With checkLinks, it refuses a link to a file
+// that the users who can write to the parent directory may not read.
 func openPath(path string, flags int, checkLinks bool) (*os.File, error) {
 	parent, name := filepath.Split(path)
 	dir, err := os.OpenFile(parent+".", unix.O_PATH|unix.O_DIRECTORY, 0)
@@ -113,8 +119,10 @@ func openPath(path string, flags int, checkLinks bool) (*os.File, error) {
 	return open(dir, name, flags, checkLinks)
 }
 
-// open inspects an entry through an O_PATH descriptor, which has no side effects, and then reopens that same inode,
-// whatever has the name by then. With checkLinks, it refuses a link to a file that the directory's writers cannot read.
+// open opens the entry name in dir with the given open(2) flags, and fails unless it is a regular file. With
+// checkLinks, it also refuses a link to a file that the users who can write to dir may not read. It first inspects the
+// entry through an O_PATH descriptor, which has no side effects. It then reopens that descriptor, so that it gets the
+// inspected file even if the name has been replaced meanwhile.
 func open(dir *os.File, name string, flags int, checkLinks bool) (*os.File, error) {
 	path := filepath.Join(dir.Name(), name)
 	fd, err := unix.Openat(int(dir.Fd()), name, unix.O_PATH|unix.O_CLOEXEC|flags&unix.O_NOFOLLOW, 0)
@@ -148,8 +156,9 @@ func open(dir *os.File, name string, flags int, checkLinks bool) (*os.File, erro
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// unreadableByDirWriters reports whether a user who can create entries in dir cannot read file. Group memberships are
-// not known here, so in a directory that root shares with a group, only root's own files count.
+// unreadableByDirWriters reports whether some user who can create entries in dir has no permission to read file. If dir
+// belongs to root and is writable by a group or by all, it is not known here who those users are. The result is then
+// true only for a file that root owns.
 func unreadableByDirWriters(dir, file *unix.Stat_t) bool {
 	switch {
 	case file.Mode&unix.S_IROTH != 0, file.Mode&unix.S_IRGRP != 0 && file.Gid == dir.Gid && dir.Gid != 0:

@@ -33,11 +33,13 @@ func WithObserver(ctx context.Context, observe func(Status)) context.Context {
 	return context.WithValue(ctx, observerKey{}, observe)
 }
 
-// Report tells the observer of ctx, if there is one, about work that this process does itself.
+// Report passes status to the function that [WithObserver] has stored in ctx, if there is one. It is for work that the
+// calling process does itself, which no [Watch] reports.
 func Report(ctx context.Context, status Status) {
 	observerOf(ctx)(status)
 }
 
+// observerOf returns the function that [WithObserver] has stored in ctx, or one that does nothing.
 func observerOf(ctx context.Context) func(Status) {
 	if observe, ok := ctx.Value(observerKey{}).(func(Status)); ok {
 		return observe

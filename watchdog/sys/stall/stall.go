@@ -48,13 +48,15 @@ type Options struct {
 	Timeout time.Duration
 }
 
-// Process returns an [Options.PID] for a process that is already known.
+// Process returns a function that always returns pid, for use as [Options.PID] if the process to watch is already
+// known.
 func Process(pid int) func(context.Context) int {
 	return func(context.Context) int { return pid }
 }
 
-// Watch returns a child of ctx that is cancelled with [ErrStalled] when the process stalls. It does not signal the
-// process. It reports to the observer of ctx until stop is called.
+// Watch monitors the process that opts names, and returns a child of ctx that is cancelled with [ErrStalled] once the
+// process has made no progress for opts.Timeout. It does not signal the process. Until stop is called, it also passes
+// the progress to the function that [WithObserver] has stored in ctx, if any.
 func Watch(ctx context.Context, opts Options) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
@@ -66,7 +68,8 @@ func Watch(ctx context.Context, opts Options) (_ context.Context, stop func()) {
 	}
 }
 
-// Run calls wait under [Watch]. If a stall makes wait fail, the error says so.
+// Run calls wait with a context that is cancelled if the process that opts names makes no progress for opts.Timeout;
+// see [Watch]. It returns the error of wait, which also wraps [ErrStalled] if the process has stalled.
 func Run(ctx context.Context, opts Options, wait func(context.Context) error) error {
 	ctx, stop := Watch(ctx, opts)
 	defer stop()
@@ -78,7 +81,9 @@ func Run(ctx context.Context, opts Options, wait func(context.Context) error) er
 	return err
 }
 
-// watch returns when the process stalls or ctx ends.
+// watch samples the I/O and CPU use of the process that opts names, and passes each status to the observer in ctx. It
+// returns an error that wraps [ErrStalled] once the process has made no progress for opts.Timeout, or nil when ctx
+// ends.
 func watch(ctx context.Context, opts Options) error {
 	observe := observerOf(ctx)
 	defer observe(Status{})
@@ -127,7 +132,10 @@ func newTracker(timeout time.Duration, now time.Time) *tracker {
 	return &tracker{timeout: timeout, started: now, progressAt: now, ioAt: now}
 }
 
-// add takes a sample and reports whether it shows progress.
+// add records the sample u of a process's resource usage, and reports whether the process has made progress. Progress
+// is enough I/O since the last progress. Using the CPU or waiting for a disk counts too, but only for a limited time
+// after the last such I/O. Nothing counts once the PID has changed so often that more than maxProcesses processes were
+// seen.
 func (t *tracker) add(u usage, now time.Time) bool {
 	if u.pid == 0 {
 		return false

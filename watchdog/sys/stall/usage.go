@@ -22,7 +22,8 @@ type usage struct {
 	waitsForDisk bool
 }
 
-// readUsage samples a process tree. It sets waitsForDisk only if checkThreads is set.
+// readUsage returns the I/O and CPU time of the process pid and its descendants, added up. Only with checkThreads does
+// it also check whether any of their threads is waiting for a disk.
 func readUsage(pid int, checkThreads bool) usage {
 	if pid <= 0 {
 		return usage{}
@@ -49,7 +50,8 @@ func readUsage(pid int, checkThreads bool) usage {
 	return total
 }
 
-// tree returns pid and the descendants of its main thread, which is where a wrapper script has mysqld.
+// tree returns pid and the PIDs of its descendants. It follows only the children of each process's main thread, which
+// is enough to find a mysqld that a wrapper script has started.
 func tree(pid int) []int {
 	pids := []int{pid}
 	children, _ := os.ReadFile(proc.Path(pid, "task/"+strconv.Itoa(pid)+"/children"))
@@ -61,8 +63,9 @@ func tree(pid int) []int {
 	return pids
 }
 
-// readIO returns the bytes that a process has read and written. Without CAP_SYS_PTRACE, the kernel shows them only to
-// the process's own user, and only if that reader has all of the process's capabilities.
+// readIO returns the number of bytes that a process has read and written. If the kernel refuses to show the counters,
+// it tries again as the process's owner. Without CAP_SYS_PTRACE, the kernel shows them only to a reader that has the
+// same user and all of the process's capabilities.
 func readIO(process procfs.Proc) (int64, error) {
 	counters, err := process.IO()
 	if err != nil {
@@ -76,11 +79,12 @@ func readIO(process procfs.Proc) (int64, error) {
 		})
 	}
 
-	// The character counts miss asynchronous and memory-mapped I/O, and the others miss the page cache.
+	// RChar and WChar miss asynchronous and memory-mapped I/O. ReadBytes and WriteBytes miss what the page cache serves.
 	return int64(max(counters.RChar, counters.ReadBytes) + max(counters.WChar, counters.WriteBytes)), err
 }
 
-// waitsForDisk reports whether a thread is in uninterruptible sleep. No counter moves during a long fsync.
+// waitsForDisk reports whether any thread of the process pid is in uninterruptible sleep. That is the only sign of
+// activity during a long fsync, in which no I/O or CPU counter moves.
 func waitsForDisk(pid int) bool {
 	threads, _ := procfs.AllThreads(pid)
 	return slices.ContainsFunc(threads, func(thread procfs.Proc) bool {

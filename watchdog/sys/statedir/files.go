@@ -49,7 +49,8 @@ func Store(path string, v any) error {
 	return Save(path, append(b, '\n'))
 }
 
-// Load reads a file that [Store] has written into v. exists is false if there is no such file.
+// Load decodes the JSON file at path, as written by [Store], into v. If there is no such file, exists is false and err
+// is nil.
 func Load(path string, v any) (exists bool, err error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {

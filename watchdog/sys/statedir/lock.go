@@ -45,8 +45,8 @@ func Lock(stateDir string, timeout time.Duration) (unlock func() error, err erro
 // tempFileName matches the temporary files of an atomic write.
 var tempFileName = regexp.MustCompile(`^\.[a-z-]+\.(json|secret)[0-9]+$`)
 
-// removeTempFiles cleans up after a process that was killed during a write, because such a file may contain a password.
-// A failure is ignored, and the next start tries again.
+// removeTempFiles removes the temporary files that a process left in stateDir when it was killed during a write. Such a
+// file may contain a password. A failure is ignored, and the next start tries again.
 func removeTempFiles(stateDir string) {
 	entries, _ := os.ReadDir(stateDir)
 	for _, e := range entries {

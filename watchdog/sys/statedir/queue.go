@@ -35,8 +35,9 @@ type queuedWrite struct {
 	err       error // set before done is closed
 }
 
-// Write submits write and returns its result, or that of the newer write that replaced it. It returns [ErrTimeout]
-// after timeout, or at once if an earlier write has already taken that long. The write stays queued in that case.
+// Write queues the function write, waits for it, and returns its result. If a newer write replaces it before it starts,
+// the result is that of the newer one. Write returns [ErrTimeout] after timeout, or at once if the write ahead of it
+// has already been running for that long. The function then stays queued, and may still run.
 func (q *Queue) Write(timeout time.Duration, write func() error) error {
 	queued, stalledFor := q.submit(write)
 	if stalledFor >= timeout || !closedWithin(queued.done, timeout) {
@@ -48,7 +49,8 @@ func (q *Queue) Write(timeout time.Duration, write func() error) error {
 // Submit queues write without waiting for it.
 func (q *Queue) Submit(write func() error) { q.submit(write) }
 
-// submit also returns how long the write that is ahead of this one has been running.
+// submit starts write in the background if the queue is idle. Otherwise write becomes the next to run, and replaces any
+// write that was waiting. It returns the queue entry to wait for, and how long the write ahead of it has been running.
 func (q *Queue) submit(write func() error) (queued *queuedWrite, stalledFor time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -65,7 +67,8 @@ func (q *Queue) submit(write func() error) (queued *queuedWrite, stalledFor time
 	return q.next, time.Since(q.running.startedAt)
 }
 
-// start runs w, and then the write that is waiting by then. The caller holds q.mu.
+// start runs w in a new goroutine. When w has finished, that goroutine starts the next write, if one is waiting. The
+// caller must hold q.mu.
 func (q *Queue) start(w *queuedWrite) {
 	w.startedAt = time.Now()
 	q.running, q.next = w, nil
@@ -94,12 +97,14 @@ func (q *Queue) Wait() {
 	}
 }
 
+// current returns the write that is running, or nil if the queue is idle.
 func (q *Queue) current() *queuedWrite {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.running
 }
 
+// closedWithin waits up to timeout for done to be closed, and reports whether it was.
 func closedWithin(done <-chan struct{}, timeout time.Duration) bool {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

@@ -18,8 +18,10 @@ type Reader[T any] struct {
 	lastSeq uint64 // which read returned last; 0 if none has completed
 }
 
-// Read returns the result of read. After timeout, or at once while an earlier read is overdue, it returns the last
-// result and [ErrTimeout]. That is the zero value if no read has completed yet.
+// Read calls read in the background, and returns its result. If read takes longer than timeout, Read returns the result
+// of the last completed read, or the zero value, with [ErrTimeout]. It does the same at once, without calling read,
+// while an earlier read that has timed out is still running. Until a first read has completed, the timeout is at least
+// firstReadTimeout.
 func (r *Reader[T]) Read(timeout time.Duration, read func() T) (T, error) {
 	r.mu.Lock()
 	if r.overdue > 0 {

@@ -21,7 +21,8 @@ const (
 	lastPort  = 65535
 )
 
-// Port reserves a port as Reserve does, and fails the test if it cannot.
+// Port returns a free loopback port that stays reserved until this process exits; see [Reserve]. It fails the test if
+// there is none.
 func Port(t testing.TB) int {
 	t.Helper()
 	port, err := Reserve()
@@ -69,6 +70,7 @@ func ephemeralRange() (low, high int, err error) {
 	return low, high, nil
 }
 
+// reserveFirst reserves and returns the first of ports that is neither in use nor reserved.
 func reserveFirst(ports []int) (int, error) {
 	for _, port := range ports {
 		err := reserve(port)
@@ -82,8 +84,11 @@ func reserveFirst(ports []int) (int, error) {
 	return 0, errors.New("reserve a port: all ports are in use")
 }
 
+// reserve takes a lock on port that other test processes respect, and checks that the port is free for TCP and UDP on
+// 127.0.0.1. If it is, the lock is kept until this process exits. The error is EADDRINUSE if the port is reserved or in
+// use.
 func reserve(port int) error {
-	// A child that is forked while a probe is open would keep the port bound until its exec.
+	// Block forks: a child that is forked while a probe socket below is open would keep the port bound until its exec.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 
@@ -106,6 +111,7 @@ func reserve(port int) error {
 	return nil
 }
 
+// bind creates a socket, binds it to address, and returns its file descriptor.
 func bind(family, socketType int, address syscall.Sockaddr) (int, error) {
 	fd, err := syscall.Socket(family, socketType|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// Integration leaves the test to `make integration`. Call it in a test that needs a database server,
-// an additional binary or a namespace, or that takes more than a few seconds.
+// Integration skips the test under `go test -short`, so that it runs only with the integration tests (`make
+// integration`). Call it in a test that needs a database server, an additional binary or a namespace, or that takes
+// more than a few seconds.
 func Integration(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
@@ -17,8 +18,8 @@ func Integration(t testing.TB) {
 	}
 }
 
-// ServerDir marks the test as an integration test and returns the directory into which `make lab`
-// unpacks an engine. The directory may not exist.
+// ServerDir returns the directory into which `make lab` unpacks the binaries of the database server named engine. The
+// directory may not exist. Under `go test -short`, it skips the test instead.
 func ServerDir(t testing.TB, engine string) string {
 	t.Helper()
 	Integration(t)

@@ -21,9 +21,9 @@ import (
 // stopTimeout is how long running requests may take at shutdown.
 const stopTimeout = 5 * time.Second
 
-// Listen creates a Unix socket that never has wider permissions than mode: it is bound in a private directory, and then
-// renamed. Group permissions apply to the group of its directory. The socket replaces any existing entry, and is not
-// removed on Close.
+// Listen listens on a Unix socket at path with the permissions mode. The socket never has wider permissions, because it
+// is bound in a private directory and then renamed. If mode gives a group access, that is the group of the socket's
+// directory. The socket replaces any existing entry, and is not removed on Close.
 func Listen(path string, mode fs.FileMode) (*net.UnixListener, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(path), ".s") // short, as a socket's path may have 107 bytes
 	if err != nil {
@@ -62,8 +62,9 @@ func publish(temp, path string, mode fs.FileMode) error {
 	return os.Rename(temp, path)
 }
 
-// ServeUntil calls serve, which must run the server, until it fails or ctx is cancelled. It then calls onStop, and gives
-// running requests a few seconds to finish. It returns nil if ctx was cancelled.
+// ServeUntil runs server by calling serve, until serve fails or ctx is cancelled. It then calls onStop, gives running
+// requests a few seconds to finish, and shuts the server down. It returns nil if ctx was cancelled, and the error of
+// serve otherwise.
 func ServeUntil(ctx context.Context, server *http.Server, serve func() error, onStop func()) error {
 	server.BaseContext = func(net.Listener) context.Context { return context.WithoutCancel(ctx) }
 

@@ -19,8 +19,9 @@ type Interrupted struct {
 	Journal  *journal.Journal
 }
 
-// New creates a live datadir and a staged clone, and a journal at the given step, which is not saved yet. Each
-// directory has a file named "which" that contains "old" or "new".
+// New creates the files of an interrupted rebuild: a live datadir and a staged clone. Each has a file named "which",
+// which contains "old" in the datadir and "new" in the clone. The returned journal is at the given step, with its Done
+// field set to done, and is not saved yet.
 func New(t *testing.T, step state.Step, done bool) Interrupted {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
@@ -82,7 +83,7 @@ func (r Interrupted) Load(t *testing.T) *journal.Journal {
 	return j
 }
 
-// LiveData returns which data is at the datadir's path: old or new.
+// LiveData returns "old" if the original data is at the datadir's path, and "new" if the clone has been swapped in.
 func (r Interrupted) LiveData(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(r.Journal.Live.Path, "which"))
@@ -92,7 +93,7 @@ func (r Interrupted) LiveData(t *testing.T) string {
 	return string(text)
 }
 
-// StagingArea returns the staging area beside the datadir.
+// StagingArea returns the directory beside the datadir in which a rebuild stages its clone.
 func (r Interrupted) StagingArea(t *testing.T) datadir.StagingArea {
 	t.Helper()
 	area, err := datadir.StagingAreaFor(r.Journal.Live.Path, "")

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// AssertRoundTrip checks that a stored format is still compatible. It decodes a file of the first
-// release, in which every field is set, into target and encodes it again. Every value must survive,
-// except those at the JSON paths listed in converted.
+// AssertRoundTrip checks that target's type can still read and write a stored format without losing a value. file must
+// be JSON as the first release wrote it, with every field set. The file is decoded into target and encoded again. The
+// test fails if any value has changed, except at the JSON paths listed in converted.
 func AssertRoundTrip(t *testing.T, file string, target any, converted ...string) {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -36,7 +36,8 @@ func AssertRoundTrip(t *testing.T, file string, target any, converted ...string)
 	assertContains(t, "", want, got, converted)
 }
 
-// assertContains checks recursively that got has every value of want.
+// assertContains fails the test unless the decoded JSON got has every value of want, at any depth. path is the position
+// of both in the document, such as ".a.b". The paths in converted are skipped.
 func assertContains(t *testing.T, path string, want, got any, converted []string) {
 	t.Helper()
 	if slices.Contains(converted, path) {

@@ -11,8 +11,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// NewOnMountPoint is [New] for a datadir that is a mount point, with the binary logs in the separate
-// directory logs. With externalDataHome, the system tablespace is there too. Nothing is really mounted,
+// NewOnMountPoint creates and saves a rebuild that was interrupted before swapping the clone into a datadir that is a
+// mount point. The clone is therefore staged inside the datadir. The binary logs are in a separate directory, which is
+// returned as logs. With externalDataHome, the system tablespace is in that directory too. Nothing is really mounted,
 // which makes no difference once the staging area has been chosen.
 func NewOnMountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string) {
 	t.Helper()

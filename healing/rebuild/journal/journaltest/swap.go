@@ -14,8 +14,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// NewWithExternalLogs is [New] with the binary logs in the separate directory logs. The old logs are live and the
-// new ones staged. The directory also holds an unrelated file, which a swap must not move.
+// NewWithExternalLogs creates and saves a rebuild that was interrupted before swapping in the clone, on a server whose
+// binary logs are outside the datadir. Their directory is returned as logs. The old binary logs are in place, and those
+// of the clone are staged. The directory also holds an unrelated error.log, which a swap must not move.
 func NewWithExternalLogs(t *testing.T) (r Interrupted, logs string) {
 	t.Helper()
 	r = New(t, state.StepSwap, false)
@@ -41,7 +42,8 @@ func NewWithExternalLogs(t *testing.T) (r Interrupted, logs string) {
 	return r, logs
 }
 
-// LiveDataAndLogs describes which data and which binary logs are live.
+// LiveDataAndLogs returns a text such as "new data, old logs", which says whether the datadir and the directory logs
+// hold the original files or the clone's. It fails the test if the unrelated error.log in logs was moved or changed.
 func (r Interrupted) LiveDataAndLogs(t *testing.T, logs string) string {
 	t.Helper()
 	if text, err := os.ReadFile(filepath.Join(logs, "error.log")); err != nil || string(text) != "foreign" {
@@ -63,8 +65,8 @@ func (r Interrupted) Update(change func(*journal.Journal)) error {
 // simulatedCrash is the panic value that simulates a crash at a failpoint.
 type simulatedCrash struct{}
 
-// SwapUntil applies the swap and simulates a crash at the given failpoint. If point is empty, the swap
-// completes.
+// SwapUntil swaps the staged clone with the live datadir, and simulates a crash at the failpoint named point. If point
+// is empty, the swap completes.
 func (r Interrupted) SwapUntil(t *testing.T, point string) {
 	t.Helper()
 	r.CrashWhen(t, (*swap.Swap).Apply, func(at string) bool { return at == point })
