@@ -3,7 +3,7 @@
 // limits and schema comparison.
 //
 // It does not talk to servers or peers, and leaves healing decisions to package policy. Of resilver's packages it
-// may import only config, state and series.
+// may import only state, series and the config packages.
 //
 // Many types are stored in Raft or sent to sidecars of other releases. Their JSON names must not change, and
 // therefore often differ from the Go names.
