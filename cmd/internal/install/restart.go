@@ -114,7 +114,7 @@ func (p *planner) restartServer(ctx context.Context) error {
 		return fmt.Errorf("mysqld did not start (%w), and IS STILL DOWN after resilver tried its previous options (%w). See `journalctl --unit %s` on %s",
 			startErr, err, quote.Shell(p.Server.Unit), p.Node)
 	}
-	return fmt.Errorf("mysqld did not start with the new options (%w). resilver has taken them back, and mysqld is running again. Fix: correct that error on %s", startErr, p.Node)
+	return fmt.Errorf("mysqld did not start with the new options (%w). resilver has restored the previous options, and mysqld is running again. Fix: correct that error on %s", startErr, p.Node)
 }
 
 // startServer runs `systemctl VERB` on mysqld's unit, where verb is start or restart, and waits until mysqld responds.
