@@ -80,7 +80,7 @@ type Donor struct {
 func New(opts Options) (*Donor, error) {
 	switch {
 	case opts.CheckToken == nil || opts.Server == nil || opts.Threads == nil || opts.Tools == nil || opts.Logger == nil:
-		return nil, errors.New("donor: Check, Server, Threads, Tools and a logger are required")
+		return nil, errors.New("donor: CheckToken, Server, Threads, Tools and a logger are required")
 	case !filepath.IsAbs(opts.StateDir):
 		return nil, fmt.Errorf("donor: state directory %q is not an absolute path", opts.StateDir)
 	case opts.MaxPause <= 0:

@@ -89,7 +89,7 @@ func New(opts Options) (*Detector, error) {
 	missingDependency := opts.LastSeen == nil || opts.Server == nil || opts.Cluster == nil ||
 		opts.Leases == nil || opts.Peers == nil || opts.Origin == nil || opts.Logger == nil
 	if missingSetting || missingDependency {
-		return nil, errors.New("witness: a required dependency is missing")
+		return nil, errors.New("historyloss: a required dependency is missing")
 	}
 
 	saved, err := loadState(opts.StateDir)
