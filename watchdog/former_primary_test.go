@@ -127,7 +127,7 @@ func TestPromotionBetweenProbesPreventsReadOnly(t *testing.T) {
 	var tasks sync.WaitGroup
 	l.opts.Enforcer.Enforce(t.Context(), &tasks)
 	tasks.Wait()
-	if failure := l.opts.Enforcer.Outlook().Quoted; failure != "" || f.readOnlyCalls > 0 {
+	if failure := l.opts.Enforcer.FormerPrimaryCondition().Quoted; failure != "" || f.readOnlyCalls > 0 {
 		t.Errorf("closed %d times, %v", f.readOnlyCalls, failure)
 	}
 }

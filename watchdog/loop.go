@@ -95,7 +95,7 @@ func (l *Loop) Run(ctx context.Context) error {
 // task, so that reports stay current.
 func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 	// Observe.
-	wasBusy := l.Busy()
+	wasBusy := l.IgnoresProbes()
 	primary := l.opts.Leases.State().Primary
 	probeCtx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
 	obs := l.opts.Prober.Observe(probeCtx)
@@ -106,7 +106,7 @@ func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 
 	// Assess and publish.
 	now := time.Now()
-	if !wasBusy && !l.Busy() {
+	if !wasBusy && !l.IgnoresProbes() {
 		l.assess(obs, primary, now)
 	}
 	l.opts.Cluster.Publish(l.Report())
@@ -179,9 +179,9 @@ func (l *Loop) TriggerProbe() {
 	}
 }
 
-// Busy reports whether this sidecar is briefly changing mysqld, for a row repair or a role change. The loop ignores its
+// IgnoresProbes reports whether this sidecar is briefly changing mysqld, for a row repair or a role change. The loop ignores its
 // probes meanwhile, because replication threads that the sidecar has stopped would look like a fault.
-func (l *Loop) Busy() bool {
+func (l *Loop) IgnoresProbes() bool {
 	return callOptional(l.opts.Busy)
 }
 

@@ -49,9 +49,9 @@ type Healer interface {
 // ReadOnlyEnforcer sets the server read-only if it must not be writable; see role.ReadOnlyEnforcer.
 type ReadOnlyEnforcer interface {
 	Enforce(ctx context.Context, tasks *sync.WaitGroup)
-	// Outlook returns a condition that tells operators what the enforcer will do next. It is called with the loop's
+	// FormerPrimaryCondition returns a condition that tells operators what the enforcer will do next. It is called with the loop's
 	// lock held.
-	Outlook() state.Condition
+	FormerPrimaryCondition() state.Condition
 }
 
 // PrimaryConfirmer confirms the primary record with a quorum after mysqld starts; see role.Confirmer.

@@ -57,7 +57,7 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 		return next
 
 	case current.Is(state.NeedsReadOnly):
-		return l.opts.Enforcer.Outlook()
+		return l.opts.Enforcer.FormerPrimaryCondition()
 
 	case current.Has(state.NotListening):
 		return state.Condition{} // it may be in crash recovery, and its own hint says to wait

@@ -56,7 +56,7 @@ func (l *Loop) Serving() state.Serving {
 	if recordedPrimary {
 		cluster = l.opts.Leases.State()
 	}
-	busy := l.Busy()
+	busy := l.IgnoresProbes()
 	last := l.opts.Healer.Last()
 
 	l.mu.Lock()

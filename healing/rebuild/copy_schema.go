@@ -68,7 +68,7 @@ func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error 
 		}
 	}
 
-	stable := r.primarySchema.Stable(second)
+	stable := r.primarySchema.UnchangedIn(second)
 	missing := stable.Missing(cloneSchema)
 	if len(missing) == 0 {
 		return r.updateJournal(func(j *journal.Journal) {

@@ -66,10 +66,10 @@ func (s Set) Lost(now Set) Set {
 	return lost.InDomainsOf(now)
 }
 
-// At returns the GTID set of a clone. position is what the backup tool reported for the clone, and s is what the donor
+// AtClonePosition returns the GTID set of a clone. position is what the backup tool reported for the clone, and s is what the donor
 // has executed by now. A MySQL backup reports its whole set. A MariaDB backup reports only the last GTID of each
 // domain, so the GTIDs of servers that wrote before that are added from s.
-func (s Set) At(position Set) Set {
+func (s Set) AtClonePosition(position Set) Set {
 	set := position.clone()
 	for w, last := range s.mariadb {
 		_, named := position.mariadb[w]

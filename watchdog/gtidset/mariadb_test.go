@@ -66,7 +66,7 @@ func TestMariaDBMatchesTheReference(t *testing.T) {
 			"Subset":      {a.Subset(b), len(oldA.minus(oldB)) == 0},
 			"Equal":       {a.Equal(b), maps.Equal(oldA, oldB)},
 			"Lost":        {a.Lost(b), oldA.gone(oldB)},
-			"At":          {a.At(b), oldB.past(oldA)},
+			"At":          {a.AtClonePosition(b), oldB.past(oldA)},
 			"Errant":      {a.Errant(holder, primary), oldA.beyond(holder, oldB, oldReplicated).untidied(holder, primary.ServerID, oldB)},
 		} {
 			if fmt.Sprint(c.got) != fmt.Sprint(c.want) {
@@ -141,11 +141,11 @@ func TestMariaDBPositionAndCloneHistory(t *testing.T) {
 				t.Fatalf("position %s", p)
 			}
 		}
-		if whole := asMap(asSet(history).At(asSet(p))); len(whole.position().minus(p)) != 0 || len(p.minus(whole)) != 0 || len(whole.minus(history)) != 0 {
+		if whole := asMap(asSet(history).AtClonePosition(asSet(p))); len(whole.position().minus(p)) != 0 || len(p.minus(whole)) != 0 || len(whole.minus(history)) != 0 {
 			t.Fatalf("past of %s in %s is %s", p, history, whole)
 		}
 		any := anySet.Draw(t, "position")
-		part := asMap(asSet(history).At(asSet(any)))
+		part := asMap(asSet(history).AtClonePosition(asSet(any)))
 		for w, n := range part.minus(any) {
 			if until, _ := any.until(w.domain); n > until || history[w] != n {
 				t.Fatalf("past of %s in %s is %s", any, history, part)
@@ -286,7 +286,7 @@ func TestMariaDBGTIDTexts(t *testing.T) {
 	if got := modeltest.Set("0-1-90,0-2-80,1-1-3").BinlogState(); got != "0-2-80,0-1-90,1-1-3" {
 		t.Errorf("state: %s", got)
 	}
-	if got, err := gtidset.At("0-1-50,0-2-95,0-4-99,3-1-1", "0-2-80"); err != nil || got != "0-1-50,0-2-80" {
+	if got, err := gtidset.AtClonePosition("0-1-50,0-2-95,0-4-99,3-1-1", "0-2-80"); err != nil || got != "0-1-50,0-2-80" {
 		t.Errorf("past: %s, %v", got, err)
 	}
 }

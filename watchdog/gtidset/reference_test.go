@@ -133,7 +133,7 @@ func (g mariaDBGTIDSet) untidied(id, primary uint32, known mariaDBGTIDSet) maria
 	return out
 }
 
-// past is the reference for Set.At.
+// past is the reference for Set.AtClonePosition.
 func (g mariaDBGTIDSet) past(history mariaDBGTIDSet) mariaDBGTIDSet {
 	out := maps.Clone(g)
 	for w, n := range history {

@@ -19,10 +19,10 @@ func Lost(previous, now string) (string, error) {
 	return apply(Set.Lost, previous, now)
 }
 
-// At returns the GTID set of a clone, from the position that the backup tool reported and the set that the donor has
-// executed by now; see [Set.At].
-func At(executed, position string) (string, error) {
-	return apply(Set.At, executed, position)
+// AtClonePosition returns the GTID set of a clone, from the position that the backup tool reported and the set that the donor has
+// executed by now; see [Set.AtClonePosition].
+func AtClonePosition(executed, position string) (string, error) {
+	return apply(Set.AtClonePosition, executed, position)
 }
 
 // Subset reports whether every transaction of the GTID set part is in whole. It is false on an error.

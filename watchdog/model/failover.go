@@ -106,7 +106,7 @@ type FailoverStatus struct {
 // FailoverSummary describes a failover in the history.
 type FailoverSummary struct {
 	From string `json:"from" api:"public"`
-	// Lossless is [state.Failover.KeptAcknowledged], and MissingGTIDs is as in [state.Failover].
+	// Lossless is [state.Failover.KeptAcknowledgedWrites], and MissingGTIDs is as in [state.Failover].
 	Lossless     bool   `json:"lossless"`
 	MissingGTIDs string `json:"lacks" api:"always,public"`
 	// CauseMessage and DataLossMessage are the explanations shown to users.
@@ -135,7 +135,7 @@ func FailoverRecord(change state.RoleChange) Record {
 		OutageSeconds: new(f.WriteDowntime().Seconds()),
 		Failover: &FailoverSummary{
 			From:             change.From,
-			Lossless:         f.KeptAcknowledged(),
+			Lossless:         f.KeptAcknowledgedWrites(),
 			MissingGTIDs:     f.MissingGTIDs,
 			CauseMessage:     f.CauseMessage(change.From),
 			DataLossMessage:  f.DataLossMessage(change.From),

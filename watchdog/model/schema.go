@@ -62,9 +62,9 @@ func (s SchemaSnapshot) Without(names []string) SchemaSnapshot {
 	return s
 }
 
-// Stable returns a copy of s with only the objects that have the same definition in a later snapshot of the same
+// UnchangedIn returns a copy of s with only the objects that have the same definition in a later snapshot of the same
 // server.
-func (s SchemaSnapshot) Stable(later SchemaSnapshot) SchemaSnapshot {
+func (s SchemaSnapshot) UnchangedIn(later SchemaSnapshot) SchemaSnapshot {
 	unchanged := map[SchemaObject]string{}
 	for object, hash := range s.Hashes {
 		if laterHash, exists := later.Hashes[object]; exists && laterHash == hash {

@@ -55,7 +55,7 @@ func TestMissingSchemaObjects(t *testing.T) {
 func TestOnlyObjectsUnchangedOnThePrimaryCount(t *testing.T) {
 	first := SchemaSnapshot{Hashes: map[SchemaObject]string{def("table", "a", "", "kept"): "1", def("table", "a", "", "altered"): "1", def("table", "a", "", "dropped"): "1"}}
 	later := SchemaSnapshot{Hashes: map[SchemaObject]string{def("table", "a", "", "kept"): "1", def("table", "a", "", "altered"): "2", def("table", "a", "", "made"): "1"}}
-	both := first.Stable(later)
+	both := first.UnchangedIn(later)
 	if got, want := both.Missing(SchemaSnapshot{}), []string{"table a.kept is missing"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}

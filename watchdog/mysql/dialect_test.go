@@ -20,7 +20,7 @@ func TestSeriesKeywordsExistOnRealServers(t *testing.T) {
 			for i := range there {
 				there[i] = strings.ToLower(there[i])
 			}
-			for _, word := range series.Keywords(v.flavor, v.number, kind) {
+			for _, word := range series.WordsOfKind(v.flavor, v.number, kind) {
 				if !slices.Contains(there, word) {
 					t.Errorf("%s has no %s %s", v.text, kind, word)
 				}

@@ -138,7 +138,7 @@ func testStartMariaClone(t *testing.T, n *node, position, history string) string
 	if got, err := s.ExecutedGTIDs(ctx); err != nil || got != position {
 		t.Errorf("booted with %s, wanted %s, %v", got, position, err)
 	}
-	want, err := gtidset.At(history, position)
+	want, err := gtidset.AtClonePosition(history, position)
 	if err != nil || want != history {
 		t.Errorf("past %s, wanted %s, %v", want, history, err)
 	}

@@ -40,9 +40,9 @@ func Has(flavor string, version int, kind, word string) bool {
 	return slices.ContainsFunc(words[kind][strings.ToLower(word)], func(s versionRange) bool { return s.contains(flavor, version) })
 }
 
-// Keywords returns the words of one kind, such as all statements or all variables, that a server version supports
+// WordsOfKind returns the words of one kind, such as all statements or all variables, that a server version supports
 // according to words.txt. They are in lower case and sorted.
-func Keywords(flavor string, version int, kind string) []string {
+func WordsOfKind(flavor string, version int, kind string) []string {
 	var out []string
 	for word := range words[kind] {
 		if Has(flavor, version, kind, word) {
@@ -54,7 +54,7 @@ func Keywords(flavor string, version int, kind string) []string {
 }
 
 // Tables returns the sorted names of the system tables in words.txt, as SCHEMA.TABLE. Passing such a name as the kind
-// to [Has] or [Keywords] looks up the table's columns.
+// to [Has] or [WordsOfKind] looks up the table's columns.
 func Tables() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(words)), func(kind string) bool { return !strings.Contains(kind, ".") })
 }

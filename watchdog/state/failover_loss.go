@@ -41,14 +41,14 @@ func (f *Failover) RevisedBy(missing Missing) bool {
 	return revised.DataLoss() != f.DataLoss()
 }
 
-// KeptAcknowledged reports whether the new primary has every write that clients saw succeed. The failover must have
+// KeptAcknowledgedWrites reports whether the new primary has every write that clients saw succeed. The failover must have
 // been judged lossless, and the former primary must not have reported since that commits could skip semi-sync.
-func (f *Failover) KeptAcknowledged() bool { return f.Lossless && !f.Missing.SemiSyncSkipped }
+func (f *Failover) KeptAcknowledgedWrites() bool { return f.Lossless && !f.Missing.SemiSyncSkipped }
 
 // DataLoss returns whether the failover lost writes that clients may have seen succeed, as far as is known so far.
 func (f *Failover) DataLoss() DataLoss {
 	switch {
-	case f.KeptAcknowledged():
+	case f.KeptAcknowledgedWrites():
 		return LossNone
 	case f.Missing.Transactions > 0, f.MissingGTIDs != "":
 		return LossConfirmed
@@ -85,7 +85,7 @@ func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Mis
 // DataLossMessage describes whether the former primary's last transactions survived the failover.
 func (f *Failover) DataLossMessage(former string) string {
 	switch {
-	case f.KeptAcknowledged():
+	case f.KeptAcknowledgedWrites():
 		return f.losslessText(former)
 	case f.Missing.SemiSyncSkipped:
 		return f.missingText(former) + ". Clients may have seen them succeed, because " + former +

@@ -16,7 +16,7 @@ type WriteSpan struct {
 // LeftOnlyUnacknowledged reports whether no client received an OK for any commit that the failover left on the old
 // primary. That is known only if resilver managed semi-sync there. f may be nil.
 func (f *Failover) LeftOnlyUnacknowledged() bool {
-	return f != nil && f.ManagedSemiSync && f.KeptAcknowledged()
+	return f != nil && f.ManagedSemiSync && f.KeptAcknowledgedWrites()
 }
 
 // TailEvidence is what a node knows about the commits that failed primaries left waiting.

@@ -85,7 +85,7 @@ func (a *app) supervise(ctx context.Context, configFile string, command []string
 	}
 
 	// The supervisor sets the user, because a mysqld that changes its own user would outlive a killed supervisor.
-	credential, err := service.RunAs(command)
+	credential, err := service.CredentialFromUserOption(command)
 	if err != nil {
 		return &usageError{err}
 	}

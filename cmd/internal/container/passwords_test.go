@@ -65,7 +65,7 @@ func TestFilePrivilegeRevealsNoPassword(t *testing.T) {
 	must(t, err)
 	command := s.command("")
 	command[1], command[len(command)-1] = "--no-defaults", fmt.Sprint("--user=", s.UID) // ignore this host's option files and mysql user
-	as, err := service.RunAs(command)
+	as, err := service.CredentialFromUserOption(command)
 	must(t, err)
 	manager := service.Supervised{Socket: filepath.Join(dir, "supervise")}
 	supervisor, err := service.NewSupervisor(service.SupervisorOptions{Command: command, Credential: as, Env: withoutPasswords(environ), Socket: manager.Socket,

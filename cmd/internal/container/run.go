@@ -119,7 +119,7 @@ func (n *node) disconnectClients() {
 // newSupervisor returns the supervisor that starts, restarts and stops mysqld.
 func (n *node) newSupervisor() (*service.Supervisor, error) {
 	command := n.server.command(filepath.Join(runDir, optionFile))
-	credential, err := service.RunAs(command)
+	credential, err := service.CredentialFromUserOption(command)
 	if err != nil {
 		return nil, err
 	}

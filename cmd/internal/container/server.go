@@ -65,7 +65,7 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 		return nil, err
 	}
 
-	fileOptions, err := sandbox.OptionFiles(ctx, s.CommandLine)
+	fileOptions, err := sandbox.ReadOptionFiles(ctx, s.CommandLine)
 	if err != nil {
 		return nil, err
 	}

@@ -84,7 +84,7 @@ func (p Process) explainDenial(ctx context.Context, denial error) error {
 // password to it. Otherwise it returns "".
 func (p Process) logWithTemporaryPassword(ctx context.Context) string {
 	const temporaryPasswordCode = "[MY-010454]"
-	options, _ := sandbox.OptionFiles(ctx, p.commandLine()) // without them, the fix is only less specific
+	options, _ := sandbox.ReadOptionFiles(ctx, p.commandLine()) // without them, the fix is only less specific
 	path := sandbox.ParseOptions(slices.Concat(options, p.Program.Args))["log_error"]
 	if !strings.Contains(readLog(path, 0), temporaryPasswordCode) {
 		return ""

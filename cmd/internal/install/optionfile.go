@@ -207,7 +207,7 @@ func (p *planner) sidecarMakesPrimaryWritable(ctx context.Context) bool {
 
 // verifyOptionsAreRead checks that mysqld's next start will use the lines that were written to the option file at path.
 func (s *Server) verifyOptionsAreRead(ctx context.Context, path string, lines []string) error {
-	args, err := sandbox.OptionFiles(ctx, s.commandLine())
+	args, err := sandbox.ReadOptionFiles(ctx, s.commandLine())
 	if err != nil {
 		return err
 	}

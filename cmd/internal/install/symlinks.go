@@ -88,7 +88,7 @@ func openOptionFile(path string, flag int) (*os.File, error) {
 		return nil, fmt.Errorf(notRegularFileFormat, path)
 	}
 
-	f, info, err := dir.OpenAny(filepath.Base(path), flag)
+	f, info, err := dir.OpenAnyOwner(filepath.Base(path), flag)
 	if err == nil && info.Nlink != 1 && isWritableByOthers(dir.Path) {
 		return nil, errors.Join(fmt.Errorf(notRegularFileFormat, path), f.Close())
 	}

@@ -176,7 +176,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		SaveObservation:  s.recorder.Notify,
 		OnObservation:    s.onObservation,
 
-		Busy:                func() bool { return s.threads.Busy() || s.role.Busy() },
+		Busy:                func() bool { return s.threads.IsBrieflyStoppingThreads() || s.role.Busy() },
 		DataConditions:      s.dataConditions,
 		ThreadHolders:       s.threads.Holders,
 		RoleConditions:      s.roleConditions,

@@ -66,7 +66,7 @@ func (s *Sidecar) crashConditions() []state.Condition {
 	if unresolved && facts.Local.At.After(crash.DetectedAt.Time) {
 		wasVerified := crash.Verified
 		crash = recovery.UpdateCrash(crash, facts)
-		s.crashes.Resolve(crash)
+		s.crashes.UpdateCrash(crash)
 		if crash.Verified && !wasVerified {
 			s.opts.Logger.Info("mysqld's data is trusted again after its crash", "possible_loss", crash.PossibleLoss)
 		}

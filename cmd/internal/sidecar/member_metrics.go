@@ -116,5 +116,5 @@ func (m *memberMetrics) setLastFailover(failovers []state.RoleChange) {
 	last := failovers[0].Failover
 	m.failoverTime.WithLabelValues().Set(float64(last.WritableAt.Unix()))
 	m.failoverDowntime.WithLabelValues().Set(last.WriteDowntime().Seconds())
-	m.failoverLossless.WithLabelValues().Set(boolToFloat(last.KeptAcknowledged()))
+	m.failoverLossless.WithLabelValues().Set(boolToFloat(last.KeptAcknowledgedWrites()))
 }

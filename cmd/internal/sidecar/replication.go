@@ -32,7 +32,7 @@ func (s *Sidecar) buildThreads() error {
 // drill, and while another part of the sidecar has briefly stopped the replication threads.
 func (s *Sidecar) isHealing() bool {
 	rebuild := s.healer.Progress()
-	return s.threads.Busy() || rebuild != nil && !rebuild.IsDrill()
+	return s.threads.IsBrieflyStoppingThreads() || rebuild != nil && !rebuild.IsDrill()
 }
 
 // runReconnector restarts this replica's I/O thread whenever a restarted primary answers again, until ctx is cancelled.

@@ -109,7 +109,7 @@ func (d *Donor) cleanUp() error {
 	d.opts.Logger.Warn("an earlier backup was interrupted", "tool", record.Tool, "killed", killed)
 
 	if record.StopsApplier {
-		d.opts.Threads.Import(threads.Donor, threads.Set{Applier: true})
+		d.opts.Threads.RecordStopped(threads.Donor, threads.Set{Applier: true})
 	}
 	return d.removeRecord()
 }

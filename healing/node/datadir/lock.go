@@ -50,7 +50,7 @@ func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 	defer wrapError(&err, "lock system tablespace")
 
 	err = asuser.With(trimTrailingSlashes(datadir), func(dir *asuser.Dir) error {
-		f, _, err := dir.OpenAny(SystemTablespace, os.O_RDWR)
+		f, _, err := dir.OpenAnyOwner(SystemTablespace, os.O_RDWR)
 		if err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func LockSystemTablespace(datadir string) (unlock func() error, err error) {
 // The answer of F_GETLK is checked against /proc if that is readable. If the two disagree, lockHolder tries again,
 // because the process may have exited in between.
 func lockHolder(dir *asuser.Dir) (pid int, held bool, err error) {
-	f, info, err := dir.OpenAny(SystemTablespace, os.O_RDONLY)
+	f, info, err := dir.OpenAnyOwner(SystemTablespace, os.O_RDONLY)
 	if err != nil {
 		return 0, false, err
 	}

@@ -20,7 +20,7 @@ const MaxSmallFileBytes = 1 << 20
 
 // readSmallFile reads a regular file of at most MaxSmallFileBytes, regardless of its owner.
 func readSmallFile(dir *asuser.Dir, name string) ([]byte, asuser.Info, error) {
-	f, info, err := dir.OpenAny(name, os.O_RDONLY)
+	f, info, err := dir.OpenAnyOwner(name, os.O_RDONLY)
 	if err != nil {
 		return nil, info, err
 	}

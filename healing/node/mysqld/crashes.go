@@ -213,8 +213,8 @@ func (d *CrashDetector) Intact() bool {
 	return d.record.Intact
 }
 
-// Resolve stores the updated state of a crash, such as Verified, unless a later crash has replaced it.
-func (d *CrashDetector) Resolve(crash Crash) {
+// UpdateCrash stores the updated state of a crash, such as Verified, unless a later crash has replaced it.
+func (d *CrashDetector) UpdateCrash(crash Crash) {
 	d.update(func(r *crashRecord) {
 		if r.Crash.DetectedAt.Equal(crash.DetectedAt.Time) {
 			r.Crash = crash

@@ -40,9 +40,9 @@ func (Host) FindBooting(pid int, datadir, dataHome string) (*service.Process, er
 	return service.FindBooting(pid, datadir, dataHome)
 }
 
-// OptionFiles returns the options that mysqld would read from its option files; see [sandbox.OptionFiles].
+// OptionFiles returns the options that mysqld would read from its option files; see [sandbox.ReadOptionFiles].
 func (Host) OptionFiles(ctx context.Context, command sandbox.CommandLine) ([]string, error) {
-	return sandbox.OptionFiles(ctx, command)
+	return sandbox.ReadOptionFiles(ctx, command)
 }
 
 // TryWrite tests that the mysqld binary is allowed to write to the directory in which clones are prepared; see

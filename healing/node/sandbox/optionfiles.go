@@ -14,9 +14,9 @@ import (
 // printDefaultsHeader precedes the options in the output of --print-defaults, in both MySQL and MariaDB.
 const printDefaultsHeader = "would have been started with the following arguments:"
 
-// OptionFiles asks the mysqld binary which options its option files contain. No server is started: mysqld exits after
+// ReadOptionFiles asks the mysqld binary which options its option files contain. No server is started: mysqld exits after
 // --print-defaults, or after --help if it does not understand the former.
-func OptionFiles(ctx context.Context, commandLine CommandLine) ([]string, error) {
+func ReadOptionFiles(ctx context.Context, commandLine CommandLine) ([]string, error) {
 	if slices.Contains(commandLine.Args, "--no-defaults") {
 		return nil, nil
 	}

@@ -40,16 +40,16 @@ func TestOptionFilesAreReadByTheServerBinary(t *testing.T) {
 	maria, _ := findMariaDB(t)
 	for _, program := range []string{mysql, filepath.Join(maria, "mariadbd")} {
 		p := CommandLine{Prefix: []string{program}, Args: []string{"--defaults-file=" + file, "--datadir=/nowhere"}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
-		options, err := OptionFiles(t.Context(), p)
+		options, err := ReadOptionFiles(t.Context(), p)
 		if err != nil || !slices.Contains(options, "--port=1") || !slices.Contains(options, "--tmpdir=/srv/my data - it's/50%h $$/tmp") || !SetsReadOnly(options) {
 			t.Errorf("%s: %q %v", program, options, err)
 		}
 		p.Args = []string{"--no-defaults", "--datadir=/nowhere"}
-		if options, err := OptionFiles(t.Context(), p); err != nil || len(options) != 0 {
+		if options, err := ReadOptionFiles(t.Context(), p); err != nil || len(options) != 0 {
 			t.Errorf("%s without option files: %q %v", program, options, err)
 		}
 		p.Args = []string{"--defaults-file=" + file + ".not"}
-		if options, err := OptionFiles(t.Context(), p); err == nil {
+		if options, err := ReadOptionFiles(t.Context(), p); err == nil {
 			t.Errorf("%s with a file that is not there: %q", program, options)
 		}
 	}

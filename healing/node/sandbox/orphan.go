@@ -57,7 +57,7 @@ func (w *workDir) removeProcessRecord() { _ = w.root.Remove(processRecordName) }
 func KillOrphans(stagingArea string) (int, error) {
 	count := 0
 	err := forEachWorkDir(stagingArea, func(role string, dir *asuser.Dir) error {
-		file, _, err := dir.OpenAny(processRecordName, os.O_RDONLY) // root owns the record of an earlier release
+		file, _, err := dir.OpenAnyOwner(processRecordName, os.O_RDONLY) // root owns the record of an earlier release
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}

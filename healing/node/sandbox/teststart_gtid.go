@@ -176,7 +176,7 @@ func (o *TestStartOptions) mariaDBGTIDState(executed string) (string, error) {
 		o.Logger.Info("the clone is ahead of the position that the backup reported",
 			"position", position, "reported", o.ReportedGTIDs)
 	}
-	return gtidset.At(o.DonorExecuted, position)
+	return gtidset.AtClonePosition(o.DonorExecuted, position)
 }
 
 // checkGTIDsUnchanged returns the clone's executed GTID set, and fails unless it equals want. Preparing the clone must

@@ -52,7 +52,7 @@ func fakeManager(args []string) int {
 		if running {
 			return 0
 		}
-		cred, err := RunAs(command)
+		cred, err := CredentialFromUserOption(command)
 		if err != nil {
 			return 98
 		}

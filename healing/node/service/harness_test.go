@@ -150,7 +150,7 @@ func fakeServer(args []string) int {
 
 // fakeSupervisor imitates `resilver supervise`. Its arguments are a socket, followed by mysqld's command.
 func fakeSupervisor(args []string) int {
-	cred, err := RunAs(args[1:])
+	cred, err := CredentialFromUserOption(args[1:])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -221,7 +221,7 @@ func (s *server) starts() int {
 // run starts the server without a supervisor; the test is its parent.
 func (s *server) run(t *testing.T) *exec.Cmd {
 	t.Helper()
-	cred, err := RunAs(s.command)
+	cred, err := CredentialFromUserOption(s.command)
 	must(t, err)
 	cmd := exec.Command(s.command[0], s.command[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: cred}

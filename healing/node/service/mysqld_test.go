@@ -59,7 +59,7 @@ func newMySQL(t *testing.T) *server {
 	}
 	s.command = append(s.command, "--log-error="+log, "--innodb-buffer-pool-size=5M", "--innodb-redo-log-capacity=32M",
 		"--performance-schema=OFF", "--secure-file-priv=", "--mysqlx=OFF")
-	cred, err := RunAs(s.command)
+	cred, err := CredentialFromUserOption(s.command)
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

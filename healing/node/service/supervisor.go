@@ -17,7 +17,7 @@ type SupervisorOptions struct {
 	Command []string
 	// Env is mysqld's environment. MYSQLD_PARENT_PID is added, so that the RESTART statement works.
 	Env []string
-	// Credential is the user that mysqld runs as; see [RunAs]. If it is nil, that is the supervisor's user.
+	// Credential is the user that mysqld runs as; see [CredentialFromUserOption]. If it is nil, that is the supervisor's user.
 	Credential *syscall.Credential
 	// Socket is the path of the API's Unix socket.
 	Socket string

@@ -115,11 +115,11 @@ func (c *child) sendStopSignal(mode StopMode) error {
 	return nil
 }
 
-// RunAs returns the credential of the user in mysqld's --user option. It returns nil if this process is not root, or if
+// CredentialFromUserOption returns the credential of the user in mysqld's --user option. It returns nil if this process is not root, or if
 // the command names no user or names root. The supervisor must start mysqld directly as that user: if mysqld changed
 // the user itself, the kernel would no longer kill it when the supervisor dies. So mysqld's log files must be writable
 // by that user.
-func RunAs(command []string) (*syscall.Credential, error) {
+func CredentialFromUserOption(command []string) (*syscall.Credential, error) {
 	name := userOption(command)
 	if name == "" || os.Geteuid() != 0 {
 		return nil, nil

@@ -42,7 +42,7 @@ type testSupervisor struct {
 
 func supervise(t *testing.T, command []string, prepare func(*testSupervisor, *Supervisor)) *testSupervisor {
 	t.Helper()
-	cred, err := RunAs(command)
+	cred, err := CredentialFromUserOption(command)
 	must(t, err)
 	v := &testSupervisor{Supervised: Supervised{Socket: filepath.Join(t.TempDir(), "supervise.sock")}}
 	s, err := NewSupervisor(SupervisorOptions{
@@ -496,7 +496,7 @@ func TestRunAsUsesTheLastUserOption(t *testing.T) {
 			t.Errorf("%v: %q", words, got)
 		}
 	}
-	cred, err := RunAs([]string{"mysqld", "--user=daemon"})
+	cred, err := CredentialFromUserOption([]string{"mysqld", "--user=daemon"})
 	must(t, err)
 	if os.Geteuid() == 0 && (cred == nil || cred.Uid != daemonUID || cred.Gid != daemonUID) {
 		t.Errorf("credential %+v", cred)
@@ -507,7 +507,7 @@ func TestRunAsUsesTheLastUserOption(t *testing.T) {
 		}
 		return
 	}
-	if _, err := RunAs([]string{"mysqld", "--user=no-such-user"}); err == nil {
+	if _, err := CredentialFromUserOption([]string{"mysqld", "--user=no-such-user"}); err == nil {
 		t.Error("an unknown user gave no error")
 	}
 }

@@ -117,13 +117,13 @@ func (o *Owner) Adopt(holder Holder, stopped Set) *Hold {
 	if err := o.activate(h); err != nil {
 		h.cancel(err)
 	}
-	o.Import(holder, stopped)
+	o.RecordStopped(holder, stopped)
 	return h
 }
 
-// Import records that holder has stopped these replication threads and that they must be started again, without taking
+// RecordStopped records that holder has stopped these replication threads and that they must be started again, without taking
 // control of them. An example is threads that an earlier release has left stopped.
-func (o *Owner) Import(holder Holder, stopped Set) {
+func (o *Owner) RecordStopped(holder Holder, stopped Set) {
 	record := Record{Stopped: stopped, Primary: o.primaryNode()}
 	o.update(func(r Records) { r.add(holder, record) })
 }
@@ -262,10 +262,10 @@ func (o *Owner) WantedRunning(obs *state.Observation) Set {
 	return startedThreads(obs).union(o.Stopped())
 }
 
-// Busy reports whether resilver may have stopped a replication thread for a moment, to restart the receiver (I/O
+// IsBrieflyStoppingThreads reports whether resilver may have stopped a replication thread for a moment, to restart the receiver (I/O
 // thread) or for a checksum scan. Health checks must ignore their probes meanwhile, or they would take the stopped
 // thread for a fault.
-func (o *Owner) Busy() bool {
+func (o *Owner) IsBrieflyStoppingThreads() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.reconnecting || o.active != nil && holderRules[o.active.holder].brief

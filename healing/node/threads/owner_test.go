@@ -201,8 +201,8 @@ func TestHoldSurvivesACrashOnlyToStartItsThreads(t *testing.T) {
 	withReplica(t, func(r *replica) {
 		r.wantError(r.pause(r.take(threads.Scan)), nil)
 		r.wantEventuallyRunning(threads.Set{})
-		if held := r.owner.Holders().Describe(); held != "replication threads held for a scan" || !r.owner.Busy() {
-			t.Errorf("held: %q, busy: %t", held, r.owner.Busy())
+		if held := r.owner.Holders().Describe(); held != "replication threads held for a scan" || !r.owner.IsBrieflyStoppingThreads() {
+			t.Errorf("held: %q, busy: %t", held, r.owner.IsBrieflyStoppingThreads())
 		}
 		_, err := r.owner.Take(threads.Restart)
 		r.wantError(err, threads.ErrHeld)
@@ -263,7 +263,7 @@ func TestUnappliedRelayLogWaitsForItsSource(t *testing.T) {
 		r.wantEventuallyRunning(onlyReceiver)
 
 		r.set(func() { r.running = threads.Set{} })
-		r.owner.Import(threads.Password, threads.Both)
+		r.owner.RecordStopped(threads.Password, threads.Both)
 		r.wantEventuallyRunning(threads.Set{})
 
 		r.set(func() { r.sourceErr, r.discarded = nil, -49 }) // the source sends those again

@@ -33,7 +33,7 @@ func (o *Owner) HeldForRoleChange() bool {
 
 // HoldForCatchUp records that a failover controls both replication threads, and that they must be started again. Call
 // it before the failover repoints this server, its candidate for promotion, to another replica to catch up.
-func (o *Owner) HoldForCatchUp() { o.Import(RoleChange, Both) }
+func (o *Owner) HoldForCatchUp() { o.RecordStopped(RoleChange, Both) }
 
 // recordRoleChange records that a switchover or failover controls the receiver (I/O thread), and must start it again.
 // primary is the primary that is being replaced. The record also includes the applier (SQL thread), which repointing

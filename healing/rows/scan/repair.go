@@ -362,7 +362,7 @@ func (s *Scanner) finishInterruptedRepair(ctx context.Context) error {
 	}
 
 	if applierStopped {
-		s.opts.Threads.Import(threads.Scan, threads.Both)
+		s.opts.Threads.RecordStopped(threads.Scan, threads.Both)
 	}
 	return s.cleanUp(ctx, area)
 }

@@ -50,7 +50,7 @@ func (c *Comparison) Missing(ctx context.Context, snapshot model.SchemaSnapshot)
 			return nil, err
 		}
 
-		missingNow := snapshot.Stable(later).Missing(replica)
+		missingNow := snapshot.UnchangedIn(later).Missing(replica)
 		if i > 0 {
 			missingNow = slices.DeleteFunc(missingNow, func(object string) bool { return !slices.Contains(missing, object) })
 		}

@@ -26,7 +26,7 @@ type ProbeLoop interface {
 	State() state.State
 	Reassess(ctx context.Context) (state.Observation, state.State)
 	RecordReadOnly(before state.Observation)
-	Busy() bool
+	IgnoresProbes() bool
 	TriggerProbe()
 }
 
@@ -54,7 +54,7 @@ type ReadOnlyEnforcer struct {
 
 	Logger *slog.Logger
 
-	// The loop calls Outlook with its own lock held, so Loop must not be called with mu held.
+	// The loop calls FormerPrimaryCondition with its own lock held, so Loop must not be called with mu held.
 	mu              sync.Mutex
 	writableProbes  int    // consecutive probes that found a writable former primary
 	lastError       string // why the last attempt left the former primary writable
@@ -70,9 +70,9 @@ func (e *ReadOnlyEnforcer) Enforce(ctx context.Context, tasks *sync.WaitGroup) {
 	e.enforceOnReplica(ctx, tasks)
 }
 
-// Outlook returns the condition that tells operators what will happen to a writable former primary.
+// FormerPrimaryCondition returns the condition that tells operators what will happen to a writable former primary.
 // It is zero if the policy leaves the server writable.
-func (e *ReadOnlyEnforcer) Outlook() state.Condition {
+func (e *ReadOnlyEnforcer) FormerPrimaryCondition() state.Condition {
 	if !e.enabledForFormerPrimary() {
 		return state.Condition{}
 	}

@@ -58,7 +58,7 @@ func (e *ReadOnlyEnforcer) conflictingPrimary(current state.State) *state.Primar
 	}
 
 	outOfService := rebuild != nil && rebuild.OutOfService()
-	if e.Loop.Busy() || outOfService {
+	if e.Loop.IgnoresProbes() || outOfService {
 		return nil
 	}
 	return primary

@@ -56,9 +56,9 @@ func (r *Reconciler) adoptLegacyHolds() {
 	saved := r.saved
 	switch {
 	case saved.ReceiverStopped:
-		r.opts.Threads.Import(threads.RoleChange, threads.Set{Receiver: true, Applier: saved.ApplierWasRunning})
+		r.opts.Threads.RecordStopped(threads.RoleChange, threads.Set{Receiver: true, Applier: saved.ApplierWasRunning})
 	case saved.Reconnecting:
-		r.opts.Threads.Import(threads.SemiSync, threads.Set{Receiver: true})
+		r.opts.Threads.RecordStopped(threads.SemiSync, threads.Set{Receiver: true})
 	}
 
 	saved.legacyHolds = legacyHolds{}

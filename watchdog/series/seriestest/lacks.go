@@ -27,7 +27,7 @@ var statements = func() map[string]bool {
 	out := map[string]bool{}
 	for _, flavor := range series.Flavors {
 		for _, version := range series.Versions(flavor) {
-			for _, s := range series.Keywords(flavor, version, series.Statement) {
+			for _, s := range series.WordsOfKind(flavor, version, series.Statement) {
 				out[strings.ToUpper(s)] = true
 			}
 		}
@@ -78,7 +78,7 @@ func UnknownWords(flavor string, version int, text string, names ...string) []st
 	tables := table.FindAllString(text, -1)
 	for _, m := range tables {
 		kinds = append(kinds, strings.ToLower(m))
-		if len(series.Keywords(flavor, version, strings.ToLower(m))) == 0 {
+		if len(series.WordsOfKind(flavor, version, strings.ToLower(m))) == 0 {
 			out = append(out, m)
 		}
 	}
@@ -114,7 +114,7 @@ func NewerWords(version int, text string) []string {
 var newerWordsBySeries = sync.OnceValue(func() map[int][]string {
 	out, versions := map[int][]string{}, series.Versions("mysql")
 	for _, kind := range []string{series.Statement, series.Privilege, series.Variable, series.Syntax, series.Function} {
-		for _, w := range series.Keywords("mysql", slices.Max(versions), kind) {
+		for _, w := range series.WordsOfKind("mysql", slices.Max(versions), kind) {
 			for of := slices.Min(versions) / 100; !series.Has("mysql", of*100, kind, w); of++ {
 				out[of] = append(out[of], w)
 			}

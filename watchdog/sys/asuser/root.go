@@ -39,10 +39,10 @@ func (d *Dir) asUserOrRoot(work func() error) error {
 	return err
 }
 
-// OpenAny opens a regular file with this process's own privileges, regardless of the file's owner, and also returns the
+// OpenAnyOwner opens a regular file with this process's own privileges, regardless of the file's owner, and also returns the
 // file's stat. The directory's owner may have linked a file here that it cannot read itself, so the caller must not
 // disclose the content to that user; see safefile.OpenAnyOwnerAt.
-func (d *Dir) OpenAny(name string, flags int) (*os.File, Info, error) {
+func (d *Dir) OpenAnyOwner(name string, flags int) (*os.File, Info, error) {
 	var info Info
 	f, err := safefile.OpenAnyOwnerAt(d.file, name, flags)
 	if err == nil {

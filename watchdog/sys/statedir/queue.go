@@ -86,8 +86,8 @@ func (q *Queue) start(w *queuedWrite) {
 	}()
 }
 
-// Busy reports whether any submitted write has not completed yet.
-func (q *Queue) Busy() bool { return q.current() != nil }
+// HasPendingWrites reports whether any submitted write has not completed yet.
+func (q *Queue) HasPendingWrites() bool { return q.current() != nil }
 
 // Wait returns once all submitted writes have completed, however long that takes. Call it before something else takes
 // over the file.

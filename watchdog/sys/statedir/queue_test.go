@@ -25,14 +25,14 @@ func TestQueueKeepsTheNewestWriteWhileTheDiskHangs(t *testing.T) {
 				t.Errorf("write %d returned %v", i, err)
 			}
 		}
-		if waited := time.Since(began); waited != time.Second || !q.Busy() {
-			t.Errorf("waited %s, want one timeout; busy: %t", waited, q.Busy())
+		if waited := time.Since(began); waited != time.Second || !q.HasPendingWrites() {
+			t.Errorf("waited %s, want one timeout; busy: %t", waited, q.HasPendingWrites())
 		}
 
 		close(thaw)
 		q.Wait()
-		if !slices.Equal(written, []int{0, 3}) || q.Busy() {
-			t.Errorf("written: %v; busy: %t", written, q.Busy())
+		if !slices.Equal(written, []int{0, 3}) || q.HasPendingWrites() {
+			t.Errorf("written: %v; busy: %t", written, q.HasPendingWrites())
 		}
 	})
 }
