@@ -38,7 +38,7 @@ func (a *Arbiter) Run(ctx context.Context) error {
 func (a *Arbiter) FailoverStatus(context.Context) (status model.FailoverStatus, err error) {
 	status.Liveness, status.Epoch = a.LeaseVoter.Liveness()
 	if record := a.Consensus.Primary(); record != nil {
-		status.EarlierExecuted = a.history.earlier(record.ServerUUID)
+		status.EarlierExecuted = a.history.gtidsBeforeLastSeen(record.ServerUUID)
 	}
 	return status, nil
 }

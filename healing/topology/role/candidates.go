@@ -27,9 +27,10 @@ func (r *Reconciler) candidacy(ctx context.Context) model.Candidacy {
 	}
 }
 
-// cluster builds the ranking input for a switchover. repointErrors accumulates, across calls, why a node could not
-// replicate from a candidate.
-func (f *switchoverFacts) cluster(
+// rankingInput describes the primary and its replicas for [promotion.Rank], which orders the candidates of a
+// switchover. repointErrors holds, by node and then by candidate, why the node could not replicate from the candidate.
+// Each call adds the results for f.candidate to it.
+func (f *switchoverFacts) rankingInput(
 	maxLag time.Duration, req model.SwitchoverRequest, repointErrors map[string]map[string]string,
 ) promotion.Cluster {
 	primary := f.primaryStatus()
@@ -71,7 +72,7 @@ func (f *switchoverFacts) cluster(
 			RepointErrors:   repointErrors[name],
 			BackupRecipient: f.backupRecipient(name),
 		}
-		if lease := f.copyingLease(); lease != nil && lease.Holder == name {
+		if lease := f.restrictingRebuildLease(); lease != nil && lease.Holder == name {
 			node.LeaseTrigger = cmp.Or(lease.Trigger, state.TriggerAuto)
 		}
 		if pause, paused := pauseOf(f.consensus.Pauses, name); paused && req.ForShutdown { // no operator chooses here
@@ -89,8 +90,9 @@ func (f *switchoverFacts) cluster(
 	return cluster
 }
 
-// cluster builds the ranking input for a failover.
-func (p *failoverPlan) cluster() promotion.Cluster {
+// rankingInput describes the failed primary and its replicas for [promotion.Rank], which orders the candidates of a
+// failover.
+func (p *failoverPlan) rankingInput() promotion.Cluster {
 	record := p.record
 	cluster := promotion.Cluster{
 		Purpose:  promotion.Failover,

@@ -44,7 +44,8 @@ type Confirmer struct {
 	inFlight       bool
 }
 
-// NewConfirmer returns a Confirmer that continues from the saved confirmation.
+// NewConfirmer returns a Confirmer. The primary record counts as already confirmed for the mysqld process that started
+// at opts.Saved.
 func NewConfirmer(opts ConfirmerOptions) *Confirmer {
 	return &Confirmer{opts: opts, confirmedStart: opts.Saved}
 }
@@ -77,8 +78,9 @@ func (c *Confirmer) Confirm(ctx context.Context, tasks *sync.WaitGroup, startedA
 	})
 }
 
-// MarkConfirmed records that a quorum or an operator has confirmed the primary record for this run
-// of mysqld.
+// MarkConfirmed notes that the primary record is confirmed for the mysqld process that started at startedAt. That means
+// that a quorum or an operator has confirmed, since that start, which node is the primary. startedAt is zero if it is
+// unknown.
 func (c *Confirmer) MarkConfirmed(startedAt time.Time) {
 	startKnown := !startedAt.IsZero()
 
@@ -94,8 +96,9 @@ func (c *Confirmer) MarkConfirmed(startedAt time.Time) {
 	}
 }
 
-// Confirmed reports whether the primary record is confirmed for this run of mysqld. If the start time
-// is unknown, only a confirmation by this sidecar process counts.
+// Confirmed reports whether a quorum or an operator has confirmed the primary record for the mysqld process that
+// started at startedAt. If startedAt is zero, it reports whether the record was confirmed at any time since this
+// sidecar started.
 func (c *Confirmer) Confirmed(startedAt time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -25,13 +25,14 @@ func (p *failoverPlan) semiSyncWasActive() bool {
 		return p.record.Lease.SemiSync != nil && !seenOff
 	}
 
-	// The last probe may be from just before protection began. A later one shows that an operator turned it off.
+	// A probe from before managed.Since may predate the start of semi-sync. Only a later probe that finds semi-sync off
+	// shows that an operator has turned it off.
 	turnedOff := seenOff && last.Ago < time.Since(managed.Since.Time)
 	return managed.Protected() && !turnedOff
 }
 
-// failoverSuspended reports whether automatic failover is suspended, because resilver manages semi-sync and semi-sync
-// did not protect the primary's last commits.
+// failoverSuspended reports whether resilver manages semi-sync, but the primary's last commits did not wait for a
+// replica. Automatic failover is suspended in that case.
 func (p *failoverPlan) failoverSuspended() bool {
 	return p.record.SemiSync != nil && !p.semiSyncWasActive()
 }
@@ -190,7 +191,8 @@ func (p *failoverPlan) acksAreKnown(name string) bool {
 	return obs.At.Sub(obs.StartedAt) > last.Ago+last.GTIDsOlderBy+time.Second
 }
 
-// summary describes the failover's cause and data loss, for the record and the operator.
+// summary describes the failover's cause and data loss. The result is stored in the primary record, and shown to the
+// operator.
 func (p *failoverPlan) summary() *state.Failover {
 	failover := &state.Failover{
 		Cause:        state.SidecarUnreachable,
@@ -275,15 +277,15 @@ func (p *failoverPlan) shutdownReported(kind model.Shutdown) bool {
 	return p.countVoters(func(status *model.FailoverStatus) bool { return status.Liveness.Shutdown == kind }) > 0
 }
 
-// findLoss determines the transactions that are known to exist, and that the new primary will not get. complete is a
-// most advanced replica, up to whose GTIDs the new primary catches up. The result is stored in p.missingGTIDs,
-// p.missingCount and p.missingReason. If the old primary has recorded its final position and none of it is missing,
-// p.hasEverything is set instead.
-func (p *failoverPlan) findLoss(complete *promotion.Candidate) error {
+// findLoss determines the transactions that are known to exist, and that the new primary will not get. The new primary
+// gets exactly what the replica mostAdvanced has. The result is stored in p.missingGTIDs, p.missingCount and
+// p.missingReason. If the old primary has recorded its final position and none of it is missing, p.hasEverything is set
+// instead.
+func (p *failoverPlan) findLoss(mostAdvanced *promotion.Candidate) error {
 	p.missingReason = promotion.Finding{Reason: "no reachable replica has received them"}
 
 	if server := p.steppedDownServer(); server != nil && server.Final != nil {
-		missing, err := p.missingOn(complete, *server.Final)
+		missing, err := p.missingOn(mostAdvanced, *server.Final)
 		if err != nil {
 			return err
 		}
@@ -293,7 +295,7 @@ func (p *failoverPlan) findLoss(complete *promotion.Candidate) error {
 		}
 	}
 
-	missing, err := p.missingOn(complete, p.knownCommits())
+	missing, err := p.missingOn(mostAdvanced, p.knownCommits())
 	if err != nil {
 		return err
 	}
@@ -306,7 +308,7 @@ func (p *failoverPlan) findLoss(complete *promotion.Candidate) error {
 		if err != nil {
 			return err
 		}
-		if more := complete.Missing(received, complete.Expected); !more.IsEmpty() {
+		if more := mostAdvanced.Missing(received, mostAdvanced.Expected); !more.IsEmpty() {
 			missing = missing.Union(more)
 			p.missingReason = unavailableReason(replica)
 		}
@@ -314,7 +316,7 @@ func (p *failoverPlan) findLoss(complete *promotion.Candidate) error {
 
 	p.missingGTIDs = missing.String()
 	if !missing.IsEmpty() {
-		p.missingCount = state.CountBeyond(missing.Union(complete.Expected).String(), complete.Expected.String())
+		p.missingCount = state.CountBeyond(missing.Union(mostAdvanced.Expected).String(), mostAdvanced.Expected.String())
 	}
 	return nil
 }
@@ -361,7 +363,8 @@ func (p *failoverPlan) withoutEmptyTransactions(primaryGTIDs string) (gtidset.Se
 	return set, nil
 }
 
-// unavailableReason explains why transactions that only this replica has cannot be fetched from it.
+// unavailableReason explains why a failover cannot fetch transactions from the replica, which is the only one to have
+// received them. The text follows a message that lists those transactions.
 func unavailableReason(replica *promotion.Candidate) promotion.Finding {
 	finding := replica.NotApplying
 	if finding.Reason == "" {

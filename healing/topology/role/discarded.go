@@ -7,9 +7,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// withAcceptance returns node with the condition added that the last `resilver accept` implies for it: that it has, or
-// may have, transactions which the operator has discarded. The replica would report that condition itself, but the
-// primary may fail before it does.
+// withAcceptance marks a replica that has, or may have, transactions which an operator has discarded with `resilver
+// accept`. accepted describes the last such command. It returns node with that condition added, or unchanged if it does
+// not apply. The replica would report the condition itself, but the primary may fail before it does.
 func withAcceptance(node promotion.Node, accepted *model.Acceptance) promotion.Node {
 	id := accepted.ConditionOf(node.Name, node.History, node.Observation.StartedAt)
 	if reported := node.Report.ReportedState(); id != "" && !reported.Has(id) {
@@ -20,9 +20,9 @@ func withAcceptance(node promotion.Node, accepted *model.Acceptance) promotion.N
 }
 
 // receivedAndKept returns the transactions that a replica has received, without those that an operator has discarded
-// with `resilver accept`. The rest still matters, because the replica may have acknowledged other transactions since.
-// Nothing is removed if the replica has restarted since the command, because the listed GTIDs may then belong to new
-// transactions.
+// with `resilver accept`. Such a replica cannot simply be ignored, because it may have acknowledged other transactions
+// since. Nothing is removed if the replica has restarted since the command, because the discarded GTIDs may then belong
+// to new transactions.
 func (p *failoverPlan) receivedAndKept(replica *promotion.Candidate) (gtidset.Set, error) {
 	accepted := p.consensus.Accepted
 	listed := accepted.DivergenceOf(replica.Name)

@@ -28,10 +28,11 @@ type Discovery struct {
 	responded bool
 }
 
-// NextPrimary returns the record that the Raft leader should commit, or nil to keep the current one.
+// NextPrimary returns the primary record that the Raft leader should commit, or nil to keep the current one.
 //
-// [state.NextPrimary] infers it from gossip. An unreachable sidecar does not prove that its mysqld is
-// down, so the recorded primary is probed directly before a server without replicas replaces it.
+// [state.NextPrimary] infers the primary from gossip. An unreachable sidecar does not prove that its mysqld is down.
+// So unless the replicas have already moved to the new primary, the old primary's mysqld is probed directly. If it
+// responds, it keeps its role.
 func (d *Discovery) NextPrimary(members []string) *state.PrimaryRecord {
 	view := d.View()
 	next := state.NextPrimary(view, members, d.MaxReportAge)
@@ -44,7 +45,7 @@ func (d *Discovery) NextPrimary(members []string) *state.PrimaryRecord {
 		return nil
 	}
 	if d.HandOver != nil {
-		d.HandOver()
+		d.HandOver() // a failed probe proves nothing on an arbiter, so let a data node lead Raft and decide
 		return nil
 	}
 

@@ -51,7 +51,7 @@ func (d *Dispatcher) Switchover(ctx context.Context, req model.SwitchoverRequest
 	var result model.SwitchoverResult
 	err := retry.Until(ctx, 3*d.ProbeInterval, d.ProbeInterval/2, func() (final bool, err error) {
 		result, err = d.dispatch(ctx, req)
-		return req.Force || !d.shouldRetry(result, err), err // a refused attempt may have ended sessions
+		return req.Force || !d.shouldRetry(result, err), err // a refused --force may have killed sessions: no retry
 	})
 
 	refused := err == nil && !req.DryRun && len(model.Failing(result.Guards)) > 0
@@ -189,7 +189,8 @@ func (d *Dispatcher) waitForGossip(ctx context.Context, result model.SwitchoverR
 	})
 }
 
-// showsOldTopology reports whether a node's gossip report predates the role change.
+// showsOldTopology reports whether gossip still shows the named node as it was before the switchover or failover that
+// result describes.
 func showsOldTopology(view state.View, name string, result model.SwitchoverResult) bool {
 	node := view.Nodes[name]
 	promoted := name == result.To
@@ -206,10 +207,11 @@ func showsOldTopology(view state.View, name string, result model.SwitchoverResul
 	return state.SourceName(view, name) == result.From
 }
 
-// refusedRequest returns the result of a request that was refused by the one safety check with the id guard.
-func refusedRequest(req model.SwitchoverRequest, guard, reason, hint string) model.SwitchoverResult {
+// refusedRequest returns the result for a switchover request that one safety check has refused. guardID identifies that
+// check.
+func refusedRequest(req model.SwitchoverRequest, guardID, reason, hint string) model.SwitchoverResult {
 	return model.SwitchoverResult{
 		To:     req.To,
-		Guards: []model.Guard{{ID: guard, Verdict: model.Fail, Reason: reason, Hint: hint}},
+		Guards: []model.Guard{{ID: guardID, Verdict: model.Fail, Reason: reason, Hint: hint}},
 	}
 }

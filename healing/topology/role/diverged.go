@@ -36,10 +36,10 @@ func (r *Reconciler) noteDivergence(ctx context.Context, obs *state.Observation)
 	r.save(saved)
 }
 
-// skippedPosition detects a gtid_slave_pos that skips transactions, by comparing it with the replica's binary log. It
-// checks only a MariaDB replica that its source has refused for being ahead, and returns the zero value for any other.
-// Unlike noteDivergence, it does not ask the primary, so it also works if the primary failed before this sidecar saw
-// the refusal.
+// skippedPosition detects a gtid_slave_pos that claims transactions which the replica never applied, by comparing it
+// with the replica's binary log. It checks only a MariaDB replica whose source has refused the connection because the
+// replica is ahead. It returns the zero value for any other server. Unlike noteDivergence, it does not ask the primary.
+// So it also works if the primary failed before this sidecar saw the refusal.
 func (r *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
 	if obs.Flavor != "mariadb" || r.savedSnapshot.Load().Diverged || !state.FromObservation(*obs).Has(state.AheadOfSource) {
 		return skipped

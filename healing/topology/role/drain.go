@@ -62,8 +62,9 @@ func (r *Reconciler) drainTransactions(ctx context.Context, timeout time.Duratio
 
 const maxLoggedNames = 10
 
-// awaitRunningTransactions waits for the transactions that are open now, and returns how many still are when ctx
-// ends. It ignores later ones, because a busy server always has some.
+// awaitRunningTransactions waits for the client transactions that are open now, and returns how many are still open
+// when ctx ends. It ignores later ones, because a busy server always has some. It also ignores a transaction that has
+// written nothing and is already more than a second older than timeout. Only ctx limits the wait.
 func (r *Reconciler) awaitRunningTransactions(ctx context.Context, timeout time.Duration) (unfinished int, err error) {
 	awaited, err := r.opts.Server.ClientTransactions(ctx)
 	if err != nil {

@@ -24,9 +24,10 @@ func (r *Reconciler) lastExceptions() state.Exceptions {
 	return r.opts.Exceptions.Last()
 }
 
-// exceptionsToRecord returns the value to store in the primary lease for the kinds of writes that a failover can lose
-// despite semi-sync. That is the latest result from this server. It keeps the recorded value if the latest result is
-// unknown and would replace a known one, or if the sidecars run different releases.
+// exceptionsToRecord returns the exceptions to store in the primary lease. Exceptions are the kinds of writes that a
+// failover can lose despite semi-sync. Normally it returns those last read from this server. It returns the parameter
+// recorded instead if the server's exceptions are unknown and some are recorded, or if the sidecars run different
+// releases.
 func (r *Reconciler) exceptionsToRecord(recorded state.Exceptions) state.Exceptions {
 	current := r.lastExceptions()
 	knowsLess := current.Unknown && recorded != (state.Exceptions{}) // as after a restart of the sidecar
@@ -36,8 +37,9 @@ func (r *Reconciler) exceptionsToRecord(recorded state.Exceptions) state.Excepti
 	return current
 }
 
-// exceptionWarnings returns a warning for each kind of write that a switchover can leave behind on the old primary. It
-// queries the server, except for --force or a shutdown. Those are urgent, and use the last result.
+// exceptionWarnings returns a warning for each kind of write on this primary that a switchover can lose, because it may
+// not reach the new primary. It queries the server for those kinds. A switchover with --force or for a shutdown is
+// urgent, and uses the result of the last query instead.
 func (r *Reconciler) exceptionWarnings(ctx context.Context, req model.SwitchoverRequest) []string {
 	exceptions := r.lastExceptions()
 	if r.opts.Exceptions != nil && !req.Force && !req.ForShutdown {

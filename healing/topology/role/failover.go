@@ -71,9 +71,9 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 	}
 }
 
-// prepareForStepDown frees this replica's SQL thread if a scan or a clone has stopped it, and the primary reports that
-// clients cannot commit. Such a primary gives up its role only if a replica can be promoted, and that needs a running
-// SQL thread.
+// prepareForStepDown restarts this replica's SQL thread if the primary reports that clients cannot commit. It does so
+// only if resilver has stopped the thread for a checksum scan, or to donate a clone. Such a primary gives up its role
+// only if a replica can be promoted, and that needs a running SQL thread.
 func (r *Reconciler) prepareForStepDown(ctx context.Context, record *state.PrimaryRecord) {
 	if record.CurrentLease() == nil || !r.opts.Threads.Stopped().Applier {
 		return
@@ -157,10 +157,11 @@ func (r *Reconciler) LeaseOverdue() bool {
 	return lease != nil && liveness.SinceRenewal > lease.TTL()/2
 }
 
-// FailOver replaces a failed primary. It runs rounds until the record names a new primary or a guard fails. An empty
+// FailOver replaces a failed primary. It works in rounds: each asks all nodes for their state, evaluates the safety
+// checks, and takes the next step. It ends when the primary record names a new primary or a check fails. An empty
 // req.By means an automatic failover.
 //
-// A failed guard is reported in the result, not as an error. Nothing was changed then, unless the failover was
+// A failed check is reported in the result, not as an error. Nothing was changed then, unless the failover was
 // already in progress.
 func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	var result model.SwitchoverResult
@@ -203,7 +204,7 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 			if err := r.advanceFailover(ctx, plan); err != nil && !errors.Is(err, model.ErrStateChanged) {
 				return result, err
 			}
-			attempt.observe(plan, time.Now())
+			attempt.noteProgress(plan, time.Now())
 		}
 
 		if r.record().Epoch != record.Epoch {
@@ -219,8 +220,8 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 	}
 }
 
-// failoverDecided reports whether no further round is needed: the lease is gone, another node is the primary, or the
-// failover was aborted.
+// failoverDecided reports whether a failover has nothing left to decide, given the primary record before and after one
+// of its steps. That is so if the primary lease is gone, another node is the primary, or the failover was aborted.
 func failoverDecided(previous, current *state.PrimaryRecord) bool {
 	if current.CurrentLease() == nil || current.Node != previous.Node {
 		return true
@@ -290,7 +291,7 @@ func (r *Reconciler) advanceFailover(ctx context.Context, plan *failoverPlan) er
 	})
 
 	switch {
-	case plan.receiversToStop():
+	case plan.anyReceiverMustStop():
 		return nil
 	case plan.catchUpSource != "":
 		r.startCatchUp(ctx, plan)
@@ -346,12 +347,12 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 	status.Liveness, status.Epoch = r.opts.LeaseVoter.Liveness()
 	status.Fenced = r.opts.LeaseHolder.ActiveLease() != nil && !r.opts.LeaseHolder.MayBeWritable()
 	if status.Fenced {
-		r.opts.VirtualIP.Release() // this answer lets the failover proceed before the address has expired
+		r.opts.VirtualIP.Release() // this answer lets the failover proceed before the virtual IP has expired
 	}
 	status.ChecksCrashes = true
 	status.AutoFailoverDisabled = r.opts.AutoFailoverDisabled()
 	if record := r.record(); record != nil {
-		status.EarlierExecuted = r.history.earlier(record.ServerUUID)
+		status.EarlierExecuted = r.history.gtidsBeforeLastSeen(record.ServerUUID)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, failoverStatusTimeout/2)

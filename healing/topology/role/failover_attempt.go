@@ -45,9 +45,10 @@ func newAttempt() *failoverAttempt {
 	}
 }
 
-// observe updates the attempt after a round of the failover. It notes whether the old primary is fenced, which replicas
-// have stopped making progress, and which of those the failover may go on without.
-func (a *failoverAttempt) observe(plan *failoverPlan, now time.Time) {
+// noteProgress updates the attempt after one pass of the failover loop. It notes whether the old primary is fenced, and
+// which replicas have stalled while catching up. It also marks the stalled replicas that the failover need not wait
+// for.
+func (a *failoverAttempt) noteProgress(plan *failoverPlan, now time.Time) {
 	a.fenced = plan.record.ChangeInProgress() && plan.oldPrimaryFenced()
 
 	for _, replica := range plan.ranking.Reachable() {

@@ -52,7 +52,8 @@ func (p *failoverPlan) guards() []model.Guard {
 	})
 }
 
-// forced reports whether `resilver switch --force` has started this failover, or is running this round.
+// forced reports whether an operator has used `resilver switch --force`, either to start this failover or in the
+// request that now continues it.
 func (p *failoverPlan) forced() bool {
 	down := p.record.StepDown()
 	return p.request.Force || down != nil && down.Forced
@@ -118,7 +119,10 @@ func (p *failoverPlan) checkQuorum() (value, reason, hint string) {
 	return value, "", ""
 }
 
-// checkAutomaticAllowed fails if policy, a pause or failoverCooldown forbids starting an automatic failover.
+// checkAutomaticAllowed is the safety check that an automatic failover may start. It returns the observed value and, on
+// failure, the reason and a fix. It fails if the configuration turns automatic failover off, if resilver is paused, or
+// during failoverCooldown after the last failover. It passes for a manual failover, and for one that is already in
+// progress.
 func (p *failoverPlan) checkAutomaticAllowed() (value, reason, hint string) {
 	manualHint := "run " + p.switchAdvice("", false) + " on any replica to fail over manually"
 	if p.request.By != "" {
@@ -144,7 +148,8 @@ func (p *failoverPlan) pauseFor(node string) (model.Pause, bool) {
 	return pauseOf(p.consensus.Pauses, node)
 }
 
-// pauseOf returns a pause of the node or of the whole cluster.
+// pauseOf returns the first of the pauses that applies to the node, and whether there is one. A pause is an operator's
+// order that suspends resilver's automatic actions, on one node or on the whole cluster.
 func pauseOf(pauses []model.Pause, node string) (model.Pause, bool) {
 	i := slices.IndexFunc(pauses, func(pause model.Pause) bool { return pause.Node == "" || pause.Node == node })
 	if i < 0 {

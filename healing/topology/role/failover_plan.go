@@ -83,9 +83,9 @@ func (p *failoverPlan) witnesses() map[string]*model.FailoverStatus {
 	return all
 }
 
-// minAge returns the shortest time since an event that any replica or arbiter reports. age selects the event from a
-// node's report on the primary, and returns nil if the node has not seen it. Nodes that know of no primary lease are
-// ignored.
+// minAge returns how long ago any replica or arbiter last saw some event on the primary, such as a lease renewal. The
+// function age picks that duration from one node's report, and returns nil if the node has not seen the event. Nodes
+// that know of no primary lease are ignored. found is false if no node has seen it.
 func (p *failoverPlan) minAge(age func(model.Liveness) *time.Duration) (least time.Duration, found bool) {
 	for _, status := range p.witnesses() {
 		if d := age(status.Liveness); d != nil && status.Epoch != 0 && (!found || *d < least) {
@@ -121,9 +121,9 @@ func (p *failoverPlan) steppedDownServer() *state.StepDownServer {
 	return nil
 }
 
-// lastSeen returns the most recent known state of the failed primary, or nil if none is known. That is the state that
-// the primary recorded if it gave up its role itself, and otherwise the newest that a replica or arbiter has seen. For
-// a primary that was just promoted and never renewed its lease, it uses the position at which it was promoted.
+// lastSeen returns the most recent known state of the failed primary, or nil if none is known. A primary that gave up
+// its role has recorded that state itself. Otherwise the newest state that a replica or arbiter has seen is used. If
+// the primary was just promoted and never renewed its lease, the result holds the GTIDs at its promotion.
 func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 	if server := p.steppedDownServer(); server != nil {
 		return &model.LastSeen{
@@ -207,9 +207,9 @@ func (p *failoverPlan) mustStopReceiver(replica *promotion.Candidate) bool {
 	return replica.UnreachableReason == "" && receivesFrom(p.record.ServerUUID, obs) && threads.CanStopReceiver(obs)
 }
 
-// receiversToStop reports whether any replica has yet to stop its I/O thread, so that it may still receive transactions
+// anyReceiverMustStop reports whether any replica has yet to stop its I/O thread, so that it may still receive transactions
 // from the old primary.
-func (p *failoverPlan) receiversToStop() bool { return p.ranking.First(p.mustStopReceiver) != nil }
+func (p *failoverPlan) anyReceiverMustStop() bool { return p.ranking.First(p.mustStopReceiver) != nil }
 
 // receiverLeftRunning reports whether the I/O thread of any replica is still connected or connecting to the old
 // primary. A failover leaves that thread running if it cannot be stopped safely; see threads.CanStopReceiver.
@@ -226,7 +226,7 @@ func (p *failoverPlan) receiverLeftRunning() bool {
 // applied or received every transaction that any replica could pass on. p.candidate stays empty if no replica is
 // eligible. It also stays empty if none is complete, unless the operator has named a replica and accepted data loss.
 func (p *failoverPlan) chooseCandidate() error {
-	ranking, err := promotion.Rank(p.cluster())
+	ranking, err := promotion.Rank(p.rankingInput())
 	if err != nil {
 		return err
 	}
@@ -257,15 +257,15 @@ func (p *failoverPlan) chooseCandidate() error {
 }
 
 // planCatchUp determines what has to happen before the candidate, the replica to be promoted, has applied every
-// available transaction. complete lists the replicas that have all those transactions, at least in their relay logs. It
-// sets p.caughtUp if the candidate has applied them. It sets p.awaitedAppliers if no replica that the candidate can use
-// has applied them yet, and p.catchUpSource if the candidate must now be repointed to one that has.
-func (p *failoverPlan) planCatchUp(candidate *promotion.Candidate, complete promotion.Ranking) {
+// available transaction. The replicas in mostAdvanced have all those transactions, at least in their relay logs. It
+// sets p.caughtUp if the candidate has applied them. It sets p.awaitedAppliers if none of the candidate's possible
+// sources has applied them yet. It sets p.catchUpSource if the candidate must now be repointed to a replica that has.
+func (p *failoverPlan) planCatchUp(candidate *promotion.Candidate, mostAdvanced promotion.Ranking) {
 	appliedAll := func(replica *promotion.Candidate) bool {
-		return replica.Missing(complete[0].Expected, replica.Executed).IsEmpty()
+		return replica.Missing(mostAdvanced[0].Expected, replica.Executed).IsEmpty()
 	}
 	p.caughtUp = appliedAll(candidate)
-	usable := complete.Filter(func(replica *promotion.Candidate) bool {
+	usable := mostAdvanced.Filter(func(replica *promotion.Candidate) bool {
 		return !slices.Contains(candidate.UnusableSources, replica.Name)
 	})
 	source := usable.First(appliedAll)
@@ -275,7 +275,7 @@ func (p *failoverPlan) planCatchUp(candidate *promotion.Candidate, complete prom
 	case source == nil:
 		// A replica can serve a transaction only after applying it.
 		p.awaitedAppliers = usable
-	case !slices.Contains(complete, candidate):
+	case !slices.Contains(mostAdvanced, candidate):
 		src := candidate.Observation.Source()
 		fetching := src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == source.Observation.ServerUUID
 		if !fetching {

@@ -44,9 +44,9 @@ func (r *Reconciler) whyNoSwitchover(ctx context.Context) state.Condition {
 }
 
 // commitsStalledSince reports whether commits are waiting both now and after a pause of stallCheckTime, and none has
-// completed since the observation before. If the waiting commits cannot be counted, it returns false. That is safe,
-// because it leads to a switchover, which is rolled back if it cannot finish.
-func (r *Reconciler) commitsStalledSince(ctx context.Context, before *state.Observation) bool {
+// completed since earlierObs was taken. If the waiting commits cannot be counted, it returns false. That is safe,
+// because the caller then tries a switchover, which is rolled back if it cannot finish.
+func (r *Reconciler) commitsStalledSince(ctx context.Context, earlierObs *state.Observation) bool {
 	commitsWait := func() bool {
 		waiting, err := r.opts.Server.WaitingCommits(ctx)
 		return err == nil && waiting > 0
@@ -56,7 +56,7 @@ func (r *Reconciler) commitsStalledSince(ctx context.Context, before *state.Obse
 	}
 
 	after := r.opts.Server.Observe(ctx)
-	return !after.Reachable || after.Executed == before.Executed
+	return !after.Reachable || after.Executed == earlierObs.Executed
 }
 
 // stepDownByForce implements `resilver switch --force` for a primary that cannot complete a switchover: it fences the
@@ -84,8 +84,9 @@ func (r *Reconciler) stepDownByForce(
 // errKilled means that a forced switchover has killed the old primary, and must continue as a failover.
 var errKilled = errors.New("mysqld was killed")
 
-// demote sets the old primary read-only in a switchover. With --force, forced is not nil, and it first ends the
-// sessions that would block that. It returns errKilled if mysqld had to be killed for this.
+// demote sets the old primary read-only in a switchover. The parameter forced is nil unless the operator gave --force.
+// With --force it first kills the client sessions that would block the change, and returns errKilled if mysqld itself
+// had to be killed.
 func (r *Reconciler) demote(ctx context.Context, forced *stepDown) (model.DemotedPrimary, error) {
 	if forced == nil {
 		demoted, err := r.opts.Server.Demote(ctx)

@@ -21,8 +21,8 @@ type HookState struct {
 	Done bool `json:"done"`
 }
 
-// same reports whether two states need no separate runs of the hook: they agree in the role, in whether the node is
-// fenced, and in the start time of mysqld.
+// same reports whether s and other agree in the role, in whether the node is fenced, and in the start time of mysqld. A
+// change between two such states does not run the hook again.
 func (s HookState) same(other HookState) bool {
 	sameFencing := (s.Reason == HookFenced) == (other.Reason == HookFenced)
 	return s.Role == other.Role && sameFencing && state.SameStart(s.Started.Time, other.Started.Time)
@@ -41,7 +41,8 @@ const (
 	HookStart      HookReason = "start"    // the primary's mysqld was restarted, or the hook is new
 )
 
-// reasonOfRecord says how the recorded primary got its role.
+// reasonOfRecord returns how the recorded primary got its role, as a reason for the role hook: by a failover or by a
+// switchover. It returns HookManual if no role change is recorded, or if the last one was aborted.
 func reasonOfRecord(record *state.PrimaryRecord) HookReason {
 	switch {
 	case record == nil || record.RoleChange == nil || record.RoleChange.AbortReason != "":
@@ -52,7 +53,8 @@ func reasonOfRecord(record *state.PrimaryRecord) HookReason {
 	return HookSwitchover
 }
 
-// reasonAfter returns the RESILVER_REASON with which to run the hook for s, given the state of its previous run.
+// reasonAfter returns the value of the environment variable RESILVER_REASON for a run of the hook that announces the
+// state s. last is the state that the previous run announced.
 func (s HookState) reasonAfter(last HookState) HookReason {
 	switch {
 	case last.same(s) && last.Reason != "": // a retry
@@ -109,8 +111,8 @@ func (h *Hook) changes() chan struct{} {
 	return h.changed
 }
 
-// Notify derives this node's role from the watchdog loop's latest probe, and wakes Run if the role has changed. It does
-// not block.
+// Notify tells the hook the result of the latest probe of mysqld. It derives this node's role from that, and wakes Run
+// to run the hook if the role has changed. It does not block.
 func (h *Hook) Notify(in HookInput) {
 	var want HookState
 	switch {
@@ -177,7 +179,7 @@ func (h *Hook) runIfChanged(ctx context.Context) bool {
 	alreadyDone := h.Last.Done && h.Last.same(want)
 	neverPrimary := h.Last.Role == "" && want.Role == state.RoleReplica
 	if neverPrimary {
-		h.Last = want // so that a promotion is told apart from a hook that is new on the primary
+		h.Last = want // a later run then counts as a promotion, not as the hook's first run on a primary
 		h.Last.Done = true
 	}
 	if alreadyDone || neverPrimary {

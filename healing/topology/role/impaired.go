@@ -26,15 +26,16 @@ const (
 	flappingWindow = time.Hour
 )
 
-// monitorOwnServer checks every second whether this node is a primary on which clients have been unable to commit for
-// too long, or whose mysqld keeps crashing. If so, it tries to give the role to a replica, and reports in the status
-// what blocks that. It runs until ctx is cancelled.
+// monitorOwnServer starts a failover away from this node if it is an impaired primary. Impaired means that clients have
+// been unable to commit for too long, or that mysqld keeps crashing. If something blocks the failover, it shows the
+// reason in the node's status. It checks every second until ctx is cancelled.
 func (r *Reconciler) monitorOwnServer(ctx context.Context) {
 	var notBefore, impairedAt time.Time
 	var blocked state.Condition // of the last attempt
 	lastLogged := ""
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
-		// Fencing can hide a fault for a while, so only a longer recovery ends the wait after a failed attempt.
+		// notBefore delays the retry after a failed attempt. Fencing can hide a fault for a while, so the delay is
+		// cleared only when the fault has been gone for recoveryGrace.
 		if r.ownState().Impairment().ID != "" {
 			impairedAt = time.Now()
 		} else if time.Since(impairedAt) > recoveryGrace && !r.ownState().Has(state.CrashLoop) {
@@ -99,7 +100,8 @@ func (r *Reconciler) overdueImpairment() state.Condition {
 
 	own := r.ownState()
 	if own.Is(state.Dead) {
-		// checkRestart did not hand the role over after mysqld's last restart, and will hardly do so after the next.
+		// A crash loop is normally handled by checkRestart, when mysqld is back. It did not promote a replica after the
+		// last restart, and is unlikely to after the next.
 		if own.Has(state.CrashLoop) && !own.Has(state.ShutDown) {
 			return state.Condition{ID: state.CrashLoop, Since: state.StampOf(time.Now())}
 		}
@@ -160,9 +162,9 @@ func (r *Reconciler) stepDownAutomatically(
 	return blocked, fenced
 }
 
-// semiSyncPolicy returns the configured semi-sync policy. While this primary waits to be replaced because its SQL port
-// is unreachable, it extends the delay after which commits stop waiting for replicas. Commits without semi-sync would
-// reach no replica, and so would rule out that failover.
+// semiSyncPolicy returns the configured semi-sync policy, with one adjustment. It extends DegradeAfter while this
+// primary waits for a failover because its SQL port is unreachable. DegradeAfter is the delay after which commits stop
+// waiting for replicas. Such commits would reach no replica, and so would rule out the failover.
 func (r *Reconciler) semiSyncPolicy() semisync.Policy {
 	policy := r.opts.SemiSyncPolicy()
 	if r.record().CurrentLease() == nil || r.stepDownBlocked.Load() != nil || !r.ownState().Has(state.SQLPortUnreachable) {
@@ -174,7 +176,8 @@ func (r *Reconciler) semiSyncPolicy() semisync.Policy {
 	return policy
 }
 
-// recentTrouble returns why a replica should not automatically replace a primary that still runs; empty if it may.
+// recentTrouble returns why the named replica should not automatically replace a primary that still runs: it keeps
+// crashing, or it has itself failed as the primary within flappingWindow. It returns "" if neither applies.
 func (p *failoverPlan) recentTrouble(name string) string {
 	if status := p.replicas[name]; status != nil {
 		if c := status.Report.ReportedState().Get(state.CrashLoop); c.ID != "" {

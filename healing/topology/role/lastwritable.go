@@ -52,10 +52,10 @@ func (p *failoverPlan) startPosition() string {
 	return p.record.PromotedGTIDs
 }
 
-// primaryHad returns transactions that the primary is known to have had before it failed or restarted, whichever server
-// wrote them. So none of them is errant on a replica, or was discarded. They are its GTIDs when it was last seen
-// writable, or at its promotion or a later `resilver accept`. Using the latest of these leaves out transactions that
-// the primary had lost earlier, as in a reset, and had gone on taking writes without.
+// primaryHad returns GTIDs that the primary is known to have had before it failed or restarted, whichever server wrote
+// them. None of them is errant on a replica, or was discarded. It uses the newest of three sets: the primary's GTIDs
+// when it was last seen writable, at its promotion, or at a later `resilver accept`. An older set could be wrong: the
+// primary may have lost transactions since, as in a reset of its binary logs, and then continued to take writes.
 func (p *failoverPlan) primaryHad() string {
 	last := p.lastWritable()
 	if accepted := p.consensus.Accepted; accepted.AppliesTo(p.record) && last.At.Before(accepted.Position.At.Time) {
@@ -67,7 +67,8 @@ func (p *failoverPlan) primaryHad() string {
 // joinGTIDs returns the union of two sets, without merging their intervals.
 func joinGTIDs(a, b string) string { return strings.Trim(a+","+b, ",") }
 
-// downtimeStart returns when any sidecar last saw the server writable, or else when mysqld started.
+// downtimeStart returns when the write downtime of this restarted primary began. That is when this sidecar last saw the
+// server writable or, if it never did, when another sidecar did. If none did, it is when mysqld started.
 func (r *Reconciler) downtimeStart(check *restartCheck) state.Stamp {
 	return state.StampOf(cmp.Or(r.lastWritableObs.At, check.lastWritable().At.Time, check.primary.StartedAt))
 }

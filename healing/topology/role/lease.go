@@ -40,12 +40,15 @@ type leasePrecheck struct {
 	settingsReadAt time.Time       // when its events and semi-sync settings were last read
 }
 
-// failoverInactive returns the condition of a primary that has no lease despite policy.failover: auto.
+// failoverInactive returns the status condition of a primary that has no lease, and so no automatic failover, although
+// the configuration key policy.failover is auto.
 func failoverInactive(reason, hint string) state.Condition {
 	return state.Condition{ID: state.FailoverInactive, Object: reason, CustomHint: hint}
 }
 
-// reconcileLease arms, updates or releases the lease, as the policy and the server allow.
+// reconcileLease keeps the primary lease in line with the failover policy and the state of the server. The lease makes
+// automatic failover safe: a primary that cannot renew it is fenced. On the primary, this function starts enforcing the
+// lease, updates it in the primary record, or removes it. On a former primary that is read-only, it stops enforcing it.
 func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation) error {
 	record := r.record()
 	armed := r.opts.LeaseHolder.ActiveLease() != nil
@@ -108,12 +111,12 @@ func (r *Reconciler) serverHasFailed(ctx context.Context) bool {
 func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease) error {
 	next := *record
 	next.Lease = lease
-	if lease == nil || record.Lease == nil { // a lease that is armed can fence the server even if it is never recorded
+	if lease == nil || record.Lease == nil { // an enforced lease can fence the server even if it is never recorded
 		saved := r.saved
 		saved.ReleasedLease = cmp.Or(record.Lease, lease, saved.ReleasedLease)
 		r.save(saved)
 	}
-	r.opts.VirtualIP.Sync() // the address must have a limited lifetime before a failover becomes possible
+	r.opts.VirtualIP.Sync() // the virtual IP must have a limited lifetime before a failover becomes possible
 	if err := r.propose(ctx, record, next); err != nil {
 		return fmt.Errorf("record the primary's lease: %w", err)
 	}
@@ -219,9 +222,9 @@ func (r *Reconciler) withCurrentSettings(
 	return &lease, state.Condition{}
 }
 
-// allOfThisRelease reports whether all live sidecars run this release, judging by the checksum of their condition
-// tables. Callers check that before they set a newer field of the primary record. An older Raft leader would drop the
-// field, and the primary would propose it endlessly.
+// allOfThisRelease reports whether all live sidecars run this release of resilver. It compares a checksum, sent by
+// gossip, of the status conditions that each sidecar knows. Callers check this before they set a newer field of the
+// primary record. An older Raft leader would drop the field, and the primary would propose it endlessly.
 func (r *Reconciler) allOfThisRelease() bool {
 	for _, n := range r.opts.View().Members() {
 		if n.Alive && !n.SameConditionTable() {
@@ -231,7 +234,8 @@ func (r *Reconciler) allOfThisRelease() bool {
 	return true
 }
 
-// stepMembership moves current towards target by one member, so that any old quorum overlaps any new one.
+// stepMembership returns the member list current with one member removed or added, so that it is closer to the list
+// target. Changing one member at a time makes any old quorum overlap any new one.
 func stepMembership(current, target []string) []string {
 	if i := slices.IndexFunc(current, func(name string) bool { return !slices.Contains(target, name) }); i >= 0 {
 		return slices.Delete(slices.Clone(current), i, i+1)
@@ -305,11 +309,12 @@ func (r *Reconciler) armLease(
 	return c, nil
 }
 
-// runPrecheck verifies what fencing relies on: the mysqld process is known, so that it can be killed, and mysqld
-// would restart read-only. It returns the zero Condition if both hold.
+// runPrecheck checks whether this primary could be fenced, which the primary lease requires. The mysqld process must be
+// known, so that it can be killed, and mysqld must be set to restart read-only. It returns the zero Condition if both
+// are true, and otherwise the obstacle. The result is cached in r.precheck.
 func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) state.Condition {
 	check := &r.precheck
-	r.resetPersisted(ctx, obs)
+	r.resetPersistedWritable(ctx, obs)
 	if r.precheckIsCurrent(obs) {
 		r.recheckNextStart(ctx, obs)
 		return check.blocker
@@ -363,10 +368,10 @@ func writableStartBlocker() state.Condition {
 	return failoverInactive("mysqld would start writable after a failover, which risks split brain", startReadOnlyHint)
 }
 
-// resetPersisted undoes SET PERSIST read_only=OFF on a MySQL primary that holds the lease. After a failover it would
-// otherwise start writable beside the new primary. A setting that is persisted too late for this is caught by the
-// check that resilver runs before mysqld starts.
-func (r *Reconciler) resetPersisted(ctx context.Context, obs *state.Observation) {
+// resetPersistedWritable undoes SET PERSIST read_only=OFF on a MySQL primary that holds the primary lease. After a
+// failover that server would otherwise start writable beside the new primary. If the setting is persisted just before
+// mysqld stops, this function misses it. The check that resilver runs before mysqld starts catches that case.
+func (r *Reconciler) resetPersistedWritable(ctx context.Context, obs *state.Observation) {
 	if obs.Flavor != "mysql" || r.opts.LeaseHolder.ActiveLease() == nil {
 		return
 	}
@@ -400,17 +405,18 @@ func (r *Reconciler) recheckNextStart(ctx context.Context, obs *state.Observatio
 	}
 }
 
-// quorumRemoved reports whether an operator has removed so many of the lease's members from the cluster that it can
-// never be renewed. An empty cluster means that the membership is unknown.
-func quorumRemoved(members, cluster []string) bool {
-	left := slices.DeleteFunc(slices.Clone(members), func(name string) bool { return !slices.Contains(cluster, name) })
-	return len(cluster) > 0 && len(left) <= len(members)/2
+// quorumRemoved reports whether the primary lease can never be renewed, because an operator has removed at least half
+// of leaseMembers from the cluster. It returns false if clusterMembers is empty, which means that the membership is
+// unknown.
+func quorumRemoved(leaseMembers, clusterMembers []string) bool {
+	left := slices.DeleteFunc(slices.Clone(leaseMembers), func(name string) bool { return !slices.Contains(clusterMembers, name) })
+	return len(clusterMembers) > 0 && len(left) <= len(leaseMembers)/2
 }
 
-// armBeforeWritable starts enforcing the recorded primary lease, which must happen before the server is made writable.
-// If this node cannot enforce the lease, the lease is removed from the record, and the server runs without automatic
-// failover. If mysqld is not responding then, the lease stays and an error is returned. The returned record is the one
-// to continue with.
+// armBeforeWritable starts enforcing the recorded primary lease, so that the server is fenced if the lease expires.
+// That must happen before the server is made writable. If this node cannot enforce the lease, it removes the lease from
+// the primary record, and the server runs without automatic failover. The exception is a mysqld that is not responding:
+// the lease then stays, and an error is returned. The caller continues with the returned record.
 func (r *Reconciler) armBeforeWritable(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
 ) (*state.PrimaryRecord, error) {

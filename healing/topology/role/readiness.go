@@ -12,9 +12,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Readiness predicts what would happen if the primary failed now. It asks the other nodes and ranks them as a
-// failover does. The result is nil unless this node is the primary under policy.failover: auto. With an error, the
-// result is "not ready", because a missing forecast would silence the alert.
+// Readiness predicts what would happen if the primary failed now. It asks the other nodes and ranks them as a failover
+// does. The result is nil unless this node is the primary and the configuration key policy.failover is auto. Along with
+// an error it returns "not ready" instead of nil, so that an alert on failover readiness still fires.
 func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 	record := r.record()
 	if record == nil || record.Node != r.opts.Node || record.ChangeInProgress() {
@@ -76,7 +76,7 @@ func (p *failoverPlan) readiness() *state.Readiness {
 	candidate := p.ranking.ByName(p.candidate)
 	ready := &state.Readiness{Ready: true, Candidates: slices.Sorted(slices.Values(p.ranking.Best().Names()))}
 	ready.Lossless = p.semiSyncWasActive() && lease.SemiSyncOutlasts(0) && !lease.ExposesWaitingCommits()
-	if stuck := p.ranking.Reachable().First(p.acknowledgesOnly); stuck != nil && p.semiSyncWasActive() {
+	if stuck := p.ranking.Reachable().First(p.acknowledgesButCannotServe); stuck != nil && p.semiSyncWasActive() {
 		reason := cmp.Or(stuck.NotApplying.Reason, stuck.CannotServeReason)
 		ready.Reason = "the failover would have to wait if the last commits had reached only " + stuck.Name + ", because " + reason
 		ready.Fix = stuck.NotApplying.Fix
@@ -90,21 +90,21 @@ func (p *failoverPlan) readiness() *state.Readiness {
 	return ready
 }
 
-// eligibleDespiteFailedLogin reports whether a replica may be promoted although another node's test of its replication
-// login there has failed.
+// eligibleDespiteFailedLogin reports whether a replica may be promoted, although another node has failed to log in to
+// it with its replication account.
 func eligibleDespiteFailedLogin(replica *promotion.Candidate) bool {
 	return replica.Eligible() && replica.LoginFailed.Reason != ""
 }
 
-// acknowledgesOnly reports whether a replica acknowledges commits that no other replica could fetch from it, because it
+// acknowledgesButCannotServe reports whether a replica acknowledges commits that no other replica could fetch from it, because it
 // does not apply them or cannot act as a source.
-func (p *failoverPlan) acknowledgesOnly(replica *promotion.Candidate) bool {
+func (p *failoverPlan) acknowledgesButCannotServe(replica *promotion.Candidate) bool {
 	acknowledges := replica.Observation.SemiSync.Replica && p.mayHaveOnlyCopy(replica.Name)
 	return acknowledges && (replica.NotApplying.Reason != "" || replica.CannotServeReason != "")
 }
 
-// forecastProtection fails if automatic failover is suspended, because resilver manages semi-sync and commits are not
-// protected by it now.
+// forecastProtection returns a reason and a fix if automatic failover is suspended, and otherwise the zero Finding. It
+// is suspended while resilver manages semi-sync, but commits do not wait for a replica.
 func (p *failoverPlan) forecastProtection() promotion.Finding {
 	if !p.failoverSuspended() {
 		return promotion.Finding{}
@@ -118,17 +118,19 @@ func (p *failoverPlan) forecastProtection() promotion.Finding {
 	return promotion.Finding{Reason: "automatic failover is suspended, because " + reason, Fix: fix}
 }
 
-// forecastQuorum fails if the reachable sidecars would not be a quorum without the primary, either for the lease or in
-// Raft. The two differ because a new node gets its Raft vote late, and some nodes never do.
+// forecastQuorum returns a reason and a fix if the reachable sidecars would not be a quorum without the primary, and
+// otherwise the zero Finding. It checks both the members of the primary lease and the Raft voters. The two lists differ
+// because a new node gets its Raft vote late, and some nodes never do.
 func (p *failoverPlan) forecastQuorum() promotion.Finding {
-	if found := p.quorumWithoutPrimary(p.voters()); found.Reason != "" || len(p.consensus.Voters) == 0 {
+	if found := p.forecastQuorumAmong(p.voters()); found.Reason != "" || len(p.consensus.Voters) == 0 {
 		return found
 	}
-	return p.quorumWithoutPrimary(p.consensus.Voters)
+	return p.forecastQuorumAmong(p.consensus.Voters)
 }
 
-// quorumWithoutPrimary fails if the reachable voters other than the primary are not a majority of voters.
-func (p *failoverPlan) quorumWithoutPrimary(voters []string) promotion.Finding {
+// forecastQuorumAmong returns a reason and a fix if the given voters would have no reachable majority without the
+// primary. Otherwise it returns the zero Finding.
+func (p *failoverPlan) forecastQuorumAmong(voters []string) promotion.Finding {
 	witnesses := p.witnesses()
 	unreachable := slices.DeleteFunc(slices.Clone(voters), func(name string) bool {
 		return name == p.record.Node || witnesses[name] != nil
@@ -154,7 +156,8 @@ func (p *failoverPlan) quorumWithoutPrimary(voters []string) promotion.Finding {
 	}
 }
 
-// forecastAutomatic fails if a pause or the replicas' policies would keep a failover from starting.
+// forecastAutomatic returns a reason and a fix if no automatic failover would start, because resilver is paused or
+// every reachable replica has it turned off. Otherwise it returns the zero Finding.
 func (p *failoverPlan) forecastAutomatic() promotion.Finding {
 	if pause, paused := p.pauseFor(p.record.Node); paused {
 		return promotion.Finding{Reason: "resilver is paused by " + pause.By, Fix: pause.Hint()}
@@ -170,13 +173,13 @@ func (p *failoverPlan) forecastAutomatic() promotion.Finding {
 	return promotion.Finding{}
 }
 
-// forecastAppliers fails if every replica that acknowledges commits is unable to apply them or to pass them on. A
-// failover could then not recover the last commits.
+// forecastAppliers returns a reason and a fix if a failover could not recover the last commits, and otherwise the zero
+// Finding. That is so if every replica that acknowledges commits is unable to apply them or to pass them on.
 func (p *failoverPlan) forecastAppliers() promotion.Finding {
 	acknowledging := p.ranking.Reachable().Filter(func(replica *promotion.Candidate) bool {
 		return replica.Observation.SemiSync.Replica
 	})
-	stuck := acknowledging.Filter(p.acknowledgesOnly)
+	stuck := acknowledging.Filter(p.acknowledgesButCannotServe)
 	if !p.semiSyncWasActive() || len(stuck) == 0 || len(stuck) < len(acknowledging) {
 		return promotion.Finding{}
 	}
@@ -187,7 +190,8 @@ func (p *failoverPlan) forecastAppliers() promotion.Finding {
 	}
 }
 
-// forecastCandidate fails if no replica is eligible and up to date, or if one is already writable.
+// forecastCandidate returns a reason and a fix if no replica is eligible for promotion and up to date, or if a replica
+// is already writable. Otherwise it returns the zero Finding.
 func (p *failoverPlan) forecastCandidate() promotion.Finding {
 	if len(p.ranking) == 0 {
 		return promotion.Finding{Reason: "the cluster has no replica", Fix: "add a replica: docs/install.md"}
@@ -210,9 +214,9 @@ func (p *failoverPlan) forecastCandidate() promotion.Finding {
 	return promotion.Finding{}
 }
 
-// forecastNeedsOperator fails if a failover now would have to be started by an operator. Either acknowledged commits
-// may exist only on replicas that are unreachable or have restarted, or the last failover was less than
-// failoverCooldown ago.
+// forecastNeedsOperator returns a reason and a fix if a failover now would have to be started by an operator, and
+// otherwise the zero Finding. One cause is that acknowledged commits may exist only on replicas that are unreachable or
+// have restarted. The other is that the last failover was less than failoverCooldown ago.
 func (p *failoverPlan) forecastNeedsOperator() promotion.Finding {
 	missing := p.replicasWithUnknownAcks()
 	if p.semiSyncWasActive() && len(missing) >= p.guaranteedCopies() {
@@ -231,9 +235,10 @@ func (p *failoverPlan) forecastNeedsOperator() promotion.Finding {
 	return promotion.Finding{}
 }
 
-// forecastCommits fails if the replica that would be promoted has a failing I/O thread and so could not catch up, or if
-// too few replicas would acknowledge its commits. A replica whose I/O thread fails now is not counted as acknowledging,
-// because a new source rarely fixes that.
+// forecastCommits returns a reason and a fix if the replica that would be promoted could not take writes, and otherwise
+// the zero Finding. Either its I/O thread fails, so that it could not catch up, or too few replicas would acknowledge
+// its commits. A replica whose I/O thread fails now is not counted as acknowledging, because a new source rarely fixes
+// that.
 func (p *failoverPlan) forecastCommits() promotion.Finding {
 	fails := func(name string) bool {
 		src := p.replicas[name].Observation.Source()
@@ -247,7 +252,7 @@ func (p *failoverPlan) forecastCommits() promotion.Finding {
 	}
 
 	acknowledgers := slices.DeleteFunc(slices.Clone(p.ranking.ByName(p.candidate).SemiSyncReplicas), fails)
-	if len(acknowledgers) >= p.cluster().Primary.RequiredAcks {
+	if len(acknowledgers) >= p.rankingInput().Primary.RequiredAcks {
 		return promotion.Finding{}
 	}
 	return promotion.Finding{
@@ -256,7 +261,8 @@ func (p *failoverPlan) forecastCommits() promotion.Finding {
 	}
 }
 
-// forecastLogins fails if another node could not connect to the candidate, or log in to it.
+// forecastLogins returns a reason and a fix if another node could not connect or log in to the replica that would be
+// promoted. Otherwise it returns the zero Finding.
 func (p *failoverPlan) forecastLogins() promotion.Finding {
 	found := p.ranking.ByName(p.candidate).LoginFailed
 	if found.Reason != "" {

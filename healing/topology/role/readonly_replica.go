@@ -34,9 +34,9 @@ func (e *ReadOnlyEnforcer) enforceOnReplica(ctx context.Context, tasks *sync.Wai
 	})
 }
 
-// conflictingPrimary returns the primary record if this node is a writable replica that may be set
-// read-only, and otherwise nil. People and other tools promote a replica by making it writable, so
-// resilver interferes only while another node is writable under the primary lease.
+// conflictingPrimary decides whether this node is a writable replica that resilver may set read-only. If so, it returns
+// the primary record, and otherwise nil. People and other tools promote a replica by making it writable. So resilver
+// interferes only while another node holds the primary lease and is writable.
 func (e *ReadOnlyEnforcer) conflictingPrimary(current state.State) *state.PrimaryRecord {
 	if !current.Has(state.WritableReplica) {
 		return nil

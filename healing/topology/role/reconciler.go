@@ -70,8 +70,9 @@ func New(opts Options) *Reconciler {
 	return r
 }
 
-// SetLogins stores, by replica, the outcome of this node's last test of its replication login there. A failover uses it
-// to rank the replicas. The caller must not change the map afterwards.
+// SetLogins stores the outcome of this node's last attempt to log in to each replica with its replication account. The
+// map's keys are the replicas' names. A failover uses the outcomes to rank the replicas. The caller must not change the
+// map afterwards.
 func (r *Reconciler) SetLogins(logins map[string]model.LoginOutcome) { r.logins.Store(&logins) }
 
 // WritableRestoredFor returns the start time of the mysqld that this sidecar made writable after a restart. It is zero
@@ -85,7 +86,7 @@ func (r *Reconciler) WritableRestoredFor() time.Time {
 // of mysqld has ended. It is not called during a rebuild.
 func (r *Reconciler) Notify(obs state.Observation) {
 	r.semiSync.Notify(obs)
-	r.plannedStop.observe(&obs)
+	r.plannedStop.endIfOver(&obs)
 	if record := r.record(); record != nil && record.Node == r.opts.Node && obs.Reachable {
 		r.history.add(record.ServerUUID, &model.LastSeen{Executed: obs.Executed}, obs.At)
 	}
@@ -136,10 +137,12 @@ const (
 	failureBackoff = 10 * time.Second
 )
 
-// Run reconciles after each observation and monitors the primary, until ctx is cancelled.
+// Run keeps the local server in the role that the primary record gives it, by acting on each probe from Notify. In the
+// background it watches for a failed primary, which may be this node, and starts a failover. It also runs the semi-sync
+// controller. It returns when ctx is cancelled.
 func (r *Reconciler) Run(ctx context.Context) error {
 	r.actionLock <- struct{}{}
-	r.adoptLegacyHolds()
+	r.adoptLegacyStoppedThreads()
 	<-r.actionLock
 
 	var monitor sync.WaitGroup
@@ -241,7 +244,7 @@ func (r *Reconciler) startAsConfigured() {
 	}
 }
 
-// confirmRecord waits until the local copy of the record is up to date. It fails without a quorum.
+// confirmRecord waits until the local copy of the primary record is up to date with Raft. It fails without a quorum.
 func (r *Reconciler) confirmRecord(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
@@ -253,20 +256,22 @@ func (r *Reconciler) proposeStage(ctx context.Context, record *state.PrimaryReco
 	return r.proposePrimary(ctx, record, record.Node, record.ServerUUID, change, record.SemiSync)
 }
 
-// proposePrimary records the next stage of a role change, with node as the primary. That node inherits the lease.
+// proposePrimary writes the next stage of a switchover or failover to the primary record. The new record names the
+// given node and serverUUID as the primary, and keeps the primary lease of the old one.
 func (r *Reconciler) proposePrimary(
-	ctx context.Context, record *state.PrimaryRecord, node, server string, change state.RoleChange, semiSync *state.ManagedSemiSync,
+	ctx context.Context, record *state.PrimaryRecord, node, serverUUID string, change state.RoleChange, semiSync *state.ManagedSemiSync,
 ) error {
 	return r.propose(ctx, record, state.PrimaryRecord{
 		Node:       node,
-		ServerUUID: server,
+		ServerUUID: serverUUID,
 		RoleChange: &change,
 		Lease:      record.Lease,
 		SemiSync:   semiSync,
 	})
 }
 
-// propose replaces record with next. It returns [model.ErrStateChanged] if record is no longer current.
+// propose asks Raft to store next as the primary record. The parameter record is the version that it replaces. It
+// returns [model.ErrStateChanged] if that version is no longer current.
 func (r *Reconciler) propose(ctx context.Context, record *state.PrimaryRecord, next state.PrimaryRecord) error {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()

@@ -39,17 +39,18 @@ func (r *Reconciler) wouldRepoint(obs *state.Observation) bool {
 	return r.opts.Threads.HeldForRoleChange() || needsRepoint(change, r.asIfResumed(obs))
 }
 
-// receivesFrom reports whether the receiver is connected or connecting to the server with this UUID. An unknown UUID
-// matches, because MariaDB does not identify a source that it has not reached since it started.
-func receivesFrom(server string, obs *state.Observation) bool {
+// receivesFrom reports whether the observed replica's I/O thread is connected or connecting to the server with
+// sourceUUID. A source whose UUID is unknown also matches, because MariaDB does not identify a source that it has not
+// reached since it started.
+func receivesFrom(sourceUUID string, obs *state.Observation) bool {
 	src := obs.Source()
-	return src != nil && (src.UUID == server || src.UUID == "") && src.Receiver.Running != state.ThreadStopped
+	return src != nil && (src.UUID == sourceUUID || src.UUID == "") && src.Receiver.Running != state.ThreadStopped
 }
 
-// mustTakeReceiver reports whether a failover has yet to take control of this replica's I/O thread. That is the case if
-// the thread still receives from the old primary. It is also the case if another part of resilver has stopped the
-// thread, and would start it again. Once the failover has control, a thread that cannot be stopped safely does not
-// count.
+// mustTakeReceiver reports whether a failover has yet to stop this replica's I/O thread, or to take control of it. That
+// is the case if the thread still receives from the old primary. It is also the case if another part of resilver has
+// stopped the thread, and would start it again. It returns false if the failover already controls the thread, but
+// cannot stop it safely.
 func (r *Reconciler) mustTakeReceiver(record *state.PrimaryRecord, obs *state.Observation) bool {
 	if r.opts.Threads.HeldForRoleChange() {
 		return receivesFrom(record.ServerUUID, obs) && threads.CanStopReceiver(obs)
@@ -72,10 +73,10 @@ func (r *Reconciler) asIfResumed(obs *state.Observation) *state.Observation {
 	return &resumed
 }
 
-// CatchUpFrom repoints this replica to the more advanced replica named by from, so that it can fetch what it lacks
-// before its promotion, and waits until it has connected. It returns [model.ErrStateChanged] unless the failover with
-// this epoch is in progress. It implements [model.Peer].
-func (r *Reconciler) CatchUpFrom(ctx context.Context, epoch uint64, from string) error {
+// CatchUpFrom repoints this replica to sourceNode, a more advanced replica, and waits until it has connected. This
+// replica can then fetch the transactions that it lacks before its promotion. It returns [model.ErrStateChanged] unless
+// the failover with this epoch is in progress. It implements [model.Peer].
+func (r *Reconciler) CatchUpFrom(ctx context.Context, epoch uint64, sourceNode string) error {
 	return r.withActionLock(ctx, func(ctx context.Context) error {
 		if record := r.record(); record.Stage() != state.StageLeaseExpiring || record.Epoch != epoch {
 			return model.ErrStateChanged
@@ -83,17 +84,17 @@ func (r *Reconciler) CatchUpFrom(ctx context.Context, epoch uint64, from string)
 		defer r.markBusy()()
 		// If another node ends up as the primary, this one must be repointed again.
 		r.opts.Threads.HoldForCatchUp()
-		if err := r.opts.Repointer.Repoint(ctx, from, model.RepointOptions{KeepErrant: true}); err != nil {
+		if err := r.opts.Repointer.Repoint(ctx, sourceNode, model.RepointOptions{KeepErrant: true}); err != nil {
 			return err
 		}
-		return r.awaitConnected(ctx, from, r.opts.View().Nodes[from].ServerUUID)
+		return r.awaitConnected(ctx, sourceNode, r.opts.View().Nodes[sourceNode].ServerUUID)
 	})
 }
 
-// repointOrRelease makes the server replicate from the recorded primary. If that fails for a lasting reason, such as
+// repointOrGiveUp makes the server replicate from the recorded primary. If that fails for a lasting reason, such as
 // errant transactions, it gives up: it restarts the replication threads, and returns nil. The watchdog loop then
 // handles the server, and can archive those transactions. A returned error means that repointing is retried.
-func (r *Reconciler) repointOrRelease(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
+func (r *Reconciler) repointOrGiveUp(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	var options model.RepointOptions
 	if obs.Source() != nil {
 		options.LeaveApplierStopped = r.opts.Threads.ApplierStoppedByOperator(obs)
@@ -165,12 +166,13 @@ func (r *Reconciler) repoint(
 	return r.awaitConnected(ctx, record.Node, record.ServerUUID)
 }
 
-// awaitConnected waits until the receiver is connected to the given server. The watchdog loop would report a receiver
-// that is still connecting as a fault.
-func (r *Reconciler) awaitConnected(ctx context.Context, node, server string) error {
+// awaitConnected waits up to replicaConnectTimeout until this replica's I/O thread is connected to the server with
+// sourceUUID. node is that server's name, for the error message. Without this wait, the watchdog loop would report a
+// thread that is still connecting as a fault.
+func (r *Reconciler) awaitConnected(ctx context.Context, node, sourceUUID string) error {
 	return retry.Until(ctx, replicaConnectTimeout, serverPollInterval, func() (bool, error) {
 		obs := r.opts.Server.Observe(ctx)
-		if connectedTo(server, &obs) {
+		if connectedTo(sourceUUID, &obs) {
 			return true, nil
 		}
 		return !obs.Reachable, fmt.Errorf("it does not replicate from %s yet: `resilver status` says why", node)

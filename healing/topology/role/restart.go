@@ -105,8 +105,9 @@ func (r *Reconciler) compareRestart(
 	return check, check.findSuccessor()
 }
 
-// findAhead finds the replicas that have received transactions which the primary no longer has, and stores them in
-// c.ahead and c.lostGTIDs. It also sets c.forgotten and c.unreachable.
+// findAhead finds the replicas that have received transactions which the restarted primary no longer has. It stores the
+// replicas in c.ahead, and the transactions in c.lostGTIDs. c.forgotten gets all that the primary is known to have had
+// and now lacks, whether or not a replica has it. c.unreachable gets the replicas that could not be compared.
 func (c *restartCheck) findAhead() error {
 	had, err := c.withoutDataless(c.primaryHad())
 	if err != nil {
@@ -163,14 +164,14 @@ func (c *restartCheck) lostButReceived(replica *model.FailoverStatus) (string, e
 
 	// Count only what the primary had or wrote. Anything else is errant, or was discarded by a failover.
 	written := state.WrittenSince(extra, c.record.ServerUUID, c.startPosition())
-	// A reset of the binary logs restarts the sequence numbers below that position.
+	// After a reset of the binary logs, new transactions have sequence numbers below startPosition.
 	writtenAfterReset := state.WrittenSince(extra, c.record.ServerUUID, c.primaryHad())
 	return gtidset.Union(written, writtenAfterReset, state.CommonGTIDs(extra, c.forgotten))
 }
 
 // withoutDataless parses a GTID set, and removes the replicas' errant GTIDs that change no data. On MariaDB, removing a
-// GTID also removes all earlier ones of the same server. So it puts back those that the replica wrote when it was
-// itself the primary.
+// GTID also removes all earlier ones of the same server. That would drop real transactions which a replica wrote while
+// it was the primary. So it adds those back from the replica's Dataless.Shared.
 func (c *restartCheck) withoutDataless(set string) (gtidset.Set, error) {
 	rest, err := c.withoutEmptyTransactions(set)
 	if err != nil {
@@ -226,7 +227,8 @@ func (c *restartCheck) intact() bool {
 	return c.lostGTIDs == "" && !c.crashed && (c.forgotten == "" || len(c.unreachable) == 0)
 }
 
-// replicasAreStarting reports whether no replica could be compared, although the sidecar of one runs.
+// replicasAreStarting reports whether at least one replica's sidecar answers, while no replica's mysqld does. The
+// replicas' mysqld processes are then probably still starting.
 func (c *restartCheck) replicasAreStarting() bool {
 	return len(c.replicas) > 0 && len(c.unreachable) == len(c.dataNodes)-1
 }
@@ -237,8 +239,9 @@ func (c *restartCheck) automatic() bool {
 	return c.autoEnabled && !paused
 }
 
-// decide returns whether to hand the role over to the successor, or else why the primary stays read-only. If it
-// returns neither, the primary is made writable. waited is the time since the first check.
+// decide chooses what happens to a restarted, read-only primary. handOver means that the replica c.successor is
+// promoted in its place. A blocker says why the primary stays read-only for now. If neither is returned, the primary is
+// made writable. waited is the time since this restart was first checked.
 func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker state.Condition) {
 	mayWait := waited < restartWait
 	waitFor := func(what string) state.Condition { return state.Condition{ID: state.CrashCheck, Object: what} }
@@ -352,9 +355,9 @@ type restartTimer struct {
 	since       time.Time // its first check
 }
 
-// revokeHandOver cancels a successor that this node has proposed without learning the outcome. That proposal could
-// otherwise take effect after this server has become writable. It records the same primary again, which advances the
-// epoch and so makes the proposal fail. It then returns a keepReadOnlyError, and the next check starts from the new
+// revokeHandOver cancels this node's earlier proposal of a new primary, if it never learnt the outcome. That proposal
+// could otherwise take effect after this server has become writable. It records the same primary again, which advances
+// the epoch and so makes the proposal fail. It then returns a keepReadOnlyError, and the next check starts from the new
 // record. It returns nil if there is no such proposal.
 func (r *Reconciler) revokeHandOver(ctx context.Context, record *state.PrimaryRecord) error {
 	if r.saved.HandoverEpoch != record.Epoch {
@@ -519,9 +522,9 @@ func (c *restartCheck) guard() model.Guard {
 	return g
 }
 
-// refuseIfBehind returns an error if `resilver open` must not make this read-only primary writable: it has lost
-// transactions that a replica is known to have, or it may just have proposed a successor. Unlike checkRestart, it does
-// not wait for unreachable nodes.
+// refuseIfBehind returns an error if `resilver open` must not make this read-only primary writable. That is so if it
+// has lost transactions that a replica is known to have. It is also so if this node has proposed a replica as the new
+// primary, and that proposal may still take effect. Unlike checkRestart, it does not wait for unreachable nodes.
 func (r *Reconciler) refuseIfBehind(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	if record == nil || obs.Writable() || primaryIsChanging(record) {
 		return nil

@@ -45,7 +45,7 @@ func mustFindAhead(t *testing.T, check *restartCheck) {
 
 func mustRank(t *testing.T, check *restartCheck) promotion.Ranking {
 	t.Helper()
-	ranking, err := promotion.Rank(check.cluster())
+	ranking, err := promotion.Rank(check.rankingInput())
 	if err != nil {
 		t.Fatal(err)
 	}

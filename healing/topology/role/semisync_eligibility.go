@@ -71,8 +71,9 @@ type applierWatch struct {
 	stuckSince time.Time
 }
 
-// applierStuckSince returns since when the applier has been stopped or waiting for a lock without applying anything, or
-// the zero time.
+// applierStuckSince returns the time at which the SQL thread became stuck, or the zero time if it is not stuck. Stuck
+// means that it is stopped, or waits for a lock without applying anything. The time is that of the first call that saw
+// it so.
 func (r *Reconciler) applierStuckSince(ctx context.Context, obs *state.Observation) time.Time {
 	w := &r.applier
 	w.mu.Lock()
@@ -106,16 +107,17 @@ const hasFullDisk = "has a full disk"
 
 func diskIsFull(s state.State) bool { return s.Has(state.DiskFull) || s.Has(state.NoInodes) }
 
-// probesWaitForDisk reports whether the server is running, but cannot be probed until there is space. MariaDB's SHOW SLAVE
-// STATUS waits for an I/O thread that cannot write.
+// probesWaitForDisk reports whether mysqld is running, but its probes time out because the disk is full. On MariaDB,
+// SHOW SLAVE STATUS blocks while the I/O thread waits for disk space.
 func (r *Reconciler) probesWaitForDisk() bool {
 	own := r.ownState()
 	return diskIsFull(own) && own.Has(state.ProbeTimedOut)
 }
 
 // statusWithoutProbe answers the primary's semi-sync request while a full disk keeps the local mysqld from being
-// probed. It reports that this replica should not acknowledge commits. If a primary record at least as new as epoch
-// agrees, it also disables semi-sync for the replica's later connections.
+// probed. It reports that this replica should not acknowledge commits. It then reads a primary record that is at least
+// as new as epoch. If that record does not ask this replica to acknowledge, it disables semi-sync for the replica's
+// later connections.
 func (r *Reconciler) statusWithoutProbe(ctx context.Context, epoch uint64) (model.SemiSyncStatus, error) {
 	status := model.SemiSyncStatus{IneligibleReason: hasFullDisk, Healing: r.healing(), Discarding: r.healers.Load() > 0}
 	err := r.withActionLock(ctx, func(ctx context.Context) error {

@@ -50,7 +50,7 @@ func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 				return err
 			}
 			record := r.record()
-			if err := r.checkReleased(record); err != nil {
+			if err := r.checkNotReliedOn(record); err != nil {
 				return err
 			}
 			obs := r.opts.Server.Observe(ctx)
@@ -63,7 +63,7 @@ func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 		return err
 	}
 	if obs := r.opts.Server.Observe(ctx); obs.MayAcknowledge() {
-		return nil // it could not be reconnected, so it will not be removed
+		return nil // the I/O thread could not be restarted, so this replica stays in the record
 	}
 
 	err = retry.Until(ctx, removalWait, serverPollInterval, func() (bool, error) { return r.ownEntry() == nil, nil })
@@ -74,12 +74,12 @@ func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 		return fmt.Errorf("%w; wait until another replica has caught up", err)
 	}
 
-	_ = r.opts.Threads.FinishRestart(ctx, threads.SemiSync) // healing may be what it takes to start the receiver
+	_ = r.opts.Threads.FinishRestart(ctx, threads.SemiSync) // the I/O thread may start only after the rebuild or repair
 	return nil
 }
 
 // CheckRelayLogReleased returns nil if a quorum confirms that this replica's relay log may be discarded. It returns
-// [threads.ErrRelayLog] if that log may hold the only other copy of an acknowledged commit. It implements
+// [threads.ErrRelayLog] if that log may hold an acknowledged commit that no other replica has. It implements
 // [threads.Options.CheckReleased].
 func (r *Reconciler) CheckRelayLogReleased(ctx context.Context) error {
 	if err := r.confirmRecord(ctx); err != nil {
@@ -91,8 +91,9 @@ func (r *Reconciler) CheckRelayLogReleased(ctx context.Context) error {
 	return nil
 }
 
-// checkReleased returns nil if neither commits nor a failover rely on this replica.
-func (r *Reconciler) checkReleased(record *state.PrimaryRecord) error {
+// checkNotReliedOn returns nil if this replica may stop acknowledging semi-sync commits, because the primary record
+// shows that neither commits nor a failover rely on it. Otherwise the error says why the primary has not let it go.
+func (r *Reconciler) checkNotReliedOn(record *state.PrimaryRecord) error {
 	managed := record.SemiSync
 	if managed == nil {
 		return nil

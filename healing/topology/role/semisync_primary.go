@@ -33,17 +33,20 @@ func (r *Reconciler) newSemiSyncController() *semisync.Controller {
 	})
 }
 
-// SemiSyncObstacle returns why policy.semi_sync has not taken effect, or nil. Only the primary knows that.
+// SemiSyncObstacle returns why the semi-sync mode in the configuration key policy.semi_sync has not taken effect, or
+// nil. Only the primary's sidecar knows the reason.
 func (r *Reconciler) SemiSyncObstacle() *model.SemiSyncObstacle { return r.semiSync.Obstacle() }
 
 // SemiSyncOfAll asks all data nodes for their semi-sync status, and returns it by node. The request should set
-// ListObstacles. A node that does not answer has that as its obstacle; see [semisync.Controller.Survey].
+// ListObstacles, so that each status lists what keeps resilver from managing semi-sync. If a node does not answer, its
+// status lists that failure as an obstacle; see [semisync.Controller.Survey].
 func (r *Reconciler) SemiSyncOfAll(ctx context.Context, req model.SemiSyncRequest) map[string]model.SemiSyncStatus {
 	return r.semiSync.Survey(ctx, req)
 }
 
-// proposeSemiSync replaces only the semi-sync part of the primary record. A nil managed ends resilver's management of
-// semi-sync, and with it the read-only start of mysqld that this needed. The caller holds actionLock.
+// proposeSemiSync replaces the semi-sync part of the primary record with the value of managed. If that is nil, resilver
+// stops managing semi-sync. It then also tries to withdraw its request that mysqld start read-only; see
+// startAsConfigured. The caller holds actionLock.
 func (r *Reconciler) proposeSemiSync(ctx context.Context, record *state.PrimaryRecord, managed *state.ManagedSemiSync) error {
 	if managed == nil {
 		r.startAsConfigured()
@@ -54,7 +57,8 @@ func (r *Reconciler) proposeSemiSync(ctx context.Context, record *state.PrimaryR
 	return r.propose(ctx, record, next)
 }
 
-// whileCurrent runs do under actionLock, if a quorum confirms that record is still current.
+// whileCurrent runs the function do under actionLock, if a quorum confirms that the given primary record is still the
+// latest. It returns [model.ErrStateChanged] if there is a newer one.
 func (r *Reconciler) whileCurrent(ctx context.Context, record *state.PrimaryRecord, do func(context.Context) error) error {
 	return r.withActionLock(ctx, func(ctx context.Context) error {
 		if err := r.confirmRecord(ctx); err != nil {
@@ -67,9 +71,9 @@ func (r *Reconciler) whileCurrent(ctx context.Context, record *state.PrimaryReco
 	})
 }
 
-// withManagedSettings returns the record with its copies of the semi-sync settings corrected, if resilver manages
-// semi-sync. Those copies otherwise carry an operator's own settings to the next primary. The copy in the lease is set
-// to the managed settings, and the copy in the role change is cleared.
+// withManagedSettings returns the primary record with the operator's own semi-sync settings replaced, if resilver
+// manages semi-sync. The record stores such settings in two places, to pass them to the next primary. Those in
+// record.Lease are replaced with resilver's settings, and those in record.RoleChange are cleared.
 func withManagedSettings(record state.PrimaryRecord) state.PrimaryRecord {
 	if record.SemiSync == nil {
 		return record
@@ -146,8 +150,9 @@ func (r *Reconciler) awaitSemiSyncReplicas(ctx context.Context, record *state.Pr
 	return record
 }
 
-// configureSemiSyncSource sets managed semi-sync on a primary that is about to become writable, and returns the
-// settings for [Server.SetWritable]. Passing them again covers a restart of mysqld in between.
+// configureSemiSyncSource applies the semi-sync settings from the primary record to a primary that is about to become
+// writable. It also returns those settings. The caller passes them to [Server.SetWritable], which applies them again in
+// case mysqld has restarted in between.
 func (r *Reconciler) configureSemiSyncSource(ctx context.Context, record *state.PrimaryRecord) (map[string]string, error) {
 	if record.Node != r.opts.Node {
 		return nil, model.ErrStateChanged

@@ -60,10 +60,10 @@ func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Obs
 	return change
 }
 
-// connectedTo reports whether the receiver is connected to the server with this UUID.
-func connectedTo(server string, obs *state.Observation) bool {
+// connectedTo reports whether the observed replica's I/O thread is connected to the server with sourceUUID.
+func connectedTo(sourceUUID string, obs *state.Observation) bool {
 	src := obs.Source()
-	return src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == server
+	return src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == sourceUUID
 }
 
 // healing reports whether a rebuild or repair controls the server's replication.
@@ -139,7 +139,7 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 	}
 
 	if req.Epoch != 0 && !req.KnowsLastResort && status.LastResort && !status.MustRefetch {
-		status.IneligibleReason = "" // that primary would never bring this replica back
+		status.IneligibleReason = "" // a primary of an earlier release ignores LastResort, and would never use this replica
 	}
 	if req.ListObstacles && obs.Reachable {
 		status.Obstacles = slices.Concat(r.opts.SemiSyncObstacles(ctx, obs), status.Obstacles)
@@ -149,9 +149,10 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 	return status, nil
 }
 
-// applySemiSyncRequest loads the semi-sync plugins, and turns semi-sync on or off as recorded, as far as req asks for
-// that. It returns the primary record and this node's state afterwards. A change that fails is not an error, but shows
-// in that state. It fails only if the record cannot be confirmed with a quorum.
+// applySemiSyncRequest makes the changes on this replica that req asks for. With req.LoadPlugins it loads missing
+// semi-sync plugins. With a req.Epoch it turns semi-sync on or off, as the primary record says. It returns the primary
+// record and this node's state afterwards. A change that fails shows only in that state. It returns an error only if
+// the record cannot be confirmed with a quorum.
 func (r *Reconciler) applySemiSyncRequest(
 	ctx context.Context, req model.SemiSyncRequest,
 ) (*state.PrimaryRecord, model.PeerState, error) {
@@ -178,8 +179,8 @@ func (r *Reconciler) applySemiSyncRequest(
 	return record, r.opts.Self(ctx), nil
 }
 
-// replicaSideDue reports whether this replica's semi-sync setting differs from the primary record, and may be changed
-// now.
+// replicaSideDue reports whether semi-sync should now be turned on or off on this replica, to match the primary record.
+// It returns false while a rebuild or repair forbids the change.
 func (r *Reconciler) replicaSideDue(record *state.PrimaryRecord, obs *state.Observation) bool {
 	change := r.planReplicaSide(record, obs)
 
@@ -207,8 +208,8 @@ func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observat
 	return true
 }
 
-// modeObstacles returns an obstacle to managed semi-sync if policy.semi_sync on this node differs from clusterMode. It
-// returns nil if they agree, or if either is unset.
+// modeObstacles returns an obstacle to managed semi-sync if the configuration key policy.semi_sync on this node differs
+// from clusterMode. It returns nil if they agree, or if either is unset.
 func (r *Reconciler) modeObstacles(clusterMode state.SemiSyncMode) []model.SemiSyncObstacle {
 	own := r.opts.SemiSyncPolicy().Mode
 	if clusterMode == "" || own == "" || own == clusterMode {
@@ -286,8 +287,8 @@ func (r *Reconciler) describeReplicaSide(
 	return status
 }
 
-// awaitReceived waits up to [semisync.PositionWait] until this replica has received the GTID set position, and reports
-// whether it has. It returns false if mysqld has restarted since obs, or has no source.
+// awaitReceived waits up to [semisync.PositionWait] until this replica has received all GTIDs in position, and reports
+// whether it has. It returns false if mysqld has restarted since the observation obs, or has no source.
 func (r *Reconciler) awaitReceived(ctx context.Context, position string, obs state.Observation) bool {
 	deadline := time.Now().Add(semisync.PositionWait)
 	started := obs.StartedAt

@@ -62,8 +62,9 @@ func (p *plannedStop) pending() bool {
 	return !p.serverStart.IsZero()
 }
 
-// onEnd arranges for rejoin to be called when the planned stop has ended. It calls rejoin at once if no stop is
-// planned, or if another function is already waiting.
+// onEnd arranges for rejoin to be called when the planned stop of mysqld has ended. rejoin lets the node acknowledge
+// semi-sync commits again. It is called at once if no stop is planned, or if an earlier call has already registered a
+// function.
 func (p *plannedStop) onEnd(rejoin func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,8 +75,9 @@ func (p *plannedStop) onEnd(rejoin func()) {
 	p.rejoin = rejoin
 }
 
-// observe ends the planned stop if mysqld has been restarted, or the timeout has passed.
-func (p *plannedStop) observe(obs *state.Observation) {
+// endIfOver ends the planned stop of mysqld if obs shows that mysqld has been restarted, or if the stop has timed out.
+// It then calls the function that was passed to onEnd.
+func (p *plannedStop) endIfOver(obs *state.Observation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	restarted := obs.Reachable && obs.StartedAt.After(p.serverStart) && !state.SameStart(obs.StartedAt, p.serverStart)
@@ -197,9 +199,10 @@ func refusalReason(result *model.SwitchoverResult) string {
 	return strings.Join(reasons, "; ")
 }
 
-// leaveForShutdown makes this replica stop acknowledging commits until the planned stop has ended. Otherwise commits
-// would block for policy.failover_after if it is the only semi-sync replica, and a failover would have to wait for this
-// replica while its host is down. A failure is only logged.
+// leaveForShutdown makes this replica stop acknowledging semi-sync commits until the planned stop of its mysqld has
+// ended. Otherwise, if it is the only semi-sync replica, commits would block for the time in the configuration key
+// policy.failover_after. A failover would also have to wait for this replica while its host is down. A failure is only
+// logged.
 func (r *Reconciler) leaveForShutdown(ctx context.Context) {
 	if r.ownEntry() == nil {
 		return

@@ -27,14 +27,14 @@ type executedAt struct {
 	gtids string
 }
 
-// add records the GTIDs that the primary with the UUID server was last seen to have, and drops the samples that are no
-// longer needed. It skips GTIDs that are unchanged or follow the previous sample too closely. A new UUID clears the
+// add appends last.Executed to the GTID history of the primary with this UUID, and drops the samples that are no longer
+// needed. It skips a GTID set that is unchanged, or follows the previous sample too closely. A new UUID clears the
 // history. last may be nil.
-func (h *primaryHistory) add(server string, last *model.LastSeen, now time.Time) {
+func (h *primaryHistory) add(serverUUID string, last *model.LastSeen, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if server != h.server {
-		h.server = server
+	if serverUUID != h.server {
+		h.server = serverUUID
 		h.samples = nil
 	}
 	if last == nil {
@@ -55,52 +55,55 @@ func (h *primaryHistory) add(server string, last *model.LastSeen, now time.Time)
 	}
 }
 
-// earlier returns what the primary had executed staleAfter before it was last seen; empty if unknown.
-func (h *primaryHistory) earlier(server string) string {
+// gtidsBeforeLastSeen returns the GTID set that the primary with this UUID had at an earlier time: the duration
+// staleAfter before it was last seen. It returns "" if that is unknown.
+func (h *primaryHistory) gtidsBeforeLastSeen(serverUUID string) string {
 	h.mu.Lock()
 	seenAt := h.seenAt
 	h.mu.Unlock()
-	return h.before(server, seenAt)
+	return h.gtidsBefore(serverUUID, seenAt)
 }
 
-// before returns what the primary had executed staleAfter before t; empty if unknown.
-func (h *primaryHistory) before(server string, t time.Time) (gtids string) {
+// gtidsBefore returns the GTID set that the primary with this UUID had at the time t minus staleAfter. It returns "" if
+// that is unknown.
+func (h *primaryHistory) gtidsBefore(serverUUID string, t time.Time) (gtids string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, sample := range h.samples {
-		if server == h.server && t.Sub(sample.at) >= staleAfter {
+		if serverUUID == h.server && t.Sub(sample.at) >= staleAfter {
 			gtids = sample.gtids
 		}
 	}
 	return gtids
 }
 
-// oldest returns the oldest GTIDs that are known; empty if there are none.
-func (h *primaryHistory) oldest(server string) string {
+// oldestGTIDs returns the oldest GTID set on record for the primary with this UUID, or "" if there is none.
+func (h *primaryHistory) oldestGTIDs(serverUUID string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if server != h.server || len(h.samples) == 0 {
+	if serverUUID != h.server || len(h.samples) == 0 {
 		return ""
 	}
 	return h.samples[0].gtids
 }
 
-// changedAt returns when the primary's GTIDs last changed; zero if no change was seen.
-func (h *primaryHistory) changedAt(server string) time.Time {
+// changedAt returns when the GTID set of the primary with this UUID last changed. It returns the zero time if no change
+// was seen.
+func (h *primaryHistory) changedAt(serverUUID string) time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if server != h.server || len(h.samples) < 2 {
+	if serverUUID != h.server || len(h.samples) < 2 {
 		return time.Time{}
 	}
 	return h.samples[len(h.samples)-1].at
 }
 
-// findStale sets p.staleGTIDs to the transactions that the primary had committed at least staleAfter before it failed,
-// and that even complete, a most advanced replica, lacks.
-func (p *failoverPlan) findStale(complete *promotion.Candidate) error {
+// findStale sets p.staleGTIDs to the old transactions that the failover would lose. Those are the ones that the replica
+// mostAdvanced lacks, although the primary had committed them at least staleAfter before it failed.
+func (p *failoverPlan) findStale(mostAdvanced *promotion.Candidate) error {
 	var stale gtidset.Set
 	for _, earlier := range p.earlierPositions() {
-		missing, err := p.missingOn(complete, earlier)
+		missing, err := p.missingOn(mostAdvanced, earlier)
 		if err != nil {
 			return err
 		}
@@ -111,10 +114,11 @@ func (p *failoverPlan) findStale(complete *promotion.Candidate) error {
 	return nil
 }
 
-// earlierPositions returns the reports of what the primary had committed staleAfter before it failed.
+// earlierPositions returns the GTID sets that the primary is reported to have had at the time of its failure minus
+// staleAfter. A set is empty if the reporting node does not know it.
 func (p *failoverPlan) earlierPositions() (positions []string) {
-	// A primary that steps down kept reporting long after its writes stopped. The replicas' reports count back from
-	// the last of those times, so use the position that the primary has recorded itself.
+	// A primary that gives up its role has kept reporting long after its writes stopped. The replicas count staleAfter
+	// back from its last report, which is too late. So use the position that the primary has recorded itself.
 	if server := p.steppedDownServer(); server != nil {
 		if p.semiSyncWasActive() { // the set may include commits that were never acknowledged
 			return nil

@@ -49,10 +49,10 @@ type legacyHolds struct {
 	Reconnecting      bool `json:"reconnecting,omitempty"` // to change semi-sync
 }
 
-// adoptLegacyHolds migrates state that an earlier release has saved. If that release had stopped replication threads,
+// adoptLegacyStoppedThreads migrates state that an earlier release has saved. If that release had stopped replication threads,
 // it registers them with the [threads.Owner], which now keeps track of stopped threads, and clears the old fields. The
 // caller holds actionLock.
-func (r *Reconciler) adoptLegacyHolds() {
+func (r *Reconciler) adoptLegacyStoppedThreads() {
 	saved := r.saved
 	switch {
 	case saved.ReceiverStopped:
@@ -68,8 +68,8 @@ func (r *Reconciler) adoptLegacyHolds() {
 // StateFile is the file in state_dir that holds the [PersistentState].
 const StateFile = "role.json"
 
-// StateFromLastSeen derives a [PersistentState] from the last observation of mysqld and its role, which is all that
-// older releases saved.
+// StateFromLastSeen builds a [PersistentState] for a sidecar that was upgraded from an older release. Those releases
+// saved only the last observation of mysqld and its role.
 func StateFromLastSeen(last state.Observation, role state.Role) PersistentState {
 	writablePrimary := last.Writable() && (len(last.Sources) == 0 || role == state.RolePrimary)
 	return PersistentState{
@@ -98,7 +98,7 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 		saved.WasWritable = false
 		saved.HadSource = false
 		saved.ManualReadOnly = false
-		if !r.mustDisableEvents(record) { // that needs the lease's list
+		if !r.mustDisableEvents(record) { // disabling the events needs the released lease, which lists them
 			saved.ReleasedLease = nil
 		}
 	case obs.Writable():
@@ -131,7 +131,8 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 
 	sourceKnown := src != nil && src.UUID != ""
 	if record.Stage() != "" && sourceKnown && src.UUID != record.RoleChange.FromServer {
-		// The old primary is still to be repointed once package external has removed such a source.
+		// The server has another source than the old primary, so it counts as repointed. The exception is the old
+		// primary with a source outside the cluster. It is repointed once package external has removed that source.
 		hasExternalSource := obs.ServerUUID == record.RoleChange.FromServer && !r.opts.View().IsClusterNode(src)
 		if !hasExternalSource {
 			saved.RepointedEpoch = record.RoleChange.StartEpoch
@@ -141,10 +142,11 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 	r.save(saved)
 }
 
-// manuallyReadOnly reports whether the server was set read-only at runtime, other than by fencing.
+// manuallyReadOnly reports whether an operator or another tool has set the running server read-only. It is false if the
+// server started read-only, or if resilver has fenced it.
 func (r *Reconciler) manuallyReadOnly(obs *state.Observation) bool {
 	if obs.MadeReadOnly && r.record() == nil && r.opts.FirstPrimary() {
-		return false // `resilver install` turns super_read_only off and on again to create accounts
+		return false // not an operator: `resilver install` turns super_read_only off and on again to create accounts
 	}
 
 	leased := r.opts.LeaseHolder.ActiveLease() != nil || r.saved.ReleasedLease != nil

@@ -68,7 +68,7 @@ func (r *Reconciler) prepareStepDown(
 	if cause.ID == state.SQLPortUnreachable {
 		s.facts.Excluded = r.unreachableReplicas(ctx)
 	}
-	s.facts.Server = s.readServer(ctx)
+	s.facts.Server = s.readPositions(ctx)
 	return s, nil
 }
 
@@ -155,10 +155,10 @@ func dateImpairment(cause state.Condition, lastCommit time.Time) (impairedAt tim
 	return impairedAt, state.StampOf(impairedAt)
 }
 
-// readServer returns the primary's GTID positions and semi-sync state, for the failover. It returns nil if the server
-// does not answer or is not writable. Final is only the current committed position, which fence replaces with the real
-// final one.
-func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
+// readPositions returns the primary's GTID positions and semi-sync state, for the failover. It returns nil if the
+// server does not answer or is not writable. The field Final is provisional: it holds the current committed position,
+// and the method fence replaces it later.
+func (s *stepDown) readPositions(ctx context.Context) *state.StepDownServer {
 	// The observation comes second, so that it shows whether semi-sync has protected all of these commits.
 	committed, err := s.opts.Server.CommittedPosition(ctx)
 	obs := s.opts.Server.Observe(ctx)
@@ -170,9 +170,10 @@ func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
 		return nil
 	}
 
-	// What the server had when this sidecar started may be of any age.
+	// If the history does not reach back far enough, use its oldest GTIDs. The server already had those when this
+	// sidecar started, so they may be of any age.
 	uuid := s.from.ServerUUID
-	earlier := cmp.Or(s.history.before(uuid, s.impairedAt), s.history.oldest(uuid), committed)
+	earlier := cmp.Or(s.history.gtidsBefore(uuid, s.impairedAt), s.history.oldestGTIDs(uuid), committed)
 
 	server := &state.StepDownServer{
 		ServerID:       obs.ServerID,
@@ -194,7 +195,7 @@ func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
 // or if one fails. A failed check is reported in the result, not as an error. Otherwise it fences the server, and has a
 // replica complete the failover.
 func (s *stepDown) run(ctx context.Context) (model.SwitchoverResult, error) {
-	result, err := s.plan(ctx, func(result model.SwitchoverResult) bool { return len(model.Failing(result.Guards)) == 0 })
+	result, err := s.dryRunUntil(ctx, func(result model.SwitchoverResult) bool { return len(model.Failing(result.Guards)) == 0 })
 	if err != nil || s.request.DryRun || len(model.Failing(result.Guards)) > 0 {
 		return result, err
 	}
@@ -208,9 +209,9 @@ func (s *stepDown) run(ctx context.Context) (model.SwitchoverResult, error) {
 	return s.failOver(ctx)
 }
 
-// plan has a replica evaluate the failover as a dry run, and returns the result. It repeats that until done accepts the
-// result, no replica can be promoted, an error occurs, or receiveTimeout has passed.
-func (s *stepDown) plan(
+// dryRunUntil has a replica evaluate the failover as a dry run, and returns the result. It repeats that until done
+// returns true for the result, no replica can be promoted, an error occurs, or receiveTimeout has passed.
+func (s *stepDown) dryRunUntil(
 	ctx context.Context, done func(model.SwitchoverResult) bool,
 ) (result model.SwitchoverResult, err error) {
 	err = retry.Until(ctx, receiveTimeout, roundInterval, func() (final bool, err error) {
@@ -248,7 +249,8 @@ func (s *stepDown) askReplica(ctx context.Context, dryRun bool) (result model.Sw
 	return result, err
 }
 
-// proposal returns the record that starts the failover.
+// proposal returns the primary record that starts the failover away from this primary. The record still names this
+// node, and is at StageLeaseExpiring.
 func (s *stepDown) proposal() *state.PrimaryRecord {
 	next := *s.from
 	next.Lease = s.lease
@@ -262,7 +264,8 @@ func (s *stepDown) proposal() *state.PrimaryRecord {
 	return new(withManagedSettings(next))
 }
 
-// fence sets the server read-only or kills it, and reads its final position if it can.
+// fence stops all commits on this primary: it sets mysqld read-only, or kills it if that fails. It stores the server's
+// GTID positions in s.facts.Server, including the final one if that can be determined.
 func (s *stepDown) fence(ctx context.Context) error {
 	if s.from.Lease == nil {
 		if err := s.requireReadOnlyStart(ctx); err != nil {
@@ -280,7 +283,7 @@ func (s *stepDown) fence(ctx context.Context) error {
 	}
 	// Fencing may turn semi-sync off, so this is the last moment at which to read it.
 	s.facts.At = state.StampOf(time.Now())
-	server := s.readServer(ctx)
+	server := s.readPositions(ctx)
 	s.facts.Server = server
 
 	var final *string
@@ -304,8 +307,8 @@ func (s *stepDown) fence(ctx context.Context) error {
 		return nil
 	}
 
-	// A server that cannot be asked any more has completed no commit since it was read, if its disk has refused or
-	// held up every write, and its binary log has not grown.
+	// mysqld could not report its final position. The position from readPositions is still final if the disk has refused
+	// or held up every write, and the binary log has not grown. No commit can have completed since.
 	if final == nil && binlogEnd != "" && (writeFailed || s.opts.DiskHangs()) {
 		if end, _ := s.opts.ServiceManager.BinlogEnd(); end == binlogEnd {
 			final = server.Final
@@ -318,8 +321,8 @@ func (s *stepDown) fence(ctx context.Context) error {
 // errBinlogWriteFailed requires a kill. MariaDB keeps the GTIDs of the failed commits until its crash recovery.
 var errBinlogWriteFailed = errors.New("a write to the binary log has failed")
 
-// finalPosition asks the fenced server for the position after which no client can have received an OK. It returns nil
-// if that is unknown.
+// finalPosition asks the fenced server for its final GTID set, which includes every commit for which a client can have
+// received an OK. It returns nil if that is unknown.
 func (s *stepDown) finalPosition(ctx context.Context) *string {
 	final, err := s.opts.Server.FinalPosition(ctx)
 	if err != nil {
@@ -329,8 +332,9 @@ func (s *stepDown) finalPosition(ctx context.Context) *string {
 	return &final
 }
 
-// requireReadOnlyStart makes sure that a restart does not make a demoted server writable. The disk may be too full for resilver's
-// own start option, which is not needed if the option files already have that effect.
+// requireReadOnlyStart makes sure that mysqld would be read-only after a restart, and returns an error otherwise. It
+// sets resilver's own read-only start option. That can fail on a full disk, which is tolerated if the option files
+// already make mysqld start read-only.
 func (r *Reconciler) requireReadOnlyStart(ctx context.Context) error {
 	manager := r.opts.ServiceManager
 	err := manager.HoldForRole()
@@ -343,15 +347,16 @@ func (r *Reconciler) requireReadOnlyStart(ctx context.Context) error {
 	return fmt.Errorf("mysqld would restart writable: %w; make state_dir writable, or %s", err, startReadOnlyHint)
 }
 
-// failOver records the failover of the fenced server, and has a replica complete it. If the role does not move and
-// mysqld still runs, the next reconcile makes it writable again.
+// failOver starts a failover away from this primary, which the caller has already fenced. It writes the failover to the
+// primary record, and then asks a replica's sidecar to complete it. If no replica is promoted and mysqld still runs,
+// the next reconcile makes this server writable again.
 func (s *stepDown) failOver(ctx context.Context) (model.SwitchoverResult, error) {
 	defer s.opts.TriggerProbe()
 	if !s.killed {
 		defer s.blockPrivilegedWrites(ctx)()
 
 		// The failover stops the receivers, so let them fetch the last commits first.
-		result, err := s.plan(ctx, func(result model.SwitchoverResult) bool { return result.Failover.Lossless })
+		result, err := s.dryRunUntil(ctx, func(result model.SwitchoverResult) bool { return result.Failover.Lossless })
 		if err != nil || len(model.Failing(result.Guards)) > 0 {
 			return result, err
 		}

@@ -32,9 +32,9 @@ const (
 )
 
 // Switchover hands the primary role from this node to a replica. A failed safety check is reported in the result, not
-// as an error. A primary that has lost data in a restart, or that cannot commit and gets --force, is replaced by a
-// failover instead. A request with a Proposal comes from such a primary that cannot commit, and has this replica run
-// its failover. It implements [model.Peer].
+// as an error. It runs a failover instead if this primary has lost data in a restart, or if it cannot commit and
+// req.Force is set. A request with a Proposal is different: a primary that cannot commit sends it to a replica, which
+// then coordinates the failover. It implements [model.Peer].
 func (r *Reconciler) Switchover(
 	ctx context.Context, req model.SwitchoverRequest,
 ) (result model.SwitchoverResult, err error) {
@@ -101,7 +101,7 @@ func (r *Reconciler) switchOver(
 		return result, err
 	}
 
-	// The record must not claim that another node has fenced itself.
+	// The failover records that the recorded primary has fenced itself, so that primary must still be this node.
 	forced.from = r.record()
 	if forced.from.Node != r.opts.Node || forced.from.Stage() != state.StageDemoting {
 		return result, fmt.Errorf("mysqld on %s was killed, and another change of primary has taken over: see `resilver status`", r.opts.Node)
@@ -132,7 +132,8 @@ func (r *Reconciler) catchUp(ctx context.Context, candidate string) error {
 	}
 }
 
-// runSwitchover performs a switchover whose guards have passed. forced is nil without --force.
+// runSwitchover performs a switchover whose safety checks have passed, and fills in result. by names who has requested
+// it. The parameter forced is nil unless the operator gave --force, and is then used to fence the primary.
 func (r *Reconciler) runSwitchover(
 	ctx context.Context, record *state.PrimaryRecord, facts *switchoverFacts, by string, forced *stepDown,
 	result *model.SwitchoverResult,
@@ -183,7 +184,8 @@ func (r *Reconciler) runSwitchover(
 	defer release()
 	r.opts.LeaseHolder.NoteReadOnly()
 	r.opts.VirtualIP.Release()
-	// Do not put this off: the server will not be fenced now, even if the switchover ends in a failover.
+	// Disconnect the clients now. The server is read-only, so it will not be fenced later, even if the switchover ends
+	// in a failover.
 	if err := demoted.DisconnectClients(ctx); err != nil {
 		release()
 		return r.rollBackSwitchover(ctx, record, fmt.Errorf("disconnect the clients of %s: %w", record.Node, err))
@@ -219,9 +221,9 @@ func (r *Reconciler) disconnectClients(ctx context.Context, demoted model.Demote
 	}
 }
 
-// disableEvents disables the old primary's scheduled events, and verifies that they stay disabled. A scheduler that
-// starts an event at that moment writes its status back (seen on MariaDB 10.11), and read_only does not stop events
-// on MariaDB.
+// disableEvents disables the old primary's scheduled events, and verifies that they stay disabled. It tries three
+// times, because the scheduler enables an event again if it starts that event at the same moment (seen on MariaDB
+// 10.11). The events must be disabled because read_only does not stop them on MariaDB.
 func (r *Reconciler) disableEvents(ctx context.Context, events []state.Event) error {
 	for tries := 1; ; tries++ {
 		if len(events) > 0 {
@@ -361,12 +363,12 @@ func (r *Reconciler) SwitchoverStatus(ctx context.Context, candidate string) (st
 	return status, nil
 }
 
-// WaitForPosition waits until this replica has applied the GTID set position, for at most the shorter of within and
-// catchUpTimeout. It is the last request to a replica before a switchover records it as the primary. So it also fails
-// if a client has taken a blocking lock since the switchover was planned, or if the server is about to be stopped. It
-// implements [model.Peer].
-func (r *Reconciler) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
-	err := r.opts.Server.WaitForPosition(ctx, position, min(within, catchUpTimeout))
+// WaitForPosition waits until this replica has applied all GTIDs in position. It waits for at most timeout, and never
+// longer than catchUpTimeout. This is the last request to a replica before a switchover records it as the primary. So
+// it also fails if a client has taken a blocking lock since the switchover was planned, or if the server is about to be
+// stopped. It implements [model.Peer].
+func (r *Reconciler) WaitForPosition(ctx context.Context, position string, timeout time.Duration) error {
+	err := r.opts.Server.WaitForPosition(ctx, position, min(timeout, catchUpTimeout))
 	switch candidacy := r.candidacy(ctx); {
 	case candidacy.Lock.Kind != "":
 		return errors.New(candidacy.Lock.Describe(r.opts.Node))

@@ -37,8 +37,9 @@ const switchoverStatusTimeout = 10 * time.Second
 // rebuildingStatusTimeout replaces it for a node that is being rebuilt, whose server may hang.
 const rebuildingStatusTimeout = 2 * time.Second
 
-// planSwitchover chooses the candidate and evaluates the guards. The other nodes test their replication login only at
-// the top-ranked replica. A failed login can change the ranking, in which case the new top replica is tested.
+// planSwitchover chooses the replica to promote, and evaluates the safety checks. The other nodes test whether they can
+// log in to that replica with their replication account. Only the top-ranked replica is tested. A failed login can
+// change the ranking, in which case the new top replica is tested.
 func (r *Reconciler) planSwitchover(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
 ) (*switchoverFacts, model.SwitchoverResult, error) {
@@ -62,7 +63,7 @@ func (r *Reconciler) planSwitchover(
 	for next := cmp.Or(req.To, replicas[0]); ; {
 		facts = r.gatherFacts(ctx, view, next, req.ForShutdown)
 		var err error
-		ranking, err = promotion.Rank(facts.cluster(r.opts.MaxLag(), req, repointErrors))
+		ranking, err = promotion.Rank(facts.rankingInput(r.opts.MaxLag(), req, repointErrors))
 		if err != nil {
 			return nil, model.SwitchoverResult{From: record.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", err)
 		}
@@ -99,7 +100,9 @@ func (r *Reconciler) planSwitchover(
 	return facts, result, nil
 }
 
-// gatherFacts asks all nodes for their state, and has them test their login at the candidate.
+// gatherFacts collects what a switchover to the replica named candidate is planned from: the status of every node, the
+// Raft state and a fresh probe of this primary. The nodes also test whether they can log in to that replica with their
+// replication account.
 func (r *Reconciler) gatherFacts(ctx context.Context, view state.View, candidate string, forShutdown bool) *switchoverFacts {
 	f := &switchoverFacts{self: r.opts.Node, candidate: candidate, nodes: view.Names(), consensus: r.opts.Consensus.State()}
 	f.view = view
@@ -156,9 +159,10 @@ func (f *switchoverFacts) nodesToRepoint() []string {
 	return f.nodesWhere(func(node string, s *model.SwitchoverStatus) bool { return s.WillRepoint && node != f.candidate })
 }
 
-// checkClusterIdle fails while the sidecars run different releases, or during another role change or a row repair. It
-// also fails if a node holds the rebuild lease for anything that cannot continue through a switchover, as copying data
-// can.
+// checkClusterIdle is the safety check that no other operation conflicts with a switchover. It returns the observed
+// value and, on failure, the reason and a fix. It fails while the sidecars run different releases, during another role
+// change, and during a row repair. It also fails if the work that holds the rebuild lease cannot continue through a
+// switchover. A rebuild that is only copying data can continue.
 func (f *switchoverFacts) checkClusterIdle() (value, reason, hint string) {
 	switch cluster := f.consensus; {
 	case len(cluster.AwaitingUpgrade) > 0:
@@ -178,9 +182,9 @@ func (f *switchoverFacts) checkClusterIdle() (value, reason, hint string) {
 	return "free", "", ""
 }
 
-// leaseHeld returns the value, reason and hint of the failed safety check for a rebuild or repair lease that blocks a
-// switchover. The hint suggests `resilver cancel` unless the lease is for a restart or a scan, or is in its critical
-// phase.
+// leaseHeld builds the result of the safety check that fails because a rebuild or repair lease blocks a switchover.
+// blocker says what the lease's holder is doing. The hint suggests `resilver cancel`, except for a restart of mysqld, a
+// checksum scan, or work that is in model.PhaseCritical.
 func leaseHeld(lease *model.LeaseInfo, blocker string) (value, reason, hint string) {
 	hint = "wait for it to finish; `resilver status` shows its progress"
 	if lease.Phase != model.PhaseCritical && lease.Trigger != state.TriggerRestart && lease.Trigger != state.TriggerScan {
@@ -189,10 +193,10 @@ func leaseHeld(lease *model.LeaseInfo, blocker string) (value, reason, hint stri
 	return "held", fmt.Sprintf("%s (%s, %s)", blocker, lease.Trigger, lease.ID), hint
 }
 
-// copyingLease returns the rebuild lease, whose holder and donor restrict the choice of the new primary. It returns nil
-// if there is none. It also returns nil if the switchover is for a shutdown and the lease replaces no data, as in a
-// backup or a test rebuild.
-func (f *switchoverFacts) copyingLease() *model.LeaseInfo {
+// restrictingRebuildLease returns the rebuild lease, whose holder and donor restrict the choice of the new primary. It
+// returns nil if there is none. It also returns nil if the switchover is for a shutdown and the lease replaces no data,
+// as in a backup or a test rebuild.
+func (f *switchoverFacts) restrictingRebuildLease() *model.LeaseInfo {
 	if lease := f.consensus.Lease; lease != nil && !lease.YieldsToShutdown(f.forShutdown) {
 		return lease
 	}
@@ -206,11 +210,11 @@ func (f *switchoverFacts) isRebuilding(node string) bool {
 }
 
 // backupRecipient returns the node that is being cloned from donor with a backup tool, or is about to be. Such a tool
-// holds a backup lock on the donor. It returns "" if there is no such node, if the copying is over, or if the clone
-// uses MySQL's clone plugin, which holds no backup lock. A recipient that does not respond counts, because it may still
-// be receiving.
+// holds a backup lock on the donor. It returns "" if there is no such node, if the transfer is over, or if the clone
+// uses MySQL's clone plugin, which holds no backup lock. A recipient that does not respond is still returned, because
+// it may still be receiving.
 func (f *switchoverFacts) backupRecipient(donor string) string {
-	lease := f.copyingLease()
+	lease := f.restrictingRebuildLease()
 	if lease == nil || lease.Donor != donor {
 		return ""
 	}
@@ -257,7 +261,9 @@ func (f *switchoverFacts) checkPrimary() (value, reason, hint string) {
 
 const startReadOnlyHint = "add `read_only=ON` (MySQL: `super_read_only=ON`) to the primary's option file, and remove any `read_only` set with `SET PERSIST`"
 
-// checkStartsReadOnly fails if a restart would make the old primary writable beside the new one.
+// checkStartsReadOnly is the safety check that a restart would not make the old primary writable beside the new one. It
+// returns the observed value and, on failure, the reason and a fix. The value "open" means writable, and "closed" means
+// read-only.
 func (f *switchoverFacts) checkStartsReadOnly() (value, reason, hint string) {
 	switch {
 	case f.startsReadOnly.err != nil:
@@ -268,7 +274,8 @@ func (f *switchoverFacts) checkStartsReadOnly() (value, reason, hint string) {
 	return "closed", "", ""
 }
 
-// roleChange builds the record's description of this switchover at its first stage.
+// roleChange builds the description of this switchover that is stored in the primary record when it begins. by names
+// who has requested the switchover.
 func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, by string) state.RoleChange {
 	settings := f.primaryStatus().PrimarySettings
 	change := state.RoleChange{
@@ -326,7 +333,8 @@ func (f *switchoverFacts) steps(force bool) []string {
 	return steps
 }
 
-// warnings names the connected accounts that could keep writing to the old primary.
+// warnings returns a warning that names the connected accounts which bypass read_only, and so could keep writing to the
+// old primary. It returns nil if there are none.
 func (f *switchoverFacts) warnings() []string {
 	settings := f.primaryStatus().PrimarySettings
 	if len(settings.Privileged) == 0 {

@@ -27,7 +27,8 @@ const (
 	taskDisableEvents        // old primary: disable its scheduled events after a failover
 )
 
-// nextTask decides what the record requires of the observed server. The first matching case wins.
+// nextTask returns what must be done next to bring the observed server into the role that the primary record gives it,
+// or taskNone. The first matching case wins.
 func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observation) task {
 	isPrimary := record != nil && record.Node == r.opts.Node
 	otherIsPrimary := record != nil && !isPrimary
@@ -65,9 +66,9 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 	return taskNone
 }
 
-// mayRestoreWritable reports whether it is up to resilver to make this read-only primary writable: because resilver
-// promoted it, because a lease or managed semi-sync made it read-only, or by policy.open_primary.
-// record is nil or names this node.
+// mayRestoreWritable reports whether it is up to resilver to make this read-only primary writable. It is if resilver
+// has promoted the server, or if the primary lease or managed semi-sync has made it read-only. It also is if the
+// configuration key policy.open_primary says so. record must be nil or name this node.
 func (r *Reconciler) mayRestoreWritable(record *state.PrimaryRecord, obs *state.Observation) bool {
 	if record == nil {
 		return r.saved.WasWritable && r.opts.AutoSetWritable()
@@ -110,7 +111,8 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 	return taskNone
 }
 
-// mustDisableEvents reports whether this node was failed over, and has yet to disable its scheduled events.
+// mustDisableEvents reports whether this node is the primary that the last failover replaced, and has yet to disable
+// its scheduled events.
 func (r *Reconciler) mustDisableEvents(record *state.PrimaryRecord) bool {
 	if record.LastFailover() == nil {
 		return false
@@ -118,7 +120,9 @@ func (r *Reconciler) mustDisableEvents(record *state.PrimaryRecord) bool {
 	return record.RoleChange.From == r.opts.Node && r.saved.EventsDisabledEpoch != record.RoleChange.StartEpoch
 }
 
-// reportWaiting publishes the condition that explains why a task is not done yet.
+// reportWaiting shows in this node's status why the pending task is not done yet. It clears that entry for taskNone,
+// and for tasks that are not reported here. writable says whether the server is already writable. err is the error of
+// the last attempt at the task, and may be nil.
 func (r *Reconciler) reportWaiting(pending task, record *state.PrimaryRecord, writable bool, err error) {
 	var condition state.Condition
 	otherPrimary, isSplitBrain := errors.AsType[splitBrainError](err)
@@ -168,9 +172,10 @@ func (r *Reconciler) Reconcile(ctx context.Context) (writableAfter time.Duration
 	return writableAfter, err
 }
 
-// reconcile confirms the record with a quorum, observes the server, and performs the resulting task. writableAt is
-// set if that has promoted the server. prompted means that a coordinator, which has just checked all nodes, requested
-// this. The caller holds actionLock.
+// reconcile takes the next step that brings the local server into its recorded role. It confirms the primary record
+// with a quorum, probes the server, and performs the task that nextTask returns. writableAt is set if the task has
+// promoted the server. prompted means that the coordinator of a role change has asked for this call, and has just
+// checked all nodes. The caller holds actionLock.
 func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
@@ -200,7 +205,7 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 		err = r.undoPromotion(ctx)
 	case pending == taskRepoint:
 		defer r.markBusy()()
-		err = r.repointOrRelease(ctx, record, &obs)
+		err = r.repointOrGiveUp(ctx, record, &obs)
 	case pending == taskRestoreSemiSync:
 		err = r.restoreSemiSyncReplica(ctx, &obs)
 	case pending == taskManagedSemiSync:

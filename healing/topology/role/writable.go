@@ -126,8 +126,8 @@ func (r *Reconciler) markPromoting() {
 	r.save(saved)
 }
 
-// undoPromotion sets the server read-only again after an operator has chosen another primary. The watchdog loop would
-// mistake it for a server that is being promoted externally.
+// undoPromotion sets this server read-only again if an operator has chosen another primary while resilver was promoting
+// it. If it stayed writable, the watchdog loop would assume that an operator or another tool is promoting it.
 func (r *Reconciler) undoPromotion(ctx context.Context) error {
 	demoted, err := r.opts.Server.Demote(ctx)
 	if err != nil {
@@ -250,8 +250,9 @@ func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryR
 	return nil
 }
 
-// semiSyncOf returns the semi-sync settings that the recorded primary had before it was fenced or
-// restarted, either of which may have turned them off; nil if it had none.
+// semiSyncOf returns the semi-sync settings to restore on the recorded primary, or nil if it did not use semi-sync.
+// They come from the primary record or the saved lease, because fencing or a restart may have turned semi-sync off on
+// the server.
 func (r *Reconciler) semiSyncOf(record *state.PrimaryRecord) map[string]string {
 	if managed := record.ManagedSemiSync(); managed != nil {
 		return state.ManagedSourceSettings(managed.WaitFor)
@@ -324,8 +325,8 @@ func peerWasPromoted(peer model.PeerState, consensus model.ConsensusState) bool 
 	return obs.MadeWritable && (peer.Report.Promoted || !formerPrimary)
 }
 
-// SetWritable implements `resilver open`, which makes this primary writable on operator command. With noMajority, the
-// operator vouches in place of a quorum that no other node was promoted.
+// SetWritable implements `resilver open`, which makes this primary writable on operator command. Normally a quorum must
+// confirm that no other node was promoted. With noMajority, the operator guarantees that instead.
 func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 	return r.withActionLock(ctx, func(ctx context.Context) error {
 		defer func() { r.lastActionAt = time.Now() }()
