@@ -207,8 +207,8 @@ func (p *failoverPlan) mustStopReceiver(replica *promotion.Candidate) bool {
 	return replica.UnreachableReason == "" && receivesFrom(p.record.ServerUUID, obs) && threads.CanStopReceiver(obs)
 }
 
-// anyReceiverMustStop reports whether any replica has yet to stop its I/O thread, so that it may still receive transactions
-// from the old primary.
+// anyReceiverMustStop reports whether any replica has yet to stop its I/O thread, so that it may still receive
+// transactions from the old primary.
 func (p *failoverPlan) anyReceiverMustStop() bool { return p.ranking.First(p.mustStopReceiver) != nil }
 
 // receiverLeftRunning reports whether the I/O thread of any replica is still connected or connecting to the old

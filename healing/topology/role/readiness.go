@@ -96,8 +96,8 @@ func eligibleDespiteFailedLogin(replica *promotion.Candidate) bool {
 	return replica.Eligible() && replica.LoginFailed.Reason != ""
 }
 
-// acknowledgesButCannotServe reports whether a replica acknowledges commits that no other replica could fetch from it, because it
-// does not apply them or cannot act as a source.
+// acknowledgesButCannotServe reports whether a replica acknowledges commits that no other replica could fetch from it,
+// because it does not apply them or cannot act as a source.
 func (p *failoverPlan) acknowledgesButCannotServe(replica *promotion.Candidate) bool {
 	acknowledges := replica.Observation.SemiSync.Replica && p.mayHaveOnlyCopy(replica.Name)
 	return acknowledges && (replica.NotApplying.Reason != "" || replica.CannotServeReason != "")

@@ -49,9 +49,9 @@ type legacyHolds struct {
 	Reconnecting      bool `json:"reconnecting,omitempty"` // to change semi-sync
 }
 
-// adoptLegacyStoppedThreads migrates state that an earlier release has saved. If that release had stopped replication threads,
-// it registers them with the [threads.Owner], which now keeps track of stopped threads, and clears the old fields. The
-// caller holds actionLock.
+// adoptLegacyStoppedThreads migrates state that an earlier release has saved. If that release had stopped replication
+// threads, it registers them with the [threads.Owner], which now keeps track of stopped threads. It then clears the old
+// fields. The caller holds actionLock.
 func (r *Reconciler) adoptLegacyStoppedThreads() {
 	saved := r.saved
 	switch {
