@@ -223,7 +223,7 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 		h.running = nil
 	}
 	if !state.IsDrill(r.CurrentRecord().Trigger) {
-		h.healthy = healthyPeriod{} // PruneNewest must wait another full day
+		h.healthy = healthyPeriod{} // restart the day of health that PruneNewest waits for
 	}
 
 	select {

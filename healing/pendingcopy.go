@@ -61,7 +61,8 @@ func (h *Healer) startPending(id string, prepare func(*rebuild.Rebuild) error) (
 	return h.start(r, prepare)
 }
 
-// EvaluatePendingCopy evaluates the safety checks for swapping in the pending clone, without acting.
+// EvaluatePendingCopy evaluates the safety checks for swapping in the finished clone that rebuild id has left waiting.
+// It does not start the swap.
 func (h *Healer) EvaluatePendingCopy(
 	ctx context.Context, id string, request policy.RebuildRequest, current state.State,
 ) model.Decision {
@@ -77,11 +78,11 @@ func (h *Healer) EvaluatePendingCopy(
 	return r.EvaluatePending(ctx, request, current)
 }
 
-// MaintainPendingCopy handles a finished clone that the safety checks in decision do not allow to be swapped in now. It
-// discards the clone if that is invalid or no longer needed. Otherwise it makes sure that the cluster knows that the
-// clone is waiting.
+// MaintainPendingCopy keeps or discards a finished clone that cannot be swapped in now, because a safety check in
+// decision fails. It discards the clone if that is invalid or no longer needed. Otherwise it makes sure that the
+// cluster knows that the clone is waiting.
 func (h *Healer) MaintainPendingCopy(ctx context.Context, decision model.Decision) error {
-	discardReason := h.trackRecovery(decision.Guards)
+	discardReason := h.checkStableWithoutClone(decision.Guards)
 	if decision.CopyInvalidatedBy != nil {
 		discardReason = decision.CopyInvalidatedBy
 	}
@@ -101,10 +102,10 @@ func (h *Healer) MaintainPendingCopy(ctx context.Context, decision model.Decisio
 	return err
 }
 
-// trackRecovery measures how long replication has been running again without the pending clone. The sign of that is a
-// failing "still-broken" safety check in guards. It returns that check once it has been failing for
-// replicationStableAfter, and otherwise nil.
-func (h *Healer) trackRecovery(guards []model.Guard) *model.Guard {
+// checkStableWithoutClone detects that a clone that is waiting to be swapped in is no longer needed, because
+// replication is running again. The safety check "still-broken" in guards fails while replication runs. Once it has
+// been failing for replicationStableAfter, that safety check is returned. Until then the result is nil.
+func (h *Healer) checkStableWithoutClone(guards []model.Guard) *model.Guard {
 	i := slices.IndexFunc(guards, func(g model.Guard) bool { return g.ID == "still-broken" && g.Verdict == model.Fail })
 
 	h.mu.Lock()

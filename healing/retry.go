@@ -51,8 +51,8 @@ func (h *Healer) Retry() *model.Retry {
 }
 
 // scheduleRetryLocked starts a goroutine that repeats an interrupted rebuild once its safety checks pass. It does
-// nothing if no operator requested the rebuild, if a requested wipe has not happened yet, or after maxRetries retries.
-// The caller must hold h.mu.
+// nothing if no operator requested the rebuild, or if it has been retried maxRetries times. Nor does it repeat a
+// --wipe-first rebuild that has not deleted the data yet. The caller must hold h.mu.
 func (h *Healer) scheduleRetryLocked(plan watchdog.RebuildPlan, interrupted model.Record) {
 	next := &pendingRetry{Retry: model.Retry{FirstID: interrupted.ID}, plan: plan, count: 1}
 	if h.retry != nil && h.retry.LatestID == interrupted.ID {
@@ -106,14 +106,14 @@ func (h *Healer) retryWhenAllowed(ctx context.Context, pending *pendingRetry) {
 	}
 }
 
-// repeatRequest evaluates all safety checks for the request in first again, and starts a new rebuild if they pass. It
-// returns errPromoted if this node has become the primary.
-func (h *Healer) repeatRequest(ctx context.Context, first watchdog.RebuildPlan) error {
+// repeatRequest starts a new rebuild for the request in the original plan, if all safety checks pass now. It returns
+// errPromoted if this node has become the primary.
+func (h *Healer) repeatRequest(ctx context.Context, original watchdog.RebuildPlan) error {
 	if primary := h.opts.Leases.State().Primary; primary != nil && primary.Node == h.opts.Node {
 		return errPromoted
 	}
 
-	decision, plan := h.opts.Evaluate(ctx, first.RebuildRequest)
+	decision, plan := h.opts.Evaluate(ctx, original.RebuildRequest)
 	switch {
 	case !decision.WouldAct:
 		return fmt.Errorf("a safety check fails: %s", policy.FirstReason(decision.Guards))
@@ -121,7 +121,7 @@ func (h *Healer) repeatRequest(ctx context.Context, first watchdog.RebuildPlan) 
 		return fmt.Errorf("%s must replicate from the primary %s first", h.opts.Node, plan.Primary)
 	}
 
-	plan.Trigger, plan.By, plan.BackupDir = first.Trigger, first.By, first.BackupDir
+	plan.Trigger, plan.By, plan.BackupDir = original.Trigger, original.By, original.BackupDir
 	record, err := h.Begin(ctx, plan)
 	if err != nil {
 		return err
@@ -131,9 +131,9 @@ func (h *Healer) repeatRequest(ctx context.Context, first watchdog.RebuildPlan) 
 	return nil
 }
 
-// updateRetryAfterStart updates h.retry after rebuild id has started. If a retry is waiting and the new rebuild serves
-// the same purpose, as an automatic clone does for a manual one, the new rebuild counts as that retry. Any other
-// request by an operator cancels a waiting retry. A retry that is no longer waiting is forgotten.
+// updateRetryAfterStart updates h.retry, the automatic retry of an operator's interrupted clone, after rebuild id has
+// started. If the retry is waiting and the new rebuild serves the same purpose, the new rebuild counts as that retry.
+// Any other rebuild that an operator requested cancels a waiting retry. A retry that is no longer waiting is forgotten.
 func (h *Healer) updateRetryAfterStart(started watchdog.RebuildPlan, id string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -155,7 +155,8 @@ func samePurpose(requested, started watchdog.RebuildPlan) bool {
 	return clones && requested.Drill == started.Drill && requested.BackupDir == started.BackupDir
 }
 
-// cancelRetry drops a retry that is waiting, and returns the id of the interrupted rebuild or "".
+// cancelRetry cancels the scheduled retry of an interrupted rebuild, and returns that rebuild's id. It returns "" if no
+// retry is waiting.
 func (h *Healer) cancelRetry() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

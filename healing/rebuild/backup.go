@@ -21,8 +21,8 @@ import (
 // nodeSpecificFiles are the files at the top of a datadir that identify this node.
 var nodeSpecificFiles = []string{"auto.cnf", "mysqld-auto.cnf*", "*.pem"}
 
-// backupExclusions lists the files that a backup omits, so that a server restored from it gets a new identity.
-// They include the preserved files, such as keys, that were copied into the clone.
+// backupExclusions lists the files that a backup omits, so that a server restored from it gets a new identity. They
+// include the files, such as keys, that were copied from this node's live datadir into the clone.
 func (r *Rebuild) backupExclusions() []string {
 	names := slices.Concat(nodeSpecificFiles, r.opts.Preserve, r.journal.PreservedFiles)
 	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "/") })
@@ -113,7 +113,8 @@ type Manifest struct {
 
 const manifestVersion = 1
 
-// manifest returns the contents of manifest.json for a backup of files.
+// manifest returns the contents of a backup's manifest.json, which lists the given files and explains how to restore
+// them.
 func (r *Rebuild) manifest(files []datadir.BackupFile) ([]byte, error) {
 	m := Manifest{
 		Version:       manifestVersion,

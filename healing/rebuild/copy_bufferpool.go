@@ -11,8 +11,9 @@ import (
 // bufferPoolGrace is how long the donor's buffer pool dump may take beyond the test-start.
 const bufferPoolGrace = 3 * time.Second
 
-// fetchBufferPoolDump starts to copy the donor's buffer pool dump into the clone. It runs during the test-start, whose
-// mysqld neither loads nor writes a dump. The caller must call finish before it moves the clone's files.
+// fetchBufferPoolDump starts to copy the donor's buffer pool dump into the clone. The transfer runs while a temporary
+// mysqld validates the clone. That mysqld neither loads nor writes a dump. The caller must call finish before it moves
+// the clone's files.
 //
 // The dump is only an optimisation, so failures are logged and the rebuild continues.
 func (r *Rebuild) fetchBufferPoolDump(ctx context.Context) (finish func()) {

@@ -29,8 +29,8 @@ func (r *Rebuild) checksumEnabled() bool {
 	return r.opts.Checksum == ChecksumSample || r.opts.Checksum == ChecksumFull
 }
 
-// checkComparable returns an error that cancels the rebuild if verify.checksum is enabled, but the clone could not be
-// compared with the primary. It runs before cloning.
+// checkComparable returns an error that cancels the rebuild if the configuration key verify.checksum requires comparing
+// the clone with the primary, but that comparison would be impossible. It runs before cloning.
 func (r *Rebuild) checkComparable(ctx context.Context, source mysql.SourceConfig) error {
 	if !r.checksumEnabled() {
 		return nil

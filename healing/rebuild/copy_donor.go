@@ -86,11 +86,11 @@ const maxInterruptions = 3
 
 // wasInterrupted reports whether a clone failed for a reason that may well not recur: a lost connection, a backup that
 // the donor had to end, or an overrun of the donor's redo log. It returns false once maxInterruptions consecutive
-// clones of this node have been interrupted. reported is the error that the donor sent, or nil.
-func (r *Rebuild) wasInterrupted(err error, reported *transfer.DonorError) bool {
-	// A drill exists to reveal that the donor's redo log is too small.
-	overrun := reported != nil && method.IsRedoOverrun(reported.Text) && !r.journal.Record.IsDrill()
-	endedByDonor := reported != nil && reported.Blameless
+// clones of this node have been interrupted. donorErr is the error that the donor sent, or nil.
+func (r *Rebuild) wasInterrupted(err error, donorErr *transfer.DonorError) bool {
+	// A drill (test rebuild) must fail on an overrun, to reveal that the donor's redo log is too small.
+	overrun := donorErr != nil && method.IsRedoOverrun(donorErr.Text) && !r.journal.Record.IsDrill()
+	endedByDonor := donorErr != nil && donorErr.Blameless
 	if !overrun && !endedByDonor && !errors.Is(err, transfer.ErrConnectionLost) {
 		return false
 	}

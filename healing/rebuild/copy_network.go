@@ -30,10 +30,10 @@ type donorLink struct {
 	excusedUntil time.Time // until then, a lack of data is not a stall; zero if the link was never down
 }
 
-// down records that the donor is unreachable, and returns for how long it has been. It also extends excusedUntil: when
-// the donor is reachable again, the stream may deliver nothing for as long as the outage lasted, because TCP doubles
-// the interval between retransmissions.
-func (l *donorLink) down(now time.Time) time.Duration {
+// markUnreachable records that the donor is unreachable, and returns for how long it has been. It also sets
+// l.excusedUntil, the time until which a silent stream does not count as stalled. After an outage the stream may
+// deliver nothing for as long as the outage lasted, because TCP doubles the interval between retransmissions.
+func (l *donorLink) markUnreachable(now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -45,8 +45,8 @@ func (l *donorLink) down(now time.Time) time.Duration {
 	return outage
 }
 
-// up records that the donor is reachable.
-func (l *donorLink) up() {
+// markReachable records that the donor is reachable.
+func (l *donorLink) markReachable() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.downSince = time.Time{}
@@ -61,7 +61,7 @@ func (l *donorLink) explainsSilence() bool {
 }
 
 // watchDonor probes the donor whenever the transfer is idle, and records in link whether the donor is reachable. It
-// runs until ctx ends, or calls cancel and returns once the donor has been unreachable for lease.ttl.
+// runs until ctx ends. If the donor stays unreachable for r.opts.LeaseTTL, it calls cancel and returns.
 func (r *Rebuild) watchDonor(ctx context.Context, link *donorLink, cancel context.CancelCauseFunc) {
 	defer r.setWaiting("", "")
 	donor := r.journal.Record.Donor
@@ -77,12 +77,12 @@ func (r *Rebuild) watchDonor(ctx context.Context, link *donorLink, cancel contex
 			err = r.reachDonor(ctx)
 		}
 		if err == nil || ctx.Err() != nil {
-			link.up()
+			link.markReachable()
 			r.setWaiting("", "")
 			continue
 		}
 
-		if link.down(time.Now()) >= r.opts.LeaseTTL {
+		if link.markUnreachable(time.Now()) >= r.opts.LeaseTTL {
 			err = outcomef(errInterrupted, "%s became unreachable for more than %s (lease.ttl): %w", donor, r.opts.LeaseTTL, err)
 			cancel(&donorError{err: err, transient: true})
 			return
@@ -106,8 +106,8 @@ func (r *Rebuild) reachDonor(ctx context.Context) error {
 }
 
 // peerRetryTimeout returns for how long a failing request to another node is retried. Once the clone has been
-// transferred, that is at least lease.ttl, so that a network partition that the transfer would have survived does not
-// waste the clone.
+// transferred, that is at least r.opts.LeaseTTL. The transfer survives a network partition of that length, so a later
+// request must survive it too, or the clone would be wasted.
 func (r *Rebuild) peerRetryTimeout() time.Duration {
 	if r.staged.Bytes == 0 {
 		return policy.GuardRetryTimeout

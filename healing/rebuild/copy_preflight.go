@@ -48,7 +48,7 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 		j.UUID = facts.Self.ServerUUID
 		j.Flavor = facts.Self.Flavor
 		j.Primary = r.localRole().Primary
-		j.PrimarySince = r.primaryTerm()
+		j.PrimarySince = r.primarySince()
 		j.NoSource = j.Provision || (j.Rejoin && len(facts.Self.Sources) == 0)
 		if r.discardsErrant() {
 			j.OwnGTIDs = new(state.WrittenOn(facts.Self.Executed, j.UUID))
@@ -64,13 +64,13 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 	case r.repairFirst:
 		return nil // a row repair needs nothing else
 	}
-	return r.inspectForCopy(ctx)
+	return r.preflightClone(ctx)
 }
 
-// inspectForCopy is the part of the preflight step that only cloning needs. It transfers Raft leadership away from this
+// preflightClone is the part of the preflight step that only cloning needs. It transfers Raft leadership away from this
 // node, and records how mysqld is configured and what the clone must preserve. It also checks that the clone can be
 // validated against the primary.
-func (r *Rebuild) inspectForCopy(ctx context.Context) error {
+func (r *Rebuild) preflightClone(ctx context.Context) error {
 	if err := r.opts.Leases.YieldLeadership(ctx); err != nil {
 		return outcomef(errCancelled, "safety check raft-leader: %w", err)
 	}
@@ -156,8 +156,9 @@ func (r *Rebuild) recordServerConfig(ctx context.Context) error {
 }
 
 // recordNextSource journals the replication source that the rebuilt server will use, and keeps its password in
-// r.password. Normally that is current, the live server's source. A node that rejoins the cluster or is provisioned
-// gets the primary and the primary's replication account instead.
+// r.password. Normally that is the live server's source, which the caller passes as current. A node that rejoins the
+// cluster, or an empty server that gets its first clone (--provision), gets the primary and the primary's replication
+// account instead.
 func (r *Rebuild) recordNextSource(ctx context.Context, current mysql.SourceConfig) error {
 	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(current))
 	if err != nil {
@@ -208,8 +209,8 @@ func (r *Rebuild) readServerConfig(ctx context.Context) (paths map[string]string
 
 // readExtensions reads this node's own entries in the mysql schema, such as plugins, into r.extensions, so that they
 // can be applied to the clone. For a dead server it uses the entries that were last saved. On failure the clone keeps
-// the donor's entries, and the log and history say so. A provisioned server always keeps the donor's, because the
-// cloned accounts may need the donor's authentication plugins.
+// the donor's entries, and the log and history say so. The first clone of an empty server (--provision) always keeps
+// the donor's entries, because the cloned accounts may need the donor's authentication plugins.
 func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 	if r.journal.Provision {
 		return nil

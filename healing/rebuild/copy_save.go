@@ -16,8 +16,8 @@ import (
 )
 
 // prepareStagingAndSave creates the staging area and saves the data that only this node has: errant transactions,
-// extra rows and the definitions of local objects. If there are errant transactions that the policy does not allow to
-// be archived, a safety check has already refused the rebuild.
+// extra rows, and the definitions of schema objects and accounts. If the policy forbids archiving the node's errant
+// transactions, a safety check has already refused the rebuild.
 //
 // Users know this step as "quarantine", but it runs before cloning. The complete old datadir is quarantined after
 // the swap (finalize.go), whatever was saved here.
@@ -77,9 +77,9 @@ func (r *Rebuild) clearStaging() error {
 	return err
 }
 
-// saveExtraRows saves the rows that scans have found only on this replica, because the old datadir is eventually
-// deleted. If the rows cannot be saved, the rebuild normally continues, because they remain in the old datadir. A
-// wipe-first rebuild keeps no old datadir, so it is cancelled.
+// saveExtraRows saves the rows that comparisons with the primary have found only on this replica, because the old
+// datadir is eventually deleted. If the rows cannot be saved, the rebuild normally continues, because they remain in
+// the old datadir. A --wipe-first rebuild keeps no old datadir, so it is cancelled instead.
 func (r *Rebuild) saveExtraRows(ctx context.Context) error {
 	if r.opts.SaveExtraRows == nil || r.journal.Provision {
 		return nil
@@ -114,8 +114,9 @@ func (r *Rebuild) saveExtraRows(ctx context.Context) error {
 // objectsFile is the file in an archive that defines the objects which exist only on this node.
 const objectsFile = "objects.sql"
 
-// saveLocalObjects archives the definitions of objects that exist only on this node, so that an operator can
-// recreate them. Their rows, and anything that resilver's account cannot see, remain in the old datadir.
+// saveLocalObjects archives the definitions of the schema objects and accounts that exist only on this node, so that an
+// operator can recreate them. The rows of such tables remain in the old datadir, as does anything that resilver's
+// account cannot see.
 func (r *Rebuild) saveLocalObjects(ctx context.Context) error {
 	if len(r.facts.LocalObjects.Objects) == 0 {
 		return nil
@@ -159,8 +160,8 @@ func (r *Rebuild) saveLocalObjects(ctx context.Context) error {
 	return r.recordArchive(manifest, dir.Ref.Path)
 }
 
-// definition returns the SQL that creates object, or only an SQL comment if the definition cannot be read. Never log
-// the result: an account's definition includes its password hash.
+// definition returns the SQL that creates the given schema object or account. If the definition cannot be read, it
+// returns only an SQL comment. Never log the result: an account's definition includes its password hash.
 func (r *Rebuild) definition(ctx context.Context, object mysql.Object) string {
 	text, err := r.opts.Server.ObjectDefinition(ctx, object)
 	if err != nil {
@@ -173,13 +174,13 @@ func (r *Rebuild) definition(ctx context.Context, object mysql.Object) string {
 // only in the old datadir.
 var dataLossGuards = []string{"local-objects", "not-systemic", "engines", "same-filters", "not-delayed"}
 
-// uniqueData describes what may exist only in the old datadir, or returns "" if nothing does. That decides
-// whether the datadir may be deleted while it is the newest in quarantine.
+// uniqueData describes the data that may exist only in the old datadir, or returns "" if there is none. The newest old
+// datadir in quarantine may be deleted only if there is none.
 func (r *Rebuild) uniqueData() string {
 	facts := r.facts
 	cause := r.journal.Record.Cause
 	switch {
-	case !r.replacesWithCopy() || !facts.LocalObjects.Checked:
+	case !r.isOrdinaryRebuild() || !facts.LocalObjects.Checked:
 		return "it was not checked for unique data"
 	case r.discardsErrant():
 		return "errant transactions that an operator chose to discard"

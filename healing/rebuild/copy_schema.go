@@ -41,9 +41,9 @@ func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
 	return r.checkDonorSchema(ctx, primary, snapshot)
 }
 
-// checkCloneSchema returns an error if the clone, which runs as the temporary mysqld db, lacks schema objects that the
-// primary has. Objects that have changed on the primary since before cloning are ignored. The error is a [donorError]
-// if the donor lacks objects too.
+// checkCloneSchema returns an error if the clone lacks schema objects, such as tables, that the primary has. db is the
+// temporary mysqld that runs on the clone. An object is ignored if it has changed on the primary since r.primarySchema
+// was taken, before cloning. The error is a [donorError] if the donor lacks objects too.
 func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error {
 	if r.primarySchema == nil {
 		return nil // the primary's sidecar is too old to provide a snapshot
@@ -55,34 +55,35 @@ func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error 
 		return err
 	}
 
-	second := *r.primarySchema
-	if len(second.Missing(cloneSchema)) > 0 { // contact the primary only if necessary: it may be down
+	latestPrimarySchema := *r.primarySchema
+	if len(latestPrimarySchema.Missing(cloneSchema)) > 0 { // contact the primary only if necessary: it may be down
 		if r.survivesRoleChange() { // otherwise a change of primary cancels the step
 			if err := r.awaitRoleChange(ctx); err != nil {
 				return err
 			}
 			primary = r.journal.Primary
 		}
-		if second, err = r.fetchSchema(ctx, primary); err != nil {
+		if latestPrimarySchema, err = r.fetchSchema(ctx, primary); err != nil {
 			return outcomef(errCancelled, "list the primary's tables: %w", err)
 		}
 	}
 
-	stable := r.primarySchema.UnchangedIn(second)
+	stable := r.primarySchema.UnchangedIn(latestPrimarySchema)
 	missing := stable.Missing(cloneSchema)
 	if len(missing) == 0 {
 		return r.updateJournal(func(j *journal.Journal) {
 			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Objects: len(stable.Hashes)}
 		})
 	}
-	if err := r.checkDonorSchema(ctx, primary, second); err != nil {
+	if err := r.checkDonorSchema(ctx, primary, latestPrimarySchema); err != nil {
 		return err
 	}
 	return outcomef(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back",
 		model.AbbreviateList(missing))
 }
 
-// checkDonorSchema returns a [donorError] if the donor lacks objects in the primary's snapshot.
+// checkDonorSchema returns a [donorError] if the donor lacks schema objects, such as tables, that the primary has.
+// snapshot is the primary's list of those objects.
 func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot model.SchemaSnapshot) error {
 	donor := r.journal.Record.Donor
 	if donor == primary {
@@ -112,8 +113,9 @@ func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot
 	return nil
 }
 
-// fetchSchema returns a node's schema without the objects in verify.primary_only. It retries a failed request for up to
-// peerRetryTimeout, unless the node's sidecar is too old to answer it.
+// fetchSchema returns a node's list of schema objects. It omits the schemas and tables that replicas need not have
+// (r.opts.PrimaryOnly). It retries a failed request for up to peerRetryTimeout, unless the node's sidecar is too old to
+// answer it.
 func (r *Rebuild) fetchSchema(ctx context.Context, node string) (snapshot model.SchemaSnapshot, err error) {
 	err = retry.Until(ctx, r.peerRetryTimeout(), time.Second, func() (bool, error) {
 		snapshot, err = r.opts.Peers.Structure(ctx, node)

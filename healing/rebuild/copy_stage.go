@@ -58,7 +58,7 @@ func (r *Rebuild) stage(ctx context.Context) error {
 			break
 		}
 		r.log.Warn("clone method failed", "method", m.Name(), "error", err)
-		if err := r.dropStaged(); err != nil {
+		if err := r.dropPartialClone(); err != nil {
 			return errors.Join(append(failures, err)...)
 		}
 	}
@@ -117,8 +117,8 @@ func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
 	return set, err
 }
 
-// dropStaged removes the files that a failed method left behind.
-func (r *Rebuild) dropStaged() error {
+// dropPartialClone removes the files that a failed clone method left in the staging area.
+func (r *Rebuild) dropPartialClone() error {
 	if err := r.journal.Swap().Abandon(); err != nil {
 		return err
 	}

@@ -86,10 +86,10 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.FinishedAt = state.StampOf(time.Now()) })
 }
 
-// serveIfSlow starts a timer that lets load balancers use the live server again if the clone's test-start takes longer
-// than shortTestStart. They drain the node from the beginning of the test-start, but recovering or checksumming a large
-// clone takes hours. Call drain when the test-start ends. If the timer has fired, drain takes the node out of service
-// again and, if the clone is finished, gives the load balancers time to notice.
+// serveIfSlow lets load balancers use the live server again if validating the clone in a temporary mysqld takes longer
+// than shortTestStart. Load balancers stop using the node when that validation begins, but recovering or checksumming a
+// large clone takes hours. Call the returned function when the validation ends. If the node was put back into service,
+// the function takes it out again. For a finished clone, it then waits drainTime for the load balancers to notice.
 func (r *Rebuild) serveIfSlow() (drain func(context.Context)) {
 	setServing := func(serving bool) {
 		r.mu.Lock()
@@ -114,6 +114,7 @@ func (r *Rebuild) serveIfSlow() (drain func(context.Context)) {
 	}
 }
 
+// testStartOptions returns the options for starting the clone in a temporary mysqld to validate it.
 func (r *Rebuild) testStartOptions(ctx context.Context) sandbox.TestStartOptions {
 	return sandbox.TestStartOptions{
 		Options: sandbox.Options{
@@ -144,8 +145,8 @@ func (r *Rebuild) managerStartsReadOnly(ctx context.Context) bool {
 	return err == nil && status.SupportsReadOnlyStart
 }
 
-// testStartAndCompare runs the temporary mysqld, and checksums the clone if verify.checksum asks for it. The step's
-// deadline is paused during the comparison, which times out only if it stalls.
+// testStartAndCompare validates the clone in a temporary mysqld. If checksums are enabled, it also compares the clone's
+// rows with the primary's. The step's deadline is paused during the comparison, which times out only if it stalls.
 func (r *Rebuild) testStartAndCompare(ctx context.Context, opts sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
 	if !r.checksumEnabled() {
 		return r.opts.Machine.TestStart(ctx, opts)
@@ -206,8 +207,9 @@ func (r *Rebuild) stageExternalFiles() error {
 	return nil
 }
 
-// rewriteBinlogIndex points the clone's binary log index at dir. MariaDB's test-start writes the logs into the
-// clone's directory, and the index lists them by path, either absolute or relative to the datadir.
+// rewriteBinlogIndex rewrites the clone's binary log index file so that it lists every log in dir. The index holds
+// paths, either absolute or relative to the datadir. They need rewriting because the temporary mysqld that validates a
+// MariaDB clone writes its logs into the clone's directory.
 func rewriteBinlogIndex(clone datadir.Ref, index, dir string) error {
 	return datadir.EditFile(clone, index, func(data []byte) []byte {
 		var out bytes.Buffer

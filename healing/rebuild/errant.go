@@ -26,9 +26,9 @@ func (r *Rebuild) discardsErrant() bool {
 	return r.journal.Record.Cause.State().Has(state.DiscardedHistory)
 }
 
-// withoutDiscarded narrows lost, the GTIDs that the rebuild would lose, to those that were written on this node after
-// an operator chose to discard its errant transactions. The operator's decision does not cover these.
-func (r *Rebuild) withoutDiscarded(lost string) (string, error) {
+// withoutDiscarded returns those of lostGTIDs that an operator's decision to discard this node's errant transactions
+// does not cover. These are the transactions that were written on this node after the decision.
+func (r *Rebuild) withoutDiscarded(lostGTIDs string) (string, error) {
 	discarded := r.journal.OwnGTIDs
 	if listed := r.opts.Leases.State().Accepted.DivergenceOf(r.opts.Node); listed.Compared() {
 		discarded = &listed.OwnGTIDs
@@ -36,7 +36,7 @@ func (r *Rebuild) withoutDiscarded(lost string) (string, error) {
 	if discarded == nil { // an older release has started this rebuild
 		return "", nil
 	}
-	return gtidset.Subtract(state.WrittenOn(lost, r.journal.UUID), *discarded)
+	return gtidset.Subtract(state.WrittenOn(lostGTIDs, r.journal.UUID), *discarded)
 }
 
 // archivesErrant reports whether the policy or an operator allows archiving errant transactions.
@@ -44,10 +44,10 @@ func (r *Rebuild) archivesErrant() bool {
 	return r.opts.Policy().ArchivesErrant() || r.journal.ArchiveErrant
 }
 
-// replacesWithCopy reports whether this is an ordinary rebuild, which swaps in a clone and keeps the old datadir. It is
-// false for a rollback, a flashback, provisioning and a wipe that is still to come. Only an ordinary rebuild can
-// archive errant transactions as late as the stop step.
-func (r *Rebuild) replacesWithCopy() bool {
+// isOrdinaryRebuild reports whether the rebuild swaps in a clone and keeps the old datadir. It is false for a rollback,
+// a flashback, the first clone of an empty server (--provision), and a --wipe-first rebuild that has not wiped yet.
+// Only an ordinary rebuild can archive errant transactions as late as the stop step.
+func (r *Rebuild) isOrdinaryRebuild() bool {
 	return !r.journal.Record.IsRollback() && !r.journal.Wiping() && !r.journal.Provision && r.journal.Flashback == nil
 }
 
@@ -67,21 +67,22 @@ func (r *Rebuild) newErrantFinder(self state.Observation, primary model.PeerStat
 	}
 }
 
-// findErrant locates the transactions of set in this node's logs. It omits those that are already archived or are known
-// to change no data.
+// findErrant locates the transactions of errantGTIDs in this node's logs. It omits those that are already archived or
+// are known to change no data.
 func (r *Rebuild) findErrant(
-	ctx context.Context, finder archive.Finder, set string,
+	ctx context.Context, finder archive.Finder, errantGTIDs string,
 ) (*archive.ErrantTransactions, error) {
 	handled, err := gtidset.Union(r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs)
 	if err != nil {
 		return nil, err
 	}
-	return finder.Find(ctx, set, handled)
+	return finder.Find(ctx, errantGTIDs, handled)
 }
 
-// archiveErrant archives the errant transactions that preflight found, if the policy or an operator allows that, or if
-// they were never acknowledged. It does not archive transactions that change no data or that an operator chose to
-// discard. If archiving fails, the rebuild is cancelled with the live server untouched.
+// archiveErrant archives the errant transactions that preflight found, if the policy or an operator allows that.
+// Transactions for which no client received an OK need no such permission. It does not archive transactions that change
+// no data or that an operator chose to discard. If archiving fails, the rebuild is cancelled with the live server
+// untouched.
 func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	if r.journal.Provision {
 		return nil
@@ -122,7 +123,7 @@ func (r *Rebuild) requireNothingLost(ctx context.Context) error {
 	}
 	err := r.requireGuards(ctx, policy.AfterOffline, gatherAll)
 	refusal, _ := errors.AsType[*refusedError](err)
-	if refusal == nil || !r.replacesWithCopy() {
+	if refusal == nil || !r.isOrdinaryRebuild() {
 		return err
 	}
 	guard := refusal.guards[0]
@@ -147,10 +148,10 @@ func (r *Rebuild) requireNothingLost(ctx context.Context) error {
 	return r.requireGuards(ctx, policy.AfterOffline, gatherAll)
 }
 
-// archiveTransactions saves the transactions of set next to where the old datadir will be quarantined. It fails
-// unless it archives exactly these transactions.
-func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder, set string) error {
-	found, err := r.findErrant(ctx, finder, set)
+// archiveTransactions saves the transactions of errantGTIDs to an archive, next to where the old datadir will be kept.
+// It fails unless it archives exactly these transactions.
+func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder, errantGTIDs string) error {
+	found, err := r.findErrant(ctx, finder, errantGTIDs)
 	if err != nil {
 		return err
 	}
@@ -160,7 +161,7 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 	}
 
 	spaceErr := r.requireFreeSpace(r.staging.Root, found.Bytes())
-	reuseErr := r.preventGTIDReuse(set, finder)
+	reuseErr := r.preventGTIDReuse(errantGTIDs, finder)
 	if err := errors.Join(spaceErr, reuseErr); err != nil {
 		return err
 	}
@@ -172,7 +173,7 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 	manifest := r.journal.Archived
 	manifest.Rebuild = r.journal.Record.ID
 	manifest.Node = r.opts.Node
-	manifest.Unacknowledged = r.facts.ErrantTransactions.Unacknowledged && set == r.facts.ErrantTransactions.GTIDs
+	manifest.Unacknowledged = r.facts.ErrantTransactions.Unacknowledged && errantGTIDs == r.facts.ErrantTransactions.GTIDs
 	if manifest.Unacknowledged { // no operator asked for this archive, so it may go unnoticed
 		if err := dir.KeepForever(); err != nil {
 			return err
@@ -188,7 +189,7 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 		return err
 	}
 
-	r.log.Warn("archived errant transactions", "gtids", set, "transactions", found.Count(), "path", dir.Ref.Path,
+	r.log.Warn("archived errant transactions", "gtids", errantGTIDs, "transactions", found.Count(), "path", dir.Ref.Path,
 		"never_acknowledged", manifest.Unacknowledged)
 	return r.recordArchive(manifest, dir.Ref.Path)
 }
@@ -244,8 +245,8 @@ func (r *Rebuild) dropArchive() error {
 	})
 }
 
-// skipKnownDataless journals that the rebuilt server may lack the errant transactions in facts, if the safety checks
-// found that they change no data. Otherwise it does nothing.
+// skipKnownDataless journals that the rebuilt server may lack this node's errant transactions, if they are already
+// known to change no data. Otherwise it does nothing. facts is what the safety checks found out about the node.
 func (r *Rebuild) skipKnownDataless(facts policy.Facts) error {
 	errant := facts.ErrantTransactions
 	if !errant.Discardable() || errant.GTIDs == r.journal.Dataless.GTIDs {
@@ -254,32 +255,32 @@ func (r *Rebuild) skipKnownDataless(facts policy.Facts) error {
 	return r.recordDataless(r.newErrantFinder(facts.Self, *facts.Primary), errant.GTIDs, errant.Changes)
 }
 
-// skipIfDataless inspects the errant transactions of set, which appeared after preflight. If they change neither rows
-// nor definitions, it journals that the rebuilt server may lack them, and returns true. If it cannot inspect them, it
+// skipIfDataless inspects errant transactions that appeared after preflight. If they change neither rows nor
+// definitions, it journals that the rebuilt server may lack them, and returns true. If it cannot inspect them, it
 // returns false and no error: the attempt to archive them will report the error.
-func (r *Rebuild) skipIfDataless(ctx context.Context, finder archive.Finder, set string) (bool, error) {
-	found, err := r.findErrant(ctx, finder, set)
+func (r *Rebuild) skipIfDataless(ctx context.Context, finder archive.Finder, errantGTIDs string) (bool, error) {
+	found, err := r.findErrant(ctx, finder, errantGTIDs)
 	if err != nil {
-		r.log.Warn("cannot inspect the errant transactions", "gtids", set, "error", err)
+		r.log.Warn("cannot inspect the errant transactions", "gtids", errantGTIDs, "error", err)
 		return false, nil
 	}
 	effects, err := found.Effects(ctx)
 	if err != nil || !effects.Dataless {
 		r.log.Warn("errant transactions may contain data that exists only on this node",
-			"gtids", set, "what", model.AbbreviateList(effects.Descriptions), "error", err)
+			"gtids", errantGTIDs, "what", model.AbbreviateList(effects.Descriptions), "error", err)
 		return false, nil
 	}
-	return true, r.recordDataless(finder, set, effects.Descriptions)
+	return true, r.recordDataless(finder, errantGTIDs, effects.Descriptions)
 }
 
-// recordDataless journals that the transactions of set change no data, so that the rebuilt server may lack them. It
-// also prevents the reuse of their GTIDs.
-func (r *Rebuild) recordDataless(finder archive.Finder, set string, descriptions []string) error {
-	if err := r.preventGTIDReuse(set, finder); err != nil {
+// recordDataless journals that the transactions of errantGTIDs change no data, so that the rebuilt server may lack
+// them. It also prevents the reuse of their GTIDs.
+func (r *Rebuild) recordDataless(finder archive.Finder, errantGTIDs string, descriptions []string) error {
+	if err := r.preventGTIDReuse(errantGTIDs, finder); err != nil {
 		return err
 	}
 
-	all, err := gtidset.Union(r.journal.Dataless.GTIDs, set)
+	all, err := gtidset.Union(r.journal.Dataless.GTIDs, errantGTIDs)
 	if err != nil {
 		return err
 	}
@@ -290,7 +291,7 @@ func (r *Rebuild) recordDataless(finder archive.Finder, set string, descriptions
 	}
 
 	r.log.Info("the errant transactions change no data; they remain in the old datadir",
-		"gtids", set, "what", model.AbbreviateList(descriptions))
+		"gtids", errantGTIDs, "what", model.AbbreviateList(descriptions))
 	return r.updateJournal(func(j *journal.Journal) { j.Dataless = journal.DatalessGTIDs{GTIDs: all, Log: newest} })
 }
 

@@ -34,8 +34,8 @@ var (
 	errNoData = errors.New("the node still has no data")
 	// errDrillNeverSwaps prevents a drill from touching the live server.
 	errDrillNeverSwaps = errors.New("a drill's clone is never swapped in")
-	// errCopyUnusable means that a finished clone can never be swapped in.
-	errCopyUnusable = errors.New("the clone is no longer usable")
+	// errCloneUnusable means that a finished clone can never be swapped in.
+	errCloneUnusable = errors.New("the clone is no longer usable")
 	// errClusterChanged means that the nodes' roles are no longer those that preflight saw.
 	errClusterChanged = errors.New("the cluster has changed")
 )

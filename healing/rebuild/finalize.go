@@ -146,9 +146,9 @@ func (r *Rebuild) releaseLease(ctx context.Context) (err error) {
 	return nil
 }
 
-// retireJournal removes the journal, and the saved replication password and the wipe marker unless the node still has
-// no data. If the finished clone is waiting to be swapped in, it instead renames the journal to become the clone's
-// metadata file.
+// retireJournal removes the journal of a rebuild that has ended. If the node has data, it also removes the saved
+// replication password and the marker file that says that the node was wiped. If the finished clone is waiting to be
+// swapped in, it removes nothing, and renames the journal to keep it for that swap.
 func (r *Rebuild) retireJournal(context.Context) error {
 	if r.journal.Record.CopyPending {
 		// Write the journal again, in case that failed when the job ended.
@@ -214,7 +214,7 @@ func (r *Rebuild) cleanUp(context.Context) error {
 	case r.journal.Record.CopyPending:
 	// The clone stays for a later swap.
 	case !swapped:
-		errs = append(errs, r.dropCopy())
+		errs = append(errs, r.dropClone())
 	case r.journal.Wiping() && r.journal.Renames.Completed:
 		errs = append(errs, r.removeData())
 	case r.journal.Wiped:
@@ -225,8 +225,8 @@ func (r *Rebuild) cleanUp(context.Context) error {
 	return errors.Join(errs...)
 }
 
-// dropCopy removes a complete or partial clone that was not swapped in, and the archive that was made for it.
-func (r *Rebuild) dropCopy() (err error) {
+// dropClone removes a complete or partial clone that was not swapped in, and the archive that was made for it.
+func (r *Rebuild) dropClone() (err error) {
 	j := &r.journal
 	switch {
 	case j.Flashback != nil && j.Flashback.Begun:
@@ -247,9 +247,8 @@ func (r *Rebuild) dropCopy() (err error) {
 }
 
 // quarantineOldDatadir moves the replaced data into quarantine, where old datadirs are kept. After a rollback that
-// moved the datadir's entries one by one, it first updates the marker file that says which data a failed rebuild left
-// offline. That marker identifies data by its directory's inode, and such a rollback has moved both sets of data to
-// other directories.
+// moved the datadir's files one by one, it first updates the offline marker. That file names, by inode, the directory
+// whose data a failed rebuild left offline. Such a rollback has moved the data to a directory with another inode.
 func (r *Rebuild) quarantineOldDatadir() error {
 	if byEntry := swap.ManagedDatadir(r.journal.ManagedDirs); byEntry != nil && r.journal.RollbackID != "" {
 		quarantined, err := datadir.RefOf(byEntry.QuarantineDir(r.ID()))

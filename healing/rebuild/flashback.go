@@ -18,15 +18,15 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// errNeedsCopy means that a flashback is not possible, so the node must be cloned.
-var errNeedsCopy = errors.New("a rebuild is needed")
+// errNeedsClone means that a flashback is not possible, so the node must be cloned.
+var errNeedsClone = errors.New("a rebuild is needed")
 
 // errStartedWritable causes a retry after a server that started writable has been set read-only.
 var errStartedWritable = errors.New("mysqld has been writable since it started")
 
-// fallBackToCopy gives up a flashback (rolling back errant transactions in place). It removes the flashback's archive
+// fallBackToClone gives up a flashback (rolling back errant transactions in place). It removes the flashback's archive
 // and journal entries, so that the rebuild can start again with a clone.
-func (r *Rebuild) fallBackToCopy(cause error) error {
+func (r *Rebuild) fallBackToClone(cause error) error {
 	r.log.Warn("falling back to a rebuild", "reason", cause)
 	if err := r.dropArchive(); err != nil {
 		return err
@@ -44,7 +44,7 @@ func (r *Rebuild) fallBackToCopy(cause error) error {
 }
 
 // archiveBeforeFlashback archives the errant transactions before a flashback rolls them back, and journals the server's
-// GTID set with and without them. It returns errNeedsCopy if they cannot be rolled back, so that the node is cloned
+// GTID set with and without them. It returns errNeedsClone if they cannot be rolled back, so that the node is cloned
 // instead.
 func (r *Rebuild) archiveBeforeFlashback(ctx context.Context) error {
 	if err := r.staging.Prepare(); err != nil {
@@ -55,7 +55,7 @@ func (r *Rebuild) archiveBeforeFlashback(ctx context.Context) error {
 	errant := r.facts.ErrantTransactions.GTIDs
 	undo, err := r.readUndo(ctx, finder, errant)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errNeedsCopy, err)
+		return fmt.Errorf("%w: %w", errNeedsClone, err)
 	}
 
 	if r.facts.Errant.Problem == "" {
@@ -69,7 +69,7 @@ func (r *Rebuild) archiveBeforeFlashback(ctx context.Context) error {
 
 	beforeErrant, err := r.opts.Server.GTIDsBeforeErrant(ctx, r.facts.Self.Executed, errant, undo.From)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errNeedsCopy, err)
+		return fmt.Errorf("%w: %w", errNeedsClone, err)
 	}
 	return r.updateJournal(func(j *journal.Journal) {
 		j.Flashback.ErrantGTIDs = errant
@@ -143,10 +143,11 @@ func (r *Rebuild) beginFlashback(ctx context.Context) error {
 	})
 }
 
-// undoRows atomically reverses the row changes of the errant transactions. If the server refuses, the flashback is
-// cancelled and the next rebuild clones. However, an earlier process, or an attempt whose connection broke, may already
-// have reversed them. undoRows then keeps trying, because the archive may be the only copy of the rows. It gives up if
-// someone has made the server writable, or if the state of the rows cannot be determined.
+// undoRows atomically reverses the row changes of the errant transactions. If the server refuses and the rows are
+// certainly unchanged, the flashback is cancelled and the next rebuild clones. But an earlier sidecar process, or an
+// attempt whose connection broke, may already have reversed the changes. In that case undoRows keeps trying, because
+// the archive of errant transactions may be the only copy of the rows. It gives up if someone has made the server
+// writable, or if the state of the rows cannot be determined.
 func (r *Rebuild) undoRows(ctx context.Context) error {
 	r.opts.Failpoint("rewind.ready")
 

@@ -31,7 +31,7 @@ func (e *refusedError) Error() string {
 }
 
 // Unwrap returns errCancelled. If a failed safety check makes the clone unusable, it adds errClusterChanged for a
-// change of primary, and otherwise errCopyUnusable.
+// change of primary, and otherwise errCloneUnusable.
 func (e *refusedError) Unwrap() []error {
 	switch invalidating := policy.InvalidatingGuard(e.guards); {
 	case invalidating == nil:
@@ -39,7 +39,7 @@ func (e *refusedError) Unwrap() []error {
 	case invalidating.ID == "same-primary":
 		return []error{errCancelled, errClusterChanged}
 	}
-	return []error{errCancelled, errCopyUnusable}
+	return []error{errCancelled, errCloneUnusable}
 }
 
 // Values for the gatherAll parameter.
@@ -52,7 +52,8 @@ const (
 const guardRetryInterval = time.Second
 
 // requireGuards returns an error unless the guards (safety checks) of stage pass. A guard whose result is unknown, or
-// that may pass soon, is retried for its [policy.RetryTimeout]. gatherAll is allFacts or quickFacts.
+// that may pass soon, is retried for its [policy.RetryTimeout]. With gatherAll, each attempt first collects all
+// information about the node and the cluster again, which is slow.
 func (r *Rebuild) requireGuards(ctx context.Context, stage policy.GuardStage, gatherAll bool) error {
 	defer r.setWaiting("", "")
 
@@ -106,11 +107,12 @@ func (r *Rebuild) recordGuards(stage policy.GuardStage, guards []model.Guard) er
 }
 
 // evaluateGuards evaluates the guards (safety checks) of stage once, and returns their results. With gatherAll, it
-// first collects r.facts again and reconsiders the remedy. It then gives up a row repair that is no longer possible,
-// and returns an error if the node can rejoin without a rebuild or a planned flashback is no longer possible.
+// first refreshes r.facts, the information about the node and the cluster, and checks that the planned fix still
+// applies. If a planned row repair is no longer possible, it switches to cloning. It returns an error if a planned
+// flashback is no longer possible, or if the node can now rejoin without a rebuild.
 func (r *Rebuild) evaluateGuards(ctx context.Context, stage policy.GuardStage, gatherAll bool) ([]model.Guard, error) {
 	if stage != policy.AtPreflight {
-		if err := r.followPrimaryForGuards(ctx); err != nil {
+		if err := r.adoptNewPrimaryForGuards(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -135,18 +137,18 @@ func (r *Rebuild) evaluateGuards(ctx context.Context, stage policy.GuardStage, g
 
 		switch {
 		case r.repairFirst && (decision.CopyReason != "" || !r.opts.Policy().RepairRows):
-			// Row repair is no longer possible. Start again, with the facts that cloning needs. A server that
-			// does not respond is no such reason: its guard fails, and is retried.
-			if err := r.endRepair(ctx); err != nil {
+			// Row repair is no longer possible, so evaluate the guards again for a clone. An unresponsive server
+			// does not lead here: its guard fails, and is retried.
+			if err := r.abandonRepair(ctx); err != nil {
 				return nil, err
 			}
 			return r.evaluateGuards(ctx, stage, gatherAll)
 		case canRepoint && (stage == policy.AtPreflight || r.facts.Errant.UnknownReason() == ""):
-			cause := outcomef(errCopyUnusable, "the node can now replicate from %s without a rebuild",
+			cause := outcomef(errCloneUnusable, "the node can now replicate from %s without a rebuild",
 				r.localRole().Primary)
 			return nil, outcomeError{outcome: errCancelled, cause: cause}
 		case r.journal.Flashback != nil && !decision.Flashback:
-			return nil, fmt.Errorf("%w: %s", errNeedsCopy, model.AbbreviateList(decision.Warnings))
+			return nil, fmt.Errorf("%w: %s", errNeedsClone, model.AbbreviateList(decision.Warnings))
 		}
 	}
 
@@ -190,14 +192,15 @@ func (r *Rebuild) policyInput(facts *policy.Facts) policy.Input {
 		facts.Repair = policy.CheckResult{}
 	}
 
-	// Hide our own lease: the donor is BACKUPING for this very rebuild.
+	// Hide this rebuild's own lease, which would make its donor look busy (state BACKUPING).
 	if input.Lease.Lease != nil && input.Lease.Lease.ID == r.journal.Record.ID {
 		input.Lease.Lease = nil
 	}
 	return input
 }
 
-// request returns the request behind this rebuild, restricted to the reserved donor.
+// request reconstructs the request that started this rebuild from the journal. The result allows only the donor that
+// the rebuild's lease has reserved.
 func (r *Rebuild) request() policy.RebuildRequest {
 	return policy.RebuildRequest{
 		Manual:    r.journal.Manual,
@@ -225,9 +228,9 @@ func (r *Rebuild) forced() bool {
 	return requested || dataDiffers
 }
 
-// checkSourceLogin tests the exact replication login that the rebuilt server will use. The result therefore holds even
-// if the account was changed, or the server that stored it has died. A rollback attempts no login. Nor do the periodic
-// checks of a clone that is waiting to be swapped in, to spare the source.
+// checkSourceLogin tests the exact replication login that the rebuilt server will use. The result is therefore valid
+// even if the account was changed, or the live server has died. For a rollback it attempts no login. To spare the
+// source, it also attempts none during the periodic checks of a clone that is waiting to be swapped in.
 func (r *Rebuild) checkSourceLogin(ctx context.Context, stage policy.GuardStage) policy.CheckResult {
 	dead := r.facts.Down != nil
 	pending := stage&policy.AtResume != 0
@@ -243,7 +246,7 @@ func (r *Rebuild) checkSourceLogin(ctx context.Context, stage policy.GuardStage)
 	}
 
 	if r.resumedPending && (r.journal.Rejoin || !r.journal.SamePassword) {
-		// The account may have changed while the clone was pending, and fallback accounts are not stored.
+		// The account may have changed while the clone waited, and fallback accounts are not stored.
 		if err := r.recordNextSource(ctx, r.journal.OldSource); err != nil {
 			return policy.CheckResultOf("", err)
 		}

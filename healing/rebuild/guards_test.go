@@ -110,7 +110,7 @@ func TestEachGTIDCheckRefusesTheSwapOnItsOwn(t *testing.T) {
 			if got != "" {
 				got = only + got
 			} else if err == nil {
-				got, err = r.incompatibility(2, primary, "")
+				got, err = r.whyCannotReplicate(2, primary, "")
 			}
 			if err != nil {
 				got = err.Error()

@@ -27,8 +27,8 @@ type step struct {
 type job []step
 
 var (
-	// copyJob can be cancelled at any time. The live server keeps running.
-	copyJob = job{
+	// cancellableJob can be cancelled at any time. The live server keeps running.
+	cancellableJob = job{
 		{name: state.StepPreflight, deadline: 3 * time.Minute, run: (*Rebuild).preflight},
 		{name: state.StepQuarantine, deadline: 10 * time.Minute, run: (*Rebuild).prepareStagingAndSave},
 		{name: state.StepStage, run: (*Rebuild).stage},
@@ -62,26 +62,26 @@ func (r *Rebuild) jobs() (cancellable, critical job) {
 	switch {
 	case rec.Trigger == state.TriggerBackup:
 		keep := step{name: state.StepKeep, deadline: time.Hour, run: (*Rebuild).saveBackup}
-		return append(copyJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), keep), nil
+		return append(cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), keep), nil
 
 	case rec.IsDrill(): // the live data stays, so nothing needs saving
-		return copyJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil
+		return cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil
 
 	case rec.IsRollback(): // no attach step: the old datadir has its own replication configuration
-		return copyJob.before(state.StepQuarantine).with(state.StepPreflight, (*Rebuild).preflightRollback),
+		return cancellableJob.before(state.StepQuarantine).with(state.StepPreflight, (*Rebuild).preflightRollback),
 			swapJob.before(state.StepAttach).with(state.StepStart, (*Rebuild).startRolledBack)
 
 	case r.journal.Flashback != nil:
-		return copyJob.before(state.StepStage).with(state.StepQuarantine, (*Rebuild).archiveBeforeFlashback), flashbackJob
+		return cancellableJob.before(state.StepStage).with(state.StepQuarantine, (*Rebuild).archiveBeforeFlashback), flashbackJob
 
 	case r.journal.Wiping():
 		wipe := step{name: state.StepWipe, deadline: 10 * time.Minute, run: (*Rebuild).wipe}
-		return copyJob.insert(state.StepStage, wipe), swapJob
+		return cancellableJob.insert(state.StepStage, wipe), swapJob
 
 	case r.repairFirst:
-		return copyJob.insert(state.StepQuarantine, step{name: state.StepRepair, run: (*Rebuild).repair}), swapJob
+		return cancellableJob.insert(state.StepQuarantine, step{name: state.StepRepair, run: (*Rebuild).repair}), swapJob
 	}
-	return copyJob, swapJob
+	return cancellableJob, swapJob
 }
 
 func (j job) index(name state.Step) int {
@@ -120,9 +120,9 @@ func (r *Rebuild) Run() (ended bool) {
 
 	var err error
 	if !r.resumedPending {
-		err = r.runCopyJob()
+		err = r.runCancellableJob()
 		if err == nil && r.journal.Finished() {
-			// Make the swap job rely on the journal alone, exactly as it must for a pending clone.
+			// Drop the in-memory state, so that the swap relies on the journal alone, as a postponed swap must.
 			err = r.releaseResources()
 			r.jobState = jobState{}
 		}
@@ -135,10 +135,10 @@ func (r *Rebuild) Run() (ended bool) {
 	return r.finish(err)
 }
 
-// runCopyJob runs the steps that can still be cancelled, which normally make and validate the clone. If a flashback
-// turns out to be impossible, it starts again with a clone. If a clone method cannot prepare its clone, it tries the
-// next method. If the wipe step fails, it either restores the old data or completes the wipe.
-func (r *Rebuild) runCopyJob() error {
+// runCancellableJob runs the steps that can still be cancelled, which normally make and validate the clone. If a
+// flashback turns out to be impossible, it starts again with a clone. If a clone method cannot prepare its clone, it
+// tries the next method. If the wipe step fails, it either restores the old data or completes the wipe.
+func (r *Rebuild) runCancellableJob() error {
 	ctx := r.ctx
 	if r.journal.Record.IsDrill() {
 		var stop func()
@@ -148,8 +148,8 @@ func (r *Rebuild) runCopyJob() error {
 
 	steps, _ := r.jobs()
 	err := r.runSteps(ctx, steps)
-	if errors.Is(err, errNeedsCopy) && ctx.Err() == nil {
-		err = r.fallBackToCopy(err)
+	if errors.Is(err, errNeedsClone) && ctx.Err() == nil {
+		err = r.fallBackToClone(err)
 		if err == nil {
 			steps, _ = r.jobs()
 			err = r.runSteps(ctx, steps)
@@ -193,7 +193,7 @@ func (r *Rebuild) runSwapJob(steps job) error {
 		return r.revert(err)
 	}
 
-	// A server that was promoted meanwhile is not expected to attach or replicate.
+	// A server that was promoted meanwhile is not expected to replicate.
 	if obs := r.opts.Server.Observe(context.WithoutCancel(ctx)); obs.Writable() {
 		return fmt.Errorf("%w: it is writable: %w", errInUse, err)
 	}
@@ -246,8 +246,8 @@ func (r *Rebuild) runWatchedStep(ctx context.Context, s step) error {
 		return err
 	}
 	if s.name == state.StepStage {
-		term := r.primaryTerm()
-		return r.blameRoleChange(ctx, term, r.runStep(ctx, s))
+		sinceAtStart := r.primarySince()
+		return r.blameRoleChange(ctx, sinceAtStart, r.runStep(ctx, s))
 	}
 	return r.runStep(ctx, s)
 }

@@ -216,7 +216,7 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	r.journal.Live, r.journal.DatadirInfo = staging.Live.Ref, staging.Live
 	r.BindContext(t.Context())
 	r.setLease(recordingLease{ctx: ctx, released: &recorded})
-	err := r.runSteps(r.ctx, copyJob.from(state.StepStage))
+	err := r.runSteps(r.ctx, cancellableJob.from(state.StepStage))
 	if !errors.Is(err, model.ErrLeaseLost) || !r.journal.At(state.StepStage) || r.journal.Done {
 		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.journal.Step, r.journal.Done, err, model.ErrLeaseLost)
 	}

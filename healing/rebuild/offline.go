@@ -47,8 +47,9 @@ func (r *Rebuild) moveOfflineMarker(newInodes map[uint64]uint64) error {
 	return statedir.Store(mysqld.OfflineMarkerPath(r.opts.StateDir), marker)
 }
 
-// restoreNormalStart stops forcing mysqld to start read-only, unless a failed rebuild has left mysqld on an unverified
-// clone. A rebuild that never located the datadir has nothing to undo.
+// restoreNormalStart removes the setting that forces mysqld to start read-only. It keeps the setting if a failed
+// rebuild has left mysqld offline on an unverified clone. It does nothing if this rebuild ended before it had located
+// the datadir.
 func (r *Rebuild) restoreNormalStart(context.Context) error {
 	if r.journal.Live.Path == "" || r.opts.LeftOfflineBy(r.journal.Live.Path) != "" {
 		return nil
@@ -56,9 +57,9 @@ func (r *Rebuild) restoreNormalStart(context.Context) error {
 	return r.opts.ReleaseReadOnlyStart(mysqld.ForRebuild)
 }
 
-// originalAccess returns the settings to bring the new server online with: the values in mysqld-auto.cnf, and
-// offline_mode. They are those from before resilver took the server offline, in this rebuild or in an earlier one
-// that failed. A restriction that an operator has lifted since then stays lifted.
+// originalAccess returns the client access settings that the server had before resilver took it offline: the values in
+// mysqld-auto.cnf, and offline_mode. If an earlier, failed rebuild left the server offline, it returns the settings
+// from before that rebuild. A restriction that an operator has lifted since then stays lifted.
 func (r *Rebuild) originalAccess() (mysql.Persisted, bool, error) {
 	persisted := r.journal.Persisted
 	offline := r.journal.PreviousAccess != nil && r.journal.PreviousAccess.OfflineMode

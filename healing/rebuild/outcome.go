@@ -64,7 +64,7 @@ func (r *Rebuild) completeRecord(err error) {
 
 	rec.Error = r.outcomeMessage(err, partitioned)
 	rec.NotAttempted = r.exemptFromBudget(err)
-	rec.CopyPending = r.keepsCopy(err)
+	rec.CopyPending = r.keepsClone(err)
 	if rec.CopyPending {
 		rec.NotAttempted = true
 		rec.Error = "the finished clone is waiting to be swapped in (to discard it, run `resilver cancel` on " + rec.Node + "): " + err.Error()
@@ -178,10 +178,10 @@ func precedesCloning(name state.Step) bool {
 	return slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, name)
 }
 
-// keepsCopy reports whether the clone is kept for a later swap after a job that ended with err. That requires that the
+// keepsClone reports whether the clone is kept for a later swap after a job that ended with err. That requires that the
 // clone is finished, the old server is in service, no operator has cancelled, and a later swap may succeed. The caller
 // must hold r.mu.
-func (r *Rebuild) keepsCopy(err error) bool {
+func (r *Rebuild) keepsClone(err error) bool {
 	j := &r.journal
 	beforeSwap := j.At(state.StepTestStart) || (j.At(state.StepStop) && !j.Done)
 	cancelledAutomatically := j.Record.Outcome == model.Cancelled && j.CancelledBy == ""
@@ -189,7 +189,7 @@ func (r *Rebuild) keepsCopy(err error) bool {
 	if !j.Finished() || !beforeSwap || !cancelledAutomatically || !withinLimits {
 		return false
 	}
-	return !errors.Is(err, errCopyUnusable) && !errors.Is(err, errClusterChanged) && !statedir.IsDiskFull(err)
+	return !errors.Is(err, errCloneUnusable) && !errors.Is(err, errClusterChanged) && !statedir.IsDiskFull(err)
 }
 
 // causedByPartition reports whether cloning failed because the lease was lost or the cluster was unreachable.

@@ -40,7 +40,7 @@ func LoadPending(opts *Options, checker *preflight.Checker) (*Rebuild, error) {
 	return r, nil
 }
 
-// adoptJournal sets the rebuild's state from a pending clone's metadata.
+// adoptJournal sets the rebuild's state from j, the saved journal of a finished clone that is waiting to be swapped in.
 func (r *Rebuild) adoptJournal(j *journal.Journal) {
 	j.RefreshDeviceNumbers()
 	r.mu.Lock()
@@ -80,7 +80,7 @@ func (r *Rebuild) EvaluatePending(ctx context.Context, req policy.RebuildRequest
 	guards, err := r.evaluatePendingGuards(ctx)
 	if err != nil {
 		verdict := model.Unknown
-		if errors.Is(err, errCopyUnusable) {
+		if errors.Is(err, errCloneUnusable) {
 			verdict = model.Fail
 		}
 		guards = []model.Guard{{
@@ -98,7 +98,8 @@ func (r *Rebuild) EvaluatePending(ctx context.Context, req policy.RebuildRequest
 	return decision
 }
 
-// conflictsWithPending reports whether req asks for something that swapping in the pending clone would not do.
+// conflictsWithPending reports whether req cannot be satisfied by swapping in this rebuild's finished clone, because
+// req asks for another operation, donor or clone method.
 func (r *Rebuild) conflictsWithPending(req policy.RebuildRequest) bool {
 	otherOperation := req.Drill || req.Rollback || req.WipeFirst || (req.Provision && !r.journal.Provision)
 	otherDonor := req.From != "" && req.From != r.journal.Record.Donor
@@ -106,8 +107,8 @@ func (r *Rebuild) conflictsWithPending(req policy.RebuildRequest) bool {
 	return otherOperation || otherDonor || otherMethod
 }
 
-// pendingConflictGuard returns the failed safety check that refuses a request because the clone of rebuild rec is
-// waiting to be swapped in.
+// pendingConflictGuard returns a failed safety check that refuses a request because a finished clone is waiting to be
+// swapped in. rec is the history entry of the rebuild that made the clone.
 func pendingConflictGuard(rec model.Record) model.Guard {
 	reason := fmt.Sprintf("the clone from rebuild %s (donor %s, method %s) is waiting to be swapped in on %s",
 		rec.ID, rec.Donor, rec.Method, rec.Node)
@@ -126,7 +127,7 @@ func pendingConflictGuard(rec model.Record) model.Guard {
 func (r *Rebuild) evaluatePendingGuards(ctx context.Context) ([]model.Guard, error) {
 	const stage = policy.AtResume | policy.BeforeOffline
 
-	// Skip the quick checks for an unreachable server: only the full facts tell whether it is dead.
+	// Skip the quick checks for an unreachable server: only the slow checks tell whether it is dead.
 	if r.opts.Server.Observe(ctx).Reachable {
 		guards, err := r.evaluateGuards(ctx, stage, quickFacts)
 		if err != nil || len(model.Failing(guards)) > 0 {
@@ -136,11 +137,11 @@ func (r *Rebuild) evaluatePendingGuards(ctx context.Context) ([]model.Guard, err
 	return r.evaluateGuards(ctx, stage, allFacts)
 }
 
-// ReportPending tells the cluster that the finished clone is waiting to be swapped in, if the job that made the clone
-// could not do so. Without that report, the job's lease would remain, or the rebuild would not be granted a new one.
+// ReportPending tells the cluster that the finished clone is waiting to be swapped in, unless the cluster knows that
+// already. Without that report, the rebuild would keep its old lease, or would not be granted a new one for the swap.
 //
-// A Raft leader from an earlier release does not know about pending clones. It refunds the attempt and charges it
-// again, so the budget may block the swap, and the history does not show why a clone was discarded.
+// A Raft leader from an earlier release does not know that a clone can wait. It counts the later swap against the
+// node's budget of rebuild attempts, which may block the swap. Its history also omits why a clone was discarded.
 func (r *Rebuild) ReportPending(ctx context.Context) error {
 	published, found := r.historyRecord()
 	if !found || published.NotAttempted || !r.opts.Leases.State().Quorum {
@@ -151,8 +152,8 @@ func (r *Rebuild) ReportPending(ctx context.Context) error {
 	return r.opts.Leases.ReleaseByToken(ctx, published.Token, r.journal.Record)
 }
 
-// historyRecord returns the cluster's entry for this rebuild. Its token is newer than the one in the clone's
-// metadata if a process crashed just after acquiring a lease.
+// historyRecord returns this rebuild's entry in the cluster's history, and whether there is one. The entry's lease
+// token can be newer than the journal's, if a sidecar crashed just after acquiring a lease.
 func (r *Rebuild) historyRecord() (model.Record, bool) {
 	history := r.opts.Leases.State().History
 	if i := slices.IndexFunc(history, func(rec model.Record) bool { return rec.ID == r.ID() }); i >= 0 {
@@ -177,8 +178,9 @@ func (r *Rebuild) resumePending() error {
 	return nil
 }
 
-// suspendPending renames the journal back to the metadata file of a clone that is waiting to be swapped in, which
-// undoes resumePending. It does nothing if the journal on disk no longer says that the clone is waiting.
+// suspendPending undoes resumePending, so that the finished clone goes back to waiting for its swap. It renames the
+// journal file to the name under which a waiting clone's journal is kept. It does nothing if the journal on disk no
+// longer says that the clone is waiting.
 func (r *Rebuild) suspendPending() error {
 	if j, err := journal.Load(r.opts.StateDir); err != nil || j == nil || !j.Record.CopyPending {
 		return err
@@ -186,8 +188,8 @@ func (r *Rebuild) suspendPending() error {
 	return journal.Suspend(r.opts.StateDir)
 }
 
-// BeginSwap acquires the lease for the pending clone, which [Rebuild.Run] then swaps in. After an error the clone
-// remains pending.
+// BeginSwap acquires the rebuild lease for a finished clone that is waiting to be swapped in. [Rebuild.Run] then
+// performs the swap. After an error the clone keeps waiting.
 func (r *Rebuild) BeginSwap(ctx context.Context, req policy.RebuildRequest) error {
 	reportErr := r.ReportPending(ctx)
 	resumeErr := r.resumePending()

@@ -18,14 +18,14 @@ import (
 // clusterPollInterval is how often a rebuild checks the primary, the donor and the quorum.
 const clusterPollInterval = time.Second
 
-// localRole returns this node's replication role and its primary. From the stop step to the verify step the node has no
-// role, so those steps use awaitPrimary to find the primary.
+// localRole returns this node's replication role and the name of its primary. The result is of no use from the stop
+// step to the verify step, when the node has no role. Those steps find the primary with awaitPrimary instead.
 func (r *Rebuild) localRole() state.RoleVerdict {
 	return policy.LocalRoleOf(r.opts.Cluster.View(), r.request(), r.opts.Policy())
 }
 
-// writablePrimaries lists the nodes that currently act as primary. It omits this node while it is being
-// provisioned, because an empty server may be writable.
+// writablePrimaries lists the nodes that currently act as primary. It omits this node if that is an empty server that
+// is getting its first clone (--provision), because an empty server may be writable.
 func (r *Rebuild) writablePrimaries(view state.View) []string {
 	return slices.DeleteFunc(view.WritablePrimaries(r.opts.Policy().MaxReportAge), func(name string) bool {
 		return name == r.opts.Node && r.journal.Provision
@@ -49,8 +49,8 @@ func (r *Rebuild) successorOf(former string) string {
 	return primaries[0]
 }
 
-// primaryChanged returns errClusterChanged if the primary has been replaced.
-func (r *Rebuild) primaryChanged() error {
+// checkPrimaryUnchanged returns errClusterChanged if another node has replaced the primary that the journal records.
+func (r *Rebuild) checkPrimaryUnchanged() error {
 	if current := r.newPrimary(); current != "" {
 		return primaryChangedError(current, r.journal.Primary)
 	}
@@ -64,7 +64,7 @@ func primaryChangedError(current, former string) error {
 // cancelOnPrimaryChange returns a child of ctx that is cancelled when another node becomes the primary, which
 // invalidates a repair or comparison. It is not cancelled if the primary is only down, because it may return.
 func (r *Rebuild) cancelOnPrimaryChange(ctx context.Context) (_ context.Context, stop func()) {
-	return cancelOnError(ctx, r.primaryChanged)
+	return cancelOnError(ctx, r.checkPrimaryUnchanged)
 }
 
 // cancelOnError polls check, and returns a child of ctx that is cancelled with its first error.
@@ -140,7 +140,7 @@ func (r *Rebuild) checkSamePrimary(ctx context.Context) (model.PeerState, policy
 	}
 	if successor := r.newPrimary(); successor != "" {
 		err := primaryChangedError(successor, r.journal.Primary)
-		if r.canContinueWith(successor) { // inconclusive until followPrimary has reached it
+		if r.canContinueWith(successor) { // inconclusive until adoptNewPrimary has reached it
 			return model.PeerState{}, policy.CheckResultOf("", err)
 		}
 		return model.PeerState{}, policy.CheckResultOf(err.Error(), nil)

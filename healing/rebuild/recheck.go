@@ -26,7 +26,7 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage, gatherAl
 		Primary:     r.journal.Primary,
 		Forced:      r.forced() || r.facts.Down != nil,
 		Unnecessary: r.unnecessary,
-		Copy:        r.checkCopyUsable(),
+		Copy:        r.checkCloneUsable(),
 	}
 	if !r.journal.NoSource {
 		result.Source = r.journal.OldSource.Address()
@@ -58,11 +58,11 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage, gatherAl
 
 	self := result.Self
 	if r.roleChanged() {
-		readLogs := gatherAll && stage == policy.BeforeOffline // too slow to repeat for a pending clone, or while offline
-		result.PrimaryChanged = r.checkHistory(ctx, self.ServerID, primary, readLogs)
+		readLogs := gatherAll && stage == policy.BeforeOffline // too slow while a clone waits, or mysqld is offline
+		result.PrimaryChanged = r.checkCloneCanReplicate(ctx, self.ServerID, primary, readLogs)
 	}
 	result.Incompatible = policy.CheckResultOf(
-		r.incompatibility(self.ServerID, primary.Observation, primary.SkippableGTIDs()))
+		r.whyCannotReplicate(self.ServerID, primary.Observation, primary.SkippableGTIDs()))
 	if stage&policy.AfterOffline != 0 {
 		result.LostTransactions = policy.CheckResultOf(
 			r.lostGTIDs(localGTIDs, self.ServerID, primary.Observation))
@@ -105,9 +105,10 @@ func (r *Rebuild) deadServerState(
 	return self, localGTIDs, err
 }
 
-// checkCopyUsable checks that the finished clone still matches its metadata, and that a pending clone leaves
-// enough disk space.
-func (r *Rebuild) checkCopyUsable() policy.CheckResult {
+// checkCloneUsable checks that the finished clone can still be swapped in. The journal must be complete, the clone and
+// the live datadir must be the directories that it records, and the archive of errant transactions must be valid. If
+// the swap was postponed, the disk must also have enough free space to keep the clone.
+func (r *Rebuild) checkCloneUsable() policy.CheckResult {
 	noClone := r.journal.RollbackID != "" || r.journal.Wiping() || r.journal.Flashback != nil
 	if noClone {
 		return policy.CheckResultOf("", nil)
@@ -129,7 +130,8 @@ func (r *Rebuild) checkCopyUsable() policy.CheckResult {
 	}
 
 	if err == nil && r.journal.Record.CopyPending {
-		// A pending clone never stays on a full disk, even if rebuild.min_free is 0.
+		// Require at least one free byte even if the configuration key rebuild.min_free is 0, so that a waiting
+		// clone is discarded when the disk is full.
 		space := r.newSpaceMonitor(nil)
 		space.minFree = func(total int64) int64 { return max(r.opts.MinFree(total), 1) }
 		_, err = space.headroom()
@@ -141,8 +143,9 @@ func (r *Rebuild) checkCopyUsable() policy.CheckResult {
 }
 
 // configChange describes how the server's configuration has changed since preflight, or returns "". The swap must
-// neither combine old log files with the new data nor undo an operator's changes. repointed says that a switchover or
-// failover gave the server its current source. That source is then recorded, and does not count as a change.
+// neither combine old log files with the new data nor undo an operator's changes. Pass repointed as true if a
+// switchover or failover gave the server its current replication source. That source is then recorded, and does not
+// count as a change.
 func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage, repointed bool) (string, error) {
 	paths, current, err := r.readServerConfig(ctx)
 	if err != nil {
@@ -158,7 +161,7 @@ func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage, rep
 		}
 	}
 
-	// Compare the passwords only if both are known. That of a dead server is not.
+	// Compare the passwords only if both are known. A dead server's password is unknown.
 	recorded := r.journal.OldSource
 	recorded.Password = current.Password
 	if r.journal.SamePassword && r.facts.Down == nil {
@@ -234,10 +237,10 @@ func (r *Rebuild) lostGTIDs(
 	return lost, err
 }
 
-// incompatibility describes why the data that is to be swapped in could not replicate from the primary, or returns "".
-// Either the primary has purged binary logs that the data needs, or the clone has errant transactions. The primary may
-// have purged the GTIDs in skippable, because the replica does not fetch them.
-func (r *Rebuild) incompatibility(
+// whyCannotReplicate describes why the data that is to be swapped in could not replicate from the primary, or returns
+// "" if it could. Either the primary has purged binary logs that the data needs, or the clone has errant transactions.
+// Purged GTIDs are no obstacle if they are in skippable, because the replica never fetches those.
+func (r *Rebuild) whyCannotReplicate(
 	serverID uint32, primary state.Observation, skippable string,
 ) (string, error) {
 	purged, err := primary.PurgedBeyond(r.journal.Executed)

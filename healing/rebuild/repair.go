@@ -107,10 +107,10 @@ func (r *Rebuild) prepareRepairPause(ctx context.Context) error {
 	return r.leaveSemiSyncForRepair(ctx)
 }
 
-// awaitBacklog waits until the replica has executed what the primary has executed now. It fails if the SQL thread
-// stops, or after half of the time that ctx has left. A replica that waited long for its row repair may need longer
-// than that to catch up. But it is replicating again by now, so comparing its rows is left to the row scan. Waiting
-// longer would let the repair time out and fall back to a clone.
+// awaitBacklog waits, after a row repair, until the replica has executed every transaction that the primary has now. It
+// fails if the SQL thread stops. It also fails after half of the time that ctx has left, so that the repair does not
+// time out and fall back to a clone. A replica with a long backlog is replicating again by then, and the row scan (the
+// background comparison with the primary) checks its rows later.
 func (r *Rebuild) awaitBacklog(ctx context.Context) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel func()
@@ -148,7 +148,7 @@ func (r *Rebuild) repairFailureCause(cause, err error) error {
 	case r.writable(r.processCtx):
 		return outcomef(errCancelled, "%w: %s was made writable", errClusterChanged, r.opts.Node)
 	case r.newPrimary() != "":
-		return outcomef(errCancelled, "%w: %w", r.primaryChanged(), err)
+		return outcomef(errCancelled, "%w: %w", r.checkPrimaryUnchanged(), err)
 	}
 	return err
 }
@@ -165,8 +165,9 @@ func (r *Rebuild) restartApplier(ctx context.Context) {
 	}
 }
 
-// endRepair gives up row repair for a clone. If another node holds the rebuild lease, it cancels the rebuild instead.
-func (r *Rebuild) endRepair(ctx context.Context) error {
+// abandonRepair gives up the row repair, so that the rebuild continues by cloning. If another node holds the rebuild
+// lease, it returns an error that cancels the rebuild instead.
+func (r *Rebuild) abandonRepair(ctx context.Context) error {
 	if err := r.lease.EndRepair(ctx); err != nil {
 		return outcomef(errCancelled, "cannot fall back to a clone: %w", err)
 	}
@@ -182,12 +183,12 @@ func (r *Rebuild) preflightAfterRepair(ctx context.Context, repairFailure string
 	ctx, stop := r.cancelOnPrimaryChange(ctx)
 	defer stop()
 
-	err := r.endRepair(ctx)
+	err := r.abandonRepair(ctx)
 	if err == nil {
 		err = r.requireGuards(ctx, policy.AtPreflight, allFacts)
 	}
 	if err == nil {
-		err = r.inspectForCopy(ctx)
+		err = r.preflightClone(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("%w; rows were not repaired: %s", err, repairFailure)
@@ -210,9 +211,9 @@ func (r *Rebuild) writable(ctx context.Context) bool {
 }
 
 // repairRestriction returns the check that a row repair must pass before each fix, or nil if it needs none. A check is
-// needed if other replicas have stopped in the same way. It then allows repairing only a failed transaction whose rows
-// are already correct on this replica. Any other difference that several replicas share has an upstream cause
-// (invariant 7).
+// needed if other replicas have stopped in the same way. The check passes only if this replica already has the rows
+// that the failed transaction would write. Any other difference that several replicas share has its cause upstream, and
+// must not be repaired here.
 func (r *Rebuild) repairRestriction() func(context.Context) error {
 	if !r.alreadyHasRows {
 		return nil

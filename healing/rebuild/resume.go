@@ -45,7 +45,7 @@ func (r *Rebuild) resume() (ended bool) {
 	r.log.Info("rebuild resumed", "step", r.journal.Step, "done", r.journal.Done, "next", r.recovery)
 
 	if r.recovery == journal.Finalize && r.journal.Record.CopyPending {
-		// A pending clone is left as it is, so there is no need to wait for its directory.
+		// The clone is kept as it is for a later swap, so its directory need not be available now.
 		r.staging, _ = r.journal.StagingArea()
 		return r.settle()
 	}

@@ -18,27 +18,27 @@ import (
 )
 
 // A clone survives a switchover or failover to another node. Cloning needs only the donor, so it continues. Whatever
-// needs the primary afterwards first calls followPrimary, and the guards then evaluate the clone and the live server
+// needs the primary afterwards first calls adoptNewPrimary, and the guards then evaluate the clone and the live server
 // against the new primary. A clone that is not part of that primary's history is discarded, and the attempt does
 // not count against the budget.
 
-// leavesServerAlone reports whether the operation leaves the live server and its data untouched until the swap, apart
-// from a row repair or flashback that it may try first. It is false for a rollback, a wipe-first rebuild and a node
-// that has been wiped.
+// leavesServerAlone reports whether the live server keeps its data until a clone is swapped in. It is false for a
+// rollback, a --wipe-first rebuild and a node whose data has already been wiped. A row repair or flashback that the
+// rebuild tries first does not affect the result.
 func (r *Rebuild) leavesServerAlone() bool {
 	j := &r.journal
 	return !j.Record.IsRollback() && !j.WipeFirst && !j.Wiped && r.opts.Wiped() == nil
 }
 
-// survivesRoleChange reports whether the operation can continue after a switchover or failover to another node. Only a
-// plain clone can: a rollback, wipe, flashback or row repair cannot.
+// survivesRoleChange reports whether the operation can continue after a switchover or failover to another node. A
+// rebuild that only clones beside the live server can. A rollback, wipe, flashback or row repair cannot.
 func (r *Rebuild) survivesRoleChange() bool {
 	return r.leavesServerAlone() && r.journal.Flashback == nil && !r.repairFirst
 }
 
 // cancelOnFatalRoleChange returns a child of ctx that is cancelled by a change of primary that the operation cannot
-// survive. For a plain clone, that is only the promotion of this node. For other operations it is any change of
-// primary.
+// survive. A rollback, wipe, flashback or row repair is cancelled by any change of primary. Other rebuilds are
+// cancelled only if this node is promoted.
 func (r *Rebuild) cancelOnFatalRoleChange(ctx context.Context) (_ context.Context, stop func()) {
 	if !r.survivesRoleChange() {
 		return r.cancelOnPrimaryChange(ctx)
@@ -53,28 +53,29 @@ func (r *Rebuild) cancelOnFatalRoleChange(ctx context.Context) (_ context.Contex
 	})
 }
 
-// primaryTerm returns when the cluster's current primary got that role, or zero if the cluster has no primary on
+// primarySince returns when the cluster's current primary got that role, or zero if the cluster has no primary on
 // record. Comparing two results reveals a role change, even if the same node has become the primary again.
-func (r *Rebuild) primaryTerm() state.Stamp {
+func (r *Rebuild) primarySince() state.Stamp {
 	if record := r.opts.Cluster.View().Primary; record != nil {
 		return record.Since
 	}
 	return state.Stamp{}
 }
 
-// roleChanged reports whether the rebuild is continuing after a switchover or failover since preflight, even if the
-// same node is the primary again. It is always false for an operation that cannot survive a role change.
+// roleChanged reports whether a switchover or failover has happened since the rebuild's preflight step. That includes
+// the case that the original node is the primary again. It is always false for an operation that cannot continue after
+// a change of primary.
 func (r *Rebuild) roleChanged() bool {
 	began := r.journal.PrimarySince
-	movedBack := !began.IsZero() && !began.Equal(r.primaryTerm().Time)
+	movedBack := !began.IsZero() && !began.Equal(r.primarySince().Time)
 	return r.survivesRoleChange() && (r.journal.NewPrimaryAddress != "" || movedBack)
 }
 
-// followPrimary updates the journal after a switchover or failover, so that the clone is compared with the new primary
-// and will replicate from it. It fails while that node is unreachable or read-only. It does nothing if the primary is
-// unchanged or is this node, or if the operation cannot survive a role change. The journal changes only in memory,
-// because the files of a clone that is waiting to be swapped in must stay unchanged.
-func (r *Rebuild) followPrimary(ctx context.Context) error {
+// adoptNewPrimary updates the journal after a switchover or failover, so that the clone is compared with the new
+// primary and will replicate from it. It fails while that node is unreachable or read-only. It does nothing if the
+// primary is unchanged or is this node, or if the operation cannot survive a change of primary. The journal changes
+// only in memory, because the files of a clone that is waiting to be swapped in must stay unchanged.
+func (r *Rebuild) adoptNewPrimary(ctx context.Context) error {
 	successor := r.newPrimary()
 	if successor == "" && r.roleChanged() && r.journal.NewPrimaryAddress == "" {
 		successor = r.journal.Primary // the role has moved back, but the live server may still use another source
@@ -100,18 +101,19 @@ func (r *Rebuild) followPrimary(ctx context.Context) error {
 	r.journal.Primary = successor
 	r.journal.NewPrimaryAddress = primary.Observation.Address
 	r.journal.Source = source
-	r.journal.Dataless = journal.DatalessGTIDs{} // that verdict depended on the former primary's objects
+	r.journal.Dataless = journal.DatalessGTIDs{} // it was judged by the former primary's schema
 	return nil
 }
 
-// followPrimaryForGuards switches the rebuild to a new primary, if there is one, before the safety checks are
-// evaluated. If the swap is already past its point of no return, it returns an error that ends the job instead. The
-// live server then returns to service, and the clone waits until all checks have been repeated.
-func (r *Rebuild) followPrimaryForGuards(ctx context.Context) error {
+// adoptNewPrimaryForGuards makes the rebuild use the new primary, if a switchover or failover has happened. It runs
+// before the safety checks are evaluated. If the rebuild is already past its point of no return, it returns an error
+// that ends this attempt to swap instead. The live server then returns to service, and the finished clone is kept until
+// all checks have been repeated.
+func (r *Rebuild) adoptNewPrimaryForGuards(ctx context.Context) error {
 	if successor := r.newPrimary(); r.committed && successor != "" && r.canContinueWith(successor) {
 		return outcomef(errCancelled, "%s became the primary just before the swap", successor)
 	}
-	_ = r.followPrimary(ctx) // the same-primary guard is inconclusive until this succeeds
+	_ = r.adoptNewPrimary(ctx) // the same-primary guard is inconclusive until this succeeds
 	return nil
 }
 
@@ -127,7 +129,7 @@ func (r *Rebuild) awaitRoleChange(ctx context.Context) error {
 	err := retry.Until(ctx, r.peerRetryTimeout(), clusterPollInterval/4, func() (bool, error) {
 		err := r.roleChangeInProgress()
 		if err == nil {
-			err = r.followPrimary(ctx)
+			err = r.adoptNewPrimary(ctx)
 		}
 		return err == nil, err
 	})
@@ -145,15 +147,15 @@ func (r *Rebuild) roleChangeInProgress() error {
 	return nil
 }
 
-// blameRoleChange turns a step's error err into errInterrupted if the primary has changed during the step or is
-// changing now, because a role change may disconnect the donor's sessions. Otherwise it returns err unchanged. term is
-// the result of primaryTerm from when the step began.
-func (r *Rebuild) blameRoleChange(ctx context.Context, term state.Stamp, err error) error {
+// blameRoleChange turns a step's error into errInterrupted if the primary has changed during the step or is changing
+// now, because such a change may disconnect the donor's sessions. Otherwise it returns err unchanged. sinceAtStart is
+// what r.primarySince returned when the step began.
+func (r *Rebuild) blameRoleChange(ctx context.Context, sinceAtStart state.Stamp, err error) error {
 	if err == nil || ctx.Err() != nil || errors.Is(err, errClusterChanged) {
 		return err
 	}
-	sameTerm := term.IsZero() || term.Equal(r.primaryTerm().Time)
-	if sameTerm && r.roleChangeInProgress() == nil {
+	samePrimary := sinceAtStart.IsZero() || sinceAtStart.Equal(r.primarySince().Time)
+	if samePrimary && r.roleChangeInProgress() == nil {
 		return err
 	}
 	// err is not wrapped, because it may blame the donor.
@@ -207,9 +209,9 @@ func (r *Rebuild) checkNotRepointing(self state.Observation) error {
 	return nil
 }
 
-// adoptSource records current, the replication settings of a live server that was repointed, as those that the rebuilt
-// server will use. A repoint may have chosen another account. During the periodic checks of a clone that is waiting to
-// be swapped in ([policy.AtResume]), nothing is written to disk.
+// adoptSource makes the rebuilt server use the replication settings in current, which a switchover or failover gave to
+// the live server. They may name another replication account. At stage [policy.AtResume], the periodic check of a clone
+// that is waiting to be swapped in, it writes nothing to disk.
 func (r *Rebuild) adoptSource(current mysql.SourceConfig, stage policy.GuardStage) error {
 	recorded := r.journal.OldSource
 	recorded.Password = current.Password
@@ -238,18 +240,18 @@ func (r *Rebuild) adoptSource(current mysql.SourceConfig, stage policy.GuardStag
 	return r.updateJournal(func(*journal.Journal) {})
 }
 
-// checkHistory checks, after a switchover or failover, that the clone can replicate from the new primary: the primary
-// must have all of the clone's transactions, and the binary logs that follow them. readLogs allows the slower search of
-// the primary's binary logs.
-func (r *Rebuild) checkHistory(
+// checkCloneCanReplicate checks, after a switchover or failover, that the clone can replicate from the new primary. The
+// primary must have all of the clone's transactions, and the binary logs that follow them. readLogs allows the slower
+// search of the primary's binary logs.
+func (r *Rebuild) checkCloneCanReplicate(
 	ctx context.Context, serverID uint32, primary model.PeerState, readLogs bool,
 ) policy.CheckResult {
-	problem, err := r.incompatibility(serverID, primary.Observation, primary.SkippableGTIDs())
+	problem, err := r.whyCannotReplicate(serverID, primary.Observation, primary.SkippableGTIDs())
 	if problem == "" && err == nil {
-		problem, err = r.reusedSinceFailover(primary.Observation)
+		problem, err = r.gtidReuseProblem(primary.Observation)
 	}
 	if problem == "" && err == nil && readLogs {
-		problem, err = r.hiddenByLaterGTIDs(ctx, r.journal.Executed, primary.Observation)
+		problem, err = r.missingFromPrimaryBinlogs(ctx, r.journal.Executed, primary.Observation)
 	}
 	if err != nil || problem == "" {
 		return policy.CheckResultOf("", err)
@@ -257,11 +259,11 @@ func (r *Rebuild) checkHistory(
 	return policy.CheckResultOf("the primary is now "+r.journal.Primary+", and "+problem, nil)
 }
 
-// reusedSinceFailover describes why MariaDB GTIDs can no longer be compared, or returns "". That is the case if a
-// primary was replaced by a failover during this rebuild, and has written again since. It may have given the GTIDs of
-// transactions that the failover lost to new transactions. Neither the clone nor the live server can then be compared
-// with the current primary.
-func (r *Rebuild) reusedSinceFailover(primary state.Observation) (string, error) {
+// gtidReuseProblem describes why MariaDB GTIDs can no longer be compared, or returns "" if they can. They cannot if a
+// failover replaced a primary during this rebuild, and that server has written again since. Its new transactions may
+// have the same GTIDs as transactions that the failover lost. Neither the clone nor the live server can then be
+// compared with the current primary.
+func (r *Rebuild) gtidReuseProblem(primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
 		return "", nil
 	}
@@ -282,11 +284,11 @@ func (r *Rebuild) reusedSinceFailover(primary state.Observation) (string, error)
 	return "", nil
 }
 
-// hiddenByLaterGTIDs looks for the clone's last transactions in the binary logs of a MariaDB primary. It describes the
-// first that is missing, or returns "". Comparing GTID sets is not enough: a failover may lose transactions, and the
-// server that wrote them may later write again. Its higher sequence numbers then appear to include the lost
-// transactions.
-func (r *Rebuild) hiddenByLaterGTIDs(ctx context.Context, executed string, primary state.Observation) (string, error) {
+// missingFromPrimaryBinlogs looks for the clone's last transactions in the binary logs of a MariaDB primary. It
+// describes the first one that is missing, or returns "". Comparing GTID sets is not enough: a failover may lose
+// transactions, and the server that wrote them may later write again. Its higher sequence numbers then appear to
+// include the lost transactions.
+func (r *Rebuild) missingFromPrimaryBinlogs(ctx context.Context, executed string, primary state.Observation) (string, error) {
 	var clone, logged, purged gtidset.Set
 	err := gtidset.ParseAll(gtidset.Texts{&clone: executed, &logged: primary.Logged(), &purged: primary.Purged})
 	if err != nil {
@@ -322,16 +324,16 @@ func (r *Rebuild) checksumWithCurrentPrimary(ctx context.Context, db *mysql.Serv
 		if err := r.awaitRoleChange(ctx); err != nil {
 			return err
 		}
-		if err := r.requireCloneInHistory(ctx, db); err != nil {
+		if err := r.requireCloneCanReplicate(ctx, db); err != nil {
 			return err
 		}
 
-		term := r.primaryTerm()
+		sinceAtStart := r.primarySince()
 		watchedCtx, stop := r.cancelOnPrimaryChange(ctx)
 		err := r.checksumClone(watchedCtx, db)
 		stop()
 
-		interrupted := r.newPrimary() != "" || errors.Is(r.blameRoleChange(ctx, term, err), errClusterChanged)
+		interrupted := r.newPrimary() != "" || errors.Is(r.blameRoleChange(ctx, sinceAtStart, err), errClusterChanged)
 		if err == nil || ctx.Err() != nil || !interrupted || r.newPrimary() == r.opts.Node {
 			return err
 		}
@@ -339,10 +341,10 @@ func (r *Rebuild) checksumWithCurrentPrimary(ctx context.Context, db *mysql.Serv
 	}
 }
 
-// requireCloneInHistory returns an error that cancels the rebuild if the primary has changed and the clone, which runs
-// as the temporary mysqld db, cannot replicate from the new one. Without this check, the checksum comparison would find
-// different rows, and blame the donor.
-func (r *Rebuild) requireCloneInHistory(ctx context.Context, db *mysql.Server) error {
+// requireCloneCanReplicate returns an error that cancels the rebuild if the primary has changed and the clone cannot
+// replicate from the new one. db is the temporary mysqld that runs on the clone. Without this check, the checksum
+// comparison would find different rows, and blame the donor.
+func (r *Rebuild) requireCloneCanReplicate(ctx context.Context, db *mysql.Server) error {
 	if !r.roleChanged() {
 		return nil
 	}
@@ -352,7 +354,7 @@ func (r *Rebuild) requireCloneInHistory(ctx context.Context, db *mysql.Server) e
 		return err
 	}
 	r.mu.Lock()
-	r.journal.Executed = executed // the test-start replaces it with the final set
+	r.journal.Executed = executed // testStart later replaces it with the final GTID set
 	r.mu.Unlock()
 
 	err = retry.Until(ctx, r.peerRetryTimeout(), clusterPollInterval, func() (bool, error) {
@@ -360,7 +362,7 @@ func (r *Rebuild) requireCloneInHistory(ctx context.Context, db *mysql.Server) e
 		if err != nil {
 			return false, err
 		}
-		result := r.checkHistory(ctx, r.facts.Self.ServerID, primary, true)
+		result := r.checkCloneCanReplicate(ctx, r.facts.Self.ServerID, primary, true)
 		if reason := result.Problem + result.UnknownReason(); reason != "" {
 			return result.Problem != "", errors.New(reason)
 		}

@@ -32,7 +32,7 @@ func TestCloneIsDiscardedIfFailedPrimaryWritesAgain(t *testing.T) {
 		failover := &state.Failover{PromotedGTIDs: "0-1-90", WritableAt: state.StampOf(time.Now().Add(c.failoverAfterStart))}
 		r.opts.Leases = leasesWithFailover{change: state.RoleChange{From: "db1", FromServer: "server-id:1", Failover: failover}}
 
-		problem, err := r.reusedSinceFailover(state.Observation{Flavor: "mariadb", Executed: c.logged})
+		problem, err := r.gtidReuseProblem(state.Observation{Flavor: "mariadb", Executed: c.logged})
 		if err != nil || (problem != "") != c.discarded {
 			t.Errorf("%s: %q, %v", name, problem, err)
 		}

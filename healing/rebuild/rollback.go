@@ -78,9 +78,9 @@ func (r *Rebuild) preflightRollback(ctx context.Context) error {
 // and has its former identity and GTIDs. It then applies the replaced server's access settings and starts
 // replication with the old configuration.
 //
-// There is no test-start, because that runs without the binary log and could lose transactions that crash recovery
-// finds there. If the server was killed without innodb_flush_log_at_trx_commit=1, it may lack rows that its GTID set
-// includes, and this goes undetected.
+// The old datadir is not first validated in a temporary mysqld. Such a mysqld runs without the binary log, and could
+// lose transactions that crash recovery finds there. If the old server was killed without
+// innodb_flush_log_at_trx_commit=1, it may lack rows that its GTID set includes, and this goes undetected.
 func (r *Rebuild) startRolledBack(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err
@@ -142,7 +142,7 @@ func (r *Rebuild) verifyRolledBack(ctx context.Context) error {
 // replication may have been broken on the old datadir, and may break again.
 const rollbackWatchTime = 5 * time.Second
 
-// describeReplication returns the state of the replication threads after rollbackWatchTime.
+// describeReplication waits for rollbackWatchTime, and then describes the state of the replication threads.
 func (r *Rebuild) describeReplication(ctx context.Context) string {
 	deadline := time.Now().Add(rollbackWatchTime)
 	for {
@@ -167,8 +167,9 @@ func (r *Rebuild) rollbackSummary() string {
 	return summary
 }
 
-// rollbackOutcome returns the outcome to record for an operator's rollback. Success becomes [model.RolledBack],
-// although for a rebuild that value means failure. Other outcomes are unchanged.
+// rollbackOutcome converts the outcome of a rollback that an operator requested into the one that the history shows. A
+// success ([model.Healed]) becomes [model.RolledBack], the value that otherwise marks a failed and reverted rebuild.
+// Other outcomes are unchanged.
 func rollbackOutcome(outcome model.Result) model.Result {
 	if outcome == model.Healed {
 		return model.RolledBack

@@ -2,8 +2,9 @@ package rebuild
 
 import "context"
 
-// leaveSemiSync takes the node out of managed semi-sync until the rebuild ends, so that stopping its I/O thread neither
-// blocks commits nor misleads a failover. If it fails, the server is unchanged.
+// leaveSemiSync takes the node out of semi-sync replication until the rebuild ends, if resilver manages semi-sync.
+// Stopping the node's I/O thread then neither blocks the primary's commits nor misleads a failover. After an error the
+// server is unchanged.
 func (r *Rebuild) leaveSemiSync(ctx context.Context) (err error) {
 	if r.opts.LeaveSemiSync == nil || r.rejoinSemiSync != nil {
 		return nil
@@ -15,8 +16,8 @@ func (r *Rebuild) leaveSemiSync(ctx context.Context) (err error) {
 	return nil
 }
 
-// leaveSemiSyncForRepair takes a MariaDB replica out of semi-sync before a row repair, because MariaDB stops the I/O
-// thread as well as the SQL thread to replicate up to a position. On MySQL it does nothing.
+// leaveSemiSyncForRepair takes a MariaDB replica out of semi-sync before a row repair. The repair replicates up to a
+// given position, and MariaDB then stops the I/O thread as well as the SQL thread. On MySQL it does nothing.
 func (r *Rebuild) leaveSemiSyncForRepair(ctx context.Context) error {
 	if r.facts.Self.Flavor != "mariadb" {
 		return nil

@@ -11,28 +11,28 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// checkGTIDReuse returns an error that cancels the rebuild if the server, once it runs on the clone, would give the
-// errant GTIDs in set to new transactions.
-func (r *Rebuild) checkGTIDReuse(set string) error {
-	if err := archive.CheckGTIDReuse(set, r.journal.Executed, r.facts.Self); err != nil {
+// checkGTIDReuse returns an error that cancels the rebuild if the server, once it runs on the clone, would assign any
+// of errantGTIDs to new transactions.
+func (r *Rebuild) checkGTIDReuse(errantGTIDs string) error {
+	if err := archive.CheckGTIDReuse(errantGTIDs, r.journal.Executed, r.facts.Self); err != nil {
 		return outcomef(errCancelled, "safety check errant: %w", err)
 	}
 	return nil
 }
 
-// preventGTIDReuse gives the rebuilt server a new server_uuid if it would otherwise reuse GTIDs in set. MariaDB has
-// no server_uuid, so there it returns an error instead.
-func (r *Rebuild) preventGTIDReuse(set string, finder archive.Finder) error {
+// preventGTIDReuse gives the rebuilt server a new server_uuid if it would otherwise assign any of errantGTIDs to new
+// transactions. MariaDB has no server_uuid, so on MariaDB it returns an error instead.
+func (r *Rebuild) preventGTIDReuse(errantGTIDs string, finder archive.Finder) error {
 	cloneGTIDs := r.journal.Executed
 	if cloneGTIDs == "" {
 		cloneGTIDs = finder.Primary.Executed
 	}
-	reusable, err := mysql.ReusableGTIDs(set, cloneGTIDs, finder.Self)
+	reusable, err := mysql.ReusableGTIDs(errantGTIDs, cloneGTIDs, finder.Self)
 	if err != nil || reusable == "" {
 		return err
 	}
 	if finder.Self.Flavor == "mariadb" {
-		return archive.CheckGTIDReuse(set, cloneGTIDs, finder.Self)
+		return archive.CheckGTIDReuse(errantGTIDs, cloneGTIDs, finder.Self)
 	}
 	return r.assignNewUUID()
 }
@@ -54,7 +54,8 @@ func (r *Rebuild) assignNewUUID() error {
 	return r.writeUUID()
 }
 
-// writeUUID replaces the server_uuid that the clone got from the live datadir, if a new one was chosen.
+// writeUUID writes the new server_uuid into the clone's auto.cnf, in place of the live server's. It does nothing if no
+// new server_uuid was chosen, or if there is no clone yet.
 func (r *Rebuild) writeUUID() error {
 	if r.journal.NewUUID == "" || r.journal.Staged.Ino == 0 {
 		return nil

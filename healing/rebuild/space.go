@@ -119,7 +119,8 @@ func (s *spaceMonitor) headroom() (int64, error) {
 	return least, nil
 }
 
-// requireFreeSpace fails unless the file system of dir can take need bytes without falling below rebuild.min_free.
+// requireFreeSpace returns an error if writing need bytes to dir would leave less free space than the configuration key
+// rebuild.min_free requires.
 func (r *Rebuild) requireFreeSpace(dir string, need int64) error {
 	free, total, err := datadir.FreeSpace(dir)
 	if err != nil {

@@ -134,7 +134,7 @@ func (r *Rebuild) restoreOldServer(ctx context.Context, swapBegun bool) error {
 	}
 	if !swapBegun && r.journal.PreviousAccess == nil {
 		// The server was never taken offline, so there is nothing to restore or to wait for.
-		r.startIfGuardRefused(ctx, marked || r.recovery != "")
+		r.startIfRestartWasBlocked(ctx, marked || r.recovery != "")
 		return nil
 	}
 
@@ -188,12 +188,12 @@ func (r *Rebuild) restoreReadOnly(ctx context.Context) {
 	}
 }
 
-// startIfGuardRefused starts mysqld if it is down, unless an operator is working on it. It is for a server that
-// crashed, or whose host crashed, during the stop step, when resilver's start guard may have blocked the restart. It
-// tries only once, and only logs a failure: an operator may have stopped the server on purpose, and resilver is not the
-// cause if the server is frozen or has locked resilver's account. If the service manager cannot detect operator
-// actions, mysqld is started only if wasRunning, which says that it was running when the start guard was enabled.
-func (r *Rebuild) startIfGuardRefused(ctx context.Context, wasRunning bool) {
+// startIfRestartWasBlocked starts mysqld if it is down, unless an operator is working on it. mysqld or its host may
+// have crashed during the stop step, while resilver was blocking restarts. It tries once, and only logs a failure. An
+// operator may have stopped the server on purpose, and a frozen server or a locked account is not the rebuild's fault.
+// wasRunning says that mysqld was running when resilver began to block restarts. If the service manager cannot detect
+// operator actions, mysqld is started only in that case.
+func (r *Rebuild) startIfRestartWasBlocked(ctx context.Context, wasRunning bool) {
 	if !r.opts.DetectsOperator() && !wasRunning {
 		return
 	}

@@ -21,8 +21,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// swap exchanges the clone and the live data. It ignores its context and has no deadline: reverting takes the same
-// renames on the same disk, so giving up halfway would only extend the downtime. Only an error causes a revert.
+// swap exchanges the clone and the live datadir. It ignores its context and has no deadline. Undoing a swap takes the
+// same renames on the same disk, so giving up halfway would only extend the downtime. The swap is undone only after an
+// error.
 func (r *Rebuild) swap(context.Context) error { return r.journaledSwap().Apply() }
 
 // journaledSwap returns the exchange of the live and the staged datadir, set up to record its renames in the journal
@@ -37,8 +38,9 @@ func (r *Rebuild) journaledSwap() *swap.Swap {
 	})
 }
 
-// start starts mysqld on the new data. If it crashes maxStartCrashes times or stalls, the step
-// fails and the swap is reverted. An unreachable service manager is waited for, because a revert needs it too.
+// start starts mysqld on the new data. If mysqld crashes maxStartCrashes times or its startup stalls, start fails and
+// the datadir swap is reverted. If the service manager is unreachable, start waits for it, because a revert would need
+// it too.
 func (r *Rebuild) start(ctx context.Context) error {
 	r.opts.Threads.ForgetReplacedData()
 
@@ -269,8 +271,9 @@ func (r *Rebuild) saveRuntimeSettings(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.RuntimeSettings = settings })
 }
 
-// restoreRuntimeSettings sets the saved replication variables on the new server, and lists the others in the history
-// as lost. It must run before replication starts, because semi-sync is negotiated when the replica connects.
+// restoreRuntimeSettings restores, on the new server, the replication variables that had been set on the old server
+// with SET GLOBAL. Any other variable that was set that way, or that the server rejects, is listed in the history as
+// lost. It must run before replication starts, because semi-sync is negotiated when the replica connects.
 func (r *Rebuild) restoreRuntimeSettings(ctx context.Context) error {
 	if len(r.journal.RuntimeSettings) == 0 {
 		return nil

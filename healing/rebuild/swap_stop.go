@@ -46,9 +46,9 @@ func (r *Rebuild) stop(ctx context.Context) error {
 	return r.stopOldServer(ctx)
 }
 
-// enterCritical takes the rebuild to its point of no return; until then an operator can cancel. It runs all checks that
-// are possible while the server is online, leaves semi-sync and takes control of the replication threads. It then moves
-// the lease to its critical phase, in which no other node can be rebuilt, and commits the rebuild.
+// enterCritical takes the rebuild past its point of no return, after which an operator can no longer cancel it. It
+// first runs all checks that are possible while the server is online, leaves semi-sync and takes control of the
+// replication threads. It then moves the lease to its critical phase, in which no other node can be rebuilt.
 func (r *Rebuild) enterCritical(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -94,13 +94,13 @@ func (r *Rebuild) checkBeforeOffline(ctx context.Context, stage policy.GuardStag
 	}
 
 	alive := r.facts.Down == nil
-	if alive && r.replacesWithCopy() {
+	if alive && r.isOrdinaryRebuild() {
 		// Doing this now avoids reading binary logs while the server is offline.
 		if err := r.skipKnownDataless(r.facts); err != nil {
 			return err
 		}
 	}
-	if err := r.claimTablespaces(ctx); err != nil {
+	if err := r.refreshTablespaces(ctx); err != nil {
 		return err
 	}
 	if err := r.growJournalReserve(); err != nil {
@@ -122,7 +122,8 @@ func (r *Rebuild) checkBeforeOffline(ctx context.Context, stage policy.GuardStag
 	return err
 }
 
-// growJournalReserve reserves disk space for the journal's list of renames, while the server is still online.
+// growJournalReserve reserves enough disk space for the journal to list every file rename of the datadir swap. It runs
+// while the server is still online.
 func (r *Rebuild) growJournalReserve() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,7 +146,7 @@ func (r *Rebuild) takeOfflineAndRecheck(ctx context.Context) error {
 	// A tablespace that a wipe missed would collide with the clone's.
 	hasTablespaces := func(dir swap.ManagedDir) bool { return dir.HasTablespaces }
 	if r.journal.Wiping() || slices.ContainsFunc(r.journal.ManagedDirs, hasTablespaces) {
-		if err := r.claimTablespaces(ctx); err != nil {
+		if err := r.refreshTablespaces(ctx); err != nil {
 			return err
 		}
 	}
@@ -168,7 +169,8 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// An empty server that is being provisioned may be writable. Its contents are checked once it is offline.
+	// An empty server that is getting its first data (--provision) may be writable. Its contents are checked once it
+	// is offline.
 	if !access.ReadOnly && !r.journal.Provision {
 		return fmt.Errorf("%w: the node has just become writable and may have been promoted", errClusterChanged)
 	}

@@ -34,9 +34,9 @@ const (
 	maxStatementTime = 24 * time.Hour
 )
 
-// verify admits clients once the new server is shown to work (invariant 12): both replication threads run, the server
-// has the transaction at which replication had failed, its server_uuid and file ownership are correct, and it has no
-// errant transactions.
+// verify checks that the new server works, and only then admits clients. Both replication threads must run, and the
+// server must have the transaction at which replication had failed. Its server_uuid and file ownership must be correct,
+// and it must have no errant transactions.
 func (r *Rebuild) verify(ctx context.Context) error {
 	if err := r.awaitReplication(ctx); err != nil {
 		return err
@@ -62,9 +62,9 @@ func (r *Rebuild) verify(ctx context.Context) error {
 	return r.updateJournal((*journal.Journal).EndDowntime)
 }
 
-// awaitReplication waits until the replica has caught up with the primary, or is advancing and has the transaction at
-// which replication had failed. It fails after verify.stall without progress. During a row repair, it also fails as
-// soon as the SQL thread stops with an error.
+// awaitReplication waits until replication is shown to work. Either the replica has caught up with the primary, or it
+// is advancing and has the transaction at which replication had failed. The wait fails after r.opts.VerifyStall without
+// progress. During a row repair, it also fails as soon as the SQL thread stops with an error.
 func (r *Rebuild) awaitReplication(ctx context.Context) error {
 	primary, err := r.awaitPrimary(ctx)
 	if err != nil {
@@ -111,7 +111,7 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 		if partitioned := r.pollSourceConnection(ctx, conn, obs); partitioned {
 			progress.resetTimers(time.Now())
 		}
-		progress.exclude(time.Since(pollStarted))
+		progress.extendStallTimeout(time.Since(pollStarted))
 		if progress.stalled(time.Now()) && !watchingIdle {
 			return fmt.Errorf("no progress within %s: %s", r.opts.VerifyStall, threads)
 		}
@@ -123,8 +123,9 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 }
 
 // watchLongTransaction returns a function that reports whether the SQL thread has made progress since the previous
-// sample, given the server's executed GTIDs. Work within one transaction counts too, such as an ALTER TABLE that takes
-// longer than verify.stall. The function samples the server at most once a second, and returns false in between.
+// sample. Pass the server's executed GTIDs to that function. Work within one transaction counts too, such as an ALTER
+// TABLE that takes longer than r.opts.VerifyStall. The function samples the server at most once a second, and returns
+// false in between.
 func (r *Rebuild) watchLongTransaction(ctx context.Context) (advanced func(executed string) bool, stop func()) {
 	home := service.DataHomeDir(r.journal.Live.Path, r.journal.Paths)
 	pid := func(context.Context) int { return service.LockHolder(home) }
@@ -162,9 +163,9 @@ func (r *Rebuild) idleWatchPeriod() time.Duration {
 	return idleWatchTime
 }
 
-// hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back, that is, has
-// GTIDs beyond those in the journal. After a row repair, a server that has caught up has always replicated one: the
-// transaction that had failed.
+// hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back, that is,
+// whether it has GTIDs beyond r.journal.Executed. After a row repair this is always true once the server has caught up,
+// because it has then applied the transaction that had failed.
 func (r *Rebuild) hasApplied(obs state.Observation) bool {
 	applied, err := gtidset.Subtract(obs.Executed, r.journal.Executed)
 	return err == nil && applied != ""
@@ -261,7 +262,7 @@ func (r *Rebuild) verifyOwnership() error {
 	return nil
 }
 
-// awaitPrimaryWithTimeout waits for a writable primary, for at most verify.stall, and returns its state.
+// awaitPrimaryWithTimeout waits up to r.opts.VerifyStall for a writable primary, and returns its state.
 func (r *Rebuild) awaitPrimaryWithTimeout(ctx context.Context) (model.PeerState, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.VerifyStall)
 	defer cancel()
@@ -311,9 +312,9 @@ func (p *catchUpProgress) resetTimers(now time.Time) {
 	p.lastProgress = now
 }
 
-// exclude extends the stall timeout by d, the time that was spent reconnecting to the source. Restarting the I/O thread
-// can itself block for as long as that timeout.
-func (p *catchUpProgress) exclude(d time.Duration) {
+// extendStallTimeout postpones the stall timeout by d, the time that was spent reconnecting to the source. Restarting
+// the I/O thread can itself block for as long as that timeout.
+func (p *catchUpProgress) extendStallTimeout(d time.Duration) {
 	p.lastApplied = p.lastApplied.Add(d)
 	p.lastProgress = p.lastProgress.Add(d)
 }
@@ -353,10 +354,10 @@ func (c *sourceConnection) recordRestart() {
 	c.restartInterval = min(2*c.restartInterval, maxRestartInterval)
 }
 
-// pollSourceConnection reports whether the primary is unreachable, and otherwise keeps replication running. It checks
-// at most once a second. When the primary returns, or the I/O thread stays disconnected, it restarts that thread, which
-// may have given up or be stuck on a dead connection. It also starts a thread that has stopped on an error that may be
-// temporary, because nothing else does so during a rebuild.
+// pollSourceConnection restarts replication threads that need it, and returns true if the primary is unreachable. It
+// checks at most once a second. It restarts the I/O thread when the primary returns or the thread stays disconnected,
+// because the thread may have given up or be stuck on a dead connection. It also starts a thread that has stopped on an
+// error that may be temporary, because nothing else does so during a rebuild.
 func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnection, obs state.Observation) bool {
 	if time.Since(conn.lastPoll) < clusterPollInterval {
 		return conn.primaryUnavailable

@@ -55,10 +55,10 @@ func (r *Rebuild) prepareTablespaceDirs(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.ManagedDirs = dirs })
 }
 
-// claimTablespaces updates the journal's list of this node's tablespace files outside the datadir, because some may
-// have been created or dropped in the meantime. It cancels the rebuild if one is in a directory that the swap does not
-// cover, or if an unrelated file occupies the path of one of the clone's tablespaces.
-func (r *Rebuild) claimTablespaces(ctx context.Context) error {
+// refreshTablespaces updates the journal's list of this node's tablespace files outside the datadir, because some may
+// have been created or dropped since the list was made. It cancels the rebuild if one is in a directory that the swap
+// does not cover, or if an unrelated file occupies the path of one of the clone's tablespaces.
+func (r *Rebuild) refreshTablespaces(ctx context.Context) error {
 	local, err := r.localTablespaces(ctx)
 	if err != nil {
 		return err
@@ -70,8 +70,9 @@ func (r *Rebuild) claimTablespaces(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.ManagedDirs = dirs })
 }
 
-// tablespaceMounts returns the bind mounts that replace the live tablespace directories for a temporary mysqld.
-// Only MySQL needs them, because only its clone method writes tablespaces to their original paths.
+// tablespaceMounts returns bind mounts that make a temporary mysqld see a staging directory in place of each live
+// tablespace directory outside the datadir. Only MySQL needs them, because only its clone method writes tablespaces to
+// their original paths.
 func (r *Rebuild) tablespaceMounts() (mounts []sandbox.BindMount) {
 	if r.journal.Flavor != "mysql" || len(r.journal.ExternalTablespaces) == 0 {
 		return nil
@@ -84,13 +85,13 @@ func (r *Rebuild) tablespaceMounts() (mounts []sandbox.BindMount) {
 	return mounts
 }
 
-// stageTablespaces makes the clone's tablespaces that belong outside the datadir ready for the swap, and journals their
-// paths. found lists those that the clone's temporary mysqld reported. links lists those that are still stored inside
-// the clone's directory, and have to be moved out of it.
-func (r *Rebuild) stageTablespaces(found []string, links []swap.TablespaceLink) error {
+// stageTablespaces makes the clone's tablespaces that belong outside the datadir ready for the swap, and journals where
+// they belong. The clone's temporary mysqld has reported the tablespaces in paths. The tablespaces in links are still
+// stored inside the clone's directory, and are moved out of it.
+func (r *Rebuild) stageTablespaces(paths []string, links []swap.TablespaceLink) error {
 	for _, dir := range r.journal.ManagedDirs {
 		if dir.HasTablespaces && r.journal.Flavor == "mysql" {
-			if err := dir.AcceptStagedTablespaces(found); err != nil {
+			if err := dir.AcceptStagedTablespaces(paths); err != nil {
 				return err
 			}
 		}
@@ -100,7 +101,7 @@ func (r *Rebuild) stageTablespaces(found []string, links []swap.TablespaceLink) 
 		if err := link.StageTarget(r.journal.ManagedDirs, r.opts.MinFree); err != nil {
 			return err
 		}
-		found = append(found, link.Target)
+		paths = append(paths, link.Target)
 	}
-	return r.updateJournal(func(j *journal.Journal) { j.ExternalTablespaces = found })
+	return r.updateJournal(func(j *journal.Journal) { j.ExternalTablespaces = paths })
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // holdThreads takes exclusive control of the replication threads until the rebuild ends, so that no other part of the
-// sidecar starts or stops them. The journal has what is needed to restore them. If that control cannot be had, the
-// error cancels the rebuild.
+// sidecar starts or stops them. After a crash, they are restored from the journal. If it cannot take control, it
+// returns an error that cancels the rebuild.
 func (r *Rebuild) holdThreads(ctx context.Context) error {
 	if r.threads != nil {
 		return nil
@@ -24,9 +24,9 @@ func (r *Rebuild) holdThreads(ctx context.Context) error {
 	return nil
 }
 
-// holdThreadsForRepair takes control of the replication threads for a row repair. Unlike with holdThreads, a failover
-// can still take over the I/O thread, and the replica's semi-sync acknowledgements still count. If that control cannot
-// be had, the error cancels the rebuild.
+// holdThreadsForRepair takes control of the replication threads for a row repair. The control is not exclusive: a
+// failover can still take over the I/O thread. The replica's semi-sync acknowledgements also still count. If it cannot
+// take control, it returns an error that cancels the rebuild.
 func (r *Rebuild) holdThreadsForRepair(ctx context.Context) error {
 	err := threads.RetryWhileHeld(ctx, func() (err error) {
 		r.threads, err = r.opts.Threads.Take(threads.Repair)
@@ -50,7 +50,7 @@ func (r *Rebuild) releaseThreads() {
 }
 
 // startThreads starts the I/O and SQL threads, even if they have stopped on an error. The I/O thread stays stopped if a
-// failover has reserved it.
+// failover has taken control of it.
 func (r *Rebuild) startThreads(ctx context.Context) error {
 	if err := r.threads.WillStop(threads.Both); err != nil {
 		return err

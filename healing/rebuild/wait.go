@@ -27,9 +27,9 @@ const (
 // errTimedOut means that a step exceeded its deadline.
 var errTimedOut = errors.New("timed out after")
 
-// limitStep returns the context for step s, which is cancelled when the step times out. A limit in rebuild.deadlines
-// counts from the step's start. Without one, s.deadline applies unless it is 0, and counts from the step's last
-// progress.
+// limitStep returns the context for step s, which is cancelled when the step times out. A limit from the configuration
+// key rebuild.deadlines counts from the step's start. Without one, s.deadline applies, and counts from the step's last
+// progress. If that is 0 too, the step has no limit.
 func (r *Rebuild) limitStep(ctx context.Context, s step) (_ context.Context, stop func()) {
 	if limit := r.opts.Deadlines[s.name]; limit > 0 {
 		cause := fmt.Errorf("%w %s (rebuild.deadlines.%s)", errTimedOut, limit, s.name)
@@ -41,8 +41,8 @@ func (r *Rebuild) limitStep(ctx context.Context, s step) (_ context.Context, sto
 	return r.limitWithoutProgress(ctx, s.deadline)
 }
 
-// limitWithoutProgress returns a context that is cancelled when no progress has been reported for limit, or for
-// rebuild.stall_timeout if that is longer.
+// limitWithoutProgress returns a context that is cancelled when no progress has been reported for the longer of limit
+// and r.opts.StallTimeout.
 func (r *Rebuild) limitWithoutProgress(ctx context.Context, limit time.Duration) (_ context.Context, stop func()) {
 	limit = max(limit, r.opts.StallTimeout)
 	ctx = stall.WithObserver(ctx, func(status stall.Status) {
@@ -105,7 +105,7 @@ func (d *pausableDeadline) pause() {
 	d.remaining -= time.Since(d.runningSince)
 }
 
-// resume undoes one pause. The last one restarts the timer with the remaining time.
+// resume undoes one call to pause. If no other pause remains, the countdown continues with the remaining time.
 func (d *pausableDeadline) resume() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -137,9 +137,9 @@ func (w *startupWatch) update(status service.Status, obs state.Observation) {
 	w.answered.Store(obs.Reachable || slices.Contains(refusals, obs.Failure))
 }
 
-// watchStartup returns a context that is cancelled if mysqld's startup makes no progress for rebuild.stall_timeout, or
-// for rebuild.deadlines.start if that is longer. The caller must pass each service status and probe result to the
-// returned startupWatch.
+// watchStartup returns a context that is cancelled if mysqld's startup makes no progress for r.opts.StallTimeout, or
+// for the start step's configured deadline if that is longer. The caller must pass each service status and probe result
+// to the returned startupWatch.
 func (r *Rebuild) watchStartup(ctx context.Context) (_ context.Context, _ *startupWatch, stop func()) {
 	w := &startupWatch{}
 	home := r.journal.Swap().DataHomeDir()

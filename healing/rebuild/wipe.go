@@ -159,8 +159,8 @@ func (r *Rebuild) requireSourceLogin(ctx context.Context) error {
 	return nil
 }
 
-// makePlaceholder creates the directory that will stand in for the datadir, and saves all state that must survive
-// the wipe.
+// makePlaceholder creates the empty directory that replaces the datadir when --wipe-first deletes the node's data. It
+// also saves the server state that is still needed after that deletion.
 func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	last, err := r.opts.LastSeenReader.LastSeen()
 	if err == nil {
@@ -271,8 +271,8 @@ func (r *Rebuild) removeData() error {
 	})
 }
 
-// recoverWipe handles an interrupted wipe. It restores the old data if deletion cannot have begun, and otherwise
-// completes the deletion.
+// recoverWipe handles a --wipe-first rebuild that was interrupted in the step that deletes the node's data. It restores
+// the old data if the deletion cannot have begun, and otherwise completes the deletion.
 func (r *Rebuild) recoverWipe(cause error) error {
 	r.mu.Lock()
 	r.committed = true // if the sidecar exits now, the next process continues from the journal
@@ -284,9 +284,10 @@ func (r *Rebuild) recoverWipe(cause error) error {
 	return r.revert(cause)
 }
 
-// limitLeaseForRevert moves the lease to its critical phase, where lease.critical_max applies, before an offline
-// server is restored. If the server hangs, a lease in the copying phase would be renewed forever, blocking all
-// rebuilds without alerting an operator. The revert proceeds even if the lease is lost.
+// limitLeaseForRevert puts a time limit on the rebuild lease before an offline server is restored. It does so by moving
+// the lease to its critical phase, which the configuration key lease.critical_max limits. Otherwise, if the server
+// hung, the lease would be renewed forever and block all rebuilds without alerting an operator. The revert proceeds
+// even if the lease is lost.
 func (r *Rebuild) limitLeaseForRevert() {
 	if r.lease == nil || r.journal.PreviousAccess == nil {
 		return

@@ -30,8 +30,8 @@ const (
 // IsFirstPrimary reports whether a container's server in this phase is to become the cluster's first primary.
 func (p Phase) IsFirstPrimary() bool { return p == PhaseBootstrapped || p == PhaseAdopting }
 
-// Undecided reports whether p is a phase in which mysqld has not run since the phase was saved. Such a phase says
-// nothing about data that was put into the datadir meanwhile.
+// Undecided reports whether a new node in phase p has not run mysqld since the phase was saved. The phase may then be
+// out of date, because someone may have put data into the datadir meanwhile.
 func (p Phase) Undecided() bool {
 	return p == PhaseWaiting || p == PhaseBootstrapping || p == PhaseDataArrived || p == PhaseExistingData
 }
@@ -44,7 +44,8 @@ type firstStart struct {
 // FirstStartPath returns the path of the file that stores the phase of this node's first start.
 func FirstStartPath(stateDir string) string { return filepath.Join(stateDir, "first-start.json") }
 
-// FirstStart returns the saved phase of this node's first start, or [PhaseNone] if none is saved.
+// FirstStart returns how far a new node has got with obtaining its initial data and joining or founding the cluster. It
+// returns [PhaseNone] if no phase is saved.
 func FirstStart(stateDir string) (Phase, error) {
 	var saved firstStart
 	_, err := statedir.Load(FirstStartPath(stateDir), &saved)

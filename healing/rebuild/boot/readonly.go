@@ -11,10 +11,11 @@ import (
 	"resilver/healing/rebuild/journal"
 )
 
-// EnsureReadOnlyStart removes a persisted read_only=OFF from mysqld-auto.cnf if mysqld must start read-only, as a
-// primary with a lease must. That setting would override the command line. It returns an error only if the setting
-// exists and cannot be removed, in which case mysqld must not start. It runs after [StartGuard], right before mysqld
-// starts. datadirArg is the datadir on mysqld's command line, and is used if none is recorded.
+// EnsureReadOnlyStart removes a persisted read_only=OFF from mysqld-auto.cnf if mysqld must start read-only, for
+// example because another node may have become the primary. That setting would override the command line. It returns an
+// error only if the setting exists and cannot be removed, in which case mysqld must not start. It runs after
+// [StartGuard], right before mysqld starts. datadirArg is the datadir on mysqld's command line, and is used if none is
+// recorded.
 func EnsureReadOnlyStart(stateDir, datadirArg string, log *slog.Logger) error {
 	if !service.ReadOnlyStartEnabled(service.ReadOnlyEnvPath(stateDir)) {
 		return nil

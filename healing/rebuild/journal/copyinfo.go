@@ -134,7 +134,8 @@ type DatalessGTIDs struct {
 // Finished reports whether the clone is complete and may be swapped in.
 func (c *CopyInfo) Finished() bool { return !c.FinishedAt.IsZero() }
 
-// MissingFields describes the first required piece of metadata that is missing, or returns "".
+// MissingFields describes the first piece of information about the clone that the swap requires and c lacks. It returns
+// "" if c is complete.
 func (c *CopyInfo) MissingFields() string {
 	switch {
 	case !c.Finished():
@@ -160,13 +161,14 @@ func PendingPath(stateDir string) string { return filepath.Join(stateDir, "copy.
 // such clone.
 func LoadPending(stateDir string) (*Journal, error) { return load(PendingPath(stateDir)) }
 
-// Suspend renames the journal to the metadata file of a clone that waits to be swapped in. That ends the job and keeps
-// its clone. A single rename ensures that the two files never coexist, and works on a full disk.
+// Suspend sets the journal aside while a finished clone waits to be swapped in, by renaming it to [PendingPath]. The
+// rebuild then no longer counts as running, and its clone is kept. A single rename ensures that the two files never
+// coexist, and works on a full disk.
 func Suspend(stateDir string) error { return rename(Path(stateDir), PendingPath(stateDir)) }
 
-// Resume renames the metadata file of the clone that is waiting to be swapped in back to the journal, and returns that
-// journal. It fails if another journal exists. The content is unchanged, so after a crash before the next save,
-// recovery calls [Suspend] again.
+// Resume undoes [Suspend]. It makes the saved journal of a clone that is waiting to be swapped in the active journal
+// again, and returns it. It fails if another journal is active. The file is only renamed, so after a crash before the
+// next save, recovery suspends it again.
 func Resume(stateDir string) (*Journal, error) {
 	if unfinished, err := Load(stateDir); err != nil || unfinished != nil {
 		return nil, errors.Join(err, errors.New("an earlier operation has not finished: see its journal in state_dir"))

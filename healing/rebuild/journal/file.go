@@ -17,7 +17,7 @@ import (
 // file. For example, a sidecar that ignores the rename plan would treat a partial swap as not started.
 const version = 8
 
-// Path returns the path of the journal.
+// Path returns the path of the journal, the file that records a running rebuild's progress for crash recovery.
 func Path(stateDir string) string { return filepath.Join(stateDir, "journal.json") }
 
 // Save atomically replaces the journal, and syncs the file and its directory.

@@ -131,9 +131,9 @@ func (j *Journal) RefreshDeviceNumbers() (changed bool) {
 	return changed
 }
 
-// StagingArea returns the staging area, in which the clone is prepared, as preflight chose it. A datadir that is a
-// mount point is swapped entry by entry, and cannot be inspected in the middle of a swap. For such a datadir, the
-// result is derived from the journal.
+// StagingArea returns the staging area, the directory in which the clone is prepared. It normally finds the area by
+// inspecting the live datadir. A datadir that is a mount point is swapped file by file, and cannot be inspected in the
+// middle of a swap. For such a datadir, it uses what the journal has recorded.
 func (j *Journal) StagingArea() (datadir.StagingArea, error) {
 	if swap.ManagedDatadir(j.ManagedDirs) == nil {
 		return datadir.StagingAreaFor(j.Live.Path, j.StagingDir)

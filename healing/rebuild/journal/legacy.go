@@ -47,7 +47,8 @@ func (j *Journal) upgradeLegacy(data []byte) error {
 
 	switch {
 	case legacy.Deleting.Ino != 0:
-		// A wipe was deleting the old data. Express that as a completed swap with the placeholder.
+		// A wipe was deleting the old data. Express that as a completed swap with the placeholder, the empty
+		// directory that replaces a wiped datadir.
 		placeholder := j.Live
 		j.Live = legacy.Deleting.At(placeholder.Path)
 		j.Staged = placeholder.At(legacy.Deleting.Path)
@@ -72,8 +73,9 @@ func (j *Journal) upgradeLegacy(data []byte) error {
 	return nil
 }
 
-// legacyRenames returns the renames that the release which wrote the journal performs in this swap. It returns nil if
-// that release had not yet listed the entries of every directory that is swapped entry by entry.
+// legacyRenames reconstructs the file renames of the datadir swap from a journal that an earlier resilver release
+// wrote. Some directories are swapped file by file. It returns nil if the journal does not yet list the files of every
+// such directory.
 func (j *Journal) legacyRenames(legacy legacyJournal) []swap.Rename {
 	var outgoing, data, incoming []swap.Rename
 	if swap.ManagedDatadir(j.ManagedDirs) == nil {

@@ -21,7 +21,8 @@ const (
 	AwaitCopy   RecoveryAction = "refill"   // the data was wiped: wait for the next rebuild
 )
 
-// beforeStop reports whether the current step comes before the stop step, which begins the swap job.
+// beforeStop reports whether the current step comes before the stop step, which stops the live server for the datadir
+// swap.
 func (j *Journal) beforeStop() bool {
 	steps := state.Steps() // omits the wipe step, whose index of -1 also counts as before stop
 	return slices.Index(steps, j.Step) < slices.Index(steps, state.StepStop)

@@ -47,9 +47,9 @@ func allocate(path string, size int64) error {
 	return nil
 }
 
-// GrowReserve enlarges the journal file and the reserve file, so that each has room for the swap's list of renames.
-// Both need that room, because on a full disk saves alternate between the two files. A swap that cannot be journaled
-// can be neither completed nor reverted.
+// GrowReserve makes room on disk for the journal to list the file renames of the datadir swap. It enlarges both the
+// journal file and the reserve file, a preallocated spare. On a full disk, saves alternate between the two files. A
+// swap that cannot be journaled can be neither completed nor reverted.
 func (j *Journal) GrowReserve(stateDir string) error {
 	planBytes, err := j.Swap().PlanBytes()
 	if err != nil || planBytes == 0 {
