@@ -66,13 +66,13 @@ func (l *Loop) Reassess(ctx context.Context) (state.Observation, state.State) {
 	return obs, current
 }
 
-// RecordReadOnly notes that resilver has set the server read-only. before is the probe that preceded that. If someone
-// makes the server writable again before the next probe, no probe sees it read-only, and this note lets the change
-// still count as a promotion.
-func (l *Loop) RecordReadOnly(before state.Observation) {
+// RecordReadOnly notes that resilver has set the server read-only. lastProbe is the last probe before the change.
+// Someone may make the server writable again before any probe has seen it read-only. With this note, resilver still
+// recognises that as a promotion.
+func (l *Loop) RecordReadOnly(lastProbe state.Observation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.memory.RecordReadOnly(before)
+	l.memory.RecordReadOnly(lastProbe)
 }
 
 // assessmentInputs collects the inputs of [state.Assess] that come from other components of the sidecar. The caller
@@ -91,6 +91,7 @@ func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
 	inputs.AutoRepoint = p.Follow == config.FollowAuto && !p.ObserveOnly()
 	inputs.RepointAfter = p.BrokenFor
 
+	// If this sidecar made mysqld writable again after a restart, that does not count as a promotion.
 	if l.opts.WritableRestoredFor != nil && state.SameStart(l.opts.WritableRestoredFor(), obs.StartedAt) {
 		inputs.Current.MadeWritable = false
 	}

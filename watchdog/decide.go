@@ -30,10 +30,11 @@ type RebuildPlan struct {
 	policy.RebuildRequest
 }
 
-// decideWithoutFacts chooses a remedy from gossip and Raft state alone, without querying any server. That is enough for
-// restarting replication or refetching the relay log. For a rebuild or a repoint, it only shows whether [Loop.Evaluate]
-// is worth running. It usually also stores the decision, for display to operators.
-func (l *Loop) decideWithoutFacts(now time.Time) model.Decision {
+// decideWithoutQueries chooses a remedy from gossip and Raft state alone, without querying any server. That is enough
+// for restarting replication or refetching the relay log. For a rebuild or a repoint, it only shows whether
+// [Loop.Evaluate] is worth running. It also stores the decision for display to operators, unless Evaluate provides a
+// more detailed one.
+func (l *Loop) decideWithoutQueries(now time.Time) model.Decision {
 	input := l.policyInput()
 	decision := policy.Decide(input, now)
 
@@ -82,22 +83,23 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 		req.Rejoin = true
 	}
 
-	// Most rejoins need no copy, so try first without the facts that only a copy needs.
+	// Most rejoins need no clone, so try first without the queries that only a clone needs. RowsOnly skips them.
 	if req.AvoidsCopy() && !req.RowsOnly {
-		withoutCopy := req
-		withoutCopy.RowsOnly = true
-		decision, plan := l.Evaluate(ctx, withoutCopy)
+		withoutClone := req
+		withoutClone.RowsOnly = true
+		decision, plan := l.Evaluate(ctx, withoutClone)
 		if decision.Remedy == state.RemedyRepoint || decision.Flashback {
 			return decision, plan
 		}
 	}
 
-	// A row repair must not wait until every table has been listed for a clone.
+	// A row repair must not wait until every table has been listed for a clone. ListingsRecorded uses only the lists
+	// that the sidecar already has.
 	mayRepairRows := !req.Manual && !req.Rejoin && l.State().MainCondition().Is(state.RowFault)
 	if mayRepairRows && req.Listings == policy.ListingsCurrent {
-		unlisted := req
-		unlisted.Listings = policy.ListingsRecorded
-		if decision, plan := l.Evaluate(ctx, unlisted); decision.RepairRows {
+		withoutNewListings := req
+		withoutNewListings.Listings = policy.ListingsRecorded
+		if decision, plan := l.Evaluate(ctx, withoutNewListings); decision.RepairRows {
 			return decision, plan
 		}
 	}
@@ -128,13 +130,15 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 // names the fault that the last probe found, and that does harm in two cases if the fault has been fixed since:
 //   - An operator's rebuild that names a dead server as its cause is cancelled once replication runs.
 //   - A failed transaction that a row repair has just got past looks like the same fault again, which opens the
-//     circuit breaker. The new probe must follow the read of the lease, so that it cannot predate the repair's end.
+//     circuit breaker that stops repeated rebuilds.
+//
+// The caller must read the lease before the new probe, so that the probe cannot predate the end of the row repair.
 func needsFreshCause(last state.State, req policy.RebuildRequest) bool {
 	return req.Manual && last.Is(state.Dead) || last.Cause().GTID != ""
 }
 
-// policyInput returns the input of [policy.Decide] for an automatic decision. It leaves out Facts, which require
-// querying the servers.
+// policyInput returns the input from which [policy.Decide] chooses an automatic remedy for this node. The field Facts
+// stays nil, because filling it requires querying the servers.
 func (l *Loop) policyInput() policy.Input {
 	l.mu.Lock()
 	current := l.state
@@ -154,7 +158,8 @@ func (l *Loop) policyInput() policy.Input {
 	}
 }
 
-// failingCheapGuards returns the failing guards that can be evaluated without querying a server.
+// failingCheapGuards returns those failing guards (safety checks) that are cheap, which means that they need no query
+// to a server.
 func failingCheapGuards(guards []model.Guard) []model.Guard {
 	return slices.DeleteFunc(model.Failing(guards), func(g model.Guard) bool {
 		return !policy.SpecOf(g.ID).Cheap

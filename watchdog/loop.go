@@ -91,8 +91,8 @@ func (l *Loop) Run(ctx context.Context) error {
 	}
 }
 
-// runOnce is one pass of the loop. Everything after the probe that may block runs as a background
-// task, so that reports stay current.
+// runOnce runs one iteration of the loop: it probes mysqld, updates and publishes the node's state, and starts a remedy
+// if one is due. Everything after the probe that may block runs as a background task, so that reports stay current.
 func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 	// Observe.
 	wasBusy := l.IgnoresProbes()
@@ -116,7 +116,7 @@ func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 	l.opts.Enforcer.Enforce(ctx, tasks)
 
 	// Decide.
-	decision := l.decideWithoutFacts(now)
+	decision := l.decideWithoutQueries(now)
 	l.notifyObserver()
 
 	// Act.
@@ -171,7 +171,8 @@ func (l *Loop) claimAttempt(decision model.Decision, now time.Time) bool {
 	return true
 }
 
-// TriggerProbe starts the next pass at once, so that load balancers learn of a change without delay.
+// TriggerProbe makes the loop probe mysqld at once instead of after its usual interval, so that load balancers learn of
+// a change without delay.
 func (l *Loop) TriggerProbe() {
 	select {
 	case l.probeNow <- struct{}{}:
@@ -192,14 +193,15 @@ func (l *Loop) LastObservation() state.Observation {
 	return l.obs
 }
 
-// State returns this node's state as of the last pass.
+// State returns this node's state as of the last assessed probe.
 func (l *Loop) State() state.State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.state
 }
 
-// Diagnosis describes this node's state as of the last pass, and what resilver will do about it, for operators.
+// Diagnosis describes for operators this node's state as of the last assessed probe, and what resilver will do about
+// it.
 func (l *Loop) Diagnosis() state.Diagnosis {
 	l.mu.Lock()
 	defer l.mu.Unlock()

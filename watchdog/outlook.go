@@ -69,7 +69,7 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 }
 
 // remedyOutlook returns a condition that tells operators when the next automatic remedy is due, or what blocks it. It
-// is zero if there is nothing to say. The decision may be one pass older than the state; if the two disagree, the
+// is zero if there is nothing to say. The decision may be one probe older than the state. If the two disagree, the
 // result is state.Undecided.
 func remedyOutlook(current state.State, decision model.Decision, brokenFor time.Duration, node string) state.Condition {
 	escalation := current.Escalation
@@ -78,7 +78,7 @@ func remedyOutlook(current state.State, decision model.Decision, brokenFor time.
 	failing := model.Failing(decision.Guards)
 
 	switch {
-	case current.Has(state.Starting): // an emptied former primary needs provisioning, which that condition describes
+	case current.Has(state.Starting): // an emptied former primary needs a first clone, which that condition says
 		return state.Condition{}
 
 	case escalation.Remedy == state.RemedyRepoint && decision.Remedy.NeedsPreflight():
@@ -118,8 +118,9 @@ func remedyOutlook(current state.State, decision model.Decision, brokenFor time.
 }
 
 // primaryOutlook returns the condition that tells operators that resilver will not rebuild an unhealthy primary. The
-// possible results differ in their hint. state.NeverRebuilt has none, so the fault's own hint is shown. The other two
-// replace the fault's hint, which may suggest a rebuild.
+// three results differ only in their hint. state.NeverRebuilt has none, so the hint of the primary's fault is shown.
+// state.PrimaryReadOnly and state.PrimaryUnhealthy have their own, which replaces a fault's hint that may suggest a
+// rebuild.
 func primaryOutlook(current state.State) state.ID {
 	probeInconclusive := current.MainCondition().Is(state.Unresponsive) && !current.Is(state.Dead)
 
@@ -150,19 +151,20 @@ func rebuildOutlook(current state.State, decision model.Decision, brokenFor time
 		state.Condition{ID: state.RebuildScheduled, At: state.StampOf(current.Since.Add(brokenFor))})
 }
 
-// blockedOrScheduled chooses between two conditions that describe a planned action. It returns scheduled if no guard
-// (safety check) fails except the wait for policy.broken_for. Otherwise it returns blocked, filled in from the first of
-// the other failing guards.
-func blockedOrScheduled(failing []model.Guard, blocked, scheduled state.Condition) state.Condition {
+// blockedOrScheduled chooses which of two conditions describes a planned action, given the failing guards (safety
+// checks). It ignores the guard that only waits for the delay in the configuration key policy.broken_for. If no other
+// guard fails, it returns ifScheduled. Otherwise it returns ifBlocked, with the ID, reason and hint of the first
+// failing guard.
+func blockedOrScheduled(failing []model.Guard, ifBlocked, ifScheduled state.Condition) state.Condition {
 	failing = slices.DeleteFunc(failing, func(g model.Guard) bool { return g.ID == "broken-long-enough" })
 	if len(failing) == 0 {
-		return scheduled
+		return ifScheduled
 	}
 
 	first := failing[0]
-	blocked.Object = first.ID
-	blocked.Quoted = state.OneLine(first.Reason)
-	blocked.CustomHint = first.Hint
-	blocked.N = len(failing) - 1
-	return blocked
+	ifBlocked.Object = first.ID
+	ifBlocked.Quoted = state.OneLine(first.Reason)
+	ifBlocked.CustomHint = first.Hint
+	ifBlocked.N = len(failing) - 1
+	return ifBlocked
 }

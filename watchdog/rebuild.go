@@ -51,8 +51,9 @@ func (l *Loop) startRebuild(ctx context.Context, plan RebuildPlan) (started bool
 	return true
 }
 
-// finishAttempt ends an attempt to repoint or rebuild this node. It stores the decision, notes whether the fault's
-// cause is upstream or a donor is being waited for, and delays the next attempt by a few seconds.
+// finishAttempt ends an attempt to repoint or rebuild this node. It stores the decision, and delays the next attempt by
+// a few seconds. If the safety check "not-systemic" has failed, it notes that the fault's cause lies outside this node
+// (upstreamFault). It also notes since when the rebuild has waited for a donor that is only temporarily ineligible.
 func (l *Loop) finishAttempt(decision model.Decision, rebuildStarted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -117,17 +118,17 @@ func (l *Loop) recordRebuildEndLocked(rebuild model.Record, now time.Time) {
 	l.cancellations = min(l.cancellations+1, maxDoublings)
 }
 
-// backoffAfter returns how long to wait after a cancelled rebuild before the next one. earlier is the number of
-// consecutive cancellations before this one, and each doubles the delay. From the second cancellation on, a rebuild
-// that wasted real work waits for the cooldown, which doubles likewise.
-func backoffAfter(rebuild model.Record, earlier int, cooldown time.Duration) time.Duration {
-	backoff := min(minBackoff<<earlier, maxBackoff)
+// backoffAfter returns how long to wait after a cancelled rebuild before the next one. Each of the consecutive
+// earlierCancellations doubles the delay. From the second cancellation on, the delay is longer if the rebuild wasted
+// real work. It is then at least cooldown, the configured pause between rebuilds, which also doubles each time.
+func backoffAfter(rebuild model.Record, earlierCancellations int, cooldown time.Duration) time.Duration {
+	backoff := min(minBackoff<<earlierCancellations, maxBackoff)
 
 	// If the donor was at fault, another donor should be tried soon.
-	wastedCopy := rebuild.Bytes > 0 && rebuild.DonorFault == ""
-	expensive := !rebuild.NotAttempted || wastedCopy
-	if earlier > 0 && expensive {
-		backoff = max(backoff, min(cooldown<<(earlier-1), model.MaxCooldown))
+	wastedClone := rebuild.Bytes > 0 && rebuild.DonorFault == ""
+	expensive := !rebuild.NotAttempted || wastedClone
+	if earlierCancellations > 0 && expensive {
+		backoff = max(backoff, min(cooldown<<(earlierCancellations-1), model.MaxCooldown))
 	}
 	return backoff
 }

@@ -57,15 +57,16 @@ func (l *Loop) Serving() state.Serving {
 		cluster = l.opts.Leases.State()
 	}
 	busy := l.IgnoresProbes()
-	last := l.opts.Healer.Last()
+	lastRebuild := l.opts.Healer.Last()
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	// Until the next probe, the state may be that of the replaced server, which was not warming up.
-	replaced := last.Outcome == model.Healed && !last.CopiesNothing()
-	if rebuild == nil && replaced && last.Ended != l.lastRebuildEnd {
-		rebuild = &state.Progress{Trigger: last.Trigger, Step: state.StepSettle}
+	// A clone has just replaced the data, but the state may still be that of the old mysqld, whose buffer pool was
+	// warm. So treat the rebuild as still running until the next probe.
+	dataReplaced := lastRebuild.Outcome == model.Healed && !lastRebuild.CopiesNothing()
+	if rebuild == nil && dataReplaced && lastRebuild.Ended != l.lastRebuildEnd {
+		rebuild = &state.Progress{Trigger: lastRebuild.Trigger, Step: state.StepSettle}
 	}
 
 	serving := state.Serving{
@@ -97,8 +98,8 @@ func (l *Loop) Serving() state.Serving {
 	return serving.Refreshed(l.obs.Failure, rebuild)
 }
 
-// confirmPrimary asks the Confirmer to check with a quorum of sidecars that the Raft record of the primary still holds
-// since mysqld last started.
+// confirmPrimary has a quorum of sidecars confirm which node is the primary. That is needed after each start of mysqld,
+// because the local copy of the Raft record may be out of date by then.
 func (l *Loop) confirmPrimary(ctx context.Context, tasks *sync.WaitGroup) {
 	l.mu.Lock()
 	startedAt := l.serverStartLocked()
@@ -108,8 +109,9 @@ func (l *Loop) confirmPrimary(ctx context.Context, tasks *sync.WaitGroup) {
 }
 
 // serverStartLocked returns when mysqld started, according to the last successful probe. It is zero if no probe has
-// succeeded since this sidecar started. A time saved by the previous sidecar would not do: a mysqld that refuses
-// probes, as at max_connections, may have run for months or may have just restarted.
+// succeeded since this sidecar started. The start time that the previous sidecar process saved is not used, because it
+// may be outdated: a mysqld that refuses probes, as at max_connections, may have run for months or may have just
+// restarted.
 func (l *Loop) serverStartLocked() time.Time {
 	if l.obs.Reachable {
 		return l.obs.StartedAt

@@ -91,7 +91,7 @@ const pollInterval = 2 * time.Millisecond
 func (c *Coordinator) Await(ctx context.Context, kind Kind) (late []string) {
 	since := time.Now()
 	for {
-		if late = c.pending(kind, since); len(late) == 0 {
+		if late = c.stillSending(kind, since); len(late) == 0 {
 			return nil
 		}
 		select {
@@ -102,9 +102,10 @@ func (c *Coordinator) Await(ctx context.Context, kind Kind) (late []string) {
 	}
 }
 
-// pending returns the sorted names of the load balancers of this kind that still make health checks, but have not
-// reported since the given time that they have stopped sending traffic.
-func (c *Coordinator) pending(kind Kind, since time.Time) (names []string) {
+// stillSending returns the sorted names of the load balancers of this kind that may still send traffic to this server.
+// A balancer is left out if its last health check said that it has stopped, and was made no earlier than the given
+// time. It is also left out if it no longer makes health checks.
+func (c *Coordinator) stillSending(kind Kind, since time.Time) (names []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

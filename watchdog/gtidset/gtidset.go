@@ -20,25 +20,26 @@ import (
 // MariaDB.
 type Source string
 
-// UUID returns the server_uuid of a MySQL source.
+// UUID returns the server_uuid from the "uuid" or "uuid:tag" part of a MySQL GTID.
 func (s Source) UUID() string {
 	uuid, _, _ := strings.Cut(string(s), ":")
 	return uuid
 }
 
-// Domain returns the replication domain of a MariaDB source.
+// Domain returns the replication domain from the "domain-server_id" part of a MariaDB GTID.
 func (s Source) Domain() string {
 	domain, _, _ := strings.Cut(string(s), "-")
 	return domain
 }
 
-// ServerID returns the server_id of a MariaDB source.
+// ServerID returns the server_id from the "domain-server_id" part of a MariaDB GTID.
 func (s Source) ServerID() string {
 	_, id, _ := strings.Cut(string(s), "-")
 	return id
 }
 
-// Equal compares two sources as a server does, ignoring case.
+// Equal reports whether two GTID sources (the part of a GTID before its number) are the same. Like the server, it
+// ignores case.
 func (s Source) Equal(other Source) bool {
 	return strings.EqualFold(string(s), string(other))
 }
@@ -52,7 +53,8 @@ type Interval struct {
 	MariaDB bool
 }
 
-// Contains reports whether the interval includes a transaction.
+// Contains reports whether the interval includes the GTID that consists of this source, such as a server_uuid, and this
+// number.
 func (i Interval) Contains(source Source, number uint64) bool {
 	return i.First <= number && number <= i.Last && i.Source.Equal(source)
 }

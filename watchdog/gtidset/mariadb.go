@@ -83,7 +83,7 @@ func (s Set) LastInDomain(domain uint32) (last uint64, found bool) {
 	return last, found
 }
 
-// InDomainsOf returns the set without the MariaDB domains that other lacks.
+// InDomainsOf returns s with only those MariaDB domains that also occur in the other set. MySQL GTIDs are all kept.
 func (s Set) InDomainsOf(other Set) Set {
 	rest := s.clone()
 	maps.DeleteFunc(rest.mariadb, func(w writer, _ uint64) bool {

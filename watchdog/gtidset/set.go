@@ -157,8 +157,9 @@ func (s Set) Union(other Set) Set {
 	return union
 }
 
-// Subtract returns the transactions of s that are not in other. A MariaDB set cannot express a range, so
-// a GTID stays as it is unless other has all that it stands for.
+// Subtract returns the transactions of s that are not in the other set. A MariaDB GTID stands for all transactions of
+// its server and domain up to that number, so it cannot be subtracted in part. It is removed if the other set has the
+// same number or a higher one, and otherwise stays unchanged.
 func (s Set) Subtract(other Set) Set {
 	rest := s.clone()
 	for source, spans := range other.mysql {
@@ -228,8 +229,9 @@ func merge(spans []span) []span {
 	return merged
 }
 
-// subtractSpans returns the numbers of spans that are not in removed. Both lists must be sorted and free of overlaps.
-// It takes a single pass, because a set can have many thousands of gaps.
+// subtractSpans returns the ranges of transaction numbers that remain when the second list of ranges is removed from
+// the first. Both lists must be sorted and free of overlaps. It takes a single pass, because a set can have many
+// thousands of gaps.
 func subtractSpans(spans, removed []span) (rest []span) {
 	for _, current := range spans {
 		for len(removed) > 0 && removed[0].first <= current.last {

@@ -19,8 +19,8 @@ func Lost(previous, now string) (string, error) {
 	return apply(Set.Lost, previous, now)
 }
 
-// AtClonePosition returns the GTID set of a clone, from the position that the backup tool reported and the set that the donor has
-// executed by now; see [Set.AtClonePosition].
+// AtClonePosition returns the complete GTID set of a clone. The first argument is the donor's current executed set. The
+// second is the position that the backup tool reported for the clone. See [Set.AtClonePosition].
 func AtClonePosition(executed, position string) (string, error) {
 	return apply(Set.AtClonePosition, executed, position)
 }
@@ -35,7 +35,8 @@ func Equal(a, b string) (bool, error) {
 	return compare(Set.Equal, a, b)
 }
 
-// apply parses GTID sets, combines first with each of the others in turn by operation, and formats the result.
+// apply applies a set operation to GTID sets in text form, and returns the result as text. With several operands it
+// works from left to right, as in (a - b) - c.
 func apply(operation func(Set, Set) Set, first string, others ...string) (string, error) {
 	var result Set
 	operands := make([]Set, len(others))

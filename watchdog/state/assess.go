@@ -79,7 +79,9 @@ type Memory struct {
 	catchingUp  bool // true from a successful rebuild until the replica has caught up
 }
 
-// RestoreMemory restores a Memory from the last observation of an earlier sidecar process.
+// RestoreMemory returns the initial history for [Assess] after a restart of the sidecar. It is built from the last
+// probe that the previous sidecar process saved. It restores the replica's lag, and what is needed to recognise a
+// promotion: whether the server was read-only, and which replicas it had.
 func RestoreMemory(last Observation) Memory {
 	var m Memory
 	if src := last.Source(); src != nil {
@@ -101,14 +103,16 @@ func (m *Memory) RecordRebuild() {
 // transactions. Only a clone restores those; a row repair or a flashback does not.
 func (m *Memory) RecordDataReplaced() { m.skips = skipDetector{} }
 
-// RecordReadOnly notes that resilver has set the server read-only. obs is the probe that preceded that. Someone may
-// make the server writable again before any probe sees it read-only, and this note lets that still count as a
-// promotion.
+// RecordReadOnly notes that resilver has set the server read-only. obs is the last probe before the change. Someone may
+// make the server writable again before any probe has seen it read-only. With this note, resilver still recognises that
+// as a promotion.
 func (m *Memory) RecordReadOnly(obs Observation) {
 	m.promotion = promotion{seenAsReplica: true, earlierReplicas: obs.Attached}
 }
 
-// Assess computes this node's state. It is pure: pass the returned Memory to the next call.
+// Assess computes this node's state from the latest probe and the other inputs. Memory is the history that it needs
+// from earlier probes, such as when a fault began. Assess has no side effects: the caller passes the returned Memory to
+// the next call.
 func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 	m := before
 	in.Current = in.Current.WithLostSettings(&in.LastReachable)
@@ -131,7 +135,7 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 		s = s.With(Condition{ID: CatchingUp})
 	}
 
-	in.ThreadHolders.attribute(s.Conditions)
+	in.ThreadHolders.markHeldThreads(s.Conditions)
 	for i, c := range s.Conditions {
 		if c.Since.IsZero() {
 			s.Conditions[i].Since = m.conditionSince(c, now)
@@ -171,9 +175,9 @@ func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
 	return s
 }
 
-// sidecarConditions returns those conditions, found by other parts of the sidecar, that apply to the server in its
-// present state. Data conditions mostly mean a difference from the primary, so the primary itself keeps only those that
-// would stop a replica.
+// sidecarConditions returns the conditions that other parts of the sidecar have found, as far as they apply to the
+// server in its present state. Most of in.DataConditions mean that the data differs from the primary's. So on the
+// primary itself, only those are kept that would stop replication on a replica.
 func (in *Inputs) sidecarConditions(role Role) []Condition {
 	var found []Condition
 	for _, c := range in.DataConditions {
@@ -203,8 +207,9 @@ func (in *Inputs) sidecarConditions(role Role) []Condition {
 	return found
 }
 
-// conditionSince returns when the node entered condition c, which is now if the previous pass did not have it. All
-// conditions that call for repointing to the same primary count as one, whatever happens to the old source meanwhile.
+// conditionSince returns when the node entered the condition c. It returns the current time if the previous assessment
+// did not find c. All conditions that call for repointing to the same primary count as one, whatever happens to the old
+// source meanwhile.
 func (m *Memory) conditionSince(c Condition, now time.Time) Stamp {
 	needsRepoint := func(c Condition) bool { return c.Is(betweenRoles) && c.ID.Remedies() != nil }
 	for _, previous := range m.previous {

@@ -38,5 +38,6 @@ func (e CertificateExpiry) Earliest() time.Time {
 	return e.Node.Time
 }
 
-// LimitedByCA reports whether a new certificate from the same CA would last no longer than the present one.
+// LimitedByCA reports whether the CA expires no later than the node's certificate. Renewing only the node's certificate
+// would then not help.
 func (e CertificateExpiry) LimitedByCA() bool { return !e.CA.IsZero() && !e.CA.After(e.Node.Time) }

@@ -104,8 +104,9 @@ var (
 	tableChecksum uint32
 )
 
-// register appends a condition to the table. Go initialises the rows in source order only if
-// no row refers to another row's variable, so a row must spell out another's id as a string.
+// register appends a condition's definition to conditionTable and returns its ID. Conditions rank by the order of these
+// calls, which initialise package variables. Go keeps the source order only if no definition refers to the variable of
+// another. So a definition must spell out another's ID as a string.
 func register(spec conditionSpec) ID {
 	severities[spec.id] = len(conditionTable)
 	tableChecksum = crc32.Update(tableChecksum, crc32.IEEETable, []byte(spec.id))
@@ -113,7 +114,8 @@ func register(spec conditionSpec) ID {
 	return spec.id
 }
 
-// severity returns the condition's index in the table. An id from a newer release ranks above all others.
+// severity returns the condition's rank, which is its index in conditionTable. A higher rank is more severe. An ID from
+// a newer release ranks above all others.
 func (id ID) severity() int {
 	if i, known := severities[id]; known {
 		return i
@@ -121,7 +123,8 @@ func (id ID) severity() int {
 	return len(conditionTable)
 }
 
-// spec returns the condition's row, or an empty row for the empty id.
+// spec returns the condition's definition in conditionTable. It returns an empty definition for the empty ID, and
+// unknownSpec for an ID that this release does not know.
 func (id ID) spec() *conditionSpec {
 	if i, known := severities[id]; known {
 		return &conditionTable[i]

@@ -71,10 +71,11 @@ func (s State) class() Class {
 	return ClassHealthy
 }
 
-// Health returns the health implied by the most severe condition that affects it.
+// Health returns the node's overall health, such as healthy, lagging or broken. The most severe condition decides.
+// Conditions that say nothing about health are skipped.
 func (s State) Health() Health {
 	for _, c := range s.Conditions {
-		if s.exemptFrom(c) {
+		if s.ignoresAsFault(c) {
 			continue
 		}
 
@@ -141,8 +142,9 @@ type Diagnosis struct {
 	} `json:"evidence" api:"-"`
 }
 
-// Diagnose summarises a node's state for `resilver plan`. outlook holds the conditions that say what resilver will do
-// next. Failed safety checks among them are omitted, because the plan lists those separately.
+// Diagnose summarises a node's state for `resilver plan`. The argument outlook says what resilver will do next on the
+// node, or why it will not act. If it reports a failed safety check, [Undecided] replaces it, because `resilver plan`
+// lists the safety checks separately.
 func Diagnose(node string, s State, outlook []Condition) Diagnosis {
 	if (State{Conditions: outlook}).Is(blockedByGuard) {
 		outlook = []Condition{{ID: Undecided}}
@@ -177,7 +179,7 @@ type ConditionDoc struct {
 	Remedies []Remedy
 }
 
-// ConditionDocs returns the manual's entries, from least to most severe.
+// ConditionDocs describes every condition for the reference tables of the manual, from least to most severe.
 func ConditionDocs() []ConditionDoc {
 	var entries []ConditionDoc
 	for _, spec := range conditionTable {

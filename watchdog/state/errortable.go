@@ -61,7 +61,7 @@ var (
 		`(errno|errcode|os errno|error)(:| number| -)? 28\b`)
 )
 
-// lookupError returns the first matching row, or nil.
+// lookupError returns the first entry in the table of known replication errors that matches this error, or nil.
 func lookupError(engine string, thread threadKind, errno int, message string) *errorRow {
 	for i, row := range errorsByNumber[errno] {
 		engineMatches := row.engine == anyEngine || row.engine == engine
@@ -122,7 +122,7 @@ type ErrorDoc struct {
 	Observed    bool // reproduced on a real server
 }
 
-// ErrorDocs returns the manual's entries, sorted by error number.
+// ErrorDocs describes every known replication error for the reference tables of the manual, sorted by error number.
 func ErrorDocs() []ErrorDoc {
 	var entries []ErrorDoc
 	for _, row := range errorTable() {

@@ -61,23 +61,23 @@ func (t Attempts) nextRemedy(remedies []Remedy, faultSince time.Time) (Remedy, S
 	return RemedyWait, Stamp{}
 }
 
-// afterPostponement returns when the remedy for fault is due: at due, or later if [Memory.Postpone] has postponed it. A
-// zero due stays zero.
-func (t Attempts) afterPostponement(fault ID, due Stamp) Stamp {
-	if t.PostponedFault == fault && !due.IsZero() && t.PostponedUntil.After(due.Time) {
+// afterPostponement returns when to try the next remedy for this fault. That is usualDue, unless [Memory.Postpone] has
+// set a later time. If usualDue is zero, so is the result.
+func (t Attempts) afterPostponement(fault ID, usualDue Stamp) Stamp {
+	if t.PostponedFault == fault && !usualDue.IsZero() && t.PostponedUntil.After(usualDue.Time) {
 		return t.PostponedUntil
 	}
-	return due
+	return usualDue
 }
 
-// afterStall returns when to try the next remedy on an I/O thread that runs but receives nothing. Before the first
-// attempt that is due. After it, the wait doubles with each attempt, because a large row event looks like a stall until
-// it has arrived completely.
-func (t Attempts) afterStall(due Stamp) Stamp {
+// afterStall returns when to try the next remedy on an I/O thread that runs but receives nothing. The first attempt is
+// made at usualDue. The wait then doubles with each attempt, because a large row event looks like a stall until it has
+// arrived completely.
+func (t Attempts) afterStall(usualDue Stamp) Stamp {
 	if n := t.Restart + t.Refetch; n > 0 {
 		return StampOf(t.Last.Add(stallAfter << min(n, 7)))
 	}
-	return due
+	return usualDue
 }
 
 // Escalation is a node's position in the escalation order.
@@ -95,7 +95,7 @@ type Escalation struct {
 func (s State) decidingCondition() Condition {
 	return s.first(func(c Condition) bool {
 		affectsRemedy := c.ID.isFault() || c.ID.Remedies() != nil || c.Is(blocksRemedies)
-		return affectsRemedy && !s.exemptFrom(c)
+		return affectsRemedy && !s.ignoresAsFault(c)
 	})
 }
 
@@ -107,16 +107,17 @@ var policyConditions = map[Remedy]ID{
 	RemedyRebuild: PolicyRebuild,
 }
 
-// operatorOverrides returns the conditions by which an operator overrides a fault's remedies: an entry in
-// policy.errors, or a manually stopped thread, which resilver does not restart.
+// operatorOverrides returns the conditions that show that an operator has overridden the usual remedies for a
+// replication fault. There are two ways. The configuration key policy.errors, passed as errorRemedies, can set the
+// remedy for an error number. Or the operator has stopped a thread, which resilver then does not restart.
 func (m *faultMemory) operatorOverrides(
-	s State, fault Condition, obs *Observation, policy map[int]Remedy, now time.Time,
+	s State, fault Condition, obs *Observation, errorRemedies map[int]Remedy, now time.Time,
 ) []Condition {
 	var overrides []Condition
 
 	// Operating system errors are recognised by their text, so a policy for the number does not apply.
 	osError := fault.ID == Ownership || fault.ID == Resource
-	id := policyConditions[policy[fault.Errno]]
+	id := policyConditions[errorRemedies[fault.Errno]]
 	if id != "" && fault.Errno != 0 && !osError {
 		overrides = append(overrides, Condition{ID: id, Errno: fault.Errno})
 	}
@@ -129,7 +130,9 @@ func (m *faultMemory) operatorOverrides(
 	return overrides
 }
 
-// withEscalation sets the state's next remedy, and the time since which it has been needed.
+// withEscalation returns s with s.Escalation set: which remedy resilver tries next, such as a restart, repoint or
+// rebuild, and when that is due. For a data fault or a node that needs repointing, it also sets s.Since to when that
+// condition began.
 func (m *faultMemory) withEscalation(s State, in *Inputs) State {
 	c := s.decidingCondition()
 	remedies := c.ID.Remedies()
@@ -177,7 +180,8 @@ func (m *Memory) RecordAttempt(r Remedy, now time.Time) {
 	m.replication.attempts.Last = StampOf(now)
 }
 
-// Postpone delays the next attempt because the cause of the fault is still present.
+// Postpone delays the next restart of replication or refetch of the relay log until the given time. The caller has
+// found that the cause of this fault is still present. The delay does not apply to other faults.
 func (m *Memory) Postpone(fault ID, until time.Time) {
 	m.replication.attempts.PostponedFault = fault
 	m.replication.attempts.PostponedUntil = StampOf(until)

@@ -37,9 +37,9 @@ func (l *PrimaryLease) TTL() time.Duration { return l.FailoverAfter * 7 / 10 }
 // RequiredAcks returns how many replicas must acknowledge a commit if semi-sync is on.
 func (l *PrimaryLease) RequiredAcks() int { return requiredAcks(l.SemiSync) }
 
-// SemiSyncOutlasts reports whether commits on a network-partitioned primary keep waiting for a semi-sync
-// acknowledgement until the lease expires. Otherwise the primary may fall back to asynchronous replication, and confirm
-// commits that no replica has. waited is how long a commit had already been waiting.
+// SemiSyncOutlasts reports whether the semi-sync timeout is long enough that commits on a network-partitioned primary
+// keep waiting until its lease expires. Otherwise the primary may fall back to asynchronous replication, and confirm
+// commits that no replica has. The argument waited is how much of the timeout a commit has already used up.
 func (l *PrimaryLease) SemiSyncOutlasts(waited time.Duration) bool {
 	timeoutMillis, _ := strconv.ParseFloat(l.SemiSync["timeout"], 64)
 	outlastsLease := timeoutMillis > float64((l.TTL() + waited).Milliseconds())
@@ -159,7 +159,8 @@ func (v View) whyNoFailover(maxAge time.Duration) Condition {
 // TriggerFailover marks a failover in the history. It takes no rebuild lease and counts against no budget.
 const TriggerFailover = "failover"
 
-// StartFenceHint returns instructions for starting the fence process on a node.
+// StartFenceHint returns instructions for starting `resilver fence` on a node. If the sidecar crashes or hangs, that
+// process renews the primary's lease or stops its writes.
 func StartFenceHint(node string) string {
 	return "on " + node + ", run `systemctl start resilver-fence`; without systemd, restart `resilver supervise` or run `resilver fence` beside the sidecar"
 }

@@ -26,15 +26,15 @@ type Missing struct {
 	RevisedAt Stamp `json:"revised,omitzero" api:"-"`
 }
 
-// Supersedes reports whether m should replace the recorded count of transactions that a failover left behind. Normally
-// the former primary's count is recorded only once. It is recorded again if the record lacks SemiSyncSkipped, which a
-// Raft leader of an older release drops.
+// Supersedes reports whether m should replace the recorded count of transactions that a failover left behind. The first
+// count made on the returned former primary replaces the estimate (Compared is false there). After that, m replaces the
+// count only to add SemiSyncSkipped, which a Raft leader of an older release drops.
 func (m Missing) Supersedes(recorded Missing) bool {
 	return !recorded.Compared || m.SemiSyncSkipped && !recorded.SemiSyncSkipped
 }
 
-// RevisedBy reports whether recording missing, the count made when the former primary returned, would change the result
-// of [Failover.DataLoss].
+// RevisedBy reports whether a new count of missing transactions would change the result of [Failover.DataLoss]. That
+// count is made when the former primary returns.
 func (f *Failover) RevisedBy(missing Missing) bool {
 	revised := *f
 	revised.Missing = missing
@@ -61,11 +61,11 @@ func (f *Failover) DataLoss() DataLoss {
 // NeedsAck reports whether data was or may have been lost, and no operator has acknowledged that.
 func (f *Failover) NeedsAck() bool { return f.DataLoss() != LossNone && f.AckedBy == "" }
 
-// CountMissing counts the transactions that a failover left behind: those that the former primary has, now that it has
-// returned, and that the new primary lacked when it was promoted. durable means that a crash cannot have cost the
-// former primary transactions. ok is false if the GTID sets are unknown, or if the former primary's data is not what it
-// had when it failed, as after a restore.
-func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Missing, ok bool) {
+// CountMissing counts the transactions that a failover left behind on the former primary, once that server has
+// returned. They are those that it has, and that the new primary lacked when it was promoted. crashSafe is true if the
+// former primary cannot have lost transactions in a crash. ok is false if the GTID sets are unknown. It is also false
+// if the former primary's data is not what it had when it failed, as after a restore.
+func (s *RoleChange) CountMissing(former Observation, crashSafe bool) (missing Missing, ok bool) {
 	f := s.Failover
 	if f.PromotedGTIDs == "" || former.Executed == "" || former.ServerUUID != s.FromServer {
 		return missing, false
@@ -78,7 +78,7 @@ func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Mis
 
 	count := CountBeyond(former.Executed, f.PromotedGTIDs)
 	hasReplicated := len(missingFrom(former.Executed, WrittenOn(f.PromotedGTIDs, s.FromServer))) == 0
-	intact := durable && hasReplicated && count >= f.Missing.Transactions && f.Cause != PrimaryBehind
+	intact := crashSafe && hasReplicated && count >= f.Missing.Transactions && f.Cause != PrimaryBehind
 	return Missing{Transactions: max(count, f.Missing.Transactions), Compared: true, Exact: intact}, true
 }
 

@@ -32,9 +32,9 @@ type TailEvidence struct {
 	SkippedAcks bool
 }
 
-// Refutes reports whether a failover that was judged lossless may have lost acknowledged writes after all, because the
-// former primary completed commits without semi-sync. missing counts the transactions that the failover left on that
-// server.
+// Refutes reports whether the failover f, which was judged lossless, may have lost acknowledged writes after all. That
+// is so if the former primary may have completed commits without semi-sync. The argument missing is the count of
+// transactions that the failover left on that server.
 func (e TailEvidence) Refutes(f *Failover, missing Missing) bool {
 	switch {
 	case !f.Lossless:
@@ -42,13 +42,14 @@ func (e TailEvidence) Refutes(f *Failover, missing Missing) bool {
 	case missing.Transactions == 0: // crash recovery may have dropped them
 		return e.SkippedAcks && !missing.Exact
 	}
-	return e.skippedSemiSync(f)
+	return e.mayHaveSkippedSemiSync(f)
 }
 
-// skippedSemiSync reports whether this node's server, the former primary of f, may have completed commits without a
-// replica's acknowledgement. That happens if, unseen by the other nodes, someone has killed a waiting commit, shut the
-// server down, turned semi-sync off, or made the server writable after it was fenced.
-func (e TailEvidence) skippedSemiSync(f *Failover) bool {
+// mayHaveSkippedSemiSync reports whether this node's server may have completed commits without a replica's
+// acknowledgement. The server must be the primary that the failover f replaced. It can happen if someone has killed a
+// waiting commit, shut the server down, turned semi-sync off, or made the server writable after it was fenced. The
+// other nodes do not see any of that.
+func (e TailEvidence) mayHaveSkippedSemiSync(f *Failover) bool {
 	return e.SkippedAcks || e.UnprotectedAt.After(f.LastAliveAt.Time)
 }
 
@@ -62,7 +63,7 @@ func (e TailEvidence) NeverAcknowledged(span WriteSpan) bool {
 
 	// A MariaDB server keeps its identity, and may have failed more than once.
 	for _, change := range slices.Backward(e.Failovers) {
-		end := e.lastWaitingCommit(change)
+		end := e.semiSyncEnd(change)
 		if AllWrittenBy(span.GTIDs, change.FromServer) && !span.First.After(end) {
 			return change.Failover.LeftOnlyUnacknowledged() && !span.Last.After(end) && !e.mayHaveBeenAnswered(change, span, end)
 		}
@@ -71,14 +72,14 @@ func (e TailEvidence) NeverAcknowledged(span WriteSpan) bool {
 }
 
 // mayHaveBeenAnswered reports whether clients may have received an OK for the transactions in span, although the other
-// nodes judged the failover lossless. Only the former primary can know that, so it is false on any other node. end is
-// the latest time at which a commit can have begun with semi-sync on.
-func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, end time.Time) bool {
+// nodes judged the failover lossless. Only the former primary can know that, so it is false on any other node.
+// semiSyncEnd is the latest time at which a commit can have begun with semi-sync on.
+func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, semiSyncEnd time.Time) bool {
 	if e.Self.ServerUUID != change.FromServer {
 		return false
 	}
 
-	if e.skippedSemiSync(change.Failover) {
+	if e.mayHaveSkippedSemiSync(change.Failover) {
 		return true
 	}
 
@@ -89,12 +90,13 @@ func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, end
 	}
 
 	// A shutdown answers waiting clients, unless it is known to have disconnected them first.
-	shutDownUnfenced := !span.ShutdownAt.IsZero() && !span.ShutdownAt.After(end.Add(time.Second))
+	shutDownUnfenced := !span.ShutdownAt.IsZero() && !span.ShutdownAt.After(semiSyncEnd.Add(time.Second))
 	return shutDownUnfenced && change.Failover.Cause != ShutDown
 }
 
-// lastWaitingCommit returns the latest time at which the failed primary may have begun a commit with semi-sync on.
-func (e TailEvidence) lastWaitingCommit(change RoleChange) time.Time {
+// semiSyncEnd returns the latest time at which the primary that failed in this failover may have begun a commit with
+// semi-sync on. That is at first the expiry of its lease, and is corrected by what else is known.
+func (e TailEvidence) semiSyncEnd(change RoleChange) time.Time {
 	failed := change.Failover.LastAliveAt.Time
 	end := failed.Add((&PrimaryLease{FailoverAfter: e.FailoverAfter}).TTL())
 	if replaced := change.Failover.WritableAt; !replaced.IsZero() && replaced.Before(end) {
@@ -105,8 +107,8 @@ func (e TailEvidence) lastWaitingCommit(change RoleChange) time.Time {
 	}
 
 	// Fencing usually precedes the end of the lease, but a suspended host is fenced only when it resumes.
-	latest := change.StartEpoch == e.Failovers[0].StartEpoch
-	if latest && e.FencedAt.After(failed) {
+	isNewestFailover := change.StartEpoch == e.Failovers[0].StartEpoch
+	if isNewestFailover && e.FencedAt.After(failed) {
 		end = e.FencedAt
 	}
 

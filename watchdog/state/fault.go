@@ -63,9 +63,9 @@ func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limi
 	return m.withStartTimes(s, now)
 }
 
-// withStartTimes sets Since on the state and its faults. For a fault that needs a rebuild, Since is when the rebuild
-// first became necessary, not when replication first failed. Otherwise a replica that had no source for an hour and
-// then diverged would seem to have diverged an hour ago.
+// withStartTimes returns s with Since set on the state itself and on each of its faults. Since is normally when
+// replication first failed. But if the fault needs a rebuild, it is when the rebuild first became necessary. Otherwise
+// a replica that had no source for an hour and then diverged would seem to have diverged an hour ago.
 func (m *faultMemory) withStartTimes(s State, now time.Time) State {
 	fault := s.Find(ThreadFault)
 	remedy, _ := m.attempts.nextRemedy(s.decidingCondition().ID.Remedies(), m.faultSince.Time)
@@ -119,7 +119,9 @@ func (m *faultMemory) trackProgress(obs *Observation, primary PrimaryFacts, now 
 	return advanced
 }
 
-// recordFault starts a new fault or continues the current one.
+// recordFault notes that the probe obs found a failed or stopped replication thread. That normally continues the
+// current fault, which keeps its start time and its count of attempted remedies. A new fault begins if there was none,
+// or if the SQL thread has got past the transaction at which it stopped before.
 func (m *faultMemory) recordFault(fault Condition, obs *Observation, now time.Time) {
 	stopped := stopPointOf(fault, obs)
 	if m.stoppedAt.passed(stopped, obs) {
@@ -137,8 +139,10 @@ func (m *faultMemory) recordFault(fault Condition, obs *Observation, now time.Ti
 	m.resetRecovery()
 }
 
-// stillRecovering records a probe that found both threads running, and reports whether recovery from a fault
-// is still unconfirmed. Once it is confirmed, the fault is cleared.
+// stillRecovering records a probe that found both replication threads running, and reports whether recovery from a
+// fault is still unconfirmed. advanced is true if the executed GTID set has changed since the previous probe. Recovery
+// is confirmed after advancesToRecover such changes, or once the threads have run for stableAfter. The fault is then
+// cleared.
 func (m *faultMemory) stillRecovering(advanced bool, now time.Time, stableAfter time.Duration) bool {
 	if m.faultSince.IsZero() {
 		return false
@@ -183,7 +187,8 @@ type stopPoint struct {
 	executed    string // MariaDB only: the executed GTIDs at that time
 }
 
-// stopPointOf returns the transaction at which the SQL thread stopped. It is zero if the fault is not the SQL thread's.
+// stopPointOf identifies the transaction at which the SQL thread stopped. MariaDB does not report its GTID, so there
+// the error message and the executed GTID set identify it. The result is zero if the fault is not the SQL thread's.
 func stopPointOf(fault Condition, obs *Observation) stopPoint {
 	switch {
 	case fault.Thread != applier:
@@ -194,14 +199,14 @@ func stopPointOf(fault Condition, obs *Observation) stopPoint {
 	return stopPoint{transaction: fault.GTID}
 }
 
-// passed reports whether the SQL thread got past the earlier stop point s, and has stopped at another transaction, now.
-// That counts as a new fault.
-func (s stopPoint) passed(now stopPoint, obs *Observation) bool {
+// passed reports whether the SQL thread has got past the transaction at which it stopped earlier (s), and has stopped
+// at a different one (newStop). That counts as a new fault.
+func (s stopPoint) passed(newStop stopPoint, obs *Observation) bool {
 	switch {
-	case s.transaction == "" || now.transaction == "" || s.transaction == now.transaction:
+	case s.transaction == "" || newStop.transaction == "" || s.transaction == newStop.transaction:
 		return false
 	case obs.Flavor == mariadb:
-		return s.executed != now.executed
+		return s.executed != newStop.executed
 	}
 	return ContainsGTID(obs.Executed, s.transaction)
 }

@@ -16,13 +16,14 @@ func ContainsGTID(set, gtid string) bool {
 	return false
 }
 
-// missingFrom returns the intervals of gtids whose last transaction is not in set.
-func missingFrom(set, gtids string) (missing []gtidset.Interval) {
-	for s := range gtidset.Intervals(gtids) {
+// missingFrom returns the intervals of the GTID set wantedGTIDs that the GTID set available lacks. It checks only the
+// last transaction of each interval.
+func missingFrom(available, wantedGTIDs string) (missing []gtidset.Interval) {
+	for s := range gtidset.Intervals(wantedGTIDs) {
 		missing = append(missing, s)
 	}
 
-	for s := range gtidset.Intervals(set) {
+	for s := range gtidset.Intervals(available) {
 		missing = slices.DeleteFunc(missing, func(wanted gtidset.Interval) bool {
 			return s.Contains(wanted.Source, wanted.Last)
 		})
@@ -33,11 +34,11 @@ func missingFrom(set, gtids string) (missing []gtidset.Interval) {
 	return missing
 }
 
-// isAtOrAfter reports whether the GTID set current has reached the last transaction of previous for every originating
-// server, so that the position has not gone backwards.
-func isAtOrAfter(current, previous string) bool {
-	for wanted := range gtidset.Intervals(previous) {
-		if !slices.ContainsFunc(slices.Collect(gtidset.Intervals(current)), func(n gtidset.Interval) bool {
+// isAtOrAfter reports whether a GTID position has not gone backwards. For every originating server in previousSet,
+// currentSet must have reached the same transaction or a later one.
+func isAtOrAfter(currentSet, previousSet string) bool {
+	for wanted := range gtidset.Intervals(previousSet) {
+		if !slices.ContainsFunc(slices.Collect(gtidset.Intervals(currentSet)), func(n gtidset.Interval) bool {
 			return n.Source == wanted.Source && n.Last >= wanted.Last
 		}) {
 			return false
@@ -46,23 +47,25 @@ func isAtOrAfter(current, previous string) bool {
 	return true
 }
 
-// LastGTIDsOf returns the last GTIDs in set that originated on server, per tag or domain, joined by commas. A
-// replica that has them has caught up with that server.
+// LastGTIDsOf returns the last GTIDs in a GTID set that originated on the server with this [Observation.ServerUUID].
+// They are listed per MySQL tag or MariaDB domain, and joined by commas. A replica that has them has caught up with
+// that server.
 func LastGTIDsOf(set, server string) string {
 	return lastGTIDs(set, func(source gtidset.Source) bool { return belongsTo(source, server) })
 }
 
-// WhyCannotCatchUp says why a server cannot get the GTID set lacks by replication, or returns "" if it can. A replica
-// skips events with its own server_id. So a former primary would silently never get back the transactions that it wrote
-// itself and lost in a crash.
-func WhyCannotCatchUp(lacks string, server Observation) string {
-	if newest := LastGTIDsOf(lacks, server.ServerUUID); newest != "" {
+// WhyCannotCatchUp says why the observed server cannot get missingGTIDs by replication, or returns "" if it can. A
+// replica skips events with its own server_id. So a former primary would silently never get back the transactions that
+// it wrote itself and lost in a crash.
+func WhyCannotCatchUp(missingGTIDs string, server Observation) string {
+	if newest := LastGTIDsOf(missingGTIDs, server.ServerUUID); newest != "" {
 		return "it has lost transactions that it wrote itself, up to " + newest + ", and replication would skip them"
 	}
 	return ""
 }
 
-// AllWrittenBy reports whether every transaction in set originated on server.
+// AllWrittenBy reports whether every transaction in a GTID set originated on the server with this
+// [Observation.ServerUUID].
 func AllWrittenBy(set, server string) bool {
 	for s := range gtidset.Intervals(set) {
 		if !belongsTo(s.Source, server) {
@@ -72,7 +75,7 @@ func AllWrittenBy(set, server string) bool {
 	return true
 }
 
-// WrittenOn returns the part of set that originated on server.
+// WrittenOn returns the part of a GTID set that originated on the server with this [Observation.ServerUUID].
 func WrittenOn(set, server string) string {
 	var parts []string
 	for part := range gtidset.Elements(set) {
@@ -88,9 +91,9 @@ func NotWrittenOn(set gtidset.Set, server string) gtidset.Set {
 	return set.Without(func(source gtidset.Source) bool { return belongsTo(source, server) })
 }
 
-// ErrantGTIDs returns the part of set that an observed primary lacks; see [gtidset.Set.Errant]. holder is the
-// server_id of the server that has set, or 0.
-func ErrantGTIDs(set string, holder uint32, primary Observation) (string, error) {
+// ErrantGTIDs returns the transactions of a GTID set that the observed primary lacks; see [gtidset.Set.Errant].
+// holderID is the server_id of the server from which the set was read, or 0.
+func ErrantGTIDs(set string, holderID uint32, primary Observation) (string, error) {
 	var held gtidset.Set
 	history := gtidset.History{ServerID: primary.ServerID}
 	err := gtidset.ParseAll(gtidset.Texts{
@@ -101,7 +104,7 @@ func ErrantGTIDs(set string, holder uint32, primary Observation) (string, error)
 	if err != nil {
 		return "", err
 	}
-	return held.Errant(holder, history).String(), nil
+	return held.Errant(holderID, history).String(), nil
 }
 
 // ExecutedAndReceived returns the transactions that the server has executed or has in its relay logs.
@@ -118,7 +121,8 @@ func (o *Observation) ExecutedAndReceived() (string, error) {
 	return all, nil
 }
 
-// belongsTo reports whether a GTID source denotes server, which is an [Observation.ServerUUID].
+// belongsTo reports whether GTIDs with this source part (the text before the number) originate on the given server.
+// server is an [Observation.ServerUUID]: a server_uuid on MySQL, and "server-id:N" on MariaDB.
 func belongsTo(source gtidset.Source, server string) bool {
 	if id, ofMariaDB := strings.CutPrefix(server, "server-id:"); ofMariaDB {
 		return source.ServerID() == id
@@ -126,8 +130,9 @@ func belongsTo(source gtidset.Source, server string) bool {
 	return strings.EqualFold(source.UUID(), server)
 }
 
-// lastGTIDs returns the last GTID of each selected source. If a source has gaps, it also returns the GTID
-// before the first gap, because MySQL continues numbering there.
+// lastGTIDs returns the last GTID in set of each originating server, per tag or domain, joined by commas. include
+// selects the servers. If a server's GTIDs have gaps, the one before the first gap is returned too, because MySQL
+// continues numbering there.
 func lastGTIDs(set string, include func(source gtidset.Source) bool) string {
 	first := map[gtidset.Source]gtidset.Interval{}
 	last := map[gtidset.Source]gtidset.Interval{}
@@ -154,15 +159,17 @@ func lastGTIDs(set string, include func(source gtidset.Source) bool) string {
 	return strings.Join(out, ",")
 }
 
-// hasAll reports whether the server has executed all of gtids, judging each interval by its last transaction. On
-// MariaDB, a transaction that the replica has passed or filters out counts as executed.
+// hasAll reports whether the server has executed all of gtids. It checks only the last transaction of each interval. On
+// MariaDB, a transaction also counts as executed if the replica's position in its domain is at or beyond it, or if a
+// replication filter skips it.
 func (o *Observation) hasAll(gtids string) bool {
 	return !slices.ContainsFunc(missingFrom(o.Executed, gtids), func(wanted gtidset.Interval) bool { return !o.isPast(wanted) })
 }
 
-// isPast reports whether a MariaDB replica has passed a transaction in its domain, or filters it out. A
-// replica without a binary log knows only the last GTID of each domain, whichever server wrote it. A domain
-// that it does not know may have been deleted, and counts as passed.
+// isPast reports whether a MariaDB replica no longer needs the last transaction of the interval wanted. That is so if
+// its position in that domain is at or beyond the transaction, or if a replication filter skips it. Positions are
+// compared per domain, because a replica without a binary log knows only the last GTID of each domain, whichever server
+// wrote it. The result is also true for a domain that the replica does not know, which may have been deleted.
 func (o *Observation) isPast(wanted gtidset.Interval) bool {
 	if o.Flavor != mariadb || o.Replicated == "" {
 		return false

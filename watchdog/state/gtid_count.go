@@ -6,13 +6,13 @@ import "resilver/watchdog/gtidset"
 // complete GTID states, and the count assumes that sequence numbers have no gaps.
 func CountBeyond(set, other string) int64 {
 	if gtidset.IsMySQL(set) {
-		return countIntervals(set, other)
+		return countMySQLBeyond(set, other)
 	}
-	return countSequences(set, other)
+	return countMariaDBBeyond(set, other)
 }
 
-// countIntervals counts the transactions of a MySQL GTID set that other lacks.
-func countIntervals(set, other string) (count int64) {
+// countMySQLBeyond counts the transactions that are in the first MySQL GTID set but not in the second.
+func countMySQLBeyond(set, other string) (count int64) {
 	for s := range gtidset.Intervals(set) {
 		count += int64(s.Last - s.First + 1)
 		for o := range gtidset.Intervals(other) {
@@ -24,10 +24,10 @@ func countIntervals(set, other string) (count int64) {
 	return count
 }
 
-// countSequences counts the transactions of a MariaDB GTID state that other lacks. In each domain, it counts from the
-// last transaction that both have, whichever server wrote it. All servers share a domain's sequence, so the difference
-// between one server's numbers in the two states would be too high.
-func countSequences(set, other string) (count int64) {
+// countMariaDBBeyond counts the transactions that are in the first MariaDB GTID state but not in the second. In each
+// domain, it counts from the last transaction that both have, whichever server wrote it. All servers share a domain's
+// sequence, so the difference between one server's numbers in the two states would be too high.
+func countMariaDBBeyond(set, other string) (count int64) {
 	reached := map[gtidset.Source]uint64{}
 	for o := range gtidset.Intervals(other) {
 		reached[o.Source] = max(reached[o.Source], o.Last)

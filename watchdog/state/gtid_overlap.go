@@ -43,9 +43,10 @@ func NextSequence(position, domain string) uint64 {
 	return last + 1
 }
 
-// WrittenSince returns the part of the GTID set that server can have written after it had reached position. On MariaDB
-// that leaves out the server's GTIDs from before position: a MariaDB server keeps its id, so set may include
-// transactions that a failover discarded when that server was the primary earlier. On MySQL, position is ignored.
+// WrittenSince returns the part of a GTID set that the given server can have written after it had reached the given
+// GTID position. On MySQL the position is ignored. On MariaDB, the server's GTIDs from before the position are left
+// out. A MariaDB server keeps its server_id, so the set may include transactions that a failover discarded when that
+// server was the primary earlier.
 func WrittenSince(set, server, position string) string {
 	var parts []string
 	for part := range gtidset.Elements(WrittenOn(set, server)) {

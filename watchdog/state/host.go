@@ -64,7 +64,8 @@ func (s *HostStatus) diskConditions() []Condition {
 	return found
 }
 
-// explainDown refines the condition of a server that is down with the service manager's status. s may be nil.
+// explainDown uses the service manager's status to say more precisely why mysqld is down, such as a crash or too little
+// memory. It returns the given condition unchanged if that status explains nothing. s may be nil.
 func (s *HostStatus) explainDown(down Condition) Condition {
 	if s == nil || s.Service == nil {
 		return down
@@ -91,8 +92,9 @@ func (s *HostStatus) explainDown(down Condition) Condition {
 	return down
 }
 
-// NeedsHostStatus reports whether the host should be queried: mysqld is down or hung, or a thread has an error that
-// a full disk can cause. It is always true for a primary, where a full disk only shows as waiting clients.
+// NeedsHostStatus reports whether the sidecar should check the host's disks and service manager to explain this probe.
+// That is so if mysqld is down or hung, or if a replication thread has an error that a full disk can cause. It is
+// always true for a primary, where a full disk shows only as waiting clients.
 func (o *Observation) NeedsHostStatus() bool {
 	if !o.Reachable {
 		return o.Failure == FailureDown || o.Failure == FailureHung

@@ -63,10 +63,10 @@ func primaryFacts(v View, verdict RoleVerdict, maxAge time.Duration) PrimaryFact
 	return facts
 }
 
-// reachedBy reports whether the observed replica has applied the primary's transactions up to position. On MariaDB, a
-// higher sequence number in the same domain usually shows that. But a replica that is not known to descend from the
-// primary may have that number from an unrelated source, so it must have the GTIDs themselves, provided that it logs
-// all of them.
+// reachedBy reports whether the observed replica has applied the primary's transactions up to the given GTID position.
+// On MariaDB, a higher sequence number in the same domain usually shows that. But if the replica's chain is not known
+// to lead to the primary (p.OutsideChain), the number may come from an unrelated source. Such a replica must list the
+// GTIDs themselves, unless it does not log every transaction.
 func (p PrimaryFacts) reachedBy(obs *Observation, position string) bool {
 	logsEverything := obs.LogBin && obs.LogUpdates && obs.Source().Filters == ""
 	if p.OutsideChain && logsEverything {
@@ -97,7 +97,9 @@ type positionSample struct {
 // second.
 const maxSamples = 64
 
-// next samples the primary's position and drops the samples that this server has reached.
+// next returns b updated with the probe obs of a replica. b holds timed samples of the primary's GTID position, from
+// which lag is measured. It adds the primary's current position, and drops the samples that the replica has reached. If
+// more than maxSamples remain, it keeps every second one.
 func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) backlog {
 	src := obs.Source()
 	if src == nil {
@@ -151,22 +153,24 @@ func (b backlog) withSample(primary PrimaryFacts, autoPosition bool, now time.Ti
 	return b
 }
 
-// lastContact returns when this node last heard from the primary: the later of the primary's last gossip report and
-// received, the time of the last replication event.
-func (b backlog) lastContact(received time.Time) time.Time {
-	if b.reportedAt.After(received) {
+// lastContact returns when this node last heard from the primary, by gossip or by replication. lastEventAt is when the
+// last replication event arrived.
+func (b backlog) lastContact(lastEventAt time.Time) time.Time {
+	if b.reportedAt.After(lastEventAt) {
 		return b.reportedAt
 	}
-	return received
+	return lastEventAt
 }
 
-// sampleDue reports whether to take another sample. The interval grows with the lag.
+// sampleDue reports whether it is time to record the primary's GTID position again, for measuring lag. The interval
+// between samples grows with the lag.
 func (b backlog) sampleDue(now time.Time) bool {
 	n := len(b.samples)
 	return n == 0 || now.Sub(b.samples[n-1].at) >= now.Sub(b.samples[0].at)/maxSamples
 }
 
-// lag returns the age of the oldest position that this server has not reached, or 0.
+// lag returns how far the replica is behind the primary. That is the age of the oldest sample of the primary's GTID
+// position that the replica has not reached. It is 0 if the replica has reached all samples.
 func (b backlog) lag(now time.Time) time.Duration {
 	if len(b.samples) == 0 {
 		return 0
@@ -185,8 +189,8 @@ type activity struct {
 	applied      time.Time
 }
 
-// next returns a updated with a probe. advanced says whether the replica has applied a transaction since the previous
-// probe.
+// next updates the times at which the replica last received and last applied something, given the probe obs, and
+// returns the result. advanced is true if the replica has applied a transaction since the previous probe.
 func (a activity) next(obs *Observation, advanced bool, now time.Time) activity {
 	src := obs.Source()
 	if src == nil {
@@ -276,11 +280,12 @@ func (m *faultMemory) lagConditions(obs *Observation, primary PrimaryFacts, now 
 	return []Condition{c}
 }
 
-// Lags returns the lag in seconds of every replicating node other than except.
-func (v View) Lags(except string, maxAge time.Duration) map[string]float64 {
+// Lags returns the replication lag in seconds by node name, for every node whose fresh report has one. It leaves out
+// excludedNode.
+func (v View) Lags(excludedNode string, maxAge time.Duration) map[string]float64 {
 	out := map[string]float64{}
 	for name, n := range v.Nodes {
-		if name != except && n.Fresh(maxAge) && n.LagSeconds != nil {
+		if name != excludedNode && n.Fresh(maxAge) && n.LagSeconds != nil {
 			out[name] = *n.LagSeconds
 		}
 	}

@@ -24,7 +24,8 @@ func (c Condition) Message() string {
 	return message
 }
 
-// Detail returns the message followed by the quoted output. It is for operators only.
+// Detail returns the condition's message, followed by any output that it quotes, such as an error from mysqld. Only
+// operators may see it, not unauthenticated clients.
 func (c Condition) Detail() string {
 	if c.Quoted == "" {
 		return c.Message()
@@ -35,7 +36,8 @@ func (c Condition) Detail() string {
 // Hint returns the fix, with commands in backquotes, or "". Use [Condition.HintOn] if the node's name is known.
 func (c Condition) Hint() string { return c.HintOn("") }
 
-// HintOn returns the fix, with commands in backquotes, or "". The text names node as the host on which to run them.
+// HintOn returns the advice on how to fix the condition, or "" if there is none. Commands are in backquotes. The advice
+// says to run them on the given node.
 func (c Condition) HintOn(node string) string {
 	argument := func(name string) string {
 		if name == "self" {
@@ -92,7 +94,8 @@ func (c Condition) render(text string, argument func(name string) string, defaul
 	})
 }
 
-// argument formats the named template argument, or returns "" if it is not set.
+// argument returns the text for the placeholder {name} in the condition's message or hint. It returns "" if the
+// matching field of c is not set.
 func (c Condition) argument(name string) string {
 	switch {
 	case name == "n" && c.N != 0:
@@ -123,9 +126,10 @@ func (c Condition) argument(name string) string {
 	return values[name]
 }
 
-// quotedArgument returns the named template argument for use in a hint's command. A channel name is quoted for SQL, the
-// free text {way} is not quoted, and all others are quoted for a shell. A channel name with a backquote is replaced by
-// a placeholder, because backquotes delimit the commands in a hint.
+// quotedArgument returns the named template argument, quoted for use in a command within a hint. The argument "channel"
+// is quoted for SQL. The argument "way" is the free text c.CustomHint, and is not quoted. All others are quoted for a
+// shell. A channel name with a backquote is replaced by a placeholder, because backquotes delimit the commands in a
+// hint.
 func (c Condition) quotedArgument(name string) string {
 	text := c.argument(name)
 	switch {
@@ -196,8 +200,9 @@ type Description struct {
 // next.
 func (s State) Describe(outlook ...Condition) Description { return s.DescribeNode("", outlook...) }
 
-// DescribeNode returns the node's status line and the fix, which names node as the host on which to run commands.
-// outlook holds the conditions that say what resilver will do next. Their hint replaces that of the fault.
+// DescribeNode returns the status line of the named node, and a hint on how to fix its problem. The hint names that
+// node as the host on which to run commands. The conditions in outlook say what resilver will do next, and are appended
+// to the line. If one of them has a hint, it replaces the hint of the fault.
 func (s State) DescribeNode(node string, outlook ...Condition) Description {
 	displayed := s.Displayed()
 	var detail, plain []string
@@ -208,7 +213,7 @@ func (s State) DescribeNode(node string, outlook ...Condition) Description {
 	text := Description{Detail: strings.Join(detail, "; "), Plain: strings.Join(plain, "; ")}
 
 	automatic := State{Conditions: outlook}.Is(Temporary)
-	if len(displayed) > 0 && (displayed[0].needsOperator() || !automatic) {
+	if len(displayed) > 0 && (displayed[0].alwaysShowsHint() || !automatic) {
 		text.Hint = displayed[0].HintOn(node)
 	}
 	for _, c := range outlook {
@@ -219,9 +224,9 @@ func (s State) DescribeNode(node string, outlook ...Condition) Description {
 	return text
 }
 
-// needsOperator reports whether operators should see the condition's hint even while resilver recovers automatically.
+// alwaysShowsHint reports whether operators should see the condition's hint even while resilver recovers automatically.
 // That is so if a manual fix can avoid a rebuild, or if the sidecar merely retries until someone fixes the cause.
-func (c Condition) needsOperator() bool {
+func (c Condition) alwaysShowsHint() bool {
 	remedies := c.ID.Remedies()
 	onlyRetries := len(remedies) > 0 && remedies[len(remedies)-1].Lightweight()
 	return c.Is(DataFault) || onlyRetries && !c.Is(autoRestarted)

@@ -250,10 +250,10 @@ func (o *Observation) NeverStarted() bool {
 	return o.StartsReplica && o.Source() != nil && o.Source().BothStopped()
 }
 
-// WithLostSettings returns a copy of the observation with SettingsLost set if the replica is stopped and has lost the
-// delay or filters that it had at last, the previous successful probe. It then also clears the fields that make
-// resilver start or repoint replication, which would apply what those settings were meant to hold back. An operator
-// must act instead.
+// WithLostSettings returns a copy of the observation in which SettingsLost is set if the replica is stopped and has
+// lost its replication delay or filters. It compares with the previous successful probe, passed as last. In that case
+// it also clears the fields that make resilver start or repoint replication. Replication would apply what those
+// settings were meant to hold back, so an operator must act instead.
 func (o *Observation) WithLostSettings(last *Observation) Observation {
 	obs := *o
 	before, now := cmp.Or(last.Source(), &SourceStatus{}), cmp.Or(obs.Source(), &SourceStatus{})

@@ -23,11 +23,10 @@ func (v View) StateOf(name, primary string, maxAge time.Duration) State {
 	return s.withRole(name, primary, v.isWritableRoot(n, maxAge))
 }
 
-// withRole returns s with the role of the node called name, given that primary is the primary's name. writableRoot
-// means that the node is writable and does not replicate. Unless it is the primary, such a node gets an unknown role
-// and the condition [SecondWriter].
-func (s State) withRole(name, primary string, writableRoot bool) State {
-	if name == primary {
+// withRole returns s, the state of the named node, with its role set. writableRoot is true if the node is writable and
+// does not replicate. Unless it is the primary, such a node gets an unknown role and the condition [SecondWriter].
+func (s State) withRole(name, primaryName string, writableRoot bool) State {
+	if name == primaryName {
 		s.Role = RolePrimary
 		return s
 	}
@@ -38,7 +37,7 @@ func (s State) withRole(name, primary string, writableRoot bool) State {
 
 	s.Role = RoleUnknown
 	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(c Condition) bool { return c.ID == SecondWriter })
-	return s.With(Condition{ID: SecondWriter, Node: primary})
+	return s.With(Condition{ID: SecondWriter, Node: primaryName})
 }
 
 // ReportedState returns the state in the report, regardless of its age. The role is left unknown.
@@ -59,7 +58,7 @@ func (r *Report) ReportedState() State {
 // withoutWarnings returns a copy of the report without the conditions that are mere warnings. An older release does not
 // know them, and would treat the node as unusable for anything.
 func (r Report) withoutWarnings() Report {
-	return r.without(housekeepingIDs...).without(
+	return r.withoutConditions(housekeepingIDs...).withoutConditions(
 		WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute,
 		CrashLoop, CommitsStalled, SQLPortUnreachable,
 		ExternalSource, ExternalSourceStopped, ExternalSourceRemoved,
@@ -69,24 +68,25 @@ func (r Report) withoutWarnings() Report {
 // housekeepingIDs are the results of housekeepingConditions and warmUpConditions.
 var housekeepingIDs = []ID{WarmingUp, BinlogsDeleted, ProbeIncomplete, SocketDeleted}
 
-// WithoutHousekeepingWarnings removes the warnings in housekeepingIDs from the answer to another sidecar's direct
-// query. An older release does not know them, and would treat the node as unusable for anything. A newer one derives
-// those that it needs from the observation in the same answer.
+// WithoutHousekeepingWarnings returns r and d, the answer to another sidecar's direct query, without the warnings that
+// do not stop replication, such as a deleted socket file. housekeepingIDs lists them. An older release does not know
+// them, and would treat the node as unusable for anything. A newer release derives those that it needs from the probe
+// in the same answer.
 func WithoutHousekeepingWarnings(r Report, d Diagnosis) (Report, Diagnosis) {
-	r = r.without(housekeepingIDs...)
+	r = r.withoutConditions(housekeepingIDs...)
 	if slices.Contains(housekeepingIDs, d.Reason) {
 		d.Reason = r.Reason
 	}
 	return r, d
 }
 
-// without returns a copy of the report without these conditions. If one of them was the report's reason, the reason is
-// derived again from the rest.
-func (r Report) without(warnings ...ID) Report {
+// withoutConditions returns a copy of the report without the conditions that have these IDs. If r.Reason named one of
+// them, it is derived again from the remaining conditions.
+func (r Report) withoutConditions(ids ...ID) Report {
 	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool {
-		return slices.Contains(warnings, c.ID)
+		return slices.Contains(ids, c.ID)
 	})
-	if slices.Contains(warnings, r.Reason) {
+	if slices.Contains(ids, r.Reason) {
 		r.Reason = State{Conditions: r.Conditions}.Cause().Reason
 	}
 	return r
@@ -96,8 +96,8 @@ func (r Report) without(warnings ...ID) Report {
 // release.
 func (r *Report) legacyState() State {
 	s := FromClassAndReason(r.Class, r.Reason, r.Since)
-	if doubt := conditionForReason(noClass, r.DataDefect); doubt != "" && !s.Has(doubt) {
-		s = s.With(Condition{ID: doubt})
+	if defect := conditionForReason(noClass, r.DataDefect); defect != "" && !s.Has(defect) {
+		s = s.With(Condition{ID: defect})
 	}
 	if r.Offline {
 		s = s.With(Condition{ID: Offline})
@@ -112,7 +112,8 @@ func (r *Report) legacyState() State {
 	return s.With(Condition{ID: ServerDown, Since: r.Since})
 }
 
-// FromClassAndReason reconstructs a state from a class and reason, as older releases report them and records store them.
+// FromClassAndReason reconstructs a node's state from only the class and the reason code of its fault. Reports from
+// older releases contain no more than that, and neither does the rebuild history.
 func FromClassAndReason(class Class, reason ID, since Stamp) State {
 	s := State{Role: RoleUnknown, Since: since}
 	if id := conditionForReason(class, reason); id != "" {
@@ -130,8 +131,8 @@ func FromClassAndReason(class Class, reason ID, since Stamp) State {
 	return s
 }
 
-// conditionForReason returns the condition behind a reason. The class resolves reasons that two conditions
-// share.
+// conditionForReason returns the condition that a reason code, as shown in status and metrics, stands for. Usually the
+// two have the same ID. If two conditions share the code, the fault's class tells them apart.
 func conditionForReason(class Class, reason ID) ID {
 	switch {
 	case reason == StoppedByErrant && class != ClassErrant:
@@ -183,7 +184,7 @@ func FromPeer(r Report, d Diagnosis, obs *Observation, name, primary string) Sta
 		s.Conditions[i].Since = reported.conditionSince(c, StampOf(obs.At))
 	}
 
-	// If a fault has cleared since the last pass, the lag has not been assessed yet.
+	// If a fault has cleared since the node made its report, its lag has not been assessed yet.
 	if reported.Is(ThreadFault|Unresponsive) && !s.Is(ThreadFault|Unresponsive) {
 		s = s.With(Condition{ID: Recovering, Since: reported.Since})
 	}
@@ -204,8 +205,8 @@ func FromPeer(r Report, d Diagnosis, obs *Observation, name, primary string) Sta
 	return s.withRole(name, primary, primary != "" && writableRoot)
 }
 
-// stateWithDiagnosis returns the reported state, completed with details that older releases send only in
-// their diagnosis.
+// stateWithDiagnosis returns the state in a node's report r, completed from the diagnosis d of the same node. A
+// diagnosis is the summary that `resilver plan` shows. Older releases send some details only there.
 func (r Report) stateWithDiagnosis(d Diagnosis) State {
 	if len(r.Conditions) == 0 {
 		r.Class = d.Class
@@ -234,7 +235,8 @@ func (s State) conditionSince(c Condition, now Stamp) Stamp {
 	return now
 }
 
-// State reconstructs the state that triggered a rebuild, as far as the record allows.
+// State reconstructs the state of the node for which a rebuild was started. The result is approximate, because c has
+// only the fault's class, reason, GTID and start time.
 func (c Cause) State() State {
 	r := Report{Class: c.Class, Reason: c.Reason, Since: c.Since, FaultGTID: c.GTID, Reachable: true}
 	return r.ReportedState()
@@ -247,7 +249,7 @@ func (v View) NeedsCopy(name string) bool {
 	if v.Primary.Matches(n) {
 		s.Role = RolePrimary
 	}
-	return s.first(func(c Condition) bool { return c.Is(NeedsCopy) && !s.exemptFrom(c) }).ID != ""
+	return s.first(func(c Condition) bool { return c.Is(NeedsCopy) && !s.ignoresAsFault(c) }).ID != ""
 }
 
 // AsUnreachable marks a stale report as unreachable. It keeps the conditions, because findings about the node's

@@ -53,13 +53,14 @@ func NextPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord 
 	current := v.Nodes[v.Primary.Node]
 	writable := current.Fresh(maxAge) && current.Reachable && current.Writable
 	if writable && !v.Primary.Matches(current) && v.hasWorkingReplica(current, maxAge) {
-		return recordOf(current) // same node, new server UUID
+		return newPrimaryRecord(current) // same node, new server UUID
 	}
 
-	// An operator's choice is pinned until it has a replica. It then becomes an ordinary, replaceable record.
+	// An available primary that an operator chose (By is set) cannot be replaced until it has a replica. It is then
+	// recorded again without By, as an ordinary primary.
 	if v.Primary.By != "" && v.PrimaryAvailable(maxAge) {
 		if len(v.liveReplicas(current, maxAge)) > 0 {
-			return recordOf(current)
+			return newPrimaryRecord(current)
 		}
 		return nil
 	}
@@ -72,15 +73,15 @@ func NextPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord 
 	if len(promoted) != 1 || v.Primary.Lease != nil {
 		return nil
 	}
-	return recordOf(v.Nodes[promoted[0]])
+	return newPrimaryRecord(v.Nodes[promoted[0]])
 }
 
-// PrimaryAddressToProbe returns the recorded primary's SQL address if the caller must check that its mysqld is down
-// before the record next replaces it, and "" otherwise. The check is needed if the primary's sidecar is unreachable,
-// unless the replicas have moved: next has replicas, and the old primary has no working one. Without the sidecar, only
-// mysqld itself can show that it is alive.
-func (v View) PrimaryAddressToProbe(next *PrimaryRecord, maxAge time.Duration) (address string) {
-	if next == nil || v.Primary == nil || next.Node == v.Primary.Node {
+// PrimaryAddressToProbe returns the SQL address of the recorded primary if the caller must check that this mysqld is
+// down before it stores nextRecord. Otherwise it returns "". The check is needed if the primary's sidecar is
+// unreachable, because only mysqld itself can then show that it is alive. It is not needed if the replicas have moved:
+// the new primary has replicas, and the old one has no working replica.
+func (v View) PrimaryAddressToProbe(nextRecord *PrimaryRecord, maxAge time.Duration) (address string) {
+	if nextRecord == nil || v.Primary == nil || nextRecord.Node == v.Primary.Node {
 		return ""
 	}
 
@@ -89,14 +90,15 @@ func (v View) PrimaryAddressToProbe(next *PrimaryRecord, maxAge time.Duration) (
 		return ""
 	}
 
-	replicasMoved := len(v.liveReplicas(v.Nodes[next.Node], maxAge)) > 0 && !v.hasWorkingReplica(current, maxAge)
+	replicasMoved := len(v.liveReplicas(v.Nodes[nextRecord.Node], maxAge)) > 0 && !v.hasWorkingReplica(current, maxAge)
 	if replicasMoved {
 		return ""
 	}
 	return current.SQLAddress
 }
 
-// firstPrimary returns a record for the only writable primary once every member has reported, or nil.
+// firstPrimary returns the first Raft record of the primary, for a cluster that has none yet. It returns nil until
+// every member has sent a report, and unless exactly one node is writable and has the primary role.
 func firstPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord {
 	neverReported := func(name string) bool { return !v.Nodes[name].HasReport }
 	if len(members) == 0 || slices.ContainsFunc(members, neverReported) {
@@ -109,10 +111,11 @@ func firstPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord
 	if len(primaries) != 1 || v.Nodes[primaries[0]].ServerUUID == "" {
 		return nil
 	}
-	return recordOf(v.Nodes[primaries[0]])
+	return newPrimaryRecord(v.Nodes[primaries[0]])
 }
 
-func recordOf(n NodeView) *PrimaryRecord {
+// newPrimaryRecord returns a Raft record that names n as the primary.
+func newPrimaryRecord(n NodeView) *PrimaryRecord {
 	return &PrimaryRecord{Node: n.Node, ServerUUID: n.ServerUUID, PromotedGTIDs: n.Executed}
 }
 
@@ -137,8 +140,9 @@ func (v View) PrimaryElsewhere() string {
 	return v.Primary.Node
 }
 
-// WritablePrimaries returns the recorded primary if it is writable, regardless of this node's role. Before a primary is
-// recorded, it returns all writable nodes.
+// WritablePrimaries returns the name of the recorded primary if it is writable. Before a primary is recorded, it
+// returns the names of all writable nodes. Unlike [RoleOf], it also works while this node has no role, as during its
+// rebuild.
 func (v View) WritablePrimaries(maxAge time.Duration) []string {
 	return v.NamesWhere(func(_ string, n NodeView) bool {
 		return n.Fresh(maxAge) && n.Writable && (v.Primary == nil || v.Primary.Matches(n))

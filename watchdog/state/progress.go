@@ -62,9 +62,9 @@ type Progress struct {
 	Hint string `json:"cure,omitempty" api:"public"`
 }
 
-// OutOfService reports whether clients must be kept away from the node at this step of its rebuild, because its mysqld
-// is about to be stopped or has not been verified since. That begins with the test-start of the clone, to give load
-// balancers time to drain the node.
+// OutOfService reports whether clients must be kept away from the node at this step of its rebuild. That is so from
+// shortly before its mysqld is stopped until the new data has been verified. It begins at StepTestStart, which
+// validates the clone in a temporary mysqld, so that load balancers have time to drain the node.
 func (p *Progress) OutOfService() bool {
 	switch {
 	case p.IsDrill(), p.StillServing:
@@ -85,11 +85,12 @@ const (
 	TriggerBackup = "backup"
 )
 
-// IsDrill reports whether trigger starts a test rebuild, which ends after [StepTestStart] and does not touch the
-// live server. A backup is a drill that keeps its clone.
+// IsDrill reports whether a rebuild with this trigger is only a drill (test rebuild). A drill takes a clone, starts a
+// temporary mysqld on it to validate it, and does not touch the live server. A backup is a drill that keeps its clone.
 func IsDrill(trigger string) bool { return trigger == TriggerDrill || trigger == TriggerBackup }
 
-// IsDrill reports whether a drill is running. The node keeps serving during a drill. p may be nil.
+// IsDrill reports whether the running rebuild is only a drill (test rebuild), during which the node keeps serving. p
+// may be nil.
 func (p *Progress) IsDrill() bool { return p != nil && IsDrill(p.Trigger) }
 
 // TriggerRollback restores the datadir that the last rebuild quarantined. Only an operator requests it.

@@ -23,8 +23,8 @@ func (p *promotion) update(v View, former []string, obs *Observation, maxAge tim
 }
 
 // detect updates p with the probe obs, and reports whether this node's server is being promoted from outside resilver.
-// An SQL statement must have made it writable, and a former primary must have been read-only or a replica in between.
-// former lists the server UUIDs of former primaries.
+// For that, an SQL statement must have made it writable. A former primary must also have been seen read-only or
+// replicating since it lost the role. former lists the server UUIDs of former primaries.
 func (p *promotion) detect(v View, former []string, obs *Observation, maxAge time.Duration) bool {
 	if !obs.Reachable {
 		return false
@@ -55,8 +55,9 @@ func (p *promotion) detect(v View, former []string, obs *Observation, maxAge tim
 	return obs.MadeWritable && (p.seenAsReplica || !isFormer)
 }
 
-// isSuperseded reports whether another server has become the primary since this one was made writable, either by
-// replacing it or by an operator's choice.
+// isSuperseded reports whether another server has become the primary since this node's server was made writable. Either
+// this server has stayed writable while it lost the primary role, or an operator chose the current primary and this
+// server has not been seen as a replica.
 func (p *promotion) isSuperseded(cluster ClusterRecord) bool {
 	chosenByOperator := cluster.Primary != nil && cluster.Primary.By != ""
 	return p.superseded || !p.seenAsReplica && chosenByOperator
@@ -81,8 +82,9 @@ type uptime struct {
 // uptime is counted in whole seconds.
 func SameStart(a, b time.Time) bool { return a.Sub(b).Abs() <= 2*time.Second }
 
-// next returns u updated with the probe obs. last is the most recent earlier probe that mysqld answered. A period
-// without probes counts as downtime only if the host booted during it, since mysqld can run without its sidecar.
+// next returns u, which tracks when mysqld stopped, started and was made writable, updated with the probe obs. The
+// argument last is the previous successful probe. A period without probes counts as downtime only if the host booted
+// during it, since mysqld can run without its sidecar.
 func (u uptime) next(last, obs *Observation, bootedAt time.Time) uptime {
 	if !obs.Reachable {
 		if obs.Failure == FailureDown && u.downSince.IsZero() {
@@ -135,7 +137,7 @@ func (u uptime) addTo(report *Report, now time.Time) {
 	}
 }
 
-// ago returns how long ago something happened that was the given number of seconds old when n sent its report.
+// ago converts an age from n's report, in seconds, into the age now. It adds the time that has passed since the report.
 func (n *NodeView) ago(seconds float64) time.Duration {
 	return n.Age + time.Duration(seconds*float64(time.Second))
 }
@@ -144,16 +146,17 @@ func (n *NodeView) ago(seconds float64) time.Duration {
 // After that it keeps its role.
 const restartWindow = time.Minute
 
-// RestartConditions returns [JustRestarted] if this node's mysqld restarted less than restartWindow before at, and
-// another server has been promoted since it went down. A server that was already writable before then does not count.
-// It returns nil if a statement has made this server writable since the restart.
-func (m *Memory) RestartConditions(v View, at time.Time, maxAge time.Duration) []Condition {
-	if !m.uptime.madeWritable.IsZero() || !m.uptime.restarted() || at.Sub(m.uptime.started) >= restartWindow {
+// RestartConditions returns [JustRestarted] if another server has been promoted since this node's mysqld went down, and
+// this mysqld has just restarted. "Just" means less than restartWindow before probedAt. Another server does not count
+// if it was already writable before this one went down. The result is nil if an SQL statement has made this server
+// writable since the restart.
+func (m *Memory) RestartConditions(v View, probedAt time.Time, maxAge time.Duration) []Condition {
+	if !m.uptime.madeWritable.IsZero() || !m.uptime.restarted() || probedAt.Sub(m.uptime.started) >= restartWindow {
 		return nil
 	}
 
 	promoted := v.NamesWhere(func(name string, n NodeView) bool {
-		return name != v.Self && v.promoted(n, maxAge) && n.WritableSeconds > 0 && n.ago(n.WritableSeconds) <= at.Sub(m.uptime.previousStop)
+		return name != v.Self && v.promoted(n, maxAge) && n.WritableSeconds > 0 && n.ago(n.WritableSeconds) <= probedAt.Sub(m.uptime.previousStop)
 	})
 	if len(promoted) == 0 {
 		return nil
@@ -161,16 +164,16 @@ func (m *Memory) RestartConditions(v View, at time.Time, maxAge time.Duration) [
 	return []Condition{{ID: JustRestarted, Node: promoted[0]}}
 }
 
-// promotedDuringDowntimeOf reports whether n was made writable while primary was down, and primary has just
-// restarted without being promoted again.
-func (n *NodeView) promotedDuringDowntimeOf(primary NodeView) bool {
+// promotedDuringDowntimeOf reports whether n was made writable while the mysqld of oldPrimary was down. It is true only
+// if that mysqld has restarted within restartWindow, and no SQL statement has made it writable since.
+func (n *NodeView) promotedDuringDowntimeOf(oldPrimary NodeView) bool {
 	const tolerance = 3 * time.Second // both times come from periodic probes, in whole seconds
 
-	sinceStart := primary.ago(primary.UptimeSeconds)
-	justRestarted := primary.WritableSeconds == 0 && primary.DowntimeSeconds > 0 && sinceStart < restartWindow
+	sinceStart := oldPrimary.ago(oldPrimary.UptimeSeconds)
+	justRestarted := oldPrimary.WritableSeconds == 0 && oldPrimary.DowntimeSeconds > 0 && sinceStart < restartWindow
 
 	sincePromotion := n.ago(n.WritableSeconds) + tolerance
-	downtime := time.Duration(primary.DowntimeSeconds * float64(time.Second))
+	downtime := time.Duration(oldPrimary.DowntimeSeconds * float64(time.Second))
 	duringDowntime := sincePromotion >= sinceStart && sincePromotion <= sinceStart+tolerance+downtime
 
 	return n.WritableSeconds > 0 && justRestarted && duringDowntime

@@ -87,7 +87,8 @@ type Report struct {
 	Certificates CertificateExpiry `json:"certs,omitzero"`
 }
 
-// ArbiterReport builds the gossip report of an arbiter, which is healthy as long as it runs.
+// ArbiterReport builds the gossip report of an arbiter (a node without mysqld), which is healthy as long as it runs.
+// connectsTo names the primary if the arbiter can connect to its SQL port although a replica cannot.
 func ArbiterReport(connectsTo string, now time.Time) Report {
 	return Report{
 		Arbiter:       true,
@@ -152,8 +153,9 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 	return r
 }
 
-// Describe returns the text that came with the report, or else renders its conditions. It renders nothing during a
-// rebuild, which Progress describes.
+// Describe returns the node's status line and the hint on how to fix its problem. It builds them from the report's
+// conditions, unless the report has finished text or comes from a release with different conditions. During a rebuild
+// it builds nothing either, because r.Progress describes the node then.
 func (r *Report) Describe() Description {
 	if !r.SameConditionTable() || r.Description != (Description{}) || r.Progress != nil {
 		return r.Description
@@ -179,9 +181,9 @@ func abbreviateQuotes(conditions []Condition, maxBytes int) []Condition {
 	return conditions
 }
 
-// prerendered returns a copy of the report for sidecars of another release, which cannot render this release's
-// conditions. Finished text replaces the outlook (what resilver will do next) and the long arguments of conditions, and
-// mere warnings are left out.
+// prerendered returns a copy of the report for sidecars of another release, which cannot turn this release's conditions
+// into text. The copy has the finished text in Description. To make room, it omits Outlook (what resilver will do next)
+// and the long arguments of conditions. It also omits the conditions that are only warnings.
 func (r Report) prerendered() Report {
 	r.Description = r.Describe()
 	r.Outlook = nil
@@ -207,7 +209,8 @@ var reportSizes = []struct {
 }
 
 // Variants yields ever shorter variants of the report. One must fit into a gossip packet, or the node appears
-// unreachable. Set prerender if some sidecar has a different condition table.
+// unreachable. Set prerender if some sidecar runs a release that defines different conditions. The variants then
+// contain the finished status text.
 func (r Report) Variants(prerender bool) iter.Seq[Report] {
 	return func(yield func(Report) bool) {
 		var variant Report
@@ -232,9 +235,10 @@ func (r Report) Variants(prerender bool) iter.Seq[Report] {
 	}
 }
 
-// yieldMinimal yields the last and shortest forms of the report r, starting from variant, which is r already shortened.
-// It drops text before it drops conditions, because other sidecars decide by the conditions. The final form has no
-// conditions, so only its class and reason convey the most severe one.
+// yieldMinimal yields the shortest forms of the gossip report r, for when no longer form fits into a packet. variant is
+// the shortest form that has been tried so far, and is shortened further. Text is dropped before conditions, because
+// other sidecars decide by the conditions. The final form has no conditions. Only its Class and Reason fields then
+// convey the most severe one.
 func (r Report) yieldMinimal(variant Report, yield func(Report) bool) {
 	mainOnly := r
 	mainOnly.Conditions = []Condition{State{Conditions: r.Conditions}.MainCondition()}
@@ -242,9 +246,9 @@ func (r Report) yieldMinimal(variant Report, yield func(Report) bool) {
 	summary := mainOnly.Describe()
 
 	variant.Outlook = nil
-	conditions := variant.Conditions // without the warnings that other releases must not see
+	keptConditions := variant.Conditions // not those of r: a prerendered variant omits warnings that other releases lack
 	variant.Conditions = nil
-	for _, c := range conditions {
+	for _, c := range keptConditions {
 		variant.Conditions = append(variant.Conditions, Condition{ID: c.ID, Since: c.Since})
 	}
 	if r.Readiness != nil {

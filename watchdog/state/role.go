@@ -206,8 +206,8 @@ func ConnectedReplicas(v View, obs Observation, maxAge time.Duration) (out []str
 }
 
 // RoleForRejoin returns this node's role for deciding whether it may be repointed to the recorded primary. verdict is
-// its role according to [RoleOf]. Unlike there, a read-only node counts as a replica of an available primary even if it
-// does not replicate from it yet.
+// its role according to [RoleOf]. In contrast to RoleOf, it counts a read-only node as a replica of the available
+// primary even before the node replicates from it.
 func (v View) RoleForRejoin(verdict RoleVerdict, maxAge time.Duration) RoleVerdict {
 	n := v.Nodes[v.Self]
 	switch {

@@ -72,12 +72,14 @@ func (p *PrimaryRecord) Stage() Stage {
 // can record a different primary.
 func (p *PrimaryRecord) ChangeInProgress() bool { return p.Stage() != "" && p.Stage() != StageDone }
 
-// PromotedByResilver reports whether a switchover or failover made this server the primary.
+// PromotedByResilver reports whether a switchover or failover made the recorded server the primary. After an aborted
+// role change, FromWasPromoted says whether an earlier one did.
 func (p *PrimaryRecord) PromotedByResilver() bool {
 	return p.Stage() != "" && (p.RoleChange.To == p.Node || p.RoleChange.FromWasPromoted)
 }
 
-// Condition returns the condition of a node that still has work to do in the role change.
+// Condition returns [FailingOver] or [SwitchingOver], with the names of the old and the new primary. A node has that
+// condition while it still has work to do in the role change.
 func (s *RoleChange) Condition() Condition {
 	if s.Failover != nil {
 		return Condition{ID: FailingOver, Source: s.From, Node: s.To}
@@ -88,6 +90,7 @@ func (s *RoleChange) Condition() Condition {
 // RequiredAcks returns how many replicas must acknowledge a commit if semi-sync is on.
 func (s *RoleChange) RequiredAcks() int { return requiredAcks(s.SemiSync) }
 
+// requiredAcks returns how many replicas must acknowledge a commit under these semi-sync settings. It is at least 1.
 func requiredAcks(semiSync map[string]string) int {
 	n, _ := strconv.Atoi(semiSync["wait_for_replica_count"]) // MariaDB has no such variable
 	return max(n, 1)

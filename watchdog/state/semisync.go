@@ -26,8 +26,9 @@ func (s SemiSync) TooFewReplicas() bool {
 	return s.On && !s.FellBackToAsync && !s.SkipsWait && s.Clients < s.RequiredAcks
 }
 
-// next returns w updated with the probe obs. The time starts again whenever a commit has been acknowledged, and is
-// cleared once commits are no longer blocked by semi-sync.
+// next returns w updated with the probe obs. w.since is the time since which commits have waited for a semi-sync
+// acknowledgement. It restarts whenever a commit has been acknowledged, and is cleared once semi-sync no longer blocks
+// commits.
 func (w ackWait) next(obs *Observation, now time.Time) ackWait {
 	sync := obs.SemiSync
 	active := obs.Writable() && sync.On && !sync.FellBackToAsync
@@ -115,7 +116,8 @@ func (v View) WhyUnprotected(maxAge time.Duration) string {
 	return ""
 }
 
-// setSourceSide returns the SQL statement that sets semi-sync on a source to value, ON or OFF.
+// setSourceSide returns the text of the SQL statement that turns semi-sync ON or OFF on a source, for use in a hint. It
+// runs nothing.
 func (r SemiSyncReport) setSourceSide(value string) string {
 	if r.OldNames {
 		return "SET GLOBAL rpl_semi_sync_master_enabled=" + value
@@ -123,7 +125,8 @@ func (r SemiSyncReport) setSourceSide(value string) string {
 	return "SET GLOBAL rpl_semi_sync_source_enabled=" + value
 }
 
-// enableReplicaSide returns the SQL statement that enables semi-sync on a replica.
+// enableReplicaSide returns the text of the SQL statement that enables semi-sync on a replica, for use in a hint. It
+// runs nothing.
 func (r SemiSyncReport) enableReplicaSide() string {
 	if r.OldNames {
 		return "SET GLOBAL rpl_semi_sync_slave_enabled=ON"
@@ -140,7 +143,7 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 		return w
 	}
 	var fixes []string
-	released := false
+	hasReleaseHint := false
 	managed := v.Primary.ManagedSemiSync()
 	for _, name := range v.NamesWhere(func(name string, _ NodeView) bool { return name != w.Node }) {
 		n := v.Nodes[name]
@@ -152,23 +155,23 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 		switch {
 		case why != "":
 			fixes = append(fixes, name+" "+why)
-		case fix != "" && !released:
+		case fix != "" && !hasReleaseHint:
 			fixes = slices.Insert(fixes, 0, fix)
-			released = true
+			hasReleaseHint = true
 		case fix == "":
 			fixes = append(fixes, name+" is connected: if it does not acknowledge, check its disk and network")
 		}
 	}
-	fixes = append(fixes, lastResort(managed, primary))
+	fixes = append(fixes, lastResortHint(managed, primary))
 
 	blocked := Writes{Node: w.Node, Blocked: true, Hint: strings.Join(fixes, ". "),
 		Reason: "commits on " + w.Node + " are waiting for a semi-sync acknowledgement"}
-	return blocked.alsoReporting(w)
+	return blocked.withProblemOf(w)
 }
 
-// lastResort returns the advice on how commits that wait for semi-sync can continue if no replica can acknowledge them.
-// managed is nil unless resilver manages semi-sync.
-func lastResort(managed *ManagedSemiSync, primary NodeView) string {
+// lastResortHint returns the advice on how commits that wait for semi-sync can continue if no replica can acknowledge
+// them. managed is nil unless resilver manages semi-sync.
+func lastResortHint(managed *ManagedSemiSync, primary NodeView) string {
 	noQuorum := fmt.Sprintf(". That needs a quorum of sidecars; without one, run `%s` on %s", primary.SemiSync.setSourceSide("OFF"), primary.Node)
 
 	switch {

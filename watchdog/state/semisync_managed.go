@@ -91,14 +91,17 @@ func (m *ManagedSemiSync) Active() (nodes []string) {
 	return nodes
 }
 
-// IsActive reports whether the node must acknowledge commits.
+// IsActive reports whether the node is one of the replicas that must acknowledge commits, and has not been told to
+// stop.
 func (m *ManagedSemiSync) IsActive(node string) bool {
 	a := m.Find(node)
 	return a != nil && !a.Leaving
 }
 
-// ReliesOnRelayLog reports whether the node's relay log may have the only other copy of an acknowledged commit, and must
-// be kept. m may be nil.
+// ReliesOnRelayLog reports whether the node's relay log must be kept, because it may have the only copy of an
+// acknowledged commit outside the primary. That applies to a replica that is being told to stop acknowledging
+// (Leaving). It also applies to one whose mysqld process is recorded as holding its acknowledged commits (ServerStart).
+// m may be nil.
 func (m *ManagedSemiSync) ReliesOnRelayLog(node string) bool {
 	if m == nil {
 		return false
@@ -114,14 +117,14 @@ func (m *ManagedSemiSync) Clone() *ManagedSemiSync {
 	return &clone
 }
 
-// Put adds or replaces a node's entry.
+// Put adds a node to the sorted list of replicas that may acknowledge commits, or replaces its entry there.
 func (m *ManagedSemiSync) Put(entry Acknowledger) {
 	m.Remove(entry.Node)
 	m.Acknowledgers = append(m.Acknowledgers, entry)
 	slices.SortFunc(m.Acknowledgers, func(a, b Acknowledger) int { return cmp.Compare(a.Node, b.Node) })
 }
 
-// Remove deletes a node's entry, if it has one.
+// Remove removes the node from the list of replicas that may acknowledge commits, if it is listed.
 func (m *ManagedSemiSync) Remove(node string) {
 	m.Acknowledgers = slices.DeleteFunc(m.Acknowledgers, func(a Acknowledger) bool { return a.Node == node })
 }

@@ -19,8 +19,10 @@ type Serving struct {
 	View        View
 }
 
-// Refreshed returns s updated with the node's current role, the progress of any rebuild, and what has happened since
-// s.Observation was made. failure is why the probes after s.Observation have failed, if they have.
+// Refreshed brings s up to date for a load balancer's health check, and returns the result. It sets the node's current
+// role, and adds the conditions of any running rebuild. It also adds a condition if the primary is read-only, if mysqld
+// has no free connection, or if the probe in s.Observation is too old. failure says why later probes have failed, and
+// is FailureNone if none has.
 func (s Serving) Refreshed(failure ProbeFailure, progress *Progress) Serving {
 	s.OwnRole = roleForWriters(s.View, s.Node, s.MaxAge, s.Observation.Writable())
 	s.State.Role = s.OwnRole.Role
@@ -41,15 +43,15 @@ func (s Serving) Refreshed(failure ProbeFailure, progress *Progress) Serving {
 	return s
 }
 
-// roleForWriters returns the node's role for deciding where load balancers send writes. writable is what the node's
-// last probe found, and replaces the value in its report. Unlike [RoleOf], it ignores replicas that are writable by
-// mistake, so that read_only=OFF on one replica does not stop all writes.
-func roleForWriters(v View, node string, maxAge time.Duration, writable bool) RoleVerdict {
+// roleForWriters returns the node's role for deciding where load balancers send writes. probedWritable comes from the
+// node's last probe, and replaces the Writable field of its report. Unlike [RoleOf], it ignores replicas that are
+// writable by mistake, so that read_only=OFF on one replica does not stop all writes.
+func roleForWriters(v View, node string, maxAge time.Duration, probedWritable bool) RoleVerdict {
 	nodes := maps.Clone(v.Nodes)
 	for name, n := range nodes {
 		switch {
 		case name == node:
-			n.Writable = writable
+			n.Writable = probedWritable
 		case n.Writable && v.Primary == nil && v.isLeaf(n):
 			n.Writable = false
 		}
@@ -125,7 +127,8 @@ func (s *Serving) DataDefect() string {
 	return ""
 }
 
-// receiverFault returns the I/O thread's fault, including its start time.
+// receiverFault returns the I/O thread's fault, including its start time, or the zero Condition. [Stalled] does not
+// count, because the thread is still running then.
 func (s *Serving) receiverFault() Condition {
 	return s.State.first(func(c Condition) bool { return c.Thread == receiver && c.ID != Stalled })
 }

@@ -34,9 +34,9 @@ type replicaGTIDs struct {
 	primary   gtidset.Set // empty if unknown
 }
 
-// next returns d updated with the probe obs. Once skipped transactions are found, they stay reported until a clone, or
-// until an operator replaces or promotes the server. They stay even if the gap is filled: a reconnect can fetch the
-// transactions late, and their old rows then overwrite newer ones.
+// next returns d, which detects transactions that a MySQL replica has skipped, updated with the probe obs. Skipped
+// transactions stay reported until a clone replaces the data, or an operator replaces or promotes the server. They stay
+// reported even if they arrive later: a reconnect can fetch them, and their old rows then overwrite newer ones.
 func (d skipDetector) next(obs *Observation, primary PrimaryFacts, now time.Time) skipDetector {
 	src := obs.Source()
 	promoted := src == nil && obs.Writable()
@@ -67,13 +67,14 @@ func (d skipDetector) next(obs *Observation, primary PrimaryFacts, now time.Time
 	return next
 }
 
-// search looks for skipped transactions in the GTID sets of one probe, and returns the updated detector. It watches a
-// sample of missing transactions, and takes a new sample once none of them is missing. They count as skipped once the
-// SQL thread has been past them for skippedAfter.
+// search looks for transactions that the replica has skipped without an error, and returns the updated detector. It
+// notes which transactions are missing at one probe (awaited), and watches them in later probes. Once none of them is
+// missing, it takes a new sample. If the SQL thread has been past them for skippedAfter, they count as skipped.
 func (d skipDetector) search(sets replicaGTIDs, src *SourceStatus, primary PrimaryFacts, now time.Time) skipDetector {
 	missing := sets.retrieved.Subtract(sets.executed)
 	if src.UUID == primary.Server {
-		// Only its own transactions: gaps in those of other servers may come from a dump, which has its own diagnosis.
+		// Gaps in the executed set count as missing too, but only among the transactions that the primary wrote. Gaps in
+		// those of other servers may come from a dump, which has its own diagnosis.
 		written := sets.primary.Subtract(NotWrittenOn(sets.primary, primary.Server))
 		missing = missing.Union(sets.executed.Gaps().Intersect(written))
 	}
@@ -83,9 +84,11 @@ func (d skipDetector) search(sets replicaGTIDs, src *SourceStatus, primary Prima
 		return skipDetector{awaited: missing, sampled: sets.retrieved.Union(sets.executed).Union(sets.primary)}
 	}
 
-	// A delayed applier owns nothing while it sleeps, and a session may execute a later GTID as an empty transaction.
+	// The SQL thread has overtaken the awaited transactions if it has applied one that came after the sample. That is
+	// no evidence on a delayed replica, whose SQL thread has nothing in gtid_owned while it sleeps. The later GTID must
+	// also have been retrieved, because a session may execute one as an empty transaction.
 	overtaken := src.Delay == 0 && !sets.retrieved.Intersect(sets.executed).Subset(d.sampled)
-	relayLogDone := src.Applier.awaitsRelayLog() && awaited.Subset(sets.retrieved)
+	relayLogDone := src.Applier.hasReadAllRelayLog() && awaited.Subset(sets.retrieved)
 	beingApplied := !awaited.Intersect(sets.owned).IsEmpty() || !awaited.Equal(d.awaited)
 
 	next := skipDetector{awaited: awaited, sampled: d.sampled, bypassedAt: d.bypassedAt}
@@ -108,8 +111,8 @@ func (d skipDetector) conditions() []Condition {
 	return []Condition{{ID: TransactionsSkipped, Quoted: OneLine(d.skipped.String())}}
 }
 
-// awaitsRelayLog reports whether the SQL thread has read the whole relay log. Only the name of its stage shows that,
-// because Exec_Source_Log_Pos stays behind after a skipped transaction. MySQL does not translate stage names.
-func (t *ThreadStatus) awaitsRelayLog() bool {
+// hasReadAllRelayLog reports whether the SQL thread has read the whole relay log. Only the text of the thread's state
+// shows that, because Exec_Source_Log_Pos stays behind after a skipped transaction. MySQL does not translate that text.
+func (t *ThreadStatus) hasReadAllRelayLog() bool {
 	return strings.Contains(t.State, "has read all relay log")
 }

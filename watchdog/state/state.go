@@ -117,7 +117,8 @@ func (s State) first(match func(Condition) bool) Condition {
 // Find returns the most severe condition with any of the traits in t, or the zero Condition.
 func (s State) Find(t Trait) Condition { return s.first(func(c Condition) bool { return c.Is(t) }) }
 
-// Is reports whether any condition has any of the traits in t.
+// Is reports whether any of the node's conditions has any of the traits in t. A trait is a property that several
+// conditions share, such as [Dead] or [DataFault].
 func (s State) Is(t Trait) bool { return s.Find(t).ID != "" }
 
 // Get returns the condition with this id, or the zero Condition.
@@ -135,13 +136,13 @@ func (s State) MainCondition() Condition {
 
 // Fault returns the most severe condition that stops or delays replication, or the zero Condition.
 func (s State) Fault() Condition {
-	return s.first(func(c Condition) bool { return c.ID.isFault() && !s.exemptFrom(c) })
+	return s.first(func(c Condition) bool { return c.ID.isFault() && !s.ignoresAsFault(c) })
 }
 
-// exemptFrom reports whether c is ignored when the node's class and remedy are chosen. That applies to a data fault on
-// the primary, which keeps serving and is never rebuilt. It also applies to a disk fault on a writable server without a
-// source, which has no replication for the fault to block.
-func (s State) exemptFrom(c Condition) bool {
+// ignoresAsFault reports whether the condition c is ignored when the node's fault and its remedy are determined. A data
+// fault on the primary is ignored, because the primary keeps serving and is never rebuilt. A disk fault on a writable
+// server without a source is ignored too, because there is no replication for it to block.
+func (s State) ignoresAsFault(c Condition) bool {
 	if s.Role == RolePrimary && c.Is(DataFault) {
 		return true
 	}
@@ -170,17 +171,18 @@ func (s State) DataDamage() Condition {
 	return s.first(func(c Condition) bool { return c.Is(DataFault) && c.Is(NeedsCopy) })
 }
 
-// Divergence returns a condition in which the node's data differs from its source's, possibly for an upstream
-// cause. It returns the zero Condition if there is none, or an operator has discarded the node's history.
+// Divergence returns the condition that says that the node's data differs from its source's. The cause may lie with the
+// source rather than with this node. It returns the zero Condition if there is none, or if an operator has discarded
+// the node's history.
 func (s State) Divergence() Condition {
 	if s.Has(DiscardedHistory) {
 		return Condition{}
 	}
-	return s.first(func(c Condition) bool { return c.Is(Diverged) && !s.exemptFrom(c) })
+	return s.first(func(c Condition) bool { return c.Is(Diverged) && !s.ignoresAsFault(c) })
 }
 
-// OnlyMissingData reports whether the node's known problems involve at most missing data, and no data that its
-// source lacks.
+// OnlyMissingData reports whether none of the node's known problems suggests that it has data which its source lacks.
+// The node may itself lack data. It is also true for a node without problems.
 func (s State) OnlyMissingData() bool {
 	return s.first(func(c Condition) bool { return c.ID.reason() != noReason && !c.Is(noExtraData) }).ID == ""
 }
@@ -201,10 +203,12 @@ const (
 	Yes
 )
 
-// Blockers returns the conditions that forbid any of the uses in u, most severe first.
+// Blockers returns the conditions that rule out using the node as u says, for example for reads or as a donor. The most
+// severe comes first. If s comes from gossip rather than a direct query, and that is not enough for u, [SecondHand] is
+// added.
 func (s State) Blockers(u Use) (blockers []Condition) {
 	for _, c := range s.Conditions {
-		if s.forbidden(c)&u != 0 {
+		if s.forbiddenUses(c)&u != 0 {
 			blockers = append(blockers, c)
 		}
 	}
@@ -214,9 +218,10 @@ func (s State) Blockers(u Use) (blockers []Condition) {
 	return blockers
 }
 
-// forbidden returns the uses that c forbids for this node. The primary is the source of truth, so it remains
-// a valid donor as long as its mysqld can serve a clone.
-func (s State) forbidden(c Condition) Use {
+// forbiddenUses returns the uses of this node, such as serving reads or being promoted, that the condition c rules out.
+// Fewer are ruled out on the primary. It is the source of truth, so it remains a valid donor as long as its mysqld can
+// serve a clone.
+func (s State) forbiddenUses(c Condition) Use {
 	forbids := c.ID.spec().forbids
 	switch {
 	case s.Role != RolePrimary, c.Is(Unresponsive | appliesToPrimary):
@@ -225,13 +230,14 @@ func (s State) forbidden(c Condition) Use {
 		return forbids & (CountAsServing | HoldOnlyCopy)
 	case c.Is(betweenRoles):
 		return forbids & HoldOnlyCopy
-	case s.exemptFrom(c):
+	case s.ignoresAsFault(c):
 		return forbids & (HoldOnlyCopy | Promote)
 	}
 	return forbids &^ Donate
 }
 
-// May says whether the node is eligible for all the uses in u.
+// May says whether the node may be used in all the ways in u, for example for reads or as a donor. It returns NotKnown
+// if the only obstacle is that the node's state is uncertain.
 func (s State) May(u Use) Eligibility {
 	blockers := s.Blockers(u)
 	switch {
@@ -243,7 +249,8 @@ func (s State) May(u Use) Eligibility {
 	return NotKnown
 }
 
-// WhyNot explains why [State.May] is not Yes, or returns "". The text never quotes a server.
+// WhyNot explains why the node may not be used as u says, for example for reads or as a donor. It returns "" if
+// [State.May] is Yes. The text never includes output from mysqld.
 func (s State) WhyNot(u Use) string {
 	if blockers := s.Blockers(u); len(blockers) > 0 {
 		return s.MessageFor(blockers[0])

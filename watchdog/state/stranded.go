@@ -12,9 +12,10 @@ type stranded struct {
 	source string // the former primary's node; empty: the replica is not stranded
 }
 
-// next returns s updated for this pass. It notes the source if that is a former primary which has not rejoined, and
-// forgets it once the replica has another source or none. That also works while this node's mysqld is down, because the
-// node's report keeps the last known source.
+// next returns s updated with the current gossip reports. s names this replica's source if that is a former primary
+// from which the replica was never repointed. The name is noted while the former primary has not rejoined, and is kept
+// until the replica has another source or none. That also works while this node's mysqld is down, because the node's
+// report keeps the last known source.
 func (s stranded) next(in *Inputs) stranded {
 	v := in.View
 	self := v.Nodes[v.Self]

@@ -31,9 +31,9 @@ func (h ThreadHolders) Describe() string {
 	return receiver + ", " + applier
 }
 
-// attribute sets By, in each condition of a stopped replication thread, to the purpose for which resilver keeps that
-// thread stopped. Otherwise an operator would appear to have stopped it.
-func (h ThreadHolders) attribute(conditions []Condition) {
+// markHeldThreads marks the conditions that are about a replication thread which resilver itself keeps stopped. It sets
+// their By field to the purpose, such as a scan. Otherwise an operator would appear to have stopped the thread.
+func (h ThreadHolders) markHeldThreads(conditions []Condition) {
 	holders := map[ID]string{
 		ReceiverStopped: h.Receiver,
 		ApplierStopped:  h.Applier,
@@ -46,7 +46,8 @@ func (h ThreadHolders) attribute(conditions []Condition) {
 	}
 }
 
-// isHeldThread reports whether c is about a replication thread that resilver itself keeps stopped.
+// isHeldThread reports whether c is about a replication thread that resilver itself keeps stopped. c.By then names the
+// purpose, such as a scan.
 func (c Condition) isHeldThread() bool {
 	return c.By != "" && (c.ID == ReceiverStopped || c.ID == ApplierStopped || c.ID == ThreadsStopped)
 }

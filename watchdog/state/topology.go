@@ -9,7 +9,9 @@ import (
 // This file detects servers that are out of place in the replication topology. In case of doubt it reports no
 // condition, so that resilver takes no action.
 
-// topologyConditions returns at most one condition, which says how this node is out of place.
+// topologyConditions returns a condition if this node is neither the recorded primary nor a proper replica of it.
+// Examples are a former primary that is still writable, and a replica that needs repointing. It returns at most one
+// condition, and none without a quorum.
 func (m *Memory) topologyConditions(in *Inputs, role Role, now time.Time) []Condition {
 	v := in.View
 	obs := &in.Current
@@ -21,7 +23,7 @@ func (m *Memory) topologyConditions(in *Inputs, role Role, now time.Time) []Cond
 	if obs.Writable() {
 		c = v.writableFormerPrimary(in.Cluster, obs, m.promotion.isSuperseded(in.Cluster), in.MaxReportAge)
 	} else {
-		c = v.leftBehind(in.Cluster, obs, m.stranded, now.Sub(m.replication.faultSince.Time), in.MaxReportAge)
+		c = v.repointCondition(in.Cluster, obs, m.stranded, now.Sub(m.replication.faultSince.Time), in.MaxReportAge)
 	}
 	if c.ID == "" {
 		c = v.outsideTopology(obs, in.MaxReportAge)
@@ -65,7 +67,7 @@ func (v View) outsideTopology(obs *Observation, maxAge time.Duration) Condition 
 	c := Condition{Node: v.Primary.Node}
 	src := obs.Source()
 	if src == nil {
-		hasData := obs.Executed != "" // an empty server needs provisioning instead
+		hasData := obs.Executed != "" // an empty server needs its first clone instead
 		if len(obs.Sources) == 0 && !obs.Writable() && hasData {
 			c.ID = Unattached
 		}
@@ -100,10 +102,10 @@ func (v View) chainRoot(n NodeView) (NodeView, bool) {
 // when an operator accepted another node as the primary.
 //
 // The recorded primary must be up and writable. It need not have replicas, which may be down or still point
-// here. A server that a statement made writable counts as being promoted and is left alone, unless superseded
-// says that another server has become the primary since.
-func (v View) writableFormerPrimary(cluster ClusterRecord, obs *Observation, superseded bool, maxAge time.Duration) Condition {
-	beingPromoted := obs.MadeWritable && !superseded
+// here. A server that a statement made writable counts as being promoted and is left alone. The exception is
+// isSuperseded, which means that another server has become the primary since that statement.
+func (v View) writableFormerPrimary(cluster ClusterRecord, obs *Observation, isSuperseded bool, maxAge time.Duration) Condition {
+	beingPromoted := obs.MadeWritable && !isSuperseded
 	if beingPromoted || !wasReplaced(v, cluster, obs) || len(obs.Sources) > 1 {
 		return Condition{}
 	}
@@ -127,7 +129,8 @@ func (v View) writableFormerPrimary(cluster ClusterRecord, obs *Observation, sup
 	return Condition{ID: RestartedWritable, Node: primary.Node}.withDialect(obs)
 }
 
-// wasReplaced reports whether this server is a former primary and another node is the recorded one.
+// wasReplaced reports whether this node's server is a former primary, and another node is now the recorded primary.
+// cluster.Rejoined identifies a former primary whose server UUID has changed in a rebuild.
 func wasReplaced(v View, cluster ClusterRecord, obs *Observation) bool {
 	primary := cluster.Primary
 	if primary == nil || primary.Node == v.Self {
@@ -139,10 +142,11 @@ func wasReplaced(v View, cluster ClusterRecord, obs *Observation) bool {
 	return slices.Contains(cluster.FormerPrimaries, obs.ServerUUID) || cluster.Rejoined
 }
 
-// leftBehind returns the condition that says why this read-only server should be repointed to the primary. The ID is
-// empty if it should not be. That includes a working replication chain, which is presumably intended, and replication
-// that an operator has stopped.
-func (v View) leftBehind(cluster ClusterRecord, obs *Observation, stuck stranded, faultAge, maxAge time.Duration) Condition {
+// repointCondition returns the condition that says why this read-only server should be repointed to the primary. The ID
+// is empty if it should not be repointed. A working replication chain is presumably intended, so it is left alone. So
+// is replication that an operator has stopped. strandedAt names the former primary, if any, from which this replica was
+// never repointed.
+func (v View) repointCondition(cluster ClusterRecord, obs *Observation, strandedAt stranded, faultAge, maxAge time.Duration) Condition {
 	if len(obs.Sources) > 1 || !v.PrimaryAvailable(maxAge) {
 		return Condition{}
 	}
@@ -161,7 +165,7 @@ func (v View) leftBehind(cluster ClusterRecord, obs *Observation, stuck stranded
 		return Condition{}
 	}
 
-	c := v.sourceCondition(cluster, src, stuck, maxAge)
+	c := v.sourceCondition(cluster, src, strandedAt, maxAge)
 	if c.ID != Detached && !obs.NeverStarted() && src.StoppedByOperator(faultAge) {
 		return Condition{}
 	}
@@ -169,8 +173,9 @@ func (v View) leftBehind(cluster ClusterRecord, obs *Observation, stuck stranded
 }
 
 // sourceCondition returns the condition that says why this replica can expect nothing more from its source, and needs
-// repointing. The ID is empty if the source is usable, or may merely be unreachable from here.
-func (v View) sourceCondition(cluster ClusterRecord, src *SourceStatus, stuck stranded, maxAge time.Duration) Condition {
+// repointing. The ID is empty if the source is usable, or may merely be unreachable from here. strandedAt names the
+// former primary, if any, from which this replica was never repointed.
+func (v View) sourceCondition(cluster ClusterRecord, src *SourceStatus, strandedAt stranded, maxAge time.Duration) Condition {
 	source, isMember := sourceOf(v, v.Nodes[v.Self])
 	receiving := src.Receiver.Running == ThreadRunning
 	wasPrimary := slices.Contains(cluster.FormerPrimaries, src.UUID)
@@ -191,7 +196,7 @@ func (v View) sourceCondition(cluster ClusterRecord, src *SourceStatus, stuck st
 		}
 	case !receiving && source.isDown(maxAge):
 		c.ID = Orphaned
-	case wasPrimary && source.readOnlyWithoutSource(maxAge), source.Node == stuck.source:
+	case wasPrimary && source.readOnlyWithoutSource(maxAge), source.Node == strandedAt.source:
 		c.ID = SourceDemoted
 	}
 	return c
@@ -218,7 +223,11 @@ func (v View) classifyPromotion(n NodeView, maxAge time.Duration) ID {
 	return SecondWriter
 }
 
-// replacesPrimary reports whether the externally promoted node n should become the recorded primary.
+// replacesPrimary reports whether the node n, which was promoted from outside resilver, should become the recorded
+// primary. While the recorded primary is available, n replaces it only if all replicas have moved to n, or if n was
+// promoted during a restart of the primary. Otherwise it is enough that n has a replica. Without one, n must not have
+// been made writable long before the primary failed. It must also be the only reachable server, or the primary must
+// have been down for takeoverDelay without a working replica.
 func (v View) replacesPrimary(n NodeView, maxAge time.Duration) bool {
 	primary := v.Nodes[v.Primary.Node]
 	hasReplicas := len(v.liveReplicas(n, maxAge)) > 0

@@ -24,8 +24,8 @@ const (
 	ValueReadOnlyOrigin ProbeValue = "whether a statement has set read_only"
 )
 
-// PurgedBeyond returns the transactions that a replica with this set needs, and that are no longer in the server's
-// binary logs.
+// PurgedBeyond returns the transactions that the observed server has purged from its binary logs, and that a replica
+// still needs. The argument is the replica's executed GTID set.
 func (o *Observation) PurgedBeyond(executed string) (string, error) {
 	if reason, unread := o.Unread[ValuePurged]; unread {
 		return "", errors.New("the source's purged GTIDs are unknown: " + reason)

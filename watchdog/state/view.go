@@ -28,8 +28,8 @@ type NodeView struct {
 	HasReport bool          // at least one report has arrived
 }
 
-// Fresh reports whether the node is alive and its report no older than max.
-func (n *NodeView) Fresh(max time.Duration) bool { return n.Alive && n.HasReport && n.Age <= max }
+// Fresh reports whether the node is alive in gossip and its report is no older than maxAge.
+func (n *NodeView) Fresh(maxAge time.Duration) bool { return n.Alive && n.HasReport && n.Age <= maxAge }
 
 // View is the cluster as this sidecar sees it, its own node included.
 type View struct {
@@ -43,7 +43,7 @@ type View struct {
 	Primary *PrimaryRecord
 }
 
-// Member returns a node of either kind, or the zero NodeView if it is unknown.
+// Member returns the data node or arbiter with this name, or the zero NodeView if it is unknown.
 func (v View) Member(name string) NodeView {
 	if arbiter, ok := v.Arbiters[name]; ok {
 		return arbiter
@@ -51,7 +51,7 @@ func (v View) Member(name string) NodeView {
 	return v.Nodes[name]
 }
 
-// Members returns the nodes of both kinds.
+// Members returns all data nodes and arbiters, by name.
 func (v View) Members() map[string]NodeView {
 	members := make(map[string]NodeView, len(v.Nodes)+len(v.Arbiters))
 	maps.Copy(members, v.Nodes)

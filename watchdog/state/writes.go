@@ -57,7 +57,7 @@ func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
 		}
 	}
 	if len(writers) == 0 {
-		w := v.noWrites(cluster, maxAge)
+		w := v.explainNoWrites(cluster, maxAge)
 		w.Unknown = v.mayTakeWrites(cluster, maxAge)
 		return w
 	}
@@ -78,13 +78,14 @@ func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
 		w.Hint = v.SecondWriterHint(other, maxAge)
 	}
 	if impaired.Node == w.Node {
-		return impaired.alsoReporting(w)
+		return impaired.withProblemOf(w)
 	}
 	return v.withBlockedCommits(w, maxAge)
 }
 
-// alsoReporting appends the problem of other to w, if it has one.
-func (w Writes) alsoReporting(other Writes) Writes {
+// withProblemOf returns w with other.Reason and other.Hint appended to its own. If other.Reason is empty, it returns w
+// unchanged.
+func (w Writes) withProblemOf(other Writes) Writes {
 	if other.Reason != "" {
 		w.Reason += "; " + other.Reason
 		w.Hint += ". Also: " + other.Hint
@@ -103,7 +104,9 @@ func (v View) isolatedPrimary(cluster ClusterRecord, maxAge time.Duration) bool 
 	return !cluster.Quorum || self.ReportedState().Has(Fenced) && v.whyNoFailover(maxAge).ID == ""
 }
 
-// SecondWriterHint returns the fix for a node that is writable in addition to the primary.
+// SecondWriterHint returns the fix for a node that is writable in addition to the primary: set it read-only. If the
+// node was promoted or has replicas, the hint also offers to accept it as the primary. Setting the condition's Object
+// adds that offer.
 func (v View) SecondWriterHint(n NodeView, maxAge time.Duration) string {
 	c := Condition{ID: SecondWriter}
 	if n.Promoted || len(v.liveReplicas(n, maxAge)) > 0 {
@@ -117,8 +120,8 @@ func acceptHint(node string) string {
 	return "run `resilver accept --role-only " + quote.Shell(node) + "`"
 }
 
-// noWrites explains why no node receives writes, and how to get a primary.
-func (v View) noWrites(cluster ClusterRecord, maxAge time.Duration) Writes {
+// explainNoWrites explains why no node receives writes, and how to get a primary.
+func (v View) explainNoWrites(cluster ClusterRecord, maxAge time.Duration) Writes {
 	writable := v.NamesWhere(func(_ string, n NodeView) bool { return v.isWritableRoot(n, maxAge) })
 	readOnlySources := v.NamesWhere(func(_ string, n NodeView) bool {
 		return !v.Primary.Matches(n) && n.readOnlyWithoutSource(maxAge) && len(v.liveReplicas(n, maxAge)) > 0
@@ -130,36 +133,37 @@ func (v View) noWrites(cluster ClusterRecord, maxAge time.Duration) Writes {
 	if c := v.whyNoFailover(maxAge); c.ID != "" {
 		return Writes{Reason: c.Message(), Hint: c.Hint()}
 	}
-	if w := v.pendingWritable(maxAge); w.Reason != "" {
+	if w := v.explainPrimaryNotYetWritable(maxAge); w.Reason != "" {
 		return w
 	}
 	return v.explainFailedPrimary(writable, readOnlySources, cluster, maxAge)
 }
 
-// explainUnknownPrimary explains why no node receives writes in a cluster without a recorded primary. writable lists
-// the writable nodes that do not replicate, and readOnlySources the read-only nodes that have replicas but no source.
-func (v View) explainUnknownPrimary(writable, readOnlySources []string, maxAge time.Duration) Writes {
+// explainUnknownPrimary explains why no node receives writes in a cluster without a recorded primary. writableNodes are
+// the nodes that are writable and do not replicate. readOnlySources are the read-only nodes that have replicas but no
+// source.
+func (v View) explainUnknownPrimary(writableNodes, readOnlySources []string, maxAge time.Duration) Writes {
 	switch {
-	case len(writable) > 1:
+	case len(writableNodes) > 1:
 		return Writes{
-			Reason: strings.Join(writable, " and ") + " are writable (risk of split brain), and the primary is unknown",
+			Reason: strings.Join(writableNodes, " and ") + " are writable (risk of split brain), and the primary is unknown",
 			Hint:   "run `SET GLOBAL read_only=ON` on every node except the primary",
 		}
-	case len(writable) == 0 && len(readOnlySources) == 1:
+	case len(writableNodes) == 0 && len(readOnlySources) == 1:
 		return Writes{
 			Reason: "the primary is unknown; " + readOnlySources[0] + " has replicas, but is read-only",
 			Hint:   "run `resilver open` on " + readOnlySources[0],
 		}
-	case v.isNew(maxAge):
+	case v.isNewCluster(maxAge):
 		return Writes{Reason: "the cluster is new, and has no primary yet", Starting: true}
 	}
 	return Writes{Reason: "the primary is unknown", Hint: "run `resilver plan` on a replica to see why"}
 }
 
-// explainFailedPrimary explains why the recorded primary receives no writes, and how to restore or replace it. writable
-// lists the writable nodes that do not replicate, and readOnlySources the other read-only nodes that have replicas but
-// no source.
-func (v View) explainFailedPrimary(writable, readOnlySources []string, cluster ClusterRecord, maxAge time.Duration) Writes {
+// explainFailedPrimary explains why the recorded primary receives no writes, and how to restore or replace it.
+// writableNodes are the nodes that are writable and do not replicate. readOnlySources are the nodes, other than the
+// primary, that are read-only and have replicas but no source.
+func (v View) explainFailedPrimary(writableNodes, readOnlySources []string, cluster ClusterRecord, maxAge time.Duration) Writes {
 	w := Writes{Reason: fmt.Sprintf("the primary %s %s", v.Primary.Node, v.primaryProblem(cluster, maxAge))}
 
 	// A former primary lacks the current one's writes, so do not suggest it while the current one may return.
@@ -173,12 +177,12 @@ func (v View) explainFailedPrimary(writable, readOnlySources []string, cluster C
 		w.Reason += fmt.Sprintf("; %s has replicas, but is read-only", readOnlySources[0])
 		w.Hint = "run `SET GLOBAL read_only=OFF` on " + readOnlySources[0]
 		return w
-	case len(writable) == 1:
-		w.Reason += fmt.Sprintf("; %s is writable, but %s", writable[0], v.whyNotAccepted(v.Nodes[writable[0]], maxAge))
-		w.Hint = acceptHint(writable[0]) + " on any node if that server has the right data"
-	case len(writable) > 1:
-		w.Reason += "; " + strings.Join(writable, " and ") + " are writable"
-		w.Hint = acceptHint(writable[0]) + " on any node, or name whichever of them has the right data"
+	case len(writableNodes) == 1:
+		w.Reason += fmt.Sprintf("; %s is writable, but %s", writableNodes[0], v.whyNotAccepted(v.Nodes[writableNodes[0]], maxAge))
+		w.Hint = acceptHint(writableNodes[0]) + " on any node if that server has the right data"
+	case len(writableNodes) > 1:
+		w.Reason += "; " + strings.Join(writableNodes, " and ") + " are writable"
+		w.Hint = acceptHint(writableNodes[0]) + " on any node, or name whichever of them has the right data"
 		return w
 	default:
 		w.Hint = v.replacePrimaryHint(cluster, maxAge)
@@ -190,17 +194,18 @@ func (v View) explainFailedPrimary(writable, readOnlySources []string, cluster C
 	return w
 }
 
-// isNew reports whether every node is in its first start. A node without a fresh report may have data.
-func (v View) isNew(maxAge time.Duration) bool {
+// isNewCluster reports whether the cluster is being set up: every node has no data yet, or is a container that starts
+// for the first time. It is false if any node lacks a fresh report, because that node may have data.
+func (v View) isNewCluster(maxAge time.Duration) bool {
 	mayHaveData := v.NamesWhere(func(_ string, n NodeView) bool {
 		return !n.Fresh(maxAge) || !n.NoData && !n.ReportedState().Has(Starting)
 	})
 	return len(v.Nodes) > 0 && len(mayHaveData) == 0
 }
 
-// pendingWritable explains what the primary's sidecar is waiting for before it makes mysqld writable. The
-// result is zero if nothing is pending.
-func (v View) pendingWritable(maxAge time.Duration) Writes {
+// explainPrimaryNotYetWritable explains what the primary's sidecar is waiting for before it makes mysqld writable. The
+// result is zero if it waits for nothing.
+func (v View) explainPrimaryNotYetWritable(maxAge time.Duration) Writes {
 	n := v.Nodes[v.Primary.Node]
 	if n.Fresh(maxAge) {
 		reported := n.ReportedState()

@@ -81,7 +81,7 @@ func (v View) mayTakeWrites(cluster ClusterRecord, maxAge time.Duration) bool {
 	if !cluster.Quorum && v.Primary.Node != v.Self { // the others may have a primary
 		return true
 	}
-	if v.Primary.Stage() == StageLeaseExpiring || v.whyNoFailover(maxAge).ID != "" { // the sidecars have probed it
+	if v.Primary.Stage() == StageLeaseExpiring || v.whyNoFailover(maxAge).ID != "" { // a failover has begun or is blocked, so the sidecars have probed the primary
 		return false
 	}
 
@@ -150,26 +150,26 @@ func (v View) replacePrimaryHint(cluster ClusterRecord, maxAge time.Duration) st
 		return "restore the network and start the other sidecars; a failover needs a quorum of them"
 	}
 
-	down := "wait for the automatic failover, which starts after " + FormatDuration(v.Primary.Lease.FailoverAfter) + " without a response"
-	running := "stop mysqld on " + name + " to cause a failover; there is none while it responds"
+	hintIfDown := "wait for the automatic failover, which starts after " + FormatDuration(v.Primary.Lease.FailoverAfter) + " without a response"
+	hintIfRunning := "stop mysqld on " + name + " to cause a failover; there is none while it responds"
 	if managed := v.Primary.SemiSync; managed != nil && !managed.Protected() {
-		down = "run `resilver switch` on a replica; automatic failover is suspended, because semi-sync did not protect the last commits"
+		hintIfDown = "run `resilver switch` on a replica; automatic failover is suspended, because semi-sync did not protect the last commits"
 	}
 	if cluster.Paused {
-		down = "run `resilver switch` on a replica, because a pause holds the automatic failover"
-		running = "stop mysqld on " + name + " and " + down
+		hintIfDown = "run `resilver switch` on a replica, because a pause holds the automatic failover"
+		hintIfRunning = "stop mysqld on " + name + " and " + hintIfDown
 	}
 
 	switch v.primaryOutage(cluster, maxAge) {
 	case outageRemoved, outageHostDown, outageServerDown:
-		return down
+		return hintIfDown
 	case outageSocketLost:
 		return "run `" + ForceCommand + "` on any node to promote a replica"
 	case outageOtherServer:
-		return "to keep the replicas' data, " + running + ". To keep that of " + name + " instead, as after a restore, " +
+		return "to keep the replicas' data, " + hintIfRunning + ". To keep that of " + name + " instead, as after a restore, " +
 			"run `SET GLOBAL read_only=OFF` on " + name + ", then `resilver accept " + quote.Shell(name) + "`"
 	case outageReplica:
 		return "finish the manual promotion (docs/failover.md), then " + acceptHint("NODE") + " on any node"
 	}
-	return running
+	return hintIfRunning
 }
