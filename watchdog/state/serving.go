@@ -160,4 +160,5 @@ func (s *Serving) Lag() Lag {
 	return worst
 }
 
+// age returns how long ago the probe in s.Observation was made.
 func (s *Serving) age() time.Duration { return s.Now.Sub(s.Observation.At) }
