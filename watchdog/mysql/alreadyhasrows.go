@@ -11,11 +11,13 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// AlreadyHasRows reports whether the transaction on which the applier has stopped conflicts with this server's rows
-// only in two ways: a row already has the values that the transaction would write, or a row that it would delete is
-// already gone. True does not mean that the transaction has been applied: other rows may still lack its changes. The
-// result is false if the applier did not stop on a row error, or if not all of the transaction can be checked. JSON
-// columns are not compared, because the binary log stores them in a format of its own.
+// AlreadyHasRows examines the transaction on which the applier has stopped. It reports whether each of that
+// transaction's conflicts with this server's rows is of one of two kinds. Either a row already has the values that the
+// transaction would write, or a row that it would delete is already gone.
+//
+// True does not mean that the transaction has been applied: other rows may still lack its changes. The result is false
+// if the applier did not stop on a row error, or if part of the transaction cannot be checked. JSON columns are not
+// compared, because the binary log stores them in a format of its own.
 func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	return inSession(ctx, s, func(ss *session) (bool, error) {
 		tx := restoreTx{ss: ss}
@@ -67,8 +69,9 @@ func (st *tableExpectations) changesAreCompatible(ctx context.Context, ss *sessi
 	return !hasConflict, rows.err()
 }
 
-// compatibilityQueries returns the queries that check one insert or update. Their column "fits" is false in each row
-// that conflicts with the change.
+// compatibilityQueries returns the queries that test whether the table's current rows conflict with one insert or
+// update from the binary log. The column "fits" of a result is false if the row to update is missing, or if a different
+// row already has one of the new unique key values.
 func (st *tableExpectations) compatibilityQueries(change rowlog.Change) ([]string, error) {
 	var queries []string
 	var isSameRow string // the SQL condition for the only row that may have the new values of the unique keys

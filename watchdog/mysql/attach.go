@@ -51,8 +51,9 @@ func (mySQL) resetSource(ctx context.Context, ss *session) error {
 	return ss.exec(ctx, slowTimeout, "reset replica", "RESET REPLICA ALL")
 }
 
-// Attach replaces any replication configuration with source, positioned by GTID, and starts replication. Success does
-// not mean that the threads keep running; the caller must observe the server for that.
+// Attach replaces any existing replication configuration with the given one, and starts replication with GTID
+// positioning. Success does not mean that the replication threads keep running; the caller must check their status
+// afterwards.
 func (s *Server) Attach(ctx context.Context, source SourceConfig) error {
 	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
 		if err := ss.configureSource(ctx, source); err != nil {
@@ -62,10 +63,10 @@ func (s *Server) Attach(ctx context.Context, source SourceConfig) error {
 	})
 }
 
-// ReplicateFrom replaces any replication configuration with source and starts replication, as [Server.Attach] does. It
-// is meant for the live server, and fails unless that is read-only. Replication continues after all transactions that
-// the server has executed. On MariaDB that requires updating gtid_slave_pos, which is out of date if the server has
-// written transactions itself.
+// ReplicateFrom replaces any existing replication configuration with the given one, and starts replication. Unlike
+// [Server.Attach], it is meant for the live server, and fails unless that is read-only. Replication continues after all
+// transactions that the server has executed. On MariaDB that requires updating gtid_slave_pos, which is out of date if
+// the server has written transactions itself.
 func (s *Server) ReplicateFrom(ctx context.Context, source SourceConfig) error {
 	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
 		if err := ss.requireReadOnly(ctx); err != nil {
@@ -91,7 +92,8 @@ const (
 	errnoMasterInfo = 1201 // ER_MASTER_INFO: the server cannot load a connection's metadata
 )
 
-// configureSource replaces any replication configuration with source, and leaves the threads stopped.
+// configureSource replaces any existing replication configuration with the given one, and leaves the replication
+// threads stopped.
 func (ss *session) configureSource(ctx context.Context, source SourceConfig) error {
 	if source.Host == "" || source.Port <= 0 || source.User == "" {
 		return errors.New("configure replication: host, port and user are required")

@@ -34,10 +34,10 @@ func (b Blocker) String() string {
 	return fmt.Sprintf("%s: %s, for %s%s", b.Session, b.Activity, b.Age.Round(time.Second), suffix)
 }
 
-// Blockers lists the sessions that an operator must deal with before [Server.TakeOffline]: backups, and blocking
-// sessions that going offline would not disconnect. It lists only those that have been active for longRunningAge.
-// Servers do not report the age of a lock, so it polls for that long if such a session holds one. It never lists
-// resilver's account, replication threads or the event scheduler.
+// Blockers lists the sessions that an operator must deal with before [Server.TakeOffline]. These are backups, and
+// blocking sessions that going offline would not disconnect. It lists only those that have been active for
+// longRunningAge. Servers do not report how long a lock has been held, so Blockers measures that by polling, which can
+// take longRunningAge or more. It never lists resilver's account, replication threads or the event scheduler.
 //
 // If the server refuses to show its sessions, Blockers returns none, because that error would be permanent.
 func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
@@ -81,7 +81,8 @@ type blockerTracker struct {
 	firstSeen map[string]time.Time // by Blocker.lockKey
 }
 
-// poll lists all current blockers in a new session. A lock's age is at least the time since a poll first saw it.
+// poll returns the client sessions that currently block taking the server offline. The server does not report how long
+// a lock has been held. A lock holder's Age is therefore raised to the time since a poll first saw the lock.
 func (t *blockerTracker) poll(ctx context.Context) ([]Blocker, error) {
 	now := time.Now()
 	blockers, err := inSession(ctx, t.server, func(ss *session) ([]Blocker, error) {

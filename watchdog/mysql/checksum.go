@@ -64,7 +64,8 @@ func (ss *session) checkCanCompare(ctx context.Context) error {
 // the server is writable.
 //
 // On MySQL, a transaction that commits while the snapshot is taken may be in the snapshot but not yet in the reported
-// position (2 of 40 snapshots at 150 commits a second, on 9.7.4). Callers must therefore confirm a difference.
+// GTID position (2 of 40 snapshots at 150 commits a second, on 9.7.4). If a checksum differs from another server's,
+// callers must therefore compare that chunk again before they report it.
 func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (result model.Checksums, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -107,9 +108,10 @@ func (ss *session) beginChecksumSnapshot(ctx context.Context, allowLaterPosition
 	return ss.version.positionCoveringSnapshot(ctx, ss)
 }
 
-// checksumRanges appends the chunks of the requested ranges to result, until the time is up or the rows that were
-// requested with them exceed batchTargetBytes. A table that no longer exists counts as done. Once it has made progress,
-// an error only ends the batch early and is not returned.
+// checksumRanges splits the requested key ranges into chunks, and appends their checksums to result. It stops when the
+// time is up. If the request also asks for the rows themselves, it stops once they exceed batchTargetBytes. A table
+// that no longer exists counts as done. An error is returned only if nothing has been read yet or ctx has ended;
+// otherwise it just ends the batch early.
 func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumRequest, result *model.Checksums) error {
 	budget := maxSnapshotAge
 	if request.MaxSeconds > 0 {
@@ -159,9 +161,9 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 		}
 		result.RangesDone = i + 1
 
-		// The deadline keeps the snapshot short, so that fewer chunks have to be read twice. For tiny tables, reading
-		// them twice costs less than reading the remaining layouts again in another request. Their time therefore does
-		// not count against the deadline.
+		// The deadline keeps the snapshot short, so that fewer chunks change meanwhile and must be compared again.
+		// Comparing a tiny table again costs less than rereading the remaining layouts in another request. The time
+		// spent on tiny tables therefore does not count against the deadline.
 		if added := result.Chunks[chunksBefore:]; len(added) == 1 && added[0].Rows <= tinyRangeRows {
 			deadline = deadline.Add(time.Since(started))
 		}
@@ -275,9 +277,9 @@ func (ss *session) checksumChunk(ctx context.Context, timeout time.Duration, lay
 	return layout.checksum(after, upto, query)
 }
 
-// checksum returns the chunk for the rows with after < key <= upto, with their number and the sum of their hashes. It
-// runs its SELECT through query. The hashes are added because with XOR, two changes of the same kind would cancel each
-// other.
+// checksum counts the rows in the range after < key <= upto, and adds up their hashes. It returns both results in a
+// Chunk. The query function runs the SELECT. The hashes are added because with XOR, two changes of the same kind would
+// cancel each other.
 func (l *tableLayout) checksum(after, upto model.Key, query func(what, text string) (resultSet, error)) (model.Chunk, error) {
 	chunk := model.Chunk{
 		TableName:       l.TableName,
@@ -301,8 +303,9 @@ func (l *tableLayout) checksum(after, upto model.Key, query func(what, text stri
 	return chunk, rows[0].err()
 }
 
-// randomChunkStart returns a key, or a prefix of one, after which a randomly chosen chunk begins. Nil means the start of
-// the table. If the first key column is numeric, the chunk can begin anywhere. Otherwise it is the first or the last one.
+// randomChunkStart picks a random chunk of a table, and returns the key (or key prefix) after which that chunk begins.
+// Nil means the start of the table. If the first key column is numeric, the chunk can begin anywhere. With other keys,
+// only the table's first or last chunk is picked.
 func (ss *session) randomChunkStart(ctx context.Context, layout *tableLayout) (model.Key, error) {
 	if len(layout.key) == 0 {
 		return nil, nil

@@ -29,7 +29,8 @@ func (ss *session) newLayoutReader(hash string) *layoutReader {
 	return &layoutReader{ss: ss, hash: hash, layouts: map[model.TableName]*tableLayout{}}
 }
 
-// read returns a table's layout, or errNoTable. upcoming are the tables that the caller needs next, including this one.
+// read returns a table's layout (its columns and primary key), or errNoTable. The upcoming list names this table and
+// those that the caller needs next, so that their layouts can be read in one batch and cached.
 func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming []model.TableName) (*tableLayout, error) {
 	if _, tried := r.layouts[table]; !tried {
 		if err := r.readBatch(ctx, table.Schema, upcoming); err != nil {
@@ -40,14 +41,16 @@ func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming
 		return layout, nil
 	}
 
-	// Only the server knows whether a name in another case is the same table, so a batch cannot prove absence.
+	// A table that the batch did not find may still exist, with its name in different letter case. Only the server
+	// knows whether that is the same table, so ask for this one alone.
 	layout, err := r.ss.readLayout(ctx, table, r.hash)
 	r.layouts[table] = layout
 	return layout, err
 }
 
-// readBatch reads and caches the layouts of the tables at the start of upcoming that are in schema, up to
-// maxLayoutBatch. It does nothing if there are fewer than minLayoutBatch of them.
+// readBatch reads the layouts (columns and primary keys) of several tables of one schema at once, and caches them. It
+// takes tables from the front of the upcoming list until it meets another schema or has maxLayoutBatch tables. It does
+// nothing if that gives fewer than minLayoutBatch tables.
 func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []model.TableName) error {
 	var names []string
 	for _, t := range upcoming {
@@ -70,25 +73,27 @@ func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []
 		table := model.TableName{Schema: schema, Table: name}
 		layout, err := definitions[name].buildLayout(table, r.hash)
 		if err != nil {
-			layout = nil // read tries this table alone, so that its error does not affect the others
+			layout = nil // r.read retries this table alone, so that its error does not affect the others
 		}
 		r.layouts[table] = layout
 	}
 	return nil
 }
 
-// reuseOrReadLayout returns last if that is the layout for this table and hash function. Otherwise it reads the layout
-// from the server. last may be nil.
-func (ss *session) reuseOrReadLayout(ctx context.Context, last *tableLayout, table model.TableName,
+// reuseOrReadLayout returns a table's layout (its columns and primary key) for the named hash function. It reuses the
+// cached layout if that is for the same table and function, and otherwise asks the server. The cached layout may be
+// nil.
+func (ss *session) reuseOrReadLayout(ctx context.Context, cached *tableLayout, table model.TableName,
 	hash string,
 ) (*tableLayout, error) {
-	if last != nil && last.TableName == table && last.hash == hash {
-		return last, nil
+	if cached != nil && cached.TableName == table && cached.hash == hash {
+		return cached, nil
 	}
 	return ss.readLayout(ctx, table, hash)
 }
 
-// readLayout reads one table's layout for the given hash function. It returns errNoTable if there is no such base table.
+// readLayout reads what is needed to checksum one table with the named hash function: its columns, primary key and
+// chunk size. It returns errNoTable if there is no such base table.
 func (ss *session) readLayout(ctx context.Context, table model.TableName, hash string) (*tableLayout, error) {
 	definitions, err := ss.readTableDefinitions(ctx, hash, table.Schema, []string{table.Table})
 	if err != nil {
@@ -104,12 +109,12 @@ type tableDefinition struct {
 	key     resultSet
 }
 
-// readTableDefinitions reads the definitions of tables in one schema, by name.
+// readTableDefinitions reads the definitions of the named tables of one schema, and returns them by table name.
 //
-// The three views are not joined. MariaDB ignores the ON clause of an outer join when it fills such a view, and would
-// open every table on the server.
+// It queries information_schema's TABLES, COLUMNS and STATISTICS separately. MariaDB ignores the ON clause of an outer
+// join when it fills such a view, so a join would open every table on the server.
 func (ss *session) readTableDefinitions(ctx context.Context, hash, schema string, names []string) (map[string]tableDefinition, error) {
-	if err := ss.showGeneratedKeys(ctx, hash); err != nil {
+	if err := ss.setGeneratedKeyVisibility(ctx, hash); err != nil {
 		return nil, err
 	}
 
@@ -129,7 +134,7 @@ func (ss *session) readTableDefinitions(ctx context.Context, hash, schema string
 			return nil, err
 		}
 		for _, r := range rows {
-			name := names[0] // the server may spell it in another case
+			name := names[0] // the server may spell the name in different letter case
 			if len(names) > 1 {
 				name = r.text("table_name")
 			}
@@ -147,7 +152,8 @@ type definitionQuery struct {
 	addRow func(*tableDefinition, *row)
 }
 
-// definitionQueries returns the queries for the tables that the WHERE clause selects, their columns and their keys.
+// definitionQueries returns three queries of information_schema: for tables, for their columns and for their primary
+// keys. The given WHERE clause selects the tables in each of them.
 func definitionQueries(where string) []definitionQuery {
 	return []definitionQuery{{
 		query: `SELECT TABLE_NAME AS table_name, COALESCE(AVG_ROW_LENGTH, 0) AS length FROM information_schema.TABLES` + where +
@@ -165,10 +171,11 @@ func definitionQueries(where string) []definitionQuery {
 	}}
 }
 
-// showGeneratedKeys sets whether information_schema lists MySQL's generated invisible primary keys in this session.
-// With model.HashCRC they are always listed. With an older hash function the server's global setting applies, because
-// the sidecars that ask for such a function follow that setting too. It does nothing on MariaDB.
-func (ss *session) showGeneratedKeys(ctx context.Context, hash string) error {
+// setGeneratedKeyVisibility sets whether information_schema lists MySQL's generated invisible primary keys in this
+// session. That depends on the hash function with which tables are compared. With the current one, model.HashCRC, the
+// keys are always listed. Only sidecars of earlier releases ask for another function. They follow the server's global
+// setting, so this session then does too. It does nothing on MariaDB.
+func (ss *session) setGeneratedKeyVisibility(ctx context.Context, hash string) error {
 	if ss.version.flavor != flavorMySQL {
 		return nil
 	}

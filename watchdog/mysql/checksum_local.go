@@ -7,8 +7,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// ChecksumChunks computes this server's checksums, in one snapshot, for chunks that the primary has reported. The server
-// is a clone or a replica. A chunk of a table that it lacks gets Rows -1.
+// ChecksumChunks computes this server's checksums for the chunks (ranges of rows) that the primary has reported, all in
+// one snapshot. This server is a replica, or a temporary mysqld that runs on a clone. If it lacks a chunk's table, that
+// chunk's result has Rows set to -1.
 func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -50,9 +51,10 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 	return results, nil
 }
 
-// SampleChunks computes the checksums of small chunks over and over, each time on the latest committed rows. It passes
-// each result to record, with the chunk's index, until record returns false. It skips a chunk if its table is missing
-// on this server or has different columns here, and returns at once if that leaves no chunks.
+// SampleChunks computes the checksums of small chunks (ranges of rows) over and over, each time on the latest committed
+// rows. The record callback receives each result and the chunk's index, and returns false to stop. A chunk is skipped
+// if its table is missing on this server or has different columns here. If all chunks are skipped, SampleChunks returns
+// at once.
 func (s *Server) SampleChunks(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) (more bool)) error {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -107,11 +109,11 @@ func (ss *session) readChunkLayouts(ctx context.Context, chunks []model.Chunk) (
 // on, the chunk's checksum is not computed.
 const maxExtraRows = 100_000
 
-// checksumLocalChunk computes this server's checksum for the key range of a chunk of the primary.
+// checksumLocalChunk computes this server's checksum for the key range of a chunk that the primary has reported.
 //
-// The first and last chunks of a table are open-ended. On a replica that is used as an archive, their key range may
-// contain every row that was ever deleted on the primary alone. If such a chunk has maxExtraRows more rows here than on
-// the primary, it gets no checksum, and its Rows is model.TooManyRows.
+// The first and last chunks of a table are open-ended. A replica that serves as an archive keeps the rows that the
+// primary has deleted, and all of them may fall into such a chunk. If an open-ended chunk has at least maxExtraRows
+// more rows here than on the primary, it gets no checksum, and its Rows is model.TooManyRows.
 func (ss *session) checksumLocalChunk(ctx context.Context, layout *tableLayout, chunk model.Chunk) (model.Chunk, error) {
 	openEnded := chunk.After == nil || chunk.Upto == nil
 	if len(layout.key) > 0 && openEnded {

@@ -97,7 +97,8 @@ func (l *tableLayout) fromRangeClause(after, upto model.Key) (string, error) {
 	return clause, nil
 }
 
-// fromClause returns the FROM clause for the table, with a leading space. It forces the primary key if that is usable.
+// fromClause returns the FROM clause for the table, with a leading space. It adds FORCE INDEX (PRIMARY) if the table is
+// read in chunks by its primary key.
 func (l *tableLayout) fromClause() string {
 	clause := " FROM " + quote.Identifier(l.Schema) + "." + quote.Identifier(l.Table)
 	if len(l.key) > 0 {
@@ -130,8 +131,8 @@ func (l *tableLayout) keySelectList() string {
 	return l.joinKeyColumns(func(i int, col column) string { return fmt.Sprintf("%s AS k%d", col.selectExpr(), i) })
 }
 
-// scanKey reads a key from a row that was selected with keySelectList. It fails if a value could not be used in a later
-// statement.
+// scanKey reads a primary key from a row that was selected with keySelectList. It fails if a value cannot be converted
+// to an SQL literal, because later statements use the key as a bound.
 func (l *tableLayout) scanKey(r *row) (model.Key, error) {
 	key := make(model.Key, 0, len(l.key))
 	for i, col := range l.key {

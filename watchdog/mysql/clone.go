@@ -16,10 +16,12 @@ type CloneRequest struct {
 	Dir  string // an absolute path that must not exist, in a directory that must
 }
 
-// Clone makes this server, a temporary mysqld, clone a donor into a directory, and returns when the clone is complete.
+// Clone makes this server, a temporary mysqld, clone a donor into a directory. It returns when the clone is complete.
+// The request's host and port are those of a relay on this machine, which forwards the connection to the donor. The
+// CLONE statement runs without TLS, so the relay must encrypt the traffic.
 //
-// It has no timeout. If ctx is cancelled, the statement is killed, Clone returns about two seconds later, and the
-// partial clone stays in the directory. The clone protocol runs without TLS, so the relay must encrypt it.
+// Clone has no timeout. If ctx is cancelled, the statement is killed, Clone returns about two seconds later, and the
+// partial clone stays in the directory.
 func (s *Server) Clone(ctx context.Context, request CloneRequest) error {
 	if request.Host == "" || request.Port <= 0 || request.User == "" || !filepath.IsAbs(request.Dir) {
 		return errors.New("clone: host, port, user and an absolute directory are required")

@@ -82,9 +82,9 @@ func countEnumMembers(columnType string) int {
 	return members
 }
 
-// isUsableAsKey reports whether a table can be split into chunks by this column, when it is compared with the named
-// hash function. Fewer column types qualify with a function older than model.HashCRC, because the sidecars that ask for
-// one run an earlier release, which supports only those types.
+// isUsableAsKey reports whether a table can be split into chunks by this column. That depends on the named hash
+// function, with which the table is compared. The current one, model.HashCRC, allows the most column types. Only
+// sidecars of earlier releases ask for another function, and they support fewer types.
 func (c column) isUsableAsKey(hash string) bool {
 	lastUsable := kindChar
 	if hash == model.HashCRC {
@@ -200,8 +200,8 @@ func (c column) selectExpr() string {
 	return "CAST(" + name + " AS CHAR)"
 }
 
-// literal converts a value in the text form of selectExpr to an SQL literal. The value may come from another node, so it
-// is refused unless it has the form of the column's kind.
+// literal converts a column's value to an SQL literal. The value must be the text that a query with column.selectExpr
+// returns. It may come from another node, so it is refused unless it matches the pattern for the column's type.
 func (c column) literal(value string) (string, error) {
 	if c.kind == kindJSON {
 		value = strings.TrimPrefix(value, lossyJSONPrefix)

@@ -56,9 +56,9 @@ func (s *Server) CommittedPosition(ctx context.Context) (string, error) {
 var errBinlogUnreadable = errors.New("the binary log cannot be read")
 
 // BinlogWriteFailed reports whether the server has given up a write to its binary log. MySQL exits after such a
-// failure, so a server that is down counts as true. MariaDB fails the affected commits, but keeps their GTIDs and a
-// position beyond the end of the file. The result is therefore also true if no GTID position can be read at that file
-// position.
+// failure, so the result is true if the server is down. MariaDB keeps running and fails the affected commits. It keeps
+// their GTIDs, however, and reports a log offset beyond the end of the file. The result is therefore also true if the
+// log cannot be read up to the reported offset.
 func (s *Server) BinlogWriteFailed(ctx context.Context) bool {
 	_, err := inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
 	return errors.Is(err, errBinlogUnreadable) || errors.Is(err, ErrDown)
@@ -107,9 +107,9 @@ var errStillWritable = errors.New("clients may still be able to commit")
 // receive, an OK. It must be called after [Server.Fence] has tried to set the server read-only. It fails if a client
 // might still receive an OK for a later commit.
 //
-// It can succeed even if Fence has failed, as long as the statement of Fence still waits for the global read lock. That
-// pending lock request blocks new writers, so FinalPosition only has to disconnect the existing clients. The statement
-// waits for 30 s, and the caller must kill mysqld before then.
+// It can succeed even if Fence has failed, as long as Fence's SET statement still waits for the global read lock. That
+// lock request blocks new writers, so FinalPosition only has to disconnect the existing clients. The SET statement
+// gives up after 30 s, and the caller must kill mysqld before then.
 func (s *Server) FinalPosition(ctx context.Context) (string, error) {
 	readOnly, err := inSession(ctx, s.urgent(), func(ss *session) (bool, error) {
 		access, err := ss.version.accessVariables(ctx, ss)
@@ -128,9 +128,10 @@ func (s *Server) FinalPosition(ctx context.Context) (string, error) {
 	return s.CommittedPosition(ctx)
 }
 
-// disconnectBehindFence disconnects all clients while the statement of [Server.Fence] waits for its lock, and so blocks
-// new writers. It returns errStillWritable if that statement is not waiting both before and afterwards, or if a killed
-// client is still connected.
+// disconnectBehindFence disconnects all clients of a server that [Server.Fence] has not yet managed to set read-only.
+// It relies on Fence's SET statement still waiting for the global read lock, because that lock request blocks new
+// writers. It returns errStillWritable if the statement is not waiting, either before or after the clients are killed.
+// It also returns that error if a killed client is still connected.
 func (ss *session) disconnectBehindFence(ctx context.Context) error {
 	isWaitingFence := func(p processInfo) bool {
 		return p.user == ss.server.opts.User && p.query == ss.version.syntax().fenceStatement() && p.waitsForLock()

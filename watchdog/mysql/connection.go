@@ -35,9 +35,9 @@ func (c *socketConn) Close() error {
 	return c.UnixConn.Close()
 }
 
-// dial connects to the server's socket. It fails if one of the optional checks refuses: Options.MayConnect before
-// connecting, or Options.VerifyPID on the listening process. The connection is closed by [Server.Disconnect] at the
-// latest.
+// dial connects to the server's Unix socket. Two optional callbacks can refuse the connection: Options.MayConnect is
+// asked beforehand, and Options.VerifyPID then checks the process that listens on the socket. [Server.Disconnect]
+// closes the connection if it is still open by then.
 func (s *Server) dial(ctx context.Context) (*socketConn, error) {
 	if s.opts.MayConnect != nil {
 		if err := s.opts.MayConnect(ctx); err != nil {
@@ -92,8 +92,8 @@ func (c connector) Connect(ctx context.Context) (conn driver.Conn, err error) {
 	return conn, err
 }
 
-// logIn opens a connection with one password, and records the socket beneath it in Server.identified. It also removes
-// the closed connections from that map.
+// logIn opens a connection to mysqld with the given password. It records the connection and its Unix socket in
+// Server.identified, the map of open connections. It also removes the closed connections from that map.
 func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Conn, error) {
 	var socket *socketConn
 	conf := c.conf.Clone()
@@ -134,9 +134,9 @@ type connIdentity struct {
 // ListenerPID returns the id of the process that now listens on the server's socket, or 0 if that process is not
 // visible from here.
 //
-// The kernel reports it for each connection (SO_PEERCRED in unix(7)), so it is normally taken from a session that
-// answers. Only if none does is a connection opened for the purpose, because closing one before the login adds a line to
-// the server's error log.
+// The kernel reports the id for each connection (SO_PEERCRED in unix(7)), so it is normally taken from a working
+// session. If there is none, a connection is opened just for this. That is the last resort, because closing a
+// connection before the login adds a line to the server's error log.
 func (s *Server) ListenerPID(ctx context.Context) (int, error) {
 	pid, err := inSession(ctx, s, func(ss *session) (int, error) {
 		_, err := ss.query(ctx, "ping mysqld", "SELECT 1")
@@ -200,7 +200,8 @@ func (s *Server) identify(ctx context.Context, conn *sql.Conn) (connIdentity, er
 // positions and no BINLOG_GTID_POS.
 const binlogEngineVariable = "binlog_storage_engine"
 
-// checkBinlogIsFileBased returns ErrVersion if the binary log is on and the variable names a storage engine for it.
+// checkBinlogIsFileBased returns ErrVersion if the binary log is on and is stored in a storage engine instead of files.
+// The variable argument names the global variable that selects such an engine.
 func checkBinlogIsFileBased(ctx context.Context, conn *sql.Conn, variable string) error {
 	var engine string
 	err := conn.QueryRowContext(ctx, `SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES
@@ -214,8 +215,8 @@ func checkBinlogIsFileBased(ctx context.Context, conn *sql.Conn, variable string
 	return fmt.Errorf("%w: its binary log is stored in %s, and resilver reads only file-based binary logs; the existing log cannot be converted, so first remove %s from the replicas' option files, restart them one by one, and promote one of them", ErrVersion, engine, variable)
 }
 
-// ProbeSocket reports whether the server greets a new connection. It does so even while a lock or a full disk
-// blocks its statements.
+// ProbeSocket reports whether mysqld sends its greeting on a new connection to its socket. mysqld sends the greeting
+// even while a lock or a full disk blocks its statements.
 func (s *Server) ProbeSocket(ctx context.Context) bool {
 	conn, err := s.socket.dial(ctx)
 	if err != nil {

@@ -99,7 +99,7 @@ func (ss *session) externalTablespaces(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	external, err := ss.listPathsOutsideHomeDirs(ctx, ss.version.syntax().listOutsideDatadir)
+	external, err := ss.listPathsOutsideInnoDBDirs(ctx, ss.version.syntax().listOutsideDatadir)
 	if err != nil {
 		return nil, err
 	}
@@ -164,9 +164,10 @@ func (ss *session) otherEngineTables(ctx context.Context) ([]otherEngineTable, e
 	return tables, nil
 }
 
-// listPathsOutsideHomeDirs returns the tablespace paths that the query lists. It leaves out the undo tablespaces in
-// innodb_undo_directory, and the system and temporary tablespaces in innodb_data_home_dir.
-func (ss *session) listPathsOutsideHomeDirs(ctx context.Context, query string) ([]string, error) {
+// listPathsOutsideInnoDBDirs runs a query that lists tablespace files, and returns their paths. It leaves out the files
+// that are in InnoDB's configured directories: undo tablespaces in innodb_undo_directory, and the system and temporary
+// tablespaces in innodb_data_home_dir.
+func (ss *session) listPathsOutsideInnoDBDirs(ctx context.Context, query string) ([]string, error) {
 	const what = "list external tablespaces"
 	dirs, err := ss.queryRow(ctx, what,
 		"SELECT @@global.innodb_undo_directory AS undo_dir, IFNULL(@@global.innodb_data_home_dir, '') AS home_dir")
@@ -225,9 +226,9 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	})
 }
 
-// PathVariables returns the global variables that name a file or directory, with their values as the server prints them. It
-// includes the known path variables, and any other whose value contains an absolute path. Relative paths are relative
-// to the datadir. Defaults that the server does not report are added by [FillDefaultPaths].
+// PathVariables returns the global variables that name a file or directory, with their values as the server prints
+// them. These are the variables in the fixed list pathVariables, and any other whose value contains an absolute path.
+// Relative paths are relative to the datadir. [FillDefaultPaths] adds the defaults that the server does not report.
 func (s *Server) PathVariables(ctx context.Context) (map[string]string, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (map[string]string, error) {
 		rows, err := ss.query(ctx, "read path variables", "SHOW GLOBAL VARIABLES")

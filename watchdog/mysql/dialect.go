@@ -168,8 +168,9 @@ func inSession[T any](ctx context.Context, s *Server, query func(ss *session) (T
 	return query(ss)
 }
 
-// inSandboxSession calls query with a session, but only on a temporary mysqld (a sandbox). It is for operations that
-// would damage a live server. If the server listens on the network, it returns ErrNotSandbox, prefixed with what.
+// inSandboxSession runs the query function in a session, but only if the server is a temporary mysqld (a sandbox). It
+// is for operations that would damage a live server. If the server listens on the network, it returns ErrNotSandbox.
+// The argument what names the operation in that error.
 func inSandboxSession[T any](ctx context.Context, s *Server, what string, query func(ss *session) (T, error)) (T, error) {
 	return inSession(ctx, s, func(ss *session) (T, error) {
 		if err := ss.requireSandbox(ctx); err != nil {

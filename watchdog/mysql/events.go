@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// DisableEvents gives every enabled scheduled event of a temporary mysqld the status that it would have if it had been
-// replicated, and returns how many there were. The events keep their definers.
+// DisableEvents gives every enabled scheduled event of a temporary mysqld the status DISABLE ON REPLICA, which
+// replicated events have. It returns how many events it has changed. The events keep their definers.
 //
 // A clone of the primary has its events enabled. On a replica they would run even under read_only, and create errant
 // transactions.
@@ -131,7 +131,7 @@ func (ss *session) listEnabledEvents(ctx context.Context) (resultSet, error) {
 	return ss.listEvents(ctx, true)
 }
 
-// listEvents returns the scheduled events that are enabled, or those that are not.
+// listEvents returns the enabled scheduled events if its argument enabled is true, and otherwise the disabled ones.
 func (ss *session) listEvents(ctx context.Context, enabled bool) (resultSet, error) {
 	return ss.query(ctx, "list events", ss.version.syntax().listEvents, enabled)
 }
@@ -170,13 +170,13 @@ func (ss *session) readEventSettings(ctx context.Context, settings *model.Primar
 	if err != nil || settings.Scheduler {
 		return err
 	}
-	settings.SchedulerFix, err = ss.schedulerFix(ctx, scheduler)
+	settings.SchedulerFix, err = ss.describeSchedulerFix(ctx, scheduler)
 	return err
 }
 
-// schedulerFix returns what an operator must do before [Server.StartScheduler] can work, or "" if nothing is needed.
-// setting is the value of event_scheduler.
-func (ss *session) schedulerFix(ctx context.Context, setting string) (string, error) {
+// describeSchedulerFix returns instructions for an operator if resilver would be unable to start the event scheduler,
+// and otherwise "". The setting argument is the value of event_scheduler.
+func (ss *session) describeSchedulerFix(ctx context.Context, setting string) (string, error) {
 	if strings.EqualFold(setting, "DISABLED") {
 		return "remove event_scheduler=DISABLED from the option file and restart mysqld", nil
 	}

@@ -34,9 +34,10 @@ func (ss *session) binlogFilters(ctx context.Context) (BinlogFilters, error) {
 // datalessSchemas hold nothing that an application could lose. The mysql schema does: its accounts.
 var datalessSchemas = []string{"information_schema", "performance_schema", "sys"}
 
-// describeUnlogged describes, for a message, the schemas whose changes the filters keep out of the binary log. The
-// result is empty if there are none. existing lists the server's schemas. With binlog_do_db, the text has the form "all
-// but a; currently b", so that it also covers a schema that is created later.
+// describeUnlogged returns a text for the operator that names the schemas whose changes the filters keep out of the
+// binary log. The text is empty if there are none. The argument lists the server's existing schemas. With
+// binlog_do_db=a, the text has the form "all but a; currently b", so that it also covers schemas that are created
+// later.
 func (f BinlogFilters) describeUnlogged(existing []string) string {
 	candidates := f.Ignore
 	if len(f.Do) > 0 { // the server then disregards binlog_ignore_db
@@ -77,7 +78,7 @@ func (s *Server) FindUnprotectedWrites(ctx context.Context, filters BinlogFilter
 			schemas, err = ss.listSchemas(ctx)
 		}
 		if err == nil && ss.version.flavor == flavorMariaDB {
-			routines, err = ss.listNames(ctx, "list routines that bypass read_only", bypassingRoutines)
+			routines, err = ss.queryOneLineNames(ctx, "list routines that bypass read_only", bypassingRoutines)
 		}
 
 		return state.Exceptions{Unlogged: filters.describeUnlogged(schemas), Routines: model.AbbreviateList(routines)}, err
@@ -85,12 +86,13 @@ func (s *Server) FindUnprotectedWrites(ctx context.Context, filters BinlogFilter
 }
 
 func (ss *session) listSchemas(ctx context.Context) ([]string, error) {
-	return ss.listNames(ctx, "list schemas",
+	return ss.queryOneLineNames(ctx, "list schemas",
 		"SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT LIKE '#mysql50#%'")
 }
 
-// listNames runs a query, and returns the column "name" of each row in a form that fits a one-line message.
-func (ss *session) listNames(ctx context.Context, what, query string) ([]string, error) {
+// queryOneLineNames runs a query, and returns the column "name" of each row. Each name is reduced to a single line, so
+// that it can be shown in a message.
+func (ss *session) queryOneLineNames(ctx context.Context, what, query string) ([]string, error) {
 	var names []string
 	rows, err := ss.query(ctx, what, query)
 	for _, r := range rows {

@@ -29,8 +29,9 @@ const (
 	failoverSourcesTable = "replication_asynchronous_connection_failover" // MySQL only
 )
 
-// Extensions reads the server's extensions. The result may contain passwords; use [Extensions.WithoutSecrets] before
-// storing it.
+// Extensions reads the server's plugins, components, loadable functions, foreign servers and failover sources from
+// their tables in the mysql schema. The result may contain passwords; use [Extensions.WithoutSecrets] before storing
+// it.
 func (s *Server) Extensions(ctx context.Context) (Extensions, error) {
 	return inSession(ctx, s, func(ss *session) (Extensions, error) {
 		extensions := Extensions{}
@@ -55,22 +56,24 @@ func (s *Server) Extensions(ctx context.Context) (Extensions, error) {
 	})
 }
 
-// WithoutSecrets returns a copy that may be stored in a file. It omits the foreign servers, which have passwords.
+// WithoutSecrets returns a copy that may be stored in a file. It omits the rows of mysql.servers (CREATE SERVER), which
+// contain passwords.
 func (e Extensions) WithoutSecrets() Extensions {
 	public := maps.Clone(e)
 	delete(public, serversTable)
 	return public
 }
 
-// InitFileSQL returns the contents of an init_file that restores these rows on a server. It has one statement per line, and
-// writes nothing to the binary log.
+// InitFileSQL returns the contents of an init_file that restores a server's plugins, loadable functions and other
+// extensions on its clone. It replaces the rows of their tables in the mysql schema with those in e. The script has one
+// statement per line, and writes nothing to the binary log.
 func (e Extensions) InitFileSQL() string {
 	var script strings.Builder
 	script.WriteString("SET SESSION sql_log_bin = 0;\n")
 	for _, table := range slices.Sorted(maps.Keys(e)) {
 		insert := "INSERT INTO"
 		if table == functionTable {
-			insert = "INSERT IGNORE INTO" // the primary's functions stay
+			insert = "INSERT IGNORE INTO" // keep the loadable functions that the clone has from the primary
 		} else {
 			fmt.Fprintf(&script, "DELETE FROM mysql.%s;\n", quote.Identifier(table))
 		}
@@ -88,9 +91,9 @@ func (e Extensions) InitFileSQL() string {
 	return script.String()
 }
 
-// PluginLoadOptions returns a --plugin-load-add option for each plugin in e. They are for starting a server whose
-// mysql.plugin table does not list these plugins yet. That server needs the plugins if its option files set their
-// variables.
+// PluginLoadOptions returns a mysqld option --plugin-load-add for each plugin in e. The options are for a server whose
+// mysql.plugin table does not list these plugins yet. If its option files set a plugin's variables, the server needs
+// that plugin to start.
 func (e Extensions) PluginLoadOptions() []string {
 	var options []string
 	for _, plugin := range e[pluginTable] {
@@ -108,8 +111,9 @@ var extensionLabels = map[string]struct{ noun, nameColumn string }{
 	failoverSourcesTable: {"failover source", "Host"},
 }
 
-// Compare compares e with the extensions of a clone, table by table. kept describes each row of the tables that are
-// equal, such as "plugin clone". differing names the other tables, such as "mysql.plugin". Additional functions in the
+// Compare checks whether a clone has the same plugins, loadable functions and other extensions as e. It compares their
+// tables in the mysql schema one by one. The first result describes each row of the equal tables, such as "plugin
+// auth_socket". The second names the tables that differ, such as "mysql.plugin". Additional loadable functions in the
 // clone do not count as a difference.
 func (e Extensions) Compare(clone Extensions) (kept, differing []string) {
 	for _, table := range slices.Sorted(maps.Keys(e)) {
@@ -130,7 +134,8 @@ func (e Extensions) Compare(clone Extensions) (kept, differing []string) {
 	return slices.Sorted(slices.Values(kept)), differing
 }
 
-// sortedRowTexts formats rows so that two tables can be compared regardless of their order.
+// sortedRowTexts returns each row as a string, in sorted order. Two tables can then be compared regardless of the order
+// of their rows.
 func sortedRowTexts(rows []ExtensionRow) []string {
 	var texts []string
 	for _, r := range rows {

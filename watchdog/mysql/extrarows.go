@@ -12,8 +12,9 @@ import (
 // extraRowsPageSize is how many rows DumpExtraRows reads at a time.
 const extraRowsPageSize = 1000
 
-// DumpExtraRows finds the rows in the chunks' key ranges that exist on this server, but not in the primary's chunks. It
-// passes them to write in batches, as statements that would insert them on the primary. It changes nothing.
+// DumpExtraRows finds the rows that this server has and the primary lacks, within the key ranges of the primary's
+// chunks. The write callback receives them in batches, as statements that would insert them on the primary.
+// DumpExtraRows changes nothing.
 func (s *Server) DumpExtraRows(ctx context.Context, primaryChunks []model.Chunk, write func(rows int, text string) error) error {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -59,8 +60,9 @@ func (s *Server) LastKey(ctx context.Context, table model.TableName) (model.Key,
 	})
 }
 
-// dumpExtraRowsOfChunk pages through this server's rows in the key range of one chunk of the primary. It passes the
-// rows whose keys the chunk lacks to write.
+// dumpExtraRowsOfChunk finds the rows that this server has in the key range of one of the primary's chunks, but whose
+// keys the primary lacks. It reads the range page by page. The write callback receives each page's extra rows as INSERT
+// statements.
 func (ss *session) dumpExtraRowsOfChunk(ctx context.Context, layout *tableLayout, chunk model.Chunk,
 	write func(rows int, text string) error,
 ) error {
@@ -100,8 +102,8 @@ func (ss *session) dumpExtraRowsOfChunk(ctx context.Context, layout *tableLayout
 	}
 }
 
-// writeInsertStatements calls write once with the statements that would insert the rows on the primary. It does nothing
-// if there are no rows.
+// writeInsertStatements builds an SQL script that would insert the rows on the primary, and passes the row count and
+// the script to the write callback. It does nothing if there are no rows.
 func writeInsertStatements(layout *tableLayout, rows []model.Row, write func(rows int, text string) error) error {
 	if len(rows) == 0 {
 		return nil

@@ -23,7 +23,8 @@ func (mySQL) readFilters(ctx context.Context, ss *session, channel string) ([]Fi
 		WHERE CHANNEL_NAME = ? AND FILTER_RULE <> '' AND CONFIGURED_BY LIKE 'CHANGE\\_REPLICATION\\_FILTER%' ORDER BY 1`, channel)
 }
 
-// queryFilters runs a query with the columns "name" and "rule".
+// queryFilters runs a query that lists replication filters, and returns one Filter per row. The query must return the
+// columns "name" and "rule".
 func (ss *session) queryFilters(ctx context.Context, query string, args ...any) ([]Filter, error) {
 	rows, err := ss.query(ctx, "read replication filters", query, args...)
 	if err != nil {
@@ -36,10 +37,11 @@ func (ss *session) queryFilters(ctx context.Context, query string, args ...any) 
 	return filters, rows.err()
 }
 
-// setFilters makes want the channel's replication filters. It removes the other filters that were set with SQL, because
-// RESET REPLICA ALL does not. The applier must be stopped. Afterwards it reads the filters back and fails if they
-// differ from want. That can happen because want is in the form that the server prints, which is ambiguous for a name
-// with a comma.
+// setFilters sets the given replication filters on a channel. It removes the other filters that were set with SQL,
+// because RESET REPLICA ALL does not. The applier must be stopped.
+//
+// Afterwards it reads the filters back, and fails if they differ from the given ones. That can happen because the rules
+// are given in the form that the server prints, which is ambiguous for a name with a comma.
 func (ss *session) setFilters(ctx context.Context, channel string, want []Filter) error {
 	current, err := ss.version.readFilters(ctx, ss, channel)
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 	"resilver/config/quote"
 )
 
-// MissingGrants returns the GRANT statements, one per scope, that give the sidecar's own account the privileges of
-// [Grants] that it lacks. checksum and repair are as in [GrantsOptions]. A privilege that is partially revoked also
-// counts as missing.
+// MissingGrants returns GRANT statements for the privileges that the sidecar's own account needs but lacks, one
+// statement per scope. If checksum is true, the account also needs the privilege to compare tables. If repair is true,
+// it needs that one and those to repair rows. A privilege that is partially revoked counts as missing.
 func (s *Server) MissingGrants(ctx context.Context, checksum, repair bool) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		want := mysqlSidecarGrants
@@ -120,7 +120,8 @@ func (ss *session) requirePrivilege(ctx context.Context, privilege string) error
 	return nil
 }
 
-// requireListingPrivileges returns ErrDenied if the server would show the account only some of its objects.
+// requireListingPrivileges returns ErrDenied unless the account may list all tables, triggers, routines and events.
+// Without those privileges, the server would silently omit some. The argument what names the operation in the error.
 func (ss *session) requireListingPrivileges(ctx context.Context, what string) error {
 	for _, privilege := range ss.version.syntax().listingPrivileges {
 		if err := ss.requirePrivilege(ctx, privilege); err != nil {

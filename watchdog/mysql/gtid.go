@@ -64,8 +64,8 @@ func (ss *session) requireSandbox(ctx context.Context) error {
 	return nil
 }
 
-// queryScalar runs a query that returns one row, and returns its column "answer" without any whitespace, as GTID sets
-// need it. NULL is an error.
+// queryScalar runs a query that returns one row, and returns the value of its column "answer". It removes all
+// whitespace, because the value is often a GTID set, which the server prints with line breaks. NULL is an error.
 func (ss *session) queryScalar(ctx context.Context, what, text string, args ...any) (string, error) {
 	r, err := ss.queryRow(ctx, what, text, args...)
 	if err != nil {

@@ -8,12 +8,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// ReusableGTIDs returns the GTIDs that the server could assign a second time after its data is replaced by a clone, if it
-// then writes under its current identity. lost holds the transactions that the clone lacks, and cloned those it has.
+// ReusableGTIDs returns the GTIDs that a server could assign a second time after its data is replaced by a clone, if it
+// then writes under its current identity. The lost set holds the server's transactions that the clone lacks. The cloned
+// set holds the clone's transactions. self describes the server.
 //
-// MySQL numbers transactions per server_uuid, so every lost GTID with the server's UUID is affected, and the server must
-// get a new UUID. MariaDB continues from the highest sequence number of a domain, so the server's own GTIDs above the
-// clone's highest number in their domain are affected.
+// MySQL numbers transactions per server_uuid, so every lost GTID with the server's UUID is affected, and the server
+// must get a new UUID. MariaDB continues from the highest sequence number of a domain, so the server's own GTIDs above
+// the clone's highest number in their domain are affected.
 func ReusableGTIDs(lost, cloned string, self state.Observation) (string, error) {
 	if self.Flavor == flavorMariaDB {
 		return reusableOnMariaDB(lost, cloned, self.ServerID)
@@ -25,8 +26,10 @@ func ReusableGTIDs(lost, cloned string, self state.Observation) (string, error) 
 	return state.WrittenOn(lost, self.ServerUUID), nil
 }
 
-// reusableOnMariaDB returns the GTIDs in lost that have the given server_id and a higher sequence number than any GTID
-// of their domain in cloned. After a clone, the server could assign those GTIDs a second time.
+// reusableOnMariaDB returns the GTIDs that a MariaDB server could assign a second time after its data is replaced by a
+// clone. The lost set holds the server's transactions that the clone lacks, and the cloned set holds the clone's
+// transactions. A lost GTID is affected if it has the given server_id, and its sequence number is above the clone's
+// highest in that domain.
 func reusableOnMariaDB(lost, cloned string, serverID uint32) (string, error) {
 	lostSet, err := parseMariaDBGTIDs(lost)
 	if err != nil {
@@ -47,11 +50,12 @@ func reusableOnMariaDB(lost, cloned string, serverID uint32) (string, error) {
 	return gtidset.FromMariaDB(reusable).String(), nil
 }
 
-// AdvanceSequenceHint returns instructions for an operator on how to advance a MariaDB primary's sequence numbers past
-// set. That set is a result of [ReusableGTIDs]: the GTIDs that a server could assign a second time after a clone.
+// AdvanceSequenceHint returns instructions for an operator on how to raise a MariaDB primary's GTID sequence numbers to
+// those in the given set. The set comes from [ReusableGTIDs]: it holds the GTIDs that a server could assign a second
+// time after a clone.
 //
-// In the primary's own domain, a number that is set by hand could be assigned twice, so the primary must get there by
-// writing. It never writes to other domains, so their numbers must be set by hand.
+// In its own domain, the primary must reach the number by committing transactions, because a number that is set by hand
+// could be assigned twice. The primary never writes to other domains, so their numbers must be set by hand.
 func AdvanceSequenceHint(set string, primary state.Observation) (string, error) {
 	reusable, err := parseMariaDBGTIDs(set)
 	if err != nil {

@@ -31,8 +31,9 @@ func PluginOptions(plugins []string) []string {
 	return options
 }
 
-// Install applies the installation to this server only. It needs an administrator's account. On a MySQL replica it turns
-// super_read_only off for a moment, while read_only stays on.
+// Install loads the plugins, creates the accounts and sets the global variables that the installation argument lists,
+// on this server only. It needs an administrator's account. On a MySQL replica it turns super_read_only off for a
+// moment, while read_only stays on.
 //
 // Nothing is written to the binary log, because a replicated account that authenticates with a plugin would stop every
 // replica that lacks the plugin.

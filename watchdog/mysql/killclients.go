@@ -13,20 +13,21 @@ const errnoNoSuchThread = 1094
 const whereClientSessions = `WHERE ID <> CONNECTION_ID() AND USER NOT IN (SUBSTRING_INDEX(USER(), '@', 1), 'system user', 'event_scheduler', 'unauthenticated user')
 	AND COMMAND NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon')`
 
-// disconnectClients kills all sessions except those of resilver's account, replication and the server itself. Replicas
-// stay connected, because callers have already checked them. A client that is still logging in is also spared: it may
-// be resilver itself, and is no worse than one that connects a moment later.
+// disconnectClients kills all sessions except those of resilver's account, replication and the server itself. It spares
+// a client that is still logging in: that may be resilver itself, and is no worse than a client that connects a moment
+// later. Replicas stay connected, because callers have already checked which replicas this server has.
 //
 // On MariaDB with semi-sync the caller must have blocked commits, as the global read lock does, or use
-// disconnectBlockingClients. Only the leader of a group commit waits for the ACK. If the leader is killed, the
-// other sessions of its group receive an OK although no replica has their transactions.
+// disconnectBlockingClients. Only the leader of a group commit waits for the ACK. If the leader is killed, the other
+// sessions of its group receive an OK although no replica has their transactions.
 func (ss *session) disconnectClients(ctx context.Context) error {
 	_, err := ss.killClients(ctx)
 	return err
 }
 
 // killClients kills all client sessions and returns their ids. It spares replicas, resilver's own account and the
-// server's threads. The precondition of disconnectClients for MariaDB with semi-sync also applies here.
+// server's threads. On MariaDB with semi-sync, the caller must have blocked commits first; disconnectClients explains
+// why.
 func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	return ss.killClientsWhere(ctx, func(processInfo) bool { return true })
 }
@@ -53,11 +54,13 @@ func (ss *session) killClientsWhere(ctx context.Context, matches func(processInf
 	return ids, nil
 }
 
-// disconnectBlockingClients kills all client sessions, for a caller that could not get the global read lock. On MariaDB
-// with semi-sync, killing the leader of a group commit would give the rest of its group an OK without a replica's ACK.
-// There it therefore first blocks commits with a backup lock, which does not wait for running InnoDB statements, and
-// holds that lock until the killed sessions have ended. If commits are already stalled, it returns ErrCommitsWait and
-// kills nothing. ss must not be used afterwards.
+// disconnectBlockingClients kills all client sessions, for a caller that could not get the global read lock. ss must
+// not be used afterwards.
+//
+// MariaDB with semi-sync needs more care. Killing the leader of a group commit would give the rest of its group an OK
+// without a replica's ACK. Commits are therefore blocked with a backup lock until the killed sessions have ended. That
+// lock does not wait for running InnoDB statements. If commits are already stalled, the function returns ErrCommitsWait
+// and kills nothing.
 func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout time.Duration) error {
 	if ss.version.flavor != flavorMariaDB {
 		return ss.disconnectClients(ctx)
@@ -90,7 +93,7 @@ func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout ti
 
 	// Wait for the killed sessions to end: one of them could lead a group commit once the lock is released.
 	for {
-		running, err := ss.anySession(ctx, killed, func(processInfo) bool { return true })
+		running, err := ss.anySessionMatches(ctx, killed, func(processInfo) bool { return true })
 		time.Sleep(positionPollInterval / 5)
 		if err != nil || !running {
 			return err
@@ -98,8 +101,9 @@ func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout ti
 	}
 }
 
-// anySession reports whether one of these sessions still exists and matches.
-func (ss *session) anySession(ctx context.Context, ids []uint64, matches func(processInfo) bool) (bool, error) {
+// anySessionMatches reports whether the process list has a session with one of the given ids for which the matches
+// function returns true.
+func (ss *session) anySessionMatches(ctx context.Context, ids []uint64, matches func(processInfo) bool) (bool, error) {
 	list, err := ss.processList(ctx)
 	return slices.ContainsFunc(list, func(p processInfo) bool { return slices.Contains(ids, p.id) && matches(p) }), err
 }

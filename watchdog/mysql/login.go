@@ -106,7 +106,8 @@ func IsUnreachable(err error) bool {
 		slices.Contains(temporaryRefusalErrnos, errno(err))
 }
 
-// ServerResponded reports whether the result of a login, which may be nil, proves that a server is running there.
+// ServerResponded reports whether the outcome of a login attempt proves that a MySQL or MariaDB server is running at
+// the dialled address. A successful login (a nil error) proves that, and so does a refusal by the server.
 func ServerResponded(err error) bool {
 	return err == nil || errno(err) != 0 ||
 		errors.Is(err, ErrLoginRefused) || errors.Is(err, errPasswordWithheld) || errors.Is(err, mysql.ErrUnknownPlugin)
@@ -255,10 +256,10 @@ func (d *loginDialer) newConnector() (driver.Connector, error) {
 	return mysql.NewConnector(conf)
 }
 
-// dial connects to the source. It normally wraps the connection in a noPublicKeyConn, which keeps the driver from
-// sending the password encrypted with an unverified key. It omits that filter if the driver is certain to use TLS, or
-// if mysqld with these settings would also fetch the source's public key. If d.unverifiedTLS is set, it adds that layer
-// and always the filter on top.
+// dial connects to the source, and normally wraps the connection in a password filter (noPublicKeyConn). The filter
+// keeps the driver from sending the password encrypted with an unverified public key. It is omitted if the driver is
+// certain to use TLS, or if mysqld with these settings would also fetch the source's public key. If d.unverifiedTLS is
+// set, the filter is always used, and wraps that TLS connection.
 func (d *loginDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := d.netDialer.DialContext(ctx, network, address)
 	d.tcp = conn

@@ -42,8 +42,9 @@ const (
 	maxLoginPacketSize = 16 << 10 // the largest packet that is accepted during the login
 )
 
-// Read passes the source's packets to the driver. During the login it records the greeting's capabilities, and lowers
-// the sequence numbers to those that the driver expects.
+// Read passes the source's packets to the driver, and records the capability flags of the source's greeting. Once TLS
+// has started, it subtracts 1 from each packet's sequence number until the login is over. That hides the TLS request
+// that Write has sent without the driver's knowledge.
 func (c *unverifiedTLSConn) Read(buf []byte) (int, error) {
 	if len(c.unread) == 0 {
 		if c.passThrough {
@@ -93,8 +94,9 @@ func parseCapabilities(greeting []byte) uint16 {
 	return binary.LittleEndian.Uint16(afterVersion[offset:])
 }
 
-// Write sends one whole packet, which is how the driver writes them. It starts TLS before the first packet, and raises
-// the sequence numbers during the login.
+// Write sends one packet to the source; the driver always writes whole packets. Before the first packet it sends a TLS
+// request of its own and starts TLS. The driver does not know of that extra packet, so Write adds 1 to each packet's
+// sequence number until the login is over.
 func (c *unverifiedTLSConn) Write(packet []byte) (int, error) {
 	offersTLS := c.serverCapabilities&clientSSL != 0
 	// Sequence number 0 begins a command, so the login is over.
@@ -149,8 +151,9 @@ const clientSSL = 1 << 11
 // mysql_native_password, caching_sha2_password and client_ed25519.
 var authHashLengths = []int{0, 20, 32, 64}
 
-// Write sends one whole packet, which is how the driver writes them. It returns errPasswordWithheld instead if the
-// packet could lead to revealing the password.
+// Write sends one packet to the source; the driver always writes whole packets. During a login without TLS, it blocks
+// any packet that could make the driver send the password, encrypted with an unverified public key. It then returns
+// errPasswordWithheld.
 func (c *noPublicKeyConn) Write(packet []byte) (int, error) {
 	if c.passThrough {
 		return c.Conn.Write(packet)

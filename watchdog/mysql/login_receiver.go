@@ -76,9 +76,10 @@ const (
 	errnoBinlogRefusedMySQL   = 13114
 )
 
-// attachWithFallbackLogins calls attach, which configures and starts replication, with source. For as long as the
-// source refuses the I/O thread's login, it calls attach again with the next of source.FallbackLogins. If all logins
-// are refused, it attaches with the first one again, and does not report the refusals as an error.
+// attachWithFallbackLogins sets up replication, and tries further accounts if the source refuses the I/O thread's
+// login. The attach callback configures and starts replication. It is called first with the account in source, and then
+// with each of source.FallbackLogins until one is not refused. If all are refused, replication is set up with the first
+// account again, and the refusals are not reported as an error.
 func (s *Server) attachWithFallbackLogins(ctx context.Context, source SourceConfig,
 	attach func(*session, SourceConfig) error,
 ) error {

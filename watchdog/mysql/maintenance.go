@@ -30,9 +30,12 @@ type MaintenanceLogin struct {
 	Password secret.Secret
 }
 
-// ReadMaintenanceLogin reads the login for the server at socket from a debian.cnf; an empty socket matches any server.
-// It returns the zero value if the file is missing, has no password or is for another server on this host. It does so
-// too if the file names another account, such as root, because that account's password belongs to the whole cluster.
+// ReadMaintenanceLogin reads the password of the debian-sys-maint account from the debian.cnf at path. The socket
+// argument identifies the server; if it is empty, any server matches.
+//
+// The result is the zero value if the file is missing, has no password, or is for another server on this host. A file
+// that names another account, such as root, also gives the zero value, because that account's password belongs to the
+// whole cluster.
 func ReadMaintenanceLogin(path, socket string) (MaintenanceLogin, error) {
 	client, err := ReadClientOptions(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -49,8 +52,9 @@ func ReadMaintenanceLogin(path, socket string) (MaintenanceLogin, error) {
 	return MaintenanceLogin{Password: client.Password}, nil
 }
 
-// resolvePath follows the symbolic links, such as /var/run, in the part of path that exists. A stopped server has no
-// socket, and systemd also removes its directory.
+// resolvePath resolves the symbolic links, such as /var/run, in a path that may not exist. The missing part of the path
+// is kept as it is. This is needed for the socket of a stopped server: the socket file is gone, and systemd also
+// removes its directory.
 func resolvePath(path string) string {
 	if resolved, err := filepath.EvalSymlinks(path); err == nil {
 		return resolved
@@ -61,24 +65,26 @@ func resolvePath(path string) string {
 	return path
 }
 
-// IsZero reports whether the host has no maintenance login.
+// IsZero reports whether the login is empty, which means that this host has no password for the debian-sys-maint
+// account.
 func (l MaintenanceLogin) IsZero() bool { return l.Password.IsZero() }
 
-// Owns reports whether the object is the login's account. That account belongs to the server package, and is not user
-// data.
+// Owns reports whether a database object (a table, routine, account and so on) is the debian-sys-maint account that
+// this login uses. The Debian or Ubuntu server package creates that account, so it is not user data.
 func (l MaintenanceLogin) Owns(object Object) bool {
 	return !l.IsZero() && object.Key() == "account "+MaintenanceAccount
 }
 
-// Statements returns SQL for one session that sets the account's password without creating a GTID. The account keeps
-// its privileges and its lock. A missing one is not created, because an operator may have dropped it on purpose.
+// Statements returns SQL that sets the password of the debian-sys-maint account without creating a GTID. The statements
+// must run in one session. The account keeps its privileges, and stays locked if it is. A missing account is not
+// created, because an operator may have dropped it on purpose.
 func (l MaintenanceLogin) Statements(flavor string) []string {
 	return AllowPasswordHashes([]string{"SET SESSION sql_log_bin = 0", "ALTER USER IF EXISTS " + l.definition(flavor)})
 }
 
-// definition returns the account and its IDENTIFIED clause, which contains only a hash. That keeps the password out of
-// files and logs, and exempts it from password validation, which rejects the packages' passwords for their lack of
-// special characters.
+// definition returns the debian-sys-maint account and its IDENTIFIED clause, for CREATE USER or ALTER USER. The clause
+// contains only the password's hash, which keeps the password out of files and logs. A hash also bypasses password
+// validation, which would reject the passwords that Debian packages generate: they have no special characters.
 func (l MaintenanceLogin) definition(flavor string) string {
 	if flavor == flavorMariaDB {
 		return maintenanceSQL + identifiedByHash + quote.Literal(nativePasswordHash(l.Password))
@@ -86,9 +92,11 @@ func (l MaintenanceLogin) definition(flavor string) string {
 	return maintenanceSQL + " IDENTIFIED WITH caching_sha2_password AS " + quote.Literal(cachingSHA2Hash(l.Password))
 }
 
-// RepairStatements returns SQL with which an operator sets the maintenance account's password on a live server, without
-// creating a GTID. The server may be a read-only replica. The SQL also unlocks the account or, if it is missing,
-// creates it with all privileges as the packages do. On MySQL it turns super_read_only off meanwhile. read_only is not
+// RepairStatements returns SQL with which an operator sets the password of the debian-sys-maint account on a live
+// server, without creating a GTID. The SQL also unlocks the account. If the account is missing, it is created with all
+// privileges, as the Debian packages create it.
+//
+// The server may be a read-only replica. On MySQL the SQL turns super_read_only off while it runs. read_only is not
 // changed, so applications still cannot write.
 func (l MaintenanceLogin) RepairStatements(flavor string) []string {
 	const exists = "EXISTS(SELECT 1 FROM mysql.user WHERE User = '" + maintenanceUser + "' AND Host = 'localhost')"
@@ -129,7 +137,7 @@ func (s *Server) CheckMaintenanceLogin(ctx context.Context, login MaintenanceLog
 	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
 	defer cancel()
 	conf := driverConfig(Options{Socket: s.opts.Socket, User: maintenanceUser})
-	conf.Params = nil // they need privileges
+	conf.Params = nil // setting these session variables needs privileges
 
 	conn, err := connector{s, conf}.logIn(ctx, login.Password)
 	if err == nil {

@@ -44,7 +44,8 @@ func (mariaDB) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 }
 
 // computePurged returns the transactions that MariaDB cannot send to a replica: those before its oldest binary log, and
-// those that it has replicated without logging them. logged is gtid_binlog_state, and replicated is gtid_slave_pos.
+// those that it has replicated without logging them. The logged set is the value of gtid_binlog_state. The replicated
+// set is the value of gtid_slave_pos.
 //
 // The oldest log may still list domains that DELETE_DOMAIN_ID has since removed. They are left out, because tests show
 // that no replica needs them.
@@ -84,7 +85,7 @@ func (mariaDB) positionBeforeOldestLog(ctx context.Context, ss *session) (gtidse
 		}
 	}
 
-	log, err := ss.logAfterMissingOnes(ctx)
+	log, err := ss.firstLogAfterGap(ctx)
 	if err != nil {
 		return gtidset.Set{}, err
 	}
@@ -111,9 +112,10 @@ func (ss *session) positionBefore(ctx context.Context, log string) (gtidset.Set,
 	return gtidset.Set{}, wrapError(what, errNoPosition)
 }
 
-// logAfterMissingOnes returns the oldest binary log from which on no file is missing on disk. SHOW BINARY LOGS lists a
-// missing file with size 0. It is an error if the newest log is missing.
-func (ss *session) logAfterMissingOnes(ctx context.Context) (string, error) {
+// firstLogAfterGap returns the name of the binary log that follows the newest one that is missing on disk. If none is
+// missing, it returns the oldest log. It fails if the current log is missing. SHOW BINARY LOGS lists a missing file
+// with size 0.
+func (ss *session) firstLogAfterGap(ctx context.Context) (string, error) {
 	logs, err := ss.queryBinlog(ctx, "list binary logs", "SHOW BINARY LOGS")
 	if err != nil {
 		return "", err
@@ -132,10 +134,12 @@ func (ss *session) logAfterMissingOnes(ctx context.Context) (string, error) {
 	return oldest, logs.err()
 }
 
-// setExecutedGTIDs deletes the binary logs, replaces the executed GTIDs with set, and returns the set that the server
-// must report afterwards. It sets both gtid_binlog_state and gtid_slave_pos: in tests with gtid_slave_pos alone, the
-// server later refused a replica that was exactly at that position. A server without a binary log has only
-// gtid_slave_pos, so there the set is reduced to the last GTID of each domain.
+// setExecutedGTIDs deletes the binary logs, and replaces the server's executed GTIDs with the given set. It returns the
+// expected new executed set, for the caller to verify.
+//
+// It sets both gtid_binlog_state and gtid_slave_pos. In tests with gtid_slave_pos alone, the server later refused a
+// replica that was exactly at that position. A server without a binary log has only gtid_slave_pos, so it keeps only
+// the last GTID of each domain.
 func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error) {
 	gtids, err := parseMariaDBGTIDs(set)
 	if err != nil {

@@ -23,10 +23,12 @@ func isMetadataUnloaded(status *row) bool {
 	return src.BothStopped() && status.text("Relay_Log_Space") == "0"
 }
 
-// observeFailedStart detects that replication did not start with mysqld because its metadata is damaged, and then sets
-// obs.StartsReplica. If master.info is the damaged file, it also sets obs.SourceLost and clears obs.Sources. status is
-// the result of SHOW ALL SLAVES STATUS. Replication that an operator has stopped or removed looks the same, so obs is
-// not marked if the server's counters show that such a statement has run.
+// observeFailedStart detects that replication did not start with mysqld because its metadata files are damaged. It then
+// sets obs.StartsReplica, to show that replication should have started. If master.info is the damaged file, it also
+// sets obs.SourceLost and clears obs.Sources. The status argument is the result of SHOW ALL SLAVES STATUS.
+//
+// That result looks the same after an operator has stopped or removed replication. obs is therefore left unmarked if
+// the server's counters show a statement such as STOP SLAVE.
 func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.Observation, status resultSet) error {
 	suspect := len(status) == 0 || len(status) == 1 && isMetadataUnloaded(status[0])
 	if !suspect || !obs.ReadOnly || ss.server.opts.ReplicaStart == nil {
@@ -55,9 +57,10 @@ func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.O
 	return nil
 }
 
-// resetMetadata runs RESET SLAVE on a replication connection whose metadata MariaDB could not load, which discards its
-// relay logs. MariaDB refuses to change such a connection. RESET SLAVE keeps the account and gtid_slave_pos, but not
-// every setting, so the others are then restored from status, the connection's row of the replica status.
+// resetMetadata runs RESET SLAVE on a replication connection whose metadata files MariaDB could not load. Until then,
+// MariaDB refuses to change such a connection. RESET SLAVE discards the relay logs and some settings, but keeps the
+// account and gtid_slave_pos. The lost settings are then restored from the status argument, which is the connection's
+// row of the replica status.
 func (ss *session) resetMetadata(ctx context.Context, status *row) error {
 	source, err := parseMariaDBSourceConfig(status)
 	if err != nil {

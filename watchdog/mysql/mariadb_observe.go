@@ -86,7 +86,8 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 			return err
 		}
 	}
-	origin.remember(obs, byStatement) // if it is unknown, the option files are assumed; later changes are still noticed
+	// An unknown origin is stored as "from the option files". A later change of read_only is still noticed.
+	origin.remember(obs, byStatement)
 	obs.MadeWritable = byStatement && !obs.ReadOnly
 	obs.MadeReadOnly = byStatement && obs.ReadOnly
 
@@ -138,8 +139,8 @@ func fillMariaDBObservation(obs *state.Observation, r *row) {
 	obs.LoadingBufferPool = isLoadingBufferPool(r.text("load_status"), r.yes("load_incomplete"))
 }
 
-// observeSources adds the status of every replication connection to obs.Sources. Without the SLAVE MONITOR privilege
-// the query fails, so an empty result does mean that there is no connection.
+// observeSources adds the status of every replication connection to obs.Sources. An empty list can be trusted: if the
+// account lacked SLAVE MONITOR, the query would fail instead.
 func (d mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil {
@@ -189,9 +190,10 @@ type verifiedSource struct {
 	serverID int
 }
 
-// identity returns the substitute for a source's server_uuid, derived from the server_id that the replica status shows
-// for that source. The id may be left over from a previous source, so the result is "" unless the I/O thread has
-// contacted this source under this id. contacted says that it has done so now, and is remembered for later calls.
+// identity returns a substitute for the server_uuid of a MariaDB source, derived from the server_id in the replica
+// status. That id may be left over from a previous source. The result is therefore "" until the I/O thread has
+// contacted this source under this id. The caller reports such a contact through the contacted flag, and v remembers it
+// for later calls.
 func (v *verifiedSource) identity(source string, serverID int, contacted bool) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -205,8 +207,9 @@ func (v *verifiedSource) identity(source string, serverID int, contacted bool) s
 }
 
 // nextGTIDToApply infers the GTID of the transaction on which the applier has stopped, which MariaDB does not report.
-// If received is ahead of applied for exactly one domain and server_id, the result is the GTID after the last applied
-// one of that pair. It is empty otherwise, or if applied has no GTID of that pair.
+// The received set must be ahead of the applied set for exactly one pair of domain and server_id. The result is then
+// that pair's last applied GTID plus one. It is "" if the sets differ in another way, or if the pair has no applied
+// GTID.
 func nextGTIDToApply(applied, received gtidset.Set) string {
 	ahead := received.Subtract(applied).MariaDB()
 	if len(ahead) != 1 {
@@ -231,8 +234,8 @@ func mariadbFilterLine(r *row) string {
 	return formatFilters(r, idColumns...)
 }
 
-// observeAttached reads the replicas that are connected to this server. Without REPLICATION MASTER ADMIN the query
-// fails, so an empty result does mean that there are none.
+// observeAttached adds the replicas that are connected to this server to obs. An empty list can be trusted: if the
+// account lacked REPLICATION MASTER ADMIN, the query would fail instead.
 func (mariaDB) observeAttached(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read attached replicas", "SHOW SLAVE HOSTS")
 	if err != nil {

@@ -14,8 +14,9 @@ func (mariaDB) accessVariables(ctx context.Context, ss *session) (AccessState, e
 	return AccessState{ReadOnly: r.readOnly("read_only"), SuperReadOnly: r.readOnly("read_only")}, r.err()
 }
 
-// setOffline turns on read_only and disconnects clients, because MariaDB has no offline_mode. It does not set
-// read_only if that was already on: the server would then no longer report the option file as the value's origin.
+// setOffline turns on read_only and disconnects clients, because MariaDB has no offline_mode. If read_only is already
+// on, it is not set again. Setting it would make the server report a statement, and no longer the option file, as the
+// value's origin.
 func (d mariaDB) setOffline(ctx context.Context, ss *session, before AccessState) error {
 	if !before.ReadOnly {
 		if err := ss.exec(ctx, changeTimeout, "set read_only", "SET GLOBAL read_only = ON"); err != nil {
@@ -59,8 +60,8 @@ func (mariaDB) persistOffline(context.Context, *session, func(Persisted) error) 
 	return Persisted{}, nil
 }
 
-// bringOnline only checks that the server is still read-only, because MariaDB has no offline_mode or persisted
-// variables to restore. It fails if before lists any such variables.
+// bringOnline only checks that the server is still read-only, because MariaDB has no offline_mode and no persisted
+// variables (SET PERSIST) to restore. It fails if the caller passes any variables to restore.
 func (d mariaDB) bringOnline(ctx context.Context, ss *session, before Persisted, _ bool) error {
 	if len(before) > 0 {
 		return errors.New("bring mysqld online: cannot restore persisted variables on MariaDB")

@@ -33,8 +33,8 @@ type readOnlyOrigin struct {
 
 func newReadOnlyOrigin() *readOnlyOrigin { return &readOnlyOrigin{slot: make(chan struct{}, 1)} }
 
-// acquire takes the semaphore o.slot and reports whether it did. It gives up once the current holder has had the
-// semaphore for longer than wait.
+// acquire takes the semaphore o.slot and reports whether it succeeded. If the semaphore is taken, it waits for at most
+// the given duration, counted from when the current holder took it.
 func (o *readOnlyOrigin) acquire(wait time.Duration) bool {
 	select {
 	case o.slot <- struct{}{}:
@@ -55,11 +55,12 @@ func (o *readOnlyOrigin) acquire(wait time.Duration) bool {
 	return true
 }
 
-// query runs a statement that reads information_schema.SYSTEM_VARIABLES, and returns its only row. It returns
-// errOriginBusy if an earlier such statement is still running.
+// query runs a statement that reads the origin of read_only from information_schema.SYSTEM_VARIABLES, and returns the
+// only row. Only one such statement may run at a time. It returns errOriginBusy if the previous one does not end in
+// time.
 func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text string) (*row, error) {
 	wait := originWait
-	if !o.hasLastResult() { // there is nothing to fall back on
+	if !o.hasLastResult() { // no earlier result could stand in for this one, so wait longer
 		wait = ss.server.opts.Timeout
 	}
 	if ss.abandoned || !o.acquire(wait) {
@@ -82,19 +83,20 @@ func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text stri
 	return rows.only(what)
 }
 
-// canProbeWithoutOrigin reports whether a probe's failed query should be repeated without the part that reads who has
-// set read_only. That is so if an earlier such query still waits for the disk, or if the server has returned an error,
-// as it does on a full disk.
+// canProbeWithoutOrigin reports whether a probe's failed query should be repeated without asking for the origin of
+// read_only (a statement or an option file). Reading the origin needs the disk. The result is true if an earlier query
+// for the origin is still running, or if the server has returned an error, as it does on a full disk.
 func canProbeWithoutOrigin(err error) bool { return errors.Is(err, errOriginBusy) || errno(err) != 0 }
 
+// hasLastResult reports whether an earlier probe has stored who set read_only: a statement or the option files.
 func (o *readOnlyOrigin) hasLastResult() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return !o.startedAt.IsZero()
 }
 
-// remember stores whether a statement has set read_only, together with the observed value of read_only and mysqld's
-// start time, for later calls of recall.
+// remember stores a probe's result: whether a statement has set read_only, the value of read_only, and mysqld's start
+// time. The recall method uses them if a later probe cannot ask the server.
 func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -103,9 +105,10 @@ func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 	o.byStatement = byStatement
 }
 
-// recall infers whether a statement has set read_only, for a probe that could not ask the server. The answer is true if
-// the remembered one was, or if read_only has changed since, because within one run of mysqld only a statement changes
-// it. known is false if nothing is remembered, or mysqld has restarted since.
+// recall infers from the previous probe whether a statement has set read_only. It is used when the current probe could
+// not ask the server. byStatement is true if it was true in the previous probe. It is also true if read_only has
+// changed since, because only a statement changes it while mysqld runs. known is false if no earlier result is stored,
+// or if mysqld has restarted since.
 func (o *readOnlyOrigin) recall(obs *state.Observation) (byStatement, known bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

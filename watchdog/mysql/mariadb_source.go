@@ -83,8 +83,9 @@ func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 	return nil
 }
 
-// changeSourceSQL returns the CHANGE MASTER statement for source, and its arguments. It always uses slave_pos, even if
-// the server was set to current_pos, because current_pos also counts the server's errant transactions.
+// changeSourceSQL returns the CHANGE MASTER statement that applies the given replication settings, and the statement's
+// arguments. It always sets MASTER_USE_GTID to slave_pos, even if the server used current_pos, because current_pos also
+// counts the server's errant transactions.
 func (d mariaDB) changeSourceSQL(source SourceConfig) (string, []any, error) {
 	var opts changeSourceOptions
 	opts.add("MASTER_HOST", source.Host)
@@ -138,10 +139,12 @@ var (
 	idListPattern = regexp.MustCompile(`^[0-9]+( *, *[0-9]+)*$`)
 )
 
-// readFilters returns a replication connection's filters on server and domain ids. For the unnamed connection it adds
-// the replicate_* variables that were set by a statement. For a named connection, the server does not show whether a
-// statement or an option file set those variables, so resilver could not set the filters up again. It is therefore an
-// error if a named connection is filtered by variables alone.
+// readFilters returns the replication filters that were set with SQL for one replication connection. These are its
+// filters on server and domain ids and, for the unnamed connection only, the replicate_* variables that a statement has
+// set.
+//
+// It fails if a named connection is filtered by replicate_* variables alone. The server does not show whether a
+// statement or an option file set those, so resilver could not set them up again.
 func (d mariaDB) readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil {

@@ -29,8 +29,9 @@ type tablespaceFile struct {
 	external bool // it is outside the datadir
 }
 
-// unopenedTablespaces returns InnoDB's names (schema/table, encoded as file names) of the tablespaces that MariaDB has
-// not opened. On MySQL, whose lists are complete, it returns none.
+// unopenedTablespaces returns the names of the InnoDB tablespaces that MariaDB has not opened, and therefore omits from
+// INNODB_SYS_TABLESPACES. The names have the form schema/table, and are encoded as file names. On MySQL it returns
+// none, because MySQL lists every tablespace.
 func (ss *session) unopenedTablespaces(ctx context.Context) ([]string, error) {
 	const what = "list unopened tablespaces"
 	if ss.version.flavor != flavorMariaDB {
@@ -54,8 +55,9 @@ func (ss *session) unopenedTablespaces(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// unopenedTablespaceFiles finds the files of the unopened tablespaces on disk. Opening their tables instead would take
-// half a minute for 20,000 tables and empty the table cache.
+// unopenedTablespaceFiles finds on disk the files of the InnoDB tablespaces that MariaDB has not opened and therefore
+// does not list. Making the server open their tables instead would take half a minute for 20,000 tables and empty the
+// table cache.
 func (ss *session) unopenedTablespaceFiles(ctx context.Context) ([]tablespaceFile, error) {
 	names, err := ss.unopenedTablespaces(ctx)
 	if err != nil || len(names) == 0 {

@@ -8,11 +8,12 @@ import (
 	"resilver/watchdog/model"
 )
 
-// InsertMissingRows inserts the last row of each of the primary's chunks into this replica, in one transaction that is
-// not written to the binary log. It first passes the rows to record, as statements.
+// InsertMissingRows copies single rows from the primary into this replica, in one transaction that is not written to
+// the binary log. It first saves the rows, as SQL statements, through the record callback.
 //
-// The caller requests the chunks so that each one's upper bound is the key of a row that it needs. If a chunk does not
-// end with that row, the primary has deleted the row, and InsertMissingRows returns an error.
+// Only the last row of each chunk (a range of the primary's rows) is inserted. The caller must therefore request chunks
+// whose upper bounds are the keys of the missing rows. If a chunk does not end with that key, the primary has deleted
+// the row, and InsertMissingRows returns an error.
 func (s *Server) InsertMissingRows(ctx context.Context, primaryChunks []model.Chunk,
 	record func(rows RepairCounts, text string) error,
 ) (RepairCounts, error) {
@@ -27,8 +28,9 @@ func (s *Server) InsertMissingRows(ctx context.Context, primaryChunks []model.Ch
 	return tx.RepairCounts, wrapError("add rows", err)
 }
 
-// insertLastRows inserts the last row of each of the primary's chunks, in one transaction that is not written to the
-// binary log. It first passes those rows to record.
+// insertLastRows inserts rows that this replica lacks. Each chunk (a range of the primary's rows) ends with one such
+// row. The rows are first saved through the record callback, and then inserted in one transaction that is not written
+// to the binary log.
 func (tx *repairTx) insertLastRows(ctx context.Context, primaryChunks []model.Chunk, record recordFunc) error {
 	if err := tx.collectLastRows(ctx, primaryChunks); err != nil {
 		return err
@@ -42,7 +44,9 @@ func (tx *repairTx) insertLastRows(ctx context.Context, primaryChunks []model.Ch
 	})
 }
 
-// collectLastRows adds the last row of each chunk to the rows to insert, after checking that it can be inserted.
+// collectLastRows adds the rows that this replica lacks to tx.diffs, for a later insert. Each chunk (a range of the
+// primary's rows) must end with one such row, whose key is chunk.Upto. It fails if a chunk does not, or if the row
+// cannot be inserted exactly as it is.
 func (tx *repairTx) collectLastRows(ctx context.Context, primaryChunks []model.Chunk) error {
 	for _, chunk := range primaryChunks {
 		layout, err := tx.ss.readLayout(ctx, chunk.TableName, chunk.Hash)

@@ -4,6 +4,6 @@ package mysql
 
 import "resilver/watchdog/series/seriestest"
 
-// A binary built with the tag mysql80 treats every MySQL server as version 8.0. Tests use that, because real 8.0
-// servers are not available everywhere.
+// init makes every MySQL server appear to be version 8.0, by wrapping each connection. It is compiled only with the
+// build tag mysql80. Tests use that tag, because real 8.0 servers are not available everywhere.
 func init() { disguise = seriestest.Disguise }

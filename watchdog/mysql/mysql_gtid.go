@@ -23,8 +23,8 @@ func (mySQL) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 	return ss.queryScalar(ctx, "read gtid_executed", "SELECT @@GLOBAL.gtid_executed AS answer")
 }
 
-// setExecutedGTIDs deletes the binary logs, and makes the given set the server's executed and purged GTIDs. It returns
-// that set, which the server must report afterwards.
+// setExecutedGTIDs deletes the binary logs, and replaces the server's executed and purged GTIDs with the given set. It
+// returns the expected new value of gtid_executed, for the caller to verify. On MySQL that is the given set itself.
 func (d mySQL) setExecutedGTIDs(ctx context.Context, ss *session, set string) (string, error) {
 	if err := ss.exec(ctx, slowTimeout, "reset binary logs and gtids", d.firstSupported("RESET BINARY LOGS AND GTIDS", "RESET MASTER")); err != nil {
 		return "", err
@@ -49,7 +49,8 @@ func (mySQL) observePending(ctx context.Context, ss *session, obs *state.Observa
 	return err
 }
 
-// gtidOwned returns gtid_owned with a comma between the UUIDs.
+// gtidOwned reads gtid_owned, which lists the GTIDs of the transactions in progress. It inserts the commas that MySQL
+// omits between the entries of different server UUIDs.
 func (ss *session) gtidOwned(ctx context.Context) (string, error) {
 	owned, err := ss.queryScalar(ctx, "read gtid_owned", "SELECT @@GLOBAL.gtid_owned AS answer")
 	return separateUUIDs(owned), err
@@ -57,8 +58,8 @@ func (ss *session) gtidOwned(ctx context.Context) (string, error) {
 
 var ownerUUID = regexp.MustCompile(`,?\s*([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})`)
 
-// separateUUIDs puts a comma before each UUID in gtid_owned but the first. MySQL prints a UUID directly after the
-// previous entry's session id.
+// separateUUIDs inserts the commas that are missing between the entries of a gtid_owned value. MySQL prints each
+// entry's UUID directly after the session id that ends the previous entry.
 func separateUUIDs(owned string) string {
 	return strings.TrimPrefix(ownerUUID.ReplaceAllString(owned, ",$1"), ",")
 }

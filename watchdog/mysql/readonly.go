@@ -300,7 +300,7 @@ func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
 
 	// MySQL defers a KILL during parts of DDL, so a killed client may still be connected.
 	stillConnected := func(p processInfo) bool { return !p.disconnected() }
-	if found, err := ss.anySession(ctx, killed, stillConnected); err != nil || found {
+	if found, err := ss.anySessionMatches(ctx, killed, stillConnected); err != nil || found {
 		return err
 	}
 
@@ -318,7 +318,7 @@ func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
 
 // isWaitingForLock reports whether the session with this id is waiting for a lock.
 func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error) {
-	return ss.anySession(ctx, []uint64{id}, processInfo.waitsForLock)
+	return ss.anySessionMatches(ctx, []uint64{id}, processInfo.waitsForLock)
 }
 
 // TakeOffline stops the I/O thread, sets the server read-only and offline, and takes the global read lock; see

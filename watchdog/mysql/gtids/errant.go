@@ -18,9 +18,12 @@ type ErrantCheck struct {
 	Err      error
 }
 
-// FindErrant sets each check's Errant to those of its GTIDs that the primary lacks, or sets its Err. A GTID may seem to
-// be missing only because the primary was read earlier than the other server. While any are missing, it therefore calls
-// readPrimary again, for up to timeout, and drops the GTIDs that the primary has by then. All checks share these reads.
+// FindErrant finds the errant GTIDs of several servers: those that a server has and the primary lacks. There is one
+// check per server, and the result is stored in its Errant or Err field.
+//
+// A GTID may seem errant only because the primary was read earlier than the other server. While any seem errant,
+// FindErrant therefore calls readPrimary again, until the timeout, and drops the GTIDs that the primary has by then.
+// All checks share these reads.
 func FindErrant(ctx context.Context, checks []*ErrantCheck, primary state.Observation, timeout time.Duration, readPrimary func(context.Context) (model.PeerState, error)) {
 	deadline := time.Now().Add(timeout)
 	for _, c := range checks {
