@@ -212,9 +212,9 @@ func isRemoved(removals []model.Removal, node string) bool {
 	return slices.ContainsFunc(removals, func(r model.Removal) bool { return r.Node == node })
 }
 
-// Publish stores and broadcasts this node's health report, after filling in Node, Seq and the certificates that expire
-// soon. The broadcast omits GTID sets that do not fit into a packet. An unchanged report is broadcast only every 2.5 s.
-// It implements [model.Cluster].
+// Publish stores and broadcasts this node's health report. It first fills in Node and Seq, and the expiry times of this
+// node's certificate and CA if they expire soon. The broadcast omits GTID sets that do not fit into a packet. An
+// unchanged report is broadcast only every 2.5 s. It implements [model.Cluster].
 func (g *Gossip) Publish(report state.Report) {
 	if g.opts.Certificates != nil {
 		report.Certificates = g.opts.Certificates().Due(time.Now())
@@ -226,7 +226,7 @@ func (g *Gossip) Publish(report state.Report) {
 		g.log.Error("cannot publish health report", "err", err)
 	case encoded == nil:
 		g.log.Warn("health report is too large for a UDP packet; it is sent only with full state exchanges")
-	case !g.reports.suppressRepeat(report, time.Now()):
+	case !g.reports.isRecentRepeat(report, time.Now()):
 		g.queueBroadcast(g.opts.Name, encoded)
 	}
 }

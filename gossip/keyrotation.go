@@ -27,9 +27,10 @@ type KeyChange struct {
 	AgreedAt time.Time // when it was agreed on, according to the clock of one of the nodes
 }
 
-// acceptedKeys returns the keys that decrypt gossip at the given time. The first one also encrypts. Starting from the
-// keys in the key file, each changed key goes through three stages as it ages: it is only accepted, then it is also
-// used for encrypting, and finally it replaces all older keys.
+// acceptedKeys returns the keys that decrypt gossip at the given time. The first one also encrypts. It starts with the
+// keys in the key file, and applies each key change that the cluster has agreed on. The new key of a change goes
+// through three stages as it ages. At first it only decrypts, then it also encrypts, and finally it replaces all older
+// keys.
 func acceptedKeys(fileKeys [][]byte, changes []KeyChange, now time.Time) [][]byte {
 	keys := slices.Clone(fileKeys)
 	for _, change := range changes {
@@ -48,10 +49,12 @@ func acceptedKeys(fileKeys [][]byte, changes []KeyChange, now time.Time) [][]byt
 	return keys
 }
 
-// localKeyChanges returns the cluster's gossip key changes, with each AgreedAt replaced by a time on the local clock
-// that is fixed when this node first sees the key. That time is never in the future. While other members are reachable,
-// it is also recent enough that the previous key is still accepted. Clocks differ, and the other nodes could not
-// decrypt the gossip of a node that switched keys much earlier or later than they do.
+// localKeyChanges returns the cluster's gossip key changes, with each AgreedAt adjusted for use on this node's clock.
+// Clocks differ, and the other nodes could not decrypt the gossip of a node that switched keys much earlier or later
+// than they do.
+//
+// The adjusted time is chosen once, when this node first sees the key. It is never in the future. If other members are
+// reachable, it is also recent enough that this node still accepts the previous key.
 func (g *Gossip) localKeyChanges(now time.Time) []KeyChange {
 	if g.opts.KeyChanges == nil {
 		return nil

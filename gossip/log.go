@@ -40,7 +40,8 @@ func newMemberlistLogger(logger *slog.Logger) *log.Logger {
 	return log.New(writer, "", 0)
 }
 
-// Write logs one line. A line with a hint is at least a warning, and a repeated line is demoted to debug level.
+// Write passes one line of memberlist's log to the sidecar's logger. If logHints has an explanation for the line, Write
+// adds that, and logs at least a warning. A recently repeated line is demoted to debug level.
 func (w *memberlistLogWriter) Write(line []byte) (int, error) {
 	level, text := parseLogLine(string(line))
 
@@ -52,7 +53,7 @@ func (w *memberlistLogWriter) Write(line []byte) (int, error) {
 			break
 		}
 	}
-	if level > slog.LevelDebug && w.suppressRepeat(text) {
+	if level > slog.LevelDebug && w.isRecentRepeat(text) {
 		level = slog.LevelDebug
 	}
 
@@ -84,9 +85,9 @@ func parseLogLine(line string) (slog.Level, string) {
 // portNumber matches the part that differs between two lines about the same problem.
 var portNumber = regexp.MustCompile(`:[0-9]+`)
 
-// suppressRepeat reports whether the same text, ignoring port numbers, was logged within repeatedLineInterval. If not,
+// isRecentRepeat reports whether the same text, ignoring port numbers, was logged within repeatedLineInterval. If not,
 // it records that the text is logged now.
-func (w *memberlistLogWriter) suppressRepeat(text string) bool {
+func (w *memberlistLogWriter) isRecentRepeat(text string) bool {
 	key := portNumber.ReplaceAllString(text, "")
 	now := time.Now()
 

@@ -109,9 +109,9 @@ func (s *reportStore) publish(report state.Report) ([]byte, error) {
 	return encoded, nil
 }
 
-// anyConditionTableDiffers reports whether another sidecar's table of conditions, which holds the messages for the
-// problems that a report can name, differs from this sidecar's. That sidecar may lack the messages for this node's
-// conditions, so reports must include them as text. The caller holds s.mu.
+// anyConditionTableDiffers reports whether any other sidecar has a different condition table than this one. That table
+// holds the message for each problem (condition) that a health report can name. A sidecar with a different table may
+// lack the messages for this node's problems, so reports must then include them as text. The caller holds s.mu.
 func (s *reportStore) anyConditionTableDiffers() bool {
 	for node, stored := range s.byNode {
 		if node != s.self && !stored.Report.SameConditionTable() {
@@ -121,9 +121,9 @@ func (s *reportStore) anyConditionTableDiffers() bool {
 	return false
 }
 
-// suppressRepeat reports whether this node has broadcast the same report within rebroadcastInterval. If not, it records
+// isRecentRepeat reports whether this node has broadcast the same report within rebroadcastInterval. If not, it records
 // that the report is broadcast now.
-func (s *reportStore) suppressRepeat(report state.Report, now time.Time) bool {
+func (s *reportStore) isRecentRepeat(report state.Report, now time.Time) bool {
 	// Ignore the node's name, and the counters and times that advance with every report.
 	report.Node = ""
 	report.Seq = 0

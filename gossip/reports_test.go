@@ -32,7 +32,7 @@ func TestUnchangedReportsAreBroadcastLessOften(t *testing.T) {
 		{rebroadcastInterval + 2*time.Second, lag(1), true},
 		{rebroadcastInterval + 3*time.Second, nil, false},
 	} {
-		if got := r.suppressRepeat(say(c.after, c.lag), began.Add(c.after)); got != c.want {
+		if got := r.isRecentRepeat(say(c.after, c.lag), began.Add(c.after)); got != c.want {
 			t.Errorf("after %s: repeats %v, want %v", c.after, got, c.want)
 		}
 	}

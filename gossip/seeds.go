@@ -150,8 +150,9 @@ func resolveHostPort(ctx context.Context, hostPort string) ([]string, error) {
 	return addresses, nil
 }
 
-// rememberSeed stores the addresses that a seed has resolved to, and reports whether a live member, possibly this one,
-// has one of them. A failed lookup keeps the previous addresses, because a host name may disappear with its node.
+// rememberSeed stores the addresses that a seed (an entry of [Options.Join]) has resolved to. It reports whether a live
+// member, possibly this one, has one of them. After a failed lookup it keeps the previous addresses, because a host
+// name may disappear with its node.
 func (g *Gossip) rememberSeed(seed string, addresses []string) (isLive bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -162,7 +163,8 @@ func (g *Gossip) rememberSeed(seed string, addresses []string) (isLive bool) {
 	return g.hasMemberAt(addresses, func(m Member) bool { return m.Alive })
 }
 
-// hasMemberAt reports whether a member at one of the gossip addresses satisfies matches. The caller holds g.mu.
+// hasMemberAt reports whether the function matches returns true for a member that has one of the gossip addresses. The
+// caller holds g.mu.
 func (g *Gossip) hasMemberAt(addresses []string, matches func(Member) bool) bool {
 	for _, member := range g.members {
 		if slices.Contains(addresses, member.GossipAddress) && matches(member) {

@@ -96,18 +96,21 @@ func (t *transport) Shutdown() error {
 	return err
 }
 
-// invalidateVersionZero makes memberlist reject a message with encryption version 0, which no sidecar has ever sent.
-// It overwrites the version byte with an unsupported value, if versionOffset is within data.
+// invalidateVersionZero makes memberlist reject a message with encryption version 0, which no sidecar has ever sent. It
+// overwrites the version byte with an unsupported value, if versionOffset is within data.
 //
-// The version byte is not authenticated, and with version 0 memberlist interprets the last byte of the plaintext as the
-// length of a padding. Anyone could therefore make it panic by replaying one of its own responses with that version.
+// With version 0, memberlist interprets the last byte of the plaintext as the length of a padding. The version byte is
+// not authenticated. An attacker could therefore capture a node's response, set its version to 0 and send it back,
+// which would make memberlist panic.
 func (t *transport) invalidateVersionZero(data []byte, versionOffset int) {
 	if t.encrypted && versionOffset >= 0 && versionOffset < len(data) && data[versionOffset] == 0 {
 		data[versionOffset] = 0xff
 	}
 }
 
-// wrapStream wraps a connection on which the incoming message follows a label header of labelSize bytes.
+// wrapStream wraps a gossip connection so that it is closed when gossip stops, and rejects messages with the unsafe
+// encryption version 0. labelSize is the size in bytes of the header with the cluster's name, which precedes the
+// incoming message.
 func (t *transport) wrapStream(conn net.Conn, labelSize int) *streamConn {
 	const typeAndLengthSize = 5 // these precede the encryption version
 	return &streamConn{
@@ -127,7 +130,8 @@ type streamConn struct {
 	cancelAutoClose func() bool
 }
 
-// Read reads from the connection, and invalidates an encryption version of 0 when that byte arrives.
+// Read reads from the connection. If the data includes the byte that holds the message's encryption version, and that
+// is 0, Read overwrites it so that memberlist rejects the message. Version 0 could make memberlist panic.
 func (c *streamConn) Read(buf []byte) (int, error) {
 	n, err := c.Conn.Read(buf)
 	c.transport.invalidateVersionZero(buf[:n], c.versionOffset)
@@ -144,8 +148,8 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-// DialAddressTimeout dials a member. Outbound connections are limited too, because the server at that address is not
-// authenticated either.
+// DialAddressTimeout opens a TCP connection to a member. The server at that address is not authenticated, so outbound
+// connections are limited in number and bytes, just like inbound ones.
 func (t *transport) DialAddressTimeout(address memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	if t.runCtx.Err() != nil {
 		return nil, errStopped
@@ -158,6 +162,8 @@ func (t *transport) DialAddressTimeout(address memberlist.Address, timeout time.
 	return t.wrapStream(t.outboundLimit.Add(conn), 0), nil // a response has no label header
 }
 
+// dial opens a TCP connection to a member. Normally it dials by itself, so that stopping gossip cancels the attempt. If
+// the options supply a custom transport, it dials through that instead.
 func (t *transport) dial(address memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	if !t.dialsDirectly {
 		return t.NodeAwareTransport.DialAddressTimeout(address, timeout)

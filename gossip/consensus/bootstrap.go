@@ -46,13 +46,13 @@ func (n *Node) runJoinLoop(ctx context.Context, inst *raftInstance) {
 		if inst.isConfiguredMember() && time.Since(inst.lastLeaderContact()) < rejoinAfter {
 			interval = membershipCheckInterval
 
-			// Ask the members for their status, which reveals whether they have removed this node. Usually only those
-			// that gossip shows as down are asked. The live ones must be asked occasionally too, because unencrypted
-			// gossip may still show a member as alive after that member has removed this node.
+			// Ask the members for their status, which reveals whether they have removed this node. A removal changes
+			// the gossip key, so those members then appear to be down, and usually only such members are asked.
+			// Unencrypted gossip has no key and still shows them as alive, so occasionally all members are asked.
 			surveyAll := time.Now().After(nextFullSurvey) || !n.migrated.Load()
 			replies := n.surveyMembers(ctx, inst, !surveyAll)
 			if surveyAll {
-				n.outdated.setAwaited(replies)
+				n.outdated.recordMigrationBlockers(replies)
 				nextFullSurvey = time.Now().Add(recordSyncInterval)
 			}
 			continue
@@ -77,7 +77,8 @@ type bootstrapCandidates struct {
 func (n *Node) joinOrBootstrap(ctx context.Context, inst *raftInstance) error {
 	members := n.opts.Members()
 	previous := inst.candidates
-	inst.candidates = bootstrapCandidates{} // an attempt that fails early restarts the waiting time
+	// Bootstrapping may wait until the set of nodes has been unchanged for a while. An early return restarts that wait.
+	inst.candidates = bootstrapCandidates{}
 
 	self := n.status(inst)
 	if !slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.Name != n.opts.Name }) {
@@ -159,9 +160,9 @@ func (n *Node) bootstrapIfReady(
 	return nil
 }
 
-// pollJoinAddresses requests the status of each host in cluster.join in order to learn the current gossip key, which
-// fetchStatus stores as a side effect. It is called when gossip finds no other node: the key may have changed since
-// this node received its copy.
+// pollJoinAddresses learns the current gossip key from the hosts in the configuration key cluster.join. It requests
+// each host's status, from which fetchStatus caches the gossip key. It is called when gossip finds no other node,
+// because the cluster may have switched to a gossip key that this node lacks.
 func (n *Node) pollJoinAddresses(ctx context.Context, members []Member) {
 	self := slices.IndexFunc(members, func(m Member) bool { return m.Name == n.opts.Name })
 	if self < 0 {

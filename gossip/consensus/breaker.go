@@ -62,7 +62,8 @@ func (s *clusterState) openBreakerForOutcome(lease *grant, rec *model.Record) {
 	}
 }
 
-// openBreakerAfterFailures opens the breaker if too many rebuilds of the node have failed in a row.
+// openBreakerAfterFailures opens the circuit breaker, which blocks further rebuilds, if too many rebuilds of the node
+// have failed in a row.
 func (s *clusterState) openBreakerAfterFailures(node string) {
 	failures := s.Nodes[node].ConsecutiveFailures
 	if failures >= maxConsecutiveFailures && s.lastAttemptFailed(node) {
@@ -70,8 +71,8 @@ func (s *clusterState) openBreakerAfterFailures(node string) {
 	}
 }
 
-// openBreakerOnRecurrence opens the breaker if the node has the same error, at the same transaction, that its last
-// rebuild healed.
+// openBreakerOnRecurrence opens the circuit breaker, which blocks further rebuilds, if the error that the node's last
+// rebuild healed has come back at the same transaction. The cause describes the node's current error.
 func (s *clusterState) openBreakerOnRecurrence(node string, cause state.Cause) {
 	healed := s.Nodes[node].HealedCause
 	if cause.GTID != "" && healed != nil && healed.Same(cause) {
@@ -81,7 +82,8 @@ func (s *clusterState) openBreakerOnRecurrence(node string, cause state.Cause) {
 
 // markOverdue marks the rebuild lease as overdue and opens the circuit breaker. The leader proposes this when the lease
 // has been in its critical phase, in which it does not expire, for too long. The lease remains held until its holder
-// releases it or an operator acknowledges the breaker. The command is stale if the lease has changed since.
+// releases it or an operator runs `resilver ack`. The result is codeStale if the lease was renewed or ended after the
+// leader's proposal.
 func (s *clusterState) markOverdue(_ uint64, cmd command) commandResult {
 	lease := s.Lease
 	if lease == nil || lease.Token != cmd.Token || lease.Renewed != cmd.Renewed || lease.Phase != model.PhaseCritical {

@@ -32,14 +32,15 @@ func holderValidity(ttl time.Duration) time.Duration {
 	return ttl - time.Duration(float64(ttl)*maxClockDrift) - margin
 }
 
-// expiryDelay returns how long the leader waits, after applying a renewal, before it expires the lease.
+// expiryDelay returns how long the leader waits, after applying a renewal, before it expires the lease. That is the TTL
+// plus an allowance for clock drift.
 func expiryDelay(ttl time.Duration) time.Duration {
 	return ttl + time.Duration(float64(ttl)*maxClockDrift)
 }
 
-// applyClockStep moves the cluster clock by stepMillis, and all pauses, budgets and cooldowns with it, so that their
-// remaining time is unchanged. nowMillis is the time after the step. It is safe to call on a shallow copy of the
-// state, because it modifies no shared slice or map.
+// applyClockStep adjusts the state to a jump of the wall clock by stepMillis. It shifts s.Clock, the ends of pauses and
+// the times in the rate limits by that amount, so that their remaining time is unchanged. nowMillis is the time after
+// the jump. It is safe to call on a shallow copy of the state, because it modifies no shared slice or map.
 func (s *clusterState) applyClockStep(stepMillis, nowMillis int64) {
 	if stepMillis == 0 {
 		return
@@ -55,9 +56,9 @@ func (s *clusterState) applyClockStep(stepMillis, nowMillis int64) {
 	}
 }
 
-// shiftFutureHistory adds stepMillis to the dates of the history records that are dated after nowMillis. Those dates
-// matter because the wait before a failed donor is used again, and the schedule of test rebuilds (drills), count from
-// them. Records in the past keep their dates, which tell when something happened.
+// shiftFutureHistory adds stepMillis to the start and end times of the history records that lie in the future (after
+// nowMillis). Future times would delay the next test rebuild, and the reuse of a donor that has failed, because both
+// are timed from the history. Records in the past keep their times, which tell when something happened.
 func (s *clusterState) shiftFutureHistory(stepMillis, nowMillis int64) {
 	s.History = slices.Clone(s.History)
 	for i, rec := range s.History {
@@ -91,10 +92,10 @@ func (s *clusterState) hasRunningTimers() bool {
 		slices.ContainsFunc(s.Pauses, func(p model.Pause) bool { return p.Until.UnixMilli() > s.Clock })
 }
 
-// clockStep returns by how many milliseconds the wall clock has jumped since the cluster clock was last set; the result
-// is negative for a jump back. It compares wallTime with the cluster clock plus the time that has passed on this node's
-// monotonic clock. It returns 0 for a jump within model.MaxSkew, and while the cluster still uses the legacy log
-// format. The caller must hold m.mu.
+// clockStep returns by how many milliseconds the wall clock has jumped since the last command; the result is negative
+// for a jump back. It compares wallTime with the expected time: that of the last command (m.state.Clock), plus what has
+// passed on this node's monotonic clock. It returns 0 for a jump within model.MaxSkew, and while the cluster still uses
+// the legacy log format. The caller must hold m.mu.
 func (m *stateMachine) clockStep(wallTime time.Time) int64 {
 	step := wallTime.UnixMilli() - m.state.Clock - time.Since(m.clockSetAt).Milliseconds()
 	if m.doc.Index == 0 || max(step, -step) <= model.MaxSkew.Milliseconds() {
@@ -113,7 +114,9 @@ type clockReading struct {
 	Skew int64 `json:"skew"`
 }
 
-// readClock returns this node's view of the current time, for the leader's syncClock.
+// readClock returns this node's wall time, and its estimate of the cluster clock (the time by which pauses and rate
+// limits expire). The estimate is left out unless this node has been running since that clock was last set. A new
+// leader collects these readings to learn the current time; see syncClock.
 func (m *stateMachine) readClock(wallTime time.Time) *clockReading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -126,10 +129,10 @@ func (m *stateMachine) readClock(wallTime time.Time) *clockReading {
 	return reading
 }
 
-// syncClock corrects m.clockSetAt, the local time at which the cluster clock was last set, from the members' clock
-// readings. A new leader that has replayed its log after a restart does not know how long it was down, and would
-// mistake that time for a jump of its wall clock. The current time is taken from a member that kept running, or else
-// from the earliest wall clock. readings must not be empty.
+// syncClock tells a new leader how long ago the cluster clock (the leader's time as of the last command) was set, by
+// correcting m.clockSetAt. A leader that has replayed its log after a restart does not know how long it was down. It
+// would mistake that time for a jump of its wall clock. The readings are the members' current times, and must not be
+// empty. The time of a member that kept running is used if there is one, and otherwise the earliest wall clock.
 func (m *stateMachine) syncClock(readings []*clockReading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -152,15 +155,18 @@ func (m *stateMachine) syncClock(readings []*clockReading) {
 	}
 }
 
-// proposeTickIfDue commits the leader's time if its wall clock has stepped, or if timers are running and no other
-// command has updated the cluster clock for clockTickInterval.
+// proposeTickIfDue commits the leader's current time as the cluster clock, on which pauses and rate limits are timed.
+// It does so if the wall clock has jumped. While a pause or rate limit is running, it also does so if no command has
+// updated the cluster clock for clockTickInterval.
 func (n *Node) proposeTickIfDue(ctx context.Context, inst *raftInstance) {
 	if inst.machine.needsTick(inst.wallClock) {
 		n.propose(ctx, inst, command{Op: opTick})
 	}
 }
 
-// needsTick reports whether the cluster clock should be updated now.
+// needsTick reports whether the leader should commit its current time, to update the cluster clock (the leader's time
+// as of the last command). That is due if the wall clock has jumped. While a pause or rate limit is running, it is also
+// due every clockTickInterval.
 func (m *stateMachine) needsTick(wallClock func() time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,5 +180,6 @@ func (m *stateMachine) needsTick(wallClock func() time.Time) bool {
 	return time.Since(m.clockSetAt) >= clockTickInterval && m.state.hasRunningTimers()
 }
 
-// tick handles opTick. It has nothing to do, because every command updates the cluster clock.
+// tick handles opTick, the command that only records the leader's current time in s.Clock. It has nothing to do,
+// because clusterState.apply records that time for every command.
 func (*clusterState) tick(uint64, command) commandResult { return commandResult{Code: codeOK} }

@@ -406,7 +406,7 @@ func (tc *testCluster) restartWithProtocol(name string, protocolVersion int) {
 func (tc *testCluster) waitForMigration() {
 	tc.t.Helper()
 	tc.waitUntil("the cluster has migrated", func() bool {
-		return !slices.ContainsFunc(tc.names, func(name string) bool { return tc.node(name) != nil && !tc.stateMachineOf(name).hasDocument() })
+		return !slices.ContainsFunc(tc.names, func(name string) bool { return tc.node(name) != nil && !tc.stateMachineOf(name).hasMigrated() })
 	})
 }
 

@@ -82,7 +82,7 @@ var operations = map[op]func(s *clusterState, serial uint64, cmd command) comman
 	opRemoveLost:     (*clusterState).removeLost,
 	opConfigure:      (*clusterState).configure,
 	opTick:           (*clusterState).tick,
-	opCountLoss:      (*clusterState).countLoss,
+	opCountLoss:      (*clusterState).recordLoss,
 	opAckLoss:        (*clusterState).ackLoss,
 	opOldestProtocol: (*clusterState).setOldestProtocol,
 }
@@ -91,7 +91,9 @@ func newClusterState() *clusterState {
 	return &clusterState{Attempts: model.Attempts{Nodes: map[string]model.NodeAttempts{}}}
 }
 
-// apply evaluates the command with the given serial number, and updates the state accordingly.
+// apply runs a command and updates the state, unless the command is a retry of one that has already run. The serial is
+// the command's sequence number. Before the command runs, apply records the leader's time, and adopts any newer primary
+// record, settings and removed nodes that the leader knows.
 func (s *clusterState) apply(serial uint64, cmd command) commandResult {
 	return s.evaluateOnce(serial, cmd, func() commandResult {
 		s.applyClockStep(cmd.clockStep, cmd.At)
@@ -136,9 +138,9 @@ func (s *clusterState) runOperation(serial uint64, cmd command) commandResult {
 	return handler(s, serial, cmd)
 }
 
-// mergeRecords updates the removed nodes, the primary record and the settings from known, where that is newer. The
-// leader may have learned those from other members while its own log lacks them, as after a quorum recovery. A
-// removal's new gossip key that has no start time yet gets nowMillis.
+// mergeRecords updates s with the removed nodes, primary record and settings that the leader knows, if those are newer.
+// The leader may have learned them from other members while its own log lacks them, as after a quorum recovery. It also
+// activates each new gossip key that has no start time (KeyFrom) yet, as of nowMillis.
 func (s *clusterState) mergeRecords(known coreRecords, nowMillis int64) {
 	s.Removed = mergeRemovals(s.Removed, known.Removed)
 	for i, removed := range s.Removed {
@@ -164,12 +166,13 @@ func (s *clusterState) initCluster(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// records returns the part of the state that a node must know even without a leader.
+// records returns the removed nodes, the primary record and the cluster-wide settings. A node must know these even
+// without a Raft leader.
 func (s *clusterState) records() coreRecords {
 	return coreRecords{Removed: s.Removed, Primary: s.Primary, Config: s.Config}
 }
 
-// now returns the cluster clock as a timestamp.
+// now returns the leader's time as of the latest command (the cluster clock).
 func (s *clusterState) now() state.Stamp { return state.StampOf(time.UnixMilli(s.Clock)) }
 
 // truncateText limits the length of a text from an operator or another node.

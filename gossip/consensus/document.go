@@ -39,8 +39,9 @@ type logEntry struct {
 var errLogGap = errors.New("the local Raft log is missing part of the cluster state, which can happen after running an older release: " +
 	"stop the affected sidecar, remove raft/ from its state_dir, and start it again")
 
-// applyWrite applies the write at the given log index. It returns false if the write is based on an older version of
-// the document, or if the cluster has not migrated yet.
+// applyWrite sets and deletes the keys that a Raft log entry changes; index is that entry's log index. It returns false
+// if the keys have changed since the leader prepared the entry, or if the cluster still uses the legacy log format
+// (d.Index is 0). It returns errLogGap if this node has missed an earlier change.
 func (d *document) applyWrite(index uint64, write *casWrite) (applied bool, err error) {
 	if write.PrevIndex > d.Index {
 		return false, errLogGap
@@ -58,8 +59,8 @@ func (d *document) applyWrite(index uint64, write *casWrite) (applied bool, err 
 // isNull reports whether a value is the JSON null. It is a predicate for maps.DeleteFunc.
 func isNull(_ string, value json.RawMessage) bool { return string(value) == "null" }
 
-// evaluate runs a command against the state that the document holds, and leaves the document unchanged. It returns the
-// command's result, and a write that contains only the keys that the command changes.
+// evaluate works out what a command would do to the cluster state that is encoded in d.Keys, and leaves d unchanged. It
+// returns the key changes to append to the Raft log, and the command's result.
 func (d *document) evaluate(cmd command) (*casWrite, commandResult, error) {
 	s, err := decodeState(d.Keys)
 	if err != nil {
@@ -108,7 +109,8 @@ const (
 	listKeyFormat    = "%s%020d"
 )
 
-// encode converts the state to the keys of the document.
+// encode converts the cluster state to the key-value pairs that Raft replicates. Each history record and each cached
+// command result gets a key of its own, as does every other field.
 func (s *clusterState) encode() (keyValues, error) {
 	listElements := map[string]any{}
 	for _, rec := range s.History {
@@ -130,7 +132,8 @@ func (s *clusterState) encode() (keyValues, error) {
 	return keys, nil
 }
 
-// decodeState converts the keys of the document to a clusterState. It ignores keys that this release does not know.
+// decodeState builds a clusterState from the key-value pairs that Raft replicates. It ignores keys that this release
+// does not know.
 func decodeState(keys keyValues) (*clusterState, error) {
 	s := newClusterState()
 	otherFields := keyValues{}
@@ -155,9 +158,9 @@ func decodeState(keys keyValues) (*clusterState, error) {
 	return s, nil
 }
 
-// decodeAfterWrite returns the state that keys encode. keys is the document after the write, and s is the state before
-// it. The history is the largest part of the document, so it is reused from s instead of being decoded, unless the
-// write changes it.
+// decodeAfterWrite returns the cluster state after a log entry (write) has changed some of the replicated key-value
+// pairs. s is the state before that entry, and keys holds all pairs after it. The rebuild history is the largest part
+// of the state. Unless the entry changes it, it is reused from s instead of being decoded.
 func (s *clusterState) decodeAfterWrite(write *casWrite, keys keyValues) (*clusterState, error) {
 	for key := range write.Set {
 		if isHistoryKey(key) {
@@ -175,13 +178,14 @@ func (s *clusterState) decodeAfterWrite(write *casWrite, keys keyValues) (*clust
 	return next, nil
 }
 
+// isHistoryKey reports whether a key of the replicated state holds one record of the rebuild history.
 func isHistoryKey(key string) bool { return strings.HasPrefix(key, historyKeyPrefix) }
 
-// convertViaJSON marshals from, and unmarshals the result into to.
-func convertViaJSON(from, to any) error {
-	data, err := json.Marshal(from)
+// convertViaJSON encodes src as JSON, and decodes the result into dst.
+func convertViaJSON(src, dst any) error {
+	data, err := json.Marshal(src)
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(data, to)
+	return json.Unmarshal(data, dst)
 }

@@ -30,11 +30,12 @@ func (s *clusterState) addFailover(change state.RoleChange) {
 	s.Failovers = slices.Insert(history, 0, change)
 }
 
-// keepUnfinishedLoss adds the failover in the current primary record to the failover history, if the next record cuts
-// its promotion short and it has unacknowledged data loss. That happens when an operator or a second failover chooses
-// another primary. Normally only a finished failover enters the history, but the missing transactions are lost all the
-// same. Nothing is added if next continues that failover or reinstates the old primary.
-func (s *clusterState) keepUnfinishedLoss(current, next *state.PrimaryRecord) {
+// recordInterruptedFailover adds an interrupted failover to the failover history, if it has data loss that no operator
+// has acknowledged. Normally only a finished failover enters the history, but the missing transactions are lost all the
+// same. The arguments are the primary record and its replacement. The replacement interrupts a promotion when an
+// operator or a second failover chooses another primary. Nothing is added if it continues the same failover, or
+// reinstates the old primary.
+func (s *clusterState) recordInterruptedFailover(current, next *state.PrimaryRecord) {
 	promoting := current.Stage() == state.StagePromoting && current.LastFailover() != nil &&
 		current.RoleChange.AbortReason == ""
 	if !promoting || !current.LastFailover().NeedsAck() {
@@ -63,9 +64,9 @@ func (s *clusterState) findFailover(startEpoch uint64) *state.RoleChange {
 	return nil
 }
 
-// countLoss records the former primary's count of the transactions lost in the failover that began at epoch
-// cmd.Epoch. If the loss is larger than was known, an operator must acknowledge it again.
-func (s *clusterState) countLoss(_ uint64, cmd command) commandResult {
+// recordLoss records how many transactions were lost in the failover that began at epoch cmd.Epoch, as counted by the
+// former primary. If the loss is larger than was known, an operator must acknowledge it again.
+func (s *clusterState) recordLoss(_ uint64, cmd command) commandResult {
 	change := s.findFailover(cmd.Epoch)
 	if change == nil || cmd.Missing == nil || change.From != cmd.Node || !cmd.Missing.Supersedes(change.Failover.Missing) {
 		return commandResult{Code: codeStale}
@@ -78,8 +79,9 @@ func (s *clusterState) countLoss(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// ackLoss records that an operator has acknowledged a failover's data loss. The command is stale
-// if the loss has grown beyond what the operator's node knew.
+// ackLoss records that an operator has acknowledged the data loss of the failover that began at epoch cmd.Epoch.
+// cmd.Missing is the loss that the operator has acknowledged. If the recorded loss is larger by now, nothing changes
+// and the result is codeStale.
 func (s *clusterState) ackLoss(_ uint64, cmd command) commandResult {
 	change := s.findFailover(cmd.Epoch)
 	if change == nil || cmd.Missing == nil || change.Failover.Missing.Transactions > cmd.Missing.Transactions {
@@ -101,7 +103,8 @@ func (n *Node) AckDataLoss(ctx context.Context, failover state.RoleChange, by st
 	cmd := command{Op: opAckLoss, Epoch: failover.StartEpoch, Missing: &failover.Failover.Missing, Operator: by}
 	err := n.submitAndWait(ctx, "acknowledge the data loss", cmd)
 
-	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.
+	// A leader of an older release rejects this command as unknown. The command is then retried until it times out
+	// with ErrNoQuorum, although the cluster has a quorum.
 	cluster := n.State()
 	if errors.Is(err, model.ErrNoQuorum) && cluster.Quorum {
 		return fmt.Errorf("the Raft leader %s did not accept the acknowledgement: upgrade resilver on %[1]s if it is older, and try again", cluster.Leader)

@@ -73,7 +73,7 @@ func TestCountThatAnOlderLeaderTruncatedIsCompleted(t *testing.T) {
 	s.addFailover(state.RoleChange{From: "db1", Failover: failover})
 
 	c := command{Node: "db1", Missing: &state.Missing{Transactions: 2, Compared: true, SemiSyncSkipped: true}}
-	if s.countLoss(0, c).Code != codeOK || !failover.NeedsAck() || s.countLoss(0, c).Code != codeStale {
+	if s.recordLoss(0, c).Code != codeOK || !failover.NeedsAck() || s.recordLoss(0, c).Code != codeStale {
 		t.Errorf("%+v", failover)
 	}
 }

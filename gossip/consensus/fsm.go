@@ -47,8 +47,9 @@ type renewalID struct {
 	phase   model.LeasePhase
 }
 
-// renewal identifies the lease's last renewal.
-func (g *grant) renewal() renewalID {
+// lastRenewalID returns a value that identifies the lease's last renewal. It changes with every renewal and change of
+// phase.
+func (g *grant) lastRenewalID() renewalID {
 	return renewalID{token: g.Token, renewed: g.Renewed, phase: g.Phase}
 }
 
@@ -56,8 +57,9 @@ func newStateMachine(cache *recordCache) *stateMachine {
 	return &stateMachine{state: newClusterState(), recordCache: cache}
 }
 
-// Apply implements raft.FSM. It returns a bool that says whether the entry took effect, which is the same on every
-// node, or a commandResult for a legacy command. It never fails on an entry that it does not understand.
+// Apply applies a committed Raft log entry to this node's copy of the cluster state. It implements raft.FSM. It returns
+// whether the entry took effect, which is the same on every node. For a command in the legacy log format, it returns a
+// commandResult instead. It never fails on an entry that it does not understand.
 func (m *stateMachine) Apply(log *raft.Log) (result any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,8 +82,8 @@ func (m *stateMachine) Apply(log *raft.Log) (result any) {
 	return result
 }
 
-// applyWrite applies a write to the document and decodes the new state. It reports whether the write took effect.
-// The caller must hold m.mu.
+// applyWrite applies one log entry's key changes to m.doc, the replicated key-value form of the cluster state. It then
+// decodes m.state from the result. It reports whether the changes took effect. The caller must hold m.mu.
 func (m *stateMachine) applyWrite(index uint64, write *casWrite) bool {
 	if errors.Is(m.invalidErr, errLogGap) {
 		return false
@@ -99,8 +101,9 @@ func (m *stateMachine) applyWrite(index uint64, write *casWrite) bool {
 	return applied
 }
 
-// loadDocument replaces the whole document with one from a snapshot or from the migration entry, and marks the
-// cluster as migrated. The caller must hold m.mu.
+// loadDocument replaces m.doc, the replicated key-value form of the cluster state, and decodes m.state from it. The new
+// pairs come from a snapshot, or from the log entry that ends the legacy log format. Either proves that the cluster has
+// left that format, so it also sets m.migrated. The caller must hold m.mu.
 func (m *stateMachine) loadDocument(doc document) {
 	m.doc = doc
 	if doc.Keys == nil {
@@ -125,14 +128,15 @@ func (m *stateMachine) setState(decoded *clusterState, err error) {
 	m.invalidErr = err
 }
 
-// trackStateChange updates the record cache after the state has changed. It also notes the local time if a lease was
-// renewed or a quorum recovery was recorded. The caller must hold m.mu.
+// trackStateChange must be called after m.state has changed. It updates the cached primary record, settings and removed
+// nodes. It also notes the local time if a lease was renewed or a quorum recovery was recorded, because expiry is timed
+// from then. The caller must hold m.mu.
 func (m *stateMachine) trackStateChange() {
 	m.mergeRecords(m.state.records())
 
 	renewedAt := map[renewalID]time.Time{}
 	for _, lease := range m.state.grants() {
-		renewedAt[lease.renewal()] = cmp.Or(m.renewedAt[lease.renewal()], time.Now())
+		renewedAt[lease.lastRenewalID()] = cmp.Or(m.renewedAt[lease.lastRenewalID()], time.Now())
 	}
 	m.renewedAt = renewedAt
 
@@ -142,10 +146,11 @@ func (m *stateMachine) trackStateChange() {
 	}
 }
 
-// evaluate runs a command against the leader's copy of the state, and leaves that copy unchanged. It returns the
-// encoded log entry to append, and the command's result. It fails if the copy is invalid. While the cluster still uses
-// the legacy log format (m.doc.Index is 0), the result is a placeholder, because a legacy command is evaluated only
-// when its log entry is applied.
+// evaluate works out what a command would do to the leader's copy of the cluster state, and leaves that copy unchanged.
+// It returns the encoded Raft log entry to append, and the command's result. It fails if the copy is invalid.
+//
+// While the cluster still uses the legacy log format (m.doc.Index is 0), the result is a placeholder. In that format, a
+// command is evaluated only when its log entry is applied.
 func (m *stateMachine) evaluate(cmd command, wallClock func() time.Time) (data []byte, result commandResult, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -156,7 +161,8 @@ func (m *stateMachine) evaluate(cmd command, wallClock func() time.Time) (data [
 	cmd.knownRecords = m.cachedRecords()
 
 	if m.doc.Index == 0 && m.migrated.Load() {
-		// The cluster has migrated, but a snapshot written by a legacy release has dropped the document.
+		// The cluster has left the legacy log format, but this node has since loaded a snapshot from an older release,
+		// which lacks m.doc.
 		m.setState(nil, errLogGap)
 	}
 	if m.invalidErr != nil {
@@ -195,13 +201,14 @@ func (m *stateMachine) lastConfigIndex() uint64 {
 	return m.configIndex
 }
 
-// Snapshot implements raft.FSM.
+// Snapshot encodes this node's copy of the cluster state, so that Raft can truncate its log. It implements raft.FSM.
 func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	if errors.Is(m.invalidErr, errLogGap) {
-		return nil, m.invalidErr // a snapshot would hide the gap, which is only detectable in the log
+		// This node has missed changes of the state. Only the log reveals that, and a snapshot would hide it.
+		return nil, m.invalidErr
 	}
 	data, err := json.Marshal(m.snapshotContents())
 	if err != nil {
@@ -257,8 +264,9 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (s snapshot) Release() {}
 
-// invalidSince returns since when and why this node's copy of the state is unusable. The error is nil if the copy is
-// valid. A node with an invalid copy still follows the log, but must not evaluate commands or confirm tokens.
+// invalidSince returns since when and why this node's copy of the cluster state is unusable. The error is nil if the
+// copy is valid. A node with an invalid copy still follows the Raft log. It must not evaluate commands, or confirm that
+// another node holds a lease.
 func (m *stateMachine) invalidSince() (time.Time, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -278,14 +286,15 @@ type agedGrant struct {
 	age time.Duration
 }
 
-// currentLeases returns copies of the leases that are held.
+// currentLeases returns copies of the rebuild lease and the repair lease, if they are held. Each comes with its age:
+// the time since this node applied its last renewal.
 func (m *stateMachine) currentLeases() []agedGrant {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	var leases []agedGrant
 	for _, lease := range m.state.grants() {
-		leases = append(leases, agedGrant{grant: *lease, age: time.Since(m.renewedAt[lease.renewal()])})
+		leases = append(leases, agedGrant{grant: *lease, age: time.Since(m.renewedAt[lease.lastRenewalID()])})
 	}
 	return leases
 }
@@ -293,11 +302,12 @@ func (m *stateMachine) currentLeases() []agedGrant {
 // expiry returns when the lease expires on this node's clock if it is not renewed. The result does not apply to a lease
 // in its critical phase, which never expires. The caller must hold m.mu.
 func (m *stateMachine) expiry(lease *grant) time.Time {
-	return m.renewedAt[lease.renewal()].Add(expiryDelay(lease.TTL))
+	return m.renewedAt[lease.lastRenewalID()].Add(expiryDelay(lease.TTL))
 }
 
-// hasDocument reports whether this node has applied the migration from the legacy log format.
-func (m *stateMachine) hasDocument() bool {
+// hasMigrated reports whether this node has applied the cluster's migration from the legacy log format to the current
+// one.
+func (m *stateMachine) hasMigrated() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.doc.Index != 0
@@ -318,8 +328,9 @@ func (m *stateMachine) clusterID() string {
 	return m.state.ClusterID
 }
 
-// checkToken returns nil if, according to this node's copy, holder has a lease with the given token. Unless donor is
-// empty, that lease must also allow a clone from donor. model.ErrTokenAhead means that this node cannot tell yet.
+// checkToken returns nil if the node named holder has a lease with the given token, according to this node's copy of
+// the cluster state. If a donor is named, that lease must also allow a clone from it. The error is model.ErrTokenAhead
+// if this node cannot tell yet, and otherwise model.ErrTokenStale.
 func (m *stateMachine) checkToken(donor, clusterID string, token uint64, holder string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -24,7 +24,7 @@ func (g *grant) okResult() commandResult {
 	return commandResult{Code: codeOK, Lease: new(g.LeaseInfo)}
 }
 
-// grants returns those of the rebuild lease and the repair lease that are currently held.
+// grants returns the leases that are currently held: the rebuild lease, the repair lease, both or neither.
 func (s *clusterState) grants() []*grant {
 	return slices.DeleteFunc([]*grant{s.Lease, s.RepairLease}, func(g *grant) bool { return g == nil })
 }
@@ -46,7 +46,8 @@ func (s *clusterState) senderHoldsLease(cmd command) bool {
 }
 
 // acquire grants a lease to the command's sender, unless a safety check refuses it. The sender gets the rebuild lease
-// if that is free. Otherwise only a row repair passes the checks, and it gets the separate repair lease.
+// if that is free. While the rebuild lease is held, only a request for a row repair can succeed, and it gets the
+// separate repair lease.
 func (s *clusterState) acquire(serial uint64, cmd command) commandResult {
 	req := cmd.Request
 	if req == nil || req.ID == "" || cmd.Node == "" || cmd.TTL <= 0 {
@@ -92,8 +93,8 @@ func (s *clusterState) acquire(serial uint64, cmd command) commandResult {
 	return lease.okResult()
 }
 
-// checkAcquire returns the refusal of the first safety check that forbids the node's lease request, or nil. As a side
-// effect, it opens the circuit breaker if the node has the same error again that its last rebuild healed.
+// checkAcquire runs the safety checks on the node's lease request, and returns the first refusal, or nil. As a side
+// effect, it opens the circuit breaker if the error that the node's last rebuild healed has come back.
 func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model.Refusal {
 	if refusal := s.checkLeaseAvailable(node, req); refusal != nil {
 		return refusal
@@ -124,8 +125,8 @@ func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model
 	return s.checkRateLimits(node, req)
 }
 
-// checkLeaseAvailable returns a refusal if the lease is not free for this request, or if the requested rebuild has
-// already ended. An operator cannot override these checks.
+// checkLeaseAvailable returns a refusal if the node can get neither the rebuild lease nor, for a row repair, the repair
+// lease right now. It also refuses a rebuild that has already ended. An operator cannot override these checks.
 func (s *clusterState) checkLeaseAvailable(node string, req *model.LeaseRequest) *model.Refusal {
 	hasEnded := func(rec model.Record) bool { return rec.ID == req.ID && !isResumable(rec, node) }
 
@@ -150,13 +151,14 @@ func (s *clusterState) checkLeaseAvailable(node string, req *model.LeaseRequest)
 	return nil
 }
 
-// checkRateLimits returns a refusal if a budget is used up or a cooldown is running, unless the request overrides it.
+// checkRateLimits returns a refusal if the request exceeds a rate limit that it does not override. A limit is a budget
+// (a number of attempts per period) or a cooldown (a wait after the previous attempt).
 func (s *clusterState) checkRateLimits(node string, req *model.LeaseRequest) *model.Refusal {
 	if state.IsDrill(req.Trigger) || req.Provisioning {
-		return nil // these are never charged
+		return nil // test rebuilds, backups and making an empty server a replica do not count against the limits
 	}
 	if slices.ContainsFunc(s.History, func(rec model.Record) bool { return rec.ID == req.ID && rec.CopyPending }) {
-		return nil // this rebuild was charged when it made its clone
+		return nil // the rebuild resumes to swap in its finished clone, and was counted when it started
 	}
 
 	for _, limit := range s.RateLimits(req.Kind(), req.Budget, node, time.UnixMilli(s.Clock)) {
@@ -172,15 +174,16 @@ func refusalf(guard, format string, args ...any) *model.Refusal {
 	return &model.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
 }
 
-// isResumable reports whether the node may acquire the lease again for the recorded rebuild. That is the case if the
-// node released the lease before doing anything, or with a finished clone that has yet to replace its data directory.
-// Both are recorded as cancelled and not attempted.
+// isResumable reports whether the node may acquire the lease again to continue the rebuild in rec. It may if it
+// released the lease before doing anything. It also may if the rebuild's clone is finished and waits to be swapped in.
+// The history records both cases as Cancelled and NotAttempted.
 func isResumable(rec model.Record, node string) bool {
 	return rec.Node == node && rec.Outcome == model.Cancelled && rec.NotAttempted
 }
 
-// renew extends the sender's lease. With cmd.EndRepair, it also records that the sender's row repair or flashback falls
-// back to a clone. That is refused if the sender holds only the repair lease, which allows no clone.
+// renew extends the sender's lease. With cmd.EndRepair, it also records that the sender now clones, instead of
+// repairing rows or rolling back errant transactions (a flashback). That is refused if the sender holds only the repair
+// lease, which allows no clone.
 func (s *clusterState) renew(serial uint64, cmd command) commandResult {
 	if !s.senderHoldsLease(cmd) {
 		return commandResult{Code: codeStale}
@@ -199,8 +202,9 @@ func (s *clusterState) renew(serial uint64, cmd command) commandResult {
 }
 
 // enterCritical moves the sender's rebuild lease to the critical phase, in which the lease does not expire and the
-// sender may stop mysqld. It is refused during a switchover. The command is stale if the sender does not hold the
-// rebuild lease, or holds it for work that replaces no data.
+// sender may stop mysqld. It is refused during a switchover. The result is codeStale if the sender does not hold the
+// rebuild lease. The same goes for a lease that was granted for a test rebuild, a backup or a restart, which replace no
+// data.
 func (s *clusterState) enterCritical(serial uint64, cmd command) commandResult {
 	holdsRebuildLease := s.senderHoldsLease(cmd) && s.grantByToken(cmd.Token) == s.Lease
 	if !holdsRebuildLease || !s.Lease.ReplacesData() {
@@ -229,7 +233,8 @@ func (s *clusterState) release(_ uint64, cmd command) commandResult {
 		return commandResult{Code: codeStale}
 	}
 
-	// If the breaker is open only because this rebuild was overdue, close it now that the node has a working server.
+	// The breaker may be open only because this rebuild stayed in its critical phase for too long (Overdue). If so,
+	// close it now that the node has a working server.
 	lease := s.grantByToken(cmd.Token)
 	serverWorks := cmd.Record.Outcome == model.Healed || cmd.Record.NotAttempted
 	if lease.Overdue && serverWorks && s.BreakerOpenedFor == lease.rebuild() {
@@ -244,17 +249,19 @@ func (s *clusterState) release(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// expire ends a lease that was not renewed in time, and records its rebuild as cancelled. See expireWithRecord for the
-// exceptions.
+// expire ends a lease that was not renewed in time, and records its rebuild as cancelled. It keeps a lease that has
+// since been renewed or entered its critical phase. A command without a token ends no lease, but allows new leases
+// again after a quorum recovery.
 func (s *clusterState) expire(_ uint64, cmd command) commandResult {
 	return s.expireWithRecord(cmd, model.Record{Outcome: model.Cancelled, Error: leaseExpiredMessage, Expired: true})
 }
 
-// expireWithRecord ends the lease with cmd.Token, with rec as its outcome. The command is stale if the lease has
-// entered its critical phase, or was renewed after cmd.Renewed.
+// expireWithRecord ends the lease with cmd.Token, and records rec as its outcome. cmd.Renewed identifies the last
+// renewal that the leader had seen. If the lease has since been renewed or entered its critical phase, it is kept, and
+// the result is codeStale.
 //
-// A command without a token has another purpose: it allows new leases again after the quorum recovery whose serial is
-// in cmd.Renewed, because all leases from before that recovery have expired.
+// A command without a token has another purpose. It allows new leases again after a quorum recovery, because all
+// earlier leases have expired. cmd.Renewed must then equal s.RecoverySerial, which identifies that recovery.
 func (s *clusterState) expireWithRecord(cmd command, rec model.Record) commandResult {
 	if cmd.Token == 0 && s.RecoverySerial != 0 && s.RecoverySerial == cmd.Renewed {
 		s.RecoverySerial = 0
@@ -273,8 +280,9 @@ func (s *clusterState) expireWithRecord(cmd command, rec model.Record) commandRe
 	return commandResult{Code: codeOK}
 }
 
-// endLease frees a current lease, and records rec as the outcome of its rebuild. When the rebuild lease ends, a repair
-// lease takes its place.
+// endLease frees a lease that is currently held, and records rec as the outcome of its rebuild. If it frees the rebuild
+// lease while the repair lease is held, the repair lease becomes the rebuild lease. A lease for a restart of mysqld has
+// no outcome to record.
 func (s *clusterState) endLease(lease *grant, rec model.Record) {
 	if lease == s.Lease {
 		s.Lease = s.RepairLease

@@ -91,7 +91,8 @@ func (h *heldLease) checkValid() bool {
 	return h.checkValidLocked()
 }
 
-// checkValidLocked is checkValid for a caller that holds h.mu.
+// checkValidLocked reports whether the lease is still valid. If its deadline has passed, it marks the lease as lost.
+// The caller must hold h.mu.
 func (h *heldLease) checkValidLocked() bool {
 	if !h.lost && h.node.opts.clock() >= h.deadline {
 		h.markLostLocked()
@@ -99,7 +100,7 @@ func (h *heldLease) checkValidLocked() bool {
 	return !h.lost
 }
 
-// markLostLocked cancels the lease's context with model.ErrLeaseLost. The caller must hold h.mu.
+// markLostLocked marks the lease as lost, and cancels its context with model.ErrLeaseLost. The caller must hold h.mu.
 func (h *heldLease) markLostLocked() {
 	if !h.lost {
 		h.lost = true
@@ -141,8 +142,9 @@ func (h *heldLease) watchDeadline() {
 	}
 }
 
-// runRenewLoop keeps renewing the lease until it enters its critical phase or is released. The first renewal is sent at
-// once for the donor's sake: a Raft follower learns that the grant was committed only with the next log entry.
+// runRenewLoop keeps renewing the lease until it enters its critical phase (from stopping mysqld onwards) or is
+// released. The first renewal is sent at once, so that the clone's donor learns of the lease sooner. A Raft follower
+// learns that an entry was committed only with the next log entry.
 //
 // The interval runs from the start of an attempt. Attempts that time out therefore follow each other without a gap, and
 // the lease is renewed as soon as a partition ends.
@@ -188,8 +190,9 @@ func (h *heldLease) renewOnce(ctx context.Context, timeout time.Duration) {
 	h.deadline = max(h.deadline, sentAt+holderValidity(h.ttl))
 }
 
-// EndRepair records in Raft that the row repair or flashback under this lease falls back to a clone. It returns a
-// *model.Refusal while another node holds the rebuild lease, and model.ErrLeaseLost if this lease has ended.
+// EndRepair records in Raft that the holder now clones, instead of repairing rows or rolling back errant transactions
+// (a flashback). It returns a *model.Refusal while another node holds the rebuild lease, and model.ErrLeaseLost if this
+// lease has ended.
 func (h *heldLease) EndRepair(ctx context.Context) error {
 	ctx, cancel := h.cancelOnLoss(ctx)
 	defer cancel()
@@ -281,8 +284,9 @@ func (h *heldLease) Release(ctx context.Context, rec model.Record) error {
 // abandon stops maintaining the lease without releasing it, because the node is stopping.
 func (h *heldLease) abandon() { h.stop(false) }
 
-// stop stops the lease's goroutines and waits for them. It also cancels the lease's context, unless the lease is
-// critical and was not released: such a lease does not expire, and the work that it protects must be finished.
+// stop stops the goroutines that renew and watch the lease, and waits for them. It also cancels the lease's context,
+// with one exception: a lease in its critical phase (from stopping mysqld onwards) that was not released. Such a lease
+// does not expire, and the work that it protects must be finished.
 func (h *heldLease) stop(released bool) {
 	h.mu.Lock()
 	if h.released {

@@ -30,7 +30,8 @@ func (s *clusterState) recordStart(lease *grant, req *model.LeaseRequest) {
 		s.History = slices.Delete(s.History, i, i+1)
 	}
 
-	if previous.CopyPending { // the rebuild was charged when it made its clone
+	if previous.CopyPending {
+		// The rebuild resumes to swap in its finished clone. It was already counted against the rate limits.
 		s.MoveCharge(previous.Token, rec.Token)
 	} else {
 		charge := model.BudgetCharge{Token: rec.Token, Node: lease.Holder, At: s.Clock}
@@ -41,8 +42,9 @@ func (s *clusterState) recordStart(lease *grant, req *model.LeaseRequest) {
 	s.trimHistory()
 }
 
-// trimHistory drops the oldest records beyond the limits. Row repairs by scans have a lower limit of their own. There
-// can be many of them, and they must not evict rebuilds, whose outcomes are looked up later.
+// trimHistory drops the oldest history records beyond maxHistory. It keeps only maxScanRecords of the records with
+// TriggerScan, which describe repairs of rows that a scan found to differ from the primary's. There can be many of
+// those, and they must not evict rebuilds, whose outcomes are looked up later.
 func (s *clusterState) trimHistory() {
 	scans := 0
 	s.History = slices.DeleteFunc(s.History, func(rec model.Record) bool {
@@ -58,8 +60,10 @@ func (s *clusterState) trimHistory() {
 	}
 }
 
-// finishRecord replaces the history record for a lease token with rec, which reports the outcome. The fields that
-// were set when the lease was granted are preserved. It returns the stored record, or rec if the token has none.
+// finishRecord stores a rebuild's outcome in the history. It replaces the record that has the lease token with rec, but
+// keeps the fields that were set when the lease was granted. It also keeps an existing end time, unless the rebuild's
+// clone was still waiting to be swapped in (CopyPending). It returns the stored record, or rec if no record has the
+// token.
 func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record {
 	i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.Token == token })
 	if i < 0 {
@@ -93,9 +97,10 @@ func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record
 	return rec
 }
 
-// recordLateOutcome updates a rebuild's history record from a release that arrives after the lease has ended. It does
-// so only if the record still lacks the holder's final report: the lease expired or was ended by an operator, or it was
-// released with a finished clone waiting to be installed. Any other late release is ignored.
+// recordLateOutcome handles a command to release a lease that has already ended. It stores the command's outcome in the
+// rebuild's history record, if that still lacks the holder's final report. The report is lacking if the lease expired
+// or was ended by an operator. It is also lacking if the rebuild's finished clone was waiting to be swapped in
+// (CopyPending). In any other case the command is ignored.
 func (s *clusterState) recordLateOutcome(cmd command) {
 	awaitsOutcome := func(rec model.Record) bool {
 		endedWithoutHolder := len(rec.Steps) == 0 && (rec.Outcome == model.Failed || rec.Expired)

@@ -34,8 +34,9 @@ const arbiterPrefix = "arbiter-"
 
 var incarnationPattern = regexp.MustCompile(`^(` + arbiterPrefix + `)?[0-9a-f]{8}$`)
 
-// loadOrCreateIncarnation returns this node's incarnation. If dir contains no Raft log, it creates a new incarnation:
-// a wiped node must join as a new member, and never act as the old voter with an empty log.
+// loadOrCreateIncarnation returns this node's incarnation, which is the random part of its Raft id. If dir contains no
+// Raft log, it creates a new one: a wiped node must join as a new member, and never act as the old voter with an empty
+// log.
 func loadOrCreateIncarnation(dir string, arbiter bool) (string, error) {
 	path := filepath.Join(dir, identityFile)
 	_, err := os.Stat(filepath.Join(dir, storeFile))
@@ -60,7 +61,8 @@ func loadOrCreateIncarnation(dir string, arbiter bool) (string, error) {
 	return incarnation, nil
 }
 
-// createIncarnation generates a random incarnation, and saves it in the file at path.
+// createIncarnation generates a new incarnation, which is the random part of a node's Raft id, and saves it in the file
+// at path.
 func createIncarnation(path string, arbiter bool) (string, error) {
 	incarnation := randomHex(4)
 	if arbiter {
@@ -78,7 +80,8 @@ func damagedStateError(dir string, err error) error {
 	return fmt.Errorf("raft state damaged: remove %s to join the cluster as a new member: %w", dir, err)
 }
 
-// raftID returns the Raft server id of one incarnation of a node.
+// raftID returns a node's Raft server id. The incarnation is a random string that the node gets whenever it starts
+// without a Raft log.
 func raftID(name, incarnation string) raft.ServerID { return raft.ServerID(name + "#" + incarnation) }
 
 // nameOf returns the node name in a Raft server id.

@@ -123,9 +123,9 @@ func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint
 	return true
 }
 
-// expireLeaseIfDue proposes to expire a lease if this node applied its last renewal more than a full TTL ago. A lease
-// in its critical phase never expires. If that phase has lasted longer than CriticalMax, the proposal is to open the
-// circuit breaker instead. Either proposal has no effect if another renewal is committed first.
+// expireLeaseIfDue proposes to end a lease that has not been renewed for more than its TTL. A lease in its critical
+// phase (from stopping mysqld onwards) never expires. After Options.CriticalMax, the proposal for such a lease is to
+// mark it as overdue, which opens the circuit breaker. Neither proposal has an effect if a renewal is committed first.
 func (n *Node) expireLeaseIfDue(ctx context.Context, inst *raftInstance, lease agedGrant) {
 	cmd := command{Token: lease.Token, Renewed: lease.Renewed}
 	switch {
@@ -187,7 +187,8 @@ func (n *Node) YieldLeadership(ctx context.Context) error {
 	return n.awaitOtherLeader(ctx, inst)
 }
 
-// claimTransfer reserves the term's only leadership transfer. It returns false if that was already claimed.
+// claimTransfer reports whether the caller may start a leadership transfer in this Raft term. Only the first caller in
+// each term may, because a second transfer can make Raft hang.
 func (n *Node) claimTransfer(term uint64) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

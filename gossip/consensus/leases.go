@@ -15,8 +15,9 @@ import (
 const maxRecordBytes = 64 << 10
 
 // Acquire requests a lease for the rebuild in req from the leader, and keeps renewing it in the background. It returns
-// a *model.Refusal if the request is refused. It gives up after a third of the TTL, because the lease's deadline counts
-// from the first attempt. A lease that is granted after that is released in the background.
+// a *model.Refusal if the request is refused. The lease's validity is timed from when the request was first sent, so
+// waiting uses it up. Acquire therefore gives up after a third of the TTL. If the lease is granted later, it is
+// released in the background.
 func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease, error) {
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
@@ -155,14 +156,15 @@ func (n *Node) ReleaseByToken(ctx context.Context, token uint64, rec model.Recor
 	return nil
 }
 
-// submitRelease submits the release of a lease. The request id is derived from the token, so that a repeat gets the
-// first result even after the sidecar has restarted.
+// submitRelease sends the leader the command that releases a lease, with rec as the rebuild's outcome. The request id
+// is derived from the token. A retry therefore gets the first attempt's result, even after the sidecar has restarted.
 func (n *Node) submitRelease(
 	ctx context.Context, token uint64, rec model.Record,
 ) (result commandResult, maybeCommitted bool, err error) {
 	cmd := command{Op: opRelease, RequestID: fmt.Sprintf("release/%d", token), Token: token, Record: shrinkRecord(rec)}
 	if rec.CopyPending {
-		// The final outcome may be reported later with the same token, and must not count as a repeat.
+		// The finished clone waits to be swapped in, so the final outcome may be reported later with the same token.
+		// That report needs a different request id, or it would be taken for a retry of this one.
 		cmd.RequestID += "/waits"
 	}
 	return n.submit(ctx, cmd)
@@ -201,8 +203,9 @@ func (n *Node) CheckHolder(clusterID string, token uint64, holder string) error 
 	return n.checkToken("", clusterID, token, holder)
 }
 
-// checkToken verifies a lease token against this node's copy of the state, provided that the copy is recent. An empty
-// donor matches any lease.
+// checkToken returns nil if the node named holder has a lease with the given token. If a donor is named, that lease
+// must also allow a clone from it. Without recent contact with a leader, this node's state may be out of date, and the
+// result is model.ErrTokenAhead (cannot tell yet).
 func (n *Node) checkToken(donor, clusterID string, token uint64, holder string) error {
 	inst, done := n.instance()
 	defer done()

@@ -53,9 +53,9 @@ type snapshotData struct {
 	Document *document `json:"document,omitempty"`
 }
 
-// snapshotContents returns the contents of a Raft snapshot. While the cluster uses the legacy log format, that is the
-// state itself. Afterwards it is the document, which legacy releases cannot read. They see only upgradePause, which
-// keeps them from granting leases. The caller must hold m.mu.
+// snapshotContents returns what to store in a Raft snapshot. While the cluster uses the legacy log format, that is
+// m.state. Afterwards it is m.doc, the key-value form of the state. Older releases cannot read that form. They see only
+// a pause of healing (upgradePause), which keeps them from granting leases. The caller must hold m.mu.
 func (m *stateMachine) snapshotContents() snapshotData {
 	if m.doc.Index == 0 {
 		return snapshotData{Version: snapshotVersion, ProtocolVersion: m.legacyProtocol, clusterState: *m.state}
@@ -95,9 +95,10 @@ func (s *clusterState) inferFieldsFromMessages() {
 	}
 }
 
-// applyLegacyEntry applies a log entry that is not a casWrite. For a legacy command it returns a commandResult, or
-// false if the cluster has already migrated and the command is ignored. For the migration entry it returns whether
-// that took effect. The caller must hold m.mu.
+// applyLegacyEntry applies a Raft log entry in the legacy format, in which an entry holds a command that every member
+// evaluates. It returns the commandResult, or false if the cluster has already left that format and the command is
+// ignored. One special entry migrates the cluster to the current format. For that entry, it returns whether the
+// migration took effect. The caller must hold m.mu.
 func (m *stateMachine) applyLegacyEntry(log *raft.Log) any {
 	var entry legacyEntry
 	if err := json.Unmarshal(log.Data, &entry); err != nil {
@@ -124,8 +125,9 @@ func (m *stateMachine) applyLegacyEntry(log *raft.Log) any {
 	})
 }
 
-// runLegacyOperation runs a command as the releases 04993f3 and 9dedbcf did. It handles their differences from the
-// current rules, and leaves the rest to runOperation.
+// runLegacyOperation runs a command from a Raft log in the old format, with the result that it had in the releases
+// built from commits 04993f3 and 9dedbcf. It handles the differences from the current rules, and leaves the rest to
+// runOperation.
 func (m *stateMachine) runLegacyOperation(index uint64, cmd command) commandResult {
 	s := m.state
 	switch {
@@ -153,16 +155,18 @@ func (m *stateMachine) runLegacyOperation(index uint64, cmd command) commandResu
 	}
 	result := s.runOperation(index, cmd)
 
-	// If the command removed a node, the new gossip key is pending until the next opAmendRules.
+	// Removing a node changes the gossip key. In those releases, the new key got its start time (KeyFrom) only with the
+	// next opAmendRules.
 	if i := slices.IndexFunc(s.Removed, func(r removal) bool { return r.Index == index }); i >= 0 {
 		s.Removed[i].KeyFrom = 0
 	}
 	return result
 }
 
-// amendRules raises the protocol version whose rules apply to commands in the legacy log format. If the new version is
-// at least protocolLastLegacy, it also adopts the removed nodes, primary record and settings in the command where they
-// are newer, and activates pending gossip keys.
+// amendRules handles opAmendRules, which exists only in the legacy log format. In that format every member evaluates
+// each command, by the rules of one protocol version. amendRules raises that version to cmd.ProtocolVersion. From
+// protocolLastLegacy on, it also adopts the command's removed nodes, primary record and settings if they are newer, and
+// activates the gossip keys that have no start time yet.
 func (m *stateMachine) amendRules(cmd command) commandResult {
 	if cmd.ProtocolVersion >= protocolLastLegacy {
 		m.state.mergeRecords(coreRecords{Removed: cmd.Removed, Primary: cmd.Primary, Config: cmd.Config}, cmd.At)
@@ -171,8 +175,9 @@ func (m *stateMachine) amendRules(cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// runFirstReleaseOperation runs a command as release 6f51567 did. It handles the differences from the later legacy
-// releases, and leaves the rest to runLegacyOperation.
+// runFirstReleaseOperation runs a command from a Raft log in the old format, with the result that it had in the first
+// release (commit 6f51567). It handles the differences from the later releases with that format, and leaves the rest to
+// runLegacyOperation.
 func (m *stateMachine) runFirstReleaseOperation(index uint64, cmd command) commandResult {
 	s := m.state
 	if cmd.Op == opExpire {
@@ -219,7 +224,8 @@ func (m *stateMachine) lacksOperation(operation op) bool {
 	return m.lacksOperationLocked(operation)
 }
 
-// lacksOperationLocked is lacksOperation for a caller that holds m.mu.
+// lacksOperationLocked reports whether the cluster still uses a legacy protocol version that does not have the
+// operation. The caller must hold m.mu.
 func (m *stateMachine) lacksOperationLocked(operation op) bool {
 	if m.doc.Index != 0 {
 		return false

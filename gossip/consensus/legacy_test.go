@@ -215,7 +215,7 @@ func TestMigrationWaitsForTheLastMember(t *testing.T) {
 		awaited := func(want ...string) {
 			t.Helper()
 			time.Sleep(time.Minute)
-			if s := tc.node("db1").State(); !slices.Equal(s.AwaitingUpgrade, want) || tc.stateMachineOf("db1").hasDocument() {
+			if s := tc.node("db1").State(); !slices.Equal(s.AwaitingUpgrade, want) || tc.stateMachineOf("db1").hasMigrated() {
 				t.Fatalf("want %v awaited: %+v", want, s)
 			}
 		}

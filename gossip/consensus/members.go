@@ -92,7 +92,7 @@ func countVoters(servers []raft.Server, isAlive func(raft.ServerID) bool) voterC
 			continue
 		}
 
-		// A new incarnation of a voter will replace the old one, so it is not an additional voter.
+		// A voter that has rejoined under a new Raft id will replace its old id, so it is not an additional voter.
 		replacesVoter := slices.ContainsFunc(servers, func(other raft.Server) bool {
 			return other.Suffrage == raft.Voter && nameOf(other.ID) == nameOf(server.ID)
 		})
@@ -153,9 +153,9 @@ func planAddressChange(server raft.Server, members []Member) *membershipChange {
 	return nil
 }
 
-// planOldIncarnationRemoval returns the removal of a dead server if the same node has rejoined under a new Raft id (a
-// new incarnation) and has stayed alive for a while, or nil. A voter is removed only if at least two voters are alive,
-// and they keep a quorum.
+// planOldIncarnationRemoval returns the change that removes a dead server from the Raft configuration, or nil if it
+// must stay. The server is removed only if the same node has rejoined under a new Raft id (a new incarnation), and has
+// stayed alive for a while. Removing a voter also requires at least two live voters, which must be a quorum afterwards.
 func planOldIncarnationRemoval(
 	dead raft.Server, servers []raft.Server, members []Member, isStable func(raft.ServerID) bool, voters voterCounts,
 ) *membershipChange {
@@ -180,17 +180,18 @@ func containsServer(servers []raft.Server, id raft.ServerID) bool {
 	return slices.ContainsFunc(servers, func(server raft.Server) bool { return server.ID == id })
 }
 
-// isAliveInGossip reports whether gossip shows the incarnation with this Raft id as alive.
+// isAliveInGossip reports whether gossip shows a live member with exactly this Raft id.
 func isAliveInGossip(members []Member, id raft.ServerID) bool {
 	return slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(id) })
 }
 
-// isNameAliveInGossip reports whether gossip shows any incarnation of the named node as alive.
+// isNameAliveInGossip reports whether gossip shows a live member with this node name, whatever its Raft id.
 func isNameAliveInGossip(members []Member, node string) bool {
 	return slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.Name == node })
 }
 
-// maintainMembership makes at most one change to the Raft configuration. Only the leader calls it.
+// maintainMembership brings the Raft configuration one step closer to what gossip shows. It updates a member's address,
+// removes the old Raft id of a node that has rejoined, or promotes a member to voter. Only the leader calls it.
 func (n *Node) maintainMembership(ctx context.Context, inst *raftInstance, liveness *memberLiveness) {
 	members := n.opts.Members()
 	now := time.Now()
@@ -226,8 +227,8 @@ func (n *Node) maintainMembership(ctx context.Context, inst *raftInstance, liven
 	n.log.Info("raft membership changed", "change", change.kind, "member", id)
 }
 
-// isCaughtUp asks a member for its status, and reports whether it belongs to this cluster, runs an acceptable release,
-// and is at most maxLogLag entries behind this node.
+// isCaughtUp asks a member for its status, and reports whether its Raft log is at most maxLogLag entries behind this
+// node's. The member must also belong to this cluster, and run a release that supports the cluster's log format.
 func (n *Node) isCaughtUp(ctx context.Context, inst *raftInstance, id raft.ServerID) bool {
 	status := n.fetchMemberStatus(ctx, id)
 	if status == nil || status.ClusterID != inst.machine.clusterID() {
@@ -239,9 +240,9 @@ func (n *Node) isCaughtUp(ctx context.Context, inst *raftInstance, id raft.Serve
 	return status.LastIndex+maxLogLag >= inst.raft.LastIndex()
 }
 
-// changeMembership calls start to begin one change of the Raft configuration, and waits for the change. start receives
-// the log index of the newest configuration that this node has applied, so that Raft rejects the change if there is a
-// newer one.
+// changeMembership makes one change of the Raft configuration, and waits for it. The function start must begin the
+// change. Its argument prevIndex is the log index of the newest configuration that this node has applied, so that Raft
+// rejects the change if there is a newer one.
 func (inst *raftInstance) changeMembership(
 	ctx context.Context, start func(prevIndex uint64, timeout time.Duration) raft.IndexFuture,
 ) error {
@@ -269,7 +270,7 @@ func (inst *raftInstance) isConfiguredMember() bool {
 	return containsServer(inst.servers(), id)
 }
 
-// hasMember reports whether the Raft configuration includes any incarnation of the named node.
+// hasMember reports whether the Raft configuration includes the named node, under any Raft id.
 func (inst *raftInstance) hasMember(node string) bool {
 	return slices.ContainsFunc(inst.servers(), func(server raft.Server) bool { return nameOf(server.ID) == node })
 }

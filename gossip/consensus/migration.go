@@ -31,9 +31,9 @@ type migration struct {
 	Keys keyValues `json:"keys"`
 }
 
-// newMigrationEntry returns the log entry that switches the cluster from the legacy log format to the key-value
-// document. The entry carries the leader's whole state as the first document. A legacy release sees only a pause of
-// healing in that entry. The caller must hold m.mu.
+// newMigrationEntry returns the Raft log entry that switches the cluster from the legacy log format (commands) to the
+// current one (changes of key-value pairs). The entry carries the leader's whole state as the initial pairs. To an
+// older release, the entry looks like a command that pauses healing. The caller must hold m.mu.
 func (m *stateMachine) newMigrationEntry(cmd command) (legacyEntry, error) {
 	s := newClusterState()
 	if err := convertViaJSON(m.state, s); err != nil {
@@ -61,15 +61,16 @@ func (m *stateMachine) newMigrationEntry(cmd command) (legacyEntry, error) {
 	return legacyEntry{command: pause, Migration: &migration{Term: cmd.term, Keys: keys}}, err
 }
 
-// upgradeProtocol migrates the cluster from the legacy log format to the key-value document, if all members have just
-// reported in replies that they support it. It does nothing once the cluster has migrated.
+// upgradeProtocol moves the cluster to a newer Raft log format or protocol version, as far as the members' replies to a
+// status request allow. If all members support the current log format, it migrates the cluster to that format. It does
+// nothing once the cluster has migrated.
 //
-// Until the migration is possible, it proposes opAmendRules as a leader of the last legacy release would, unless a
-// member reports an even older release. The first such command switches to the rules of that release, and requires
-// that all members have replied. Later ones activate a pending gossip key, or add a newer primary record or newer
-// settings to the log.
+// Until then, it proposes opAmendRules, as a leader of the last release with the legacy format would. It does not if a
+// member runs an even older release. The first opAmendRules makes all members evaluate commands by the rules of
+// protocolLastLegacy, and requires that all have replied. Later ones activate a new gossip key, or add a newer primary
+// record or newer settings to the log.
 func (n *Node) upgradeProtocol(ctx context.Context, inst *raftInstance, replies map[raft.ServerID]memberReply) {
-	if inst.machine.hasDocument() {
+	if inst.machine.hasMigrated() {
 		return
 	}
 
@@ -116,7 +117,8 @@ func (n *Node) upgradeProtocol(ctx context.Context, inst *raftInstance, replies 
 	}
 }
 
-// hasPendingKey reports whether a removal has brought a new gossip key that is not active yet.
+// hasPendingKey reports whether a new gossip key is waiting to be activated. Such a key is recorded with the removal of
+// a node, and has no start time (KeyFrom) yet.
 func (l *removalList) hasPendingKey() bool {
 	return slices.ContainsFunc(l.all(), func(r removal) bool { return r.Key != "" && r.KeyFrom == 0 })
 }
@@ -133,9 +135,9 @@ type outdatedMembers struct {
 	rejectedAt map[string]time.Time
 }
 
-// setAwaited records which members keep the cluster from leaving the legacy log format: those that run a legacy release
-// or gave no status. replies must come from a survey of all members.
-func (o *outdatedMembers) setAwaited(replies map[raft.ServerID]memberReply) {
+// recordMigrationBlockers stores in o.awaited the members that keep the cluster from leaving the legacy log format:
+// those that run a legacy release or gave no status. The replies must come from a status request to all members.
+func (o *outdatedMembers) recordMigrationBlockers(replies map[raft.ServerID]memberReply) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -147,9 +149,9 @@ func (o *outdatedMembers) setAwaited(replies map[raft.ServerID]memberReply) {
 	}
 }
 
-// names returns the sorted names of the members that need an upgrade. Before the migration from the legacy log format,
-// it returns only awaited: the members that delay the migration. Afterwards it returns only rejected: the members that
-// were recently rejected for running a legacy release.
+// names returns the sorted names of the members that need an upgrade, in one of two lists. Until the cluster has
+// migrated from the legacy log format, the first list names the members that delay the migration. Afterwards, the
+// second list names the members that were recently rejected for running a legacy release.
 func (o *outdatedMembers) names(migrated bool) (awaited, rejected []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -184,7 +186,8 @@ func (n *Node) checkPeerRelease(node string, isLegacy bool) error {
 	return errors.New(state.OutdatedSidecarMessage(node))
 }
 
-// checkOperationAvailable returns an error if the operation cannot be used until some members are upgraded.
+// checkOperationAvailable returns an error if the cluster does not support the operation yet, because some members
+// still run an older release. The error names the members whose upgrade is awaited.
 func (n *Node) checkOperationAvailable(operation op) error {
 	inst, done := n.instance()
 	defer done()

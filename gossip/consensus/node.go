@@ -91,7 +91,8 @@ func New(opts Options) (*Node, error) {
 	return n, nil
 }
 
-// RaftID returns this node's name and incarnation, which gossip must announce to the other nodes.
+// RaftID returns this node's Raft server id, which gossip must announce to the other nodes. The id is the node's name
+// plus a random part that changes when the node loses its Raft log.
 func (n *Node) RaftID() string { return string(n.id) }
 
 // Start opens the store, and starts Raft and the background loops. It does not wait for the cluster to have a leader.
@@ -120,8 +121,9 @@ func (n *Node) Start(context.Context) error {
 	return nil
 }
 
-// Stop stops the background loops and Raft, and then closes Raft's connections and store. A lease in the copying phase
-// is lost. A hung disk can block the shutdown; Stop then returns an error when ctx is cancelled.
+// Stop stops the background loops and Raft, and then closes Raft's connections and store. A lease that this node holds
+// is lost, unless it is in its critical phase (from stopping mysqld onwards). A hung disk can block the shutdown; Stop
+// then returns an error when ctx is cancelled.
 func (n *Node) Stop(ctx context.Context) error {
 	n.mu.Lock()
 	if !n.started {

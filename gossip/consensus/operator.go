@@ -11,6 +11,8 @@ import (
 )
 
 // Pause pauses healing on pause.Node, or on the whole cluster if that is empty, and waits until the pause is committed.
+// The legacy log format allows only one pause per node, so in that format the new pause is merged with the existing
+// one.
 func (n *Node) Pause(ctx context.Context, pause model.Pause) error {
 	if !n.migrated.Load() {
 		pause = mergeLegacyPause(pause, n.State().Pauses)
@@ -86,15 +88,16 @@ func (s *clusterState) resume(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// Ack closes the circuit breaker on behalf of the operator named in by, which allows rebuilds again. It also ends a
-// rebuild lease that has been in its critical phase for longer than Options.CriticalMax.
-func (n *Node) Ack(ctx context.Context, by string) error {
-	return n.submitAndWait(ctx, "ack", command{Op: opAck, Operator: by})
+// Ack closes the circuit breaker on behalf of the named operator, which allows rebuilds again. It also ends a rebuild
+// lease that has been in its critical phase (from stopping mysqld onwards) for longer than Options.CriticalMax.
+func (n *Node) Ack(ctx context.Context, operator string) error {
+	return n.submitAndWait(ctx, "ack", command{Op: opAck, Operator: operator})
 }
 
-// ack handles an operator's `resilver ack`. It closes the circuit breaker, and forgets the healed errors whose
-// recurrence would open the breaker again. It also ends a lease in the critical phase, but only if that is marked as
-// overdue. The holder of a lease that is not overdue may still be working between the rebuild's stop and verify steps.
+// ack handles an operator's `resilver ack`, which allows rebuilds again. It closes the circuit breaker. It also forgets
+// which error each node's last rebuild healed, so that a repeat of that error does not reopen the breaker. Finally, it
+// ends the rebuild lease if that is overdue: too long in its critical phase (from stopping mysqld onwards). Any other
+// lease is kept, because its holder may still be working.
 func (s *clusterState) ack(_ uint64, cmd command) commandResult {
 	s.closeBreaker()
 	for node, attempts := range s.Nodes {
@@ -108,13 +111,15 @@ func (s *clusterState) ack(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// Accept records an operator's decision that decision.Node, which must be the recorded primary, is the source of truth.
+// Accept records an operator's decision that the data on decision.Node is authoritative, even if other nodes have
+// transactions that it lacks. That node must be the recorded primary.
 func (n *Node) Accept(ctx context.Context, decision model.Acceptance) error {
 	cmd := command{Op: opAccept, ID: decision.Node, Operator: decision.By, Accepted: &decision}
 	return n.submitAndWait(ctx, "accept", cmd)
 }
 
-// accept records an operator's decision that the node named in cmd.ID is the source of truth.
+// accept records an operator's decision that the data on the node named in cmd.ID is authoritative, even if other nodes
+// have transactions that it lacks.
 func (s *clusterState) accept(_ uint64, cmd command) commandResult {
 	if cmd.ID == "" {
 		return invalid("accept without a node")

@@ -108,7 +108,8 @@ func (opts *Options) validate() error {
 	return nil
 }
 
-// heartbeat returns the configured heartbeat timeout, or the default for the TTL.
+// heartbeat returns Raft's heartbeat timeout. If none is configured, that is a fifteenth of the rebuild lease's TTL,
+// kept between minHeartbeat and 4 s.
 func (opts *Options) heartbeat() time.Duration {
 	if opts.Heartbeat == 0 {
 		return max(minHeartbeat, min(4*time.Second, opts.TTL/15))

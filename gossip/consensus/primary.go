@@ -30,7 +30,8 @@ func (p *primaryRecord) epochOrZero() uint64 {
 	return p.Epoch
 }
 
-// setPrimary replaces the primary record. It is a compare-and-swap: cmd.Epoch must be the current epoch.
+// setPrimary replaces the primary record. It is a compare-and-swap: cmd.Epoch must be the record's current epoch
+// (version).
 func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
 	if cmd.Primary == nil || cmd.Primary.Node == "" || cmd.Primary.ServerUUID == "" {
 		return invalid("no primary specified")
@@ -44,14 +45,14 @@ func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
 	next.ServerUUID = truncateText(next.ServerUUID)
 	next.By = truncateText(next.By)
 	next.Since = s.now()
-	// The epoch must increase even if the previous one comes from a longer log, before a quorum recovery.
+	// The epoch must increase. After a quorum recovery, the previous one may exceed this command's serial number.
 	next.Epoch = max(serial, cmd.Epoch+1)
 
 	var former []string
 	if current := s.Primary; current != nil {
 		s.carryOverPrimaryFields(&next, cmd.Op)
 		former = append(slices.Clone(current.Former), current.ServerUUID)
-		s.keepUnfinishedLoss(&current.PrimaryRecord, &next)
+		s.recordInterruptedFailover(&current.PrimaryRecord, &next)
 	}
 
 	former = mergeFormerPrimaries(former, cmd.Primary.Former, next.ServerUUID)
@@ -59,9 +60,9 @@ func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// carryOverPrimaryFields fills in the fields of the proposed primary record next that follow from the current record,
-// which must exist. operation is opUpdatePrimary for a switchover, a failover or a change of the primary lease. It is
-// opSetPrimary for a primary that an operator has chosen or the leader has observed.
+// carryOverPrimaryFields completes the proposed primary record (next) with the fields that derive from the current
+// record, s.Primary, which must not be nil. The operation is opUpdatePrimary for a switchover, a failover or a change
+// of the primary lease. It is opSetPrimary for a primary that an operator has chosen or the leader has observed.
 func (s *clusterState) carryOverPrimaryFields(next *state.PrimaryRecord, operation op) {
 	current := s.Primary
 	samePrimary := current.Node == next.Node && current.ServerUUID == next.ServerUUID
@@ -84,19 +85,24 @@ func (s *clusterState) carryOverPrimaryFields(next *state.PrimaryRecord, operati
 	}
 }
 
-// mergeFormerPrimaries puts the ids in added at the end of former, removes the primary's id, and drops the oldest
-// entries beyond the limit. It modifies former.
-func mergeFormerPrimaries(former, added []string, primary string) []string {
-	former = slices.DeleteFunc(former, func(id string) bool { return slices.Contains(added, id) })
-	former = append(former, added...)
-	former = slices.DeleteFunc(former, func(id string) bool { return id == primary })
-	return former[max(0, len(former)-maxFormerPrimaries):]
+// mergeFormerPrimaries returns the list of former primaries, oldest first, with addedIDs moved or appended to its end.
+// The entries are server ids (ServerUUID). It leaves out the current primary, and the oldest entries beyond
+// maxFormerPrimaries. It modifies the slice formerIDs.
+func mergeFormerPrimaries(formerIDs, addedIDs []string, primaryID string) []string {
+	formerIDs = slices.DeleteFunc(formerIDs, func(id string) bool { return slices.Contains(addedIDs, id) })
+	formerIDs = append(formerIDs, addedIDs...)
+	formerIDs = slices.DeleteFunc(formerIDs, func(id string) bool { return id == primaryID })
+	return formerIDs[max(0, len(formerIDs)-maxFormerPrimaries):]
 }
 
 // updatePrimary replaces the primary record with the next stage of a switchover or failover, or with new settings of
-// the primary lease (the primary's time-limited right to accept writes). The command is stale unless it names the
-// current epoch and comes from the recorded primary; other nodes may record only the steps that isFailoverStep allows.
-// It is refused if it conflicts with a rebuild or row repair, or if another node's proposal drops managed semi-sync.
+// the primary lease (the primary's time-limited right to accept writes).
+//
+// The command must name the record's current epoch (version). It must also come from the recorded primary, unless it is
+// a step that isFailoverStep allows. Otherwise the result is codeStale.
+//
+// The command is refused if it conflicts with a rebuild or row repair. It is also refused if a node other than the
+// primary leaves out the record's SemiSync field, which is set while resilver manages semi-sync replication.
 func (s *clusterState) updatePrimary(serial uint64, cmd command) commandResult {
 	if cmd.Primary == nil {
 		return invalid("no record")
@@ -147,8 +153,9 @@ func (s *clusterState) updatePrimary(serial uint64, cmd command) commandResult {
 	return result
 }
 
-// isFailoverStep reports whether next is one of the two failover steps that any node may record: letting the
-// primary lease expire, and then starting the promotion. Both require that the primary has a lease.
+// isFailoverStep reports whether replacing p with the proposed record (next) is a failover step that any node may
+// record. There are two such steps: letting the primary lease expire, and then starting the promotion. Both require
+// that p has a primary lease, the primary's time-limited right to accept writes.
 func (p *primaryRecord) isFailoverStep(next *state.PrimaryRecord) bool {
 	if p.Lease == nil {
 		return false
@@ -198,10 +205,10 @@ func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 	}
 }
 
-// pollPrimaryWithoutQuorum periodically asks the other members for their status while this node has no quorum, until
-// ctx is cancelled. Fetching a status updates this node's copy of the primary record. That matters on a full disk,
-// which stops Raft on a node and is also a common cause of failover: the old primary must still learn that it was
-// replaced. A member that knows a leader is remembered as a relay for commands.
+// pollPrimaryWithoutQuorum keeps this node's copy of the primary record up to date while the node has no quorum, until
+// ctx is cancelled. It periodically fetches the other members' statuses, which carry that record. This matters on a
+// full disk, which stops Raft on a node and is also a common cause of failover: the old primary must still learn that
+// it was replaced. It also remembers a member that knows a leader, because that member can forward commands.
 func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 	for sleep(ctx, retry.UntilNextTick(leaderlessPollInterval)) {
 		if n.State().Quorum {
@@ -242,8 +249,9 @@ func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 	}
 }
 
-// SetPrimary records an operator's choice of primary, and lists the server ids in otherWritable as former primaries.
-// It returns [model.ErrStateChanged] if the current record is not the expected one.
+// SetPrimary records an operator's choice of primary. otherWritable holds the ids (ServerUUID) of other writable
+// servers, which are recorded as former primaries. It returns [model.ErrStateChanged] if the current primary record is
+// not the expected one.
 func (n *Node) SetPrimary(
 	ctx context.Context, expected *state.PrimaryRecord, next state.PrimaryRecord, otherWritable []string,
 ) error {
@@ -258,20 +266,22 @@ func (n *Node) SetPrimary(
 	return n.submitAndWait(ctx, "record the new primary "+next.Node, cmd)
 }
 
-// UpdatePrimary records the next stage of a switchover or failover, or new settings of the primary lease. It returns
-// [model.ErrStateChanged] if the record's epoch is no longer expectedEpoch.
+// UpdatePrimary records the next stage of a switchover or failover, or new settings of the primary lease (the primary's
+// time-limited right to accept writes). It returns [model.ErrStateChanged] if the primary record's epoch (version) is
+// no longer expectedEpoch.
 //
-// After success or that error, [Node.Primary] returns the record that a quorum has. After any other error the update
-// may still be committed.
+// After success or that error, [Node.Primary] returns the committed record. After any other error, the update may or
+// may not be committed.
 func (n *Node) UpdatePrimary(ctx context.Context, expectedEpoch uint64, next state.PrimaryRecord) error {
 	cmd := command{Op: opUpdatePrimary, Epoch: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
 	return n.submitAndWait(ctx, "record the change of primary", cmd)
 }
 
-// ReadBarrier returns nil once this node's primary record includes everything committed before the call.
+// ReadBarrier returns nil once this node's copy of the primary record includes everything committed before the call.
 //
-// It submits a renewal without a token, a no-op that leaders of every release understand. The response carries the
-// record, because Raft can take up to ten seconds to send the log to a member that was down for a long time.
+// It commits a command that does nothing: opRenew without a lease token, which leaders of every release understand. The
+// leader's response carries the primary record, because Raft can take up to ten seconds to send the log to a member
+// that was down for a long time.
 func (n *Node) ReadBarrier(ctx context.Context) error {
 	for {
 		result, _, err := n.submit(ctx, command{Op: opRenew})

@@ -63,9 +63,9 @@ func (r *quorumRecovery) save(store raft.StableStore) error {
 	return nil
 }
 
-// ForceNewCluster forms a new Raft cluster of only this node, and removes the nodes that are permanently lost. key
-// becomes the new gossip key. It returns once this node is the leader.
-func (n *Node) ForceNewCluster(ctx context.Context, lost []model.Removal, key string) error {
+// ForceNewCluster forms a new Raft cluster of only this node, and removes the nodes that are permanently lost. It also
+// makes the cluster switch to newGossipKey. It returns once this node is the leader.
+func (n *Node) ForceNewCluster(ctx context.Context, lost []model.Removal, newGossipKey string) error {
 	// The other survivors see this flag in this node's status, and then refuse to start a recovery of their own.
 	if !n.recovering.CompareAndSwap(false, true) {
 		return errors.New("the cluster is already being re-formed")
@@ -79,7 +79,7 @@ func (n *Node) ForceNewCluster(ctx context.Context, lost []model.Removal, key st
 	for _, node := range lost {
 		recovery.Removed = append(recovery.Removed, removal{Removal: node})
 	}
-	recovery.Removed[len(lost)-1].Key = key
+	recovery.Removed[len(lost)-1].Key = newGossipKey
 	if err := n.beginRecovery(ctx, &recovery); err != nil {
 		return err
 	}
@@ -222,9 +222,10 @@ func (n *Node) finishRecovery(ctx context.Context, inst *raftInstance) error {
 	return inst.store.Set(recoveryKey, nil)
 }
 
-// removeLost removes a node during a quorum recovery, and ends the leases that the node holds or is still the donor
-// for. It also blocks new leases, by setting RecoverySerial. The lost majority may have granted leases that this log
-// never received, and those must expire first.
+// removeLost removes a permanently lost node during a quorum recovery. It ends a lease if that node holds it, or is the
+// donor of its unfinished clone. The lost majority may have granted leases that this log never received. So removeLost
+// also skips the tokens that those may have used, and sets RecoverySerial, which blocks new leases until those have
+// expired.
 func (s *clusterState) removeLost(serial uint64, cmd command) commandResult {
 	if len(cmd.Removed) != 1 {
 		return invalid("no node to remove")
@@ -244,7 +245,8 @@ func (s *clusterState) removeLost(serial uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// liftRecoveryBlockIfDue allows leases again once every lease from before a quorum recovery must have expired.
+// liftRecoveryBlockIfDue allows new leases again after a quorum recovery, once every earlier lease must have expired.
+// The command for that is an opExpire that has no token, and carries the recovery's serial number in Renewed.
 func (n *Node) liftRecoveryBlockIfDue(ctx context.Context, inst *raftInstance) {
 	serial, age := inst.machine.recoveryBlock()
 	if serial != 0 && age > expiryDelay(n.opts.TTL) {

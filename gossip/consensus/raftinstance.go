@@ -215,11 +215,11 @@ func (inst *raftInstance) close() error {
 	return errors.Join(errs...)
 }
 
-// commit evaluates a command on this node, which must be the leader. It waits until the resulting write is committed
-// and applied, or its outcome is unknown.
+// commit evaluates a command on this node, which must be the leader, and appends the resulting change of state to the
+// Raft log. It waits until that entry is committed and applied, or its outcome is unknown.
 //
-// Commands are evaluated one at a time, so each sees the effects of all earlier ones. If another write reaches the log
-// first nevertheless, this one has no effect, and the command is evaluated again.
+// Commands are evaluated one at a time, so each sees the effects of all earlier ones. If another change reaches the log
+// first nevertheless, this entry has no effect, and the command is evaluated again.
 func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResult, error) {
 	select {
 	case inst.commitSlot <- struct{}{}:
@@ -252,7 +252,7 @@ func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResul
 		switch response := future.Response().(type) {
 		case commandResult: // a legacy command is evaluated only when it is applied
 			result = response
-		case bool: // whether the write took effect
+		case bool: // whether the entry took effect
 			if !response {
 				continue
 			}
@@ -266,7 +266,8 @@ func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResul
 // next entry, so it appends an empty one in the background. If that entry is lost, they learn of the commit after
 // Raft's CommitTimeout.
 func (inst *raftInstance) announceCommit() {
-	// Adding to inst.calls is safe here, because close is still waiting for this function's caller.
+	// Adding to inst.calls is safe here, because our caller is still counted in it, so inst.close cannot have finished
+	// waiting.
 	inst.calls.Go(func() { _ = inst.raft.Barrier(enqueueTimeout) })
 }
 
@@ -304,13 +305,15 @@ func markUnknownOutcome(err error) error {
 	return fmt.Errorf("%w: %w", errUnknownOutcome, err)
 }
 
-// hasInitializedTerm reports whether this node has completed initLeaderTerm in the current term.
+// hasInitializedTerm reports whether this node is ready to act as the leader of the current Raft term. It is ready once
+// initLeaderTerm has succeeded, which waits until everything committed in earlier terms is applied.
 func (inst *raftInstance) hasInitializedTerm() bool {
 	return inst.leaderTerm.Load() == inst.raft.CurrentTerm()
 }
 
-// hasLeaderContact reports whether this node's state is recent: the node is an initialised leader, or has heard from
-// one within maxLeaderSilence.
+// hasLeaderContact reports whether this node's copy of the cluster state is recent. On a follower, that means that it
+// has heard from the leader within maxLeaderSilence. On the leader, it means that it has applied everything committed
+// in earlier terms.
 func (inst *raftInstance) hasLeaderContact() bool {
 	if inst.raft.State() == raft.Leader {
 		return inst.hasInitializedTerm()

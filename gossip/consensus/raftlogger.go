@@ -35,7 +35,8 @@ func newRaftLogger(log *slog.Logger) hclog.Logger {
 	return logger
 }
 
-// Accept implements hclog.SinkAdapter.
+// Accept writes one message of the Raft library to the sidecar's log, at a lower level. Above debug level, it drops a
+// message that was logged recently. It implements hclog.SinkAdapter.
 func (s *raftLogSink) Accept(name string, raftLevel hclog.Level, msg string, args ...any) {
 	level := demoteLevel(raftLevel)
 	if raftLevel < hclog.Debug || !s.log.Enabled(context.Background(), level) {

@@ -44,7 +44,8 @@ func (c *recordCache) cachedRecords() coreRecords {
 	return coreRecords{Removed: c.removed.all(), Primary: c.primary.Load(), Config: c.config.Load()}
 }
 
-// mergeRecords adopts those of the given records that are newer than the cached ones.
+// mergeRecords adds the given node removals to the cache. It replaces the cached primary record and settings if the
+// given ones are newer.
 func (c *recordCache) mergeRecords(records coreRecords) {
 	c.removed.merge(records.Removed)
 	primaryChanged := c.primary.storeIfNewer(records.Primary)
@@ -62,7 +63,8 @@ func (c *recordCache) signalChange() {
 	}
 }
 
-// saveRecords writes the primary record, the settings and the migration flag to the store, if they have changed.
+// saveRecords writes the cached primary record and settings to the store, if they have changed. Once the cluster has
+// migrated from the legacy log format, it saves that fact too.
 func (c *recordCache) saveRecords(store raft.StableStore) {
 	saveIfNewer(store, primaryKey, c.primary.Load())
 	saveIfNewer(store, configKey, c.config.Load())
@@ -71,8 +73,8 @@ func (c *recordCache) saveRecords(store raft.StableStore) {
 	}
 }
 
-// loadRecords reads the saved primary record, settings and migration flag from the store into the cache. Newer cached
-// records are kept.
+// loadRecords reads the saved primary record and settings from the store into the cache, unless the cached ones are
+// newer. It also reads whether the cluster has migrated from the legacy log format.
 func (c *recordCache) loadRecords(store raft.StableStore) {
 	c.mergeRecords(coreRecords{
 		Primary: loadStored[primaryRecord](store, primaryKey),

@@ -43,7 +43,8 @@ type removal struct {
 func mergeRemovals(a, b []removal) []removal {
 	merged := slices.Concat(a, b)
 
-	// Of two copies of the same removal, keep the one with the later KeyFrom, so that an activated key stays active.
+	// KeyFrom is when a removal's new gossip key was activated, or 0. Of two copies of the same removal, keep the one
+	// with the later KeyFrom, so that an activated key stays active.
 	slices.SortStableFunc(merged, func(a, b removal) int {
 		return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(b.KeyFrom, a.KeyFrom))
 	})
@@ -67,10 +68,10 @@ func latestRemovals(removals []removal, keepRecent int) []removal {
 	return kept
 }
 
-// Remove removes a node from the cluster, and revokes the certificates issued to it so far. key becomes the new gossip
-// key. A removal without a node name only changes the key.
-func (n *Node) Remove(ctx context.Context, removed model.Removal, key string) error {
-	cmd := command{Op: opRemove, Removed: []removal{{Removal: removed, Key: key}}}
+// Remove removes a node from the cluster, and revokes the certificates issued to it so far. It also makes the cluster
+// switch to newGossipKey. If removed.Node is empty, only the gossip key changes.
+func (n *Node) Remove(ctx context.Context, removed model.Removal, newGossipKey string) error {
+	cmd := command{Op: opRemove, Removed: []removal{{Removal: removed, Key: newGossipKey}}}
 	return n.submitAndWait(ctx, "remove "+removed.Node, cmd)
 }
 
@@ -93,7 +94,7 @@ func (s *clusterState) remove(serial uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// recordRemoval adds the command's removal to the state.
+// recordRemoval adds the node in cmd.Removed to the list of removed nodes, and activates the new gossip key, if any.
 func (s *clusterState) recordRemoval(serial uint64, cmd command) {
 	removed := cmd.Removed[0]
 	removed.Node = truncateText(removed.Node)
@@ -101,14 +102,16 @@ func (s *clusterState) recordRemoval(serial uint64, cmd command) {
 	removed.Address = truncateText(removed.Address)
 	removed.Index = serial
 
-	// Use the leader's current time. s.Clock may be ahead, and new certificates would be rejected until then.
+	// The node's certificates from before removed.At are revoked. Use the leader's current time, because s.Clock may
+	// be in the future, which would revoke new certificates too.
 	removed.At = state.StampOf(time.UnixMilli(cmd.At))
 	removed.KeyFrom = cmd.At
 
 	s.Removed = mergeRemovals(s.Removed, []removal{removed})
 }
 
-// removeServers removes all incarnations of a node from the Raft configuration. Only the leader can do that.
+// removeServers removes a node from the Raft configuration, under every Raft id that it has there. Only the leader can
+// do that.
 func (inst *raftInstance) removeServers(ctx context.Context, node string) error {
 	for _, server := range inst.servers() {
 		if nameOf(server.ID) != node {
@@ -236,7 +239,8 @@ type KeyChange struct {
 }
 
 // GossipKeys returns the gossip keys that the cluster has agreed on to replace those in the key file, oldest first.
-// Each comes from a recorded removal. Keys that are not active yet are left out.
+// Removing a node changes the gossip key, so the keys are stored in the list of removals. Keys that have no start time
+// yet are left out.
 func (n *Node) GossipKeys() []KeyChange {
 	var changes []KeyChange
 	for _, removed := range n.removed.all() {

@@ -13,7 +13,7 @@ import (
 // that ends, so whatever waits for the rebuild lease also waits for the repair.
 
 // admitsRepair reports whether the node may get the repair lease, which lets it repair rows while another node holds
-// the rebuild lease. s.Lease must not be nil.
+// the rebuild lease. Call it only while the rebuild lease (s.Lease) is held.
 func (s *clusterState) admitsRepair(node string) bool {
 	view := model.ConsensusState{
 		Lease:                &s.Lease.LeaseInfo,
@@ -36,7 +36,7 @@ func (n *Node) recordOldestProtocol(ctx context.Context, inst *raftInstance, rep
 		}
 	}
 
-	if oldest != recorded && inst.machine.hasDocument() {
+	if oldest != recorded && inst.machine.hasMigrated() {
 		n.propose(ctx, inst, command{Op: opOldestProtocol, ProtocolVersion: oldest})
 	}
 }

@@ -141,7 +141,8 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 		return nil, fmt.Errorf("lease request for cluster %q, expected %q", truncateText(req.Cluster), n.opts.Cluster)
 	}
 
-	// A rejected legacy sidecar may still read the primary record, because load balancers query that sidecar.
+	// A sidecar whose release is too old for the cluster is rejected. It may still read the primary record, because
+	// load balancers ask that sidecar which node is the primary.
 	readOnly := req.Method == methodStatus || req.Command != nil && isReadBarrier(*req.Command)
 	err := n.checkPeerRelease(caller, req.ProtocolVersion < protocolDocument)
 	if err != nil && !readOnly {
@@ -207,8 +208,8 @@ func (n *Node) handleRequest(ctx context.Context, caller string, req rpcRequest)
 	return n.handleCommand(ctx, inst, caller, *req.Command)
 }
 
-// handleCommand commits another member's command on the leader. If the command was relayed, caller is the relay and
-// cmd.Node is the original sender.
+// handleCommand commits another member's command. It runs on the leader. cmd.Node names the member that issued the
+// command. The caller is the same member, or one that forwarded the command for it. Both must belong to the cluster.
 func (n *Node) handleCommand(ctx context.Context, inst *raftInstance, caller string, cmd command) rpcResponse {
 	for _, name := range []string{caller, cmd.Node} {
 		if !inst.hasMember(name) {

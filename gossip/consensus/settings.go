@@ -27,7 +27,8 @@ type clusterSettings struct {
 	Index uint64 `json:"index"`
 }
 
-// epochOrZero returns the version of the settings, or 0 if nothing was ever set.
+// epochOrZero returns c.Index, which is the epoch (version number) of the settings. It returns 0 if c is nil, which
+// means that nothing was ever set.
 func (c *clusterSettings) epochOrZero() uint64 {
 	if c == nil {
 		return 0
@@ -45,7 +46,7 @@ func (s *clusterState) configure(serial uint64, cmd command) commandResult {
 	next := clusterSettings{Keys: map[string]Setting{}, Index: serial}
 	if s.Config != nil {
 		maps.Copy(next.Keys, s.Config.Keys)
-		// The version must increase even if the previous one comes from a longer log, before a quorum recovery.
+		// The version must increase. After a quorum recovery, the previous one may exceed this command's serial number.
 		next.Index = max(serial, s.Config.Index+1)
 	}
 
@@ -79,15 +80,15 @@ func (n *Node) Settings() (keys map[string]Setting, version uint64) {
 	return settings.Keys, settings.Index
 }
 
-// UpdateSettings changes cluster-wide settings on behalf of the operator named in by. A nil value unsets its key. It retries
+// UpdateSettings changes cluster-wide settings on behalf of the named operator. A nil value unsets its key. It retries
 // if the settings were changed concurrently.
-func (n *Node) UpdateSettings(ctx context.Context, set map[string]*string, by string) error {
+func (n *Node) UpdateSettings(ctx context.Context, set map[string]*string, operator string) error {
 	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
 
 	for {
 		_, expectedVersion := n.Settings()
-		cmd := command{Op: opConfigure, Set: set, Operator: by, Epoch: expectedVersion}
+		cmd := command{Op: opConfigure, Set: set, Operator: operator, Epoch: expectedVersion}
 		err := n.submitAndWait(ctx, "change the cluster-wide settings", cmd)
 		if !errors.Is(err, model.ErrStateChanged) {
 			return err

@@ -121,8 +121,10 @@ func (s *guardedStore) SetUint64(key []byte, value uint64) error {
 	return s.write(func() error { return s.backend.SetUint64(key, value) })
 }
 
-// write runs one write to the backend, and returns only if it succeeds. If the write fails or times out, or if the
-// store is already broken, it terminates the calling goroutine.
+// write runs doWrite, which is one write to the Raft store, and returns nil if it succeeds. It never returns an error,
+// because Raft panics if it cannot save its term. If the write fails or times out, it marks the store as broken,
+// reports that to s.onFailure, and ends the calling goroutine with runtime.Goexit. On a store that is already broken,
+// it ends the goroutine at once.
 func (s *guardedStore) write(doWrite func() error) error {
 	s.mu.Lock()
 	if s.broken {
@@ -202,8 +204,8 @@ func createBallast(dir string) error {
 	return writeSynced(path, make([]byte, ballastBytes))
 }
 
-// DiskReserveUsed reports whether the Raft store in dir has given up the space that it reserves for a full disk, and
-// has not been able to reserve it again.
+// DiskReserveUsed reports whether the ballast file in dir is missing. That file reserves disk space for the Raft log.
+// It is deleted when the disk is full, and created again once there is enough space.
 func DiskReserveUsed(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, ballastFile))
 	return errors.Is(err, os.ErrNotExist)

@@ -159,7 +159,7 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	}
 }
 
-// Addr implements net.Listener. It returns the Raft address of this incarnation.
+// Addr returns this node's Raft address, which consists of its Raft id and its host:port. It implements net.Listener.
 func (l *streamLayer) Addr() net.Addr { return streamAddr(l.address) }
 
 // Dial connects to the Raft server at address, preferring the server's current host:port from gossip. It then sends the
@@ -203,8 +203,9 @@ func (l *streamLayer) Close() error {
 // has stepped down.
 type retryingTransport struct{ *raft.NetworkTransport }
 
-// AppendEntries implements raft.Transport. It retries quick failures, once for each connection that may be in the pool.
-// It is safe to send a follower the same entries twice.
+// AppendEntries sends log entries to a follower. It implements raft.Transport. A pooled connection may be dead, so it
+// retries once for each connection that the pool can hold. It stops early if dialling fails, or after a tenth of
+// rpcTimeout. It is safe to send a follower the same entries twice.
 func (t retryingTransport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
@@ -228,8 +229,8 @@ type boundConn struct {
 	expectedID    raft.ServerID // empty if the connection is outgoing, or if the handshake has been read
 }
 
-// Read reads from the connection. The first read of an incoming connection verifies the dialler's handshake. Read
-// returns io.EOF if the other end runs a release that is no longer accepted.
+// Read reads from the connection. On an incoming connection, the first read checks that the dialler has asked for this
+// node's Raft id. Read returns io.EOF if the other sidecar's release is too old for the cluster's Raft log format.
 func (c *boundConn) Read(buf []byte) (int, error) {
 	if c.expectedID != "" {
 		if err := c.readHandshake(); err != nil {
@@ -245,7 +246,7 @@ func (c *boundConn) Read(buf []byte) (int, error) {
 	return n, err
 }
 
-// Write writes to the connection. It fails if the other end runs a release that is no longer accepted.
+// Write writes to the connection. It fails if the other sidecar's release is too old for the cluster's Raft log format.
 func (c *boundConn) Write(buf []byte) (int, error) {
 	if err := c.checkPeer(); err != nil {
 		return 0, err

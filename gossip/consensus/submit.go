@@ -92,8 +92,9 @@ func (n *Node) submitOnce(ctx context.Context, cmd command, progress *submitStat
 	return n.submitRemotely(ctx, cmd, knownLeader, progress)
 }
 
-// submitRemotely sends a command to one other node. In order of preference, that is the leader that Raft knows, a
-// relay, the leader named in the previous response, or the next live member.
+// submitRemotely sends a command to one other node, preferably to the leader that Raft knows. Without such a leader, it
+// tries a relay: a member that can forward the command to the leader. Failing that, it tries the leader named in the
+// previous response, or else the next live member.
 func (n *Node) submitRemotely(
 	ctx context.Context, cmd command, knownLeader string, progress *submitState,
 ) (commandResult, error) {
@@ -210,9 +211,9 @@ func (n *Node) propose(ctx context.Context, inst *raftInstance, cmd command) boo
 	return true
 }
 
-// submitAndWait commits a command, and waits until this node's state reflects it, so that an operator's next query
-// sees the change. It returns a *model.Refusal if a guard refuses, and model.ErrStateChanged if the command is stale.
-// action is the prefix of error messages.
+// submitAndWait commits a command, and waits until this node's state reflects it, so that an operator's next query sees
+// the change. It returns a *model.Refusal if a safety check refuses the command. It returns model.ErrStateChanged if
+// the command was based on a state that has changed since (codeStale). Error messages begin with the text in action.
 func (n *Node) submitAndWait(ctx context.Context, action string, cmd command) error {
 	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()

@@ -44,8 +44,8 @@ func (n *Node) fetchMemberStatus(ctx context.Context, id raft.ServerID) *nodeSta
 	return status
 }
 
-// fetchStatus returns the status of the node at peerAddress, or nil if its Raft is not running. It also merges that
-// node's core records into this node's cache.
+// fetchStatus returns the status of the node at peerAddress, or nil if its Raft is not running. As a side effect, it
+// caches the primary record, settings and removed nodes in that status, if they are newer than this node's.
 func (n *Node) fetchStatus(ctx context.Context, peerAddress string) (*nodeStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
@@ -81,9 +81,9 @@ func (n *Node) surveyMembers(ctx context.Context, inst *raftInstance, skipAlive 
 	return replies
 }
 
-// updateRemovalNotice updates inst.removalNotice, which records that another member rejects this node as removed from
-// the cluster. It clears the notice if that member has given its status again. It then sets a notice if there is none
-// and one of the replies is such a rejection.
+// updateRemovalNotice updates inst.removalNotice from the members' replies to a status request. The notice records that
+// a member rejects this node as removed from the cluster. It is cleared if that member has now replied with its status.
+// It is set if there is no notice, and one of the replies is such a rejection.
 func (n *Node) updateRemovalNotice(inst *raftInstance, replies map[raft.ServerID]memberReply) {
 	if notice := inst.removalNotice.Load(); notice != nil && replies[notice.reportedBy].status != nil {
 		inst.removalNotice.Store(nil)
@@ -120,12 +120,15 @@ func (n *Node) queryMember(ctx context.Context, server raft.Server) memberReply 
 	return memberReply{responded: true, status: status}
 }
 
-// surveyAsLeader asks all members for their status, and returns the delay until it should be called again. If a quorum
-// responds and no member rejects this node as removed, it marks the term as surveyed, which allows this leader to grant
-// leases. It then also uses the replies to synchronise the cluster clock and to upgrade the protocol.
+// surveyAsLeader asks all members for their status (a survey), and returns the delay until it should be called again.
 //
-// The survey keeps nodes that were removed in a quorum recovery from granting leases if they return and elect a leader.
-// Releases before commit 9dedbcf make no survey, so a removed sidecar of such a release must be kept from starting.
+// The survey succeeds if a quorum responds, and no member rejects this node as removed. Only after a successful survey
+// in its term may a leader grant leases. The replies are then also used to learn the current time, and to upgrade the
+// cluster's protocol version.
+//
+// Nodes that were removed in a quorum recovery could return and elect a leader among themselves. The survey keeps that
+// leader from granting leases. Releases before commit 9dedbcf make no survey, so a removed sidecar of such a release
+// must be kept from starting.
 func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Duration {
 	term := inst.leaderTerm.Load()
 	replies := n.surveyMembers(ctx, inst, false)
@@ -151,14 +154,15 @@ func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Dura
 	inst.surveyedTerm.Store(term)
 
 	for _, reply := range replies {
-		if !reply.responded || !inst.machine.hasDocument() {
+		if !reply.responded || !inst.machine.hasMigrated() {
 			return memberUpkeepInterval
 		}
 	}
 	return recordSyncInterval
 }
 
-// quorumResponded reports whether a majority of the voters responded to a survey. This node counts as having responded.
+// quorumResponded reports whether a majority of the voters responded when this node asked them for their status. This
+// node counts as having responded.
 func (n *Node) quorumResponded(inst *raftInstance, replies map[raft.ServerID]memberReply) bool {
 	var voters, responded int
 	for _, server := range inst.servers() {
@@ -174,8 +178,8 @@ func (n *Node) quorumResponded(inst *raftInstance, replies map[raft.ServerID]mem
 }
 
 // checkMayPropose returns an error if this leader must not commit the command. A leader that was removed from the
-// cluster may only release leases. Any leader must have asked the other members for their status in this term, which
-// reveals such a removal, before it grants a lease or confirms a read (see Node.ReadBarrier).
+// cluster may only release leases. A leader learns of its removal by asking the other members for their status (a
+// survey). So until it has made a survey in this term, it must not grant a lease or answer a Node.ReadBarrier.
 func (inst *raftInstance) checkMayPropose(cmd command) error {
 	if notice := inst.removalNotice.Load(); notice != nil && cmd.Op != opRelease {
 		return errors.New(notice.reason)

@@ -43,7 +43,8 @@ func (n *Node) State() model.ConsensusState {
 	return view
 }
 
-// lastKnownState returns the state of the most recent Raft instance.
+// lastKnownState returns the cluster state to report while Raft is down: the state that this node had when Raft last
+// ran.
 func (n *Node) lastKnownState() model.ConsensusState {
 	n.mu.Lock()
 	machine := n.lastMachine
@@ -86,10 +87,11 @@ func markLeaderless(view *model.ConsensusState, since time.Time) {
 	view.Quorum = false
 }
 
-// view returns a copy of the state for display. now is the local wall time; if that disagrees with the cluster clock,
-// the times of pauses and rate limits are shifted to match it. ExpiredAt is set if this node has applied no renewal of
-// the rebuild lease for a whole TTL. The caller clears ExpiredAt if there is a leader, because only the leader expires
-// a lease.
+// view returns a copy of the cluster state for display. The argument is the local wall time. If that disagrees with the
+// leader's recorded time (the cluster clock), the times of pauses and rate limits are shifted to match it.
+//
+// The result's ExpiredAt is set if this node has seen no renewal of the rebuild lease for a whole TTL. The caller
+// clears ExpiredAt if there is a leader, because a lease is valid until the leader ends it.
 func (m *stateMachine) view(now time.Time) model.ConsensusState {
 	m.mu.Lock()
 	defer m.mu.Unlock()

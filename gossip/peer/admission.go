@@ -42,9 +42,9 @@ func isServedByArbiters(path string) bool {
 }
 
 // filterArbiterResponse returns the part of an arbiter's response body that may be trusted, or an error if arbiters do
-// not serve the path. An arbiter has no mysqld, so its response to a state request is reduced to the epoch of the
-// primary record. Otherwise it could report an address at which replicas would log in with their password. Other
-// responses are returned unchanged.
+// not serve the path. An arbiter has no mysqld. Of its response to a state request, only the epoch (version) of the
+// primary record is kept. With a full response, a malicious arbiter could report an address at which replicas would log
+// in with their password. Other responses are returned unchanged.
 func filterArbiterResponse(node, path string, body []byte) ([]byte, error) {
 	if !isServedByArbiters(path) {
 		return nil, fmt.Errorf("%s %w", node, errArbiter)
@@ -90,9 +90,9 @@ func (p *Port) checkAdmission(remote certHolder, allowNonMember bool) error {
 	return nil
 }
 
-// requireMembership wraps next in the peer API's access control. It refuses revoked certificates, and allows callers
-// that are non-members or arbiters only the paths listed for them. If this node is an arbiter, it also refuses the
-// requests that need a mysqld.
+// requireMembership wraps an HTTP handler in the peer API's access control. It refuses revoked certificates. A caller
+// that is not a cluster member may use only nonMemberPaths, and an arbiter (a node without mysqld) only arbiterPaths.
+// If this node is an arbiter, it also refuses the requests that need a mysqld.
 func (p *Port) requireMembership(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller := callerOf(r)

@@ -32,7 +32,9 @@ type tunnelConn struct {
 	closeOnce sync.Once
 }
 
-// newTunnelConn takes over conn after an HTTP upgrade. readAhead is the reader from which the HTTP header was parsed.
+// newTunnelConn wraps a connection that has just been upgraded from HTTP to a byte stream, and tunes it for bulk
+// transfer. readAhead is the reader from which the HTTP header was parsed. It may already hold the first bytes of the
+// stream.
 func newTunnelConn(conn *tls.Conn, readAhead *bufio.Reader, kind streamKind) *tunnelConn {
 	tunnel := &tunnelConn{Conn: conn, batching: underlyingConn(conn), readAhead: readAhead}
 	tunnel.batching.enableReadBuffer()

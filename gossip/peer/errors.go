@@ -71,7 +71,8 @@ func (e *RemoteError) Answer() string { return e.Message }
 
 func (e *RemoteError) Unwrap() error { return e.err }
 
-// newRemoteError reverses encodeError.
+// newRemoteError converts another node's error response to a [*RemoteError]. If the response has a known error code,
+// the result wraps the matching sentinel error.
 func newRemoteError(node string, status int, body errorBody) *RemoteError {
 	remote := &RemoteError{Node: node, Status: status, Message: body.Error}
 	if remote.Message == "" {

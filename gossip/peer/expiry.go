@@ -41,7 +41,8 @@ func expiryOf(cert *x509.Certificate, cas []*x509.Certificate) state.Certificate
 	return expiry
 }
 
-// Expiry returns the expiry of the certificates that this port uses. It does not wait for the disk.
+// Expiry returns when this node's certificate and its CA expire, as of the last time that they were loaded. It reads no
+// file, so a hung disk cannot block it.
 func (p *Port) Expiry() state.CertificateExpiry { return *p.identity.expiry.Load() }
 
 // watchCertificates periodically reloads changed certificate files until the port is closed. Without it, they would be
@@ -78,9 +79,9 @@ func (p *Port) lastSeenExpiry(node string) time.Time {
 	return p.certExpiries[node]
 }
 
-// ExpiringBefore returns those of the nodes whose certificates are known to expire before the deadline. Before it
-// includes another node, it connects to that node to see its current certificate, because the one last seen may have
-// been renewed.
+// ExpiringBefore returns the given nodes whose certificates are known to expire before the deadline. If the certificate
+// last seen from another node expires that early, it connects to that node and checks again, because the certificate
+// may have been renewed.
 func (p *Port) ExpiringBefore(ctx context.Context, nodes []string, deadline time.Time) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
 		lastSeen := p.lastSeenExpiry(node)

@@ -57,8 +57,8 @@ type fileStamp struct {
 	inode uint64
 }
 
-// stampFile returns the metadata by which a later change of the file is detected.
-func stampFile(file string) (fileStamp, error) {
+// readFileStamp returns a file's modification time, size and inode, by which a later change of the file is detected.
+func readFileStamp(file string) (fileStamp, error) {
 	info, err := os.Stat(file)
 	if err != nil {
 		return fileStamp{}, err
@@ -83,7 +83,7 @@ func loadIdentity(opts Options) (*identity, error) {
 		log:      opts.Logger,
 	}
 
-	stamps, err := id.stampFiles()
+	stamps, err := id.readFileStamps()
 	if err != nil {
 		return nil, err
 	}
@@ -103,11 +103,12 @@ func CheckFiles(opts Options) error {
 	return err
 }
 
-// stampFiles returns the current metadata of the CA, certificate and key files, for detecting changes.
-func (id *identity) stampFiles() ([3]fileStamp, error) {
+// readFileStamps returns the modification time, size and inode of the CA, certificate and key files, for detecting
+// changes.
+func (id *identity) readFileStamps() ([3]fileStamp, error) {
 	var stamps [3]fileStamp
 	for i, file := range []string{id.caFile, id.certFile, id.keyFile} {
-		stamp, err := stampFile(file)
+		stamp, err := readFileStamp(file)
 		if err != nil {
 			return stamps, fmt.Errorf("check the certificate files: %w", err)
 		}
@@ -154,9 +155,9 @@ func (id *identity) loadFiles() error {
 	return nil
 }
 
-// checkChain verifies this node's own certificate against roots. It accepts a certificate that has expired, or whose CA
-// has, unless the certificate in use is still valid. Peers reject an expired certificate, but the sidecar must run to
-// report that, and to let an operator make the primary writable.
+// checkChain verifies this node's own certificate against the trusted CAs in roots. It tolerates an expired certificate
+// or CA. Peers reject such a certificate, but the sidecar must run to report that, and to let an operator make the
+// primary writable. However, an expired certificate is refused if it would replace one that is still valid.
 func (id *identity) checkChain(cert *x509.Certificate, roots *x509.CertPool, expiry state.CertificateExpiry) error {
 	_, err := verifyChain([]*x509.Certificate{cert}, roots, x509.ExtKeyUsageServerAuth)
 	if err == nil {
@@ -226,13 +227,13 @@ func (id *identity) current() (*tls.Certificate, *x509.CertPool) {
 	return latest.pair, latest.roots
 }
 
-// reload reads the files again if they have changed, and returns the credentials in use. It logs each unusable change
-// once.
+// reload reads the CA, certificate and key files again if they have changed, and returns the credentials in use. If the
+// changed files are unusable, it keeps the previous credentials, and logs that once per change.
 func (id *identity) reload() credentials {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 
-	stamps, err := id.stampFiles()
+	stamps, err := id.readFileStamps()
 	if err == nil && stamps != id.loadedStamps {
 		err = id.loadFiles()
 		if err == nil {

@@ -153,8 +153,9 @@ func Listen(opts Options) (*Port, error) {
 	return p, nil
 }
 
-// NewStandaloneClient returns a client for a process that has the node's certificate but does not listen on the peer port. The client
-// works until ctx is cancelled. Only the names, the certificate files and the logger in opts are needed.
+// NewStandaloneClient returns a client for a process that has the node's certificate but does not listen on the peer
+// port. The client works until ctx is cancelled. Of the options, only the cluster and node names, the certificate files
+// and the logger are needed.
 func NewStandaloneClient(ctx context.Context, opts Options) (*Client, error) {
 	id, err := loadIdentity(opts)
 	if err != nil {
@@ -278,8 +279,9 @@ func (p *Port) handleConn(raw *connlimit.Conn, log *slog.Logger) {
 	}
 }
 
-// dial connects to address and verifies that the server is the given node. If node is empty, the server must be the
-// node that advertises address, or any node of the cluster if that is unknown.
+// dial opens a TLS connection to address, and verifies that the server's certificate names the given node. If no node
+// is given, it expects the node that advertises that address. If no single node is known to advertise it, any node of
+// the cluster is accepted.
 func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn, error) {
 	if p.ctx.Err() != nil {
 		return nil, errPortClosed

@@ -54,8 +54,8 @@ func newRaftConn(conn *tls.Conn, acceptedBy *Port) *raftConn {
 	}
 }
 
-// LegacyPeer returns the remote node's name, and whether it runs an earlier release, which replicates a log of commands
-// instead of the Raft document. Package consensus finds this method by a type assertion.
+// LegacyPeer returns the remote node's name, and whether it runs an earlier release that supports only the legacy
+// format of the Raft log. Package consensus finds this method by a type assertion.
 func (c *raftConn) LegacyPeer() (node string, isEarlierRelease bool) { return c.remote.node, c.legacy }
 
 // Read reads from the connection. On an accepted connection, it fails once the remote node's certificate is revoked.

@@ -95,7 +95,8 @@ func (c *Client) TransactionOrigin(ctx context.Context, node, gtid string) (mode
 	return request.call(ctx, c, node, model.TransactionOrigin{GTID: gtid})
 }
 
-// Checksums asks the named node for checksums of its tables. req carries the token of the rebuild lease.
+// Checksums asks the named node for checksums of its tables. If this node holds a lease, req.Token identifies that
+// lease.
 func (c *Client) Checksums(ctx context.Context, node string, req model.ChecksumRequest) (model.Checksums, error) {
 	request := rpc[model.Checksums]{
 		path:       checksumsPath,
@@ -144,6 +145,7 @@ func (p remotePeer) SwitchoverStatus(ctx context.Context, next string) (model.Sw
 	return request.call(ctx, p.client, p.node, roleChangeArgs{Next: next})
 }
 
+// WaitForPosition returns once the node's mysqld has executed the GTID position, or fails after the timeout.
 func (p remotePeer) WaitForPosition(ctx context.Context, position string, timeout time.Duration) error {
 	request := rpc[bool]{
 		path:       waitForPositionPath,
@@ -154,8 +156,8 @@ func (p remotePeer) WaitForPosition(ctx context.Context, position string, timeou
 	return err
 }
 
-// Reconcile asks the node to act on the current primary record now. If that makes its mysqld writable, the result is
-// how long after the request this happened.
+// Reconcile asks the node to apply the current primary record to its mysqld now. If the mysqld becomes writable as a
+// result, Reconcile returns the time from the request until then.
 func (p remotePeer) Reconcile(ctx context.Context) (time.Duration, error) {
 	request := rpc[time.Duration]{path: reconcilePath, purpose: "to apply the change of primary"}
 	return request.call(ctx, p.client, p.node, roleChangeArgs{})

@@ -236,7 +236,7 @@ func newSchemaResponse(snapshot model.SchemaSnapshot) schemaResponse {
 	return response
 }
 
-// toSnapshot reverses newSchemaResponse.
+// toSnapshot converts a schema snapshot from its wire form, in which the hashes are a list instead of a map.
 func (r schemaResponse) toSnapshot() model.SchemaSnapshot {
 	snapshot := model.SchemaSnapshot{
 		Flavor:         r.Flavor,

@@ -11,8 +11,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// secretsFor returns the response that tells the caller of r which cluster secrets this node accepts and uses. An
-// arbiter does not get the fingerprint of a custom replication password, from which it could guess a weak one.
+// secretsFor returns the response that tells the sender of r which cluster secrets this node accepts and uses. The
+// response includes a fingerprint of a custom replication password, unless the sender is an arbiter (a node without
+// mysqld). An arbiter must not learn the password, and could guess a weak password from its fingerprint.
 func secretsFor(h *Handlers, r *http.Request) model.Secrets {
 	secrets := h.Secrets()
 	if callerOf(r).arbiter {
@@ -34,9 +35,10 @@ type SecretsResult struct {
 	Reported *model.Secrets
 }
 
-// Secrets asks the sidecar at a peer address which cluster secrets, from which its keys and CA are derived, it has. It
-// opens a new connection, because the CA of the presented certificate shows which secret the sidecar uses now, even if
-// the sidecar then refuses this node. It returns no error: whatever it cannot learn is left empty in the result.
+// Secrets asks the sidecar at a peer address which cluster secrets it has. A sidecar's keys and CA are derived from
+// such a secret. Secrets opens a new connection, because the CA of the presented certificate shows which secret the
+// sidecar uses now. That works even if the sidecar then refuses this node. Secrets returns no error: whatever it cannot
+// learn is left empty in the result.
 func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 	conn, err := c.port.dial(ctx, protoPeer, address, "")
 	if untrusted, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {

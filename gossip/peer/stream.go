@@ -102,8 +102,8 @@ func (s *apiServer) serveStream(w http.ResponseWriter, r *http.Request, kind str
 		return
 	}
 
-	// serve owns the resources that the handler has opened for the stream. So it must be called even if the upgrade
-	// fails, and then gets a closed connection.
+	// The handler has opened resources for the stream, and only the function serve releases them. So call it even if
+	// the upgrade fails, with a closed connection.
 	conn, err := acceptUpgrade(w, kind)
 	if err != nil {
 		s.log.Warn("cannot open a stream", "caller", callerName(r), "path", kind.path, "err", err)
@@ -171,9 +171,9 @@ func newClosedConn() net.Conn {
 	return local
 }
 
-// Tunnel opens a byte stream to the named node's mysqld. token is the fencing token of the caller's rebuild lease. The
-// error wraps [model.ErrTokenAhead] if that node's Raft has not applied the token in time, and [model.ErrTokenStale] if
-// it knows of a different lease. The connection has a CloseWrite method.
+// Tunnel opens a byte stream to the named node's mysqld. The token identifies the caller's rebuild lease, which that
+// node verifies. The error wraps [model.ErrTokenAhead] if the lease has not reached that node through Raft in time, and
+// [model.ErrTokenStale] if the node knows of a different lease. The connection has a CloseWrite method.
 func (c *Client) Tunnel(ctx context.Context, node, clusterID string, token uint64) (net.Conn, error) {
 	conn, err := c.openStream(ctx, node, tunnelStream, leaseHeaders(clusterID, token))
 	if err != nil {
