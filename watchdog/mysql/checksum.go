@@ -86,7 +86,7 @@ func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (
 	if err != nil {
 		return result, err
 	}
-	if err := ss.keepSavepoint(ctx); err != nil {
+	if err := ss.setSharedSavepoint(ctx); err != nil {
 		return result, err
 	}
 

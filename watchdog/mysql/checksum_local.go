@@ -23,7 +23,7 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return nil, err
 	}
-	if err := ss.keepSavepoint(ctx); err != nil {
+	if err := ss.setSharedSavepoint(ctx); err != nil {
 		return nil, err
 	}
 	layouts, err := ss.readChunkLayouts(ctx, chunks)

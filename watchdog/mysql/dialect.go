@@ -35,8 +35,9 @@ type dialect interface {
 	purgedGTIDs(ctx context.Context, ss *session) (string, error)
 	// gtidsBeforeLog returns the transactions that precede a binary log.
 	gtidsBeforeLog(ctx context.Context, ss *session, log string) (string, error)
-	// hasReached reports whether a replica that has executed set needs none of the transactions in past.
-	hasReached(set, past string) (bool, error)
+	// hasReached reports whether a replica with the GTIDs in executedSet needs none of the transactions in
+	// requiredSet.
+	hasReached(executedSet, requiredSet string) (bool, error)
 	// gtidsBeforeErrant returns what the server had executed before its errant transactions. firstErrant is the position
 	// of the first of them in its binary logs.
 	gtidsBeforeErrant(ctx context.Context, ss *session, executed, errant string, firstErrant rowlog.Position) (string, error)

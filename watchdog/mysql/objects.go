@@ -17,7 +17,8 @@ type Object struct {
 	Engine string // only for a table
 }
 
-// Key identifies the object by its kind and name, without its engine, as in "table shop.orders".
+// Key identifies a table, account or other SQL object by its kind and name, without its storage engine, as in "table
+// shop.orders".
 func (o Object) Key() string {
 	switch {
 	case o.Kind == "account":
@@ -35,8 +36,9 @@ func (o Object) String() string {
 	return o.Key() + " (" + o.Engine + ")"
 }
 
-// Objects lists all objects in user schemas, and all accounts. It fails if the sidecar's account lacks the privileges to
-// see all of them. It takes long on a server with many tables.
+// Objects lists all accounts and user schemas, and the tables, views, sequences, routines, triggers and events in those
+// schemas. It fails if the sidecar's account lacks the privileges to see all of them. It takes long on a server with
+// many tables.
 func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 	const what = "list objects"
 	return inSession(ctx, s, func(ss *session) ([]Object, error) {
@@ -68,8 +70,8 @@ const commonObjects = `SELECT 'schema' AS kind, SCHEMA_NAME AS db, '' AS name, '
 		FROM information_schema.TABLES WHERE TABLE_TYPE NOT IN ('SYSTEM VIEW', 'TEMPORARY')
 	UNION ALL SELECT 'trigger', TRIGGER_SCHEMA, TRIGGER_NAME, '' FROM information_schema.TRIGGERS `
 
-// ObjectDefinition returns the part of an SQL file that creates an object again. For an account it includes the password hash,
-// so it must not be logged.
+// ObjectDefinition returns an SQL script that recreates a table, account or other SQL object. For an account the script
+// includes the password hash, so it must not be logged.
 func (s *Server) ObjectDefinition(ctx context.Context, object Object) (string, error) {
 	const setMode = "SET NAMES utf8mb4, sql_mode = "
 	return inSession(ctx, s, func(ss *session) (string, error) {
@@ -135,7 +137,7 @@ func definitionScript(flavor string, object Object, create string) string {
 	return script
 }
 
-// InCreationOrder returns the objects sorted so that they can be created one after the other.
+// InCreationOrder returns accounts, schemas, tables and other SQL objects in an order in which they can be created.
 func InCreationOrder(objects []Object) []Object {
 	order := []string{"account", "schema", "sequence", "table", "function", "procedure", "view"}
 	rank := func(o Object) int {

@@ -86,7 +86,8 @@ func (d mySQL) observers() []observer {
 	return []observer{d.observeVariables, d.observeSources, d.observeAttached, d.observeStatus, d.observePending}
 }
 
-// observeVariables reads the global variables, which needs no privilege.
+// observeVariables fills in obs from MySQL's global variables: the server's identity and address, its read-only and
+// binary log settings, and its GTID sets. Reading them needs no privilege.
 func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Observation) error {
 	r, err := ss.queryRow(ctx, "read variables", `SELECT @@GLOBAL.server_id AS server_id,
 		@@GLOBAL.server_uuid AS server_uuid, @@GLOBAL.datadir AS datadir,
@@ -232,8 +233,8 @@ func (d mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observ
 }
 
 // observeManualStop sets obs.StartsReplica to false if STOP REPLICA or CHANGE REPLICATION SOURCE has run since mysqld
-// started, or if that cannot be determined. That field says that mysqld starts replication automatically, so it must
-// not be set for threads that an operator may have stopped.
+// started, or if that cannot be determined. obs.StartsReplica means that mysqld will start replication automatically.
+// It must be false if an operator may have stopped the threads.
 func (mySQL) observeManualStop(ctx context.Context, ss *session, obs *state.Observation) error {
 	nonZeroCounters, err := ss.query(ctx, "check whether replication was stopped manually", `SHOW GLOBAL STATUS
 			WHERE Variable_name IN ('Com_replica_stop', 'Com_change_replication_source') AND Value <> '0'`)

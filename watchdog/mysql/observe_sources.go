@@ -171,8 +171,8 @@ const (
 
 // refineThreadError replaces a replication thread's error from SHOW REPLICA STATUS with the first matching entry of
 // details, which come from performance_schema. thread is "receiver" or "applier". The threads may have been restarted
-// between the two queries, so an entry must have the same error number. The exception is a status with one of the two
-// errors above, which can hide the real failure.
+// between the two queries, so an entry must have the same error number. The exceptions are errnoStoppedByOtherWorker
+// and errnoRelayLogReadFailure. They can hide the real failure, so an entry with another number may replace them.
 func refineThreadError(status *state.ThreadStatus, thread, channel string, details []errorDetail) {
 	if status.Errno == 0 {
 		return

@@ -32,7 +32,7 @@ func (ss *session) accessState(ctx context.Context) (AccessState, error) {
 		return AccessState{}, err
 	}
 	for _, r := range rows {
-		// "Connecting" counts as running: the thread was started, and must be started again afterwards.
+		// "Connecting" counts as running: the thread was started, so RestoreAccess must start it again.
 		access.ReceiverRunning = access.ReceiverRunning || r.text("Replica_IO_Running") != "No"
 	}
 	return access, rows.err()
@@ -64,8 +64,9 @@ type OfflineLock struct {
 	before  AccessState // what Undo restores
 }
 
-// setOffline turns on super_read_only and offline_mode. If the server was read-only before, the statements depend
-// on the current value of read_only, so that a server promoted in the meantime stays writable and online.
+// setOffline turns on super_read_only and offline_mode. before holds the settings that the caller read earlier. If the
+// server was read-only then and is writable now, it has been promoted in the meantime, and it stays writable and
+// online.
 func (mySQL) setOffline(ctx context.Context, ss *session, before AccessState) error {
 	setSuperReadOnly := "SET GLOBAL super_read_only = @@GLOBAL.read_only"
 	if !before.ReadOnly {
@@ -129,8 +130,8 @@ func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// restoreAccessStatements returns the statements that turn off offline_mode, super_read_only and read_only, each only
-// if it was off in before.
+// restoreAccessStatements returns the statements that turn off offline_mode, super_read_only and read_only. A variable
+// is turned off only if it was off in the saved state (before).
 func (mySQL) restoreAccessStatements(before AccessState) []statement {
 	var statements []statement
 	if !before.OfflineMode {

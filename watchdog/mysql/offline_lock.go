@@ -20,11 +20,12 @@ func (mariaDB) takeLock(ctx context.Context, lock *OfflineLock) error {
 	return lock.takeGlobalReadLock(ctx)
 }
 
-// takeLock takes the global read lock. It first waits for the blocking sessions that predate offline_mode to end.
+// takeLock takes the global read lock. It first waits for the end of the blocking sessions that began before
+// offline_mode was set. Sessions that begin to block later are killed if the lock is not granted quickly. The server is
+// about to be stopped anyway.
 //
-// An abandoned FLUSH TABLES leaves every user of a table in "Waiting for table flush" until the last statement that
-// had the table open ends, and nothing else releases them. Newer blockers are therefore killed if the lock is not
-// granted quickly. The server is about to be stopped anyway.
+// Giving up on the lock would do more harm. After an abandoned FLUSH TABLES, every session that uses a table stays in
+// "Waiting for table flush" until the last statement that had the table open ends. Nothing else ends that wait.
 func (mySQL) takeLock(ctx context.Context, lock *OfflineLock) error {
 	if err := lock.waitForOldBlockers(ctx); err != nil {
 		return err

@@ -210,10 +210,10 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 	})
 }
 
-// writeReplicationAccount creates or updates the replication account by passing each statement to run. It first sends
-// the password in clear text, which keeps the account's authentication plugin. If MySQL's password policy rejects the
-// password, it sends a hash instead: the password is derived rather than chosen, so it cannot be changed to fit the
-// policy.
+// writeReplicationAccount creates or updates the replication account, and calls run to execute each statement. It first
+// sends the password in clear text, which keeps the account's authentication plugin. If MySQL's password policy rejects
+// the password, it sends a hash instead. resilver derives this password automatically, so nobody can choose one that
+// fits the policy.
 func writeReplicationAccount(flavor, user string, password secret.Secret, run func(text string) error) error {
 	runAll := func(statements []string) error {
 		for _, text := range statements {
@@ -250,9 +250,9 @@ func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) err
 	})
 }
 
-// execAccountStatement runs a statement that may contain an IdentifiedClause. MariaDB refuses a password hash while a
-// plugin validates passwords, so the statement is then retried with strict_password_validation turned off. MariaDB's
-// appliers always accept a hash.
+// execAccountStatement runs an account statement, such as CREATE USER, that may set a password by its hash. MariaDB
+// refuses a hash while a plugin validates passwords. The statement is then retried with strict_password_validation
+// turned off. Replicas need no such step, because MariaDB's appliers always accept a hash.
 func (ss *session) execAccountStatement(ctx context.Context, what, text string) error {
 	// 1290 is ER_OPTION_PREVENTS_STATEMENT. ALTER USER reports it as 1396, ER_CANNOT_USER (seen on 10.11).
 	hashRefusedErrnos := []uint16{1290, 1396}

@@ -25,9 +25,9 @@ func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
 	})
 }
 
-// PersistOfflineLive changes the live server's mysqld-auto.cnf so that its next start is read-only and offline. It
-// passes the previous values to save before it changes anything. Like [Server.PersistOffline], it does nothing on
-// MariaDB.
+// PersistOfflineLive changes mysqld-auto.cnf so that the server's next start is read-only and offline. It is for a
+// node's regular mysqld, not a temporary one. Before it changes anything, it calls save with the file's previous
+// values. Like [Server.PersistOffline], it does nothing on MariaDB.
 func (s *Server) PersistOfflineLive(ctx context.Context, save func(before Persisted) error) error {
 	return s.withSession(ctx, func(ss *session) error {
 		_, err := ss.version.persistOffline(ctx, ss, save)
@@ -35,7 +35,9 @@ func (s *Server) PersistOfflineLive(ctx context.Context, save func(before Persis
 	})
 }
 
-// persistOffline passes the previous values of offlineVariables to save, and then persists each of them as ON.
+// persistOffline makes MySQL's next start read-only and offline, by setting each of offlineVariables to ON in
+// mysqld-auto.cnf. Before it changes anything, it calls save with their previous values in that file. It also returns
+// those values.
 func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persisted) error) (Persisted, error) {
 	persisted, err := ss.persistedVariables(ctx)
 	if err != nil {
@@ -115,8 +117,9 @@ func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline b
 	return s.withSession(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
 }
 
-// bringOnline restores the values of before in mysqld-auto.cnf, turns super_read_only on, and turns offline_mode off
-// unless wasOffline. A server that has been made writable stays writable, and the result is then an error.
+// bringOnline undoes persistOffline by writing the saved values (before) back to mysqld-auto.cnf. It also turns
+// super_read_only on and, unless wasOffline is true, turns offline_mode off. A server that has been made writable stays
+// writable, and the result is then an error.
 func (mySQL) bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error {
 	for name := range before {
 		if !slices.Contains(offlineVariables, name) {
@@ -184,12 +187,13 @@ func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error)
 	return ReadOnlySetting{On: r.readOnly("value"), Source: r.text("source"), Path: r.text("path")}, r.err()
 }
 
-// WhyNotReadOnlyAtStart returns a one-line reason why this server, or a copy that replaces it, cannot be made to start
+// WhyNotReadOnlyAtStart returns a one-line reason why this server, or a clone that replaces it, cannot be made to start
 // read-only. It returns "" if there is none.
 //
 // For MySQL it is enough that the server loads mysqld-auto.cnf (see [Server.PersistOffline]) or that an option file
-// sets the variable. MariaDB depends on its option files alone. After SET GLOBAL the server no longer reports what
-// those specify, so the caller must read them before it relies on the reason.
+// sets super_read_only. MariaDB depends on its option files alone. Once SET GLOBAL has changed the read-only setting,
+// the server no longer reports the value from its option files. So the caller must read those files before it relies on
+// the reason.
 func (s *Server) WhyNotReadOnlyAtStart(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.whyNotReadOnlyAtStart(ctx, ss) })
 }

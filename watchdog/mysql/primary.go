@@ -47,10 +47,11 @@ func (s *Server) Position(ctx context.Context) (string, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.position(ctx) })
 }
 
-// position returns the GTID position of everything that the server has committed.
+// position returns the GTID position of everything that the server has committed. Another server can wait until it has
+// reached that position.
 func (ss *session) position(ctx context.Context) (string, error) {
 	if ss.version.flavor == flavorMariaDB {
-		// MariaDB's executed set can contain server ids that a cloned replica has never seen.
+		// MariaDB's executed set is unsuitable: it can contain server ids that a cloned replica has never seen.
 		return ss.version.positionCoveringSnapshot(ctx, ss)
 	}
 	return ss.version.executedGTIDs(ctx, ss)

@@ -40,11 +40,11 @@ const clientGracePeriod = 2 * time.Second
 // errMadeWritable means that SetReadOnly yielded to a manual promotion.
 var errMadeWritable = errors.New("mysqld was made writable with SET GLOBAL in the meantime, so resilver leaves it writable")
 
-// SetReadOnly turns on read_only, and super_read_only on MySQL. It then disconnects clients, so that writers
-// reconnect to the primary.
+// SetReadOnly turns on read_only, and super_read_only on MySQL. It then disconnects clients, so that writers reconnect
+// to the primary.
 //
-// A server that was made writable with SET GLOBAL stays writable, because someone is promoting it. A caller that
-// already knows about that statement passes force to set it read-only anyway.
+// A server that was made writable with SET GLOBAL stays writable, because someone is promoting it. If force is true,
+// such a server is set read-only too. That is for a caller that already knows that it was made writable.
 func (s *Server) SetReadOnly(ctx context.Context, force bool) error {
 	err := s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, clientGracePeriod, force) })
 	if !errors.Is(err, ErrStatementTimeout) {
@@ -67,7 +67,8 @@ func (s *Server) SetReadOnly(ctx context.Context, force bool) error {
 	return s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, changeTimeout, force) })
 }
 
-// setReadOnly makes one attempt to set the server read-only and disconnect its clients.
+// setReadOnly makes one attempt to set the server read-only and disconnect its clients. Unless force is true, a server
+// that someone has made writable with SET GLOBAL stays writable, and the result is errMadeWritable.
 func (ss *session) setReadOnly(ctx context.Context, timeout time.Duration, force bool) error {
 	syntax := ss.version.syntax()
 	if syntax.lockBeforeReadOnly != "" {
@@ -152,7 +153,8 @@ func (ss *session) demote(ctx context.Context) error {
 	return ss.exec(ctx, clientGracePeriod, "set "+name, "SET GLOBAL "+name+" = ON")
 }
 
-// describeOldestStatement returns a suffix for a timeout error that names the longest-running client statement.
+// describeOldestStatement returns text to append to a timeout error. The text lists the likely causes, and names the
+// session of the longest-running client statement, if there is one.
 func (s *Server) describeOldestStatement(ctx context.Context) string {
 	rows, _ := inSession(ctx, s, func(ss *session) (resultSet, error) { // the timeout is reported even without this detail
 		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.syntax().processListTable+" "+whereClientSessions+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
@@ -179,13 +181,13 @@ func (p demotedPrimary) Position(ctx context.Context) (string, error) {
 
 // DisconnectClients ends the client sessions, so that they reconnect to the new primary. A running clone continues.
 func (p demotedPrimary) DisconnectClients(ctx context.Context) error {
-	isDonor := p.donorSessions()
+	isDonor := p.donorSessionMatcher()
 	_, err := p.ss.killClientsWhere(ctx, func(client processInfo) bool { return !isDonor(client) })
 	return err
 }
 
-// donorSessions returns a test for the sessions that are cloning this server for another node.
-func (p demotedPrimary) donorSessions() func(processInfo) bool {
+// donorSessionMatcher returns a function that reports whether a session is cloning this server for another node.
+func (p demotedPrimary) donorSessionMatcher() func(processInfo) bool {
 	account := ""
 	if p.ss.server.opts.DonorAccount != nil {
 		account = p.ss.server.opts.DonorAccount()
@@ -195,11 +197,12 @@ func (p demotedPrimary) donorSessions() func(processInfo) bool {
 	}
 }
 
-// Release closes the demoting session, which releases the global read lock on MariaDB. There it first disconnects the
-// clients that are waiting for a lock, because the global read lock may be all that keeps them from writing.
+// Release closes the session that has set the former primary read-only. On MariaDB that session holds the global read
+// lock, which may be all that keeps waiting clients from writing. Release therefore first disconnects MariaDB's clients
+// that are waiting for a lock.
 func (p demotedPrimary) Release(ctx context.Context) {
 	if p.ss.version.syntax().lockBeforeReadOnly != "" {
-		isDonor := p.donorSessions()
+		isDonor := p.donorSessionMatcher()
 		mayWrite := func(client processInfo) bool { return client.isBlocked() && !isDonor(client) }
 		if _, err := p.ss.killClientsWhere(ctx, mayWrite); err != nil {
 			p.ss.server.opts.Logger.Debug("could not disconnect the blocked clients of the former primary", "error", err)
@@ -263,10 +266,10 @@ func (s *sqlSyntax) fenceStatement() string { return "SET GLOBAL " + s.readOnlyV
 // fenceLockTimeout is how long one attempt at the global read lock may take while fencing.
 const fenceLockTimeout = 400 * time.Millisecond
 
-// fenceSemiSyncMariaDB sets a MariaDB primary with semi-sync read-only, and disconnects its clients. It retries after
-// each timeout until ctx ends. Killing a session that waits for an ACK would send an OK to the other clients in its
-// group commit. So sessions are killed only under a lock that blocks commits. MariaDB grants no such lock while a
-// commit is waiting, and the result is then [ErrCommitsWait].
+// fenceSemiSyncMariaDB sets a MariaDB primary read-only and disconnects its clients. It is for a primary that has
+// semi-sync enabled. It retries after each timeout until ctx ends. Killing a session that waits for an ACK would send
+// an OK to the other clients in its group commit. So sessions are killed only under a lock that blocks commits. MariaDB
+// grants no such lock while a commit is waiting, and the result is then [ErrCommitsWait].
 func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	for {
 		err := s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, fenceLockTimeout, true) })
@@ -322,8 +325,8 @@ func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error
 }
 
 // TakeOffline stops the I/O thread, sets the server read-only and offline, and takes the global read lock; see
-// [OfflineLock]. If a statement fails or times out, it restores the settings in before, and returns an error that names
-// the statement.
+// [OfflineLock]. before must hold the server's earlier settings. If a statement fails or times out, TakeOffline
+// restores them, and returns an error that names the statement.
 func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
 	// The locking session needs the account's current privileges: offline_mode disconnects sessions that began
 	// before CONNECTION_ADMIN was granted.

@@ -23,8 +23,8 @@ type RepairCounts struct {
 	Added   int `json:"added"`
 }
 
-// count adds the changes of one range.
-func (c *RepairCounts) count(diff *rangeDiff) {
+// addDiff adds the numbers of rows to remove and to add in one key range to the totals.
+func (c *RepairCounts) addDiff(diff *rangeDiff) {
 	c.Removed += len(diff.toRemove)
 	c.Added += len(diff.toAdd)
 }
@@ -41,12 +41,14 @@ const (
 // recordFunc saves the rows that a repair is about to change, given as an SQL script. An error cancels the repair.
 type recordFunc = func(rows RepairCounts, text string) error
 
-// RepairRows makes key ranges of a replica equal to the primary's chunks. The replica must be stopped at position, the
-// GTID position at which the chunks were read. RepairRows first passes the rows that it will remove and add to record,
-// as statements. It then writes in one transaction that is not written to the binary log. read_only stays on.
+// RepairRows makes a replica's rows equal to primaryChunks, which are key ranges of rows read on the primary. The
+// replica must be stopped at position, the GTID position at which the chunks were read. RepairRows first calls record
+// with an SQL script of the rows that it will remove and add. It then writes in one transaction that is not written to
+// the binary log. read_only stays on.
 //
-// With RemoveExtra, a new row may conflict on a unique key with a row in another range. RepairRows then only removes
-// rows, and the caller must repair these ranges again later.
+// Extra rows are those whose primary keys exist only on the replica. If extraRows is RemoveExtra, a new row may
+// conflict on a unique key with a row in another range. RepairRows then only removes rows, and the caller must repair
+// these ranges again later.
 func (s *Server) RepairRows(ctx context.Context, position string, primaryChunks []model.Chunk, extraRows ExtraRowPolicy,
 	record func(rows RepairCounts, text string) error,
 ) (RepairCounts, error) {
@@ -66,8 +68,8 @@ func (s *Server) RepairRows(ctx context.Context, position string, primaryChunks 
 	return tx.RepairCounts, wrapError("repair rows", err)
 }
 
-// DiffRows reports how this replica's rows differ from each of the primary's chunks. It also returns both versions of
-// those rows as an SQL script. It changes nothing.
+// DiffRows compares this replica's rows with primaryChunks, which are key ranges of rows read on the primary. It
+// returns one result for each chunk, and both versions of the differing rows as an SQL script. It changes nothing.
 func (s *Server) DiffRows(ctx context.Context, primaryChunks []model.Chunk) (diffs []model.RowDiff, script string, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -128,7 +130,7 @@ type rangeDiff struct {
 	unreadExtra int         // the number of further extra rows, which were not read
 }
 
-// repair compares the replica's ranges with the primary's. If any differ, it passes the planned changes to record and
+// repair compares the replica's ranges with the primary's. If any differ, it calls record with the planned changes, and
 // then makes them. It returns ErrExtraRowConflict if a unique key conflict has left a range unrepaired.
 func (tx *repairTx) repair(ctx context.Context, record recordFunc) error {
 	if err := tx.compare(ctx); err != nil {
@@ -151,7 +153,8 @@ func (tx *repairTx) repair(ctx context.Context, record recordFunc) error {
 	return nil
 }
 
-// compare reads the replica's rows in one snapshot, and stores how they differ from each of the primary's chunks.
+// compare reads the replica's rows in one snapshot, and compares them with tx.primaryChunks, the key ranges of rows
+// read on the primary. It stores each range's differences in tx.diffs.
 func (tx *repairTx) compare(ctx context.Context) error {
 	if err := tx.ss.beginSnapshot(ctx); err != nil {
 		return err
@@ -186,7 +189,7 @@ func (tx *repairTx) compare(ctx context.Context) error {
 			return err
 		}
 		tx.diffs = append(tx.diffs, diff)
-		tx.count(&diff)
+		tx.addDiff(&diff)
 	}
 
 	return tx.ss.exec(ctx, changeTimeout, "end the snapshot", "ROLLBACK")
@@ -199,8 +202,9 @@ const (
 	maxKeysToLookUp    = 200
 )
 
-// readReplicaRows returns the replica's rows in the key range of one of the primary's chunks. If the range has too many
-// extra rows, it leaves those out, and returns their number as unread.
+// readReplicaRows returns the replica's rows in the key range of chunk, which holds rows read on the primary. The range
+// may have too many extra rows, whose keys exist only on the replica. Those rows are then left out, and unread is their
+// number.
 func (tx *repairTx) readReplicaRows(ctx context.Context, layout *tableLayout, chunk model.Chunk) (rows []model.Row, unread int, err error) {
 	count := 0
 	canLookUpByKey := tx.extraRows == KeepExtra && len(layout.key) > 0 && len(chunk.Data) <= maxKeysToLookUp
@@ -274,7 +278,8 @@ func subtractRows(rows, others []model.Row) []model.Row {
 	return rest
 }
 
-// recordChanges passes the planned changes to record, as an SQL script.
+// recordChanges calls record with the numbers of rows that the repair will remove and add, and with those rows as an
+// SQL script.
 func (tx *repairTx) recordChanges(record recordFunc) error {
 	script, err := tx.script()
 	if err != nil {

@@ -33,8 +33,9 @@ const RowDiffHeader = `-- Rows that differ between this replica and the primary.
 const rowFileSettings = `SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES';
 `
 
-// script returns statements that restore the replica's old rows. The primary's rows follow as comments marked "now". If
-// the rows are only compared, the replica's version of a differing row is a comment too, marked "here".
+// script returns an SQL script that would restore the rows that the replica has before the repair. The primary's rows
+// follow as SQL comments with the prefix "now:". If tx.diffOnly is set, the replica's version of a differing row is
+// also only a comment, with the prefix "here:".
 func (tx *repairTx) script() (string, error) {
 	var script strings.Builder
 	for _, diff := range tx.diffs {
@@ -77,8 +78,9 @@ func (l *tableLayout) replaceSQL(row model.Row) (string, error) {
 	return quote.Statement("REPLACE INTO " + l.quotedName() + " (" + l.columnList() + ") VALUES " + values), nil
 }
 
-// insertIfAbsentSQL returns a statement that inserts a row on the primary. Unlike REPLACE, it deletes no row with the
-// same unique value. If it is replicated as a statement, it changes nothing on a replica that already has the row.
+// insertIfAbsentSQL returns a statement that inserts a row, unless a row with the same unique key value exists. Unlike
+// REPLACE, it never deletes that row. The statement is meant to be run on the primary. If it is replicated as a
+// statement, it changes nothing on a replica that already has the row.
 func (l *tableLayout) insertIfAbsentSQL(row model.Row) (string, error) {
 	values, err := l.valuesTuple(row)
 	key := quote.Identifier(l.key[0].name)

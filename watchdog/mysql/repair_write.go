@@ -34,10 +34,11 @@ func (tx *repairTx) write(ctx context.Context) error {
 	})
 }
 
-// inUnloggedTransaction calls change in a transaction on a read-only server, without writing to the binary log. It runs
-// extraSettings first, and rolls back if change fails.
+// inUnloggedTransaction runs the callback change in a transaction on a read-only server, without writing to the binary
+// log. It runs the statements in extraSettings first, and rolls back if the callback fails.
 //
-// super_read_only is off meanwhile, so the transaction has a deadline that passes before a scheduled event could write.
+// super_read_only is off during the transaction, which lets scheduled events run. The transaction must therefore finish
+// before the next event is due, and is given a deadline for that.
 func (ss *session) inUnloggedTransaction(ctx context.Context, extraSettings []statement, change func(context.Context) error) (err error) {
 	settings := []statement{repairSettings}
 	if ss.version.flavor == flavorMariaDB {
@@ -134,7 +135,7 @@ func (tx *repairTx) replaceRangesWithoutConflict(ctx context.Context) error {
 		tx.diffs = succeeded
 		tx.RepairCounts = RepairCounts{}
 		for i := range succeeded {
-			tx.count(&succeeded[i])
+			tx.addDiff(&succeeded[i])
 		}
 	}
 }
@@ -191,8 +192,8 @@ func (tx *repairTx) insertRows(ctx context.Context, diff rangeDiff) error {
 	return tx.execInBatches(ctx, "add rows to "+diff.String(), prefix, ", ", diff.toAdd, diff.valuesTuple)
 }
 
-// verifyRange returns ErrRowsStillDiffer unless the repaired range equals the primary's chunk, apart from the extra rows
-// that were kept.
+// verifyRange returns ErrRowsStillDiffer unless a repaired key range now has the rows that were read on the primary
+// (diff.chunk). Extra rows, whose keys exist only on the replica, are allowed if the repair has deliberately kept them.
 func (tx *repairTx) verifyRange(ctx context.Context, diff rangeDiff) error {
 	var matches bool
 	if extraCount := len(diff.extra) + diff.unreadExtra; extraCount > 0 {

@@ -35,9 +35,9 @@ func (s *Server) ReplicateUntil(ctx context.Context, channel, position string, s
 	return c.run(ctx, stallTimeout)
 }
 
-// ApplyUntil makes a live replica apply transactions exactly up to a GTID position. It stops the applier first, and
-// otherwise works like [Server.ReplicateUntil]. Afterwards the applier is stopped at the position or, if the result is
-// ErrWrongPosition, somewhere else.
+// ApplyUntil makes a replica apply transactions exactly up to a GTID position. It is for a node's regular mysqld, not a
+// temporary one. It stops the applier first, and otherwise works like [Server.ReplicateUntil]. Afterwards the applier
+// is stopped at the position or, if the result is ErrWrongPosition, somewhere else.
 func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stallTimeout time.Duration) error {
 	c := catchUp{server: s, channel: channel, position: position, live: true}
 	return c.run(ctx, stallTimeout)
@@ -91,8 +91,9 @@ type catchUp struct {
 	started  bool     // replication has been started with the UNTIL condition
 }
 
-// poll starts replication if necessary, and reports whether the server has stopped at the position. progress describes
-// how far it has come. The error is ErrWrongPosition if it has stopped elsewhere, or has run past the position.
+// poll starts replication if necessary, and reports whether the server has stopped at the target GTID position,
+// c.position. progress describes how far it has come. The error is ErrWrongPosition if it has stopped elsewhere, or has
+// run past the position.
 func (c *catchUp) poll(ctx context.Context) (arrived bool, progress string, err error) {
 	if c.ss == nil {
 		if c.ss, err = c.server.session(ctx); err != nil {
@@ -129,8 +130,9 @@ func (c *catchUp) poll(ctx context.Context) (arrived bool, progress string, err 
 	return false, progress, err
 }
 
-// start starts replication with the UNTIL condition, unless the server has already arrived at the position. Starting a
-// temporary mysqld's threads a second time has no effect.
+// start starts replication with an UNTIL condition that stops it at c.position. If the server is already at that
+// position, it only reports arrived. On a node's regular mysqld (c.live), it stops replication first. On a temporary
+// mysqld, threads that are already running are left as they are.
 func (c *catchUp) start(ctx context.Context) (arrived bool, err error) {
 	if c.live {
 		err = c.stopReplication(ctx)
@@ -158,7 +160,8 @@ func (c *catchUp) start(ctx context.Context) (arrived bool, err error) {
 	return false, err
 }
 
-// stopReplication stops a live replica's channel. It fails if the server has been promoted.
+// stopReplication stops replication on c.channel: the applier on MySQL, and both threads on MariaDB. It fails if the
+// server is writable, which means that it has been promoted.
 func (c *catchUp) stopReplication(ctx context.Context) error {
 	if err := c.ss.requireReadOnly(ctx); err != nil {
 		return err
@@ -241,7 +244,8 @@ func (d mySQL) startUntilStatements(channel, position string) []statement {
 	}
 }
 
-// stopReplicationStatement returns the statement that stops a channel's applier. The I/O thread keeps running.
+// stopReplicationStatement returns the statement that stops a channel so that it can be restarted with an UNTIL
+// condition. On MySQL only the applier must stop for that, so the I/O thread keeps running.
 func (mySQL) stopReplicationStatement(channel string) statement {
 	return statement{"stop the SQL thread", "STOP REPLICA SQL_THREAD FOR CHANNEL ?", []any{channel}}
 }

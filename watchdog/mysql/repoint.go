@@ -20,8 +20,9 @@ type RepointOptions struct {
 	CheckApplied func(context.Context) error
 }
 
-// Repoint gives a read-only replica another source, also while a backup holds a lock on it. The relay
-// log may be discarded: the caller must know that the new source has everything in it.
+// Repoint makes a read-only replica replicate from another source. It works even while a backup holds a lock on the
+// replica. The relay log may be discarded, so the caller must know that the new source has every transaction in that
+// log.
 func (s *Server) Repoint(ctx context.Context, source SourceConfig, opts RepointOptions) error {
 	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
 		if err := ss.requireReadOnly(ctx); err != nil {

@@ -25,12 +25,13 @@ type RestoredRows struct {
 	Missing []model.TableRange `json:"wanted"`
 }
 
-// RestoreRows fixes a live replica whose applier has stopped on a missing or duplicate row. It gives the rows the state
-// that the failed transaction expects. Rows that existed on the primary just before the transaction are inserted from
-// the relay log. Rows that did not exist are passed to record, and then removed.
+// RestoreRows fixes a replica whose applier has stopped on a missing or duplicate row. It gives the rows the state that
+// the failed transaction expects. Rows that existed on the primary just before the transaction are inserted from the
+// relay log. Conflicting rows that did not exist there are removed, after the callback record has saved them.
 //
-// It does the same for later transactions that change the same tables, up to lookaheadBytes of row data. All changes are
-// one transaction that is not written to the binary log, and read_only stays on. RestoreRows does not start the applier.
+// It does the same for later transactions that change the same tables, up to lookaheadBytes of row data. All changes
+// are one transaction that is not written to the binary log, and read_only stays on. RestoreRows does not start the
+// applier.
 func (s *Server) RestoreRows(ctx context.Context, lookaheadBytes int, record func(done RestoredRows, text string) error) (RestoredRows, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -59,7 +60,8 @@ type restoreTx struct {
 	searchHashedKeys bool                 // see findConflictingRows
 }
 
-// run determines which rows the pending transactions expect, and restores them.
+// run determines which rows the applier's failed transaction needs in order to apply, and restores them. It does the
+// same for later transactions in the relay log, up to lookaheadBytes of row data.
 func (tx *restoreTx) run(ctx context.Context, lookaheadBytes int) error {
 	if err := tx.readExpectations(ctx, lookaheadBytes); err != nil {
 		return err
@@ -104,8 +106,8 @@ func (tx *restoreTx) readExpectations(ctx context.Context, lookaheadBytes int) (
 	return fmt.Errorf("%w: the relay log has no row events for the transaction", ErrNotRowError)
 }
 
-// addChanges adds each row change to the expectations of its table. It skips the tables that cannot be restored, and
-// stores the reasons.
+// addChanges groups row changes by table in tx.tables, and notes which rows each change needs to be present or absent.
+// If a table's rows cannot be restored, it skips that table and adds the reason to tx.skipReasons.
 func (tx *restoreTx) addChanges(ctx context.Context, changes []rowlog.Change) error {
 	byName := map[model.TableName]*tableExpectations{} // nil for a skipped table
 	for _, change := range changes {
@@ -132,9 +134,9 @@ func (tx *restoreTx) addChanges(ctx context.Context, changes []rowlog.Change) er
 	return nil
 }
 
-// preventsLookahead reports whether a table rules out restoring rows for transactions after the failed one. That is so
-// if the log may lack changes that foreign keys have cascaded into the table, or if a hashed unique key must be
-// searched, which is slow.
+// preventsLookahead reports whether, because of this table, rows can be restored only for the applier's failed
+// transaction and not for later ones. There are two such cases. The relay log may lack changes that foreign keys have
+// cascaded into the table. Or one of MariaDB's hashed unique keys must be searched, which is slow.
 func (tx *restoreTx) preventsLookahead(table *tableExpectations) bool {
 	isSlowToSearch := func(key uniqueKey) bool { return key.hashed && tx.searchHashedKeys }
 	return table.hasUnloggedCascades || slices.ContainsFunc(table.uniqueKeys, isSlowToSearch)
@@ -144,7 +146,8 @@ func tableOf(change rowlog.Change) model.TableName {
 	return model.TableName{Schema: change.Table().Schema, Table: change.Table().Name}
 }
 
-// write locks and restores the rows in one transaction. It commits only if the applier has not moved in the meantime.
+// write removes the rows that conflict with the relay log's unapplied changes, and inserts the rows that those changes
+// need. It uses one transaction, and commits only if the applier has executed nothing in the meantime.
 func (tx *restoreTx) write(ctx context.Context) error {
 	formatDescription, err := rowlog.FormatDescription(tx.failure.from.File)
 	if err != nil {
@@ -176,9 +179,9 @@ func (ss *session) rowEventSettings(formatDescription string) []statement {
 	return settings
 }
 
-// removeConflictingRows deletes the rows whose unique key values would conflict with the pending transactions, after it
-// has passed them to tx.record. A deleted row that those transactions do not mention is listed in tx.Displaced, because
-// the primary may have it with another value.
+// removeConflictingRows deletes the replica's rows whose unique key values would conflict with the relay log's
+// unapplied transactions. It first saves them by calling tx.record. If a deleted row occurs in none of those
+// transactions, it is listed in tx.Displaced, because the primary may have that row with another value.
 func (tx *restoreTx) removeConflictingRows(ctx context.Context) error {
 	removal := repairTx{ss: tx.ss}
 	var displacedByTable [][]model.Key // in the same order as tx.tables
@@ -222,8 +225,9 @@ func (tx *restoreTx) removeConflictingRows(ctx context.Context) error {
 	return nil
 }
 
-// insertMissingRows inserts the rows that the pending transactions expect and the replica lacks. It applies them as row
-// events, as the applier would. If the relay log lacks some columns of a row, that row is listed in tx.Missing instead.
+// insertMissingRows inserts the rows that the relay log's unapplied transactions need and the replica lacks. It applies
+// them as row events, as the applier would. If the relay log lacks some columns of a row, that row is listed in
+// tx.Missing instead.
 func (tx *restoreTx) insertMissingRows(ctx context.Context) error {
 	var inserts []rowlog.Change
 	for _, table := range tx.tables {

@@ -64,7 +64,8 @@ type expectedRow struct {
 	condition string
 }
 
-// newTableExpectations reads a table's columns and keys. It returns an error if the table's rows cannot be restored.
+// newTableExpectations reads a table's columns and keys, and returns an empty record of the rows that must be present
+// or absent for the relay log to apply. It returns an error if the table's rows cannot be restored.
 func (ss *session) newTableExpectations(ctx context.Context, name model.TableName) (*tableExpectations, error) {
 	if reason, err := ss.whyCannotRestoreTable(ctx, name); reason != "" || err != nil {
 		return nil, errors.Join(err, errorFromReason(reason))
@@ -133,8 +134,8 @@ func parseUniqueKeys(table model.TableName, columns []columnInfo, keyParts resul
 }
 
 // addChange notes what the next row change needs in order to apply: the row of its before image must exist, and no
-// other row may have the unique key values of its after image. A value that an earlier change has mentioned is skipped,
-// because that change determines whether it exists.
+// other row may have the unique key values of its after image. A key value that also occurs in an earlier change is
+// skipped, because the earlier change decides whether a row must have it.
 func (t *tableExpectations) addChange(change rowlog.Change) error {
 	t.changes = append(t.changes, change)
 	if t.isCascadeTarget && !change.Table().Cascades {
@@ -164,7 +165,9 @@ func (t *tableExpectations) addChange(change rowlog.Change) error {
 	return nil
 }
 
-// expectPresent notes that the row of a before image must exist, unless an earlier image has mentioned its primary key.
+// expectPresent notes that the row in a row event's before image must already exist on the replica. It does not require
+// that if an earlier row image had the same primary key, because the earlier image decides. It then marks the row's
+// unique key values as seen.
 func (t *tableExpectations) expectPresent(before expectedRow) {
 	if !t.seen[keyValue{primaryKeyIndex, before.keyConditions[primaryKeyIndex]}] {
 		t.present = append(t.present, before)
@@ -174,8 +177,9 @@ func (t *tableExpectations) expectPresent(before expectedRow) {
 	}
 }
 
-// expectAbsent notes that no other row may already have the unique key values of an after image. It skips the values
-// that an earlier row image has mentioned. changedRow is the SQL condition for the updated row, or "" for an insert.
+// expectAbsent notes that no other row may already have the unique key values of an after image. It skips values that
+// occur in an earlier row image, because the earlier image decides whether a row must have them. changedRow is the SQL
+// condition for the updated row, or "" for an insert.
 func (t *tableExpectations) expectAbsent(after expectedRow, changedRow string) {
 	for keyIndex, condition := range after.keyConditions {
 		value := keyValue{keyIndex, condition}

@@ -108,8 +108,9 @@ func (ss *session) relayLogPosition(ctx context.Context, status *row) (rowlog.Po
 	return position, errors.Join(status.err(), paths.err())
 }
 
-// identifyFailedTransaction sets the functions in failure that recognise the failed transaction and those already
-// applied. failedGTID is the GTID that MySQL reports with the error, and must not be empty.
+// identifyFailedTransaction sets failure.isFailed, which recognises the GTID on which the applier has failed, and
+// failure.isApplied, which recognises the GTIDs already applied. failedGTID is the GTID that MySQL reports with the
+// error, and must not be empty.
 func (mySQL) identifyFailedTransaction(_ context.Context, _ *session, failedGTID string, failure *applierFailure) error {
 	if failedGTID == "" {
 		return errors.New("the server does not report which transaction failed")
@@ -120,9 +121,9 @@ func (mySQL) identifyFailedTransaction(_ context.Context, _ *session, failedGTID
 	return nil
 }
 
-// identifyFailedTransaction sets the functions in failure that recognise the failed transaction and those already
-// applied. It assumes that the applier has failed on the first transaction after gtid_slave_pos. With several domains
-// that is uncertain, so it marks the failure as ambiguous.
+// identifyFailedTransaction sets failure.isFailed, which recognises the GTID on which the applier has failed, and
+// failure.isApplied, which recognises the GTIDs already applied. It assumes that the applier has failed on the first
+// transaction after gtid_slave_pos. With several domains that is uncertain, so it marks the failure as ambiguous.
 func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ string, failure *applierFailure) error {
 	r, err := ss.queryRow(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 	if err != nil {
@@ -192,7 +193,8 @@ func (f *applierFailure) readChanges(lookaheadBytes int) (changes []rowlog.Chang
 	return changes, err
 }
 
-// checkStillStopped returns an error if the server has been promoted, or has executed transactions since the failure.
+// checkStillStopped returns an error if the server has been promoted, or has executed transactions since its applier
+// stopped on the error.
 func (f *applierFailure) checkStillStopped(ctx context.Context, ss *session) error {
 	if err := ss.requireReadOnly(ctx); err != nil {
 		return err

@@ -14,8 +14,8 @@ import (
 // lookupBatchSize is how many rows one statement looks for.
 const lookupBatchSize = 200
 
-// findMissingRows returns the rows that the pending changes expect and the replica lacks. A row counts as present only
-// if all its unique keys have the expected values. The rows that are present are locked.
+// findMissingRows returns the rows that the relay log's unapplied changes need and the replica lacks. A row counts as
+// present only if all its unique keys have the expected values. The rows that are present are locked.
 func (t *tableExpectations) findMissingRows(ctx context.Context, ss *session) (missing []expectedRow, err error) {
 	for batch := range slices.Chunk(t.present, lookupBatchSize) {
 		selects := make([]string, 0, len(batch))
@@ -40,12 +40,12 @@ func (t *tableExpectations) findMissingRows(ctx context.Context, ss *session) (m
 	return missing, nil
 }
 
-// findConflictingRows locks and returns the replica's rows that would cause a duplicate key error. Each has a unique key
-// value that, on the primary, belonged to another row or to none. displaced has the primary keys of the conflicting
-// rows that the pending changes do not mention.
+// findConflictingRows locks and returns the replica's rows that would cause a duplicate key error. Each has a unique
+// key value that, on the primary, belonged to another row or to none. displaced lists the primary keys of those
+// conflicting rows that occur in none of the relay log's unapplied changes.
 //
-// Hashed keys are searched only if searchHashedKeys is set, because that reads the whole table. Five million short rows
-// take a second, and localChunkTimeout limits the search.
+// MariaDB's hashed unique keys are searched only if searchHashedKeys is set, because that reads the whole table. Five
+// million short rows take a second, and localChunkTimeout limits the search.
 func (t *tableExpectations) findConflictingRows(ctx context.Context, ss *session,
 	searchHashedKeys bool,
 ) (conflicting []model.Row, displaced []model.Key, err error) {
@@ -89,9 +89,9 @@ func (t *tableExpectations) findConflictingRows(ctx context.Context, ss *session
 	return conflicting, displaced, nil
 }
 
-// valuesThatMustBeFree returns SQL conditions for the unique key values that no existing row may have, by index in
-// uniqueKeys. Those are the values that the pending changes will write, and the values of the missing rows, which are
-// about to be inserted.
+// valuesThatMustBeFree returns SQL conditions for the unique key values that no existing row may have. The map's key is
+// an index into t.uniqueKeys. The values are those that the relay log's unapplied changes will write, and those of the
+// missing rows, which are about to be inserted.
 func (t *tableExpectations) valuesThatMustBeFree(missing []expectedRow) map[int][]string {
 	byKey := map[int][]string{}
 	for keyIndex, conditions := range t.absent {
@@ -108,7 +108,8 @@ func (t *tableExpectations) valuesThatMustBeFree(missing []expectedRow) map[int]
 	return byKey
 }
 
-// intactRows returns the set of the expected rows that are not missing, each as the condition for its primary key.
+// intactRows returns the rows that must exist (t.present) and are not among the missing ones. Each row is given as the
+// SQL condition for its primary key.
 func (t *tableExpectations) intactRows(missing []expectedRow) map[string]bool {
 	intact := map[string]bool{}
 	for _, expected := range t.present {

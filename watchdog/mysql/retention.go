@@ -12,9 +12,9 @@ import (
 	"resilver/watchdog/gtidset"
 )
 
-// BinlogPurgeTime returns when this server will purge the binary log that a replica with this executed set must read
-// next, and how long the server retains a log. It is the earliest possible time: a server purges only when it starts a
-// new log, and keeps a log that a connected replica is reading.
+// BinlogPurgeTime returns when this server will purge the binary log that a replica must read next. executed is that
+// replica's GTID set. retention is how long the server keeps a log. purgeAt is the earliest possible time: a server
+// purges only when it starts a new log, and keeps a log that a connected replica is reading.
 //
 // purgeAt is zero if logs are not purged automatically, or if the replica needs only the newest log, which is never
 // purged. It is the Unix epoch if the log has already been purged.
@@ -26,8 +26,9 @@ func (s *Server) BinlogPurgeTime(ctx context.Context, executed string) (purgeAt 
 	return purgeAt, retention, err
 }
 
-// binlogPurgeTime returns when the server will purge the binary log that a replica with this executed set must read
-// next, and how long it retains a log. See [Server.BinlogPurgeTime] for the special values of purgeAt.
+// binlogPurgeTime returns when the server will purge the binary log that a replica must read next. executed is that
+// replica's GTID set. retention is how long the server keeps a log. See [Server.BinlogPurgeTime] for the special values
+// of purgeAt.
 func (ss *session) binlogPurgeTime(ctx context.Context, executed string) (purgeAt time.Time, retention time.Duration, err error) {
 	if err := ss.version.validateGTIDSet(executed); err != nil {
 		return time.Time{}, 0, err
@@ -59,8 +60,9 @@ func (ss *session) binlogPurgeTime(ctx context.Context, executed string) (purgeA
 	return policy.purgeTime(logs, needed, time.Now())
 }
 
-// firstNeededLog returns the index, among the rows of SHOW BINARY LOGS, of the log with the first transaction that is not
-// in executed. That is the last log whose preceding transactions have all been executed.
+// firstNeededLog returns the index of the first binary log that a replica still needs, given the replica's executed
+// GTID set. logs are the rows of SHOW BINARY LOGS. The needed log is the last one whose preceding transactions the
+// replica has all executed.
 func (ss *session) firstNeededLog(ctx context.Context, logs resultSet, executed string) (int, error) {
 	var searchErr error
 	index := sort.Search(len(logs)-1, func(i int) bool {
@@ -89,8 +91,8 @@ type purgePolicy struct {
 
 func (p purgePolicy) isEnabled() bool { return p.maxAge > 0 || p.maxBytes > 0 }
 
-// readPurgePolicy reads the retention variables. No version has all of them. Their meanings are taken from the MySQL 9.7
-// manual, and from the --help output of MariaDB 10.11 and 11.8.
+// readPurgePolicy reads the variables that decide when the server purges binary logs. No server version has all of
+// them. Their meanings are taken from the MySQL 9.7 manual, and from the --help output of MariaDB 10.11 and 11.8.
 func (ss *session) readPurgePolicy(ctx context.Context) (purgePolicy, error) {
 	rows, err := ss.query(ctx, "read the binary log retention settings", `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin_basename',
 		'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'max_binlog_total_size',
@@ -131,8 +133,9 @@ func (ss *session) readPurgePolicy(ctx context.Context) (purgePolicy, error) {
 	return policy, rows.err()
 }
 
-// purgeTime returns when the log at index, which must not be the newest, will be purged, and how long logs are retained.
-// logs are the rows of SHOW BINARY LOGS. If there are limits on both age and size, the one that is reached first counts.
+// purgeTime returns when the binary log logs[index] will be purged, and how long logs are retained. logs are the rows
+// of SHOW BINARY LOGS, and logs[index] must not be the newest. If there are limits on both age and size, the one that
+// is reached first counts.
 func (p purgePolicy) purgeTime(logs resultSet, index int, now time.Time) (purgeAt time.Time, retention time.Duration, err error) {
 	if p.maxAge > 0 {
 		closedAt, err := p.lastWriteTime(logs[index])
@@ -180,18 +183,19 @@ func (p purgePolicy) lastWriteTime(log *row) (time.Time, error) {
 	return info.ModTime(), nil
 }
 
-// timeToFill estimates how long logs take to grow to limit bytes, both from their current size and from zero. It assumes
-// that they keep growing by written bytes per period. known is false if that gives no rate.
-func timeToFill(limit, size, written uint64, period time.Duration) (remaining, fromEmpty time.Duration, known bool) {
-	if written == 0 || period <= 0 {
+// timeToFill estimates how long the binary logs take to grow to limitBytes. remaining counts from currentBytes, and
+// fromEmpty from zero. The assumed growth rate is writtenBytes per period. known is false unless both of those are
+// positive.
+func timeToFill(limitBytes, currentBytes, writtenBytes uint64, period time.Duration) (remaining, fromEmpty time.Duration, known bool) {
+	if writtenBytes == 0 || period <= 0 {
 		return 0, 0, false
 	}
 
 	const longest = 100 * 365 * 24 * time.Hour // keeps the result within the range of a Duration
 	timeToWrite := func(bytes float64) time.Duration {
-		return time.Duration(min(bytes/float64(written)*float64(period), float64(longest)))
+		return time.Duration(min(bytes/float64(writtenBytes)*float64(period), float64(longest)))
 	}
-	return timeToWrite(max(float64(limit)-float64(size), 0)), timeToWrite(float64(limit)), true
+	return timeToWrite(max(float64(limitBytes)-float64(currentBytes), 0)), timeToWrite(float64(limitBytes)), true
 }
 
 // purgedGTIDs returns the transactions that are in none of the server's binary logs, and so cannot be sent to a
@@ -229,15 +233,15 @@ func (mariaDB) gtidsBeforeLog(ctx context.Context, ss *session, log string) (str
 	return before.InDomainsOf(logged).String(), r.err()
 }
 
-// hasReached reports whether a replica that has executed set needs none of the transactions in past. It compares
-// sequence numbers by domain, as the server does. The server id of a domain's last transaction does not affect where a
-// replica continues.
-func (mariaDB) hasReached(set, past string) (bool, error) {
-	executed, err := parseMariaDBGTIDs(set)
+// hasReached reports whether a replica with the GTIDs in executedSet needs none of the transactions in requiredSet. It
+// compares sequence numbers by domain, as the server does. The server id of a domain's last transaction does not affect
+// where a replica continues.
+func (mariaDB) hasReached(executedSet, requiredSet string) (bool, error) {
+	executed, err := parseMariaDBGTIDs(executedSet)
 	if err != nil {
 		return false, err
 	}
-	required, err := parseMariaDBGTIDs(past)
+	required, err := parseMariaDBGTIDs(requiredSet)
 	if err != nil {
 		return false, err
 	}
@@ -270,7 +274,7 @@ func (mySQL) gtidsBeforeLog(ctx context.Context, ss *session, log string) (strin
 	return "", fmt.Errorf("%s: not found in %s", what, log)
 }
 
-// hasReached reports whether a replica that has executed set has every transaction in past.
-func (mySQL) hasReached(set, past string) (bool, error) {
-	return gtidset.Subset(past, set)
+// hasReached reports whether executedSet, a replica's GTID set, contains every transaction in requiredSet.
+func (mySQL) hasReached(executedSet, requiredSet string) (bool, error) {
+	return gtidset.Subset(requiredSet, executedSet)
 }

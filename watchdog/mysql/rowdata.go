@@ -29,7 +29,8 @@ func (l *tableLayout) checkCopyable() error {
 	return nil
 }
 
-// readRange reads the rows of a key range, in key order.
+// readRange reads the rows of a primary key range, in key order. The lower bound (after) is exclusive, and the upper
+// bound (upto) is inclusive. A nil bound means no limit.
 func (ss *session) readRange(ctx context.Context, timeout time.Duration, layout *tableLayout, after, upto model.Key) ([]model.Row, error) {
 	if err := layout.checkCopyable(); err != nil {
 		return nil, err
@@ -41,9 +42,9 @@ func (ss *session) readRange(ctx context.Context, timeout time.Duration, layout 
 	return ss.readTableRows(ctx, timeout, layout, from)
 }
 
-// readTableRows reads, in key order, the rows that the FROM and WHERE clauses in from select. It checks their size first,
-// and returns model.ErrChunkTooLarge if they would exceed maxChunkDataBytes.
-func (ss *session) readTableRows(ctx context.Context, timeout time.Duration, layout *tableLayout, from string) ([]model.Row, error) {
+// readTableRows reads rows of a table in key order. fromWhere holds the query's FROM and WHERE clauses. It checks the
+// rows' size first, and returns model.ErrChunkTooLarge if they would exceed maxChunkDataBytes.
+func (ss *session) readTableRows(ctx context.Context, timeout time.Duration, layout *tableLayout, fromWhere string) ([]model.Row, error) {
 	what := "read rows of " + layout.String()
 	var selectList, lengths []string
 	for i, col := range layout.columns {
@@ -51,7 +52,7 @@ func (ss *session) readTableRows(ctx context.Context, timeout time.Duration, lay
 		lengths = append(lengths, "COALESCE(LENGTH("+quote.Identifier(col.name)+"), 0)")
 	}
 
-	total, err := ss.queryInSnapshot(ctx, timeout, what, "SELECT COALESCE(SUM("+strings.Join(lengths, " + ")+"), 0) AS size"+from)
+	total, err := ss.queryInSnapshot(ctx, timeout, what, "SELECT COALESCE(SUM("+strings.Join(lengths, " + ")+"), 0) AS size"+fromWhere)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +61,7 @@ func (ss *session) readTableRows(ctx context.Context, timeout time.Duration, lay
 		return nil, fmt.Errorf("%s: %w: %d bytes", what, model.ErrChunkTooLarge, size)
 	}
 
-	result, err := ss.queryInSnapshot(ctx, timeout, what, "SELECT "+strings.Join(selectList, ", ")+from+" ORDER BY "+layout.ascendingOrder())
+	result, err := ss.queryInSnapshot(ctx, timeout, what, "SELECT "+strings.Join(selectList, ", ")+fromWhere+" ORDER BY "+layout.ascendingOrder())
 	if err != nil {
 		return nil, err
 	}

@@ -31,8 +31,8 @@ func readRows(ctx context.Context, conn *sql.Conn, what, text string, args []any
 	return rows, err
 }
 
-// scanRows calls visit for each row of a result, and reuses the row afterwards. It stops at the first row of which
-// visit could not read a column.
+// scanRows runs a query and calls visit for each row. visit must not keep the row, because it is reused. If visit fails
+// to read a column, scanRows stops and returns that error.
 func scanRows(ctx context.Context, conn *sql.Conn, what, text string, args []any, visit func(*row)) error {
 	rows, err := conn.QueryContext(ctx, text, args...)
 	if err != nil {
@@ -144,7 +144,7 @@ func (rows resultSet) err() error {
 	return nil
 }
 
-// readOnly interprets a column as a value of read_only.
+// readOnly reports whether a column that holds the read_only variable says that the server is read-only.
 func (r *row) readOnly(name string) bool { return isReadOnly(r.text(name)) }
 
 // isReadOnly reports whether a value of read_only means read-only. MariaDB 12 has NO_LOCK and NO_LOCK_NO_ADMIN besides

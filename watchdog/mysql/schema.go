@@ -13,8 +13,8 @@ import (
 // schemaReadTimeout allows for a server with several hundred thousand tables.
 const schemaReadTimeout = 100 * time.Second
 
-// SchemaSnapshot reads the objects in user schemas, with a hash of each one's definition. It needs the same privileges as
-// [Server.Objects], and takes long on a server with many tables.
+// SchemaSnapshot lists the tables, routines and other schema objects in user schemas, with a hash of each one's
+// definition. It needs the same privileges as [Server.Objects], and takes long on a server with many tables.
 //
 // It does not read the definitions of views, partitions, table options or accounts, so those are never compared.
 func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, error) {
@@ -55,8 +55,8 @@ func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, erro
 	})
 }
 
-// definitionHashes returns a hash of the definition of each object in the user schemas, for
-// [model.SchemaSnapshot.Hashes]. what describes the operation in errors.
+// definitionHashes returns a hash of the definition of each table, routine or other schema object in the user schemas,
+// for [model.SchemaSnapshot.Hashes]. what describes the operation in errors.
 func (ss *session) definitionHashes(ctx context.Context, what string) (map[model.SchemaObject]string, error) {
 	hashes := map[model.SchemaObject]string{}
 	definitions := "SELECT kind, db, tab, name, hash FROM (" + commonDefinitions + ss.version.syntax().extraDefinitions +

@@ -40,8 +40,8 @@ func (ss *session) readSemiSyncVariables(ctx context.Context) (semiSyncVariables
 	return variables, errors.Join(err, rows.err())
 }
 
-// set changes the global variable with this modern name. It does nothing if the server lacks the variable, or if it
-// already has the value.
+// set changes a global semi-sync variable. name must use "source" and "replica", even if the server uses "master" and
+// "slave". It does nothing if the server lacks the variable, or if the variable already has the value.
 func (v semiSyncVariables) set(ctx context.Context, ss *session, name, value string) (changed bool, err error) {
 	current, exists := v[name]
 	if !exists || current.Value == value {
@@ -113,9 +113,10 @@ func (ss *session) waitForSemiSyncReplicas(ctx context.Context, count string) (b
 	}
 }
 
-// enableSemiSyncSource enables the source side of semi-sync. Each setting gets the safer of the server's own value and
-// the inherited one. The exception is a larger wait_for_replica_count that the connected replicas cannot meet: it would
-// block every commit, so the inherited count is used.
+// enableSemiSyncSource enables the source side of semi-sync. inherited holds the previous primary's semi-sync settings.
+// Each setting gets the safer of two values: the server's own, or the inherited one. The exception is a larger
+// wait_for_replica_count that the connected replicas cannot meet: it would block every commit, so the inherited count
+// is used.
 func (ss *session) enableSemiSyncSource(ctx context.Context, inherited map[string]string) error {
 	variables, err := ss.readSemiSyncVariables(ctx)
 	if err != nil {

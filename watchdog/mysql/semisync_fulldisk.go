@@ -43,8 +43,8 @@ func (s *Server) DisconnectReplica(ctx context.Context, address string) error {
 	})
 }
 
-// hostAliases returns the host of an address, and its IP addresses as far as they can be resolved. The process list shows
-// IPv6 addresses without brackets.
+// hostAliases returns the names under which the process list may show the host of a host:port address: the host itself,
+// and the IP addresses that it resolves to. Brackets around an IPv6 address are removed, as in the process list.
 func hostAliases(ctx context.Context, address string) []string {
 	host := strings.Trim(address[:max(0, strings.LastIndex(address, ":"))], "[]")
 	if host == "" {

@@ -19,7 +19,7 @@ var errNoSemiSyncPlugin = errors.New("a semi-sync plugin is not loaded: run `res
 
 // SemiSyncWaitCount returns how many replicas every commit waits for. That is 0 if semi-sync is off, has timed out, or
 // has other settings than [state.ManagedSourceSettings]. On a read-only server it returns an error instead of 0. A
-// restart or fencing turns semi-sync off there, and that does not mean that commits went unprotected.
+// restart or fencing turns semi-sync off on such a server, so 0 would wrongly suggest that commits went unprotected.
 func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
 	return inSession(ctx, s, func(ss *session) (int, error) {
 		variables, err := ss.readSemiSyncVariables(ctx)
@@ -54,9 +54,11 @@ func (ss *session) requireWritable(ctx context.Context) error {
 	return err
 }
 
-// SetSemiSyncSource makes a primary's commits wait for count replicas, or for none. Lowering the count sends an OK to
-// clients whose commits are waiting. It also turns the replica side off, so that this server does not acknowledge
-// when it next becomes a replica.
+// SetSemiSyncSource makes a primary's commits wait for acknowledgements from the given number of replicas. A count of 0
+// turns semi-sync off. Lowering the count sends an OK to clients whose commits are waiting.
+//
+// It always turns the replica side of semi-sync off, so that this server sends no acknowledgements when it next becomes
+// a replica.
 func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
 	return s.withSession(ctx, func(ss *session) error {
 		variables, err := ss.readSemiSyncVariables(ctx)
@@ -79,9 +81,9 @@ func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
 	})
 }
 
-// resumeIfTimedOut turns semi-sync off and on again if it has timed out, so that commits wait for replicas again. That
-// can happen if an operator had set a short timeout. The server would otherwise resume only when a replica has caught
-// up. enabledVariable is the server's name for rpl_semi_sync_source_enabled.
+// resumeIfTimedOut turns semi-sync off and on again if it has timed out, so that commits wait for replicas again.
+// Semi-sync can time out if an operator had set a short timeout. The server itself would resume it only when a replica
+// has caught up. enabledVariable is the server's name for rpl_semi_sync_source_enabled.
 func (ss *session) resumeIfTimedOut(ctx context.Context, enabledVariable string) error {
 	if acks, err := ss.ackState(ctx); err != nil || acks.active {
 		return err
@@ -150,7 +152,7 @@ func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
 // ownedGTID is one entry of gtid_owned, with its session.
 var ownedGTID = regexp.MustCompile(`:\d+#\d+`)
 
-// withoutIdleOwners returns owned, a value of gtid_owned, without the GTIDs of idle sessions. Such a session has
+// withoutIdleOwners takes a value of gtid_owned, and returns it without the GTIDs of idle sessions. Such a session has
 // reserved its GTID with gtid_next, and may never commit it.
 func (ss *session) withoutIdleOwners(ctx context.Context, owned string) (string, error) {
 	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().processListTable+" WHERE COMMAND = 'Sleep'")
@@ -174,12 +176,13 @@ const errnoNoSuchQuery = 1957
 // releaseStatement is written to the binary log, and changes no data.
 const releaseStatement = "FLUSH ERROR LOGS"
 
-// ReleaseCommits ends the wait of commits that the replicas have received but will not acknowledge, which happens if
-// they reconnect in between. confirm must return nil only if enough replicas have received [Server.LoggedPosition].
+// ReleaseCommits unblocks commits that wait for a semi-sync acknowledgement that will never come. That happens if the
+// replicas reconnect after receiving a commit and before acknowledging it. The callback confirm must return nil only if
+// enough replicas have received everything in this server's binary log (see [Server.LoggedPosition]).
 //
-// On MySQL it logs one statement without effect, whose acknowledgement covers all earlier commits. On MariaDB a
-// further commit may not get through, so it interrupts the waiting statements instead. It kills them by query id rather
-// than by session, so that it cannot release a session's next commit, which confirm has not covered.
+// On MySQL it logs one statement without effect, whose acknowledgement covers all earlier commits. On MariaDB a further
+// commit may not get through, so it interrupts the waiting statements instead. It kills them by query id rather than by
+// session, so that it cannot release a session's next commit, which confirm has not covered.
 func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Context) error) error {
 	return s.withSession(ctx, func(ss *session) error {
 		if ss.version.flavor == flavorMariaDB {

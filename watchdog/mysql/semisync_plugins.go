@@ -15,8 +15,9 @@ var pluginGrant = grant{"INSERT", "mysql.plugin"}
 // pluginTimeout bounds the wait for a backup's lock.
 const pluginTimeout = 2 * time.Second
 
-// LoadSemiSyncPlugins loads the semi-sync plugins that MySQL lacks. That creates no GTID, and lasts over a restart.
-// useLegacyNames asks for the master and slave plugins, if the server has no plugin yet and still ships those.
+// LoadSemiSyncPlugins installs whichever of MySQL's two semi-sync plugins are not loaded yet. The installation creates
+// no GTID, and survives a restart. useLegacyNames selects the old master and slave plugins. It applies only if neither
+// plugin is loaded and the server version still ships the old ones.
 func (s *Server) LoadSemiSyncPlugins(ctx context.Context, useLegacyNames bool) error {
 	return s.withSession(ctx, func(ss *session) error {
 		variables, err := ss.readSemiSyncVariables(ctx)

@@ -23,8 +23,8 @@ type session struct {
 	// denied means that a statement lacked a privilege. The connection is not reused, because the privilege may be
 	// granted at any time, but only new sessions would get it.
 	denied bool
-	// savepointKept is set by keepSavepoint.
-	savepointKept bool
+	// hasSharedSavepoint is set by setSharedSavepoint.
+	hasSharedSavepoint bool
 }
 
 // session checks a connection out of the pool, and reads the server's version if the connection is new.
@@ -70,8 +70,8 @@ func (s *Server) session(ctx context.Context) (*session, error) {
 	}
 }
 
-// connect takes a connection from the pool and identifies it. It has no context, because Disconnect interrupts it by
-// closing the socket.
+// connect takes a connection from the pool, and returns it as a session with its connection id and the server's
+// version. It takes no context, because Disconnect interrupts it by closing the socket.
 func (s *Server) connect() (*session, error) {
 	conn, err := s.db.Conn(context.Background())
 	if err != nil {
@@ -89,7 +89,8 @@ func (s *Server) connect() (*session, error) {
 	return &session{server: s, conn: conn, connIdentity: identity}, nil
 }
 
-// release returns the connection to the pool, unless it must not be reused.
+// release returns the connection to the pool. If the server has denied one of the session's statements, it closes the
+// connection instead. It does nothing if the session was abandoned with a statement still running.
 func (ss *session) release() {
 	switch {
 	case ss.denied:
@@ -134,9 +135,9 @@ func (ss *session) queryWithin(ctx context.Context, timeout time.Duration, what,
 	return rows, nil
 }
 
-// queryEach runs a query within timeout, and calls visit for each row without keeping it. It is for results that grow
-// with the number of tables, because a kept row takes about 500 bytes. After an error the caller must not use what
-// visit writes to: a statement that has timed out may still be running.
+// queryEach runs a query within timeout, and calls visit for each row. It does not collect the rows, which would take
+// about 500 bytes each, so it suits results that grow with the number of tables. After an error the caller must not use
+// what visit writes to: a statement that has timed out may still be running.
 func (ss *session) queryEach(ctx context.Context, timeout time.Duration, what, text string, visit func(*row)) error {
 	return ss.runWithDeadline(ctx, timeout, 0, what, func(ctx context.Context) error {
 		return scanRows(ctx, ss.conn, what, text, nil, visit)
@@ -170,11 +171,11 @@ func (ss *session) exec(ctx context.Context, timeout time.Duration, what, text s
 }
 
 // runWithDeadline calls run, which executes one statement, and waits until it returns, the timeout expires or ctx ends.
-// A statement that is still running then is killed, and its end is awaited for up to killWait. It counts as hung even if
-// it later succeeds, because the caller has moved on or is undoing its work.
+// A statement that is still running then is killed, and its end is awaited for up to killWait. It is reported as failed
+// even if it later succeeds, because the caller has moved on or is undoing its work.
 //
-// The statement itself does not run under ctx. The driver would react to a cancellation by closing the connection, which
-// leaves the statement running on the server. Only Disconnect closes a busy connection.
+// The statement itself does not run under ctx. The driver would react to a cancellation by closing the connection,
+// which leaves the statement running on the server. Only Disconnect closes a busy connection.
 func (ss *session) runWithDeadline(ctx context.Context, timeout, killWait time.Duration, what string, run func(context.Context) error) error {
 	if ss.abandoned {
 		return fmt.Errorf("%s: %w: an earlier statement in this session is still running", what, ErrStatementTimeout)

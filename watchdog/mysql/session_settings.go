@@ -55,8 +55,8 @@ func (mariaDB) sessionSettings() string {
 }
 
 // configureSession sets the engine's own session variables, the character set and the isolation level on a new
-// connection. The last two need statements of their own: the server may ignore the character set of the handshake, and
-// the engines name the variables for transactions differently.
+// connection. The character set needs its own statement, because the server may ignore the one in the handshake. So
+// does the isolation level, because MySQL and MariaDB name its variable differently.
 func configureSession(ctx context.Context, conn *sql.Conn, engine dialect) error {
 	for _, text := range []string{
 		engine.sessionSettings(),

@@ -49,9 +49,9 @@ var (
 	integerPattern             = regexp.MustCompile(`^-?[0-9]+$`)
 )
 
-// RestoreSettings sets again those of the given global variables that concern replication, except the ones that skip
-// errors. The replication threads must be stopped. lost names every given variable that still has another value,
-// because it is not restored or because the server has rejected it.
+// RestoreSettings sets global replication variables back to the given values. It skips variables that do not concern
+// replication, and those that make the applier ignore errors. The replication threads must be stopped. lost names the
+// variables that still differ from the given value, because they were skipped or the server rejected the value.
 func (s *Server) RestoreSettings(ctx context.Context, settings []Setting) (lost []string, err error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		var lost []string

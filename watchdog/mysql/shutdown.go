@@ -9,8 +9,9 @@ import (
 // shutdownFenceTimeout bounds the attempt to set a server read-only before its shutdown.
 const shutdownFenceTimeout = 2 * time.Second
 
-// PrepareShutdown keeps a shutdown from sending an OK to clients whose commits wait for a semi-sync ACK. It changes
-// nothing on a server whose commits do not wait for replicas. After [ErrCommitsWait] the caller must kill mysqld.
+// PrepareShutdown makes it safe to shut down a semi-sync source. A shutdown could otherwise send an OK to clients whose
+// commits no replica has acknowledged. It changes nothing on a server whose commits do not wait for replicas. After
+// [ErrCommitsWait] the caller must kill mysqld.
 //
 // MySQL turns semi-sync off as it shuts down, so its clients are disconnected first, and then onDrained is called.
 // MariaDB has no offline_mode, so it is only checked for stalled commits.

@@ -23,7 +23,8 @@ type upcomingEvent struct {
 	blocksForever bool
 }
 
-// nextWritingEvent finds the scheduled event that could write first if super_read_only were turned off now.
+// nextWritingEvent finds the scheduled event that could write first if super_read_only were turned off now. If there is
+// none, and always on MariaDB, the result has no name and is due in 24 hours.
 //
 // MySQL runs no events while super_read_only is on (seen on 9.7). Turning it off restarts the scheduler: an overdue
 // one-time event then runs at once, and a recurring event runs at its next scheduled time.

@@ -11,8 +11,8 @@ import (
 // that it never applied. It returns the corrected position. The result is zero if gtid_slave_pos is not ahead, or if
 // the log is filtered.
 //
-// The caller must rule out the other causes of a short log: a crash, replication filters, and
-// log_slave_updates=OFF.
+// The caller must rule out the other reasons why the binary log can lag behind gtid_slave_pos: a crash, replication
+// filters, and log_slave_updates=OFF.
 func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, error) {
 	const what = "compare the replication position with the binary log"
 	return inSession(ctx, s, func(ss *session) (none model.SkippedPosition, err error) {
@@ -30,7 +30,7 @@ func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, er
 			return none, err
 		}
 
-		skipped, err := findSkip(logged, position, strict == "1")
+		skipped, err := findSkippedPosition(logged, position, strict == "1")
 		if err != nil || skipped == none {
 			return none, err
 		}
@@ -46,10 +46,10 @@ func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, er
 	})
 }
 
-// findSkip compares gtid_slave_pos with gtid_binlog_state. If gtid_slave_pos is ahead of the binary log, it returns the
-// corrected position, and otherwise the zero value. It trusts gtid_slave_pos for a domain and server_id that the log
-// lacks, because a replica that was restored from a backup begins that way. strict is gtid_strict_mode.
-func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosition, err error) {
+// findSkippedPosition compares gtid_slave_pos with gtid_binlog_state. If gtid_slave_pos is ahead of the binary log, it
+// returns the corrected position, and otherwise the zero value. It trusts gtid_slave_pos for a domain and server_id
+// that the log lacks, because a replica that was restored from a backup begins that way. strict is gtid_strict_mode.
+func findSkippedPosition(binlogState, slavePos string, strict bool) (none model.SkippedPosition, err error) {
 	logged, err := parseMariaDBGTIDs(binlogState)
 	if err != nil {
 		return none, err

@@ -12,7 +12,7 @@ func TestFindSkip(t *testing.T) {
 		"skipped, with a local GTID":  {logged: "0-1-90,0-2-91", position: "0-1-999", applied: "0-1-90,0-2-91", correct: "0-1-90"},
 		"skipped in one domain":       {logged: "0-1-90", position: "0-1-999,5-1-7", applied: "0-1-90,5-1-7", correct: "0-1-90,5-1-7"},
 	} {
-		got, err := findSkip(c.logged, c.position, false)
+		got, err := findSkippedPosition(c.logged, c.position, false)
 		if err != nil || got.Applied != c.applied || got.Correct != c.correct {
 			t.Errorf("%s: got %+v, %v", name, got, err)
 		}
@@ -30,7 +30,7 @@ func TestFindSkipReportsAConflictWithStrictMode(t *testing.T) {
 		{logged: "0-1-90,7-2-1", strict: true, want: true},
 		{logged: "0-1-90,0-2-91"},
 	} {
-		got, err := findSkip(c.logged, "0-1-999", c.strict)
+		got, err := findSkippedPosition(c.logged, "0-1-999", c.strict)
 		if err != nil || got.StrictConflict != c.want {
 			t.Errorf("%+v: got %+v, %v", c, got, err)
 		}

@@ -16,7 +16,9 @@ const snapshotRetryTimeout = 4 * time.Second
 // errBusy means that the GTID set of a snapshot could not be determined.
 var errBusy = errors.New("transactions commit too fast to determine the snapshot's GTID set")
 
-// snapshot begins a read-only transaction, and returns the executed GTID set that it sees.
+// snapshot begins a read-only transaction with a consistent snapshot, and returns the executed GTID set that the
+// snapshot sees. If concurrent commits keep that set from being determined (errBusy), it retries for up to
+// snapshotRetryTimeout.
 func (ss *session) snapshot(ctx context.Context) (string, error) {
 	deadline := time.Now().Add(snapshotRetryTimeout)
 	for {
@@ -58,7 +60,8 @@ func (d mySQL) snapshot(ctx context.Context, ss *session) (string, error) {
 
 // snapshot begins a snapshot and returns the GTID position that it sees. It converts the binary log position that
 // MariaDB records for the snapshot (Binlog_snapshot_file and Binlog_snapshot_position) to GTIDs. That position is
-// consistent with the snapshot, whereas gtid_binlog_pos was not in 1211 of 1471 trials on MariaDB 10.11.
+// consistent with the snapshot. gtid_binlog_pos cannot be used instead: it disagreed with the snapshot in 1211 of 1471
+// trials on MariaDB 10.11.
 func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return "", err
@@ -136,18 +139,18 @@ func (ss *session) gtidsIfLogEndsAt(ctx context.Context, file, offset string) (s
 
 var setSavepoint = statement{what: "set a savepoint", text: "SAVEPOINT chunk"}
 
-// keepSavepoint sets one savepoint that all later calls of queryInSnapshot share, which saves each of them a round
+// setSharedSavepoint sets one savepoint that all later calls of queryInSnapshot share, which saves each of them a round
 // trip. The session must be in a read-only snapshot, and must be disconnected afterwards, because queryInSnapshot would
 // roll back any write.
-func (ss *session) keepSavepoint(ctx context.Context) error {
-	ss.savepointKept = true
+func (ss *session) setSharedSavepoint(ctx context.Context) error {
+	ss.hasSharedSavepoint = true
 	return ss.run(ctx, changeTimeout, setSavepoint)
 }
 
 // queryInSnapshot runs a query in the session's transaction, and then releases the table's metadata lock. The transaction
 // would otherwise keep it to its end, and block ALTER TABLE and every statement queued behind that.
 func (ss *session) queryInSnapshot(ctx context.Context, timeout time.Duration, what, text string) (resultSet, error) {
-	if !ss.savepointKept {
+	if !ss.hasSharedSavepoint {
 		if err := ss.run(ctx, changeTimeout, setSavepoint); err != nil {
 			return nil, err
 		}

@@ -22,7 +22,8 @@ type socketFile struct {
 	kept *os.File // nil until a connection has succeeded
 }
 
-// dial connects to the socket by its path or, if the file has been deleted, through the kept descriptor.
+// dial connects to the server's Unix socket by its path. After each such connection it keeps a descriptor of the socket
+// file open in f.kept. If the file has since been deleted, it connects through that descriptor instead.
 func (f *socketFile) dial(ctx context.Context) (net.Conn, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock() // connecting to a Unix socket does not block
@@ -31,7 +32,7 @@ func (f *socketFile) dial(ctx context.Context) (net.Conn, error) {
 	conn, err := dialer.DialContext(ctx, "unix", f.path)
 	switch {
 	case err == nil:
-		f.keepLocked()
+		f.openDescriptorLocked()
 		return conn, nil
 	case f.kept == nil:
 		return nil, err
@@ -47,8 +48,9 @@ func (f *socketFile) dial(ctx context.Context) (net.Conn, error) {
 	return nil, err
 }
 
-// keepLocked replaces the kept descriptor with one of the current socket file.
-func (f *socketFile) keepLocked() {
+// openDescriptorLocked opens a descriptor of the socket file and stores it in f.kept, replacing any earlier one. The
+// descriptor allows connecting even after the file has been deleted. The caller must hold f.mu.
+func (f *socketFile) openDescriptorLocked() {
 	file, err := os.OpenFile(f.path, unix.O_PATH, 0)
 	if err == nil {
 		f.releaseLocked()
@@ -56,8 +58,8 @@ func (f *socketFile) keepLocked() {
 	}
 }
 
-// releaseLocked closes the kept descriptor of the socket file. It is called as soon as the server is down, because the
-// descriptor prevents unmounting the file system. The caller must hold f.mu.
+// releaseLocked closes f.kept, the descriptor that is kept open in case the socket file is deleted. It is called as
+// soon as the server is down, because the descriptor prevents unmounting the file system. The caller must hold f.mu.
 func (f *socketFile) releaseLocked() {
 	if f.kept != nil {
 		_ = f.kept.Close()
@@ -65,7 +67,7 @@ func (f *socketFile) releaseLocked() {
 	}
 }
 
-// release closes the kept descriptor of the socket file.
+// release closes the file descriptor that is kept open in case the socket file is deleted.
 func (f *socketFile) release() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

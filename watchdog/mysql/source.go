@@ -59,7 +59,8 @@ const (
 	minRetryDuration = 12 * time.Hour
 )
 
-// Address returns the source's host and port, in the same form as an observation.
+// Address returns the source's host and port, formatted like [state.SourceStatus.Address] so that the two can be
+// compared.
 func (c SourceConfig) Address() string {
 	return (&state.SourceStatus{Host: c.Host, Port: c.Port}).Address()
 }
@@ -73,8 +74,8 @@ func (c SourceConfig) WithLongRetry(flavor string) SourceConfig {
 	return c
 }
 
-// ChangesSince describes how c differs from old, with one line for each setting under its JSON name. A changed password is
-// reported without its values.
+// ChangesSince returns one line for each setting that differs between old and c. A line names the setting by its JSON
+// key. A changed password is reported without its values.
 func (c SourceConfig) ChangesSince(old SourceConfig) []string {
 	var changes []string
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[SourceConfig]()) {
@@ -153,8 +154,9 @@ func (ss *session) checkSourceNotInFile(ctx context.Context) error {
 	return SourceInFileError(true, r.yes("closed"))
 }
 
-// SourceInFileError returns ErrSourceInFile, with the statements that fix it on a server in the given state. They write to a
-// table, which super_read_only forbids (error 1290, seen on MySQL 8.0.43).
+// SourceInFileError returns ErrSourceInFile, for a server that stores its replication settings in a file. The message
+// includes the statements that move those settings to a table. They turn super_read_only off if it is on, because it
+// forbids that write (error 1290, seen on MySQL 8.0.43).
 func SourceInFileError(isReplica, superReadOnly bool) error {
 	var before, after string
 	if superReadOnly {

@@ -47,12 +47,13 @@ func (ss *session) source(ctx context.Context) (state.SourceStatus, error) {
 	return sources[0], nil
 }
 
-// SetSourcePassword changes a replica's replication password to that of source, which must describe its current source,
-// and makes it reconnect. All other settings are kept, and so is the state of the threads. The exception is a thread that
-// had stopped with an error: it is started, because the change clears that error.
+// SetSourcePassword sets a replica's replication password to source.Password, and makes the replica reconnect. The
+// host, port and user in source must be those that the replica already uses. All other settings are kept, and so is the
+// state of the threads. The exception is a thread that had stopped with an error: it is started, because the change
+// clears that error.
 //
-// MariaDB accepts a new password only while both threads are stopped, and both engines then discard their relay logs. The
-// change is therefore refused unless the relay logs have been applied, or the source still has their transactions.
+// MariaDB accepts a new password only while both threads are stopped, and both engines then discard their relay logs.
+// The change is therefore refused unless the relay logs have been applied, or the source still has their transactions.
 //
 // Cancelling callerCtx interrupts no statement, but leaves the threads stopped, as a failover needs them.
 func (s *Server) SetSourcePassword(callerCtx context.Context, source SourceConfig) error {
@@ -173,8 +174,9 @@ func (ss *session) runUnlogged(ctx context.Context, list ...statement) error {
 	return ss.run(ctx, slowTimeout, list...)
 }
 
-// resumeLog runs text, a statement that turns the general or slow query log on again for this session. It only logs a
-// failure, because the password has already been changed, and the caller must still start replication.
+// resumeLog runs the given statement, which turns the general or slow query log on again for this session. The log was
+// paused to keep a new replication password out of it. A failure is only logged, because the password has already been
+// changed, and the caller must still start replication.
 func (ss *session) resumeLog(ctx context.Context, text string) {
 	if err := ss.exec(context.WithoutCancel(ctx), changeTimeout, "resume a query log", text); err != nil {
 		ss.server.opts.Logger.Debug("cannot resume a query log", "error", err)
@@ -209,10 +211,11 @@ func (ss *session) checkRelayLogsDispensable(ctx context.Context, source SourceC
 	return wrapError("this would discard relay logs with unapplied transactions ("+unapplied+")", err)
 }
 
-// checkSourceCanResend returns an error unless the source has the unapplied transactions, and has purged none that this
-// replica has yet to execute. applierLog is the source's binary log that the applier has reached.
+// checkSourceCanResend returns an error unless the source could send this replica's unapplied transactions again. The
+// source must have them, and must have purged no transaction that the replica has yet to execute. applierLog is the
+// source's binary log that the applier has reached.
 func (ss *session) checkSourceCanResend(ctx context.Context, source SourceConfig, applierLog, executed, unapplied string) error {
-	sourceExecuted, beforeLogs, err := querySourceGTIDs(ctx, source, ss.version.flavor, applierLog)
+	sourceExecuted, unavailable, err := querySourceGTIDs(ctx, source, ss.version.flavor, applierLog)
 	if err != nil {
 		return err
 	}
@@ -220,7 +223,7 @@ func (ss *session) checkSourceCanResend(ctx context.Context, source SourceConfig
 	if err != nil {
 		return err
 	}
-	needsNoEarlierLog, err := gtidset.Subset(beforeLogs, executed)
+	needsNoEarlierLog, err := gtidset.Subset(unavailable, executed)
 	if err != nil {
 		return err
 	}
@@ -232,10 +235,10 @@ func (ss *session) checkSourceCanResend(ctx context.Context, source SourceConfig
 }
 
 // querySourceGTIDs logs in to the source with the replication account, and returns the source's executed GTID set.
-// beforeLogs is the set of transactions that the source may be unable to send. On MySQL that is gtid_purged. MariaDB
-// does not list its logs to that account, so there it is everything before applierLog, the source's binary log that the
-// applier has reached.
-func querySourceGTIDs(ctx context.Context, source SourceConfig, flavor, applierLog string) (executed, beforeLogs string, err error) {
+// unavailable is the set of transactions that the source may be unable to send. On MySQL that is gtid_purged. MariaDB
+// does not list its logs to the replication account, so on MariaDB it is everything before applierLog. applierLog is
+// the source's binary log that the applier has reached.
+func querySourceGTIDs(ctx context.Context, source SourceConfig, flavor, applierLog string) (executed, unavailable string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 
@@ -259,8 +262,8 @@ func querySourceGTIDs(ctx context.Context, source SourceConfig, flavor, applierL
 			return fmt.Errorf("it has no binary log %q", applierLog)
 		}
 		executed = stripWhitespace(fmt.Sprintf("%s", cells[0]))
-		beforeLogs = stripWhitespace(fmt.Sprintf("%s", cells[1]))
+		unavailable = stripWhitespace(fmt.Sprintf("%s", cells[1]))
 		return nil
 	})
-	return executed, beforeLogs, wrapError("query the source", redactPassword(err, source.Password))
+	return executed, unavailable, wrapError("query the source", redactPassword(err, source.Password))
 }

@@ -46,8 +46,8 @@ type ackState struct {
 	unacknowledged int  // commits that were completed without an acknowledgement
 }
 
-// ackState reads the semi-sync status variables of a source: whether commits wait for acknowledgements, and the
-// counters.
+// ackState reads a source's semi-sync status: whether semi-sync is active, how many sessions wait for an
+// acknowledgement, and how many commits have completed with and without one.
 func (ss *session) ackState(ctx context.Context) (acks ackState, err error) {
 	rows, err := ss.query(ctx, "read semi-sync status", `SHOW GLOBAL STATUS LIKE 'Rpl\\_semi\\_sync\\_%'`)
 	for _, r := range rows {
@@ -65,9 +65,9 @@ func (ss *session) ackState(ctx context.Context) (acks ackState, err error) {
 	return acks, errors.Join(err, rows.err())
 }
 
-// CommitCounters returns how many semi-sync commits MariaDB has completed with and without an acknowledgement, which is
-// quicker than a probe. Only those two fields of the result are set. On MySQL they are zero: the counters are not
-// needed there, because KILL does not end a commit's wait for an acknowledgement.
+// CommitCounters returns how many semi-sync commits MariaDB has completed with and without an acknowledgement. It is
+// quicker than a full [Server.Observe], and sets only the fields Acknowledged and Unacknowledged. On MySQL they are
+// zero: the counters are not needed there, because KILL does not end a commit's wait for an acknowledgement.
 func (s *Server) CommitCounters(ctx context.Context) (state.SemiSync, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (state.SemiSync, error) {
 		if ss.version.flavor != flavorMariaDB {

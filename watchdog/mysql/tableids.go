@@ -25,11 +25,13 @@ func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]m
 	})
 }
 
-// trackByID records the InnoDB ids of each table, and the highest id that is in use. ids must be in ascending order.
+// trackByID returns each table with its InnoDB ids, by which its rows can be found again after a rename. Each result
+// also has the highest id in use, so that tables created later can be recognised. ids lists the server's ids in
+// ascending order.
 func trackByID(tables []model.TableName, ids []tableID) []model.TrackedTable {
 	var maxID uint64
 	for _, entry := range ids {
-		if entry.building { // it will replace its table when the statement ends, and must then count as newer
+		if entry.building { // a table that DDL is still building will replace the old one, and must then count as newer
 			break
 		}
 		maxID = entry.id
@@ -48,10 +50,12 @@ func trackByID(tables []model.TableName, ids []tableID) []model.TrackedTable {
 	return tracked
 }
 
-// FindTrackedTables returns the tables that now contain the rows of the tracked tables.
+// FindTrackedTables returns the tables that now contain the rows of the tables that [Server.TrackTables] has recorded.
+// It finds them by their InnoDB ids.
 //
-// An id disappears when its table is rebuilt, repartitioned or dropped. The rows may then be in a table with the old
-// name, which is included in found, or in any table that was created since, which are returned as newer.
+// An InnoDB id disappears when its table is rebuilt, repartitioned or dropped. The rows may then be in a table with the
+// old name, which is included in found. They may also be in any table that was created since. Those tables are returned
+// in newer.
 func (s *Server) FindTrackedTables(ctx context.Context, tracked []model.TrackedTable) (found, newer []model.TableName, err error) {
 	err = s.withSession(ctx, func(ss *session) error {
 		tablesByName, err := ss.tablesByEncodedName(ctx)
@@ -80,7 +84,8 @@ func (s *Server) FindTrackedTables(ctx context.Context, tracked []model.TrackedT
 	return found, newer, err
 }
 
-// tablesByEncodedName lists the tables in user schemas, grouped by their result of encodeTableName.
+// tablesByEncodedName lists the tables in user schemas, keyed by their InnoDB-style names (see encodeTableName).
+// Several tables can share a key, because that encoding replaces every character beyond ASCII with "?".
 func (ss *session) tablesByEncodedName(ctx context.Context) (map[string][]model.TableName, error) {
 	tables := map[string][]model.TableName{}
 	err := ss.queryEach(ctx, slowTimeout, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
@@ -95,9 +100,12 @@ func (ss *session) tablesByEncodedName(ctx context.Context) (map[string][]model.
 	return tables, nil
 }
 
-// locateTrackedTable returns the tables that now contain the rows of one tracked table, given the server's current
-// InnoDB ids and tables. If a recorded id is gone, the table was rebuilt or dropped. found then also has any table with
-// the old name, and newer has the tables created since, which may contain the rows too.
+// locateTrackedTable returns the tables that now contain the rows of a table whose InnoDB ids were recorded earlier.
+// ids and tablesByName describe the server now.
+//
+// found lists the tables that have one of the recorded ids. If a recorded id is gone, the table was rebuilt or dropped.
+// In that case found also includes any table with the old name, and newer lists the tables created since the recording.
+// Those may contain the rows too.
 func locateTrackedTable(table model.TrackedTable, ids []tableID, tablesByName map[string][]model.TableName) (found, newer []model.TableName) {
 	missingIDs := len(table.IDs)
 	for _, entry := range ids {
@@ -124,8 +132,8 @@ func locateTrackedTable(table model.TrackedTable, ids []tableID, tablesByName ma
 	return found, newer
 }
 
-// readIDsForTracked reads InnoDB's table ids and its tablespace ids. Each list is read only if at least one table in
-// tracked was recorded by that kind of id.
+// readIDsForTracked reads the current InnoDB ids that are needed to find the given tables again. Each table is tracked
+// either by table id or by tablespace id. The list of each kind of id is read only if some table needs it.
 func (ss *session) readIDsForTracked(ctx context.Context, tracked []model.TrackedTable) (tableIDs, tablespaceIDs []tableID, err error) {
 	var neededIDs []uint64
 	for _, table := range tracked {
@@ -177,7 +185,8 @@ func (ss *session) tableIDs(ctx context.Context, minID uint64) ([]tableID, error
 	return ids, nil
 }
 
-// innodbName converts a name in InnoDB's dictionary to the form of encodeTableName. A partition gets its table's name.
+// innodbName converts a "schema/table" name from InnoDB's dictionary so that it can be compared with a result of
+// encodeTableName. It removes a partition's suffix, and replaces every encoded character beyond ASCII with "?".
 func innodbName(name string) string {
 	table, _, _ := strings.Cut(name, "#")
 	if !strings.Contains(table, "@") {

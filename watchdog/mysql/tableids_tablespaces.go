@@ -21,8 +21,8 @@ func isTrackedByTablespace(table model.TrackedTable) bool {
 	return table.MaxTableID&tablespaceFlag != 0
 }
 
-// trackByTablespace tracks tables by their tablespace ids. It returns nil on MariaDB, and if any of the tables or
-// partitions has no tablespace of its own.
+// trackByTablespace returns each table with its tablespace ids, by which its rows can be found again after a rename. It
+// returns nil on MariaDB, and if any of the tables or partitions has no tablespace of its own.
 func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
 	if ss.version.flavor != flavorMySQL {
 		return nil, nil
@@ -65,9 +65,10 @@ func (ss *session) tablespaceIDs(ctx context.Context) ([]tableID, error) {
 const firstReservedTablespace = 0xF0000000
 
 // addSharedTables appends to ids the InnoDB tables that have no tablespace of their own. Their age is unknown, so they
-// get the highest possible id and count as the newest: any of them may be a tracked table that was rebuilt.
+// get the highest possible id and count as the newest. The caller is searching for a table that may have been rebuilt,
+// and any of them may be that table.
 func (ss *session) addSharedTables(ctx context.Context, ids []tableID) ([]tableID, error) {
-	// Names are counted, because those that differ only in letters beyond ASCII have the same encoded name.
+	// Count the tablespaces under each encoded name. Tables share one if their names differ only beyond ASCII.
 	unmatched := make(map[string]int, len(ids))
 	for _, table := range ids {
 		unmatched[table.name]++

@@ -20,7 +20,8 @@ type ChangedTable struct {
 	CascadesLogged bool  // the log also has the rows that foreign keys have changed
 }
 
-// Add includes one row change in the summary. It can only clear CascadesLogged, so the caller must initialise that field.
+// Add updates t with what the binary log lacks of one row change: columns of its row images, and the changes that
+// foreign keys have cascaded from it. Add never sets CascadesLogged to true, so the caller must initialise that field.
 func (t *ChangedTable) Add(change rowlog.Change) {
 	t.CascadesLogged = t.CascadesLogged && change.Table().Cascades
 
@@ -82,8 +83,9 @@ func (ss *session) whyCannotUndoTable(ctx context.Context, table ChangedTable) (
 	return ss.rowEventSideEffects(ctx, table.TableName)
 }
 
-// hasUnloggedCascades reports whether a foreign key passes changes of the table on to rows that the binary log may not
-// have. Cascades into another schema always count, because binlog_ignore_db or binlog_do_db may exclude that schema.
+// hasUnloggedCascades reports whether changing the table can cause changes that the binary log may not record. Those
+// are the changes that a cascading foreign key makes to child rows. Cascades into another schema always count, because
+// binlog_ignore_db or binlog_do_db may exclude that schema.
 func (ss *session) hasUnloggedCascades(ctx context.Context, table ChangedTable) (bool, error) {
 	const what = "read the foreign keys that reference a table"
 	if ss.version.flavor != flavorMariaDB {
@@ -134,11 +136,11 @@ var errDryRun = errors.New("dry run")
 var ErrUndoStateUnknown = errors.New("cannot tell whether the changes were already rolled back")
 
 // Undo rolls back row changes that this server has made, in reverse order. It uses one transaction that is not written
-// to the binary log. binlogPath is one of the server's binary logs. The server must be read-only, have no source, and
-// have executed exactly the GTID set executed.
+// to the binary log. binlogPath is one of the server's binary logs. The server must be read-only and have no
+// replication source. Its executed GTID set must equal expectedSet.
 //
 // isRetry means that an earlier call may already have rolled the changes back. If it has, Undo changes nothing.
-func (s *Server) Undo(ctx context.Context, binlogPath, executed string, changes []rowlog.Change, isRetry bool) error {
+func (s *Server) Undo(ctx context.Context, binlogPath, expectedSet string, changes []rowlog.Change, isRetry bool) error {
 	if len(changes) == 0 {
 		return nil
 	}
@@ -152,13 +154,13 @@ func (s *Server) Undo(ctx context.Context, binlogPath, executed string, changes 
 		return err
 	}
 
-	undoErr := s.applyChanges(ctx, formatDescription, executed, rowlog.Inverse(changes), nil)
+	undoErr := s.applyChanges(ctx, formatDescription, expectedSet, rowlog.Inverse(changes), nil)
 	if !slices.Contains(rowErrnos, int(errno(undoErr))) {
 		return wrapError("roll back changes", undoErr)
 	}
 
 	// A row is not as the last change has left it. If all changes can be made again, they were already rolled back.
-	redoErr := s.applyChanges(ctx, formatDescription, executed, changes, errDryRun)
+	redoErr := s.applyChanges(ctx, formatDescription, expectedSet, changes, errDryRun)
 	if errors.Is(redoErr, errDryRun) {
 		return nil
 	}
@@ -190,9 +192,10 @@ func (s *Server) requirePrimaryKeys(ctx context.Context, changes []rowlog.Change
 	})
 }
 
-// applyChanges applies row changes in one transaction that is not written to the binary log. If rollBackWith is not nil,
-// it rolls a successful transaction back instead of committing it, and returns that error.
-func (s *Server) applyChanges(ctx context.Context, formatDescription, executed string, changes []rowlog.Change, rollBackWith error) error {
+// applyChanges applies row changes in one transaction that is not written to the binary log. It fails unless the server
+// is read-only, has no replication source, and its executed GTID set equals expectedSet. If rollBackWith is not nil, it
+// rolls a successful transaction back instead of committing it, and returns that error.
+func (s *Server) applyChanges(ctx context.Context, formatDescription, expectedSet string, changes []rowlog.Change, rollBackWith error) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
@@ -203,7 +206,7 @@ func (s *Server) applyChanges(ctx context.Context, formatDescription, executed s
 		if err := ss.applyRowEvents(ctx, changes); err != nil {
 			return err
 		}
-		if err := ss.requireDetachedAt(ctx, executed); err != nil {
+		if err := ss.requireDetachedAt(ctx, expectedSet); err != nil {
 			return err
 		}
 		return rollBackWith
@@ -244,9 +247,9 @@ func (mySQL) gtidsBeforeErrant(_ context.Context, _ *session, executed, errant s
 	return gtidset.Subtract(executed, errant)
 }
 
-// gtidsBeforeErrant returns what the server had executed before its errant transactions. That is the last GTID of each
-// domain before the binary log position firstErrant, plus the entries of executed whose domain and server id have no
-// errant transaction.
+// gtidsBeforeErrant returns what the server had executed before its errant transactions. The result has two parts. One
+// is the last GTID of each domain before the binary log position firstErrant. The other is taken from the server's
+// current GTID set (executed): the entries whose domain and server id have no errant transaction.
 func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, errant string, firstErrant rowlog.Position) (string, error) {
 	r, err := ss.queryRow(ctx, "read the position before the errant transactions",
 		"SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(firstErrant.File), firstErrant.Offset)
@@ -274,22 +277,22 @@ func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, err
 	return gtidset.FromMariaDB(others).Union(position).String(), nil
 }
 
-// ResetGTIDExecuted replaces the server's executed GTID set with newSet, and deletes its binary logs. The server must be
-// read-only, have no source, and have executed exactly the set executed.
-func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, newSet string) error {
+// ResetGTIDExecuted replaces the server's executed GTID set with newSet, and deletes its binary logs. The server must
+// be read-only and have no replication source. Its executed GTID set must equal expectedSet.
+func (s *Server) ResetGTIDExecuted(ctx context.Context, expectedSet, newSet string) error {
 	return s.withSession(ctx, func(ss *session) error {
-		if err := ss.requireDetachedAt(ctx, executed); err != nil {
+		if err := ss.requireDetachedAt(ctx, expectedSet); err != nil {
 			return err
 		}
 		return ss.setGTIDExecuted(ctx, newSet)
 	})
 }
 
-// ClearGTIDs empties the server's executed GTID set, and deletes its binary logs. The server must be read-only, have no
-// source, and have executed exactly the set executed.
-func (s *Server) ClearGTIDs(ctx context.Context, executed string) error {
+// ClearGTIDs empties the server's executed GTID set, and deletes its binary logs. The server must be read-only and have
+// no replication source. Its executed GTID set must equal expectedSet.
+func (s *Server) ClearGTIDs(ctx context.Context, expectedSet string) error {
 	return s.withSession(ctx, func(ss *session) error {
-		if err := ss.requireDetachedAt(ctx, executed); err != nil {
+		if err := ss.requireDetachedAt(ctx, expectedSet); err != nil {
 			return err
 		}
 		_, err := ss.version.setExecutedGTIDs(ctx, ss, "")

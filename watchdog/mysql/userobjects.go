@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// UserObjects lists the objects that users have created on this server, including tables in the system schemas. It omits
-// what a freshly initialised server has, and the accounts at localhost that are named in ignoredUsers.
+// UserObjects lists the accounts, schemas, tables and other SQL objects that users have created on this server,
+// including tables in the system schemas. It omits what a freshly initialised server has, and the accounts at localhost
+// that are named in ignoredUsers.
 //
 // It does not detect rows in system tables, such as time zones and foreign servers, or routines in the sys schema.
 func (s *Server) UserObjects(ctx context.Context, ignoredUsers []string) ([]Object, error) {
@@ -36,8 +37,9 @@ func (s *Server) UserObjects(ctx context.Context, ignoredUsers []string) ([]Obje
 	})
 }
 
-// userTablesInSystemSchemas lists the tables in the mysql and sys schemas that are not known system tables. A table that a
-// later server version adds therefore counts as a user's, and makes --provision refuse.
+// userTablesInSystemSchemas lists the tables in the mysql and sys schemas that are not known system tables. A table
+// that a later server version adds therefore counts as a user's. The server then does not count as empty, and
+// --provision refuses to make it a new replica.
 func (ss *session) userTablesInSystemSchemas(ctx context.Context) ([]Object, error) {
 	const what = "list tables in the system schemas"
 	rows, err := ss.queryWithin(ctx, slowTimeout, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, COALESCE(ENGINE, '') AS engine FROM information_schema.TABLES
@@ -73,9 +75,9 @@ func (mySQL) isBuiltInAccount(user, host, _ string) bool {
 	return host == "localhost" && slices.Contains([]string{"root", "mysql.sys", "mysql.session", "mysql.infoschema", "debian-sys-maint", "percona.telemetry"}, user)
 }
 
-// isBuiltInAccount recognises the accounts that mariadb-install-db creates: root and, by default, anonymous accounts
-// under this machine's names, the server's internal accounts, and the role PUBLIC. Older Debian packages add their
-// maintenance account.
+// isBuiltInAccount reports whether an account was created by MariaDB's installation. mariadb-install-db creates root,
+// the server's internal accounts, the role PUBLIC and, by default, anonymous accounts. root and the anonymous accounts
+// count only at this machine's own host names. Older Debian packages add a maintenance account.
 func (mariaDB) isBuiltInAccount(user, host, hostname string) bool {
 	isLocalHost := slices.Contains([]string{"localhost", "127.0.0.1", "::1", strings.ToLower(hostname)}, strings.ToLower(host))
 	switch user {

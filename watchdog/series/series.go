@@ -78,7 +78,7 @@ func Name(flavor string, version int) string {
 	return fmt.Sprintf("%s %s", names[flavor], Number(version/100))
 }
 
-// Number formats a series number, such as 907, as "9.7".
+// Number formats a release series for display: 907 becomes "9.7".
 func Number(series int) string { return fmt.Sprintf("%d.%d", series/100, series%100) }
 
 // UnsupportedReason returns why a version cannot be used, or "" if it can.

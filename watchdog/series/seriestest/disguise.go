@@ -28,9 +28,9 @@ var newToOldPrivileges = strings.NewReplacer("SET_ANY_DEFINER", "SET_USER_ID")
 // accepts syntax that has since been removed.
 type conn struct{ driver.Conn }
 
-// Options returns the option file lines that a newer MySQL needs in order to pose as 8.0 in tests. They make it leave
-// the rows that foreign keys change out of the binary log, as 8.0 does. Without the build tag mysql80, no server poses
-// as 8.0, and the result is nil.
+// Options returns the option file lines that a newer MySQL needs in order to pose as 8.0 in tests. With them, as on
+// 8.0, the binary log omits changes that foreign keys cascade. Without the build tag mysql80, no server poses as 8.0,
+// and the result is nil.
 func Options() []string {
 	if !disguised {
 		return nil
@@ -38,8 +38,8 @@ func Options() []string {
 	return []string{"loose_innodb_native_foreign_keys=ON"}
 }
 
-// Open returns a connection pool for tests and for the lab, the test clusters. With the build tag mysql80, its
-// connections make a newer MySQL appear as 8.0 (see [Disguise]), as resilver's own connections do with that tag.
+// Open returns a connection pool for tests and test clusters. With the build tag mysql80, its connections make a newer
+// MySQL appear as 8.0 (see [Disguise]), as resilver's own connections do with that tag.
 func Open(conf *mysql.Config) (*sql.DB, error) {
 	c, err := mysql.NewConnector(conf)
 	if err != nil {
@@ -124,7 +124,8 @@ func (c conn) QueryContext(ctx context.Context, text string, args []driver.Named
 // grants wraps the result of SHOW GRANTS or SHOW PRIVILEGES, and renames the privileges to those of 8.0.
 type grants struct{ driver.Rows }
 
-// Next reads the next row, and replaces the privilege names in it with those of MySQL 8.0.
+// Next reads the next row of SHOW GRANTS or SHOW PRIVILEGES. It gives privileges their MySQL 8.0 names, so that a newer
+// server appears as 8.0 in tests.
 func (g grants) Next(cells []driver.Value) error {
 	err := g.Rows.Next(cells)
 	for i, cell := range cells {

@@ -62,16 +62,16 @@ func Aliases(text string) []string {
 	return out
 }
 
-// UnknownWords returns the words in text, an SQL statement or a fragment of one, that a server version does not support
-// according to words.txt. It ignores comments, quoted text, aliases that text defines, and the lower-case identifiers
-// in names.
-func UnknownWords(flavor string, version int, text string, names ...string) []string {
+// UnknownWords returns the words in an SQL statement or fragment that a server version does not support according to
+// words.txt. It ignores comments, quoted strings and the aliases that the SQL defines. It also ignores ignoredNames,
+// which must be in lower case.
+func UnknownWords(flavor string, version int, text string, ignoredNames ...string) []string {
 	if isPrivilegeList(flavor, version, text) {
 		return nil
 	}
 
 	text = quoted.ReplaceAllString(comment.ReplaceAllString(text, " "), " ")
-	names = append(Aliases(text), names...)
+	ignoredNames = append(Aliases(text), ignoredNames...)
 	kinds := []string{series.Syntax, series.Function, series.Variable, series.Privilege}
 
 	var out []string
@@ -94,7 +94,7 @@ func UnknownWords(flavor string, version int, text string, names ...string) []st
 	}
 
 	for _, w := range word.FindAllString(table.ReplaceAllString(text, " "), -1) {
-		known := len(w) == 1 || slices.Contains(names, strings.ToLower(w)) ||
+		known := len(w) == 1 || slices.Contains(ignoredNames, strings.ToLower(w)) ||
 			slices.ContainsFunc(kinds, func(kind string) bool { return series.Has(flavor, version, kind, w) })
 		if !known && !slices.Contains(out, w) {
 			out = append(out, w)
@@ -103,8 +103,9 @@ func UnknownWords(flavor string, version int, text string, names ...string) []st
 	return out
 }
 
-// NewerWords returns the words in the SQL statement text that MySQL introduced after the release series of version. It
-// ignores words that are not in words.txt at all, because tests use more SQL than resilver itself does.
+// NewerWords returns the words in an SQL statement that are too new for a MySQL version: a later release series
+// introduced them. Words are looked up in words.txt, which lists the SQL that resilver uses. Unlisted words are
+// ignored, because tests use more SQL than resilver does.
 func NewerWords(version int, text string) []string {
 	text = " " + strings.Join(word.FindAllString(strings.ToLower(quoted.ReplaceAllString(comment.ReplaceAllString(text, " "), " ")), -1), " ") + " "
 	return slices.DeleteFunc(slices.Clone(newerWordsBySeries()[version/100]), func(w string) bool { return !strings.Contains(text, " "+w+" ") })
@@ -145,8 +146,8 @@ func ParseVersion(version string) int {
 // isPrivilegeList reports whether text is a comma-separated list of privileges that the server version supports, such
 // as "SELECT, REPLICATION CLIENT".
 func isPrivilegeList(flavor string, version int, text string) bool {
-	for right := range strings.SplitSeq(text, ", ") {
-		if !series.Has(flavor, version, series.Privilege, right) {
+	for privilege := range strings.SplitSeq(text, ", ") {
+		if !series.Has(flavor, version, series.Privilege, privilege) {
 			return false
 		}
 	}
