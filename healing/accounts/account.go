@@ -66,9 +66,9 @@ func (a *accountState) describeProblem() string {
 	return "lacks REPLICATION SLAVE"
 }
 
-// reconcileAccount makes a primary rewrite the replication account if the account is wrong on any node. On a replica it
-// changes nothing, and reports a wrong account as an error. isCorrect says whether the account is correct on the local
-// server before the call, and the boolean result whether it is afterwards.
+// reconcileAccount makes a primary rewrite the replication account if its password or privilege is wrong on any node.
+// On a replica it changes nothing, and reports a wrong account as an error. The parameter isCorrect says whether the
+// local server's account is correct before the call. The boolean result says whether it is correct afterwards.
 func (r *Reconciler) reconcileAccount(ctx context.Context, isCorrect bool) (bool, error) {
 	account := &r.progress.account
 
@@ -94,7 +94,7 @@ func (r *Reconciler) restoreOnPrimary(ctx context.Context) (isCorrect bool, err 
 	if !account.localBackoff.hasElapsed() {
 		return false, account.localBackoff.lastErr
 	}
-	if err := r.checkMayWrite(ctx); err != nil {
+	if err := r.checkMayChangeAsPrimary(ctx); err != nil {
 		return false, err
 	}
 
@@ -104,7 +104,8 @@ func (r *Reconciler) restoreOnPrimary(ctx context.Context) (isCorrect bool, err 
 		return false, err
 	}
 
-	// If the cleanup for this password is complete, the secret has not just changed: someone has altered the account.
+	// If the sessions from before this password are already gone, the cluster secret has not just changed. Someone must
+	// then have altered the account.
 	if r.progress.sessions.done {
 		r.opts.Logger.Warn("reverted a change to the replication account, which resilver manages; set RESILVER_MYSQL_REPLICATION_USER to use your own account",
 			"account", r.opts.User, "found", problem)
@@ -156,7 +157,7 @@ func (r *Reconciler) restoreOnReplicas(ctx context.Context) error {
 		return account.peersBackoff.lastErr
 	}
 
-	err := r.checkMayWrite(ctx)
+	err := r.checkMayChangeAsPrimary(ctx)
 	if err == nil {
 		err = r.writeAccount(ctx)
 	}
@@ -171,9 +172,9 @@ func (r *Reconciler) restoreOnReplicas(ctx context.Context) error {
 	return nil
 }
 
-// checkMayWrite returns an error unless accounts may be changed now (see checkMayChange) and this server is still the
-// primary.
-func (r *Reconciler) checkMayWrite(ctx context.Context) error {
+// checkMayChangeAsPrimary returns an error unless this server may write account changes as the primary now. A quorum
+// must have this node's cluster secret, no rebuild may be in progress, and the server must still be the primary.
+func (r *Reconciler) checkMayChangeAsPrimary(ctx context.Context) error {
 	if err := r.checkMayChange(ctx); err != nil {
 		return err
 	}
@@ -187,8 +188,9 @@ func (r *Reconciler) checkMayWrite(ctx context.Context) error {
 // logins, including those of the replica that would acknowledge it and of the sidecar that would turn semi-sync off.
 const errNoSemiSyncReplica = pendingError("waiting for a semi-sync replica to connect")
 
-// writeAccount writes the replication account through the binary log. It returns errNoSemiSyncReplica instead if the
-// statement would have to wait for a replica to connect.
+// writeAccount sets the replication account's password and privilege with statements that go to the binary log, so that
+// the replicas apply them too. If semi-sync would block those statements until a replica connects, it writes nothing
+// and returns errNoSemiSyncReplica.
 func (r *Reconciler) writeAccount(ctx context.Context) error {
 	obs := r.opts.Server.Observe(ctx)
 	if !obs.Reachable {

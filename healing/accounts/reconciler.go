@@ -165,8 +165,10 @@ func summarizeErrors(errs []error) (pending, failures string) {
 	return strings.Join(all, "; "), strings.Join(failed, "; ")
 }
 
-// reconcileAll makes every change that is possible now, and records in result whether the replication account is still
-// wrong. It returns one entry for each step that it has tried: nil, or the reason why the step is incomplete.
+// reconcileAll brings the MySQL passwords in line with the cluster secret, as far as that is possible now. It covers
+// the sidecar's account, the replication account and a replica's stored source password, and kills sessions that used
+// an old password. It sets result.AccountDiffers if the local replication account is still incorrect. It returns one
+// entry for each step that it has tried: nil, or the reason why the step is incomplete.
 func (r *Reconciler) reconcileAll(ctx context.Context, result *State) []error {
 	want := r.progress.want
 	if want == (Passwords{}) {

@@ -24,9 +24,9 @@ type sessionCleanup struct {
 	oldSessions []uint64  // the sessions that existed at startedAt, and still do
 }
 
-// cleanupMarkerPath returns the path of the file that says for which replication password all older sessions have been
-// killed. The file holds a digest of that password. The digest is cleared while sessions are being killed, because the
-// previous password may become the desired one again.
+// cleanupMarkerPath returns the path of the file that records that the sessions opened with earlier replication
+// passwords are gone. The file holds a digest of the password that was current when the last of them ended. The digest
+// is cleared while sessions are being killed, because the previous password may become the desired one again.
 func (r *Reconciler) cleanupMarkerPath() string {
 	return filepath.Join(r.opts.StateDir, "sessions-ended.json")
 }
@@ -36,39 +36,39 @@ func passwordDigest(password secret.Secret) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte("resilver sessions "+password.Reveal())))
 }
 
-// load sets c.done if the marker file says that the sessions from before the password want have already been killed.
-// Only the first successful call reads the file. A missing file means that this is the first run, so there was no
-// earlier password. An unreadable file counts as an incomplete cleanup. That is harmless, because a replica whose
-// session is killed just logs in again.
-func (c *sessionCleanup) load(markerPath string, want secret.Secret) error {
-	if c.loaded || want.IsZero() {
+// load reads the marker file, which records that the sessions opened with earlier replication passwords are gone. It
+// sets c.done if the record was made for the given password. Only the first successful call reads the file. A missing
+// file means that this is the first run, so there was no earlier password. An unreadable file leaves c.done false. That
+// is harmless, because a replica whose session is killed just logs in again.
+func (c *sessionCleanup) load(markerPath string, password secret.Secret) error {
+	if c.loaded || password.IsZero() {
 		return nil
 	}
 
 	var cleanedDigest string
 	exists, err := statedir.Load(markerPath, &cleanedDigest)
 	if err == nil && !exists {
-		cleanedDigest = passwordDigest(want)
+		cleanedDigest = passwordDigest(password)
 		if err := statedir.Store(markerPath, cleanedDigest); err != nil {
 			return err
 		}
 	}
 
 	c.loaded = true
-	c.done = cleanedDigest == passwordDigest(want)
+	c.done = cleanedDigest == passwordDigest(password)
 	return nil
 }
 
-// reconcileSessions gets rid of the replication sessions from before a password change, once the local account has the
-// new password.
+// reconcileSessions kills the replication sessions that logged in before the account's password changed. It does
+// nothing until the account on the local server has the new password, which accountIsCorrect says.
 func (r *Reconciler) reconcileSessions(ctx context.Context, accountIsCorrect bool) error {
 	cleanup := &r.progress.sessions
 	if cleanup.done {
 		return nil
 	}
 	if !accountIsCorrect {
-		// More sessions may still log in with the old password, so start over later. The wrong account is already
-		// reported as pending.
+		// More sessions may still log in with the old password, so start over later. No error is needed here,
+		// because reconcileAccount already reports that the account is wrong.
 		cleanup.startedAt = time.Time{}
 		return nil
 	}
@@ -81,8 +81,9 @@ func (r *Reconciler) reconcileSessions(ctx context.Context, accountIsCorrect boo
 	return nil
 }
 
-// killOldSessions lists the replication account's sessions on its first call. Later calls kill those that outlast
-// reconnectGracePeriod. It returns nil once all are gone and the marker file says so.
+// killOldSessions ends the replication account's sessions from before a password change, over several calls. The first
+// call notes the open sessions. A call after reconnectGracePeriod kills those that are still open. It returns nil once
+// all are gone and it has recorded that on disk.
 func (r *Reconciler) killOldSessions(ctx context.Context, cleanup *sessionCleanup) error {
 	open, err := r.opts.Server.SessionsOf(ctx, r.opts.User)
 	if err != nil {

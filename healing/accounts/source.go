@@ -31,14 +31,15 @@ type sourcePasswordState struct {
 }
 
 // reconcileSourcePassword makes a replica store the desired password for logging in to its source. It does nothing if
-// the server does not replicate with the managed account. The change can wait until the source is known to accept the
-// new password, because an established connection survives a change of the account.
+// the server replicates with an account that resilver does not manage. It postpones the change until the source is
+// known to accept the new password. The delay is harmless, because an established replication connection survives a
+// password change.
 func (r *Reconciler) reconcileSourcePassword(
 	ctx context.Context, sources []state.SourceStatus, accountIsCorrect bool,
 ) error {
 	progress := &r.progress.source
 
-	// On a primary, a stopped source is only a leftover from its time as a replica.
+	// On a primary, a replication channel whose threads are both stopped is only a leftover from its time as a replica.
 	i := slices.IndexFunc(sources, func(source state.SourceStatus) bool { return source.User == r.opts.User })
 	if i < 0 || (r.opts.IsPrimary() && sources[i].BothStopped()) {
 		*progress = sourcePasswordState{}
@@ -68,10 +69,10 @@ func (r *Reconciler) reconcileSourcePassword(
 	return nil
 }
 
-// updateSourcePasswordIfDue replaces the replica's outdated source password, or returns an error that says why that has
-// to wait. The change is due once the account's new password has replicated to this server (accountIsCorrect), or the
-// source rejects the old one. It is put off while an operator has stopped the I/O thread, and shortly after an earlier
-// attempt.
+// updateSourcePasswordIfDue replaces the outdated password with which this replica logs in to its source. If the change
+// has to wait, it returns an error that says why. The change is due once the account's new password has replicated to
+// this server, which accountIsCorrect says. It is also due if the source rejects the old password. It has to wait while
+// an operator has stopped the I/O thread, and for a while after an earlier attempt.
 func (r *Reconciler) updateSourcePasswordIfDue(
 	ctx context.Context, source state.SourceStatus, config mysql.SourceConfig, accountIsCorrect bool,
 ) error {

@@ -42,9 +42,9 @@ func (r *Keyring) Findings(peers Peers) []admin.Finding {
 	return slices.Concat(r.peerFindings(peers), r.fileFindings(), r.rotationFindings(peers))
 }
 
-// hasOtherSecret reports whether p is reachable, and either uses a secret that this node does not accept or has a
-// different oldest secret. It returns false if p's oldest secret is one that this node has revoked, because p has only
-// yet to learn of the revocation.
+// hasOtherSecret reports whether the peer p is reachable and disagrees with this node about the cluster secret. They
+// disagree if p uses a secret that this node does not accept, or if their oldest valid secrets differ. There is one
+// exception: this node has revoked p's oldest secret. Then p has just not learned of the revocation yet.
 func (r *Keyring) hasOtherSecret(p Peer) bool {
 	if !p.Reachable {
 		return false
@@ -56,8 +56,9 @@ func (r *Keyring) hasOtherSecret(p Peer) bool {
 	return peerSecrets[0] != r.valid[0].id && !slices.Contains(r.revoked, peerSecrets[0])
 }
 
-// exclusionFindings returns a failure if this node's secret or arbiter credential is revoked, or differs from that of
-// so many peers that it has no majority. Otherwise it returns nothing.
+// exclusionFindings returns a failed check if this node is shut out of the cluster by its secret, or on an arbiter by
+// its credential. That is so if the secret is revoked, or if some peers have another secret and no majority has this
+// node's. Otherwise it returns nothing.
 func (r *Keyring) exclusionFindings(peers Peers) (found findings) {
 	node := r.opts.Node
 	source := r.opts.Source

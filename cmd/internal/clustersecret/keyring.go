@@ -138,24 +138,24 @@ func (r *Keyring) readFile() {
 	}
 }
 
-// validFrom returns the secrets that this node accepts if oldest is its oldest one: oldest itself, followed by the
-// later secrets in the secret file that are neither weak nor revoked. oldest is included even if the file no longer
-// contains it, because only an operator's command revokes a secret.
-func (r *Keyring) validFrom(oldest keyMaterial) []keyMaterial {
-	if i := indexByID(r.inFile, oldest.id); i >= 0 {
-		oldest = r.inFile[i] // a renewed credential has a newer certificate
+// validFrom returns the secrets that this node accepts, beginning with oldestSecret. The others are those that follow
+// it in the secret file and are neither weak nor revoked. oldestSecret is included even if the file no longer contains
+// it, because only an operator's command revokes a secret.
+func (r *Keyring) validFrom(oldestSecret keyMaterial) []keyMaterial {
+	if i := indexByID(r.inFile, oldestSecret.id); i >= 0 {
+		oldestSecret = r.inFile[i] // a renewed credential has a newer certificate
 	}
-	newer := slices.DeleteFunc(r.successorsOf(oldest), func(m keyMaterial) bool { return m.weakness() != "" })
-	return slices.Insert(newer, 0, oldest)
+	newer := slices.DeleteFunc(r.successorsOf(oldestSecret), func(m keyMaterial) bool { return m.weakness() != "" })
+	return slices.Insert(newer, 0, oldestSecret)
 }
 
-// successorsOf returns the secrets that follow oldest in the file, without duplicates and revoked secrets. If the file
-// no longer contains oldest, all its secrets count as following it.
-func (r *Keyring) successorsOf(oldest keyMaterial) []keyMaterial {
+// successorsOf returns the secrets that follow oldestSecret in the secret file, without duplicates and revoked secrets.
+// If the file no longer contains oldestSecret, all secrets in the file count as following it.
+func (r *Keyring) successorsOf(oldestSecret keyMaterial) []keyMaterial {
 	var successors []keyMaterial
-	start := indexByID(r.inFile, oldest.id) + 1
+	start := indexByID(r.inFile, oldestSecret.id) + 1
 	for _, m := range r.inFile[start:] {
-		isDuplicate := m.id == oldest.id || indexByID(successors, m.id) >= 0
+		isDuplicate := m.id == oldestSecret.id || indexByID(successors, m.id) >= 0
 		if !isDuplicate && !slices.Contains(r.revoked, m.id) {
 			successors = append(successors, m)
 		}
@@ -168,14 +168,15 @@ func indexByID(secrets []keyMaterial, id string) int {
 	return slices.IndexFunc(secrets, func(m keyMaterial) bool { return m.id == id })
 }
 
-// update recomputes the valid secrets starting from oldest, and selects activeID as the secret whose CA signs this
-// node's certificate. If activeID is not valid, it selects oldest. It then writes the key files and the list of revoked
-// secrets if they have changed. A write error is stored in r.saveErr, and the next call retries.
-func (r *Keyring) update(oldest keyMaterial, activeID string) {
-	r.valid = r.validFrom(oldest)
+// update recomputes the list of valid secrets, so that it begins with oldestSecret. It makes activeID the active
+// secret, whose CA signs this node's certificate. If activeID is not valid, oldestSecret becomes the active one. It
+// then writes the key files and the list of revoked secrets if they have changed. A write error is stored in r.saveErr,
+// and the next call retries.
+func (r *Keyring) update(oldestSecret keyMaterial, activeID string) {
+	r.valid = r.validFrom(oldestSecret)
 	r.activeID = activeID
 	if indexByID(r.valid, activeID) < 0 {
-		r.activeID = oldest.id
+		r.activeID = oldestSecret.id
 	}
 
 	keysErr := r.saveKeysIfChanged()
@@ -247,9 +248,10 @@ func (r *Keyring) statusLocked() model.Secrets {
 	return status
 }
 
-// SyncWithPeers catches up with the other nodes while the cluster secret is being replaced. It revokes the secrets that
-// they have revoked, and drops those that are older than the majority's oldest one. It then chooses the secret whose CA
-// signs this node's certificate. It reports whether the key files have changed.
+// SyncWithPeers catches up with the other nodes while the cluster secret is being replaced. It permanently revokes the
+// secrets that they have revoked. It also stops accepting secrets that are older than the majority's oldest one, but
+// does not record those as revoked. It then chooses the secret whose CA signs this node's certificate. It reports
+// whether the key files have changed.
 func (r *Keyring) SyncWithPeers(peers Peers) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -306,11 +308,11 @@ func (r *Keyring) Passwords() (sidecar, replication secret.Secret) {
 	return r.valid[0].sidecarPassword(), r.valid[0].replicationPassword()
 }
 
-// QuorumAgrees reports whether a quorum has the same oldest secret and the same custom replication password as this
-// node.
+// QuorumAgrees reports whether a quorum has the same oldest valid secret as this node. If an operator has set a
+// replication password of their own, the quorum must also have the same password.
 //
-// An arbiter has no password. It completes the quorum while a data node is down, but not while data nodes disagree
-// about the password, because it would side with both.
+// An arbiter has no password. It counts towards the quorum, for example while a data node is down. It does not count
+// while data nodes disagree about the password, because it would then give each side a quorum.
 func (r *Keyring) QuorumAgrees(peers Peers) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -326,7 +328,8 @@ func (r *Keyring) QuorumAgrees(peers Peers) bool {
 	return oldestID != r.placeholderID && peers.isMajority(true, agrees)
 }
 
-// hasOtherPassword reports whether this node and p are data nodes with different custom replication passwords.
+// hasOtherPassword reports whether this node and p are data nodes on which an operator has set different replication
+// passwords, or has set one on only one of them.
 func (r *Keyring) hasOtherPassword(p Peer) bool {
 	return !r.opts.Arbiter && !p.Arbiter && p.Reported != nil && p.Reported.Password != r.customPasswordID
 }
@@ -380,7 +383,8 @@ func (r *Keyring) IsSealed(text string) bool {
 	return slices.ContainsFunc(r.valid, func(m keyMaterial) bool { return text == key+m.seal(key) })
 }
 
-// seal returns the comment line with the MAC of a gossip key under this secret.
+// seal computes a MAC of a gossip key with this cluster secret. It returns the MAC as a comment line, to be appended to
+// the key's text.
 func (m keyMaterial) seal(key string) string {
 	return sealPrefix + hex.EncodeToString(m.derive("seal of " + key)[:16]) + "\n"
 }

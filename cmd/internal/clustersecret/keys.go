@@ -99,9 +99,9 @@ func parseSecrets(fileText string) []keyMaterial {
 	return secrets
 }
 
-// splitSecrets splits the text of a secret file at each newSecretPrefix that begins a line. It also splits in the
-// middle of a line if a strong secret follows, because a line may have been appended to a file without a final newline.
-// Any other occurrence of the prefix is part of a secret.
+// splitSecrets splits the text of a secret file into secrets, at each newSecretPrefix that begins a line. It also
+// splits at a prefix in the middle of a line, if the text after it is random enough to be a secret. That happens when a
+// line is appended to a file without a final newline. Any other occurrence of the prefix is part of a secret.
 func splitSecrets(fileText string) []string {
 	parts := strings.Split(fileText, newSecretPrefix)
 
@@ -126,7 +126,8 @@ func (m keyMaterial) derive(purpose string) []byte {
 	return key
 }
 
-// deriveBase64 returns the first size bytes that are derived for a purpose, encoded in base64.
+// deriveBase64 derives size bytes (at most 32) from the cluster secret, and returns them in base64. Each purpose gives
+// an independent result.
 func (m keyMaterial) deriveBase64(purpose string, size int) secret.Secret {
 	return secret.New(base64.StdEncoding.EncodeToString(m.derive(purpose)[:size]))
 }
@@ -134,7 +135,8 @@ func (m keyMaterial) deriveBase64(purpose string, size int) secret.Secret {
 // sidecarPassword returns the password of the sidecar's own database account.
 func (m keyMaterial) sidecarPassword() secret.Secret { return m.deriveBase64("account", 32) }
 
-// replicationPassword returns a password of 32 characters, the most that MySQL accepts for a replication source.
+// replicationPassword derives the replication account's password from the cluster secret. It has 32 characters, the
+// most that MySQL accepts for logging in to a replication source.
 func (m keyMaterial) replicationPassword() secret.Secret { return m.deriveBase64("replication", 24) }
 
 // nodeKeys are what one node needs from one secret to take part in the cluster.
@@ -185,9 +187,9 @@ func (m keyMaterial) keysFor(opts Options) (keys nodeKeys, err error) {
 	return keys, errors.Join(caErr, certErr, keyErr)
 }
 
-// writeKeyFiles writes the node's certificate, the CA certificates, the gossip key and, on a data node, the replication
-// password to opts.Dir. Outside containers, a bundle of `resilver setup` provides these files. The certificate comes
-// from the secret activeID, the CAs from all valid secrets, and the gossip key and the password from the oldest.
+// writeKeyFiles writes this node's key files to opts.Dir. The node's certificate comes from the secret with the ID
+// activeID, and the CA certificates come from all valid secrets. The gossip key and, on a data node, the replication
+// password come from the oldest valid secret. Outside containers, `resilver setup` generates these files instead.
 func writeKeyFiles(opts Options, valid []keyMaterial, activeID string) error {
 	var allKeys []nodeKeys
 	var caCerts string

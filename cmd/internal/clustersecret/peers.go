@@ -97,9 +97,10 @@ func (peers Peers) countRevoked(validIDs []string) int {
 	return count
 }
 
-// majorityOldestIndex returns the index in validIDs of the secret that a majority of the voters use and have as their
-// oldest, or 0 if there is none. The secrets before it were never the cluster's, or were revoked without this node
-// learning of it.
+// majorityOldestIndex finds the secret that is both the active one and the oldest valid one on a majority of the
+// voters. It returns that secret's index in validIDs, which lists this node's secrets oldest first, or 0 if there is no
+// such secret. The secrets before that index were never the cluster's, or were revoked without this node learning of
+// it.
 //
 // fileLacksOldest means that validIDs[0] has been removed from this node's secret file. This node then counts towards
 // the majority for any newer secret that no peer lacks.
@@ -120,10 +121,10 @@ func (peers Peers) anyLacks(id string) bool {
 }
 
 // chooseActive returns the ID of the secret from which this node should derive its certificate. In order of priority:
-//  1. A newer secret that an operator has chosen by revoking the older ones, or that a majority of the voters use while
-//     they refuse this node.
-//  2. The newest secret that no peer lacks. But no node is the first to switch to it while a peer is unreachable,
-//     because that peer may be the primary, unreachable only for a moment.
+//  1. A newer secret that this node has to follow. That is so if an operator is revoking the secrets before it. It is
+//     also so if a majority of the voters use that secret and refuse this node's requests.
+//  2. The newest secret that no peer lacks. While a peer is unreachable, that secret is chosen only if a node uses it
+//     already. The unreachable peer may be the primary, and may be back in a moment.
 //  3. The oldest valid secret.
 func (peers Peers) chooseActive(own model.Secrets) string {
 	newerIDs := own.Valid[1:]

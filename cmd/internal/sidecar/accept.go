@@ -21,7 +21,7 @@ func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string)
 	if req.Node == "" {
 		return admin.AcceptResponse{}, admin.UsageErrorf("name the node that is the source of truth")
 	}
-	if err := s.checkNodeExists(req.Node); err != nil {
+	if err := s.checkDataNodeName(req.Node); err != nil {
 		return admin.AcceptResponse{}, err
 	}
 
@@ -55,9 +55,9 @@ func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string)
 	return acceptResponse(decision.Divergences, after), nil
 }
 
-// acceptResponse builds the answer of `resilver accept` from the cluster state in which the decision is already
-// recorded. The answer lists the discarded transactions. It also lists the nodes whose resilver is too old to act on
-// the decision and must be upgraded.
+// acceptResponse builds the answer of `resilver accept`, by which an operator has declared a node the source of truth.
+// The parameter cluster is the Raft state after that was recorded. The answer lists the discarded transactions. It also
+// lists the nodes that must be upgraded, because their resilver is too old to act on the command.
 func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) admin.AcceptResponse {
 	// A Raft leader of an older release drops the position from the decision.
 	olderLeader := cluster.Accepted.Position.At.IsZero() && len(discarded) > 0
@@ -78,7 +78,8 @@ func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) 
 	return answer
 }
 
-// newHistorySurvey returns a survey that compares the transactions of the other nodes with those of the given node.
+// newHistorySurvey returns the comparison that `resilver accept` runs to find the transactions that other nodes have
+// and the given node lacks.
 func (s *member) newHistorySurvey(node string) historyloss.Survey {
 	if slices.Contains(s.raft.State().Arbiters, s.cfg.Node.Name) {
 		return surveyByGossip(s.gossip.View().Nodes[node])
@@ -93,9 +94,10 @@ func (s *member) newHistorySurvey(node string) historyloss.Survey {
 	}
 }
 
-// surveyByGossip returns the survey that an arbiter uses for `resilver accept`, to find the transactions that the
-// accepted node (the new source of truth) lacks. An arbiter may not query servers. So this survey reads the accepted
-// node's GTIDs from gossip and compares no other node: each sidecar later compares its own server with those GTIDs.
+// surveyByGossip returns the callbacks through which `resilver accept` inspects the nodes when it runs on an arbiter.
+// The parameter accepted is the node that the operator declares the source of truth. An arbiter may not query servers.
+// The callbacks therefore take that node's GTIDs from gossip, and query no other node. Each sidecar later compares its
+// own server with those GTIDs.
 func surveyByGossip(accepted state.NodeView) historyloss.Survey {
 	return historyloss.Survey{
 		Ask: func(context.Context, string) (model.FailoverStatus, error) {
@@ -118,8 +120,9 @@ func surveyByGossip(accepted state.NodeView) historyloss.Survey {
 	}
 }
 
-// isKeptReadOnly reports whether a primary stays read-only until an operator acts, because it has lost transactions. If
-// such a primary came back during a failover, that failover also stays in progress until the operator acts.
+// isKeptReadOnly reports whether node is a primary that has lost transactions, and therefore stays read-only until an
+// operator acts. If that primary came back in the middle of a failover, the failover also remains unfinished until
+// then.
 func isKeptReadOnly(view state.View, node string) bool {
 	n := view.Nodes[node]
 	return n.ReportedState().Has(state.PrimaryBehind)
@@ -161,10 +164,10 @@ func (s *member) recordAsPrimary(ctx context.Context, req admin.AcceptRequest, b
 	return err
 }
 
-// isAlreadyPrimary reports whether `resilver accept` can leave the primary record in Raft as it is. That requires that
-// the requested node is the primary and that no other server is writable. With req.RoleOnly, the record must also name
-// that node's server, and no switchover or failover may be in progress. Without req.RoleOnly, one may be in progress
-// only if the node is kept read-only because it has lost transactions.
+// isAlreadyPrimary reports whether `resilver accept` can leave the primary record in Raft as it is. The requested node
+// must be the primary, and no other server may be writable. With req.RoleOnly, the record must also name that node's
+// server. A switchover or failover in progress makes the result false, with one exception: req.RoleOnly is not set, and
+// the node is kept read-only because it has lost transactions.
 func (s *member) isAlreadyPrimary(view state.View, req admin.AcceptRequest) bool {
 	if state.RoleOf(view, req.Node, s.maxReportAge()).Role != state.RolePrimary {
 		return false

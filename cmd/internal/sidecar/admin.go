@@ -22,9 +22,10 @@ func refusedError(message string) error {
 	return &admin.Error{Code: admin.CodeRefused, Message: message}
 }
 
-// Plan evaluates all safety checks against newly gathered data, and returns what the sidecar would do now. If the
-// request names a manual operation (rollback, wipe-first rebuild, provisioning or rejoin), the plan says whether that
-// operation could run. A node that has already rejoined gets the ordinary plan instead of a rejoin plan.
+// Plan evaluates all safety checks against newly gathered data, and returns what the sidecar would do now. The request
+// may instead name a manual operation: a rollback, a rebuild that wipes the datadir first, the first clone of an empty
+// server, or a rejoin as a replica. The plan then says whether that operation could run. A node that has already
+// rejoined gets the ordinary plan instead of a rejoin plan.
 func (d *daemon) Plan(ctx context.Context, req admin.PlanRequest) (admin.Plan, error) {
 	rebuildReq := policy.RebuildRequest{
 		Manual:    req.Rollback || req.WipeFirst || req.Provision || req.Rejoin,
@@ -34,7 +35,8 @@ func (d *daemon) Plan(ctx context.Context, req admin.PlanRequest) (admin.Plan, e
 		Rejoin:    req.Rejoin,
 		Archive:   req.Rejoin,
 	}
-	// Objects that exist only on this node block a rollback and a wipe-first rebuild, so those need a current list.
+	// Tables, accounts and other SQL objects that only this node has block a rollback and a wipe-first rebuild. Those
+	// two therefore need a current listing of the objects. For other plans, a recent listing is enough.
 	if !req.Rollback && !req.WipeFirst {
 		rebuildReq.Listings = policy.ListingsRecent
 	}
@@ -50,8 +52,9 @@ func (d *daemon) Plan(ctx context.Context, req admin.PlanRequest) (admin.Plan, e
 }
 
 // estimateRebuild predicts the clone time and the downtime of a rebuild from the history, which is ordered newest
-// first. The clone rate comes from the latest successful rebuild or drill, and the downtime from the latest successful
-// rebuild that did not wipe first. With wipeFirst, the replica is also down while it clones.
+// first. The clone rate comes from the latest successful rebuild or drill (test rebuild). The downtime comes from the
+// latest successful rebuild that kept the old data while it cloned. wipeFirst means that the data is deleted before the
+// clone, so the clone time counts as downtime too.
 func estimateRebuild(history []model.Record, bytes int64, wipeFirst bool) admin.Estimate {
 	var estimate admin.Estimate
 	if bytes > 0 {
@@ -64,7 +67,7 @@ func estimateRebuild(history []model.Record, bytes int64, wipeFirst bool) admin.
 		}
 		succeeded := record.Outcome == model.Healed || record.Outcome == model.Passed
 		if succeeded && estimate.CopySeconds == nil && estimate.Bytes != nil {
-			estimate.CopySeconds = estimateCopySeconds(record, *estimate.Bytes)
+			estimate.CopySeconds = estimateCloneSeconds(record, *estimate.Bytes)
 		}
 	}
 
@@ -81,9 +84,9 @@ func hasStep(record model.Record, step state.Step) bool {
 	return slices.ContainsFunc(record.Steps, func(s model.StepTime) bool { return s.Name == step })
 }
 
-// estimateCopySeconds returns how long cloning that many bytes takes at the rate of an earlier rebuild. It returns nil
-// if the record shows no rate.
-func estimateCopySeconds(earlier model.Record, bytes int64) *float64 {
+// estimateCloneSeconds returns how long it takes to clone the given number of bytes at the rate of an earlier rebuild.
+// It returns nil if that rebuild's record shows no rate.
+func estimateCloneSeconds(earlier model.Record, bytes int64) *float64 {
 	for _, step := range earlier.Steps {
 		if step.Name == state.StepStage && step.Seconds > 0 && earlier.Bytes > 0 {
 			seconds := float64(bytes) / (float64(earlier.Bytes) / step.Seconds)
@@ -93,8 +96,8 @@ func estimateCopySeconds(earlier model.Record, bytes int64) *float64 {
 	return nil
 }
 
-// Rebuild starts a manual rebuild, drill or backup of this node. The safety checks of an automatic rebuild apply, but
-// the operator can override some of them individually. A rollback has its own safety checks.
+// Rebuild starts a manual rebuild, drill (test rebuild) or backup of this node. The safety checks of an automatic
+// rebuild apply, but the operator can override some of them individually. A rollback has its own safety checks.
 func (d *daemon) Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.RebuildResponse, error) {
 	response, err := d.startRebuild(ctx, req)
 	if req.Provision {
@@ -104,8 +107,8 @@ func (d *daemon) Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.R
 }
 
 // startRebuild validates an operator's request, evaluates the safety checks and, if they pass, starts the rebuild. If
-// the node only needs another replication source, it repoints the node instead. It refuses a rejoin of a node that
-// already replicates from the primary.
+// the node only needs another replication source, it repoints the node instead. If the request is to rejoin as a
+// replica, and the node already replicates from the primary, it returns a usage error.
 func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (admin.RebuildResponse, error) {
 	if err := d.validateRebuild(req); err != nil {
 		return admin.RebuildResponse{}, err
@@ -197,9 +200,9 @@ func manualRebuildRequest(req admin.RebuildRequest, backupDir string) policy.Reb
 	return converted
 }
 
-// alreadyRejoinedTo returns the primary's name if this node replicates from the primary and has no errant transactions,
-// and so need not rejoin. Otherwise it returns "". It consults decision as well as the node's state: decision comes
-// from a search for errant transactions that has just run, whereas the state shows them only after the next schema
+// alreadyRejoinedTo returns the primary's name if this node need not rejoin, because it replicates from the primary and
+// has no errant transactions. Otherwise it returns "". The parameter decision holds the result of a search for errant
+// transactions that has just run. The node's state alone would show new errant transactions only after the next schema
 // check.
 func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
 	obs := d.lastObservation()
@@ -217,8 +220,8 @@ func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
 	return ""
 }
 
-// resolveBackupDir returns the directory in which to store the requested backup, which backup.dirs must allow. It
-// returns "" if the request is not for a backup.
+// resolveBackupDir returns the directory in which to store the requested backup. The configuration key backup.dirs must
+// allow that directory. It returns "" if the request is not for a backup.
 func (d *daemon) resolveBackupDir(req admin.RebuildRequest) (string, error) {
 	if req.Trigger != state.TriggerBackup {
 		return "", nil
@@ -234,10 +237,10 @@ func (d *daemon) resolveBackupDir(req admin.RebuildRequest) (string, error) {
 	return dir.Path, nil
 }
 
-// leaseRefusal returns the error for an operator whose rebuild passed all local safety checks, but was then refused the
-// rebuild lease by the Raft leader. The error shows the safety check that the leader names as failed, so that the
-// operator sees what that check requires and whether it can be overridden. If decision has no such check, the refusal
-// is returned unchanged.
+// leaseRefusal converts the Raft leader's refusal of the rebuild lease into an error for the operator. The parameter
+// decision holds the local safety checks, which all passed. The refusal names one of them, and the error shows that
+// check as failed. The operator thus sees what the check requires and whether it can be overridden. If the named check
+// is not among the local ones, the refusal is returned unchanged.
 func leaseRefusal(decision model.Decision, refusal *model.Refusal, hint string) error {
 	i := slices.IndexFunc(decision.Guards, func(g model.Guard) bool { return g.ID == refusal.Guard })
 	if i < 0 {
@@ -264,9 +267,9 @@ func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, err
 // Serving returns the latest state from which the health checks decide whether clients may be sent to this node.
 func (d *daemon) Serving() state.Serving { return d.loop.Serving() }
 
-// rebuildRequester returns the name that the history records as the requester of a rebuild, which is normally req.By.
-// The exception is a new container, which requests its first clone as root and without options. That request is
-// recorded as made by the container's first start, not by root.
+// rebuildRequester returns the name under which the history records who requested a rebuild. That is normally req.By. A
+// new container requests its first clone automatically, as root and without options. For that request the name is
+// policy.ByFirstStart instead of root.
 func (d *daemon) rebuildRequester(req admin.RebuildRequest) string {
 	phase, _ := boot.FirstStart(d.cfg.StateDir)
 	hasOptions := req.From != "" || req.Method != "" || len(req.Override) > 0

@@ -132,7 +132,8 @@ func (a *Arbiter) runReporter(ctx context.Context) error {
 	return nil
 }
 
-// publishReport publishes the arbiter's gossip report, updates the metrics and sends the heartbeat.
+// publishReport publishes the arbiter's gossip report, updates the metrics, and tells the service manager that the
+// process is alive.
 func (a *Arbiter) publishReport() {
 	a.gossip.Publish(state.ArbiterReport(a.portWitness.Reached(), time.Now()))
 	a.exportClusterMetrics()

@@ -34,7 +34,8 @@ func (a arbiterAPI) RebuildHistory(context.Context) ([]model.Record, error) {
 	return sortNewestFirst(a.raftHistory(nil)), nil
 }
 
-// Events returns what the arbiter has seen since a time, merged with the history.
+// Events returns the events that the arbiter has logged since the given time, merged with the rebuilds and failovers
+// that Raft has recorded.
 func (a arbiterAPI) Events(_ context.Context, since time.Time) ([]model.Event, error) {
 	return events.Merge(a.events.Since(since), sortNewestFirst(a.raftHistory(nil)), since), nil
 }

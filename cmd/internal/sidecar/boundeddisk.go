@@ -53,9 +53,9 @@ func (d *boundedDisk) wait() {
 	d.readOnlyStart.Wait()
 }
 
-// latestOf wraps read, a function that accesses the disk, so that a hung disk does not block the caller. The wrapper
-// calls read and returns its result. If read does not return in time, the wrapper returns the previous result.
-func latestOf[T any](read func() T) func() T {
+// withDiskTimeout wraps read, a function that accesses the disk, so that a hung disk does not block the caller. The
+// wrapper calls read and returns its result. If read does not return in time, the wrapper returns the previous result.
+func withDiskTimeout[T any](read func() T) func() T {
 	var reader statedir.Reader[T]
 	return func() T { return reader.Latest(read) }
 }
@@ -89,8 +89,12 @@ type boundedHealer struct {
 	leftOfflineBy statedir.Reader[string]
 }
 
+// Wiped returns who wiped this node's datadir, or nil if the node has data. While the disk hangs, it returns its
+// previous result.
 func (h *boundedHealer) Wiped() *model.Wiped { return h.wiped.Latest(h.Healer.Wiped) }
 
+// LeftOfflineBy returns the ID of the failed rebuild that left the server on the datadir dir offline to clients, or ""
+// if there is none. While the disk hangs, it returns its previous result.
 func (h *boundedHealer) LeftOfflineBy(dir string) string {
 	return h.leftOfflineBy.Latest(func() string { return h.Healer.LeftOfflineBy(dir) })
 }

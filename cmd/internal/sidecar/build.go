@@ -21,7 +21,8 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// buildStateDir locks state_dir, and arranges that pending writes complete before it is unlocked.
+// buildStateDir locks the sidecar's state directory. It arranges that, when the sidecar stops, queued writes complete
+// before the directory is unlocked.
 func (s *Sidecar) buildStateDir() error {
 	if err := s.lockStateDir(); err != nil {
 		return err
@@ -45,7 +46,7 @@ func (s *Sidecar) buildServer() error {
 	opts.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.service) }
 	opts.IsExternal = s.externalSource.FeedsPrimary
 	opts.DonorAccount = s.donorAccount
-	opts.ReplicaStart = (&replicaStartReader{sidecar: s}).last
+	opts.ReplicaStart = (&replicaStartReader{sidecar: s}).cached
 	s.server, err = mysql.Open(opts)
 	if err != nil {
 		return err
@@ -100,7 +101,7 @@ func (s *Sidecar) buildService() error {
 			Status:       cfg.Status,
 			Timeout:      statusCommandTimeout,
 			StopTimeout:  service.ShutdownStallTimeout,
-			ServerPID:    s.startingPID,
+			ServerPID:    s.datadirLockHolderPID,
 			Logger:       s.opts.Logger,
 			StartTimeout: max(s.cfg.Rebuild.StallTimeout, s.cfg.Rebuild.Deadlines[string(state.StepStart)]),
 		})
@@ -118,8 +119,9 @@ func (s *Sidecar) buildService() error {
 // statusCommandTimeout is how long a status command may take.
 const statusCommandTimeout = time.Minute
 
-// startingPID returns the PID of the mysqld that has locked the last known datadir, or 0 if there is none.
-func (s *Sidecar) startingPID(context.Context) int {
+// datadirLockHolderPID returns the PID of the mysqld that has locked the last known datadir, or 0 if there is none. It
+// also finds a mysqld that is still starting.
+func (s *Sidecar) datadirLockHolderPID(context.Context) int {
 	last, err := s.recorder.LastSeen()
 	if err != nil {
 		return 0
@@ -181,11 +183,11 @@ func (s *Sidecar) buildLoop() (err error) {
 		ThreadHolders:       s.threads.Holders,
 		RoleConditions:      s.roleConditions,
 		FirstStart:          s.firstStartCondition,
-		NoData:              latestOf(func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }),
+		NoData:              withDiskTimeout(func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }),
 		WritableRestoredFor: s.role.WritableRestoredFor,
 		VerifiedSeries:      s.instance.VerifiedSeries,
 
-		CurrentBinlog:   latestOf((&historyloss.NewestBinlog{LastSeen: s.recorder}).Name),
+		CurrentBinlog:   withDiskTimeout((&historyloss.NewestBinlog{LastSeen: s.recorder}).Name),
 		Readiness:       s.readiness.Load,
 		UpcomingPurges:  s.retention.UpcomingPurges,
 		RowsVerifiedAt:  s.scanner.VerifiedSince,

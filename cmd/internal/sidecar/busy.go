@@ -24,11 +24,11 @@ func (s *Sidecar) Busy() string {
 	return operationInProgress(s.raft.State())
 }
 
-// operationInProgress describes the rebuild, drill, backup or restart that holds the cluster's rebuild lease, or
-// returns "" if there is none. Such an operation is a reason not to restart any sidecar, because a clone contacts more
-// nodes than its donor. A lease does not expire in its critical phase, in which the holder stops mysqld and replaces
-// the data. If that phase has lasted so long that the circuit breaker has opened, the lease may never be released, and
-// is ignored.
+// operationInProgress describes the rebuild, test rebuild, backup or restart that holds the cluster's rebuild lease, or
+// returns "" if there is none. No sidecar should be restarted during such an operation, because a clone contacts more
+// nodes than its donor. It also returns "" for a lease that may never be released: one that is in its critical phase
+// while the circuit breaker is open. In that phase the holder stops mysqld and replaces the data. The lease cannot
+// expire then, and the breaker opens if the phase lasts too long.
 func operationInProgress(cluster model.ConsensusState) string {
 	lease := cluster.ActiveLease()
 	if lease == nil || lease.Phase == model.PhaseCritical && cluster.Breaker.Open {

@@ -64,10 +64,10 @@ func (s *Sidecar) refreshLogin(ctx context.Context, view state.View, node string
 	return candidateLogin{outcome: result.Outcome, address: address, due: time.Now().Add(interval)}
 }
 
-// candidatesToTest returns the other reachable replicas, to which this node should test its replication login because a
-// failover might promote them. It returns none unless automatic failover is active, which the primary lease shows. On
-// the primary it also returns none if there are two or more replicas. Those test each other, and with a wrong password
-// every further tester would add failed logins.
+// candidatesToTest returns the replicas to which this node should test its replication login, because a failover might
+// promote them. These are all other reachable replicas. It returns none without a primary lease, because automatic
+// failover is then inactive. On the primary it also returns none if there are two or more replicas, because those test
+// each other. If the password is wrong, the primary's tests would only add more failed logins.
 func candidatesToTest(view state.View) []string {
 	record := view.Primary
 	if record.CurrentLease() == nil || record.Node == view.Self && len(view.Nodes) > 2 {

@@ -25,7 +25,8 @@ func newChecksumLanes() checksumLanes {
 	return checksumLanes{routine: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
 }
 
-// enter waits until no other request of the same urgency is running. The caller must call leave when it is done.
+// enter waits until no other checksum request runs in the same lane. One lane is for requests that are urgent or carry
+// a lease token, and the other is for all remaining requests. The caller must call leave when it is done.
 func (l checksumLanes) enter(ctx context.Context, request model.ChecksumRequest) (leave func(), err error) {
 	lane := l.routine
 	if request.Urgent || request.Token != 0 {
@@ -78,8 +79,8 @@ func (s *Sidecar) handleChecksums(ctx context.Context, caller string, req model.
 	return sums, err
 }
 
-// cachedChecksums returns checksums that were computed for another replica and also answer req, and whether there are
-// any. It returns none if req must be answered by the primary and the local server is not writable.
+// cachedChecksums looks in the cache for the checksums that req asks for, which another replica may have requested
+// earlier. It ignores the cache if req requires the primary and the local server is not writable.
 func (s *Sidecar) cachedChecksums(req model.ChecksumRequest, requestedAt time.Time) (model.Checksums, bool) {
 	sums, found := s.checksumCache.find(req, requestedAt)
 	obs := s.lastObservation()
@@ -106,9 +107,9 @@ type checksumCacheEntry struct {
 	sums          model.Checksums
 }
 
-// find returns cached checksums for the request's ranges. An entry that starts earlier in the first table also
-// matches; find then returns its remaining chunks, with duration and size scaled down. It ignores entries that were
-// already req.MaxAgeSeconds old at requestedAt.
+// find returns cached checksums for the row ranges that req asks for. A cache entry may begin at an earlier row of the
+// first table than req does. In that case find leaves out the entry's leading chunks, and reduces the reported duration
+// and size in proportion. It ignores entries that were already req.MaxAgeSeconds old at requestedAt.
 func (c *checksumCache) find(req model.ChecksumRequest, requestedAt time.Time) (sums model.Checksums, found bool) {
 	if req.MaxAgeSeconds <= 0 || len(req.Ranges) == 0 {
 		return model.Checksums{}, false
@@ -159,9 +160,9 @@ func (c *checksumCache) put(req model.ChecksumRequest, readStartedAt time.Time, 
 	}
 }
 
-// checksumCacheKey returns the cache key of a request that has at least one range. The key leaves out the lease, the
-// time limits, the urgency, the chunk size and the row at which the first range starts. Replicas adapt their chunk
-// sizes separately, so with the last two in the key they would never share an entry.
+// checksumCacheKey returns the cache key of a request that has at least one range. The key leaves out the lease (Token,
+// ClusterID), the time limits and the urgency. It also leaves out the chunk size (MaxRows) and the row at which the
+// first range starts (After). Each replica adapts its own chunk size, so replicas would otherwise never share an entry.
 func checksumCacheKey(req model.ChecksumRequest) string {
 	req.Token = 0
 	req.ClusterID = ""

@@ -39,8 +39,8 @@ func newContentsCache() *contentsCache {
 	return &contentsCache{refreshRequests: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
 }
 
-// latest returns the cached contents without waiting. If they are old, it also requests a background refresh, so that a
-// later call gets newer ones.
+// latest returns the cached description of the server's data, without waiting. If the description is old, it also
+// requests a background refresh for the benefit of later calls.
 func (c *contentsCache) latest() model.Contents {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,8 +55,8 @@ func (c *contentsCache) latest() model.Contents {
 	return c.last
 }
 
-// awaitLatest returns the cached contents. If the cache has no valid result, it first waits up to contentsWaitTimeout
-// for one, because the server may have just started and may be the donor that the caller needs.
+// awaitLatest returns the cached description of the server's data. If the cache has no valid one, it first waits up to
+// contentsWaitTimeout for one. The server may have just started, and may be the donor that the caller needs.
 func (c *contentsCache) awaitLatest(ctx context.Context) (last model.Contents) {
 	_ = retry.Until(ctx, contentsWaitTimeout, contentsWaitTimeout/20, func() (bool, error) {
 		last = c.latest()

@@ -81,9 +81,9 @@ type primaryCrash struct {
 	learned       time.Time
 }
 
-// learnedAt returns when this sidecar, by its own clock, first learned of a crash of the primary. reportedSince is the
-// time that the primary reports for the crash, and identifies it. The first call with a new value records the current
-// time.
+// learnedAt returns when this sidecar first learned of a crash of the primary, by the local clock. The crash is
+// identified by reportedSince, the time that the primary reports for it. For a crash that it has not seen before,
+// learnedAt stores and returns the current time.
 func (p *primaryCrash) learnedAt(reportedSince state.Stamp) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,9 +95,10 @@ func (p *primaryCrash) learnedAt(reportedSince state.Stamp) time.Time {
 	return p.learned
 }
 
-// scanAfterCrash returns the time before which the scanner's row comparisons no longer count, because the primary or
-// this node has crashed and its data has not been verified since. It returns the zero value if there is no such crash.
-func (s *Sidecar) scanAfterCrash() scan.AfterCrash {
+// unverifiedCrashForScan tells the row scanner about a crash of the primary or of this node, if the crashed server's
+// data has not been verified since. Row comparisons from before the returned time no longer count. The result is the
+// zero value if there is no such crash.
+func (s *Sidecar) unverifiedCrashForScan() scan.AfterCrash {
 	if c := recovery.CrashedPrimary(s.gossip.View()); c.ID != "" {
 		return scan.AfterCrash{Since: s.primaryCrash.learnedAt(c.Since), PrimaryUnverified: true}
 	}

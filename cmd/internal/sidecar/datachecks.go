@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildDataChecks builds the components that detect data that differs from the primary's although replication looks
-// healthy: lost history, errant transactions and schema differences.
+// buildDataChecks builds the components that detect differences from the primary's data while replication looks
+// healthy. They look for transactions that a server has lost, for errant transactions and for schema differences.
 func (s *Sidecar) buildDataChecks() (err error) {
 	maxReportAge := s.maxReportAge()
 	s.historyLoss, err = historyloss.New(historyloss.Options{
@@ -101,7 +101,8 @@ func nonNilConditions(conditions ...*state.Condition) (present []state.Condition
 	return present
 }
 
-// repairCondition returns the condition for row repairs that have not been verified, or nil.
+// repairCondition returns a health condition if rows of this node were repaired and have not been verified against the
+// primary since. Otherwise it returns nil.
 func (s *Sidecar) repairCondition() *state.Condition {
 	dir := s.datadir()
 	if dir == "" {
@@ -114,7 +115,7 @@ func (s *Sidecar) repairCondition() *state.Condition {
 // that are built before the loop.
 func (s *Sidecar) lastObservation() state.Observation { return s.loop.LastObservation() }
 
-// datadir returns the datadir of the live mysqld, or "" if the sidecar has never seen that server.
+// datadir returns the last known datadir of the local mysqld, or "" if the sidecar has never seen that server.
 func (s *Sidecar) datadir() string {
 	last, err := s.recorder.LastSeen()
 	if err != nil {
@@ -167,8 +168,8 @@ func (s *Sidecar) buildDataless() error {
 }
 
 // datalessGTIDs returns the GTIDs of this server's errant transactions that change no data, such as FLUSH SLOW LOGS. It
-// does not query the server. While the binary logs cannot be read it returns none, because other transactions may have
-// reused those GTIDs.
+// does not query the server, but checks in the binary logs that those GTIDs still name the same transactions. It
+// returns none while the logs cannot be read.
 func (s *Sidecar) datalessGTIDs() model.DatalessGTIDs {
 	gtids, err := s.disk.dataless.Read(time.Second, s.datalessTracker.Current)
 	if err != nil {

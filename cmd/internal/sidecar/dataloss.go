@@ -47,8 +47,9 @@ func (s *Sidecar) runDataLossCounter(ctx context.Context) error {
 	return nil
 }
 
-// recordDataLoss counts the transactions that this former primary had and its successor lacks, and records the count in
-// Raft. It does nothing if no failover is waiting for a count.
+// recordDataLoss counts the transactions that this former primary had and the new primary lacks, and records the count
+// in Raft. It does nothing unless this node was the failed primary of a failover whose lost transactions are not
+// counted yet.
 func (s *Sidecar) recordDataLoss(ctx context.Context) error {
 	demoted := s.demoted.Load()
 	if demoted == nil {
@@ -86,11 +87,10 @@ func (s *Sidecar) recordDataLoss(ctx context.Context) error {
 	return s.raft.RecordDataLoss(ctx, failover, missing)
 }
 
-// uncountedFailover returns the latest failover in which node was the failed primary. The bool reports whether the
-// transactions lost in that failover should be counted from an observation of node made at observedAt. It is false if
-// there is no such failover, or if they are already counted. It is also false if the observation may not show the data
-// that node had when it failed: the observation is older than the failure, or node has been rebuilt or has been the
-// primary again since.
+// uncountedFailover returns the latest failover in which the given node was the failed primary. The bool is true if the
+// transactions lost in that failover are not counted yet, and can be counted from a probe of the node made at
+// observedAt. That probe must show the data that the node had when it failed. So the probe must be newer than the
+// failure, and the node must not have been rebuilt or been the primary again since.
 func uncountedFailover(cluster model.ConsensusState, node string, observedAt time.Time) (state.RoleChange, bool) {
 	i := slices.IndexFunc(cluster.Failovers, func(change state.RoleChange) bool { return change.From == node })
 	if i < 0 || cluster.Primary == nil || cluster.Failovers[i].Failover.Missing.Compared {
@@ -108,8 +108,8 @@ func uncountedFailover(cluster model.ConsensusState, node string, observedAt tim
 	return failover, observedAt.After(failedAt) && cluster.Primary.Node != node && !demotedAgain && !rebuilt
 }
 
-// wasNeverAcknowledged reports whether no client saw this node's errant transactions, which span describes, succeed.
-// That is so if they were still waiting for a semi-sync acknowledgement when this node failed as the primary. It
+// wasNeverAcknowledged reports whether clients never got an OK for the errant transactions that span describes. That is
+// so if the transactions were still waiting for a semi-sync acknowledgement when this node failed as the primary. It
 // returns false if the evidence cannot be read.
 func (s *Sidecar) wasNeverAcknowledged(span state.WriteSpan, self state.Observation) bool {
 	evidence, err := s.tailEvidence(self)
@@ -120,7 +120,8 @@ func (s *Sidecar) wasNeverAcknowledged(span state.WriteSpan, self state.Observat
 	return evidence.NeverAcknowledged(span)
 }
 
-// tailEvidence collects the facts that show whether this former primary acknowledged its last transactions to clients.
+// tailEvidence collects the evidence on whether clients got an OK for the tail of this former primary's binary log: the
+// last transactions before it failed.
 func (s *Sidecar) tailEvidence(self state.Observation) (state.TailEvidence, error) {
 	skippedAcks, err := s.skippedAcks.Outstanding()
 	if err != nil {
@@ -137,14 +138,15 @@ func (s *Sidecar) tailEvidence(self state.Observation) (state.TailEvidence, erro
 		SkippedAcks:   skippedAcks,
 	}
 
-	// A node that was down receives the primary record some seconds before the history.
+	// Add the failover in cluster.Primary. A node that was down receives it some seconds before cluster.Failovers.
 	if record := cluster.Primary; record.LastFailover() != nil && record.RoleChange.From != record.Node {
 		evidence.Failovers = slices.Concat([]state.RoleChange{*record.RoleChange}, cluster.Failovers)
 	}
 	return evidence, nil
 }
 
-// AckDataLoss acknowledges every failover that lost data, or may have.
+// AckDataLoss records in Raft that the operator has taken note of every failover that lost data, or may have. It
+// returns the failovers that were not acknowledged before.
 func (s *member) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossResponse, error) {
 	var answer admin.AckDataLossResponse
 	for _, change := range s.raft.State().Failovers {

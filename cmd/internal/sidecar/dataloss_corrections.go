@@ -22,14 +22,14 @@ type correction struct {
 	Missing    state.Missing `json:"missing"`
 }
 
-// describes reports whether c belongs to the given failover.
+// describes reports whether c, a saved count of lost transactions, is for the given failover.
 func (c correction) describes(change state.RoleChange) bool {
 	return change.StartEpoch == c.StartEpoch && change.Failover.LastAliveAt.Equal(c.FailedAt.Time)
 }
 
-// saveCorrection saves in state_dir the count of the transactions that a failover lost, if no count is saved for that
-// failover yet. It is for counts that show that the failover may have lost acknowledged writes. A Raft leader of an
-// older release drops that fact, so resendCorrections may have to send the count again.
+// saveCorrection saves a failover's count of lost transactions in the state directory, unless one is saved for that
+// failover already. Callers use it if the count says that acknowledged writes may be among those transactions. A Raft
+// leader of an older release does not store that warning, so resendCorrections may have to send the count again.
 func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing) {
 	saved := loadState[[]correction](s, correctionsFile)
 	if slices.ContainsFunc(saved, func(c correction) bool { return c.describes(change) }) {
@@ -62,8 +62,9 @@ func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleCh
 	return corrected
 }
 
-// resendCorrections sends the Raft leader those saved counts of a failover's lost transactions that Raft does not have
-// in full. They show that acknowledged writes may have been lost, a fact that a leader of an older release drops.
+// resendCorrections sends locally saved counts of a failover's lost transactions to the Raft leader again, if Raft does
+// not have them in full. Each of these counts warns that acknowledged writes may have been lost. A leader of an older
+// release does not store that warning.
 func (s *Sidecar) resendCorrections(ctx context.Context) {
 	cluster := s.raft.State()
 	for _, change := range s.correctedFailovers(cluster.Failovers) {

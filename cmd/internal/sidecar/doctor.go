@@ -84,7 +84,7 @@ func (s *Sidecar) evaluateDoctorFacts(
 	findings.CheckStateDir(stateDisk, stateDisk.Err == nil && consensus.DiskReserveUsed(s.raftDir()))
 	findings.CheckPasswordExpiry(facts.Node, s.expiringAccounts(ctx, facts.Server))
 	if testLogins && facts.Server.Reachable {
-		findings = append(findings, s.maintenanceFindings(ctx, facts.Server.Flavor)...)
+		findings = append(findings, s.debianLoginFindings(ctx, facts.Server.Flavor)...)
 	}
 	findings = append(findings, s.secret.findingsNow(ctx)...)
 	findings = append(findings, s.certificateFindings()...)
@@ -95,7 +95,8 @@ func (s *Sidecar) evaluateDoctorFacts(
 	return result
 }
 
-// gatherBasicFacts returns the facts for doctor that come from the configuration, Raft, gossip and one probe of mysqld.
+// gatherBasicFacts returns the part of the input for `resilver doctor` that comes from the configuration, Raft, gossip
+// and one probe of mysqld.
 func (s *Sidecar) gatherBasicFacts(ctx context.Context) doctor.Facts {
 	facts := doctor.Facts{
 		Node:             s.cfg.Node.Name,
@@ -121,7 +122,8 @@ func (s *Sidecar) gatherBasicFacts(ctx context.Context) doctor.Facts {
 	return facts
 }
 
-// gatherRebuildFacts adds the safety checks and the size of a rebuild of this node to facts. It starts no rebuild.
+// gatherRebuildFacts evaluates a rebuild of this node for `resilver doctor`, without starting it. It stores the results
+// of the safety checks and the size of the clone in facts. wasPrimary says whether the server is a former primary.
 func (s *Sidecar) gatherRebuildFacts(ctx context.Context, facts *doctor.Facts, wasPrimary bool) {
 	decision := doctor.PlanRebuild(facts.Server, wasPrimary, func(req policy.RebuildRequest) model.Decision {
 		decision, _ := s.loop.Evaluate(ctx, req)
@@ -156,8 +158,8 @@ func (s *member) configPath() string {
 	return path
 }
 
-// virtualIPAddress returns node.virtual_ip without the interface, which may differ between nodes. It returns "" if the
-// key is not set.
+// virtualIPAddress returns the address in the configuration key node.virtual_ip, or "" if that key is not set. It
+// leaves out the network interface, which may differ between nodes.
 func (s *Sidecar) virtualIPAddress() string {
 	configured, isSet := s.cfg.VirtualIP()
 	if !isSet {
@@ -191,8 +193,8 @@ func (s *Sidecar) awaitRole(ctx context.Context) {
 	})
 }
 
-// gatherServerFacts adds to facts the privileges that the sidecar lacks, the server's variables, and what keeps the
-// server from being a donor.
+// gatherServerFacts collects input for the checks of `resilver doctor`, and stores it in facts: the privileges that the
+// sidecar lacks, the server's variables, and what keeps the server from being a donor.
 func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 	var err error
 	verifiesChecksums := s.currentConfig().Verify.Checksum != config.ChecksumOff

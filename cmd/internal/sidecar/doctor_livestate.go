@@ -9,17 +9,17 @@ import (
 	"resilver/watchdog/model"
 )
 
-// readDoctorVariables reads the server settings that doctor checks.
+// readDoctorVariables reads the server variables that `resilver doctor` checks.
 func (s *Sidecar) readDoctorVariables(ctx context.Context) (map[string]string, error) {
-	settings, err := s.server.Variables(ctx, doctor.SettingNames()...)
+	variables, err := s.server.Variables(ctx, doctor.SettingNames()...)
 	if err != nil {
-		return settings, err
+		return variables, err
 	}
 	role, err := s.server.InitRplRole(ctx)
 	if role != "" {
-		settings[doctor.InitRplRole] = role
+		variables[doctor.InitRplRole] = role
 	}
-	return settings, err
+	return variables, err
 }
 
 // liveStateTimeout limits how long doctor waits for the nodes' semi-sync states.
@@ -43,7 +43,8 @@ func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map
 	states := map[string]doctor.LiveState{}
 	for node, sidecar := range sidecars {
 		requests.Go(func() {
-			// The request makes a node test its login to the next primary. Naming the node itself avoids that.
+			// SwitchoverStatus makes a sidecar test its login to the node that is named as the next primary. Naming the
+			// sidecar's own node avoids that test.
 			status, err := sidecar.SwitchoverStatus(ctx, node)
 			if err != nil {
 				s.opts.Logger.Debug("cannot read a node's semi-sync state", "node", node, "error", err)

@@ -20,8 +20,8 @@ const (
 )
 
 // testLoginsWithPeers tests the replication login in both directions between this node and each peer that has
-// responded, and stores the results in peers. The peers log in one after another, because each also requests this
-// server's state, and the sidecar has few sessions on it.
+// responded, and stores the results in peers. The peers log in one after another. Each of them also asks this sidecar
+// to probe the local server, and the sidecar has only a few connections to that server.
 func (s *Sidecar) testLoginsWithPeers(ctx context.Context, peers []doctor.Peer) {
 	var nodes []string
 	for _, p := range peers {
@@ -144,8 +144,9 @@ func canBePrimary(node model.PeerState, role state.Role) bool {
 	return obs.Reachable && obs.LogBin && hasData && !isRebuilding
 }
 
-// maintenanceFindings tests the login in the host's debian.cnf, if there is one.
-func (s *Sidecar) maintenanceFindings(ctx context.Context, flavor string) (found doctor.Findings) {
+// debianLoginFindings tests, for `resilver doctor`, whether the maintenance account of Debian's MySQL packages can log
+// in with the password in debian.cnf. It returns nothing if the host has no such login.
+func (s *Sidecar) debianLoginFindings(ctx context.Context, flavor string) (found doctor.Findings) {
 	if s.opts.DebianConfig == "" {
 		return nil
 	}

@@ -30,8 +30,8 @@ type exceptionReading struct {
 	serverStart time.Time // of the mysqld that has these filters
 }
 
-// run rereads the server's unlogged schemas and the routines that bypass read_only periodically while mysqld is
-// reachable, until ctx is cancelled.
+// run periodically asks mysqld which schemas are not written to the binary log, and which routines bypass read_only. It
+// skips that while mysqld is unreachable, and returns when ctx is cancelled.
 func (w *exceptionWatcher) run(ctx context.Context) error {
 	var readAt time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {

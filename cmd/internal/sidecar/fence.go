@@ -33,7 +33,8 @@ type fenceTarget struct {
 // maxFenceObservationAge is how long the lease holder may reuse a probe of the watchdog.
 const maxFenceObservationAge = 1200 * time.Millisecond
 
-// Observe reuses a recent probe that found the server writable, and otherwise probes the server itself.
+// Observe returns the state of the local mysqld. It reuses the sidecar's last probe if that is younger than
+// maxFenceObservationAge and found the server writable. Otherwise it probes the server.
 func (f fenceTarget) Observe(ctx context.Context) state.Observation {
 	if f.lastObservation != nil {
 		if obs := f.lastObservation(); obs.Writable() && time.Since(obs.At) < maxFenceObservationAge {
@@ -100,10 +101,10 @@ func (s *Sidecar) runLeaseVoter(ctx context.Context) error {
 // replaced would cause a healthy primary to be fenced.
 const certificateExpiryMargin = 20 * time.Minute
 
-// expiringCertificates returns the names of the nodes whose certificates are about to expire, separated by commas, if
-// this node will then be unable to reach a quorum. That is so if they include this node, or at least half of the
-// members. Otherwise it returns "".
-func (s *Sidecar) expiringCertificates(ctx context.Context) string {
+// nodesWithExpiringCertificates returns the comma-separated names of the nodes whose certificates are about to expire.
+// It returns "" if this node can still reach a quorum after they have expired. That is so if those nodes are fewer than
+// half of the members, and this node is not among them.
+func (s *Sidecar) nodesWithExpiringCertificates(ctx context.Context) string {
 	members := s.raft.State().Members
 	expiring := s.peerPort.ExpiringBefore(ctx, members, time.Now().Add(certificateExpiryMargin))
 	keepsQuorum := 2*len(expiring) < len(members) && !slices.Contains(expiring, s.cfg.Node.Name)
@@ -121,9 +122,9 @@ func limitingCertificateKind(expiry state.CertificateExpiry) admin.CertificateKi
 	return admin.NodeCertificate
 }
 
-// autoFailover returns the delay before an automatic failover, or 0 if there will be none. If automatic failover is
-// configured but inactive, the condition says why.
-func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, inactive state.Condition) {
+// autoFailoverDelay returns the delay before an automatic failover, or 0 if there will be none. If automatic failover
+// is configured but cannot take place, the second result says why.
+func (s *Sidecar) autoFailoverDelay(ctx context.Context) (after time.Duration, inactive state.Condition) {
 	policy := s.currentConfig().Policy
 	switch {
 	case policy.Failover != config.FailoverAuto:
@@ -136,7 +137,7 @@ func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, inacti
 		}
 	}
 
-	if nodes := s.expiringCertsCache.get(ctx, s.expiringCertificates); nodes != "" {
+	if nodes := s.expiringCertsCache.get(ctx, s.nodesWithExpiringCertificates); nodes != "" {
 		return 0, state.Condition{
 			ID:         state.FailoverInactive,
 			Object:     "the certificates of " + nodes + " have expired or are about to expire",
@@ -173,9 +174,9 @@ func RunFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) err
 	return nil
 }
 
-// StartFenceStandby starts a goroutine that takes over the primary lease whenever the sidecar is dead or frozen (see
-// [RunFenceStandby]), and retries if that fails. It is for a process that supervises mysqld. mysqld still runs for a
-// while after ctx is cancelled, so the goroutine ignores ctx's cancellation and runs until stop is called.
+// StartFenceStandby runs [RunFenceStandby] in a goroutine, and retries if that fails. The goroutine takes over the
+// primary lease whenever the sidecar is dead or frozen. The caller is a process that supervises mysqld. The goroutine
+// runs until stop is called. It ignores the cancellation of ctx, because mysqld still runs for a while after that.
 func StartFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 
@@ -197,9 +198,9 @@ func StartFenceStandby(ctx context.Context, stateDir string, log *slog.Logger) (
 	}
 }
 
-// runStandby runs the lease holder that takes over the primary lease, and the virtual IP, while the sidecar is dead or
-// frozen. It uses the settings in cfg. It returns when ctx is cancelled, when the sidecar has saved different settings,
-// or when the saved settings have been removed and no lease is active.
+// runStandby does the work of the standby fence process with the settings in cfg. Whenever the sidecar is dead or
+// frozen, it takes over the primary lease and the virtual IP. It returns when ctx is cancelled, or when the sidecar has
+// saved different settings. It also returns when the saved settings have been removed and no lease is active.
 func runStandby(
 	ctx context.Context, store fence.FileStore, bounded *fence.BoundedStore, cfg fence.StandbyConfig, log *slog.Logger,
 ) error {
@@ -217,7 +218,7 @@ func runStandby(
 	if err != nil {
 		return err
 	}
-	server, err := openRecordedServer(store, cfg, log)
+	server, err := openServerFromStandbyConfig(store, cfg, log)
 	if err != nil {
 		return err
 	}
@@ -253,8 +254,9 @@ func runStandby(
 	return errors.Join(<-done, server.Disconnect())
 }
 
-// openRecordedServer returns a client for mysqld with the connection settings that the sidecar saved with the lease.
-func openRecordedServer(store fence.FileStore, cfg fence.StandbyConfig, log *slog.Logger) (*mysql.Server, error) {
+// openServerFromStandbyConfig returns a client for the local mysqld. It uses the connection settings in cfg, which the
+// sidecar has saved for the standby fence process.
+func openServerFromStandbyConfig(store fence.FileStore, cfg fence.StandbyConfig, log *slog.Logger) (*mysql.Server, error) {
 	opts := mysql.Options{
 		Socket:  cfg.Socket,
 		User:    cfg.User,
@@ -284,8 +286,8 @@ func openRecordedServer(store fence.FileStore, cfg fence.StandbyConfig, log *slo
 // beforeStopTimeout is the longest that PrepareMysqldStop delays a stop.
 const beforeStopTimeout = 3 * time.Second
 
-// PrepareMysqldStop keeps the shutdown of a semi-sync primary from sending an OK for commits that no replica
-// has. It does nothing on a node that holds no lease. It only logs failures: the stop goes on regardless.
+// PrepareMysqldStop keeps the shutdown of a semi-sync primary from sending clients an OK for commits that no replica
+// has. It does nothing unless this node holds the primary lease. It only logs failures: the stop goes on regardless.
 func PrepareMysqldStop(stateDir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), beforeStopTimeout)
 	defer cancel()
@@ -306,8 +308,8 @@ func PrepareMysqldStop(stateDir string, log *slog.Logger) {
 }
 
 // beforeStop prepares the local mysqld for a shutdown, so that no client gets an OK for a commit that no replica has.
-// It disconnects the clients and records that in store, or kills mysqld if commits are already waiting for a replica.
-// It does nothing unless a running mysqld on this node has the primary lease.
+// Normally it disconnects the clients, and records in store that it has done so. If commits are already waiting for a
+// replica, it kills mysqld instead. It does nothing unless a running mysqld on this node has the primary lease.
 func beforeStop(ctx context.Context, store fence.FileStore, log *slog.Logger) error {
 	lease, err := store.LoadLeaseConfig()
 	cfg, found := store.LoadStandbyConfig()
@@ -317,7 +319,7 @@ func beforeStop(ctx context.Context, store fence.FileStore, log *slog.Logger) er
 
 	// Skip the systemd check. The unit is stopping, but mysqld still runs, so connecting cannot socket-activate it.
 	cfg.Unit = ""
-	server, err := openRecordedServer(store, cfg, log)
+	server, err := openServerFromStandbyConfig(store, cfg, log)
 	if err != nil {
 		return err
 	}

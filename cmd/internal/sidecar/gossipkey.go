@@ -19,7 +19,8 @@ func (s *member) removeAndRotateGossipKey(ctx context.Context, removal model.Rem
 	return s.raft.Remove(ctx, removal, s.newGossipKey())
 }
 
-// newGossipKey generates a gossip key. It returns "" if gossip is not encrypted, so that it stays unencrypted.
+// newGossipKey generates a gossip encryption key. If there is a cluster secret, a data node appends a MAC that ties the
+// key to that secret. It returns "" if gossip is not encrypted, so that gossip stays unencrypted.
 func (s *member) newGossipKey() string {
 	switch {
 	case s.cfg.Cluster.GossipKeyFile == "":

@@ -146,7 +146,7 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 		StallTimeout:  cfg.Rebuild.StallTimeout,
 		Retention:     cfg.Quarantine.Keep,
 		KeepFree:      cfg.Quarantine.MinFree.Of,
-		Healthy:       s.healthCheck(),
+		Healthy:       s.oldDatadirDeletionCheck(),
 		Failpoint:     s.opts.Failpoint,
 		OnStep:        s.metrics.recordStep,
 		OnBytesCopied: s.metrics.addBytesReceived,
@@ -211,8 +211,8 @@ func (s *Sidecar) buildDonor() (err error) {
 	return err
 }
 
-// buildCloneMethods returns the methods of rebuild.methods in order of preference, without duplicates. The value "auto"
-// stands for all methods.
+// buildCloneMethods returns the clone methods that the configuration key rebuild.methods lists, in order of preference
+// and without duplicates. The value "auto" stands for all methods.
 func (s *Sidecar) buildCloneMethods() ([]method.Method, error) {
 	var methods []method.Method
 	for _, configured := range s.cfg.Rebuild.Methods {
@@ -267,7 +267,7 @@ func (s *Sidecar) newCloneMethod(name string) (method.Method, error) {
 // connections.
 const temporaryServerBootTimeout = 5 * time.Minute
 
-// stepDeadlines converts rebuild.deadlines to a map by rebuild step.
+// stepDeadlines converts the value of the configuration key rebuild.deadlines to a map from rebuild step to time limit.
 func stepDeadlines(configured map[string]time.Duration) map[state.Step]time.Duration {
 	deadlines := map[state.Step]time.Duration{}
 	for name, deadline := range configured {
@@ -276,10 +276,10 @@ func stepDeadlines(configured map[string]time.Duration) map[state.Step]time.Dura
 	return deadlines
 }
 
-// healthCheck returns the test that must pass before the healer deletes the datadir that the latest rebuild replaced.
-// The test reports whether a recent probe shows this node healthy enough for its current data to be the only copy.
-// healthCheck returns nil if the configuration says to keep that old datadir always.
-func (s *Sidecar) healthCheck() func() bool {
+// oldDatadirDeletionCheck returns a function that reports whether the healer may delete the datadir that the latest
+// rebuild replaced. That requires a recent probe that shows this node healthy enough to do without the old data. The
+// result is nil if the configuration says to keep that datadir always.
+func (s *Sidecar) oldDatadirDeletionCheck() func() bool {
 	if s.cfg.Quarantine.KeepLast {
 		return nil
 	}
@@ -289,8 +289,8 @@ func (s *Sidecar) healthCheck() func() bool {
 }
 
 // donorAccount returns the MySQL account through which this node's server is being cloned, or "" if the node is not a
-// donor now. It also returns "" if that account is root, as it is when mysqld runs as root: ordinary clients that can
-// write despite read_only may use root too, so the name does not identify the clone.
+// donor now. If mysqld runs as root, that account is root, and the result is "" too. Ordinary clients may also log in
+// as root, so that name would not identify the clone's sessions.
 func (s *Sidecar) donorAccount() string {
 	lease := s.raft.State().Lease
 	if lease == nil || lease.Donor != s.cfg.Node.Name {

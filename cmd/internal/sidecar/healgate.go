@@ -32,9 +32,9 @@ func (s *Sidecar) buildHealGate() error {
 	return nil
 }
 
-// requestedAt returns when an operator set policy.mode to heal for the whole cluster, if this node's own configuration
-// file says observe. Only then must the node pass the checks of `resilver doctor` before it heals. In every other case
-// it returns zero.
+// requestedAt returns when an operator switched the whole cluster to heal mode (the configuration key policy.mode). It
+// returns zero unless that setting overrides observe mode in this node's own configuration file. Only in that case must
+// the node pass the checks of `resilver doctor` before it heals.
 func (g *healGate) requestedAt() state.Stamp {
 	clusterWide, _ := g.sidecar.raft.Settings()
 	if g.sidecar.settings.localConfig().Policy.Mode != config.ModeObserve ||
@@ -44,9 +44,9 @@ func (g *healGate) requestedAt() state.Stamp {
 	return clusterWide["policy.mode"].At
 }
 
-// waitReason returns why this node does not heal yet although policy.mode was set to heal cluster-wide: the checks of
-// `resilver doctor` must pass first. It returns "" if they have passed or are not required. checking is true if their
-// first run has not finished.
+// waitReason returns why this node does not heal yet, although an operator has switched the whole cluster to heal mode.
+// The node must first pass the checks of `resilver doctor`. The reason is "" if it has passed them or does not need to.
+// The result checking is true until the first run of the checks has finished.
 func (g *healGate) waitReason() (reason string, checking bool) {
 	requestedAt := g.requestedAt()
 
@@ -78,8 +78,9 @@ func (g *healGate) run(ctx context.Context) error {
 	return nil
 }
 
-// runChecks runs the checks of `resilver doctor` once, and reports whether they passed. If so, the node may heal under
-// the cluster-wide setting that was made at requestedAt.
+// runChecks runs the checks of `resilver doctor` once, and reports whether they passed. requestedAt is when an operator
+// switched the cluster to heal mode. If the checks pass, runChecks saves that time, which allows this node to heal
+// until the mode is set again.
 func (g *healGate) runChecks(ctx context.Context, requestedAt state.Stamp) bool {
 	ctx, cancel := context.WithTimeout(ctx, healGateCheckTimeout)
 	defer cancel()

@@ -10,16 +10,16 @@ import (
 	"resilver/watchdog/model"
 )
 
-// RebuildHistory returns the rebuilds and failovers that Raft records, and the recovery actions that needed no clone, newest
-// first.
+// RebuildHistory returns the cluster's past rebuilds and failovers, newest first. It includes the recovery actions that
+// needed no clone, such as restarts of replication.
 func (d *daemon) RebuildHistory(ctx context.Context) ([]model.Record, error) {
 	return sortNewestFirst(append(d.raftHistory(d.healer.Running()), d.remedyHistory(ctx)...)), nil
 }
 
-// raftHistory returns the rebuilds and failovers that Raft has recorded. Raft does not record the progress of an
-// unfinished rebuild, so raftHistory adds it. For this node's own rebuild it uses the running argument, which is nil if
-// there is none. For another node's it takes the copied bytes from gossip.
-func (s *member) raftHistory(running *model.Record) []model.Record {
+// raftHistory returns the rebuilds and failovers that Raft has recorded. It adds the progress of unfinished rebuilds,
+// which Raft does not record. This node's progress comes from ownRebuild, which is nil if no rebuild is running here.
+// Another node's progress comes from gossip.
+func (s *member) raftHistory(ownRebuild *model.Record) []model.Record {
 	cluster := s.raft.State()
 	history := slices.Clone(cluster.History)
 	for _, change := range cluster.Failovers {
@@ -31,8 +31,8 @@ func (s *member) raftHistory(running *model.Record) []model.Record {
 		if record.Outcome != "" {
 			continue
 		}
-		if running != nil && running.ID == record.ID {
-			history[i] = *running
+		if ownRebuild != nil && ownRebuild.ID == record.ID {
+			history[i] = *ownRebuild
 		} else if progress := view.Nodes[record.Node].Progress; progress != nil && progress.ID == record.ID {
 			history[i].Bytes = progress.Bytes
 		}
@@ -40,13 +40,14 @@ func (s *member) raftHistory(running *model.Record) []model.Record {
 	return history
 }
 
-// remedyHistory returns the recovery actions that needed no clone, of this node and of all nodes that respond.
+// remedyHistory returns the past remedies of this node and of all nodes that respond. A remedy here is a recovery
+// action that needed no clone, such as a restart of replication.
 func (d *daemon) remedyHistory(ctx context.Context) []model.Record {
 	return slices.Concat(d.loop.Remedies(), d.peerRemediesCache.get(ctx, d.fetchPeerRemedies))
 }
 
-// fetchPeerRemedies asks the other data nodes concurrently for their recovery actions that needed no clone. It omits
-// nodes that do not respond.
+// fetchPeerRemedies asks the other data nodes concurrently for their past remedies: the recovery actions that needed no
+// clone, such as restarts of replication. It omits nodes that do not respond.
 func (d *daemon) fetchPeerRemedies(ctx context.Context) (remedies []model.Record) {
 	var mu sync.Mutex
 	var requests sync.WaitGroup

@@ -13,7 +13,8 @@ type procLimiter struct {
 	streams int
 }
 
-// limitIfIdle restricts the scheduler to one core, unless a clone is streaming.
+// limitIfIdle limits the Go runtime to one CPU core, which makes an idle sidecar's wake-ups cheaper. It does nothing
+// while a clone is streaming.
 func (l *procLimiter) limitIfIdle() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -23,7 +24,8 @@ func (l *procLimiter) limitIfIdle() {
 	}
 }
 
-// useAllCores lifts the limit for one stream, until release is called. Further calls of release do nothing.
+// useAllCores lets the Go runtime use all CPU cores while a clone is streaming. The caller calls release when its
+// stream ends. After the last stream, the runtime is limited to one core again. Further calls of release do nothing.
 func (l *procLimiter) useAllCores() (release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

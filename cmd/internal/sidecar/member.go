@@ -191,8 +191,9 @@ func (s *member) peerAddress() string {
 	return net.JoinHostPort(s.advertisedHost(), strconv.Itoa(s.cfg.Cluster.PeerPort))
 }
 
-// advertisedHost returns the host that other nodes connect to: cluster.advertise, else cluster.bind, else the node's
-// name.
+// advertisedHost returns the host name or address that other nodes connect to. That is the configuration key
+// cluster.advertise, if set. Otherwise it is the key cluster.bind, or the node's name if that key holds a wildcard
+// address.
 func (s *member) advertisedHost() string {
 	cluster := s.cfg.Cluster
 	if cluster.Advertise != "" {
@@ -262,7 +263,7 @@ func (s *member) buildRaft() error {
 	}
 	s.raft = node
 	s.nodeMetrics.setExpectedNodes(len(s.cfg.Cluster.Join))
-	s.nodeMetrics.setLeaseHeld(func() bool {
+	s.nodeMetrics.registerLeaseHeld(func() bool {
 		return node.State().LeaseOf(s.cfg.Node.Name) != nil
 	})
 	return nil
@@ -329,7 +330,7 @@ func (s *member) buildGossip() error {
 	return err
 }
 
-// readGossipKeys returns the keys in cluster.gossip_key_file, or nil if path is empty.
+// readGossipKeys returns the gossip encryption keys in the file at path, or nil if path is empty.
 func readGossipKeys(path string) ([][]byte, error) {
 	if path == "" {
 		return nil, nil

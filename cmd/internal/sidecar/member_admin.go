@@ -23,20 +23,21 @@ func (s *member) Primary(ctx context.Context) (admin.Primary, error) {
 	return admin.Primary{}, nil
 }
 
-// Lease returns this node's copy of the whole Raft state, which includes the rebuild lease.
+// Lease serves the admin API's "lease" request. It returns this node's copy of the whole Raft state, of which the
+// rebuild lease is one part.
 func (s *member) Lease(context.Context) (model.ConsensusState, error) { return s.raft.State(), nil }
 
 // Pause blocks new rebuilds on the node that p names, or in the whole cluster if it names none.
 func (s *member) Pause(ctx context.Context, p model.Pause) error {
-	if err := s.checkNodeExists(p.Node); err != nil {
+	if err := s.checkDataNodeName(p.Node); err != nil {
 		return err
 	}
 	return s.raft.Pause(ctx, p)
 }
 
-// checkNodeExists returns a usage error if node is the name of an arbiter or of no known node. An empty name is
-// accepted.
-func (s *member) checkNodeExists(node string) error {
+// checkDataNodeName returns a usage error unless node is empty or is the name of a known data node. An arbiter is not a
+// data node.
+func (s *member) checkDataNodeName(node string) error {
 	view := s.gossip.View()
 	if view.IsArbiter(node) {
 		return admin.UsageErrorf("%s is an arbiter and has no mysqld; name one of: %s", node, strings.Join(view.Names(), ", "))
@@ -51,7 +52,7 @@ func (s *member) checkNodeExists(node string) error {
 // in the cluster any more.
 func (s *member) Resume(ctx context.Context, node, by string) error {
 	if !slices.ContainsFunc(s.raft.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
-		if err := s.checkNodeExists(node); err != nil {
+		if err := s.checkDataNodeName(node); err != nil {
 			return err
 		}
 	}
@@ -59,7 +60,8 @@ func (s *member) Resume(ctx context.Context, node, by string) error {
 	return s.raft.Resume(ctx, node)
 }
 
-// Ack closes the circuit breaker and releases an overdue rebuild lease. It reports which of the two it did.
+// Ack closes the circuit breaker, which blocks all rebuilds while it is open. It also releases the rebuild lease if the
+// lease's holder has taken too long since it stopped mysqld. The response says which of the two it did.
 func (s *member) Ack(ctx context.Context, by string) (admin.AckResponse, error) {
 	before := s.raft.State()
 	if err := s.raft.Ack(ctx, by); err != nil {

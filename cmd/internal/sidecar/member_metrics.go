@@ -65,9 +65,9 @@ func (m *memberMetrics) countWebhook(result notify.Result) {
 	m.webhook.WithLabelValues(string(result)).Inc()
 }
 
-// setLeaseHeld registers the metric that shows whether this node holds the rebuild or repair lease. held is called at
-// each scrape. setLeaseHeld must be called only once.
-func (m *memberMetrics) setLeaseHeld(held func() bool) {
+// registerLeaseHeld registers the metric that shows whether this node holds the rebuild or repair lease. The metric
+// calls the function held at each scrape. registerLeaseHeld must be called only once.
+func (m *memberMetrics) registerLeaseHeld(held func() bool) {
 	m.registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "resilver_lease_held",
 		Help: "1 while this node holds the rebuild lease or the repair lease.",

@@ -168,7 +168,7 @@ func (m *metrics) recordStep(step state.Step, took time.Duration) {
 	m.stepDuration.WithLabelValues(string(step)).Observe(took.Seconds())
 }
 
-// setLastDrill exports the outcome and end time of the last drill. last is nil if there has been none.
+// setLastDrill exports the outcome and end time of the last drill (test rebuild). It does nothing if the record is nil.
 func (m *metrics) setLastDrill(last *model.Record) {
 	if last == nil {
 		return
@@ -177,7 +177,7 @@ func (m *metrics) setLastDrill(last *model.Record) {
 	m.drillEndTime.WithLabelValues().Set(float64(last.Ended.UnixMilli()) / 1000)
 }
 
-// recordOutcome counts a finished rebuild, drill or backup, and exports the downtime that it caused.
+// recordOutcome counts a finished rebuild, drill (test rebuild) or backup, and exports the downtime that it caused.
 func (m *metrics) recordOutcome(r model.Record) {
 	if r.IsDrill() {
 		m.drills.WithLabelValues(r.Trigger, string(r.Outcome)).Inc()

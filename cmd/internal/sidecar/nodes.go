@@ -65,8 +65,8 @@ func (s *member) knownNodes() (nodes []admin.Member) {
 	return nodes
 }
 
-// expectedNodeCount returns the number of Raft members. Until the cluster has formed, it counts the entries of
-// cluster.join, which later serve only to find other nodes.
+// expectedNodeCount returns the number of Raft members. Until the cluster has formed, it returns the number of entries
+// in the configuration key cluster.join. Afterwards those entries serve only to find other nodes.
 func (s *member) expectedNodeCount() int {
 	if members := s.raft.State().Members; len(members) > 0 {
 		return len(members)
@@ -206,7 +206,8 @@ func votersMissingForQuorum(nodes []admin.Member, excluded string) (down []strin
 	return down
 }
 
-// gossipAddress returns a node's gossip address as it appears in cluster.join, or "" if it is unknown.
+// gossipAddress returns a node's gossip address, spelled as in the configuration key cluster.join. It returns "" if the
+// address is unknown.
 func (s *member) gossipAddress(n admin.Member) string {
 	for _, m := range s.gossip.Members() {
 		if m.Name == n.Name {

@@ -125,7 +125,7 @@ func (s *Sidecar) handleReplicationAccount(ctx context.Context) (model.Replicati
 
 	source = s.withCredentials(source)
 	if source.Password.IsZero() && notReplica {
-		// A promotion has removed the account from the server, so use the copy in state_dir.
+		// The promotion of this server has erased its stored source credentials, so use those saved in state_dir.
 		saved, err := mysqld.SavedSourceAccount(s.cfg.StateDir)
 		if err != nil {
 			s.opts.Logger.Warn("cannot send the replication account to a peer", "error", err)
@@ -136,10 +136,10 @@ func (s *Sidecar) handleReplicationAccount(ctx context.Context) (model.Replicati
 	return model.ReplicationAccount{User: source.User, Password: source.Password.Reveal(), TLS: tls}, nil
 }
 
-// handleTransactionOrigin looks up a GTID in the local binary logs for a peer, and returns its original commit time. If
-// the logs lack that GTID, it returns the next one from the same server that they have. It adds a digest of the
-// transaction if the oldest log was created at that same time: a reset of the logs may then have given two transactions
-// the same GTID and time.
+// handleTransactionOrigin tells a peer when the transaction with a GTID was originally committed, according to the
+// local binary logs. If the logs lack that GTID, it answers for the next logged transaction of the same originating
+// server. If the oldest binary log was created at the time of the commit, the answer also has a digest of the
+// transaction. In that case a reset of the logs may have given two transactions the same GTID and time.
 func (s *Sidecar) handleTransactionOrigin(ctx context.Context, gtid string) (model.TransactionOrigin, error) {
 	last, err := s.recorder.LastSeen()
 	if err != nil {
@@ -170,7 +170,8 @@ func stateForNonMembers(obs state.Observation, record *state.PrimaryRecord) mode
 	return answer
 }
 
-// handleObjects returns the keys of the local server's schema objects, for a peer that compares them with its own.
+// handleObjects lists the local server's accounts, schemas, tables, routines and other SQL objects, for a peer that
+// compares them with its own. Each is given by its kind and name, as in "table shop.orders".
 func (s *Sidecar) handleObjects(ctx context.Context) ([]string, error) {
 	objects, err := s.server.Objects(ctx)
 	keys := make([]string, 0, len(objects))

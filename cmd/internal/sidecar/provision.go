@@ -51,9 +51,10 @@ func (s *Sidecar) completeInstallation(ctx context.Context) error {
 	return nil
 }
 
-// isInstallationComplete reports whether a newly installed node has become a replica or the primary, whether resilver
-// or an operator made it so. It returns false while mysqld is unreachable or a rebuild is unfinished. The cluster's
-// first primary is complete only once it has a replica, or another node has become the primary.
+// isInstallationComplete reports whether a newly installed node has become a replica or the primary. It does not matter
+// whether resilver or an operator gave it that role. It returns false while mysqld is unreachable or a rebuild is
+// unfinished. For the cluster's first primary it returns true only once that node has a replica, or another node has
+// become the primary.
 func (s *Sidecar) isInstallationComplete(phase boot.Phase) bool {
 	obs := s.lastObservation()
 	record := s.raft.Primary()
@@ -72,7 +73,8 @@ func (s *Sidecar) isInstallationComplete(phase boot.Phase) bool {
 	return len(obs.Attached) > 0 || record != nil && record.Node != s.cfg.Node.Name
 }
 
-// hasUnfinishedRebuild reports whether this node has an unfinished rebuild, or may have one.
+// hasUnfinishedRebuild reports whether this node's rebuild journal shows an unfinished rebuild. It also returns true if
+// the journal cannot be read.
 func (s *Sidecar) hasUnfinishedRebuild() bool {
 	j, err := journal.Load(s.cfg.StateDir)
 	return j != nil || err != nil
@@ -90,7 +92,8 @@ type provisioner struct {
 	lastRefusal string
 }
 
-// attempt requests the clone, unless a rebuild is running, the cluster is not ready or the backoff has not elapsed.
+// attempt requests a clone that turns this node's empty server into a replica. It does nothing if a rebuild is running,
+// if the cluster or mysqld is not ready, or if the backoff has not elapsed.
 func (p *provisioner) attempt(ctx context.Context) {
 	s := p.sidecar
 	if s.hasUnfinishedRebuild() {
@@ -140,14 +143,16 @@ func (s *Sidecar) installationCondition(phase boot.Phase) state.Condition {
 	return state.Condition{}
 }
 
-// provisioningCondition describes an empty server that is to become a replica, on a host or in a container.
+// provisioningCondition returns the Starting condition of an empty server that is to be cloned as a replica. The
+// condition's text says whether the clone is running, waiting or blocked.
 func (s *Sidecar) provisioningCondition() state.Condition {
 	text := provisioningText(s.cfg.Node.Name, s.raft.State().ActiveLease(), s.provisionBlocker.Load())
 	return state.Condition{ID: state.Starting, Object: text}
 }
 
-// provisioningText returns the status text of an empty server. lease is the active rebuild lease, and blocker the
-// safety check that refused the last request; both may be nil.
+// provisioningText returns the status text of an empty server that is to be cloned as a replica. The parameter lease is
+// the active rebuild lease, or nil. The parameter blocker is the safety check that refused the last request for the
+// clone, or nil.
 func provisioningText(node string, lease *model.LeaseInfo, blocker *model.Guard) string {
 	planHint := " (see `resilver plan --provision` on " + node + ")"
 	switch {
@@ -167,7 +172,8 @@ func (s *Sidecar) recordProvisionBlocker(err error) {
 	blocker := blockerOf(err)
 	previous := s.provisionBlocker.Swap(blocker)
 
-	// On a host, the provisioner logs its refusals. A container's request is retried silently for minutes.
+	// Log only for a new container, which would otherwise retry silently for minutes. On a host, provisioner.attempt
+	// already logs each new refusal.
 	if blocker != nil && (previous == nil || previous.ID != blocker.ID) && s.firstStartPhase() == boot.PhaseJoining {
 		s.opts.Logger.Info("a safety check blocks provisioning; retrying", "check", blocker.ID, "reason", blocker.Reason,
 			"cure", "run `resilver plan --provision` on "+s.cfg.Node.Name+" to see how to fix it")

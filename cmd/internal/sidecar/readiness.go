@@ -28,7 +28,7 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	var forecastAt, keyChangedAt time.Time
 	var forecastKey, lastLogged string
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
-		s.metrics.setSemiSync(s.ownSemiSync())
+		s.metrics.setSemiSync(s.semiSyncStatusForMetrics())
 
 		// Repeat a negative forecast sooner, because the other nodes learn of a change a moment after gossip shows it.
 		// Do the same for a forecast with a warning soon after a change, when the test logins may still be running.
@@ -60,10 +60,10 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	return nil
 }
 
-// ownSemiSync returns, for the metrics, the status of the semi-sync that resilver manages. It returns nil unless this
-// node is the primary. Before resilver has taken over semi-sync, it also returns nil, unless automatic failover is
-// active without any semi-sync.
-func (s *Sidecar) ownSemiSync() *admin.SemiSync {
+// semiSyncStatusForMetrics returns the semi-sync status that the primary exports as metrics. There is one in two cases:
+// resilver manages semi-sync, or automatic failover is active without any semi-sync. Otherwise, and on every other
+// node, it returns nil.
+func (s *Sidecar) semiSyncStatusForMetrics() *admin.SemiSync {
 	record := s.raft.Primary()
 	if record == nil || record.Node != s.cfg.Node.Name {
 		return nil

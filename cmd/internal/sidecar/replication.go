@@ -11,8 +11,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildThreads builds the component that decides who may stop and start the replication threads. Its callbacks use
-// components that are built later.
+// buildThreads builds the component that decides who may stop and start the replication threads. That component saves
+// who holds the threads stopped, and the sidecar waits for those writes before it exits. The callbacks use components
+// that are built later.
 func (s *Sidecar) buildThreads() error {
 	s.threads = threads.New(threads.Options{
 		Server:  s.server,
@@ -28,8 +29,9 @@ func (s *Sidecar) buildThreads() error {
 	return nil
 }
 
-// isHealing reports whether background tasks must leave the server alone. That is so during a rebuild other than a
-// drill, and while another part of the sidecar has briefly stopped the replication threads.
+// isHealing reports whether background tasks must leave the server alone. That is so during a rebuild, unless it is
+// only a drill (a test rebuild). It is also so while another part of the sidecar has briefly stopped the replication
+// threads.
 func (s *Sidecar) isHealing() bool {
 	rebuild := s.healer.Progress()
 	return s.threads.IsBrieflyStoppingThreads() || rebuild != nil && !rebuild.IsDrill()
@@ -83,9 +85,9 @@ type replicaStartReader struct {
 	result      mysql.ReplicaStart
 }
 
-// last returns whether the observed mysqld starts replication automatically. It returns the zero value until the
+// cached returns whether the observed mysqld starts replication automatically. It returns the zero value until the
 // server's files have been read, and starts that read if necessary.
-func (r *replicaStartReader) last(obs state.Observation) mysql.ReplicaStart {
+func (r *replicaStartReader) cached(obs state.Observation) mysql.ReplicaStart {
 	select {
 	case <-r.sidecar.firstProbe:
 	default:

@@ -49,7 +49,7 @@ func (d *daemon) validateRestart(node string, override []string) error {
 			return admin.UsageErrorf("%q is not a safety check that a restart can override; use one of: %s", id, strings.Join(restart.OverridableGuards(), ", "))
 		}
 	}
-	return d.checkNodeExists(node)
+	return d.checkDataNodeName(node)
 }
 
 // PlanRestart returns the steps that restart mysqld on the requested nodes, each with the results of its safety checks.
@@ -147,7 +147,7 @@ func (d *daemon) BeginRestart(ctx context.Context, req model.RestartRequest, by 
 
 // RestartStatus asks a node for its running or last restart.
 func (d *daemon) RestartStatus(ctx context.Context, node string) (model.RestartStatus, error) {
-	if err := d.checkNodeExists(node); err != nil {
+	if err := d.checkDataNodeName(node); err != nil {
 		return model.RestartStatus{}, err
 	}
 	return d.restarter(node).RestartStatus(ctx)

@@ -63,7 +63,7 @@ func (s *Sidecar) buildRole() error {
 		DrainTimeout:       func() time.Duration { return s.currentConfig().Policy.DrainTimeout },
 		LeaseHolder:        s.leaseHolder,
 		LeaseVoter:         s.leaseVoter,
-		FailoverAfter:      s.autoFailover,
+		FailoverAfter:      s.autoFailoverDelay,
 		Addresses:          s.peerAddresses,
 		CrashLoop:          s.crashLoopCondition,
 		DiskHangs:          s.commitMonitor.DiskHangs,
@@ -125,6 +125,8 @@ func (s *Sidecar) buildRole() error {
 	return nil
 }
 
+// semiSyncPolicy returns the semi-sync settings of the current configuration. The mode is empty unless the
+// configuration key policy.semi_sync is set explicitly.
 func (s *Sidecar) semiSyncPolicy() semisync.Policy {
 	const key = "policy.semi_sync"
 	cfg := s.currentConfig()
@@ -206,7 +208,7 @@ func (s *Sidecar) roleConditions() []state.Condition {
 		s.externalSource.Conditions(),
 	)
 
-	// The reconciler reports fencing only in its next pass, which may first wait for the quorum.
+	// Report fencing at once. s.role reports it only in its next pass, which may first wait for the quorum.
 	record := s.raft.Primary()
 	isPrimaryWithLease := record.CurrentLease() != nil && record.Node == s.cfg.Node.Name && !record.ChangeInProgress()
 	if isPrimaryWithLease && s.leaseHolder.Fenced() && !(state.State{Conditions: conditions}).Explained() {
@@ -219,7 +221,8 @@ func (s *Sidecar) roleConditions() []state.Condition {
 	return conditions
 }
 
-// runRoleHook runs the node.on_role command, with the role as its last argument and details in its environment.
+// runRoleHook runs the hook command in the configuration key node.on_role. The command gets this node's role as its
+// last argument, and details in its environment.
 func (s *Sidecar) runRoleHook(ctx context.Context, hook role.HookState) error {
 	env := []string{
 		"RESILVER_ROLE=" + string(hook.Role),
@@ -231,9 +234,9 @@ func (s *Sidecar) runRoleHook(ctx context.Context, hook role.HookState) error {
 	return service.RunProgram(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(hook.Role)), env, s.cfg.Node.OnRoleTimeout)
 }
 
-// notifyRole passes the result of a probe to the components that depend on whether this node is the primary: the role
-// reconciler, the tracker of an external source, the virtual IP manager and the node.on_role hook. The first two are
-// not told during a rebuild other than a drill.
+// notifyRole passes the result of a probe to the components that depend on whether this node is the primary. These are
+// s.role, s.externalSource, the virtual IP manager and the operator's role hook. During a rebuild it skips s.role and
+// s.externalSource, unless the rebuild is only a drill (a test rebuild).
 func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
 	if rebuild := s.healer.Progress(); rebuild == nil || rebuild.IsDrill() {
 		s.rememberIfDemoted(obs)
@@ -260,7 +263,7 @@ func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
 
 // Switchover validates and runs `resilver switch`. It returns failed safety checks as an error of the admin API.
 func (d *daemon) Switchover(ctx context.Context, req model.SwitchoverRequest, by string) (model.SwitchoverResult, error) {
-	if err := d.checkNodeExists(req.To); err != nil {
+	if err := d.checkDataNodeName(req.To); err != nil {
 		return model.SwitchoverResult{}, err
 	}
 	for _, id := range req.Override {

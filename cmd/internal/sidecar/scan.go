@@ -31,7 +31,7 @@ func (s *Sidecar) buildScan() (err error) {
 		Server:          s.server,
 		FetchChecksums:  s.peerPort.Client().Checksums,
 		State:           s.peerPort.Client().State,
-		AfterCrash:      s.scanAfterCrash,
+		AfterCrash:      s.unverifiedCrashForScan,
 		Failpoint:       s.opts.Failpoint,
 		Logger:          s.opts.Logger,
 	})

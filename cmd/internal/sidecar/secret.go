@@ -89,7 +89,9 @@ func (k *sharedSecret) desiredPasswords() (passwords accounts.Passwords) {
 	return passwords
 }
 
-// replicationPassword returns the current password of the account in mysql.replication.
+// replicationPassword returns the current password of the replication account, which the configuration section
+// mysql.replication names. If the password is derived from the cluster secret, it changes with that secret. Otherwise
+// it is the one that was read at the sidecar's start.
 func (s *Sidecar) replicationPassword() secret.Secret {
 	if ring := s.opts.Secret; ring != nil && s.cfg.MySQL.Replication.PasswordFile == ring.KeyFilePath(clustersecret.ReplicationFile) {
 		_, password := ring.Passwords()
@@ -104,8 +106,8 @@ func (k *sharedSecret) run(ctx context.Context) error {
 	return k.runSync(ctx, k.isGossipKeyStale, k.rotateStaleGossipKey)
 }
 
-// findings returns the problems with the cluster secret, according to the peers' last responses. There are none outside
-// containers.
+// findings returns the problems with the cluster secret, according to the peers' last responses. It returns nothing if
+// k is nil, as it is outside containers, where there is no cluster secret.
 func (k *sharedSecret) findings() []admin.Finding {
 	if k == nil {
 		return nil
@@ -113,7 +115,7 @@ func (k *sharedSecret) findings() []admin.Finding {
 	return k.lastFindings()
 }
 
-// findingsNow is like findings, but queries the peers first.
+// findingsNow queries the peers, and then returns the problems with the cluster secret. It returns nothing if k is nil.
 func (k *sharedSecret) findingsNow(ctx context.Context) []admin.Finding {
 	if k != nil {
 		k.syncWithPeers(ctx)
@@ -121,8 +123,9 @@ func (k *sharedSecret) findingsNow(ctx context.Context) []admin.Finding {
 	return k.findings()
 }
 
-// status rereads the secret file, and returns this node's secrets and the changes that are still pending on it. It
-// returns the zero value outside containers.
+// status rereads the secret file, and returns the IDs of this node's cluster secrets. The result also lists the
+// passwords and keys that have yet to be updated. It is the zero value if k is nil, as it is outside containers, where
+// there is no cluster secret.
 func (k *sharedSecret) status() model.Secrets {
 	if k == nil {
 		return model.Secrets{}
@@ -140,7 +143,9 @@ func (k *sharedSecret) status() model.Secrets {
 	return status
 }
 
-// isGossipKeyStale reports whether the holder of a revoked secret may know the newest gossip key.
+// isGossipKeyStale reports whether someone with a revoked cluster secret may know the newest gossip key. A key recorded
+// in Raft is stale unless it carries the MAC of a valid secret. Without such a key, gossip uses one derived from the
+// secret that the sidecar started with. That key is stale once this secret is no longer the oldest valid one.
 func (k *sharedSecret) isGossipKeyStale() bool {
 	if key := k.sidecar.latestGossipKey(); key != "" {
 		return !k.keyring.IsSealed(key)
@@ -148,10 +153,11 @@ func (k *sharedSecret) isGossipKeyStale() bool {
 	return k.sidecar.cfg.Cluster.GossipKeyFile != "" && k.initialSecretID != k.keyring.Status().Valid[0]
 }
 
-// rotateStaleGossipKey asks the cluster for a new gossip key if the holder of a revoked secret may know the current
-// one. It does nothing while a peer still accepts the revoked secret, because that peer would give the new key to the
-// secret's holder. The Raft leader asks first. Other nodes ask after keyRotationDelay, because the leader may not know
-// that the key is stale: only a node that started with the old key in its file may be able to tell.
+// rotateStaleGossipKey asks the cluster for a new gossip key if the current one is stale, which means that someone with
+// a revoked secret may know it. It does nothing while a peer still accepts the revoked secret, because that peer would
+// reveal the new key too. The Raft leader asks at once. The other nodes ask after keyRotationDelay, in case the leader
+// does not know that the key is stale. Sometimes only a node that started with the old key in its key file can know
+// that.
 func (k *sharedSecret) rotateStaleGossipKey(ctx context.Context, others clustersecret.Peers) {
 	oldestValid := k.keyring.Status().Valid[0]
 	peerDisagrees := slices.ContainsFunc(others, func(p clustersecret.Peer) bool {
@@ -174,10 +180,10 @@ func (k *sharedSecret) rotateStaleGossipKey(ctx context.Context, others clusters
 	}
 }
 
-// refuseWeakSecret keeps a new cluster from being created with a guessable secret. decision says whether a new
-// container's mysqld starts as the primary or as a replica. It is returned unchanged if the secret is strong, if the
-// node starts as a replica, or if the cluster has ever had a primary and so predates this rule. Otherwise the result
-// tells the node to keep waiting, and says why.
+// refuseWeakSecret keeps a new cluster from being created with a guessable secret. It takes the decision on whether a
+// new container's mysqld starts as the primary or as a replica, and replaces it with a decision to keep waiting, with
+// the reason. It returns the decision unchanged if the secret is strong, or if the node starts as a replica. It also
+// does so if the cluster has ever had a primary, because the rule is only for new clusters.
 func (k *sharedSecret) refuseWeakSecret(decision policy.FirstStart, view state.View) policy.FirstStart {
 	if k == nil || decision.Role == state.RoleReplica || view.Primary != nil || k.keyring.WeakReason() == "" {
 		return decision

@@ -25,7 +25,8 @@ func (d *daemon) Secrets(ctx context.Context) (admin.Secrets, error) {
 	return d.secret.survey(ctx, d.secret.status), nil
 }
 
-// RevokeOldSecrets switches every node that has the newest secret to it, and then revokes the older ones on this node.
+// RevokeOldSecrets revokes all cluster secrets on this node except the newest. It first makes the nodes that have the
+// newest secret start to use it.
 func (d *daemon) RevokeOldSecrets(ctx context.Context, req admin.RevokeSecretsRequest, _ string) (admin.Secrets, error) {
 	before, err := d.Secrets(ctx)
 	if err != nil {
@@ -84,14 +85,15 @@ func (d *daemon) awaitSecretInUse(ctx context.Context, secretID string) error {
 	})
 }
 
-// revocationBlocker says what would break if only the secret id were valid, or returns "".
-func (d *daemon) revocationBlocker(others clustersecret.Peers, id string) string {
+// revocationBlocker says what would break if all cluster secrets except secretID were revoked. It returns "" if nothing
+// would.
+func (d *daemon) revocationBlocker(others clustersecret.Peers, secretID string) string {
 	isDown := func(p clustersecret.Peer) bool { return p.ValidSecrets() == nil }
-	dataNodesLacking := others.NamesWhere(func(p clustersecret.Peer) bool { return !p.Arbiter && p.Lacks(id) })
+	dataNodesLacking := others.NamesWhere(func(p clustersecret.Peer) bool { return !p.Arbiter && p.Lacks(secretID) })
 	down := others.NamesWhere(isDown)
 
 	// Unlike a data node, an arbiter does not get the new secret from a shared file, so it is easily forgotten.
-	arbitersLacking := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Arbiter && p.Lacks(id) })
+	arbitersLacking := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Arbiter && p.Lacks(secretID) })
 	arbitersDown := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Arbiter && isDown(p) })
 
 	lease := d.raft.State().ActiveLease()
@@ -101,7 +103,7 @@ func (d *daemon) revocationBlocker(others clustersecret.Peers, id string) string
 		return "the new secret is not valid on " + strings.Join(dataNodesLacking, ", ") + ": add it to each of them, and upgrade any that runs an older release"
 	case len(arbitersLacking) > 0:
 		return "the arbiter " + arbitersLacking[0] + " has no credential for the new secret and would lose its vote: " + clustersecret.CredentialHint(arbitersLacking[0])
-	case !others.QuorumAccepts(id):
+	case !others.QuorumAccepts(secretID):
 		return "quorum is required: start " + strings.Join(down, ", ")
 	case len(arbitersDown) > 0:
 		return "the arbiter " + arbitersDown[0] + " does not respond and may have no credential for the new secret: " + clustersecret.CredentialHint(arbitersDown[0]) + ", then start it"

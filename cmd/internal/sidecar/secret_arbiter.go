@@ -15,8 +15,9 @@ func (a *Arbiter) buildSecret() error {
 	return nil
 }
 
-// runSecretSync takes part in rotations of the cluster secret until ctx is cancelled. It never replaces the gossip key.
-// Only data nodes can verify the key's MAC, which shows whether the key dates from a revoked secret.
+// runSecretSync takes part in rotations of the cluster secret until ctx is cancelled. Unlike a data node, an arbiter
+// never replaces the gossip key. It lacks the secret, so it cannot tell whether that key was created under a secret
+// that is now revoked.
 func (a *Arbiter) runSecretSync(ctx context.Context) error {
 	if a.secret == nil {
 		return nil

@@ -71,11 +71,12 @@ func (k *secretSync) runSync(ctx context.Context, hasWork func() bool, work func
 // lastFindings returns the problems with the cluster secret, according to the peers' last responses.
 func (k *secretSync) lastFindings() []admin.Finding { return k.keyring.Findings(*k.lastPeers.Load()) }
 
-// survey queries all nodes for `resilver secret`. status reports on this node, which is listed first.
-func (k *secretSync) survey(ctx context.Context, status func() model.Secrets) admin.Secrets {
+// survey asks all nodes which cluster secrets they have, for `resilver secret`. It gets this node's answer from
+// ownStatus, and lists that answer first.
+func (k *secretSync) survey(ctx context.Context, ownStatus func() model.Secrets) admin.Secrets {
 	k.keyring.Reload()
 	others := k.syncWithPeers(ctx)
-	own := status()
+	own := ownStatus()
 	node := k.member.cfg.Node
 	self := clustersecret.Peer{
 		Node:      node.Name,
@@ -128,9 +129,9 @@ func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
 	}
 }
 
-// queryPeers asks the other Raft members which cluster secrets they have. If there are no members yet, or one is down
-// and so may have a new address, it also asks the hosts in cluster.join directly. Gossip may not find those hosts,
-// because they and this node may use different gossip keys by now.
+// queryPeers asks the other Raft members which cluster secrets they have. It also asks the hosts in the configuration
+// key cluster.join if Raft has no members yet, or if a member is down. Such a member may have moved to a new address.
+// Gossip may not find it there, because it and this node may use different gossip keys by now.
 func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers) {
 	self := k.member
 	members := slices.DeleteFunc(self.knownNodes(), func(n admin.Member) bool { return !n.Joined })
@@ -163,6 +164,8 @@ func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers)
 	return peers
 }
 
+// queryAddresses asks the sidecars at the given addresses concurrently which cluster secrets they have. The results are
+// in the order of the addresses.
 func (k *secretSync) queryAddresses(ctx context.Context, addresses []string) []peer.SecretsResult {
 	ctx, cancel := context.WithTimeout(ctx, secretQueryTimeout)
 	defer cancel()

@@ -42,10 +42,10 @@ func (s *Sidecar) semiSyncObstacles(ctx context.Context, obs state.Observation) 
 	return obstacles
 }
 
-// gatherSemiSyncFacts returns what `resilver doctor` needs to check the semi-sync that resilver manages. If there is a
-// primary and such semi-sync is wanted, it asks every node for its status and for what prevents it. live holds the
-// nodes' current semi-sync states by name.
-func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, live map[string]doctor.LiveState) doctor.SemiSync {
+// gatherSemiSyncFacts returns the input for the checks of `resilver doctor` on semi-sync that resilver manages. If
+// there is a primary and resilver is to manage semi-sync, it asks every node for its semi-sync status and for any
+// obstacles to managing it. liveStates holds the nodes' current semi-sync states by node name.
+func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, liveStates map[string]doctor.LiveState) doctor.SemiSync {
 	cluster := s.raft.State()
 	facts := doctor.SemiSync{Mode: s.semiSyncMode(), Record: cluster.Primary.ManagedSemiSync()}
 	if cluster.Primary == nil || !facts.Wanted() {
@@ -58,12 +58,12 @@ func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, live map[string]docto
 	request := model.SemiSyncRequest{
 		ListObstacles: true,
 		Mode:          facts.Mode,
-		OldNames:      live[cluster.Primary.Node].SemiSync.OldNames(),
+		OldNames:      liveStates[cluster.Primary.Node].SemiSync.OldNames(),
 	}
 	if facts.Record != nil {
 		request.Mode = facts.Record.Mode
 	}
-	if _, known := live[cluster.Primary.Node]; !known {
+	if _, known := liveStates[cluster.Primary.Node]; !known {
 		request.OldNames = s.lastObservation().SemiSync.OldNames()
 	}
 	facts.Nodes = s.role.SemiSyncOfAll(ctx, request)

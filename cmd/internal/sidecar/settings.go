@@ -56,7 +56,8 @@ func settingValues(clusterWide map[string]consensus.Setting) map[string]string {
 	return values
 }
 
-// reload replaces the configuration file. The next call of current merges it with the cluster-wide settings.
+// reload stores a newly loaded configuration file in place of the previous one. The next call of s.current merges it
+// with the cluster-wide settings.
 func (s *settings) reload(file *config.Config) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,7 +66,8 @@ func (s *settings) reload(file *config.Config) {
 	s.effective = nil
 }
 
-// buildSettings starts to track the effective configuration, and keeps the donor's rate limit at donor.max_rate.
+// buildSettings starts to track the effective configuration. It also creates the rate limiter for clones that this node
+// sends as a donor, which follows the configuration key donor.max_rate.
 func (s *Sidecar) buildSettings() error {
 	s.donorRate = rate.NewLimiter(rate.Inf, 1<<20)
 	s.trackSettings(func(cfg *config.Config) { s.donorRate.SetLimit(rateLimitOf(cfg.Donor.MaxRate)) })
@@ -105,7 +107,7 @@ func (s *settings) localConfig() *config.Config {
 // effective configuration.
 type drillSchedule func() *config.Config
 
-// Next returns the time of the first drill after the given time, or zero if no drills are scheduled.
+// Next returns the time of the first scheduled drill (test rebuild) after the given time, or zero if none is scheduled.
 func (currentConfig drillSchedule) Next(after time.Time) time.Time {
 	schedule, err := currentConfig().Policy.DrillSchedule()
 	if err != nil || schedule == nil { // package config has already rejected an invalid schedule
@@ -179,7 +181,8 @@ func digestSecretFiles(cfg *config.Config) [sha256.Size]byte {
 	return sha256.Sum256(contents)
 }
 
-// errorRemedies converts policy.errors to a map from MySQL error number to recovery action.
+// errorRemedies converts the value of the configuration key policy.errors to a map from MySQL error number to recovery
+// action.
 func errorRemedies(configured map[string]string) map[int]state.Remedy {
 	remedies := map[int]state.Remedy{}
 	for number, remedy := range configured {

@@ -170,9 +170,9 @@ func (s *member) Configure(ctx context.Context, req admin.ConfigRequest, by stri
 	return result, nil // a timeout is not an error, because the result shows which nodes are outdated
 }
 
-// explainConfigureError returns the error to show to an operator whose change of cluster-wide settings Raft did not
-// commit. While nodes await an upgrade, err becomes a refusal. If observe mode could not be set for lack of a quorum,
-// the error says how to set it on a single node.
+// explainConfigureError returns the error to show to an operator when Raft did not commit a change of cluster-wide
+// settings. If some nodes still need an upgrade of resilver, it reports err as a refusal. If observe mode could not be
+// set for lack of a quorum, it adds how to set that mode on a single node.
 func (s *member) explainConfigureError(err error, req admin.ConfigRequest) error {
 	if len(s.raft.State().AwaitingUpgrade) > 0 {
 		return refusedError(err.Error())
@@ -186,16 +186,16 @@ func (s *member) explainConfigureError(err error, req admin.ConfigRequest) error
 	return err
 }
 
-// normalizeSettings returns a copy of set, which maps configuration keys to new values, with each value in a spelling
-// that older releases can parse. A nil value, which unsets its key, is kept.
-func normalizeSettings(set map[string]*string) (map[string]*string, error) {
-	out := maps.Clone(set)
-	for _, path := range slices.Sorted(maps.Keys(set)) {
-		if set[path] == nil {
+// normalizeSettings returns a copy of changes in which each value is spelled so that older releases can parse it. The
+// map holds new values by configuration key. A nil value unsets its key, and is kept.
+func normalizeSettings(changes map[string]*string) (map[string]*string, error) {
+	out := maps.Clone(changes)
+	for _, path := range slices.Sorted(maps.Keys(changes)) {
+		if changes[path] == nil {
 			continue
 		}
 
-		value, err := config.NormalizeShared(path, *set[path])
+		value, err := config.NormalizeShared(path, *changes[path])
 		if err != nil {
 			return nil, err
 		}

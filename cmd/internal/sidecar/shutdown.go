@@ -16,17 +16,17 @@ import (
 // This file implements policy.switchover_on_shutdown: first the sidecar's side, then the side of the process that
 // stops mysqld.
 
-// PrepareShutdown prepares the cluster for a stop of the local mysqld, by a switchover if policy.switchover_on_shutdown
-// asks for one, and returns when mysqld may be stopped. Its callers are `resilver fence --before-stop` and the
-// processes that supervise mysqld.
+// PrepareShutdown prepares the cluster for a stop of the local mysqld, and returns when mysqld may be stopped. If the
+// configuration key policy.switchover_on_shutdown is set, a primary first switches over to a replica. The callers are
+// `resilver fence --before-stop` and the processes that supervise mysqld.
 func (d *daemon) PrepareShutdown(ctx context.Context) (model.ShutdownResult, error) {
 	return d.prepareShutdown(ctx), nil
 }
 
-// prepareShutdown prepares the cluster for a stop of the local mysqld: with policy.switchover_on_shutdown, a primary
-// switches over to a replica. It returns when mysqld may be stopped, after role.ShutdownTimeout at the latest. When the
-// host shuts down, both mysqld's systemd unit and the stopping sidecar call it; concurrent calls share one run and its
-// result.
+// prepareShutdown prepares the cluster for a stop of the local mysqld. If the configuration key
+// policy.switchover_on_shutdown is set, a primary switches over to a replica. prepareShutdown returns when mysqld may
+// be stopped, after role.ShutdownTimeout at the latest. Concurrent calls share one run and its result. They occur when
+// the host shuts down, because both mysqld's systemd unit and the stopping sidecar then call it.
 func (s *Sidecar) prepareShutdown(ctx context.Context) model.ShutdownResult {
 	ctx, cancel := context.WithTimeout(ctx, role.ShutdownTimeout)
 	defer cancel()
@@ -58,10 +58,10 @@ func (s *Sidecar) switchesOverOnShutdown() bool {
 // all its units. The sidecar keeps serving mysqld's unit meanwhile.
 const hostStateTimeout = 30 * time.Second
 
-// prepareHostShutdown runs when the sidecar is told to stop. If the whole host is shutting down and
-// policy.switchover_on_shutdown applies, it runs the switchover first, and so delays the sidecar's exit. That is needed
-// because systemd stops the sidecar and mysqld in no particular order. Ordering the two units would also make mysqld's
-// start wait for the sidecar.
+// prepareHostShutdown runs a switchover before the sidecar exits, if the whole host is shutting down and the
+// configuration key policy.switchover_on_shutdown applies. It is called when the sidecar is told to stop. The sidecar
+// must do this itself, because systemd stops the sidecar and mysqld in no particular order. A systemd ordering between
+// their units is no solution: it would also make mysqld's start wait for the sidecar.
 func (s *Sidecar) prepareHostShutdown(ctx context.Context) {
 	if _, systemd := s.service.(*service.Systemd); !systemd || !s.switchesOverOnShutdown() {
 		return

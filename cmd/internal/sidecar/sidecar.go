@@ -161,7 +161,7 @@ type Sidecar struct {
 	readiness            atomic.Pointer[state.Readiness] // nil unless this node is the primary
 	demoted              atomic.Pointer[demotedServer]   // see rememberIfDemoted
 	promotionAdviceCache ttlCache[role.Advice]           // see IneligibleReason
-	expiringCertsCache   ttlCache[string]                // see expiringCertificates
+	expiringCertsCache   ttlCache[string]                // see nodesWithExpiringCertificates
 }
 
 // Process is what `resilver run` runs: a [Sidecar] or an [Arbiter].

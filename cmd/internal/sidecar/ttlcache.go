@@ -27,7 +27,7 @@ func (c *ttlCache[T]) get(ctx context.Context, load func(context.Context) T) T {
 	return c.getForKey(ctx, "", load)
 }
 
-// getForKey is like get, but also calls load if key differs from that of the cached value.
+// getForKey returns the cached value. It first calls load if the value has expired, or was loaded for a different key.
 func (c *ttlCache[T]) getForKey(ctx context.Context, key string, load func(context.Context) T) T {
 	c.mu.Lock()
 	defer c.mu.Unlock()

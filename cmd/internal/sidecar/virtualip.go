@@ -14,9 +14,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// buildVirtualIP builds the manager of node.virtual_ip, if that is set. If the setting has changed or was removed, it
-// first removes the former address from this host. Nothing else would remove that address when another node becomes the
-// primary.
+// buildVirtualIP builds the manager of the virtual IP, if the configuration key node.virtual_ip is set. If that key has
+// changed or was removed, it first removes the former address from this host. Nothing else would remove that address
+// when another node becomes the primary.
 func (s *Sidecar) buildVirtualIP() error {
 	configured, isSet := s.cfg.VirtualIP()
 	if saved := loadState[string](s, virtualIPFile); saved != configured.String() {
@@ -39,18 +39,19 @@ func (s *Sidecar) buildVirtualIP() error {
 	return nil
 }
 
-// removeFormerVirtualIP removes the address in saved, the previous value of node.virtual_ip, from this host. It does
-// nothing if saved holds no address, or the one that is still configured.
-func removeFormerVirtualIP(saved string, configured config.VirtualIP) error {
-	former, err := config.ParseVirtualIP(saved)
+// removeFormerVirtualIP removes a formerly configured virtual IP from this host. formerSetting is the previous value of
+// the configuration key node.virtual_ip. It does nothing if that value holds no address, or holds the address that is
+// still configured.
+func removeFormerVirtualIP(formerSetting string, configured config.VirtualIP) error {
+	former, err := config.ParseVirtualIP(formerSetting)
 	if err != nil || former == configured {
 		return nil //nolint:nilerr // none was saved
 	}
 	return vip.Host{VirtualIP: former}.Remove()
 }
 
-// virtualIPRole tells the virtual IP manager whether this node is the writable primary. A mysqld that does not respond
-// counts as unknown, unless its process has exited.
+// virtualIPRole tells the virtual IP manager whether this node is the writable primary. If mysqld does not respond, the
+// answer is "not known". But it is "no" if this node has the virtual IP and the mysqld process has exited.
 func (s *Sidecar) virtualIPRole() vip.Role {
 	serving := s.loop.Serving()
 	role := vip.Role{WritablePrimary: serving.IsWritablePrimary(), ObservedAt: serving.Observation.At}
@@ -72,8 +73,8 @@ func (s *Sidecar) runVirtualIP(ctx context.Context) error {
 	return s.virtualIP.Run(ctx)
 }
 
-// virtualIPConditions says why this node does not, or could not, serve clients at the virtual IP. A replica reports
-// that too, so that an operator learns of it before a failover.
+// virtualIPConditions returns the problems that keep clients from reaching this node at the virtual IP. A replica
+// reports the problems that it would have as the primary, so that an operator learns of them before a failover.
 func (s *Sidecar) virtualIPConditions() []state.Condition {
 	if s.virtualIP == nil {
 		return nil
@@ -106,9 +107,10 @@ func (s *Sidecar) virtualIPConditions() []state.Condition {
 	return nil
 }
 
-// runStandbyVirtualIP runs in the standby fence process until ctx is cancelled. Whenever that process has taken over
-// the primary lease from a dead or frozen sidecar, it renews the virtual IP while the lease lasts, and otherwise
-// removes it. It never adds the address, because only the sidecar knows whether this node is the writable primary.
+// runStandbyVirtualIP manages the virtual IP in the standby fence process, until ctx is cancelled. That process takes
+// over the primary lease from a dead or frozen sidecar, and only then does this function act. It renews the address
+// while the lease lasts, and otherwise removes the address. It never adds the address, because only the sidecar knows
+// whether this node is the writable primary.
 func runStandbyVirtualIP(ctx context.Context, setting string, holder *fence.LeaseHolder, log *slog.Logger) {
 	configured, err := config.ParseVirtualIP(setting)
 	if err != nil {

@@ -15,7 +15,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildNotifier builds the webhook, if the node has one.
+// buildNotifier builds the webhook client, and the notifier that sends messages about the cluster through it. It does
+// nothing if no webhook is configured.
 func (s *member) buildNotifier() (err error) {
 	if s.cfg.Notify.WebhookFile == "" {
 		return nil
