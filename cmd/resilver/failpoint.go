@@ -46,8 +46,9 @@ func killSelf() {
 	select {} // block until the signal arrives
 }
 
-// waitForFile creates the marker path.reached, and blocks until the test creates path. If it cannot write the marker,
-// it returns immediately, because the test would never create path.
+// waitForFile pauses the sidecar at a point that a crash test has chosen. It creates the file path+".reached" to tell
+// the test, and blocks until the test creates the file at path. If it cannot create the first file, it returns
+// immediately, because the test would never create the second.
 func waitForFile(path string) {
 	if err := os.WriteFile(path+".reached", nil, 0o600); err != nil {
 		return

@@ -19,7 +19,7 @@ var version string
 
 func main() { os.Exit(run()) }
 
-// run runs the command on the command line, and returns the exit code. SIGINT or SIGTERM cancels the command.
+// run runs the resilver command given in os.Args, and returns the exit code. SIGINT or SIGTERM cancels the command.
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -24,8 +24,9 @@ type Bootstrap struct {
 }
 
 // ChangeReplicationPassword generates a new replication password for the bundles created from now on. [Cluster.Commit]
-// saves it. If an earlier [PasswordChange] is unfinished, no password is generated: some nodes may already use the one
-// that it saved. It returns an error if resilver does not manage the cluster's replication account.
+// saves it. If an earlier change was interrupted, the password of that change is kept instead, because some nodes may
+// already use it. ChangeReplicationPassword returns an error if resilver does not manage the cluster's replication
+// account.
 func (c *Cluster) ChangeReplicationPassword() error {
 	if c.Bootstrap == nil {
 		return fmt.Errorf("cluster %s was created without --primary, so resilver does not manage its replication account: "+
@@ -53,9 +54,10 @@ func ReplicationHosts(ctx context.Context, nodes []Node) ([]string, error) {
 	return slices.Compact(hosts), nil
 }
 
-// replicationHost returns the host part of the replication account for a node's IP address. For a private IPv4 address
-// it admits the surrounding /16 network, the usual size of a site or VPC, so that most nodes added later need no new
-// account. Any other address is admitted alone, because its neighbours may be untrusted.
+// replicationHost returns the host part, as in 'user'@'host', of the replication account for a node with this IP
+// address. For a private IPv4 address, it returns the surrounding /16 network. That is the usual size of a site or VPC,
+// so most nodes added later need no new account. Any other address is returned unchanged, because its neighbours may be
+// untrusted.
 func replicationHost(address string) string {
 	ip, err := netip.ParseAddr(address)
 	if err != nil || !ip.Is4() || !ip.IsPrivate() {

@@ -131,8 +131,9 @@ func Read(path string) (Bundle, error) {
 	return b, b.validate(path)
 }
 
-// validate refuses a bundle that lacks a required file or its node's address, or has a file name that would lead out of
-// [ConfigDir].
+// validate returns an error if the bundle lacks a required file or its node's address. It also refuses a file name that
+// has a directory part or starts with a dot, because all files must be installed directly in [ConfigDir]. path is used
+// only in the error message.
 func (b Bundle) validate(path string) error {
 	required := []string{ConfigFile, "ca.crt", b.Node + ".crt", b.Node + ".key", GossipKeyFile}
 	if b.Bootstrap != nil {

@@ -76,8 +76,9 @@ func (c *Cluster) Validate(ctx context.Context) error {
 	return c.checkRoles()
 }
 
-// Create generates the CA, gossip key and passwords in c.Dir, and keeps those that already exist, such as the keys of
-// `resilver certs init`. It saves the definition last, so an interrupted call can be repeated.
+// Create sets up the cluster's directory, c.Dir. It generates the CA, the gossip key and the passwords, but keeps those
+// that already exist, such as the keys of `resilver certs init`. It saves the cluster's nodes and settings last, so an
+// interrupted call can be repeated.
 func (c *Cluster) Create(ctx context.Context) error {
 	if err := c.Validate(ctx); err != nil {
 		return err
@@ -101,25 +102,25 @@ func (c *Cluster) Create(ctx context.Context) error {
 	return c.saveWithNodes(c.Nodes)
 }
 
-// Recreate rebuilds the lost directory of a running cluster. installed maps file names to their contents on one data
-// node. Recreate copies the gossip key and the passwords from installed, over any in c.Dir, and then calls
-// [Cluster.Create], which generates a CA if c.Dir has none. It marks a [CAReplacement] as pending, because the nodes do
-// not trust that CA yet.
-func (c *Cluster) Recreate(ctx context.Context, installed map[string]string) error {
+// Recreate recreates the lost CA directory of a running cluster in c.Dir. nodeFiles holds the contents of one data
+// node's configuration files, by name. Recreate copies the gossip key and the passwords from nodeFiles, and overwrites
+// any in c.Dir. It then calls [Cluster.Create], which generates a CA if c.Dir has none. The nodes do not trust that CA
+// yet, so Recreate marks a [CAReplacement] as pending.
+func (c *Cluster) Recreate(ctx context.Context, nodeFiles map[string]string) error {
 	secrets := []string{GossipKeyFile}
-	if installed[PasswordFile] != "" { // only MariaDB has one
+	if nodeFiles[PasswordFile] != "" { // only MariaDB has one
 		secrets = append(secrets, PasswordFile)
 	}
 	if c.Bootstrap != nil {
 		secrets = append(secrets, ReplicationFile)
 	}
 	for _, name := range secrets {
-		if installed[name] == "" {
+		if nodeFiles[name] == "" {
 			return fmt.Errorf("%s is missing", name)
 		}
 	}
 
-	// Write the installed secrets before Create, so that an interruption cannot leave a cluster with newly generated
+	// Write the node's secrets before Create, so that an interruption cannot leave a cluster with newly generated
 	// secrets that no node has.
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
@@ -128,7 +129,7 @@ func (c *Cluster) Recreate(ctx context.Context, installed map[string]string) err
 		return err
 	}
 	for _, name := range secrets {
-		if err := c.writeSecret(name, installed[name]); err != nil {
+		if err := c.writeSecret(name, nodeFiles[name]); err != nil {
 			return err
 		}
 	}
@@ -152,8 +153,9 @@ func (c *Cluster) Node(name string) (Node, bool) {
 	return c.Nodes[i], true
 }
 
-// Commit saves a changed virtual IP, node address, webhook or replication password in c.Dir. It also clears c.Draft, so
-// setup can no longer redefine the cluster. It must be called before the first bundle is installed.
+// Commit saves a changed virtual IP, node address, webhook or replication password in c.Dir. It must be called before
+// the first bundle is installed. It also clears c.Draft, the flag that lets setup define the cluster again while no
+// node is installed.
 func (c *Cluster) Commit() error {
 	if err := c.saveWebhook(); err != nil {
 		return err
@@ -193,16 +195,17 @@ func Open(dir string) (*Cluster, error) {
 	return c, nil
 }
 
-// Add adds nodes and saves the definition. It refuses a name or an address that another node already has.
+// Add adds nodes to the cluster, and saves the node list in c.Dir. It refuses a name or an address that another node
+// already has.
 func (c *Cluster) Add(ctx context.Context, nodes ...Node) error {
-	all, err := c.checkedNodesWith(ctx, nodes)
+	all, err := c.validateAndAppendNodes(ctx, nodes)
 	if err != nil {
 		return err
 	}
 	return c.saveWithNodes(all)
 }
 
-// saveWithNodes replaces the cluster's nodes, and writes the whole definition to nodesFile.
+// saveWithNodes sets c.Nodes, and then saves the cluster's nodes and settings as YAML in c.Dir.
 func (c *Cluster) saveWithNodes(nodes []Node) error {
 	c.Nodes = nodes
 	text, err := yaml.Marshal(c)
@@ -212,13 +215,14 @@ func (c *Cluster) saveWithNodes(nodes []Node) error {
 	return renameio.WriteFile(filepath.Join(c.Dir, nodesFile), text, 0o600)
 }
 
-// SetFailover sets policy.failover for the bundles created from now on, and saves the definition.
+// SetFailover sets the configuration key policy.failover for the bundles created from now on, and saves that choice in
+// c.Dir.
 func (c *Cluster) SetFailover(failover string) error {
 	c.Failover = failover
 	return c.saveWithNodes(c.Nodes)
 }
 
-// Remove omits a node from the bundles created from now on, and saves the definition.
+// Remove deletes a node from the cluster's node list in c.Dir, so that future bundles omit it.
 func (c *Cluster) Remove(name string) error {
 	if c.Bootstrap != nil && c.Bootstrap.Primary == name {
 		c.Bootstrap.Primary = "" // a later node of this name is an ordinary replica
@@ -227,9 +231,9 @@ func (c *Cluster) Remove(name string) error {
 	return c.saveWithNodes(remaining)
 }
 
-// UpdateAddresses gives each of the named nodes its new address, and skips those whose Address is empty. It reports
-// whether one of them has a new address, from this call or from an interrupted setup. All nodes of the cluster then
-// need a new bundle. [Cluster.Commit] saves the change.
+// UpdateAddresses changes the addresses of existing nodes to those in nodes. It skips an entry whose Address is empty.
+// moved is true if an address has changed, or if an interrupted setup had already begun the same change. All nodes of
+// the cluster then need a new bundle. [Cluster.Commit] saves the change.
 func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool, err error) {
 	all := slices.Clone(c.Nodes)
 	for _, node := range nodes {
@@ -260,8 +264,8 @@ func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool
 	return true, nil
 }
 
-// FinishMove completes a change of node addresses: it clears c.Moving and saves the definition. Call it once every node
-// has a bundle with the new addresses.
+// FinishMove records in c.Dir that a change of node addresses is complete. Call it once every node has a bundle with
+// the new addresses.
 func (c *Cluster) FinishMove() error {
 	if len(c.Moving) == 0 {
 		return nil
@@ -273,19 +277,21 @@ func (c *Cluster) FinishMove() error {
 // Moved returns the nodes to which [Cluster.UpdateAddresses] has given a new address.
 func (c *Cluster) Moved() []string { return c.moved }
 
-// validateNodes returns an error if the list has an invalid name, an unresolvable address, a duplicate name or address,
-// or the cluster's virtual IP. It ignores the nodes that the cluster has now.
+// validateNodes returns an error if one of the given nodes has an invalid name, an unresolvable address, or the
+// cluster's virtual IP as its address. It also refuses two nodes with the same name or address. It does not compare
+// them with c.Nodes.
 func (c *Cluster) validateNodes(ctx context.Context, nodes []Node) error {
 	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
-	_, err := empty.checkedNodesWith(ctx, nodes)
+	_, err := empty.validateAndAppendNodes(ctx, nodes)
 	return err
 }
 
-// checkedNodesWith returns the cluster's nodes followed by added, without changing the cluster. It refuses an invalid
-// name, an unresolvable address, a duplicate name or address, and an address that is the virtual IP.
-func (c *Cluster) checkedNodesWith(ctx context.Context, added []Node) ([]Node, error) {
+// validateAndAppendNodes returns a new list of the cluster's nodes with newNodes appended. It does not change the
+// cluster. It refuses an invalid name, an unresolvable address, a duplicate name or address, and an address that is the
+// virtual IP.
+func (c *Cluster) validateAndAppendNodes(ctx context.Context, newNodes []Node) ([]Node, error) {
 	all := slices.Clone(c.Nodes)
-	for _, node := range added {
+	for _, node := range newNodes {
 		if err := peer.CheckName("node", node.Name); err != nil {
 			return nil, err
 		}

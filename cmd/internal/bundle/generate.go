@@ -18,7 +18,8 @@ import (
 // certValidity is the lifetime of a node's certificate.
 const certValidity = 5 * 365 * 24 * time.Hour
 
-// Bundle creates the named node's bundle, with a new certificate.
+// Bundle creates the installation bundle of the named node. The bundle holds all that the node needs to join the
+// cluster: its configuration, a new certificate, and the keys and passwords.
 func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 	b := Bundle{
 		Format:  c.bundleFormat(),
@@ -76,9 +77,9 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 	return b, err
 }
 
-// bundleFormat returns the oldest format that can express the cluster's bundles. It ignores the webhook, for which
-// addWebhook raises the format. An arbiter raises the format of all bundles, because the data nodes also need a binary
-// that supports arbiters.
+// bundleFormat returns the lowest version of the bundle file format that supports the features that the cluster uses.
+// It ignores the webhook, for which [Cluster.addWebhook] raises the version later. An arbiter raises the version of all
+// bundles, because the data nodes also need a binary that supports arbiters.
 func (c *Cluster) bundleFormat() int {
 	if c.hasVirtualIP() {
 		return formatVirtualIP

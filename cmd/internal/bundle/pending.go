@@ -17,18 +17,21 @@ const (
 	CAReplacement  ResumableChange = "replace-ca.pending"
 )
 
-// IsPending reports whether setup has begun the password change or CA replacement p, and has not finished it.
-func (c *Cluster) IsPending(p ResumableChange) bool {
-	_, err := os.Lstat(filepath.Join(c.Dir, string(p)))
+// IsPending reports whether setup has begun the given change and has not finished it. The change is a new replication
+// password or a CA replacement.
+func (c *Cluster) IsPending(change ResumableChange) bool {
+	_, err := os.Lstat(filepath.Join(c.Dir, string(change)))
 	return err == nil
 }
 
-// markPending records that the password change or CA replacement p has begun, by creating its marker file.
-func (c *Cluster) markPending(p ResumableChange) error { return c.writeSecret(string(p), "") }
+// markPending records that a change of the replication password or a CA replacement has begun. It creates the change's
+// marker file.
+func (c *Cluster) markPending(change ResumableChange) error { return c.writeSecret(string(change), "") }
 
-// Finish records that the password change or CA replacement p is complete, by deleting its marker file.
-func (c *Cluster) Finish(p ResumableChange) error {
-	err := os.Remove(filepath.Join(c.Dir, string(p)))
+// Finish records that a change of the replication password or a CA replacement is complete. It deletes the change's
+// marker file.
+func (c *Cluster) Finish(change ResumableChange) error {
+	err := os.Remove(filepath.Join(c.Dir, string(change)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -16,22 +16,24 @@ type Trust struct {
 	Certificate string // the node's own certificate
 }
 
-// Trust returns the CAs and the certificate that the node has after the bundle is installed.
+// Trust returns the two things in the bundle that decide which nodes can connect to its node: the trusted CAs and the
+// node's own certificate.
 func (b Bundle) Trust() Trust {
 	return Trust{CAs: b.Files[peer.CACertFile], Certificate: b.Files[b.Node+".crt"]}
 }
 
-// Accepts reports whether one of t's CAs has signed the other's certificate. It ignores expiry, because expired
-// certificates must be renewable.
+// Accepts reports whether a node with the CAs in t would accept the certificate in other, which one of those CAs must
+// have signed. It ignores expiry, so that a node with an expired certificate can still get a new one.
 func (t Trust) Accepts(other Trust) bool {
 	chain := parseCertificates(other.Certificate)
 	signed := func(ca *x509.Certificate) bool { return chain[0].CheckSignatureFrom(ca) == nil }
 	return len(chain) > 0 && slices.ContainsFunc(parseCertificates(t.CAs), signed)
 }
 
-// CheckTrust returns an error if installing the bundle would disconnect the node from its cluster. installed holds the
-// node's current certificate and CAs. The other nodes are assumed to trust the same CAs, and to have certificates from
-// the same CA. If the node has no readable CA, it has no connection to lose, so any bundle is accepted.
+// CheckTrust returns an error if installing the bundle would disconnect the node from its cluster. The parameter
+// installed holds the node's current certificate and CAs. It also stands in for the other nodes, which are assumed to
+// trust the same CAs and to have certificates from the same CA. If the node has no readable CA, it has no connection to
+// lose, so any bundle is accepted.
 func (b Bundle) CheckTrust(installed Trust) error {
 	current := parseCertificates(installed.CAs)
 	next := b.Trust()
@@ -57,10 +59,11 @@ func (b Bundle) CheckTrust(installed Trust) error {
 	return nil
 }
 
-// MergeCAs returns the PEM text cas, followed by each certificate in the PEM text more that cas does not contain yet.
-func MergeCAs(cas, more string) string {
+// MergeCAs appends to cas each certificate of additionalCAs that cas does not contain yet. Both arguments and the
+// result are PEM text.
+func MergeCAs(cas, additionalCAs string) string {
 	known := parseCertificates(cas)
-	for _, ca := range parseCertificates(more) {
+	for _, ca := range parseCertificates(additionalCAs) {
 		if containsCA(known, ca) {
 			continue
 		}

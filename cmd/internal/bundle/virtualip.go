@@ -13,14 +13,14 @@ import (
 // leaves alone a key that an operator has added.
 const NoVirtualIP = "none"
 
-// SetVirtualIP sets the virtual IP of the bundles created from now on to an address or [NoVirtualIP]. Only
-// [Cluster.Commit] saves it, so an address that the inspection of the nodes rejects is not remembered.
+// SetVirtualIP sets the virtual IP for the bundles created from now on. value is an address, or [NoVirtualIP] to remove
+// it. The value is not saved until [Cluster.Commit], so it is forgotten if setup rejects it when it checks the nodes.
 func (c *Cluster) SetVirtualIP(value string) {
 	c.unsaved = c.unsaved || value != c.VirtualIP
 	c.VirtualIP = value
 }
 
-// hasVirtualIP reports whether the data nodes get node.virtual_ip.
+// hasVirtualIP reports whether the cluster has a virtual IP for its primary.
 func (c *Cluster) hasVirtualIP() bool {
 	return c.VirtualIP != "" && c.VirtualIP != NoVirtualIP
 }

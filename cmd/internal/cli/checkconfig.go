@@ -31,8 +31,9 @@ type checkConfigOutput struct {
 	Warnings config.Problems `json:"warnings"`
 }
 
-// loadAndCheckConfig loads a configuration file with the checks that the sidecar runs at startup, and validates the
-// certificates that it names. The error also includes the problems that extraChecks find. Warnings are not errors.
+// loadAndCheckConfig loads a configuration file, and runs the sidecar's startup checks and extraChecks on it. It also
+// validates the certificates that the file names. err lists the problems that any of these checks find. A certificate
+// file that cannot be read for the check is only a warning.
 func loadAndCheckConfig(file string, extraChecks ...config.Check) (cfg *config.Config, warnings config.Problems, err error) {
 	var unreadable config.Problems
 	certificateCheck := func(cfg *config.Config) (problems config.Problems) {

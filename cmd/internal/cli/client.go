@@ -21,8 +21,9 @@ const (
 	planTimeout    = 4 * time.Minute // for requests that run the safety checks, such as a plan or a rebuild
 )
 
-// withClient connects to the sidecar's admin socket, and calls call with a context that expires after timeout.
-func (a *app) withClient(c *cobra.Command, timeout time.Duration, call func(*admin.Client, context.Context) error) error {
+// withClient connects to the sidecar's admin socket, and runs request with the client and a context that expires after
+// timeout.
+func (a *app) withClient(c *cobra.Command, timeout time.Duration, request func(*admin.Client, context.Context) error) error {
 	client, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
@@ -30,7 +31,7 @@ func (a *app) withClient(c *cobra.Command, timeout time.Duration, call func(*adm
 
 	ctx, cancel := context.WithTimeout(c.Context(), timeout)
 	defer cancel()
-	return call(client, ctx)
+	return request(client, ctx)
 }
 
 // fetchAndPrint sends a GET request for route to the sidecar's admin API. With -o json, it prints the response as

@@ -168,10 +168,10 @@ func settingResultText(settings admin.Config, path string, requested *string) st
 	return text
 }
 
-// expectedSettingValue returns the value that all nodes should have for the setting at path after a change. If a node
-// reports a cluster-wide value, that is the result, because the operator may have spelled the same value differently.
-// Otherwise the result is *requested. If the key was unset (requested is nil), it is the value on the first node whose
-// settings are known.
+// expectedSettingValue returns the value that all nodes should have for the configuration key at path, after `resilver
+// config set` or `unset`. requested is the operator's value, or nil for unset. A cluster-wide value that a node reports
+// takes precedence, because it is in canonical spelling and the operator's may not be. Without one, the result is the
+// operator's value. After unset, it is the value on the first node whose settings are known.
 func expectedSettingValue(settings admin.Config, path string, requested *string) string {
 	value := ""
 	if requested != nil {
@@ -190,7 +190,8 @@ func expectedSettingValue(settings admin.Config, path string, requested *string)
 	return value
 }
 
-// healingBlockedText explains why a node stays in observe mode although policy.mode is heal.
+// healingBlockedText explains why a node only observes and does not heal, although the configuration key policy.mode is
+// "heal".
 func healingBlockedText(node admin.NodeConfig) string {
 	return fmt.Sprintf("%[1]s starts healing once `resilver doctor` on %[1]s finds no blocking problem: %[2]s",
 		node.Name, node.ObserveReason)
@@ -208,7 +209,7 @@ func (a *app) modeCommand() *cobra.Command {
 	}
 }
 
-// setMode sets policy.mode cluster-wide, and prints which nodes cannot start healing yet.
+// setMode sets the configuration key policy.mode on all nodes, and prints which nodes cannot start healing yet.
 func (a *app) setMode(c *cobra.Command, mode string) error {
 	if mode != config.ModeHeal && mode != config.ModeObserve {
 		return &usageError{fmt.Errorf("unknown mode %q: use %s or %s", mode, config.ModeHeal, config.ModeObserve)}
@@ -236,8 +237,9 @@ func (a *app) setMode(c *cobra.Command, mode string) error {
 // healingCheckTimeout is how long `resilver mode` waits for the nodes to check whether they can heal.
 const healingCheckTimeout = 15 * time.Second
 
-// awaitHealingChecks polls the sidecar until every node has checked whether it can heal, or until healingCheckTimeout
-// has passed. It returns the latest settings that it has received.
+// awaitHealingChecks waits until every node has finished its first run of the `resilver doctor` checks, which decide
+// whether it may start healing. It polls the sidecar for up to healingCheckTimeout, and returns the latest settings
+// that it has received.
 func awaitHealingChecks(ctx context.Context, client *admin.Client, settings admin.Config) admin.Config {
 	_ = retry.Until(ctx, healingCheckTimeout, healingCheckTimeout/30, func() (bool, error) {
 		if !slices.ContainsFunc(settings.Nodes, func(n admin.NodeConfig) bool { return n.Checking }) {

@@ -40,7 +40,8 @@ func (a *app) runContainerInit(ctx context.Context, command []string, stopTimeou
 		return fmt.Errorf("locate the resilver binary: %w", err)
 	}
 
-	// Provisioning prints nothing here, because a refusal is logged once and the sidecar logs the steps.
+	// The clone that turns an empty server into a replica prints no progress here. The sidecar logs its steps, and a
+	// refusal by a safety check is logged once.
 	quiet := *a
 	quiet.output = "json"
 	quiet.Stderr = io.Discard

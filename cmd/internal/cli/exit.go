@@ -71,7 +71,8 @@ func (a *app) printError(err error) {
 }
 
 // errorLines splits an error into one line for each configuration problem or joined error that it contains. Any other
-// error is returned as a single element, even if it has line breaks, because those come from untrusted text.
+// error becomes a single element. It is not split at its line breaks, because a line break in such an error comes from
+// untrusted text.
 func errorLines(err error) []string {
 	var problems config.Problems
 	var joined interface{ Unwrap() []error }

@@ -50,7 +50,7 @@ func (a *app) grantsCommand() *cobra.Command {
 					return &usageError{hintIfNotExist(err, "specify an existing file with --config FILE, or omit the flag to use the defaults")}
 				}
 			}
-			if err := a.completeAccounts(&accounts, passwordFile, releaseSeries); err != nil {
+			if err := a.applyGrantsFlags(&accounts, passwordFile, releaseSeries); err != nil {
 				return err
 			}
 			return a.printGrants(cfg, accounts, roles)
@@ -75,9 +75,9 @@ func (a *app) grantsCommand() *cobra.Command {
 	return c
 }
 
-// completeAccounts fills in the password from --password-file, the server version from --series, and the default for
-// --os-user.
-func (a *app) completeAccounts(accounts *install.Accounts, passwordFile, releaseSeries string) error {
+// applyGrantsFlags sets the fields of accounts that `resilver grants` derives from its flags: the password from
+// --password-file, the server version from --series, and the default for --os-user.
+func (a *app) applyGrantsFlags(accounts *install.Accounts, passwordFile, releaseSeries string) error {
 	if passwordFile != "" {
 		password, err := readPasswordFile(a.Stderr, passwordFile)
 		if err != nil {

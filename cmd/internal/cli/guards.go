@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// printFailedGuards prints a line for each safety check that did not pass with its fix below it, in the format of
-// doctor.
+// printFailedGuards prints each safety check that did not pass. The check's fix follows on the next line, as in the
+// output of `resilver doctor`.
 func printFailedGuards(w io.Writer, guards []model.Guard) {
 	for _, guard := range model.Failing(guards) {
 		reason := guard.Reason

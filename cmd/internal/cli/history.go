@@ -93,7 +93,7 @@ func printHistory(w io.Writer, records []model.Record) {
 
 // printRecord prints one history entry in full: its fields, the duration of each step, and the safety checks.
 func printRecord(w io.Writer, record model.Record) {
-	printTable(w, slices.Concat(recordSummaryRows(record), failoverRows(record.Failover), recordDataRows(record)))
+	printTable(w, slices.Concat(historySummaryRows(record), failoverRows(record.Failover), historyDataRows(record)))
 
 	if len(record.Steps) > 0 {
 		rows := [][]string{{"STEP", "TOOK"}}
@@ -110,8 +110,8 @@ func printRecord(w io.Writer, record model.Record) {
 	}
 }
 
-// recordSummaryRows returns the label and value of each field that all history entries have.
-func recordSummaryRows(record model.Record) [][]string {
+// historySummaryRows returns the label and value of each field that all history entries have.
+func historySummaryRows(record model.Record) [][]string {
 	cause := orDash(record.Cause.Message())
 	if record.Cause.Reason != "" {
 		mainCondition := record.Cause.State().MainCondition()
@@ -163,8 +163,9 @@ func failoverRows(failover *model.FailoverSummary) [][]string {
 	return rows
 }
 
-// recordDataRows returns the table rows that show what an operation has archived, repaired, lost, kept and verified.
-func recordDataRows(record model.Record) [][]string {
+// historyDataRows returns the table rows that show what the operation in a history entry has archived, repaired, lost,
+// kept and verified.
+func historyDataRows(record model.Record) [][]string {
 	var rows [][]string
 	addRow := func(label, value string) { rows = append(rows, []string{label, value}) }
 
@@ -207,7 +208,7 @@ func recordDataRows(record model.Record) [][]string {
 
 // triggerText returns what started the operation in a history entry, for the TRIGGER column.
 func triggerText(r model.Record) string {
-	if r.Provisioning { // whether an operator or a container's first start has triggered it
+	if r.Provisioning { // an empty server became a replica, on an operator's command or at a container's first start
 		return "provision"
 	}
 	return orDash(r.Trigger)

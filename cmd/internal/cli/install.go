@@ -145,9 +145,9 @@ type installOutput struct {
 // planFunc receives a plan with its server, which may be nil. The plan may be applied only if problems is nil.
 type planFunc func(plan *install.Plan, server *install.Server, problems error) error
 
-// withPlan inspects this host and its mysqld, plans the installation, and passes the plan to use. It requires root. It
-// holds the installation lock until use returns, so no other installation can run meanwhile.
-func (a *app) withPlan(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags, use planFunc) error {
+// withPlan inspects this host and its mysqld, plans the installation, and calls usePlan with the result. It requires
+// root. It holds the installation lock until usePlan returns, so no other installation can run meanwhile.
+func (a *app) withPlan(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags, usePlan planFunc) error {
 	if os.Geteuid() != 0 {
 		return errRootRequired
 	}
@@ -177,11 +177,11 @@ func (a *app) withPlan(ctx context.Context, nodeBundle *bundle.Bundle, flags ins
 	}
 
 	plan, problems := install.Prepare(ctx, opts)
-	return use(plan, opts.Server, problems)
+	return usePlan(plan, opts.Server, problems)
 }
 
-// installOptions converts the flags of install to install.Options. It adds the interactive prompts unless this is a dry
-// run, an inspection or a run with -o json.
+// installOptions converts the flags of `resilver install` to install.Options. It adds the interactive prompts, except
+// with --dry-run, --inspect or -o json.
 func (a *app) installOptions(nodeBundle *bundle.Bundle, flags installFlags) (install.Options, error) {
 	opts := install.Options{
 		Machine:   install.Machine{Run: install.Run},
@@ -310,8 +310,9 @@ func (a *app) runDoctorAfterInstall(ctx context.Context, socket string) error {
 	return err
 }
 
-// connectAsRoot logs in to mysqld as root, and sets opts.Server. If no password file was given and mysqld denies the
-// login, it sets opts.LoginErr instead of returning the error.
+// connectAsRoot logs in to mysqld as root, and sets opts.Server. A denied login is not an error if no password file was
+// given, because some installations need no login. connectAsRoot then stores the denial in opts.LoginErr, and returns
+// nil.
 func connectAsRoot(ctx context.Context, opts *install.Options, passwordFile string) error {
 	password, prompt, err := rootPasswordSource(passwordFile)
 	if err != nil {

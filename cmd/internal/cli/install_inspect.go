@@ -29,7 +29,8 @@ type inspection struct {
 	failed bool // setup could not run the inspection
 }
 
-// printInspection prints what an installation would do, and every reason why it would fail. It changes nothing.
+// printInspection runs `resilver install --inspect`. It prints as JSON what an installation on this host would do, and
+// every reason why it would fail. It changes nothing.
 func (a *app) printInspection(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags) error {
 	if nodeBundle == nil {
 		return &usageError{errors.New("--inspect requires a bundle")}

@@ -69,8 +69,8 @@ func printLease(w io.Writer, raft admin.Lease) {
 	}
 }
 
-// rebuildLeaseText describes which node holds the rebuild lease, and for which operation. It returns "" if no lease is
-// known and there is no Raft leader to confirm that the lease is free.
+// rebuildLeaseText describes which node holds the cluster's rebuild lease, and for which operation. It returns "" if
+// this node knows of no holder but has no Raft leader, because it then cannot confirm that the lease is free.
 func rebuildLeaseText(status admin.Status) string {
 	lease := status.Lease
 	switch {
@@ -113,8 +113,8 @@ func repairLeaseText(l *model.LeaseInfo) string {
 	return fmt.Sprintf("%s repairs rows, token %d", l.Holder, l.Token)
 }
 
-// unknownLeaseText returns the text for a rebuild lease whose holder is unknown: the last lease that this node knew of
-// expired at since, and the node has no newer information.
-func unknownLeaseText(since state.Stamp) string {
-	return "unknown since " + since.String() + ", when the last known lease expired"
+// unknownLeaseText says that this node does not know who holds the rebuild lease. The last lease that it knew of has
+// expired at expiredAt, and it has no newer information.
+func unknownLeaseText(expiredAt state.Stamp) string {
+	return "unknown since " + expiredAt.String() + ", when the last known lease expired"
 }

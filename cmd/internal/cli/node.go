@@ -56,7 +56,7 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 					return err
 				}
 
-				message = removeFromBundlesAndDescribe(caDir, status.Cluster, args)
+				message = removeFromNodeListAndDescribe(caDir, status.Cluster, args)
 				if runsInContainer(ctx, client) {
 					message = removedContainersText(status, args)
 				}
@@ -81,10 +81,10 @@ func runsInContainer(ctx context.Context, client *admin.Client) bool {
 	return err == nil || toAdminError(err).Code != admin.CodeUsage
 }
 
-// removeFromBundlesAndDescribe deletes nodes that have left the cluster from the node list in the CA directory, so that
-// future bundles omit them. It returns the message of `resilver node remove`. If it cannot delete a node, as when this
-// host lacks the CA directory, the message includes the command that does.
-func removeFromBundlesAndDescribe(caDir, cluster string, nodes []string) string {
+// removeFromNodeListAndDescribe deletes nodes that have left the cluster from the node list in the CA directory, so
+// that future bundles omit them. It returns the message that `resilver node remove` prints. A deletion can fail, for
+// example if this host lacks the CA directory. The message then includes the command to run on the host that has it.
+func removeFromNodeListAndDescribe(caDir, cluster string, nodes []string) string {
 	text := nodes[0] + " is removed, and its certificate is revoked; "
 	if len(nodes) > 1 {
 		text = strings.Join(nodes, ", ") + " are removed, and their certificates are revoked; "
@@ -93,7 +93,7 @@ func removeFromBundlesAndDescribe(caDir, cluster string, nodes []string) string 
 	var result string
 	var commands []string
 	for _, node := range nodes {
-		remainingText, err := removeFromBundles(caDir, cluster, node)
+		remainingText, err := removeFromNodeList(caDir, cluster, node)
 		if err != nil {
 			commands = append(commands, fmt.Sprintf("`resilver setup --cluster %s --remove %s`", cluster, node))
 			if caDir != "" && result == "" { // the error matters only if the operator has named the directory
@@ -185,7 +185,7 @@ func (a *app) setupRemove(flags setupFlags, args []string) error {
 		return &usageError{errors.New("--remove takes one node and cannot be combined with --add, --renew, --ssh or other nodes")}
 	}
 
-	message, err := removeFromBundles(flags.dir, flags.cluster, flags.remove)
+	message, err := removeFromNodeList(flags.dir, flags.cluster, flags.remove)
 	if err != nil {
 		return hintIfNotExist(err, "specify the CA directory with --dir")
 	}
@@ -197,9 +197,9 @@ func (a *app) setupRemove(flags setupFlags, args []string) error {
 	return nil
 }
 
-// removeFromBundles deletes a node from the node list in the CA directory, and returns a message that names the
-// remaining nodes.
-func removeFromBundles(caDir, cluster, node string) (string, error) {
+// removeFromNodeList deletes a node from the node list in the CA directory, so that future bundles omit it. It returns
+// a message that names the remaining nodes.
+func removeFromNodeList(caDir, cluster, node string) (string, error) {
 	if caDir == "" {
 		caDir = cluster + caDirSuffix
 	}

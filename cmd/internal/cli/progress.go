@@ -15,7 +15,7 @@ const barWidth = 28
 func progressText(progress state.Progress) string {
 	text := fmt.Sprintf("%-10s", progress.Step)
 	if progress.Step == state.StepStage && (progress.Bytes > 0 || progress.BytesTotal > 0) {
-		text += " " + copyProgressText(progress)
+		text += " " + progressBarText(progress)
 	}
 	if progress.Activity != "" {
 		text += " " + progress.Activity
@@ -26,9 +26,10 @@ func progressText(progress state.Progress) string {
 	return strings.TrimRight(text, " ")
 }
 
-// copyProgressText formats a progress bar with the bytes copied, the rate and the remaining time. While the copy is
-// waiting, it omits the rate and the time, so that the reason fits on a narrow terminal.
-func copyProgressText(progress state.Progress) string {
+// progressBarText formats the progress of a clone or a scan: a bar, the bytes done, the rate and the remaining time. If
+// progress.WaitingFor is set, it returns only the bar, so that the caller can fit the reason for waiting on a narrow
+// terminal.
+func progressBarText(progress state.Progress) string {
 	var b strings.Builder
 	if progress.BytesTotal > 0 {
 		fraction := min(1, max(0, float64(progress.Bytes)/float64(progress.BytesTotal)))

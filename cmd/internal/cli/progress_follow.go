@@ -103,15 +103,17 @@ func (w *progressWatcher) printIfChanged(line string) {
 	}
 }
 
-// resumesAutomatically reports whether a rebuild has a clone that waits to be swapped in, and is blocked only by
-// safety checks that can pass without an operator's help.
+// resumesAutomatically reports whether the rebuild in a history entry will continue without an operator's help. That
+// requires a finished clone that waits to replace the datadir (record.CopyPending). Every safety check that blocks it
+// must also be one that can pass with time.
 func resumesAutomatically(record model.Record) bool {
 	needsOperator := func(g model.Guard) bool { return !policy.WorthWaiting(g) }
 	return record.CopyPending && !slices.ContainsFunc(model.Failing(record.Guards), needsOperator)
 }
 
-// poll queries the sidecar once. If a node reports progress for the rebuild, poll prints it. Otherwise poll returns
-// the rebuild's history entry, if there is one. seen is false if there is no trace of the rebuild.
+// poll queries the sidecar once about the rebuild w.id. If the rebuild is running, poll prints its progress. Otherwise
+// poll returns the rebuild's history entry, if there is one. seen is false if the rebuild is not in the history and
+// nothing suggests that it is running.
 func (w *progressWatcher) poll(ctx context.Context) (record model.Record, seen bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -139,6 +141,7 @@ func (w *progressWatcher) poll(ctx context.Context) (record model.Record, seen b
 		return model.Record{}, mayBeRunning, withResumeNote(err)
 	}
 	for _, entry := range history {
+		// An entry with an older lease token is from before the rebuild was resumed, when its finished clone was waiting.
 		isOutdated := entry.CopyPending && entry.Token < w.token
 		if entry.ID == w.id && !isOutdated {
 			return entry, true, nil
@@ -171,7 +174,7 @@ func (w *progressWatcher) trackNextAttempt(status admin.Status) (waiting bool) {
 	return attempt.WaitingFor != ""
 }
 
-// retryText describes an interrupted clone that waits to start again.
+// retryText describes a rebuild whose clone was interrupted, and what resilver waits for before it clones again.
 func retryText(node string, r model.Retry) string {
 	return fmt.Sprintf("the clone of %s was interrupted and will start again (to prevent that, run `resilver cancel` on %s): %s",
 		r.LatestID, node, r.WaitingFor)
@@ -186,8 +189,8 @@ func withResumeNote(err error) error {
 	return err
 }
 
-// printProgress updates the line of the current step on a terminal. Without a terminal, it prints a new line if one is
-// due.
+// printProgress prints the progress of a rebuild's current step. On a terminal, it redraws the step's line. Otherwise
+// it prints a new line when the step changes, and then at most once per plainProgressInterval.
 func (w *progressWatcher) printProgress(progress state.Progress) {
 	now := time.Now()
 	if progress.Step != w.step {

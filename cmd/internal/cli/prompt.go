@@ -57,7 +57,8 @@ To make it lossless, "resilver setup" also enables semi-sync and sync_binlog=1, 
 It takes effect after "resilver mode heal". Answer no if another tool handles failover.
 Enable automatic failover? [y/N] `
 
-// failoverPrompt returns a function that asks the operator for policy.failover, or nil if stdin is not a terminal.
+// failoverPrompt returns a function that asks the operator whether to enable automatic failover. That function returns
+// a value for the configuration key policy.failover. failoverPrompt returns nil if stdin is not a terminal.
 func failoverPrompt() func() (string, error) {
 	if !stdinIsTerminal() {
 		return nil
@@ -76,7 +77,8 @@ func failoverPrompt() func() (string, error) {
 	}
 }
 
-// confirm asks a question whose default answer is no. It returns true if there is no terminal to ask at.
+// confirm asks the operator a yes-or-no question, and reports whether to go ahead. An empty answer means no. If stdin
+// is not a terminal, confirm returns true without asking.
 func confirm(question string) (bool, error) {
 	if !stdinIsTerminal() {
 		return true, nil

@@ -47,6 +47,8 @@ func (a *app) provisionReplica(ctx context.Context, socket string) error {
 	return outcomeError(record)
 }
 
+// requestProvisioning asks the sidecar at socket to turn this node's empty server into a replica by cloning another
+// node. It does not wait for the clone.
 func requestProvisioning(ctx context.Context, socket string) (admin.RebuildResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
@@ -58,8 +60,9 @@ func requestProvisioning(ctx context.Context, socket string) (admin.RebuildRespo
 	return client.Rebuild(ctx, admin.RebuildRequest{Provision: true})
 }
 
-// isTransientProvisionError reports whether a provisioning request may succeed once the new sidecar has started and
-// joined the others. That is the case if the sidecar is unreachable, or if a safety check has no result yet.
+// isTransientProvisionError reports whether a failed request to turn an empty server into a replica is worth retrying.
+// It is if the sidecar is unreachable, or if a safety check has no result yet. Both are normal until a new sidecar has
+// started and joined the others.
 func isTransientProvisionError(err error) bool {
 	if err == nil {
 		return false

@@ -33,6 +33,8 @@ func (a *app) rejoinCommand() *cobra.Command {
 	return c
 }
 
+// drillCommand returns the command `resilver drill`. A drill is a test rebuild: it clones a donor and validates the
+// clone, but does not touch the live server.
 func (a *app) drillCommand() *cobra.Command {
 	c := a.newCloneCommand("drill", "Test a rebuild of this replica without changing its data",
 		new(admin.RebuildRequest), (*admin.Client).Drill)
@@ -40,6 +42,8 @@ func (a *app) drillCommand() *cobra.Command {
 	return c
 }
 
+// backupCommand returns the command `resilver backup`. It clones a donor, validates the clone with a temporary mysqld,
+// and keeps the clone as a backup.
 func (a *app) backupCommand() *cobra.Command {
 	var req admin.RebuildRequest
 	c := a.newCloneCommand("backup", "Save a tested clone of a healthy node in a backup directory", &req, (*admin.Client).Backup)
@@ -84,8 +88,8 @@ func (a *app) newOperationCommand(name, short string, req *admin.RebuildRequest,
 	return c
 }
 
-// runOperation starts a rebuild, rejoin, drill, backup or rollback. With follow, it prints the progress, and returns
-// an error unless the operation succeeds.
+// runOperation starts a rebuild, rejoin, drill (test rebuild), backup or rollback on this node. If follow is true, it
+// prints the progress, and returns an error unless the operation succeeds.
 func (a *app) runOperation(c *cobra.Command, start rebuildFunc, req admin.RebuildRequest, follow bool) error {
 	client, err := admin.Dial(a.socket)
 	if err != nil {
@@ -189,8 +193,9 @@ func (a *app) reportRefusal(operation string, err error) error {
 	return &admin.Error{Code: refusal.Code, Message: message, Guards: refusal.Guards}
 }
 
-// outcomeError returns an error that describes a finished operation, unless the node was healed, the drill has passed,
-// or a requested rollback has restored the old datadir.
+// outcomeError returns nil if the operation in a history entry has succeeded, and otherwise an error that describes its
+// outcome. Success means that the node was healed, a test rebuild or backup has passed, or a requested rollback has
+// restored the old datadir.
 func outcomeError(record model.Record) error {
 	rollbackSucceeded := record.IsRollback() && record.Outcome == model.RolledBack
 	if record.Outcome == model.Healed || record.Outcome == model.Passed || rollbackSucceeded {
@@ -205,8 +210,8 @@ func outcomeError(record model.Record) error {
 		commandForTrigger(record.Trigger), record.ID, record.Node, record.Outcome, reason, record.ID)
 }
 
-// commandForTrigger returns the command name to show for an operation with this trigger. That is the trigger itself for
-// a drill, backup or rollback, and "rebuild" for any other.
+// commandForTrigger returns the name of the resilver command that matches an operation's trigger: "drill" (a test
+// rebuild), "backup", "rollback", or "rebuild" for any other trigger.
 func commandForTrigger(trigger string) string {
 	if state.IsDrill(trigger) || trigger == state.TriggerRollback {
 		return trigger
@@ -237,8 +242,9 @@ func cancelText(response admin.CancelResponse) string {
 	return "the rebuild of this node is cancelled; run `" + quote.Shell(strings.Fields("resilver history "+response.ID)...) + "` for details"
 }
 
-// printArchiveHint tells an operator who does not wait for a rejoin how to find its
-// archive. The path is not known until the archive is written.
+// printArchiveHint prints how to find the archive of errant transactions that a running `resilver rejoin` may create.
+// It is for an operator who has not used --follow. It cannot print the archive's path, which is unknown until the
+// archive is written.
 func printArchiveHint(w io.Writer, id string) {
 	safeFprintf(w, "Any errant transactions are archived, but not applied to the primary.\n")
 	safeFprintf(w, "When the rejoin has finished, run `resilver history %s` to find the archive, then review it and replay it on the primary.\n",

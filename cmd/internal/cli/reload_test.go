@@ -74,7 +74,7 @@ func TestHTTPPortStaysOpenAcrossReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = asks.Close() }()
-	m.releaseUnlessAt(address)
+	m.closeIfAddressChanged(address)
 	second, err := m.listen(address)
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +84,7 @@ func TestHTTPPortStaysOpenAcrossReload(t *testing.T) {
 		t.Errorf("%v, %v", conn, err)
 	}
 	_ = errors.Join(conn.Close(), second.Close())
-	m.releaseUnlessAt("")
+	m.closeIfAddressChanged("")
 	if _, err := net.Dial("tcp", first.Addr().String()); err == nil {
 		t.Error("the port of another configuration is still open")
 	}

@@ -166,15 +166,15 @@ func (r *rollingRestart) run(ctx context.Context) error {
 	return nil
 }
 
-// runStep runs one step: a replica's restart or a switchover. If an earlier step has just run (followsAnother) and a
-// safety check refuses this one, it retries for up to settleTimeout. The other sidecars may not have learned yet that
-// the restarted node is back.
-func (r *rollingRestart) runStep(ctx context.Context, step *admin.RestartStep, followsAnother bool) error {
+// runStep runs one step of a rolling restart: a replica's restart or a switchover. afterPreviousStep is true for all
+// steps but the first. If a safety check refuses such a step, runStep retries it for up to settleTimeout. The other
+// sidecars may not have learned yet that the node restarted by the previous step is back.
+func (r *rollingRestart) runStep(ctx context.Context, step *admin.RestartStep, afterPreviousStep bool) error {
 	perform := r.restartReplica
 	if step.Action == admin.ActionSwitchover {
 		perform = r.switchOver
 	}
-	if !followsAnother {
+	if !afterPreviousStep {
 		return perform(ctx, step)
 	}
 
@@ -269,8 +269,9 @@ func (r *rollingRestart) awaitWarmUp(ctx context.Context, status model.RestartSt
 	return ctx.Err()
 }
 
-// nextStatus waits for one poll interval, and fetches the new status of the restart that last describes. It returns an
-// error if the sidecar stays unreachable for sidecarReturnTimeout, or no longer knows that restart.
+// nextStatus waits for one poll interval, and returns the current status of a mysqld restart. last is the previous
+// status of the same restart. nextStatus returns an error if the sidecar stays unreachable for sidecarReturnTimeout, or
+// no longer knows that restart.
 func (r *rollingRestart) nextStatus(ctx context.Context, last model.RestartStatus) (status model.RestartStatus, err error) {
 	if err := retry.Wait(ctx, restartPollInterval); err != nil {
 		return status, err

@@ -49,7 +49,7 @@ type app struct {
 	logs *logWriter
 }
 
-// Main runs the command that args name and returns the exit code.
+// Main runs resilver with the command-line arguments in args, and returns the exit code.
 func (p Program) Main(ctx context.Context, args []string) int {
 	p.Stdout = sanitizeText(p.Stdout)
 	p.Stderr = sanitizeText(p.Stderr)
@@ -206,8 +206,9 @@ func (a *app) wrapCommands(c *cobra.Command) {
 	}
 }
 
-// cancelsOnSIGHUP reports whether SIGHUP should cancel the command. There are three exceptions: `resilver run` reloads
-// its configuration, a container's init process forwards the signal, and a process under nohup ignores it.
+// cancelsOnSIGHUP reports whether SIGHUP should cancel the command. It should, with three exceptions. `resilver run`
+// reloads its configuration on SIGHUP. A container's init process forwards the signal. A process under nohup ignores
+// it.
 func cancelsOnSIGHUP(c *cobra.Command) bool {
 	inContainer, _ := c.Flags().GetBool(containerFlag)
 	return c.Name() != runCommandName && !inContainer && !signal.Ignored(syscall.SIGHUP)

@@ -99,7 +99,7 @@ func (a *app) runSidecar(
 		logger.Warn("configuration", "path", warning.Path, "message", warning.Message, "cure", warning.Hint)
 	}
 	notifier.logger = logger
-	notifier.releaseUnlessAt(cfg.HTTP.Listen)
+	notifier.closeIfAddressChanged(cfg.HTTP.Listen)
 
 	instance, err := sidecar.New(cfg, sidecar.Options{
 		Logger:       logger,

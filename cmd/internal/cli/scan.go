@@ -131,7 +131,7 @@ func scanProgressText(scan model.ScanStatus) string {
 	if scan.WaitReason != "" {
 		return "waiting: " + scan.WaitReason
 	}
-	return fmt.Sprintf("%s  %d tables left  %s", copyProgressText(state.Progress{Bytes: scan.Done, BytesTotal: scan.Bytes}), scan.Requested, scan.Table)
+	return fmt.Sprintf("%s  %d tables left  %s", progressBarText(state.Progress{Bytes: scan.Done, BytesTotal: scan.Bytes}), scan.Requested, scan.Table)
 }
 
 func printScanStatus(w io.Writer, scan model.ScanStatus) {

@@ -23,8 +23,8 @@ type sdNotifier struct {
 	address  string       // the listener's configured address
 }
 
-// ready tells systemd that all parts of the service are running. If systemd's watchdog timeout is shorter than five
-// heartbeat intervals, it also raises the timeout to that.
+// ready tells systemd that all parts of the service are running. It also raises systemd's watchdog timeout to five
+// heartbeat intervals, if the timeout is shorter.
 func (n *sdNotifier) ready(heartbeatInterval time.Duration) {
 	timeout, err := sd.SdWatchdogEnabled(false)
 	if err != nil {
@@ -43,6 +43,7 @@ func (n *sdNotifier) ready(heartbeatInterval time.Duration) {
 // heartbeat tells systemd's watchdog that the main loop is still running.
 func (n *sdNotifier) heartbeat() { n.notify(sd.SdNotifyWatchdog) }
 
+// stopping tells systemd that the service is shutting down.
 func (n *sdNotifier) stopping() { n.notify(sd.SdNotifyStopping) }
 
 func (n *sdNotifier) notify(state string) {
@@ -66,9 +67,9 @@ func (n *sdNotifier) listen(address string) (net.Listener, error) {
 	return duplicateListener(n.listener)
 }
 
-// releaseUnlessAt closes the HTTP listener and removes it from systemd's file descriptor store, unless it was opened
-// for address. This frees the old port after http.listen has changed.
-func (n *sdNotifier) releaseUnlessAt(address string) {
+// closeIfAddressChanged closes the HTTP listener if it was opened for a different address, and removes it from
+// systemd's file descriptor store. This frees the old port after the configuration key http.listen has changed.
+func (n *sdNotifier) closeIfAddressChanged(address string) {
 	if n.listener == nil || n.address == address {
 		return
 	}
@@ -102,9 +103,10 @@ func duplicateListener(listener net.Listener) (net.Listener, error) {
 // fdStoreName returns the name of the listener in systemd's file descriptor store, which does not allow colons.
 func fdStoreName(address string) string { return "http-" + strings.ReplaceAll(address, ":", "_") }
 
-// restoreOrListen returns the listener for address that an earlier process has left in systemd's file descriptor
-// store. If there is none, it opens a new listener and stores it. It discards the other stored sockets that it comes
-// across, which belong to an earlier configuration.
+// restoreOrListen returns a TCP listener for address. stored holds the sockets that an earlier process has left in
+// systemd's file descriptor store. If one of them is for address, it is reused. Otherwise a new listener is opened and
+// stored. Sockets for other addresses belong to an earlier configuration, so the search discards each one that it
+// passes.
 func (n *sdNotifier) restoreOrListen(stored map[string][]*os.File, address string) (net.Listener, error) {
 	name := fdStoreName(address)
 	for storedName, files := range stored {

@@ -83,8 +83,8 @@ func (a *app) secretEndCommand() *cobra.Command {
 	return c
 }
 
-// revokeOldSecret revokes the old cluster secret, and waits until the nodes have replaced the passwords and the gossip
-// key derived from it. It then lists the nodes that missed the change.
+// revokeOldSecret revokes the old cluster secret. The nodes then replace the passwords and the gossip key that were
+// derived from it, and revokeOldSecret waits for that. Finally, it lists the nodes that have missed the change.
 func (a *app) revokeOldSecret(ctx context.Context, client *admin.Client, req admin.RevokeSecretsRequest) error {
 	secrets, err := client.RevokeOldSecrets(ctx, req)
 	if err != nil {
@@ -135,12 +135,13 @@ func removedContainersText(statusBeforeRemoval admin.Status, nodes []string) str
 	return "removed: " + strings.Join(nodes, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.RotationHint
 }
 
-// checkRotationComplete returns an error for the first node that still accepts an older secret, or has not yet rotated
-// everything derived from one.
+// checkRotationComplete returns nil if all nodes have completed the change to the cluster secret with newFingerprint.
+// Otherwise the error names the first node that still accepts an older secret, or still has to replace a password or
+// key derived from one.
 func checkRotationComplete(secrets admin.Secrets, newFingerprint string) error {
 	for _, node := range secrets.Nodes {
 		switch {
-		case slices.Index(node.Valid, newFingerprint) > 0:
+		case slices.Index(node.Valid, newFingerprint) > 0: // Valid lists the oldest secret first
 			return fmt.Errorf("%s still accepts the old secret", node.Name)
 		case len(node.Pending) > 0:
 			return fmt.Errorf("%s: %s", node.Name, strings.Join(node.Pending, "; "))
@@ -149,7 +150,8 @@ func checkRotationComplete(secrets admin.Secrets, newFingerprint string) error {
 	return nil
 }
 
-// secretsText formats a table of each node's secrets, followed by the findings.
+// secretsText formats the output of `resilver secret`. A table shows the fingerprints of the cluster secrets that each
+// node uses and accepts. Any problems with the secrets follow, with their fixes.
 func secretsText(secrets admin.Secrets) string {
 	rows := [][]string{{"NODE", "USES", "ACCEPTS", "NOTE"}}
 	for _, node := range secrets.Nodes {

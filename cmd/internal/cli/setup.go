@@ -121,7 +121,8 @@ type bundleOutput struct {
 	login   string // for ssh: [USER@]ADDRESS
 }
 
-// check refuses flags that contradict each other.
+// check returns a usage error if the flags of `resilver setup` contradict each other, or if --mode or --failover has an
+// invalid value.
 func (flags setupFlags) check() error {
 	changesCluster := flags.add || flags.renew || flags.primary != "" || flags.virtualIP != "" ||
 		flags.webhook.isSet() || flags.failover != "" || flags.remote != installFlags{}
@@ -251,13 +252,15 @@ func (a *app) deliverBundles(
 	return nil
 }
 
+// newBundleOutput returns the description of a node's bundle file, without creating the file. login is the node's
+// [USER@]ADDRESS for ssh.
 func newBundleOutput(node bundle.Node, login string) bundleOutput {
 	return bundleOutput{Node: node.Name, Address: node.Address, File: node.Name + bundle.Suffix, login: login}
 }
 
 // markChangesComplete records in the CA directory that a change of node addresses or of the replication password is
-// complete, so that the next setup command does not resume it. An address change counts as complete only if bundles
-// covers every node. Call it after installing the bundles over SSH, or after writing them for the operator to install.
+// complete. The next `resilver setup` would otherwise resume the change. bundles are those that were just installed
+// over SSH, or written for the operator to install. An address change is complete only if every node has got one.
 func markChangesComplete(cluster *bundle.Cluster, flags setupFlags, bundles []bundleOutput) error {
 	if len(bundles) == len(cluster.Nodes) {
 		if err := cluster.FinishMove(); err != nil {
@@ -271,7 +274,8 @@ func markChangesComplete(cluster *bundle.Cluster, flags setupFlags, bundles []bu
 	return cluster.Finish(bundle.PasswordChange)
 }
 
-// writeBundles saves the cluster's pending changes, and then writes each of the bundles to its file.
+// writeBundles creates each of the bundles and writes it to its file. It first saves any changes to the cluster's
+// settings in the CA directory.
 func writeBundles(ctx context.Context, cluster *bundle.Cluster, bundles []bundleOutput) error {
 	if err := cluster.Commit(); err != nil {
 		return err
@@ -289,9 +293,10 @@ func writeBundles(ctx context.Context, cluster *bundle.Cluster, bundles []bundle
 	return nil
 }
 
-// printInstallInstructions prints the commands that install the bundles. given are the nodes on the command line.
-func (a *app) printInstallInstructions(flags setupFlags, out setupOutput, given []bundle.Node) {
-	a.printSetupHeading(flags, out, given)
+// printInstallInstructions prints the commands with which the operator installs the bundles. listedNodes are the nodes
+// on setup's command line.
+func (a *app) printInstallInstructions(flags setupFlags, out setupOutput, listedNodes []bundle.Node) {
+	a.printSetupHeading(flags, out, listedNodes)
 
 	binary := executablePath()
 	remoteBinary := quote.Shell(quote.Shell("./" + filepath.Base(binary))) // the local and the remote shell both parse it
@@ -323,7 +328,7 @@ func (a *app) printInstallInstructions(flags setupFlags, out setupOutput, given 
 }
 
 // printSetupHeading prints what setup has created, as the introduction to the installation commands.
-func (a *app) printSetupHeading(flags setupFlags, out setupOutput, given []bundle.Node) {
+func (a *app) printSetupHeading(flags setupFlags, out setupOutput, listedNodes []bundle.Node) {
 	caDir, err := filepath.Abs(out.Dir)
 	if err != nil {
 		caDir = out.Dir
@@ -331,7 +336,7 @@ func (a *app) printSetupHeading(flags setupFlags, out setupOutput, given []bundl
 
 	var names []string
 	for _, b := range out.Bundles {
-		isGiven := slices.ContainsFunc(given, func(n bundle.Node) bool { return n.Name == b.Node })
+		isGiven := slices.ContainsFunc(listedNodes, func(n bundle.Node) bool { return n.Name == b.Node })
 		if isGiven || !flags.add {
 			names = append(names, b.Node)
 		}

@@ -30,7 +30,8 @@ type target struct {
 	bootstrapped bool // resilver sets up replication in its cluster
 }
 
-// bootstrapOverSSH inspects all nodes, installs resilver on each, and waits until the cluster replicates.
+// bootstrapOverSSH runs `resilver setup --ssh` for a cluster whose replication resilver sets up (see --primary). It
+// checks that all the nodes can be installed, installs resilver on each, and waits until the cluster replicates.
 func (a *app) bootstrapOverSSH(ctx context.Context, cluster *bundle.Cluster, flags setupFlags, nodes []bundleOutput) error {
 	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {
@@ -75,15 +76,16 @@ func (a *app) progressWriter() io.Writer {
 
 var errNoNodeChanged = errors.New("no node was changed; fix the problems above, then run the command again")
 
-// printLines prints each line with a prefix. [safeFprintf] would join the lines of a single argument.
+// printLines prints each of the lines with a prefix. Use it for multi-line text, because [safeFprintf] removes the line
+// breaks from its values.
 func printLines(w io.Writer, prefix string, lines []string) {
 	for _, line := range lines {
 		safeFprintf(w, "%s%s\n", prefix, line)
 	}
 }
 
-// newTargets creates a target with a bundle for each node. The bundles stay in memory, so an interruption leaves no
-// keys behind.
+// newTargets prepares the nodes for an installation over SSH. It returns a target for each, which holds the node's SSH
+// login and a new bundle. The bundles stay in memory, so an interruption leaves no keys on disk.
 func newTargets(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) ([]*target, error) {
 	var targets []*target
 	for _, n := range nodes {
@@ -107,10 +109,10 @@ func newTargets(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutp
 	return targets, nil
 }
 
-// installAll runs `resilver install` on each target over SSH, and stops at the first failure. The node that becomes a
-// new cluster's first primary is installed last, because after its restart it stays read-only until the other sidecars
-// run. A running primary that changes the replication account is installed first, because the replicas need that
-// account.
+// installAll runs `resilver install` on each node over SSH, and stops at the first failure. The order matters in two
+// cases. A new cluster's first primary goes last, because after its restart it stays read-only until the other sidecars
+// run. A running primary goes first if the installation changes the replication account on it, because the replicas
+// need that account.
 func installAll(ctx context.Context, progress io.Writer, targets []*target, flags setupFlags) error {
 	ordered := slices.Clone(targets)
 	isFirstPrimary := func(t *target) bool { return t.inspection.Role == install.RoleFirstPrimary }
@@ -163,9 +165,9 @@ func remoteInstallFlags(flags setupFlags, node string) string {
 	return strings.Join(args, " ")
 }
 
-// awaitAll runs `resilver wait` on each target over SSH, to wait until it is the writable primary, a healthy replica or
-// an arbiter. It skips nodes whose mysqld is not running. It asks every node, because only a node's own sidecar knows
-// why its clone does not start.
+// awaitAll waits until each node is the writable primary, a healthy replica or an arbiter. It skips nodes whose mysqld
+// is not running. It runs `resilver wait` over SSH on every node, not only on one, because only a node's own sidecar
+// can say what blocks the clone onto that node.
 func awaitAll(ctx context.Context, progress io.Writer, targets []*target) error {
 	for _, t := range targets {
 		if t.inspection.ServerDown {

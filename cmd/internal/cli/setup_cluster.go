@@ -55,9 +55,10 @@ func parseVirtualIPFlag(value string) (string, error) {
 	return vip.String(), nil
 }
 
-// defineCluster opens the cluster in the CA directory and applies --add or --renew, or creates the cluster if it is
-// missing or still a draft. It also accepts a repetition of the command that created the cluster. It returns the
-// cluster and the nodes that need a new bundle.
+// defineCluster creates or updates the cluster in the CA directory, and returns it with the nodes that need a new
+// bundle. With --add or --renew, it changes an existing cluster. Without them, it creates the cluster, and replaces an
+// earlier one of which no node was installed (Draft). For any other existing cluster, the command must repeat the one
+// that created it.
 func (a *app) defineCluster(ctx context.Context, flags setupFlags, nodes []bundle.Node) (*bundle.Cluster, []bundle.Node, error) {
 	cluster, err := bundle.Open(flags.dir)
 	missing := errors.Is(err, bundle.ErrNoCluster)
@@ -83,7 +84,7 @@ func (a *app) defineCluster(ctx context.Context, flags setupFlags, nodes []bundl
 		return cluster, nodes, err
 	}
 
-	change := renewNodes
+	change := selectNodesToRenew
 	if flags.add {
 		change = a.addNodes
 	}
@@ -109,8 +110,8 @@ func checkVirtualIP(ctx context.Context, cluster *bundle.Cluster) error {
 }
 
 // createCluster creates a new cluster in the CA directory. Without --failover, it may ask the operator about automatic
-// failover. draft is the definition from an earlier run that installed nothing, or nil; only its failover choice is
-// reused.
+// failover. An earlier run of setup may have defined the cluster but installed nothing. draft is then that cluster, and
+// only its failover choice is reused. Otherwise draft is nil.
 func (a *app) createCluster(ctx context.Context, flags setupFlags, nodes []bundle.Node, draft *bundle.Cluster) (*bundle.Cluster, error) {
 	cluster := &bundle.Cluster{
 		Dir:       flags.dir,
@@ -162,7 +163,7 @@ func checkRepeatedSetup(cluster *bundle.Cluster, flags setupFlags, nodes []bundl
 	case !resumable && flags.virtualIP != "":
 		problem = ": run `" + quote.Shell(append(flags.commandWords(), "--renew", "--virtual-ip", flags.virtualIP)...) + "` to change its virtual IP, with --ssh to also install it"
 	case !resumable && flags.webhook.isSet():
-		problem = ": run `" + quote.Shell(slices.Concat(flags.commandWords(), []string{"--renew"}, flags.webhook.words())...) + "` to change its webhook, with --ssh to also install it"
+		problem = ": run `" + quote.Shell(slices.Concat(flags.commandWords(), []string{"--renew"}, flags.webhook.commandLineArgs())...) + "` to change its webhook, with --ssh to also install it"
 	case !resumable:
 		problem = ": use --add NODE=ADDRESS to add a node, or --renew to recreate all bundles"
 	case flags.primary != firstPrimary:
@@ -182,9 +183,10 @@ func checkRepeatedSetup(cluster *bundle.Cluster, flags setupFlags, nodes []bundl
 	return &usageError{errors.New(exists + problem)}
 }
 
-// renewNodes applies the addresses given with --renew to the cluster, and returns the nodes that need a new bundle.
-// Those are the given nodes, or all nodes if none was given or an address has changed.
-func renewNodes(ctx context.Context, cluster *bundle.Cluster, _ setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
+// selectNodesToRenew applies the addresses given with --renew to the cluster, and returns the nodes that need a new
+// bundle. If the command line names no node, or an address has changed, all nodes need one. Otherwise only the named
+// nodes do.
+func selectNodesToRenew(ctx context.Context, cluster *bundle.Cluster, _ setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
 	moved, err := cluster.UpdateAddresses(ctx, nodes)
 	if err != nil {
 		return nil, &usageError{err}

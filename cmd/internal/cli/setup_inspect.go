@@ -27,9 +27,9 @@ func (a *app) inspectOverSSH(ctx context.Context, cluster *bundle.Cluster, flags
 	return inspectAll(ctx, a.progressWriter(), cluster, targets, flags)
 }
 
-// inspectAll runs `resilver install --inspect` on each target over SSH, and stores the result in the target. It prints
-// a summary of each node and the planned restarts of mysqld. The error lists every problem that must be fixed before
-// any node is changed, including blocked ports.
+// inspectAll runs `resilver install --inspect` on each node over SSH, and stores the result in the node's inspection
+// field. It prints a summary of each node and the planned restarts of mysqld. The error lists every problem that must
+// be fixed before any node is changed, including blocked ports.
 func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster, targets []*target, flags setupFlags) error {
 	safeFprintf(progress, "inspecting %d nodes\n", len(targets))
 	for _, t := range targets { // one at a time, because ssh may prompt
@@ -45,7 +45,7 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 	for _, t := range targets {
 		nodeProblems := t.inspection.Problems
 		if cluster.Bootstrap != nil {
-			nodeProblems = slices.Concat(nodeProblems, t.bootstrapProblems(flags), t.conflicts(targets))
+			nodeProblems = slices.Concat(nodeProblems, t.bootstrapProblems(flags), t.conflictsWithOtherNodes(targets))
 		} else if !t.blocksSetup(targets, flags) {
 			continue
 		}
@@ -69,10 +69,11 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 	return nil
 }
 
-// blocksSetup reports whether this node's problems must keep setup from changing any node. It is used for clusters
-// whose replication the operator manages. An inspected node blocks setup if resilver is not installed on it yet, or was
-// installed from another CA. Otherwise only its own installation fails, and the others can be renewed or upgraded
-// without it. A node that could not be inspected blocks only the creation of a new cluster.
+// blocksSetup reports whether this node's problems must stop setup before it changes any node. It is used for clusters
+// whose replication the operator manages.
+//   - If resilver is not installed on the node yet, or was installed from another CA, the problems stop setup.
+//   - If it is installed from this CA, only this node's installation fails. The others can still be renewed or upgraded.
+//   - If the node could not be inspected, that stops only the creation of a new cluster.
 func (t *target) blocksSetup(all []*target, flags setupFlags) bool {
 	if !t.inspection.failed {
 		return !t.inspection.Installed || t.inspection.OtherCA
@@ -82,9 +83,10 @@ func (t *target) blocksSetup(all []*target, flags setupFlags) bool {
 	return !flags.renew && !flags.add && !slices.ContainsFunc(all, func(other *target) bool { return other.inspection.Installed })
 }
 
-// inspectExistingNode inspects one data node that is not among targets, so that the ports between it and a new node can
-// be tested in both directions. It returns that node as the only element. It returns nil if no target is a new node, or
-// if all data nodes are targets.
+// inspectExistingNode inspects one more data node when setup installs a new node, so that the ports between the two can
+// be tested in both directions. targets are the nodes that setup is about to install, and the additional node is not
+// one of them. The result holds only that node. It is nil if no target is a new node, or if the cluster has no other
+// data node.
 func inspectExistingNode(ctx context.Context, cluster *bundle.Cluster, targets []*target) []*target {
 	if !slices.ContainsFunc(targets, func(t *target) bool { return !t.inspection.Installed && !t.inspection.failed }) {
 		return nil
@@ -103,8 +105,9 @@ func inspectExistingNode(ctx context.Context, cluster *bundle.Cluster, targets [
 	return nil
 }
 
-// checkPortsReachable returns an error if other nodes cannot reach this node's ports. It ignores blocked ports between
-// two installed nodes, which are no reason to refuse, for example, new certificates.
+// checkPortsReachable returns an error if the inspection has found that another node cannot reach this node's ports. It
+// ignores two nodes that both have resilver installed already. A blocked port between them must not prevent, for
+// example, the renewal of their certificates.
 func (t *target) checkPortsReachable(all []*target) error {
 	network := t.inspection.Network
 	isOwnPort := func(port string) bool { return slices.Contains(network.Ports, port) }
@@ -128,11 +131,12 @@ func (t *target) checkPortsReachable(all []*target) error {
 		t.Name, strings.Join(blockedNodes, ", "), strings.Join(network.Ports, ", "), t.Address, fix)
 }
 
-// inspect runs `resilver install --inspect` on the node. If that fails, the result has the error as its only problem.
+// inspect runs `resilver install --inspect` on the node over SSH, and returns what an installation would do there. If
+// the command fails, the result's Problems field holds only that error.
 func (t *target) inspect(ctx context.Context, flags setupFlags) inspection {
 	var found inspection
 	installArgs := "--inspect " + remoteInstallFlags(flags, t.Name)
-	if flags.remote.provision && !t.bootstrapped { // with --primary, empty servers are provisioned anyway
+	if flags.remote.provision && !t.bootstrapped { // with --primary, empty servers become replicas anyway
 		installArgs += " --provision"
 	}
 
@@ -150,9 +154,9 @@ func (t *target) inspect(ctx context.Context, flags setupFlags) inspection {
 	return found
 }
 
-// bootstrapProblems returns a problem if this node's mysqld is not running, or is to be the first primary and needs a
-// restart that --restart has not allowed. In both cases install would succeed, but the cluster would never become
-// ready.
+// bootstrapProblems returns the problems that would keep the cluster from becoming ready, although the installation on
+// this node would succeed. One is that the node's mysqld is not running. The other is that the node is to be the first
+// primary and needs a restart, but --restart was not given. Call it only if resilver sets up the cluster's replication.
 func (t *target) bootstrapProblems(flags setupFlags) []string {
 	found := t.inspection
 	switch {
@@ -184,11 +188,12 @@ func (t *target) explainSSHError(err error) string {
 		strings.TrimSuffix(text, "."), quote.Shell(t.login))
 }
 
-// conflicts returns this node's problems that only a comparison with the other nodes reveals: incompatible servers, too
-// little disk space for a clone, or an empty first primary while another node has the data. Servers are compared only
-// with the nodes before t in all, so that each pair is reported once.
-func (t *target) conflicts(all []*target) []string {
+// conflictsWithOtherNodes returns the problems that show only when this node is compared with the other nodes. The
+// servers may be incompatible. This node may have too little disk space for a clone. Or it may be empty and about to
+// become the first primary, although another node has the data.
+func (t *target) conflictsWithOtherNodes(all []*target) []string {
 	var problems []string
+	// Compare this server only with those earlier in the list, so that each pair is reported once.
 	for _, other := range all[:slices.Index(all, t)] {
 		problems = append(problems, t.serverConflicts(other)...)
 	}

@@ -17,9 +17,9 @@ import (
 
 // This file is the part of setup that deals with nodes that were installed from another CA.
 
-// readInstalled reads the named file in a node's configuration directory over SSH. It returns "" if the file does not
-// exist.
-func readInstalled(ctx context.Context, login, name string) (string, error) {
+// readRemoteConfigFile reads the named file in a node's configuration directory over SSH. It returns "" if the file
+// does not exist.
+func readRemoteConfigFile(ctx context.Context, login, name string) (string, error) {
 	path := quote.Shell(bundle.ConfigDir + name)
 	script := "test ! -e " + path + " || cat " + path
 	return remoteCall{timeout: remoteTimeout}.run(ctx, "ssh", login, asRoot("sh -c "+quote.Shell(script)))
@@ -42,7 +42,7 @@ func recoverCluster(ctx context.Context, flags setupFlags, given nodeArguments) 
 	}
 
 	if flags.ssh {
-		if err := refuseUnmarkedArbiters(ctx, given); err != nil {
+		if err := refuseArbitersListedAsDataNodes(ctx, given); err != nil {
 			return nil, &usageError{err}
 		}
 	}
@@ -51,7 +51,7 @@ func recoverCluster(ctx context.Context, flags setupFlags, given nodeArguments) 
 	read := localFileReader(flags.from)
 	if flags.from == "" {
 		source = dataNodes[0].Name
-		read = func(name string) (string, error) { return readInstalled(ctx, given.logins[source], name) }
+		read = func(name string) (string, error) { return readRemoteConfigFile(ctx, given.logins[source], name) }
 	}
 
 	files := map[string]string{}
@@ -83,8 +83,8 @@ func recoverCluster(ctx context.Context, flags setupFlags, given nodeArguments) 
 }
 
 // refuseExistingCA returns an error if the CA directory already holds a cluster or a CA key, which the nodes may be
-// using. --replace-ca would keep that CA and overwrite the other files. It allows the directory of an interrupted CA
-// replacement, and that of a draft cluster, from which nothing was installed.
+// using. --replace-ca would keep that CA and overwrite the other files. Two existing directories are allowed: that of
+// an interrupted CA replacement, and that of a cluster of which no node was ever installed (Draft).
 func refuseExistingCA(cluster *bundle.Cluster, flags setupFlags) error {
 	existing, err := bundle.Open(flags.dir)
 	draft := err == nil && existing.Draft
@@ -99,12 +99,13 @@ func refuseExistingCA(cluster *bundle.Cluster, flags setupFlags) error {
 		"To create bundles from its CA instead, run `%s --renew`", dir, quote.Shell("mv", dir, dir+".old"), quote.Shell(flags.commandWords()...))
 }
 
-// refuseUnmarkedArbiters returns an error if a node that is listed as a data node is installed as an arbiter, which it
-// checks over SSH. That arbiter would otherwise get a bundle with the database passwords.
-func refuseUnmarkedArbiters(ctx context.Context, given nodeArguments) error {
+// refuseArbitersListedAsDataNodes returns an error if the command line lists a node as a data node, but the node is
+// installed as an arbiter. That arbiter would get a bundle with the database passwords. The check reads each node's
+// configuration over SSH.
+func refuseArbitersListedAsDataNodes(ctx context.Context, given nodeArguments) error {
 	for _, n := range bundle.DataNodes(given.nodes) {
 		login := given.logins[n.Name]
-		configuration, _ := readInstalled(ctx, login, bundle.ConfigFile) // the following steps report an unreachable node
+		configuration, _ := readRemoteConfigFile(ctx, login, bundle.ConfigFile) // the following steps report an unreachable node
 		if install.ConfiguresArbiter(configuration) {
 			return fmt.Errorf("%s is an arbiter. Fix: list it as `--arbiter %s`", n.Name, quote.Shell(n.Name+"="+login))
 		}
@@ -166,8 +167,8 @@ func (a *app) replaceCA(ctx context.Context, flags setupFlags, given nodeArgumen
 	return nil
 }
 
-// replaceCAOverSSH checks all nodes with a dry run, and then runs each step of the replacement on every node before it
-// starts the next.
+// replaceCAOverSSH moves the nodes to the cluster's new certificate authority (CA). It first checks all nodes with a
+// dry run. It then runs the steps trust, issue and retire. Each step finishes on all nodes before the next step begins.
 func (a *app) replaceCAOverSSH(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) error {
 	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {

@@ -43,9 +43,10 @@ type remoteResult struct {
 	replicaCount   int // 0 unless the node is the primary
 }
 
-// installOverSSH installs the bundles with the operator's own ssh and scp, and prints a line for each node. A failure on
-// one node does not stop the installation on the others. A bundle contains keys, so it is deleted once it is installed.
-// If all installations succeed, installOverSSH handles the pending restarts and runs `resilver doctor` on each node.
+// installOverSSH installs each node's bundle with the operator's own ssh and scp, and prints a line for each node. A
+// failure on one node does not stop the installation on the others. A bundle contains keys, so its local file is
+// deleted once it is installed. If all installations succeed, each mysqld whose options have changed is restarted,
+// provided that --restart allows it. Finally, `resilver doctor` runs on each node.
 func (a *app) installOverSSH(ctx context.Context, out setupOutput, flags setupFlags) error {
 	var installed []remoteResult
 	var failedNodes, keptFiles []string

@@ -21,8 +21,8 @@ type startGuardOutput struct {
 	Warning  *string `json:"warning"` // why the decision is uncertain
 }
 
-// reportStartDecision prints whether mysqld may start, if JSON is requested, and returns refusal. refusal is the reason
-// why mysqld may not start, and warning is the reason why the decision is uncertain. Both may be nil.
+// reportStartDecision returns refusal, which is the reason why mysqld may not start, or nil if it may. With -o json, it
+// also prints that decision. warning is the reason why the decision is uncertain, or nil.
 func (a *app) reportStartDecision(refusal, warning error) error {
 	if !a.wantsJSON() {
 		return refusal
@@ -30,6 +30,8 @@ func (a *app) reportStartDecision(refusal, warning error) error {
 	return errors.Join(refusal, a.printStartDecision(refusal, warning))
 }
 
+// printStartDecision prints as JSON whether mysqld may start. refusal is the reason why it may not, or nil if it may.
+// warning is the reason why the decision is uncertain, or nil.
 func (a *app) printStartDecision(refusal, warning error) error {
 	textOrNil := func(err error) *string {
 		if err == nil {
@@ -57,7 +59,7 @@ func (a *app) startGuardCommand() *cobra.Command {
 
 			stateDir, _, err := loadStateDirOrDefault(configFile)
 			if err != nil {
-				return a.guardWithBrokenConfig(configFile, datadir, err)
+				return a.checkStartWithBrokenConfig(configFile, datadir, err)
 			}
 			return a.reportStartDecision(prepareStart(stateDir, datadir, a.startGuardLogger()), warning)
 		},
@@ -84,10 +86,11 @@ func (a *app) startGuardLogger() *slog.Logger { return slog.New(slog.NewTextHand
 // startGuardCommandName is the name of the command that mysqld's unit runs before each start.
 const startGuardCommandName = "start-guard"
 
-// joinUnquotedDatadir reassembles a datadir path that a systemd unit has passed without quoting its spaces, so that its
-// later words arrived as extraArgs. It prints a warning, and returns the path together with that warning. If the path
-// does not exist, it returns "", so that the state directory alone decides whether mysqld may start. Such a unit must
-// not keep a healthy server down, because systemd treats a refusal as a skipped start, not as a failure.
+// joinUnquotedDatadir repairs a --datadir value that was split at its spaces, because a systemd unit did not quote it.
+// datadir is the first word, and extraArgs are the others. The function prints a warning, and returns the whole path
+// and that warning. If the path does not exist, it returns "" instead, and the state directory alone decides whether
+// mysqld may start. A quoting mistake must not keep a healthy server down, because systemd would only report a skipped
+// start, not a failure.
 func (a *app) joinUnquotedDatadir(datadir string, extraArgs []string) (string, error) {
 	warning := fmt.Errorf("start-guard got unexpected arguments %q: run `resilver install`, or quote the datadir in the unit's drop-in", extraArgs)
 	a.printError(warning)
@@ -99,11 +102,11 @@ func (a *app) joinUnquotedDatadir(datadir string, extraArgs []string) (string, e
 	return datadir, warning
 }
 
-// guardWithBrokenConfig decides whether mysqld may start when the configuration file is too broken to load state_dir
-// from it. It returns nil if none of the state directories that the file may refer to shows a rebuild in progress, and
-// an error otherwise. A broken file alone must not keep the database down: systemd treats a refusal as a skipped start,
-// and shows the reason only in the unit's journal.
-func (a *app) guardWithBrokenConfig(configFile, datadir string, configErr error) error {
+// checkStartWithBrokenConfig decides whether mysqld may start when the configuration key state_dir cannot be loaded
+// from configFile. It checks every state directory that the broken file may refer to. It returns an error if one of
+// them shows a rebuild in progress. A broken file alone must not keep the database down, because that is easy to miss:
+// systemd treats a refusal as a skipped start, and shows the reason only in the unit's journal.
+func (a *app) checkStartWithBrokenConfig(configFile, datadir string, configErr error) error {
 	stateDirs, err := config.StateDirsIn(configFile)
 	if err != nil {
 		return a.reportStartDecision(configErr, nil)

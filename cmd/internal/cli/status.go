@@ -102,6 +102,8 @@ type screen struct {
 	shown      bool
 }
 
+// show prints one page of `resilver status --watch`. On a terminal, the page replaces the previous one. Otherwise it
+// follows after an empty line.
 func (s *screen) show(page string) {
 	page = quote.Lines(page)
 	switch {

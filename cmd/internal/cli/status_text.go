@@ -66,7 +66,8 @@ func printProblemsOfAllNodes(w io.Writer, status admin.Status) {
 	}
 }
 
-// printStatusFix prints the advice for the statement above it, if there is any.
+// printStatusFix prints an indented "Fix:" line below a problem in the output of `resilver status`. It prints nothing
+// if fix is empty.
 func printStatusFix(w io.Writer, fix string) {
 	if fix != "" {
 		safeFprintf(w, "  Fix: %s\n", fix)
@@ -161,8 +162,9 @@ func printNodesTable(w io.Writer, status admin.Status) {
 	printTable(w, rows)
 }
 
-// roleAndHealth returns the ROLE and HEALTH columns of the status table. For a node without a replication source, the
-// JSON values are "unknown". The table shows "ex-primary" or "read-only" instead if they apply.
+// roleAndHealth returns the ROLE and HEALTH columns of the status table. They are the values that the sidecar reports,
+// but "unknown" is made more specific for a node without a replication source. Its health is shown as "read-only". Its
+// role is shown as "ex-primary" if it was the primary before.
 func roleAndHealth(node admin.NodeStatus) (role, health string) {
 	role, health = string(node.Role), string(node.Health)
 	if node.Role == state.RoleUnknown && node.Reason == state.FormerPrimary {
@@ -174,8 +176,8 @@ func roleAndHealth(node admin.NodeStatus) (role, health string) {
 	return role, health
 }
 
-// printNodeProblems prints a node's problems with their fix, and the error of its last drill or backup if that has
-// failed.
+// printNodeProblems prints a node's problems with their fix. If the node's last drill (test rebuild) or backup has
+// failed, it also prints that error.
 func printNodeProblems(w io.Writer, node admin.NodeStatus) {
 	if node.Detail != "" {
 		lines := conditionLines(node)
@@ -195,9 +197,10 @@ func printNodeProblems(w io.Writer, node admin.NodeStatus) {
 	}
 }
 
-// conditionLines returns one line for each of a node's problems and for each statement about what will happen next
-// (node.Outlook), without the redundant ones. node.Detail has the same information on a single line. If a sidecar of
-// another release has worded node.Detail differently than this binary would, node.Detail is the only line.
+// conditionLines splits the description of a node's problems, node.Detail, into lines. There is one line for each
+// problem, and one for each statement about what will happen next (node.Outlook). Redundant lines are left out. A
+// sidecar of another release may word node.Detail differently than this binary would. In that case, node.Detail is
+// returned as the only line.
 func conditionLines(node admin.NodeStatus) []string {
 	nodeState := state.State{Conditions: node.Conditions}
 	if nodeState.Describe(node.Outlook...).Detail != node.Detail {

@@ -63,9 +63,10 @@ func (a *app) superviseCommand() *cobra.Command {
 	return c
 }
 
-// supervise runs mysqld as a child process until ctx is cancelled. It also does the work of `resilver fence`: it renews
-// the primary lease, or fences the primary, if the sidecar fails. Before it stops mysqld, it asks the sidecar for a
-// switchover if the policy calls for one.
+// supervise runs mysqld as a child process until ctx is cancelled. Before it stops mysqld, it asks the sidecar for a
+// switchover if the configuration calls for one. It also stands in for a sidecar that has crashed or hangs, as
+// `resilver fence` does. That means renewing the lease that lets the primary stay writable, or else fencing the
+// primary.
 func (a *app) supervise(ctx context.Context, configFile string, command []string, user string, stopTimeout time.Duration) error {
 	stateDir, logConfig, err := config.LoadStateDir(configFile)
 	if err != nil {
@@ -174,13 +175,13 @@ func (a *app) fenceCommand() *cobra.Command {
 // sidecarRestartTime covers the RestartSec of resilver.service, and the sidecar's start.
 const sidecarRestartTime = 5 * time.Second
 
-// awaitRestartingSidecar waits up to sidecarRestartTime for the sidecar's admin socket, unless the sidecar's unit is
-// stopped and not about to start. The sidecar restarts together with mysqld when one run of the package manager
-// upgrades both resilver and the server, or when one command restarts both units.
+// awaitRestartingSidecar waits up to sidecarRestartTime for the sidecar's admin socket. It runs while systemd stops
+// mysqld, and the sidecar may be restarting at the same time. That happens when the package manager upgrades both, or
+// when one command restarts both units. It does not wait if the sidecar's unit is stopped and not about to start.
 //
-// It also tells systemd to run the sidecar's queued start job now. Otherwise that job would wait for this process to
-// exit: the sidecar is ordered after resilver-finish.service, whose start waits for mysqld's stop, and this process is
-// part of that stop. The order can be skipped, because it only matters at boot.
+// It also tells systemd to run the sidecar's queued start job now, because the two would otherwise wait for each other.
+// The sidecar starts after resilver-finish.service. That service starts after mysqld has stopped. And mysqld's stop
+// includes this process. It is safe to skip this order, because it only matters at boot.
 func awaitRestartingSidecar(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, sidecarRestartTime)
 	defer cancel()
@@ -204,10 +205,11 @@ func awaitRestartingSidecar(ctx context.Context, socket string) error {
 // meantime.
 type neverBusy struct{}
 
-// Busy returns "", which means that the fence process may exit now.
+// Busy always returns "", which means that the `resilver fence` process may exit now for an upgrade.
 func (neverBusy) Busy() string { return "" }
 
-// Retire returns "", because the fence process has no work to finish before it exits.
+// Retire always returns "", which means that the process may exit now for an upgrade. `resilver fence` has no work to
+// finish first.
 func (neverBusy) Retire() string { return "" }
 
 // superviseOutput is the JSON of supervise --start.

@@ -99,6 +99,7 @@ func (a *app) printSwitchover(result model.SwitchoverResult, planOnly bool) {
 	}
 }
 
+// openCommand returns the command `resilver open`, which makes the primary writable.
 func (a *app) openCommand() *cobra.Command {
 	var req admin.SetWritableRequest
 	c := &cobra.Command{

@@ -46,8 +46,9 @@ type restartable interface {
 	Retire() string
 }
 
-// cancelOnUpgrade returns a context that is also cancelled when a new binary is ready to take over. If systemd has not
-// started this process, it returns ctx unchanged. The caller must call stop.
+// cancelOnUpgrade returns a child of ctx that is cancelled when this process should exit for an upgrade. That is when
+// its binary has been replaced on disk, and systemd can safely start the new one. If systemd has not started this
+// process, it returns ctx unchanged. The caller must call stop.
 func cancelOnUpgrade(
 	ctx context.Context, process restartable, configFile string, logger *slog.Logger,
 ) (_ context.Context, stop func()) {
@@ -112,9 +113,10 @@ func (w *upgradeWatcher) awaitUpgrade(ctx context.Context) bool {
 	return false
 }
 
-// tryRetire checks that the running service is idle, that the new binary accepts the configuration, and that systemd
-// will start that binary. If so, it tells the service to start no new work, and returns the new version with an empty
-// waitReason. The process must then exit. Otherwise waitReason says why the upgrade must wait.
+// tryRetire prepares this process to exit for an upgrade, if that is safe now. The service must be idle, the new binary
+// must accept the configuration, and systemd must be set to start it. If so, tryRetire tells the service to start no
+// new work, and returns the new version. The process must then exit. Otherwise waitReason says why the upgrade must
+// wait.
 func (w *upgradeWatcher) tryRetire(ctx context.Context) (version, waitReason string) {
 	if busyReason := w.process.Busy(); busyReason != "" {
 		return "", busyReason
@@ -137,7 +139,8 @@ func (w *upgradeWatcher) tryRetire(ctx context.Context) (version, waitReason str
 	return strings.TrimSpace(version), w.process.Retire()
 }
 
-// runNewBinary runs the installed binary as the current user, and returns its output.
+// runNewBinary runs the new resilver binary, which an upgrade has put at w.path, and returns its output. The binary
+// runs as the current user.
 func (w *upgradeWatcher) runNewBinary(ctx context.Context, args ...string) (string, error) {
 	command := tool.Command{
 		Argv: append([]string{w.path}, args...),

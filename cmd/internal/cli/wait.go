@@ -75,8 +75,8 @@ type waitReason struct {
 }
 
 // waitForRole polls the sidecar until the cluster has a quorum and a writable primary, and this node is the primary, a
-// healthy replica or an arbiter. It prints to stderr what it is waiting for whenever that changes. It returns an error
-// after timeout, which starts again as long as a clone is running.
+// healthy replica or an arbiter. It prints to stderr what it is waiting for whenever that changes. It gives up with an
+// error after timeout. It never gives up while a clone is running: timeout then counts from the end of the clone.
 func (a *app) waitForRole(ctx context.Context, socket string, timeout time.Duration) (waitOutput, error) {
 	var lastReason string
 	var printedAt time.Time

@@ -58,8 +58,8 @@ func (w *webhookFlags) register(c *cobra.Command) {
 
 func (w *webhookFlags) isSet() bool { return *w != webhookFlags{} }
 
-// words returns the flags as they were given.
-func (w *webhookFlags) words() []string {
+// commandLineArgs returns the webhook flags as command-line arguments, for a command that a message suggests.
+func (w *webhookFlags) commandLineArgs() []string {
 	words := []string{"--webhook-file", w.file}
 	if w.format != "" {
 		words = append(words, "--webhook-format", w.format)
@@ -67,7 +67,8 @@ func (w *webhookFlags) words() []string {
 	return words
 }
 
-// read returns the webhook that the flags ask for, or nil if they leave it unchanged. Its errors never repeat a URL.
+// read returns the webhook that the flags ask for, or nil if they leave it unchanged. Its errors never contain the
+// webhook's URL, which is a secret.
 func (w *webhookFlags) read() (*bundle.Webhook, error) {
 	switch {
 	case !w.isSet():

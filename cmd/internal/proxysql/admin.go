@@ -116,8 +116,8 @@ func (a *sqlAdmin) checkNotMonitored(ctx context.Context) error {
 	return nil
 }
 
-// readConfigured adds the cluster's rows of mysql_servers to into.
-func (a *sqlAdmin) readConfigured(ctx context.Context, into table) error {
+// readConfigured reads the cluster's rows of mysql_servers, and adds them to result.
+func (a *sqlAdmin) readConfigured(ctx context.Context, result table) error {
 	rows, err := a.db.QueryContext(ctx,
 		"SELECT hostgroup_id, hostname, port, UPPER(status), weight FROM mysql_servers WHERE hostgroup_id IN "+a.hostgroupList())
 	if err != nil {
@@ -132,15 +132,15 @@ func (a *sqlAdmin) readConfigured(ctx context.Context, into table) error {
 		if err := rows.Scan(&key.hostgroup, &key.host, &key.port, &configured, &weight); err != nil {
 			return err
 		}
-		into[key] = row{configured: configured, zeroWeight: weight == 0}
+		result[key] = row{configured: configured, zeroWeight: weight == 0}
 	}
 	return rows.Err()
 }
 
-// readRuntime adds each server's runtime status and number of connections in use to into. It reads the pool's
-// statistics instead of runtime_mysql_servers, so that both values are from the same moment. The query also makes
-// ProxySQL close its idle connections to offline servers.
-func (a *sqlAdmin) readRuntime(ctx context.Context, into table) error {
+// readRuntime reads each server's runtime status and number of connections in use, and adds them to result. It reads
+// the pool's statistics instead of runtime_mysql_servers, so that both values are from the same moment. The query also
+// makes ProxySQL close its idle connections to offline servers.
+func (a *sqlAdmin) readRuntime(ctx context.Context, result table) error {
 	rows, err := a.db.QueryContext(ctx,
 		"SELECT hostgroup, srv_host, srv_port, status, ConnUsed FROM stats_mysql_connection_pool WHERE hostgroup IN "+a.hostgroupList())
 	if err != nil {
@@ -160,10 +160,10 @@ func (a *sqlAdmin) readRuntime(ctx context.Context, into table) error {
 		if strings.HasPrefix(string(runtime), "SHUNNED") {
 			runtime = online
 		}
-		r := into[key]
+		r := result[key]
 		r.runtime = runtime
 		r.inUse = inUse
-		into[key] = r
+		result[key] = r
 	}
 	return rows.Err()
 }
@@ -223,6 +223,7 @@ func (a *sqlAdmin) save(ctx context.Context, rows []assignment) error {
 	return nil
 }
 
+// variable returns the runtime value of one of ProxySQL's global variables.
 func (a *sqlAdmin) variable(ctx context.Context, name string) (string, error) {
 	var value string
 	err := a.db.QueryRowContext(ctx, "SELECT variable_value FROM runtime_global_variables WHERE variable_name = "+literal(name)).Scan(&value)

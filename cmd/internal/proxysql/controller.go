@@ -135,7 +135,7 @@ func (c *Controller) Run(ctx context.Context) error {
 
 	for _, s := range c.sidecars {
 		polls.Go(func() { s.watchPrimary(ctx, c.pollInterval) })
-		if c.hasReaders() {
+		if c.hasReaderHostgroup() {
 			polls.Go(func() { s.watchReplica(ctx, c.Config.MaxLag) })
 		}
 	}
@@ -162,7 +162,9 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 }
 
-func (c *Controller) hasReaders() bool { return c.Config.Hostgroups.Reader != config.NoHostgroup }
+func (c *Controller) hasReaderHostgroup() bool {
+	return c.Config.Hostgroups.Reader != config.NoHostgroup
+}
 
 // pollInterval returns the current delay between two polls of a sidecar's /primary check.
 func (c *Controller) pollInterval() time.Duration {
@@ -182,7 +184,7 @@ func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	if !c.canDrain.Swap(true) {
+	if !c.canDrain.Swap(true) { // this is the first response since the start or since a failure
 		c.Logger.Info("connected to ProxySQL", "address", c.Config.Admin.Address)
 		c.warnAboutSetup(ctx, current)
 	}
@@ -206,7 +208,7 @@ func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 			c.Logger.Info("server status set", "node", change.node, "hostgroup", change.hostgroup, "status", change.status, "reason", change.reason)
 		}
 	}
-	c.save(ctx, desired)
+	c.saveStatusesToDisk(ctx, desired)
 
 	if drainPending {
 		return drainInterval, nil
@@ -218,7 +220,7 @@ func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 // failed once, because a sidecar that has not been polled yet must not be taken for unreachable.
 func (c *Controller) observe() (nodes []observation, complete bool) {
 	for _, s := range c.sidecars {
-		node, polled := s.observe(c.hasReaders())
+		node, polled := s.observe(c.hasReaderHostgroup())
 		if !polled {
 			return nil, false
 		}
@@ -244,9 +246,9 @@ func (c *Controller) adjustPollRate(desired plan) {
 	}
 }
 
-// reportDrains checks each node that is draining for a switchover. If ProxySQL has taken the node offline and has no
-// connection to it in use, the next poll tells the node's sidecar so. pending is true if some node is not drained yet.
-// nodes must be in the order of c.sidecars.
+// reportDrains tells the sidecars when ProxySQL has drained their servers for a switchover. A server is drained once it
+// is offline in ProxySQL and none of its connections is in use. The report travels with the next health check request.
+// pending is true if some server is still draining. nodes must be in the order of c.sidecars.
 func (c *Controller) reportDrains(nodes []observation, current table) (pending bool) {
 	for i, node := range nodes {
 		var finished uint64
@@ -262,10 +264,11 @@ func (c *Controller) reportDrains(nodes []observation, current table) (pending b
 	return pending
 }
 
-// save writes changed server statuses to ProxySQL's disk, so that a restarted ProxySQL does not send writes to a former
-// primary. It does nothing while there is no writer, so that a disk write never lengthens a switchover. A failure is
-// only logged, because reconcile corrects the statuses after a restart of ProxySQL anyway.
-func (c *Controller) save(ctx context.Context, desired plan) {
+// saveStatusesToDisk writes changed server statuses to ProxySQL's disk, so that a restarted ProxySQL does not send
+// writes to a former primary. It does nothing while no node is chosen to receive writes, so that a disk write never
+// lengthens a switchover. A failure is only logged, because [Controller.reconcile] corrects the statuses after a
+// restart of ProxySQL anyway.
+func (c *Controller) saveStatusesToDisk(ctx context.Context, desired plan) {
 	sameStatus := func(a, b assignment) bool { return a.status == b.status }
 	if desired.writer == "" || slices.EqualFunc(desired.rows, c.saved, sameStatus) {
 		return
@@ -277,8 +280,9 @@ func (c *Controller) save(ctx context.Context, desired plan) {
 	}
 }
 
-// handleFailure logs a failure to read or update ProxySQL, unless it repeats the previous one. It also forgets which
-// statuses were saved and which drains were complete, because ProxySQL may be restarting with other statuses.
+// handleFailure logs a failure to read or update ProxySQL, unless it repeats the previous one. ProxySQL may be
+// restarting with other server statuses. So handleFailure also forgets which statuses were saved to disk, and which
+// servers were drained of connections for a switchover.
 func (c *Controller) handleFailure(err error) {
 	c.canDrain.Store(false)
 	c.saved = nil

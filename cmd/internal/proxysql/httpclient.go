@@ -11,15 +11,15 @@ import (
 	"resilver/config"
 )
 
-// newHTTPClient returns the client for health checks. It ignores proxy variables and redirects, because only the
-// configured address can speak for a node.
+// newHTTPClient returns the client for the sidecars' health checks. It ignores HTTP_PROXY and similar variables, and
+// follows no redirects. A node's health must come from its configured address only.
 func newHTTPClient(cfg config.ProxySQLSidecars) (*http.Client, error) {
 	tlsConfig, err := newTLSConfig(cfg)
 	if err != nil {
 		return nil, err
 	}
 
-	// A dial outlives its request, so it needs its own time limits.
+	// net/http continues a connection attempt after its request has timed out, so the attempt needs its own limits.
 	transport := &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: cfg.Timeout}).DialContext,
 		TLSHandshakeTimeout: cfg.Timeout,

@@ -139,10 +139,11 @@ func (p planner) anyNode(matches func(observation) bool) bool {
 	return slices.ContainsFunc(p.nodes, matches)
 }
 
-// chooseWriter returns the node that should receive writes, or "", and the claimants: the nodes that pass the /primary
-// check and are not draining. A single claimant is the writer. With several, all answers but one are normally out of
-// date, and the next poll settles it. Until then, a claimant is the writer only if it alone is already ONLINE in the
-// writer hostgroup, because moving the writes could only spread a split brain.
+// chooseWriter returns the node that should receive writes, or "" if none should. It also returns the claimants, which
+// are the nodes that report being the primary and are not being drained for a switchover. A single claimant is the
+// writer. Several claimants usually mean that some answers are out of date, which the next poll corrects. Until then,
+// writes are not moved, because that could only spread a split brain. If exactly one claimant is already ONLINE in the
+// writer hostgroup, it stays the writer. Otherwise there is no writer.
 func (p planner) chooseWriter() (writer string, claimants []string) {
 	var inService []string
 	for _, n := range p.nodes {
@@ -222,8 +223,9 @@ func (p planner) readerStatus(n observation, writer string) (status, string) {
 	}
 }
 
-// changes returns the assignments whose status differs from the row's runtime status or from its status in
-// mysql_servers. The latter matters because the next LOAD by any client would activate it.
+// changes returns the planned server statuses that ProxySQL does not have yet. It compares each with both the runtime
+// status and the status in the table mysql_servers. The table matters too, because any client can activate it with LOAD
+// MYSQL SERVERS TO RUNTIME.
 func (p plan) changes(current table) []assignment {
 	var changes []assignment
 	for _, want := range p.rows {

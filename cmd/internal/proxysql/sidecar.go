@@ -52,17 +52,18 @@ type sidecar struct {
 	finishedDrain uint64 // the drain that ProxySQL has completed, or 0
 }
 
-// observe returns the node's latest health check results. The boolean is true once /primary has been polled, and with
-// withReplica also /replica.
-func (s *sidecar) observe(withReplica bool) (observation, bool) {
+// observe returns the node's latest health check results. polled is false until /primary has been polled once. If
+// withReplica is true, /replica must have been polled too.
+func (s *sidecar) observe(withReplica bool) (_ observation, polled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return observation{s.server, s.health}, s.polledPrimary && (s.polledReplica || !withReplica)
 }
 
-// setFinishedDrain records that ProxySQL has completed the node's drain with this number, so that the polls of /primary
-// tell the sidecar. The number keeps the report from applying to a later drain, and 0 withdraws the report. If the
-// report is new, setFinishedDrain triggers a poll immediately and returns true.
+// setFinishedDrain records that ProxySQL has drained the node for a switchover: the node is offline and no connection
+// to it is in use. The following polls of /primary report that to the sidecar. Each drain has a number, so that the
+// report cannot apply to a later drain. The number 0 withdraws the report. If the report is new, setFinishedDrain
+// triggers a poll immediately and returns true.
 func (s *sidecar) setFinishedDrain(drain uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,9 +88,9 @@ func (s *sidecar) watchPrimary(ctx context.Context, interval func() time.Duratio
 	}
 }
 
-// primaryQuery returns the query parameters for a poll of /primary. "balancer" identifies this process as one that a
-// switchover should wait for, and "drained" says that ProxySQL has completed the current drain. It returns nil while
-// ProxySQL is not responding.
+// primaryQuery returns the query parameters for a poll of the sidecar's /primary health check. "balancer" registers
+// this process, so that a switchover waits for it to drain the primary's connections. "drained" reports that ProxySQL
+// has finished doing so. primaryQuery returns nil while ProxySQL is not responding.
 func (s *sidecar) primaryQuery() url.Values {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,8 +105,9 @@ func (s *sidecar) primaryQuery() url.Values {
 	return query
 }
 
-// recordPrimary stores the result of a poll of /primary, and gives a drain that has just begun a new number. It wakes
-// the controller if the result has changed, and logs when the sidecar becomes unreachable or reachable again.
+// recordPrimary stores the result of a poll of the sidecar's /primary health check, and wakes the controller if the
+// result has changed. The sidecar may ask for its server to be drained of connections for a switchover. Each new drain
+// then gets the next number. recordPrimary also logs when the sidecar becomes unreachable or reachable again.
 func (s *sidecar) recordPrimary(got answer, err error) {
 	s.mu.Lock()
 	before, first := s.health, !s.polledPrimary
@@ -141,8 +143,9 @@ func (s *sidecar) watchReplica(ctx context.Context, maxLag time.Duration) {
 	}
 }
 
-// checkReplica runs the /replica check with maxLag. If that fails but the check passes with the larger staleLag, it
-// returns lagging.
+// checkReplica asks the sidecar's /replica endpoint whether the node is a healthy replica that lags by at most maxLag.
+// If it is not, checkReplica asks again with staleLag, the lag that reads tolerate as a last resort. A node that passes
+// only that second check gets the verdict lagging.
 func (s *sidecar) checkReplica(ctx context.Context, maxLag time.Duration) verdict {
 	check := func(lag time.Duration) verdict {
 		return verdictOf(s.get(ctx, "/replica", url.Values{"lag": {lag.String()}}))
@@ -167,6 +170,7 @@ func (s *sidecar) recordReplica(result verdict) {
 	s.health.replica = result
 }
 
+// verdictOf converts the response to a health check to pass or fail, or to unknown if the request has failed.
 func verdictOf(got answer, err error) verdict {
 	switch {
 	case err != nil:

@@ -14,8 +14,9 @@ var zeroVariables = []struct{ name, effect string }{
 	{"mysql-query_retries_on_failure", "an autocommit write may run twice in a failover"},
 }
 
-// warnAboutSetup logs a warning for each ProxySQL variable in zeroVariables that is not 0, and for each ONLINE server
-// in the writer hostgroup that is not in resilver's configuration.
+// warnAboutSetup logs warnings about two mistakes in ProxySQL's configuration. One is a global variable that should be
+// 0 but is not (see zeroVariables). The other is an ONLINE server in the writer hostgroup that is not in resilver's
+// configuration.
 func (c *Controller) warnAboutSetup(ctx context.Context, current table) {
 	for _, variable := range zeroVariables {
 		value, err := c.admin.variable(ctx, variable.name)
@@ -41,8 +42,8 @@ type conflict struct {
 	logged bool
 }
 
-// warnAboutConflict logs an error if several nodes have claimed to be the primary for longer than a health check result
-// can be out of date. It logs each such period once.
+// warnAboutConflict logs an error if several nodes keep claiming to be the primary. It tolerates that for one poll
+// interval plus timeout, because a health check result can be that much out of date. It logs each conflict only once.
 func (c *Controller) warnAboutConflict(desired plan) {
 	outdatedFor := c.Config.Sidecars.Interval + c.Config.Sidecars.Timeout
 	switch {
