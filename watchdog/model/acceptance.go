@@ -79,8 +79,9 @@ func (a *Acceptance) String() string {
 	return fmt.Sprintf("%s declared %s the source of truth at %s", a.By, a.Node, a.At)
 }
 
-// AppliesTo reports whether the operator's decision is about the current primary: it names the same node and server as
-// record, and was made no earlier than that server's promotion. a may be nil.
+// AppliesTo reports whether the server that an operator declared the source of truth is the primary in record. The node
+// and the server UUID must match, and the declaration must not predate that server's promotion. It is false for a nil
+// receiver.
 func (a *Acceptance) AppliesTo(record *state.PrimaryRecord) bool {
 	return a != nil && a.Node == record.Node && a.Position.ServerUUID == record.ServerUUID && !a.At.Before(record.Since.Time)
 }
@@ -91,13 +92,14 @@ func (a *Acceptance) StillRuns(server *state.Observation) bool {
 	return a != nil && a.Position.StillRuns(server)
 }
 
-// StillRuns reports whether server is the mysqld process from which p was read: it has the same UUID and start time.
+// StillRuns reports whether server is the same mysqld process whose position p records: it has the same UUID and start
+// time.
 func (p AcceptedPosition) StillRuns(server *state.Observation) bool {
 	return p.ServerUUID == server.ServerUUID && state.SameStart(p.StartedAt.Time, server.StartedAt)
 }
 
-// DivergenceOf returns the entry that describes which of a node's transactions the operator's decision discards, or nil
-// if the decision does not list that node. a may be nil.
+// DivergenceOf returns the entry that lists which of a node's transactions are discarded because an operator declared
+// another node the source of truth. It returns nil if the node has no entry, or if the receiver is nil.
 func (a *Acceptance) DivergenceOf(node string) *Divergence {
 	if a == nil {
 		return nil
@@ -110,20 +112,20 @@ func (a *Acceptance) DivergenceOf(node string) *Divergence {
 	return nil
 }
 
-// Compared reports whether the node was compared with the source of truth, and d records which of the node's data sets
-// was compared. Only then does d say exactly what is discarded. d may be nil.
+// Compared reports whether d says exactly which of a node's transactions are discarded. That requires that the node was
+// compared with the source of truth, and that d has the id of the data that the node had then. d may be nil.
 func (d *Divergence) Compared() bool { return d != nil && d.UnknownReason == "" && d.DataID != "" }
 
-// Covers reports whether d still applies to a node whose data now has the given id. It does not if a rebuild has
-// replaced the compared data, which changes the id. If either id is unknown, Covers returns true.
+// Covers reports whether the transactions that d lists as discarded concern the data that the node has now. dataID
+// identifies that data, and changes when a rebuild replaces it. If either id is unknown, Covers returns true.
 func (d *Divergence) Covers(dataID string) bool {
 	return d.DataID == "" || dataID == "" || d.DataID == dataID
 }
 
-// ConditionOf returns the condition that the operator's choice of a source of truth implies for a node. That is
-// [state.DiscardedHistory] if the node has transactions that the choice discards, [state.HistoryLost] if it may have
-// some but could not be compared yet, and otherwise "". status is the node's own report, and nil if it runs an older
-// release. serverStart is when its mysqld started. a may be nil.
+// ConditionOf returns the condition of a node after an operator has declared a source of truth. The result is
+// [state.DiscardedHistory] if the declaration discards some of the node's transactions. It is [state.HistoryLost] if it
+// may do so, but the node could not be compared yet. Otherwise, and for a nil receiver, it is "". status is the node's
+// own report, and nil if it runs an older release. serverStart is when its mysqld started.
 func (a *Acceptance) ConditionOf(node string, status *HistoryStatus, serverStart time.Time) state.ID {
 	if a == nil {
 		return ""

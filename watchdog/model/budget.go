@@ -74,20 +74,22 @@ func (a *Attempts) chargesOf(kind AttemptKind) *[]BudgetCharge {
 	}
 }
 
+// allCharges returns pointers to the three lists of attempts that count against the rate limits, one per kind.
 func (a *Attempts) allCharges() []*[]BudgetCharge {
 	return []*[]BudgetCharge{&a.Charges, &a.Flashbacks, &a.Repairs}
 }
 
-// Charge counts the attempt c against the rate limits of the given kind, if isAttempt is set. In any case it drops the
-// entries of that kind that are a day or more older than c.
+// Charge counts an operation against the rate limits of the given kind, by storing its entry c. If isAttempt is false,
+// the operation is no attempt to heal a node, and is not counted. Either way, the entries of that kind that are a day
+// or more older than c are dropped.
 func (a *Attempts) Charge(kind AttemptKind, c BudgetCharge, isAttempt bool) {
 	charges := a.chargesOf(kind)
-	*charges = charged(*charges, c, isAttempt)
+	*charges = updateCharges(*charges, c, isAttempt)
 }
 
-// charged returns charges without the entries that are a day or more older than c, and with c appended if add is set.
+// updateCharges drops the entries that are a day or more older than c, appends c if add is set, and returns the list.
 // It keeps only the newest maxCharges entries, and modifies the slice in place.
-func charged(charges []BudgetCharge, c BudgetCharge, add bool) []BudgetCharge {
+func updateCharges(charges []BudgetCharge, c BudgetCharge, add bool) []BudgetCharge {
 	charges = slices.DeleteFunc(charges, func(old BudgetCharge) bool { return !old.within(day, c.At) })
 	if add {
 		charges = append(charges, c)
@@ -98,9 +100,9 @@ func charged(charges []BudgetCharge, c BudgetCharge, add bool) []BudgetCharge {
 	return charges
 }
 
-// ChargeFallback counts a flashback or row repair against the rate limits of clones too, if rec shows that it fell back
-// to a clone. If rec shows no clone, it removes such a count that an earlier record with the same lease token has
-// added. It does nothing for an attempt that began as a clone.
+// ChargeFallback counts an attempt against the rate limits of clones if it began without a clone and then fell back to
+// one. Such an attempt is a row repair or a flashback (undoing errant transactions), and rec is its history record. The
+// same attempt may be recorded twice. If rec shows no clone, any clone that was counted for the attempt is removed.
 func (a *Attempts) ChargeFallback(rec Record) {
 	withoutClone := slices.Concat(a.Flashbacks, a.Repairs)
 	i := slices.IndexFunc(withoutClone, hasToken(rec.Token))
@@ -114,9 +116,10 @@ func (a *Attempts) ChargeFallback(rec Record) {
 	}
 }
 
-// Refund stops counting a rebuild against the rate limits if rec says that it was abandoned early (NotAttempted),
-// unless its finished clone still waits to be swapped in. Only a running sidecar on the rebuilt node can report that.
-// So a sidecar that crashes during every clone gets no refund, and still reaches its limit.
+// Refund stops counting a rebuild against the rate limits if it was abandoned early (rec.NotAttempted). The rebuild
+// still counts if its finished clone waits to be swapped in (rec.CopyPending). Only a running sidecar on the rebuilt
+// node can report an abandoned rebuild. So a sidecar that crashes during every clone gets no refund, and still reaches
+// its limit.
 func (a *Attempts) Refund(rec Record) {
 	if rec.NotAttempted && !rec.CopyPending {
 		*a = a.Without(rec.Token)
@@ -132,7 +135,8 @@ func (a *Attempts) MoveCharge(from, to uint64) {
 	}
 }
 
-// Without returns a copy of a in which the attempt with the given lease token does not count against the rate limits.
+// Without returns a copy of the attempts that omits the one with the given lease token, so that it does not count
+// against the rate limits.
 func (a Attempts) Without(token uint64) Attempts {
 	a = a.Clone()
 	for _, charges := range a.allCharges() {
@@ -145,7 +149,7 @@ func hasToken(token uint64) func(BudgetCharge) bool {
 	return func(c BudgetCharge) bool { return c.Token == token }
 }
 
-// Clone returns a copy that can be changed without affecting a.
+// Clone returns a copy of the attempts that can be changed without affecting the original.
 func (a Attempts) Clone() Attempts {
 	a.Nodes = maps.Clone(a.Nodes)
 	for _, charges := range a.allCharges() {
@@ -154,7 +158,7 @@ func (a Attempts) Clone() Attempts {
 	return a
 }
 
-// Retimed returns a copy of a with convert applied to every time that is set.
+// Retimed returns a copy of the attempts in which each time t that is set is replaced by convert(t).
 func (a Attempts) Retimed(convert func(at int64) int64) Attempts {
 	update := func(times ...*int64) {
 		for _, at := range times {
@@ -178,14 +182,14 @@ func (a Attempts) Retimed(convert func(at int64) int64) Attempts {
 	return a
 }
 
-// RecordOutcome updates the failure count, the start of the cooldown and the last healed fault of the node whose
-// rebuild ended at the given time, in Unix milliseconds. Drills and cancelled rebuilds change nothing. A successful
-// rollback by an operator only clears the last healed fault.
+// RecordOutcome updates a node's consecutive failures, cooldown and last healed fault after its rebuild has ended. rec
+// is the rebuild's record, and the argument at is its end in Unix milliseconds. Drills (test rebuilds) and cancelled
+// rebuilds change nothing. An operator's successful rollback to the old datadir only clears the last healed fault.
 func (a *Attempts) RecordOutcome(rec Record, at int64) {
 	node := a.Nodes[rec.Node]
 	cause := rec.Cause
 	if rec.IsRollback() && rec.Outcome == RolledBack {
-		node.HealedCause = nil // the healed fault is expected to return with the old data
+		node.HealedCause = nil // the healed fault is expected to return with the old datadir
 	}
 
 	if rec.IsHealAttempt() {
@@ -205,8 +209,9 @@ func (a *Attempts) RecordOutcome(rec Record, at int64) {
 	}
 }
 
-// chargedAs returns the kind of attempt that the lease token is counted as. A flashback or row repair that fell back to
-// a clone is counted as both, and the result is then AttemptClone. So it is for a token that is no longer counted.
+// chargedAs returns the kind of attempt under which the rate limits count the given lease token. A row repair or
+// flashback that fell back to a clone is counted under two kinds, and the result is then AttemptClone. The result is
+// also AttemptClone if the token is no longer counted.
 func (a *Attempts) chargedAs(token uint64) AttemptKind {
 	for _, kind := range []AttemptKind{AttemptClone, AttemptFlashback, AttemptRepair} {
 		if slices.ContainsFunc(*a.chargesOf(kind), hasToken(token)) {
@@ -216,8 +221,8 @@ func (a *Attempts) chargedAs(token uint64) AttemptKind {
 	return AttemptClone // entries expire after a day, and only a clone can run that long
 }
 
-// lastSuccess returns a pointer to the time at which the node's last successful attempt of a kind ended. For clones
-// that is LastEnded, which a failed attempt of any kind also sets.
+// lastSuccess returns a pointer to the field that holds when the node's last successful attempt of the given kind
+// ended. The field for clones is LastEnded. A failed attempt of any kind sets that field too.
 func (n *NodeAttempts) lastSuccess(kind AttemptKind) *int64 {
 	switch kind {
 	case AttemptRepair:
@@ -261,33 +266,34 @@ func (a Attempts) RateLimits(kind AttemptKind, b Budget, node string, now time.T
 	}
 
 	cooldownLimit := RateLimit{Guard: "cooldown", Kind: kind}
-	if ended != 0 && a.counts(kind, ended) {
+	if ended != 0 && a.countsAgainstLimits(kind, ended) {
 		delay := cooldown(b.Cooldown, past.ConsecutiveFailures)
 		cooldownLimit.Until = state.StampOf(time.UnixMilli(ended).Add(delay))
 		cooldownLimit.Exhausted = time.Duration(now.UnixMilli()-ended)*time.Millisecond < delay
 	}
 
 	return []RateLimit{
-		a.budget(kind, "budget-node", node, day, b.NodePerDay, now),
-		a.budget(kind, "budget-cluster", "", time.Hour, b.ClusterPerHour, now),
+		a.limitUsage(kind, "budget-node", node, day, b.NodePerDay, now),
+		a.limitUsage(kind, "budget-cluster", "", time.Hour, b.ClusterPerHour, now),
 		cooldownLimit,
 	}
 }
 
-// counts reports whether an attempt at the given time, in Unix milliseconds, counts against the rate limits of its
-// kind. All do, except flashbacks from before the last failover.
-func (a Attempts) counts(kind AttemptKind, at int64) bool {
+// countsAgainstLimits reports whether an attempt at the given time, in Unix milliseconds, counts against the rate
+// limits of its kind. Every attempt does, except a flashback (undoing errant transactions) from before the last
+// failover.
+func (a Attempts) countsAgainstLimits(kind AttemptKind, at int64) bool {
 	return kind != AttemptFlashback || at >= a.LastFailover
 }
 
-// budget returns the usage of the limit that permits `allowed` attempts of a kind within window. It counts the attempts
-// of one node or, if node is empty, of all nodes. If the limit is reached, Until says when enough of them will have
-// left the window.
-func (a Attempts) budget(kind AttemptKind, guard, node string, window time.Duration, allowed int, now time.Time) RateLimit {
+// limitUsage returns how much of one rate limit is used. The limit permits `allowed` attempts of a kind within window,
+// and guard is the id of its safety check. It counts the attempts of one node or, if node is empty, of all nodes. If
+// the limit is reached, Until says when the next attempt is permitted.
+func (a Attempts) limitUsage(kind AttemptKind, guard, node string, window time.Duration, allowed int, now time.Time) RateLimit {
 	limit := RateLimit{Guard: guard, Kind: kind, Max: allowed}
 	var times []int64
 	for _, c := range *a.chargesOf(kind) {
-		if (node == "" || c.Node == node) && a.counts(kind, c.At) && c.within(window, now.UnixMilli()) {
+		if (node == "" || c.Node == node) && a.countsAgainstLimits(kind, c.At) && c.within(window, now.UnixMilli()) {
 			times = append(times, c.At)
 		}
 	}
@@ -302,14 +308,16 @@ func (a Attempts) budget(kind AttemptKind, guard, node string, window time.Durat
 	return limit
 }
 
-func (c BudgetCharge) within(window time.Duration, now int64) bool {
-	return c.At > now-window.Milliseconds()
+// within reports whether the attempt is more recent than window before nowMillis, a Unix time.
+func (c BudgetCharge) within(window time.Duration, nowMillis int64) bool {
+	return c.At > nowMillis-window.Milliseconds()
 }
 
 // MaxCooldown caps the growth of a node's cooldown.
 const MaxCooldown = 7 * day
 
-// cooldown returns base, doubled for each consecutive failure up to [MaxCooldown].
+// cooldown returns how long a node must wait before its next rebuild: base, doubled for each consecutive failure up to
+// [MaxCooldown].
 func cooldown(base time.Duration, failures int) time.Duration {
 	for range failures {
 		if base >= MaxCooldown {

@@ -74,7 +74,7 @@ func (c *Chunk) Size() (n int) {
 	return n
 }
 
-// Equal reports whether two chunks of the same range have the same contents.
+// Equal reports whether two checksums of the same range of rows show the same contents.
 func (c Chunk) Equal(other Chunk) bool {
 	return c.Rows == other.Rows && c.Sum == other.Sum && c.Hash == other.Hash && c.ColumnSignature == other.ColumnSignature
 }
@@ -144,7 +144,7 @@ type ChecksumSummary struct {
 	SkippedCount int            `json:"omitted"`               // the total
 }
 
-// Skip records a table that is not compared.
+// Skip counts a table that is left out of the checksum comparison. Only the first ten are listed by name.
 func (c *ChecksumSummary) Skip(table SkippedTable) {
 	c.SkippedCount++
 	if len(c.Skipped) < 10 {

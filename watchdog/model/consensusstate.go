@@ -57,7 +57,8 @@ func (s ConsensusState) DataNodes() []string {
 	return slices.DeleteFunc(slices.Clone(s.Members), func(name string) bool { return slices.Contains(s.Arbiters, name) })
 }
 
-// ActiveLease returns the rebuild lease, or nil if there is none or it must have expired.
+// ActiveLease returns the rebuild lease, or nil if there is none. It also returns nil if the lease has expired by the
+// local clock, and no Raft leader is known that could confirm that.
 func (s ConsensusState) ActiveLease() *LeaseInfo {
 	if !s.ExpiredAt.IsZero() {
 		return nil
@@ -75,8 +76,9 @@ func (s ConsensusState) LeaseOf(node string) *LeaseInfo {
 	return nil
 }
 
-// RepairLeaseBlocker returns why node may not repair rows while the rebuild lease is held, or "" if it may. s.Lease
-// must not be nil. The Raft leader and the node's own safety check both use it.
+// RepairLeaseBlocker returns why node may not take the repair lease, or "" if it may. That lease lets one node repair
+// rows while another holds the rebuild lease, s.Lease, which must not be nil. The Raft leader and the node's own safety
+// check both use this method.
 func (s ConsensusState) RepairLeaseBlocker(node string) string {
 	rebuild := s.Lease
 	needsClone := func(r Record) bool {
@@ -98,12 +100,13 @@ func (s ConsensusState) RepairLeaseBlocker(node string) string {
 	return ""
 }
 
-// PausedOn reports whether the node or the whole cluster is paused.
+// PausedOn reports whether an operator has paused rebuilds on the node or in the whole cluster.
 func (s ConsensusState) PausedOn(node string) bool {
 	return slices.ContainsFunc(s.Pauses, func(p Pause) bool { return p.Node == "" || p.Node == node })
 }
 
-// ClusterRecord returns the part of the Raft state that is needed to assess the given node.
+// ClusterRecord returns the part of the Raft state that is needed to diagnose the given node, such as the quorum, the
+// primary and the results of the node's past rebuilds.
 func (s ConsensusState) ClusterRecord(node string) state.ClusterRecord {
 	replacesNodeData := func(r Record) bool { return r.Node == node && r.ReplacesData() }
 	record := state.ClusterRecord{Quorum: s.Quorum, Primary: s.Primary, FormerPrimaries: s.FormerPrimaries, Members: s.Members}
@@ -128,8 +131,8 @@ type Pause struct {
 	Node   string      `json:"node" api:"always,public"` // empty for the whole cluster
 }
 
-// Same reports whether two pauses are the same apart from their end. The user alone would not distinguish them,
-// because most operators are root.
+// Same reports whether two pauses have the same node, user and reason, whenever they end. Comparing only the user (By)
+// would not tell pauses apart, because most operators are root.
 func (p *Pause) Same(other Pause) bool {
 	return p.Node == other.Node && p.By == other.By && p.Reason == other.Reason
 }

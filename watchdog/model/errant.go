@@ -40,8 +40,9 @@ func (t ErrantTransactions) Describe() string {
 	return t.GTIDs + ": " + summary
 }
 
-// DataCondition returns the condition of a replica that keeps replicating with these transactions, or nil if they
-// change no data. The condition triggers no automatic action, and the replica keeps serving reads.
+// DataCondition returns the condition to report for a replica that has these errant transactions and keeps replicating.
+// It returns nil if there are none, or if they are known to change no data. The condition triggers no automatic action,
+// and the replica keeps serving reads.
 func (t ErrantTransactions) DataCondition(primary string, since state.Stamp) *state.Condition {
 	if t.GTIDs == "" || t.Harmless && t.Err == "" {
 		return nil

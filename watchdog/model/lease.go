@@ -141,9 +141,9 @@ type LeaseInfo struct {
 	CopyOnly bool `json:"copy_only,omitempty" api:"-"`
 }
 
-// ReplacesData reports whether the operation under this lease may change the data of the node that holds it, which a
-// drill, backup or restart does not. Only such a lease can enter the critical phase, open the circuit breaker, or keep
-// a failover from promoting that node.
+// ReplacesData reports whether the operation under this lease may change the data of the node that holds it. A drill (a
+// test rebuild), a backup and a restart do not. Only a lease that replaces data can enter the critical phase, in which
+// it does not expire. And only such a lease can open the circuit breaker, or keep a failover from promoting its holder.
 func (l *LeaseInfo) ReplacesData() bool {
 	return !state.IsDrill(l.Trigger) && l.Trigger != state.TriggerRestart
 }

@@ -4,12 +4,12 @@ import "resilver/watchdog/state"
 
 // YieldsToShutdown reports whether a switchover may start although this rebuild lease is held. forShutdown says that
 // the switchover is needed because the primary is being stopped. Such a switchover cannot wait, so it ignores the lease
-// of a drill, a backup or a restart.
+// of a drill (a test rebuild), a backup or a restart.
 func (l *LeaseInfo) YieldsToShutdown(forShutdown bool) bool { return forShutdown && !l.ReplacesData() }
 
-// SwitchoverBlocker returns why no switchover may start while this rebuild lease is held. It returns "" if one may
-// start, to any node but the lease's holder. forShutdown says that the primary is being stopped. The Raft leader and
-// the switchover's own safety check both use it.
+// SwitchoverBlocker returns why this rebuild lease keeps a switchover from starting, or "" if it does not. Even then,
+// the node that holds the lease must not become the new primary. forShutdown says that the primary is being stopped.
+// The Raft leader and the switchover's own safety check both use this method.
 func (l *LeaseInfo) SwitchoverBlocker(forShutdown bool) string {
 	switch {
 	case l.YieldsToShutdown(forShutdown):

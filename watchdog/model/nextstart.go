@@ -13,7 +13,7 @@ type LostSetting struct {
 	Effect string
 }
 
-// Message describes the problem on a node.
+// Message says which value the setting would have after a restart of mysqld on node, and with what effect.
 func (s LostSetting) Message(node string) string {
 	return "after a restart, mysqld on " + node + " would have " + s.Name + "=" + s.Next + " instead of " + s.Wanted + ", so " + s.Effect
 }

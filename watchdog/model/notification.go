@@ -28,6 +28,6 @@ type NotificationMark struct {
 	Repeats int `json:"repeats,omitempty"`
 }
 
-// Firing reports whether the webhook message announced a problem, as opposed to its resolution. The result has no
-// meaning for a message about a one-time event.
+// Firing reports whether the webhook message announced a problem, as opposed to its resolution. The two alternate, and
+// problems have the odd sequence numbers. The result has no meaning for a message about a one-time event.
 func (m NotificationMark) Firing() bool { return m.Sequence%2 == 1 }

@@ -45,8 +45,9 @@ func (p *PeerState) State(name, primary string) state.State {
 	return state.FromPeer(p.Report, p.Diagnosis, &p.Observation, name, primary)
 }
 
-// SkippableGTIDs returns the GTIDs that a replica of this node covers with empty transactions instead of
-// replicating them. MariaDB cannot skip a GTID in this way.
+// SkippableGTIDs returns this node's errant GTIDs that change no data. A replica of this node commits empty
+// transactions with those GTIDs instead of replicating them. The result is "" for MariaDB, which cannot skip a GTID in
+// this way.
 func (p *PeerState) SkippableGTIDs() string {
 	if p.Observation.Flavor == "mariadb" {
 		return ""

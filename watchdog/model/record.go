@@ -96,11 +96,11 @@ const (
 	Passed     Result = "passed" // a drill's clone was usable
 )
 
-// Results returns all results.
+// Results returns every outcome that a finished record in the history can have.
 func Results() []Result { return []Result{Healed, Failed, Cancelled, RolledBack, Passed} }
 
-// Result returns the outcome to show to users. That is Outcome, except that a row repair by a scan is recorded as
-// Passed and shown as Healed.
+// Result returns the outcome to show to users. That is r.Outcome, with one exception. If a checksum scan has repaired
+// rows, the outcome is recorded as Passed but shown as Healed.
 func (r *Record) Result() Result {
 	if r.Trigger == state.TriggerScan && r.Outcome == Passed {
 		return Healed
@@ -113,32 +113,34 @@ func (r *Record) NextAction() string {
 	return "run `resilver history " + quote.Shell(r.ID) + "` for details"
 }
 
-// IsDrill reports whether the record describes a drill.
+// IsDrill reports whether the record describes a drill: a test rebuild, which takes and validates a clone but does not
+// touch the live server.
 func (r *Record) IsDrill() bool { return state.IsDrill(r.Trigger) }
 
-// IsRollback reports whether the record describes a rollback.
+// IsRollback reports whether the record describes a rollback: a return to the old datadir that a rebuild set aside.
 func (r *Record) IsRollback() bool { return r.Trigger == state.TriggerRollback }
 
 // IsHealAttempt reports whether the record describes an attempt to heal a node.
 func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
 
-// CopiesNothing reports whether the rebuild was a row repair or a flashback, and so cloned no data. Its donor was only
-// reserved, in case a clone became necessary.
+// CopiesNothing reports whether the rebuild cloned no data, because it only repaired rows or undid errant transactions
+// (flashback). Its donor was only reserved, in case a clone became necessary.
 func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodFlashback }
 
-// ReplacesData reports whether the record describes a rebuild or rollback. Drills, scan repairs and failovers do
-// not replace a node's data.
+// ReplacesData reports whether the record describes a rebuild, or a rollback to the old datadir. It is false for a
+// drill (a test rebuild), a failover, and the repair of rows that a checksum scan found to differ.
 func (r *Record) ReplacesData() bool {
 	return !r.IsDrill() && r.Trigger != state.TriggerScan && r.Failover == nil
 }
 
-// IsRebuildTrigger reports whether the trigger starts a rebuild: an operation that takes a donor, is charged to the
-// budgets, and whose failures count.
+// IsRebuildTrigger reports whether the trigger starts a real rebuild, as opposed to a drill (a test rebuild) or a
+// rollback to the old datadir. A real rebuild takes a donor and counts against the rate limits, and its failures are
+// counted.
 func IsRebuildTrigger(trigger string) bool {
 	return !state.IsDrill(trigger) && trigger != state.TriggerRollback
 }
 
-// LastDrill returns the node's newest drill that passed or failed, or nil if the history has none.
+// LastDrill returns the node's newest drill (test rebuild) that passed or failed, or nil if the history has none.
 func LastDrill(history []Record, node string) *Record {
 	i := slices.IndexFunc(history, func(r Record) bool {
 		return r.Node == node && r.IsDrill() && (r.Outcome == Passed || r.Outcome == Failed)
@@ -206,7 +208,7 @@ type Wiped struct {
 	Since   state.Stamp `json:"since"`
 }
 
-// Condition returns the condition of the wiped node.
+// Condition returns the condition to report for a node whose data an operator removed with `rebuild --wipe-first`.
 func (w *Wiped) Condition() state.Condition {
 	return state.Condition{ID: state.WipedFirst, At: w.Since, By: w.By, Object: w.Rebuild}
 }

@@ -31,9 +31,9 @@ type RemedyHistory []Record
 // maxRemedyRecords limits the length of a [RemedyHistory].
 const maxRemedyRecords = 20
 
-// WithAttempt returns the history with an attempt at a remedy added, whose result was err. If the newest record is
-// unfinished and of the same remedy, the attempt only updates that record's error. Otherwise it gets a new record, and
-// an unfinished earlier one is marked as failed.
+// WithAttempt returns the history updated for an attempt at a remedy, such as restarting replication. err is the
+// attempt's result. If the newest record is unfinished and of the same remedy, only its error is updated. Otherwise the
+// attempt gets a new record, and an unfinished earlier record is marked as failed.
 func (h RemedyHistory) WithAttempt(
 	node string, remedy state.Remedy, cause state.Cause, err error, now time.Time,
 ) RemedyHistory {
@@ -59,7 +59,8 @@ func (h RemedyHistory) WithAttempt(
 }
 
 // finishLatest returns the history with the outcome and end time set in its newest record, unless that record is
-// already finished. reason replaces the record's error; an empty reason does so only for the outcome Healed.
+// already finished. A non-empty reason replaces the record's error. With an empty reason, the error is cleared if the
+// outcome is Healed, and is otherwise kept.
 func (h RemedyHistory) finishLatest(outcome Result, reason string, now time.Time) RemedyHistory {
 	if len(h) == 0 || h[0].Outcome != "" {
 		return h
@@ -75,9 +76,10 @@ func (h RemedyHistory) finishLatest(outcome Result, reason string, now time.Time
 	return h
 }
 
-// WithOutcome returns the history with the outcome of its unfinished newest remedy derived from s, the node's current
-// state. The remedy has healed the node if replication works. It stays unfinished while the node is recovering or down,
-// while the same remedy is still due, and shortly after a repoint. Otherwise it has failed.
+// WithOutcome returns the history with the outcome of its newest remedy filled in, if that remedy is unfinished. It
+// judges by s, the node's current state. The remedy has healed the node if replication works. It stays unfinished while
+// the node is recovering or down, while the same remedy is still due, and shortly after the node was pointed at a new
+// source. Otherwise it has failed.
 func (h RemedyHistory) WithOutcome(s state.State, now time.Time) RemedyHistory {
 	switch {
 	case len(h) == 0 || h[0].Outcome != "":

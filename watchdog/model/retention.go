@@ -18,9 +18,10 @@ type BinlogNeed struct {
 }
 
 // PurgeDeadline estimates from two observations when the primary will purge a binary log that the replica still
-// needs. It returns zero while no warning is due: more than a day, or more than half the retention, remains.
+// needs. It returns zero if that is too far off for a warning: more than a day, or more than half the retention period.
 //
-// A stopped replica loses one second of its margin per second. A slow one loses it as fast as its lag grows.
+// The margin is the time until the next log that the replica needs is purged. For a stopped replica, it shrinks by one
+// second per second. For a slow replica, it shrinks as fast as the lag grows.
 func PurgeDeadline(first, last BinlogNeed) time.Time {
 	margin := last.PurgeAt.Sub(last.At)
 	if last.PurgeAt.IsZero() || margin <= 0 {
@@ -47,7 +48,9 @@ func PurgeDeadline(first, last BinlogNeed) time.Time {
 // maxReportedPurges limits the nodes listed in a gossip report, which must fit in one packet.
 const maxReportedPurges = 6
 
-// EarliestPurges returns the earliest deadlines, by node, for a gossip report. It returns nil if there are none.
+// EarliestPurges selects the most urgent entries of deadlines, few enough to fit in a gossip report. deadlines maps
+// each replica to the time at which the primary will purge binary logs that it needs. The result is nil if there are
+// none.
 func EarliestPurges(deadlines map[string]time.Time) map[string]state.Stamp {
 	var earliest map[string]state.Stamp
 	nodes := slices.SortedFunc(maps.Keys(deadlines), func(a, b string) int {
@@ -63,9 +66,9 @@ func EarliestPurges(deadlines map[string]time.Time) map[string]state.Stamp {
 	return earliest
 }
 
-// PurgedAt returns when the primary will purge binary logs that a replica still needs, according to the primary's
-// gossip report. It returns zero if no such purge is due, if that report is older than maxAge, or if node is the
-// primary.
+// PurgedAt returns when the primary will purge binary logs that the given node still needs, according to the primary's
+// gossip report. It returns zero if no such purge is due, if that report is older than maxAge, or if the node is itself
+// the primary.
 func PurgedAt(view state.View, node string, maxAge time.Duration) state.Stamp {
 	primary := view.Nodes[state.RoleOf(view, node, maxAge).Primary]
 	if !primary.Fresh(maxAge) || primary.Node == node {

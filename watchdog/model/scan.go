@@ -82,7 +82,8 @@ func (r RowDiff) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// Add returns the sum of both counts, without rows and keys.
+// Add returns the sums of the missing, changed, extra and unsaved rows of r and other. The result has no Keys and no
+// Rows.
 func (r RowDiff) Add(other RowDiff) RowDiff {
 	return RowDiff{
 		Missing:   r.Missing + other.Missing,

@@ -41,7 +41,8 @@ type SchemaSnapshot struct {
 	Hashes map[SchemaObject]string `json:"Defined"`
 }
 
-// Without returns the snapshot without the named schemas and tables (schema.table), and their objects.
+// Without returns the snapshot without the named schemas and tables (schema.table), and without what belongs to them,
+// such as indexes and triggers.
 func (s SchemaSnapshot) Without(names []string) SchemaSnapshot {
 	if len(names) == 0 {
 		return s
@@ -62,8 +63,8 @@ func (s SchemaSnapshot) Without(names []string) SchemaSnapshot {
 	return s
 }
 
-// UnchangedIn returns a copy of s with only the objects that have the same definition in a later snapshot of the same
-// server.
+// UnchangedIn returns a copy of s with only the database objects (tables, indexes, routines and so on) that have the
+// same definition in a later snapshot of the same server.
 func (s SchemaSnapshot) UnchangedIn(later SchemaSnapshot) SchemaSnapshot {
 	unchanged := map[SchemaObject]string{}
 	for object, hash := range s.Hashes {
@@ -75,11 +76,12 @@ func (s SchemaSnapshot) UnchangedIn(later SchemaSnapshot) SchemaSnapshot {
 	return s
 }
 
-// Missing describes the objects of s that the other server lacks or defines differently. Extra objects and extra
-// trailing columns on the other server are allowed.
+// Missing describes the database objects (tables, indexes, routines and so on) in the primary's snapshot s that the
+// other server lacks or defines differently. Extra objects and extra trailing columns on the other server are allowed.
 //
-// Release series format the same definition differently, so across series only absent objects count. A table that
-// was altered on the other server ahead of the primary is reported, because it looks the same as a wrong one.
+// Release series, such as 8.0 and 8.4, format the same definition differently. So if the servers differ in series, only
+// absent objects count. A table that was altered on the other server ahead of the primary is reported, because it looks
+// the same as a wrong one.
 func (s SchemaSnapshot) Missing(other SchemaSnapshot) []string {
 	sameSeries := s.Flavor == other.Flavor && s.VersionNumber/100 == other.VersionNumber/100
 	matchedKeys := s.matchUnnamedKeys(other, sameSeries)
@@ -126,8 +128,10 @@ func (s SchemaSnapshot) isUnnamedKey(object SchemaObject) bool {
 	return s.Flavor == "mariadb" && object.Kind == "constraint" && generatedKeyName.MatchString(object.Name)
 }
 
-// matchUnnamedKeys returns the unnamed foreign keys that have a counterpart in the same table on the other server.
-// The closest matches are paired first, so that the key left over is the one that is really missing.
+// matchUnnamedKeys returns the unnamed foreign keys of s that have a counterpart in the same table on the other server.
+// The closest matches are paired first, so that the key left over is the one that is really missing. sameSeries says
+// that both servers run the same release series. Otherwise definitions cannot be compared, and any two keys of a table
+// may be paired.
 func (s SchemaSnapshot) matchUnnamedKeys(other SchemaSnapshot, sameSeries bool) map[SchemaObject]bool {
 	rules := []func(ours, theirs SchemaObject) bool{
 		func(ours, theirs SchemaObject) bool { return s.Hashes[ours] == other.Hashes[theirs] && ours == theirs },
@@ -169,8 +173,8 @@ func (s SchemaSnapshot) unnamedKeys() map[[2]string][]SchemaObject {
 	return byTable
 }
 
-// parentMissing reports whether the other server also lacks the object's schema or table. Only the parent is
-// reported then.
+// parentMissing reports whether the schema or table that contains object exists in s but not in other. The caller then
+// reports only that parent as missing, and not each of its indexes, triggers and so on.
 func (s SchemaSnapshot) parentMissing(object SchemaObject, other SchemaSnapshot) bool {
 	schema := SchemaObject{Kind: "schema", Schema: object.Schema}
 	table := SchemaObject{Kind: "table", Schema: object.Schema, Name: object.Table}

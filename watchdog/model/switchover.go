@@ -113,8 +113,8 @@ type PrimarySettings struct {
 	Grantees []string `json:"grantees,omitempty"`
 }
 
-// RevokeReadOnlyBypass returns the statements that make read_only apply to new sessions of
-// [PrimarySettings.Grantees].
+// RevokeReadOnlyBypass returns the REVOKE statements that take away the privilege to write despite read_only. grantees
+// are accounts and roles, quoted for SQL. The statements affect only new sessions.
 func RevokeReadOnlyBypass(grantees []string) string {
 	var statements []string
 	for _, grantee := range slices.Compact(slices.Sorted(slices.Values(grantees))) {

@@ -13,8 +13,9 @@ type TableName struct {
 
 func (t TableName) String() string { return t.Schema + "." + t.Table }
 
-// ExcludedBy returns the first verify.exclude pattern that matches the table, or "". A pattern is a schema or
-// schema.table, spelled as the server stores it. * matches any text and ? one character.
+// ExcludedBy returns the first of the patterns that matches the table, or "". The patterns are from the configuration
+// key verify.exclude. Each is a schema or schema.table, spelled as the server stores it. * matches any text and ? one
+// character.
 func (t TableName) ExcludedBy(patterns []string) string {
 	for _, pattern := range patterns {
 		schema, table, hasTable := strings.Cut(pattern, ".")
@@ -33,7 +34,8 @@ func matches(pattern, name string) bool {
 	return ok && err == nil // package config has validated the pattern
 }
 
-// Exclusion returns the entry that reports the table as skipped because it matches a verify.exclude pattern.
+// Exclusion returns the entry that reports the table as skipped because it matches a pattern of the configuration key
+// verify.exclude.
 func (t TableName) Exclusion(pattern string) SkippedTable {
 	return SkippedTable{Table: t.String(), Reason: "matches the verify.exclude pattern " + pattern}
 }

@@ -11,8 +11,9 @@ type Transaction struct {
 	HasWritten bool
 }
 
-// ContinuesAs reports whether a transaction that was seen later may be the same one. A transaction that has only read
-// cannot be told from the next one that its session starts within the same second.
+// ContinuesAs reports whether later, a transaction that was seen after t, may be the same transaction. The answer is
+// certain only if t has written, because only then is its ID unique. Otherwise t cannot be told from the next
+// transaction that its session starts within the same second.
 func (t Transaction) ContinuesAs(later Transaction) bool {
 	return t.Session == later.Session && t.Started == later.Started && (!t.HasWritten || t.ID == later.ID)
 }

@@ -11,8 +11,8 @@ import (
 // Decide returns the remedy that the local node needs, such as a rebuild, and whether every guard (safety check) allows
 // it. The same input always gives the same decision.
 func Decide(in Input, now time.Time) model.Decision {
-	// Ignore an expired rebuild lease, so that its donor does not count as busy (BACKUPING). The lease guard still
-	// refuses a rebuild, because no Raft leader is known in that case.
+	// Ignore an expired rebuild lease, so that its donor does not count as busy. checkLease still refuses a rebuild,
+	// because a lease is treated as expired here only while no Raft leader is known.
 	in.Lease.Lease = in.Lease.ActiveLease()
 	if in.Rollback {
 		return decideRollback(in, now)
@@ -47,15 +47,16 @@ func Decide(in Input, now time.Time) model.Decision {
 	default:
 		e.checkRebuild(d.Donors)
 		d.Guards = applyOverrides(e.results, in.Overrides())
-		relaxIfNoCopy(&d, in, localRole.Primary)
+		relaxGuardsIfNoClone(&d, in, localRole.Primary)
 		in.explainRejoinByClone(d.Guards)
 		d.WouldAct = d.Remedy == state.RemedyRebuild && len(model.Failing(d.Guards)) == 0 && in.Facts != nil
 	}
 	return d
 }
 
-// chooseRemedy returns the remedy that the request calls for. Without such a request, it returns the step that
-// automatic healing has reached for the node's fault.
+// chooseRemedy returns the remedy for the local node. A rejoin, a manual request, a drill (a test rebuild) or a wiped
+// datadir determines the remedy. Otherwise it is the recovery step that automatic healing has reached for the node's
+// fault.
 func chooseRemedy(in Input) state.Remedy {
 	switch {
 	case in.AvoidsCopy() && in.Wiped == nil && (in.Manual || in.State.Escalation.Remedy == state.RemedyRepoint):
@@ -97,7 +98,7 @@ func (e *evaluator) checkRebuild(donors []model.Candidate) {
 	case e.in.Drill:
 		e.checkRole()
 		e.checkDrill()
-	case !e.in.Provision: // the provision guard replaces both
+	case !e.in.Provision: // an empty server has no role and no fault; checkProvision checks it instead
 		e.checkRole()
 		e.checkFault()
 	}
@@ -129,18 +130,18 @@ func applyOverrides(guards []model.Guard, ids []string) []model.Guard {
 	return guards
 }
 
-// relaxIfNoCopy makes the safety checks that only a clone needs pass, if the decision is for a row repair or a
+// relaxGuardsIfNoClone waives the safety checks that only a clone needs, if the decision is for a row repair or a
 // flashback (undoing errant transactions). Neither of those clones anything.
-func relaxIfNoCopy(d *model.Decision, in Input, primary string) {
+func relaxGuardsIfNoClone(d *model.Decision, in Input, primary string) {
 	switch {
 	case d.RepairRows:
-		d.Guards = waiveCopyGuards(d.Guards, "for row repair")
+		d.Guards = waiveCloneGuards(d.Guards, "for row repair")
 	case d.Flashback:
 		required := []string{"service", "source-account"}
 		if in.Facts.Self.Flavor == "mysql" { // a flashback restarts MySQL
 			required = append(required, "server-id")
 		}
-		d.Guards = waiveCopyGuards(d.Guards, "without a clone", required...)
+		d.Guards = waiveCloneGuards(d.Guards, "without a clone", required...)
 	default:
 		return
 	}
@@ -151,16 +152,16 @@ func relaxIfNoCopy(d *model.Decision, in Input, primary string) {
 	}
 }
 
-// waiveCopyGuards makes the guards that only a clone needs pass, in place, apart from those in except. Each keeps its
-// reason for failing, prefixed with "not needed" and why. If a row repair then fails, they are evaluated again before
-// cloning starts.
-func waiveCopyGuards(guards []model.Guard, why string, except ...string) []model.Guard {
+// waiveCloneGuards turns the safety checks that only a clone needs into passed ones, in place. It leaves those in
+// requiredIDs alone. A waived check keeps its reason for failing, prefixed with "not needed" and qualifier, such as
+// "for row repair". If a row repair then fails, the checks are evaluated again before cloning starts.
+func waiveCloneGuards(guards []model.Guard, qualifier string, requiredIDs ...string) []model.Guard {
 	for i := range guards {
 		g := &guards[i]
-		if g.Verdict != model.Pass && SpecOf(g.ID).OnlyForCopy && !slices.Contains(except, g.ID) {
+		if g.Verdict != model.Pass && SpecOf(g.ID).OnlyForCopy && !slices.Contains(requiredIDs, g.ID) {
 			g.Verdict = model.Pass
 			g.Hint = ""
-			g.Reason = "not needed " + why + ": " + g.Reason
+			g.Reason = "not needed " + qualifier + ": " + g.Reason
 		}
 	}
 

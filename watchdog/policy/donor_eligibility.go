@@ -201,7 +201,7 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 // checkGTIDs rejects the node as a donor if it lacks needed transactions or has errant ones. Lacking transactions that
 // the local node needs is only a temporary reason, because the donor may just have to catch up.
 func (d *donorEvaluation) checkGTIDs(facts DonorFacts) {
-	if !d.in.Drill { // a drill replaces no data, so it cannot lose transactions
+	if !d.in.Drill { // a drill (a test rebuild) replaces no data, so it cannot lose transactions
 		d.applyResult(facts.Missing, "lacks transactions that "+d.in.View.Self+" needs", d.rejectForNow)
 	}
 	if facts.Node != d.primary {
@@ -210,8 +210,9 @@ func (d *donorEvaluation) checkGTIDs(facts DonorFacts) {
 	}
 }
 
-// applyResult rejects the donor candidate unless a check has passed. A problem is passed to onProblem, which is reject
-// or rejectForNow. An inconclusive check always goes to reject.
+// applyResult rejects the donor candidate unless result shows that a check has passed. If the check found a problem, it
+// calls onProblem, which is d.reject or d.rejectForNow. If the check was inconclusive, it always calls d.reject.
+// description names the problem, as in "has errant transactions".
 func (d *donorEvaluation) applyResult(result CheckResult, description string, onProblem func(string, ...any)) {
 	if result.UnknownReason() != "" {
 		d.reject("cannot tell whether it %s: %s", description, result.UnknownReason())

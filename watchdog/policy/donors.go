@@ -23,7 +23,7 @@ func rankDonors(in Input, localRole state.RoleVerdict, now time.Time) []model.Ca
 }
 
 // evaluateDonors evaluates the other nodes as donors, or only the one that the operator chose, and returns them best
-// first. applyBackoff rejects a donor that recently made a clone fail, unless the operator chose it.
+// first. If applyBackoff is set, a donor that recently made a clone fail is rejected, unless the operator chose it.
 func evaluateDonors(in Input, localRole state.RoleVerdict, now time.Time, applyBackoff bool) []model.Candidate {
 	facts := map[string]DonorFacts{}
 	if in.Facts != nil {
@@ -54,10 +54,10 @@ func evaluateDonors(in Input, localRole state.RoleVerdict, now time.Time, applyB
 	return candidates
 }
 
-// applyPrimaryDonorPolicy marks the primary as ineligible among the donor candidates if the setting donor.primary
-// requires that. With "never", it is always ineligible. With "last-resort", it is ineligible while a replica is
-// eligible, or while resilver still waits for one to become eligible. An operator's choice of donor overrides
-// "last-resort".
+// applyPrimaryDonorPolicy marks the primary as ineligible among the donor candidates if the configuration key
+// donor.primary requires that. With "never", it is always ineligible. With "last-resort", it is ineligible while a
+// replica is eligible, or while resilver still waits for one to become eligible. An operator's choice of donor
+// overrides "last-resort".
 func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary string) {
 	replica := ""
 	for _, c := range candidates {
@@ -164,8 +164,8 @@ func donorBackoff(history []model.Record, donor string) (until time.Time, reason
 	return until, reason
 }
 
-// lastRebuildFailedWith reports whether the local node's last rebuild failed with this donor, in which case any
-// other eligible donor is preferred. Drills are ignored, whether they passed or failed.
+// lastRebuildFailedWith reports whether the local node's last rebuild failed with this donor, in which case any other
+// eligible donor is preferred. Drills (test rebuilds) are ignored, whether they passed or failed.
 func lastRebuildFailedWith(in Input, donor string) bool {
 	for _, rec := range in.Lease.History {
 		isRebuild := model.IsRebuildTrigger(rec.Trigger) && rec.Trigger != state.TriggerScan

@@ -22,7 +22,8 @@ func (f *Facts) describeErrant() string {
 	return f.Errant.Problem
 }
 
-// checkErrant evaluates the errant guard: errant transactions block a rebuild unless they can be archived.
+// checkErrant requires that the local node has no errant transactions that a rebuild would lose. They are allowed if
+// they change no data, if they will be archived, or if an operator has discarded them.
 func (e *evaluator) checkErrant() {
 	const id = "errant"
 	facts := e.in.Facts
@@ -76,21 +77,21 @@ func (e *evaluator) notArchivableHint() string {
 	return cmp.Or(facts.ErrantTransactions.Hint, hint)
 }
 
-// retryHint returns the advice to fix the error that kept resilver from examining the errant transactions, and to check
-// again. No value of policy.errant helps in that case.
+// retryHint returns the advice for a node whose errant transactions could not be examined: fix the error and check
+// again. No value of the configuration key policy.errant helps in that case.
 func retryHint(node string) string {
 	return "fix that error, then check again with `resilver plan` on " + node
 }
 
-// replaceDatadirHint returns the advice to move the datadir aside and provision an empty server. It is for errant
-// transactions that cannot be archived, of which the old datadir then has the only copy.
+// replaceDatadirHint returns the advice to move the datadir aside, initialise an empty server and clone into that. It
+// is for errant transactions that cannot be archived. The old datadir then has the only copy of them.
 func replaceDatadirHint(node string) string {
 	return "stop mysqld on " + node + ", move its datadir and binary logs aside and keep them, initialise an empty server " +
 		"and run `resilver rebuild --provision`; see docs/errant.md"
 }
 
-// checkNoErrantData requires that the local node has no errant transactions that change data. It is the form of the
-// errant guard that applies if such transactions will not be archived.
+// checkNoErrantData requires that the local node has no errant transactions that change data. It is used if such
+// transactions will not be archived.
 func (e *evaluator) checkNoErrantData() {
 	facts := e.in.Facts
 	guard := e.fromResult("errant", facts.Errant)

@@ -58,7 +58,7 @@ type Facts struct {
 	Methods        []string          // the compatible clone methods, in configured order
 }
 
-// serverKnown reports whether there are facts about the local server: it responds, or is confirmed dead.
+// serverKnown reports whether the state of the local mysqld is known: it responds, or is confirmed dead.
 func (f *Facts) serverKnown() bool {
 	return f.Down == nil || f.Down.Dead.UnknownReason() == "" && f.Down.Dead.Problem == ""
 }
@@ -129,8 +129,8 @@ type namedCheck struct {
 	CheckResult
 }
 
-// firstProblem describes the first check that found a problem or was inconclusive; known is false for the latter.
-// The reason is empty if all checks passed.
+// firstProblem describes the first check that found a problem or was inconclusive. known is false if that check was
+// inconclusive. The reason is empty if all checks passed.
 func firstProblem(checks ...namedCheck) (reason string, known bool) {
 	for _, check := range checks {
 		if unknown := check.UnknownReason(); unknown != "" {

@@ -84,11 +84,12 @@ func FirstStartOf(view state.View, raft model.ConsensusState, notJoined []string
 	return FirstStart{Role: state.RolePrimary, Reason: "no node has data, and " + view.Self + " is first in name order"}
 }
 
-// AdoptionOf decides the role of a local node whose data predates the cluster. A user may have moved it in, or
-// Docker may have copied it from the image, as it does into every node's new volume.
+// AdoptionOf decides the local node's role if its datadir has data from before the cluster existed. A user may have
+// moved that data in. Or Docker may have copied it from the image, as it does into every node's new volume.
 //
-// The cluster adopts the data only if no other node may have such data too, because only a person can choose
-// between them. A node whose mysqld is running has no such data, because with it the node would be waiting too.
+// The node becomes the first primary only if no other node may have such data, because only a person can choose between
+// two datadirs. A node with such data waits for this decision before it starts mysqld, so a node whose mysqld is
+// running has none.
 func AdoptionOf(view state.View, raft model.ConsensusState, notJoined []string, maxAge time.Duration) FirstStart {
 	writable := slices.DeleteFunc(view.WritablePrimaries(maxAge), func(name string) bool { return name == view.Self })
 	unreachable := unreachableNodes(view, raft, maxAge)

@@ -108,7 +108,8 @@ func textOrNone(s string) string {
 	return s
 }
 
-// abbreviateObjects lists the first objects and counts the rest.
+// abbreviateObjects joins the names of database objects, such as tables, for a message. It lists the first 20 and
+// counts the rest.
 func abbreviateObjects(objects []string) string {
 	const limit = 20
 	value := listOrNone(slices.Clone(objects[:min(len(objects), limit)]))

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkSettings requires that neither the configuration nor an operator has disabled rebuilds: by policy.mode, by
-// node.rebuild, or with a pause.
+// checkSettings requires that rebuilds are not disabled, whether by the configuration keys policy.mode and node.rebuild
+// or by an operator's pause.
 func (e *evaluator) checkSettings() {
 	e.checkMode()
 	excluded := e.in.Policy.Exclude
@@ -20,7 +20,7 @@ func (e *evaluator) checkSettings() {
 	e.checkPaused()
 }
 
-// checkMode requires that policy.mode is heal, or that an operator has requested the action.
+// checkMode requires that the configuration key policy.mode is "heal", or that an operator has requested the action.
 func (e *evaluator) checkMode() {
 	mode := "heal"
 	if e.in.Policy.ObserveOnly() {
@@ -41,7 +41,7 @@ func (e *evaluator) checkMode() {
 	}
 }
 
-// checkPaused requires that neither the cluster nor the local node is paused.
+// checkPaused requires that no operator has paused rebuilds, in the whole cluster or on the local node.
 func (e *evaluator) checkPaused() {
 	const id = "paused"
 	i := slices.IndexFunc(e.in.Lease.Pauses, func(p model.Pause) bool { return p.Node == "" || p.Node == e.in.View.Self })
@@ -108,8 +108,8 @@ func (e *evaluator) checkLease() {
 	}
 }
 
-// checkKeepServing requires that at least policy.keep_serving other nodes are healthy and in service (invariant 8 in
-// docs/architecture.md).
+// checkKeepServing requires that enough other nodes are healthy and in service (invariant 8 in docs/architecture.md).
+// The configuration key policy.keep_serving says how many.
 func (e *evaluator) checkKeepServing() {
 	serving := e.servingNodes()
 	guard := e.require("keep-serving", len(serving) >= e.in.Policy.KeepServing, listOrNone(serving),
@@ -127,7 +127,7 @@ func (e *evaluator) servingNodes() []string {
 
 // checkLimits evaluates the limits on how often and how much resilver may clone.
 func (e *evaluator) checkLimits() {
-	if !e.in.Drill && !e.in.Provision { // neither is charged to the budgets
+	if !e.in.Drill && !e.in.Provision { // the rate limits count neither a test rebuild nor filling an empty server
 		e.checkRateLimits()
 	}
 
@@ -197,22 +197,22 @@ func (in Input) attemptKind() model.AttemptKind {
 	return model.AttemptClone
 }
 
-// setWaitHint sets the hint of a failing rate limit. The hint says that the limit clears at the time at, and how to
-// start sooner.
-func (e *evaluator) setWaitHint(g *model.Guard, at state.Stamp) {
-	if g.Verdict == model.Pass || at.IsZero() {
+// setWaitHint sets the hint of a safety check that has failed because of a rate limit. The hint says when the limit
+// clears, and how to start sooner.
+func (e *evaluator) setWaitHint(g *model.Guard, clearsAt state.Stamp) {
+	if g.Verdict == model.Pass || clearsAt.IsZero() {
 		return
 	}
 
 	quotedCommand := e.request().overriding(g.ID).QuotedCommand()
 	if !e.in.mayRepairRows() {
-		g.Hint = fmt.Sprintf("%s; to start now, run `%s` on %s", model.WaitHint(at), quotedCommand, e.node())
+		g.Hint = fmt.Sprintf("%s; to start now, run `%s` on %s", model.WaitHint(clearsAt), quotedCommand, e.node())
 		return
 	}
 
 	// A manual rebuild always clones, so only a higher limit starts the row repair sooner.
 	g.Hint = fmt.Sprintf("%s; to repair the rows sooner, %s with `resilver config set`; `%s` on %s makes a full clone instead",
-		model.WaitHint(at), relaxedLimit[g.ID], quotedCommand, e.node())
+		model.WaitHint(clearsAt), relaxedLimit[g.ID], quotedCommand, e.node())
 }
 
 // relaxedLimit says how to relax each rate limit.

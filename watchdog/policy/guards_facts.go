@@ -20,7 +20,7 @@ func (e *evaluator) checkFacts() {
 	}
 
 	e.checkPrimaryAlive()
-	if !e.in.Provision { // the provision guard covers both
+	if !e.in.Provision { // for an empty server, checkProvision covers both
 		e.checkErrant()
 		e.listLocalObjects()
 	}
@@ -31,7 +31,7 @@ func (e *evaluator) checkFacts() {
 	e.fromResult("engines", facts.Engines)
 	e.fromResult("service", facts.Service)
 	e.fromResult("source-account", facts.Account)
-	if !e.in.Drill { // during a drill the node keeps serving and acknowledging
+	if !e.in.Drill { // during a drill (a test rebuild) the node keeps serving and acknowledging commits
 		e.checkServerID()
 		e.checkOfflineBlockers()
 		e.checkSemiSync()
@@ -42,8 +42,8 @@ func (e *evaluator) checkFacts() {
 	e.checkVersions()
 }
 
-// checkEncryption refuses to clone encrypted data. If a crash is the only reason for the clone, the hint explains
-// how to rejoin without one.
+// checkEncryption refuses to clone encrypted data. A node may need the clone only because a crash has made its tables
+// suspect. The hint then explains how to make it a replica manually, without a clone.
 func (e *evaluator) checkEncryption() {
 	facts := e.in.Facts
 	guard := e.fromResult("encryption", facts.Encrypted)
@@ -103,7 +103,7 @@ func (e *evaluator) checkRetention(candidates []model.Candidate) {
 		if donor.Purged.UnknownReason() == "" {
 			result = donor.Purged
 			if result.Problem == "" && e.in.Policy.Donor.Primary != config.PrimaryNever {
-				break // this candidate has them, and the donor guard says why it is ineligible
+				break // this candidate has the purged transactions, and checkDonors says why it is ineligible
 			}
 		}
 	}
@@ -133,10 +133,10 @@ func (e *evaluator) checkPrimaryAlive() {
 	}
 }
 
-// listLocalObjects records the safety check that lists the database objects that exist only on the local node, and so
-// will not be in the clone. Such objects do not block the rebuild, because the old datadir keeps them. Refusing would
-// often be wrong: an object that the primary dropped after replication broke looks the same. Only a failure to list
-// them blocks the rebuild.
+// listLocalObjects adds a safety check that lists the database objects, such as tables, that exist only on the local
+// node. They will not be in the clone. They do not block the rebuild, because the old datadir keeps them. Refusing
+// would often be wrong: an object that the primary dropped after replication broke also exists only on the local node.
+// Only a failure to list the objects blocks the rebuild.
 func (e *evaluator) listLocalObjects() {
 	const id = "local-objects"
 	facts := e.in.Facts
@@ -168,7 +168,7 @@ func (e *evaluator) checkSemiSync() {
 	semiSync := primary.Observation.SemiSync
 	remaining := semiSync.Clients - 1
 	managed := e.in.Lease.Primary.ManagedSemiSync()
-	if managed != nil { // the primary lowers its count before the node stops
+	if managed != nil { // resilver manages semi-sync, and lowers the required acknowledgements before the node stops
 		semiSync.RequiredAcks = managed.Mode.MinWaitFor()
 		remaining = max(0, remaining)
 	}

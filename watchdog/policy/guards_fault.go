@@ -9,8 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkLightweightRemedy evaluates the guards of a remedy that needs no clone. The node must be confirmed as a
-// replica, or a promoted server could be made to replicate from its old source again.
+// checkLightweightRemedy evaluates the safety checks of a remedy that needs no clone, such as restarting replication.
+// The node must be confirmed as a replica. Otherwise the remedy could make a promoted server replicate from its old
+// source again.
 func (e *evaluator) checkLightweightRemedy() {
 	e.checkMode()
 	e.checkPaused()
@@ -38,9 +39,9 @@ func (e *evaluator) checkFault() {
 
 const reasonNoErrantFound = "the SQL thread stopped on a conflict with a local transaction, but resilver found no errant transactions"
 
-// checkFixableByRebuild requires that a clone would fix the node's fault (invariant 6 in docs/architecture.md). A
-// manual rebuild passes anyway, and so does a node whose data has been wiped. But every rebuild is refused at its start
-// while the primary's current binary log has a LOST_EVENTS incident.
+// checkFixableByRebuild requires that a clone would fix the node's fault (invariant 6 in docs/architecture.md). The
+// requirement is waived for a manual rebuild, and for a node whose data --wipe-first has removed. One case is never
+// waived: no rebuild may start while the primary's current binary log has a LOST_EVENTS incident.
 func (e *evaluator) checkFixableByRebuild() {
 	current := e.in.State
 	facts := e.in.Facts
@@ -77,7 +78,7 @@ func (e *evaluator) checkFixableByRebuild() {
 
 	alternativeChecked := facts != nil && facts.AlternativeFix != (CheckResult{})
 	if alternativeChecked && !e.in.Manual && !e.in.PastPreflight {
-		e.applyAlternativeFix(guard, facts.AlternativeFix)
+		e.failIfCloneIsPointless(guard, facts.AlternativeFix)
 	}
 }
 
@@ -91,9 +92,9 @@ func (e *evaluator) refuseForIncident(log string) {
 }
 
 // fixableByRebuild reports whether a clone fixes the node's fault. It is always true for a node that is to rejoin as a
-// replica. If the applier has stopped on a conflict with a local transaction, it is true only if errant transactions
-// were found, which a separate check then evaluates. A conflict without errant transactions means that something
-// unknown is wrong.
+// replica. If the applier has stopped on a conflict with a local transaction, errant transactions must have been found.
+// Without them, the conflict means that something unknown is wrong. Whether the errant transactions block the rebuild
+// is left to checkErrant.
 func (e *evaluator) fixableByRebuild() bool {
 	current := e.in.State
 	facts := e.in.Facts
@@ -108,9 +109,10 @@ func (e *evaluator) fixableByRebuild() bool {
 	return facts.describeErrant() != ""
 }
 
-// applyAlternativeFix changes a passed guard to failed if alternative has found that a clone is pointless, because
-// another fix exists or a clone would not help. If that check was inconclusive, the guard becomes inconclusive too.
-func (e *evaluator) applyAlternativeFix(guard *model.Guard, alternative CheckResult) {
+// failIfCloneIsPointless changes a passed safety check to failed if a clone is pointless, because another fix exists or
+// a clone would not help. The argument alternative is the result of looking for such a reason. If that result is
+// inconclusive, the safety check becomes inconclusive too.
+func (e *evaluator) failIfCloneIsPointless(guard *model.Guard, alternative CheckResult) {
 	switch {
 	case alternative.UnknownReason() != "":
 		guard.Verdict = model.Unknown
@@ -124,7 +126,8 @@ func (e *evaluator) applyAlternativeFix(guard *model.Guard, alternative CheckRes
 	guard.Hint = GuardHintForNode(guard.ID, e.node())
 }
 
-// checkBrokenLongEnough delays an automatic rebuild by policy.broken_for, in case the fault is transient.
+// checkBrokenLongEnough delays an automatic rebuild in case the fault is transient. The configuration key
+// policy.broken_for says how long the fault must have lasted.
 func (e *evaluator) checkBrokenLongEnough() {
 	current := e.in.State
 	var brokenFor time.Duration

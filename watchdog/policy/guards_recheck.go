@@ -32,8 +32,8 @@ type Recheck struct {
 	LostTransactions CheckResult // what would be lost with the old data; checked once the server is offline
 }
 
-// EvaluateGuards evaluates the safety checks that apply at the given stages of a rebuild. If in.Facts is nil, no server
-// has been fully queried, and it returns only the checks that in.Recheck, gossip and Raft can answer.
+// EvaluateGuards evaluates the safety checks that apply at the given stages of a rebuild. in.Facts holds the results of
+// querying the servers. If it is nil, only the checks that in.Recheck, gossip and Raft can answer are returned.
 func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 	e := evaluator{in: in, now: now, localRole: in.LocalRole()}
 	if in.Recheck != nil {
@@ -58,7 +58,9 @@ func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 	return slices.DeleteFunc(guards, func(guard model.Guard) bool { return SpecOf(guard.ID).CheckedAt&stages == 0 })
 }
 
-// recheck evaluates the guards that detect changes since the rebuild started.
+// recheck evaluates the safety checks that run just before a rebuild replaces the data. They require that the server
+// and its primary are still the ones from the start, that the rebuild is still needed, that the clone is usable, and
+// that no transaction would be lost.
 func (e *evaluator) recheck() {
 	latest := e.in.Recheck
 	e.fromResult("copy", latest.Copy)
@@ -105,7 +107,8 @@ const PendingCopyHint = "run `resilver rebuild` to swap the clone in, or `resilv
 // ReasonReplicationResumed is why an automatic rebuild is abandoned when the fault has cleared.
 const ReasonReplicationResumed = "replication is running again"
 
-// serverChange reports how the server differs from the one that the rebuild started on.
+// serverChange checks that the local mysqld and its replication source are the same as at the start of the rebuild. The
+// result's Problem describes any change.
 func (r *Recheck) serverChange() CheckResult {
 	change := ""
 	source := r.Self.Source()

@@ -13,7 +13,7 @@ import (
 func (e *evaluator) checkRole() {
 	e.checkIsReplica()
 	if e.in.Drill || e.localRole.Role == state.RolePrimary {
-		return // mysqld stays up, so its replicas are unaffected
+		return // mysqld stays up: a drill only tests a clone, and a primary is never rebuilt
 	}
 
 	attached := e.attachedReplicas()
@@ -61,22 +61,23 @@ func (e *evaluator) checkIsReplica() {
 func (e *evaluator) attachedReplicas() []string {
 	replicas := state.ReplicasOf(e.in.View, e.in.View.Self)
 	if e.in.Facts != nil {
-		replicas = append(replicas, state.ConnectedReplicas(e.in.View, e.withoutUnaffected(e.in.Facts.Self), e.in.Policy.MaxReportAge)...)
+		replicas = append(replicas, state.ConnectedReplicas(e.in.View, e.withOnlyBlockingReplicas(e.in.Facts.Self), e.in.Policy.MaxReportAge)...)
 	}
 
-	// The recheck's list is based on the replicas' direct responses.
+	// Recheck is gathered just before the data is replaced. Its list is based on the replicas' direct responses.
 	if recheck := e.in.Recheck; recheck != nil && len(replicas) == 0 {
-		replicas = append(replicas, e.withoutUnaffected(recheck.Self).Attached...)
+		replicas = append(replicas, e.withOnlyBlockingReplicas(recheck.Self).Attached...)
 	}
 
 	slices.Sort(replicas)
 	return slices.Compact(replicas)
 }
 
-// withoutUnaffected returns the local server's observation with only those connected replicas that should block a
-// rebuild. Replicas without a sidecar are dropped in two cases. A row repair does not disconnect them. And if the node
-// has yet to rejoin the primary, they stay stale until it does, so refusing would not help them.
-func (e *evaluator) withoutUnaffected(self state.Observation) state.Observation {
+// withOnlyBlockingReplicas returns the local server's observation with only those connected replicas that should block
+// a rebuild. Replicas without a sidecar are dropped in two cases. One is a row repair, which does not disconnect them.
+// The other is a node that has yet to rejoin the primary: its replicas stay stale until it does, so refusing would not
+// help them.
+func (e *evaluator) withOnlyBlockingReplicas(self state.Observation) state.Observation {
 	if repairs, _ := e.in.canRepairRows(); repairs || e.in.Rejoin {
 		return e.in.View.WithoutUnmanaged(self)
 	}

@@ -52,8 +52,8 @@ func (e *evaluator) checkServer() {
 }
 
 // checkChannels requires that the server has one replication channel, and is not a Group Replication or Galera member.
-// A node that is to rejoin or to be provisioned may have no channel. suffix is appended to the values that the checks
-// show.
+// Having no channel is allowed for a node that is to rejoin as a replica, and for an empty server (--provision).
+// suffix, such as ", as last seen", is appended to the values that the checks show.
 func (e *evaluator) checkChannels(suffix string) {
 	facts := e.in.Facts
 	channels := len(facts.Self.Sources)
@@ -62,7 +62,7 @@ func (e *evaluator) checkChannels(suffix string) {
 		reason = e.node() + " has no replication source and may have been promoted"
 	}
 
-	if !e.in.Provision { // the provision guard requires that there is no channel
+	if !e.in.Provision { // checkProvision requires that there is no channel
 		e.require("single-source", channels == 1 || channels == 0 && e.in.Rejoin, fmt.Sprint(channels)+suffix, reason)
 	}
 

@@ -21,8 +21,8 @@ const (
 )
 
 // checkServerID requires that mysqld will have a usable server_id after the rebuild restarts it. The restart discards a
-// value set with SET GLOBAL. MariaDB servers are identified by their server_id, so it must not change. On MySQL any
-// unused one will do.
+// value set with SET GLOBAL. MariaDB servers are identified by their server_id, so it must not change. On MySQL it may
+// change to any server_id that no other node uses.
 func (e *evaluator) checkServerID() {
 	const id = "server-id"
 	facts := e.in.Facts

@@ -51,7 +51,8 @@ func (e *evaluator) checkDiskSpace() {
 	}
 }
 
-// availableBytes returns the space available for the clone, including what --wipe-first frees.
+// availableBytes returns the disk space available for the clone. That includes the space that --wipe-first frees,
+// unless the clone is staged away from the datadir (f.SpaceAt is set).
 func (f *Facts) availableBytes(req RebuildRequest) int64 {
 	if req.WipeFirst && f.SpaceAt == "" {
 		return f.FreeBytes + f.Wipe.Bytes

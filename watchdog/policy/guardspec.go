@@ -36,7 +36,7 @@ const (
 	atStart = AtPlan | AtPreflight
 )
 
-// String lists the stages as the manual names them.
+// String lists the stages of a rebuild that are set in the bit mask s, by their names in the manual.
 func (s GuardStage) String() string {
 	var names []string
 	for i, name := range []string{"plan", "lease", "after a wait", "before going offline", "offline"} {
@@ -113,7 +113,7 @@ func RetryTimeout(g model.Guard) time.Duration {
 	return 0
 }
 
-// WorthWaiting reports whether a guard that does not pass may do so soon without an operator.
+// WorthWaiting reports whether a failed or inconclusive safety check may pass soon without an operator's help.
 func WorthWaiting(g model.Guard) bool {
 	clears := SpecOf(g.ID).Clears
 	return g.Verdict == model.Unknown || clears == sometimesSoon || clears == soon
@@ -134,7 +134,8 @@ type GuardDoc struct {
 	Stages      GuardStage
 }
 
-// GuardDocs returns the manual's rows in the order of `resilver plan`.
+// GuardDocs returns the documentation of each safety check for the manual, in the order in which `resilver plan` shows
+// the checks.
 func GuardDocs() []GuardDoc {
 	var docs []GuardDoc
 	for _, spec := range guardTable {

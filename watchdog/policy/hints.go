@@ -10,8 +10,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// GuardHint returns how to fix a failing guard, as text for a terminal. It is the manual's text with page names
-// instead of links, followed by the override command if there is one.
+// GuardHint returns how to fix the failing safety check with this id, as text for a terminal. The text is the same as
+// in the manual, except that links are replaced by file paths. If the check can be overridden, the text ends with the
+// command for that.
 func GuardHint(id string) string { return GuardHintForNode(id, model.AffectedNode) }
 
 // GuardHintForNode returns how to fix a failing guard on the named node, as text for a terminal. It names the node,

@@ -80,9 +80,9 @@ const (
 	ListingsRecorded
 )
 
-// Overrides returns the ids of the safety checks that are overridden. If --wipe-first has removed the node's data, they
-// include overriddenIfWiped, which protect data that the node no longer has. The circuit breaker is not among those,
-// because it can only have opened for a failure after the wipe.
+// Overrides returns the ids of the safety checks that are overridden. If --wipe-first has removed the node's data, it
+// adds the checks in overriddenIfWiped, because they protect data that the node no longer has. It does not add the
+// circuit breaker. If that is open, the failure that opened it came after the wipe.
 func (in Input) Overrides() []string {
 	if in.Wiped == nil {
 		return in.Override
@@ -111,10 +111,10 @@ func (in Input) LocalRole() state.RoleVerdict {
 	return LocalRoleOf(in.View, in.RebuildRequest, in.Policy)
 }
 
-// LocalRoleOf returns the local node's role and primary for a request. A read-only node that is to rejoin counts as a
-// replica, even if it does not replicate from the primary yet. So does one whose role is unknown because the primary
-// has changed during its rebuild. A node that is being provisioned has no role yet, and its primary is the node that it
-// will replicate from.
+// LocalRoleOf returns the local node's role and primary for a rebuild request. In two cases a read-only node counts as
+// a replica even if it does not replicate from the primary yet: if it is to rejoin, and if a change of primary during
+// its rebuild has made its role unknown. An empty server that is being provisioned (cloned to become a replica) has no
+// role yet. Its primary is the node that it will replicate from.
 func LocalRoleOf(view state.View, req RebuildRequest, p Policy) state.RoleVerdict {
 	role := state.RoleOf(view, view.Self, p.MaxReportAge)
 	if req.Rejoin {

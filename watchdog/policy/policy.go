@@ -24,7 +24,8 @@ func (p Policy) ObserveOnly() bool { return p.Mode == config.ModeObserve || p.Ob
 // ArchivesErrant reports whether errant transactions are archived instead of blocking a rebuild.
 func (p Policy) ArchivesErrant() bool { return p.Errant == config.ErrantArchive }
 
-// WithArchive returns p with policy.errant forced to archive if the operator requested that.
+// WithArchive returns p changed to archive errant transactions if requested is true, whatever the configuration key
+// policy.errant says. Otherwise it returns p unchanged.
 func (p Policy) WithArchive(requested bool) Policy {
 	if requested {
 		p.Errant = config.ErrantArchive

@@ -14,9 +14,10 @@ type ProvisionFacts struct {
 	UserObjects CheckResult
 }
 
-// checkProvision requires, for `rebuild --provision`, that the local server is empty and that the primary is known.
-// This is the only kind of rebuild that runs on a server that is not a replica. The check replaces those of the node's
-// role and fault, because an empty server has neither. It cannot be overridden, and anything unknown blocks it.
+// checkProvision requires that the local server is empty and that the primary is known. It applies only to `rebuild
+// --provision`, which turns an empty server into a replica by cloning. No other kind of rebuild runs on a server that
+// is not a replica. The check replaces those of the node's role and fault, because an empty server has neither. It
+// cannot be overridden, and anything unknown blocks the rebuild.
 func (e *evaluator) checkProvision() {
 	if !e.in.Provision || e.in.Facts == nil {
 		return
@@ -37,8 +38,8 @@ func (e *evaluator) checkProvision() {
 	e.require(id, reason == "", value, reason)
 }
 
-// provisionBlocker returns why the local node may not be provisioned, or "" if it may. known is false if that could
-// not be determined.
+// provisionBlocker returns why `rebuild --provision` may not turn the local server into a replica by cloning, or "" if
+// it may. The server must be empty and unused. known is false if the answer could not be determined.
 func (e *evaluator) provisionBlocker(facts *Facts) (reason string, known bool) {
 	switch {
 	case !e.in.Manual || e.in.Drill || e.in.Rollback || e.in.WipeFirst:
@@ -61,6 +62,7 @@ func (e *evaluator) provisionBlocker(facts *Facts) (reason string, known bool) {
 }
 
 // primaryForProvisioning returns the node that an empty local server may replicate from, or why there is none.
+// Provisioning turns an empty server into a replica by cloning.
 //
 // [state.RoleOf] would take an empty writable server for a second primary and report all roles as unknown, so the
 // other nodes are evaluated without the local one. Any sign that the local server is in use, by UUID or by address,

@@ -16,8 +16,8 @@ type RejoinFacts struct {
 }
 
 // AvoidsCopy reports whether the request is for the node to rejoin as a replica with its own data, and to clone only as
-// a last resort. That is so for an automatic rejoin, and for a manual one with Archive. Any other manual request asks
-// for a clone.
+// a last resort. That is so for an automatic rejoin. It is also so for a manual rejoin that archives the errant
+// transactions (r.Archive). Any other manual request asks for a clone.
 func (r RebuildRequest) AvoidsCopy() bool { return r.Rejoin && (!r.Manual || r.Archive) }
 
 // rejoinRemedy returns how a node rejoins as a replica of the primary. It needs a rebuild if its data may be damaged,
@@ -73,9 +73,10 @@ func (in Input) canFlashback() (ok bool, whyNot string) {
 	return true, ""
 }
 
-// explainRejoinByClone appends why the node cannot rejoin without a clone to the reason of the first failing guard that
-// only a clone needs. The operator sees only the guards of a refused rebuild, and the cause of the clone may be
-// temporary or easier to fix than that guard.
+// explainRejoinByClone tells the operator why a node cannot rejoin as a replica without a clone. It finds the first
+// failing safety check that only a clone needs, and appends the explanation to that check's reason. The operator sees
+// only the checks of a refused rebuild. And whatever makes the clone necessary may be temporary, or easier to fix than
+// that check.
 func (in Input) explainRejoinByClone(guards []model.Guard) {
 	_, whyNot := in.canFlashback()
 	i := slices.IndexFunc(guards, func(g model.Guard) bool { return g.Verdict != model.Pass && SpecOf(g.ID).OnlyForCopy })

@@ -27,7 +27,7 @@ func (in Input) canRepairRows() (ok bool, whyNot string) {
 		return false, "the replica is delayed or has replication filters"
 	case facts.Errant.Problem != "":
 		return false, "the replica has errant transactions"
-	case in.failedRepairs() >= maxFailedRepairs:
+	case in.countFailedRowRepairs() >= maxFailedRepairs:
 		return false, "row repair has failed repeatedly"
 	}
 
@@ -37,8 +37,9 @@ func (in Input) canRepairRows() (ok bool, whyNot string) {
 // maxFailedRepairs bounds the repairs of one fault. A failed repair is not charged if its fallback to a clone is refused.
 const maxFailedRepairs = 3
 
-// failedRepairs counts the repairs of the current fault that have failed.
-func (in Input) failedRepairs() (count int) {
+// countFailedRowRepairs counts the local node's row repairs that have failed since its current fault began, apart from
+// the one being evaluated.
+func (in Input) countFailedRowRepairs() (count int) {
 	for _, rec := range in.Lease.History {
 		failed := rec.Repaired != nil && rec.Repaired.FallbackReason != ""
 		if failed && rec.Node == in.View.Self && rec.ID != in.OwnRebuildID && rec.Ended.After(in.State.Since.Time) {

@@ -19,8 +19,9 @@ type QuarantinedDatadir struct {
 }
 
 // decideRollback decides whether the node may go back to the old datadir that its last rebuild set aside. A rollback
-// clones nothing and is never automatic, so the budgets, cooldown, circuit breaker and fault are irrelevant. No data
-// may be lost: after the swap, replication must be able to deliver everything that the server has now.
+// clones nothing and is never automatic, so it ignores the rate limits and the circuit breaker, and needs no fault. No
+// data may be lost: once the old datadir is back, replication must be able to deliver everything that the server has
+// now.
 func decideRollback(in Input, now time.Time) model.Decision {
 	e := evaluator{in: in, now: now, localRole: state.RoleOf(in.View, in.View.Self, in.Policy.MaxReportAge)}
 	e.checkSettings()

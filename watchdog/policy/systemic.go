@@ -9,9 +9,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// systemicPeers describes the other replicas that diverged at the same GTID as the local node, or within
-// policy.systemic_window of it. Such faults share an upstream cause that no rebuild fixes, however long ago they
-// began (invariant 7). Purged binary logs do not count: that fault concerns one replica only.
+// systemicPeers describes the other replicas that diverged at the same GTID as the local node, or at about the same
+// time (the configuration key policy.systemic_window). Such faults share an upstream cause that no rebuild fixes,
+// however long ago they began (invariant 7 in docs/architecture.md). Purged binary logs do not count: that fault
+// concerns one replica only.
 func systemicPeers(in Input, now time.Time) []string {
 	local := in.State.Divergence()
 	if local.ID == "" || in.systemicNeedsFacts() {
@@ -26,18 +27,18 @@ func systemicPeers(in Input, now time.Time) []string {
 	primary := in.LocalRole().Primary
 	for name, node := range in.View.Nodes {
 		if node.HasReport {
-			search.addState(name, in.View.StateOf(name, primary, in.Policy.MaxReportAge))
+			search.addIfDiverged(name, in.View.StateOf(name, primary, in.Policy.MaxReportAge))
 		}
 	}
 	if in.Facts != nil { // direct responses are newer than gossip
 		for _, donor := range in.Facts.Donors {
 			if donor.State != nil {
-				search.addState(donor.Node, donor.State.State(donor.Node, primary))
+				search.addIfDiverged(donor.Node, donor.State.State(donor.Node, primary))
 			}
 		}
 	}
 	for _, rec := range in.Lease.History {
-		search.addRebuild(rec)
+		search.addIfRebuiltForDivergence(rec)
 	}
 
 	peers := make([]string, 0, len(search.found))
@@ -58,8 +59,9 @@ type systemicSearch struct {
 	found map[string]string // descriptions by node name
 }
 
-// addState adds a node if its current divergence coincides with the local one.
-func (s *systemicSearch) addState(node string, current state.State) {
+// addIfDiverged adds another node to s.found if its replication has diverged together with the local node's: at the
+// same GTID, or at about the same time. current is that node's state.
+func (s *systemicSearch) addIfDiverged(node string, current state.State) {
 	fault := current.Divergence()
 	if fault.ID == "" || node == s.in.View.Self {
 		return
@@ -71,8 +73,9 @@ func (s *systemicSearch) addState(node string, current state.State) {
 	}
 }
 
-// addRebuild adds a node that was rebuilt for a coinciding divergence, unless it is already listed.
-func (s *systemicSearch) addRebuild(rec model.Record) {
+// addIfRebuiltForDivergence adds the node of a history record to s.found, if it was rebuilt because it diverged at
+// about the same time as the local node. It keeps an existing entry for that node.
+func (s *systemicSearch) addIfRebuiltForDivergence(rec model.Record) {
 	fault := rec.Cause.State().Divergence()
 	if fault.ID == "" || rec.Node == s.in.View.Self {
 		return
@@ -84,8 +87,8 @@ func (s *systemicSearch) addRebuild(rec model.Record) {
 	}
 }
 
-// withinWindow reports whether t, read from the given node's clock, is within policy.systemic_window of the local
-// fault.
+// withinWindow reports whether the time t, read from the given node's clock, is close to the start of the local node's
+// fault. The configuration key policy.systemic_window says how close.
 func (s *systemicSearch) withinWindow(node string, t state.Stamp) bool {
 	distance := t.Sub(s.since)
 
@@ -99,9 +102,9 @@ func (s *systemicSearch) withinWindow(node string, t state.Stamp) bool {
 	return distance.Abs() <= s.in.Policy.SystemicWindow
 }
 
-// systemicNeedsFacts reports whether the servers must still be queried before resilver concludes that a fault on
-// several replicas has a common cause upstream. Their answers may give another explanation for a row error, or for
-// transactions that are in no binary log. It is false once they have been queried.
+// systemicNeedsFacts reports whether it is too early to blame a fault on several replicas on a common cause upstream,
+// because the servers have not been queried yet (in.Facts is nil). That applies to a row error, and to transactions
+// that are in no binary log. For both, the servers' answers may give another explanation.
 func (in Input) systemicNeedsFacts() bool {
 	if in.Facts != nil || in.UpstreamFault {
 		return false
@@ -111,8 +114,8 @@ func (in Input) systemicNeedsFacts() bool {
 
 // rowsAlreadyMatch reports whether the replica already has the rows as the failed transaction would leave them, and a
 // row repair is possible. That happens if an operator restores lost rows or deletes extra rows on the primary. All
-// replicas then stop at once, although nothing is wrong upstream. So a row repair, but never a clone, may go ahead
-// although other replicas have the same fault.
+// replicas then stop at once, but nothing is wrong upstream. A fault on several replicas normally blocks healing. In
+// this case a row repair may go ahead, but never a clone.
 func (in Input) rowsAlreadyMatch() bool {
 	repairable, _ := in.canRepairRows()
 	return repairable && in.Facts.AlreadyHasRows

@@ -17,9 +17,9 @@ import (
 )
 
 // RestartAfterCrash returns the time at which the server last restarted after a crash, or zero if it finds no crash. A
-// crash leaves a binary log unclosed. The search goes backwards, and ends at a log that begins with a transaction that
-// other nodes also have. isErrant reports whether they lack a GTID, and askServer reports whether an encrypted log was
-// closed.
+// crash leaves a binary log unclosed. The search goes from the newest log backwards, and ends at a log that begins with
+// a transaction that is not errant. isErrant reports whether the other nodes lack the given GTID. askServer reports
+// whether an encrypted log was closed.
 //
 // The transactions in an encrypted log are unknown, so the search cannot tell whether it should end there. If it finds
 // a crash before such a log, it returns the time together with rowlog.ErrEncrypted.
@@ -40,7 +40,7 @@ func (l Logs) RestartAfterCrash(ctx context.Context, isErrant func(gtid string) 
 			return restartedAt, cmp.Or(err, encryptedErr)
 		}
 
-		shared, _, err := firstIn(ctx, files[i], func(gtid string) bool { return !isErrant(gtid) }, ownerSampleSize)
+		shared, _, err := firstMatchInLog(ctx, files[i], func(gtid string) bool { return !isErrant(gtid) }, ownerSampleSize)
 		if errors.Is(err, rowlog.ErrEncrypted) {
 			encryptedErr = err
 		} else if err != nil || shared.GTID != "" {
@@ -83,17 +83,17 @@ func creationTime(path string) (time.Time, error) {
 	return time.Unix(stat.Btime.Sec, 0), nil
 }
 
-// CrashedSince reports whether the server has crashed since the argument newest was obtained from [Logs.Newest]. It
-// looks for an unclosed binary log, which only a crash leaves, from that log up to but excluding the one in use.
-// askServer reports whether an encrypted log was closed.
-func (l Logs) CrashedSince(ctx context.Context, newest string, askServer func(ctx context.Context, log string) (bool, error)) (bool, error) {
+// CrashedSince reports whether the server has crashed since earlierLogID was obtained from [Logs.Newest]. Only a crash
+// leaves a binary log unclosed. So it looks for an unclosed log, from that earlier log up to but excluding the one in
+// use. askServer reports whether an encrypted log was closed.
+func (l Logs) CrashedSince(ctx context.Context, earlierLogID string, askServer func(ctx context.Context, log string) (bool, error)) (bool, error) {
 	files, err := l.files()
 	if err != nil {
 		return false, fmt.Errorf("list logs: %w", err)
 	}
 
 	for i := len(files) - 1; i > 0; i-- { // the last one is still open
-		if id, err := logID(files[i]); err == nil && id == newest {
+		if id, err := logID(files[i]); err == nil && id == earlierLogID {
 			break
 		}
 

@@ -29,8 +29,9 @@ type Effect struct {
 // Table is a table's name.
 type Table struct{ Schema, Table string }
 
-// Describe determines the effect of a transaction from the logs of the server with the given server_id. It parses the
-// events itself, because in mysqlbinlog's output a statement's text can imitate the tool's own lines.
+// Describe returns what a transaction does: which tables it touches, and whether it changes any data. serverID is the
+// server_id of the server whose logs hold the transaction. Describe parses the events itself, because in mysqlbinlog's
+// output a statement's text can imitate the tool's own lines.
 func Describe(t Transaction, serverID uint32) (Effect, error) {
 	files := fileCache{}
 	defer files.close()
@@ -52,7 +53,7 @@ func Describe(t Transaction, serverID uint32) (Effect, error) {
 	partial := c.dataless && c.inTransaction && c.server != serverID
 	if partial {
 		c.dataless = false
-		c.describe("changes that binlog_ignore_db or binlog_do_db may have filtered out")
+		c.addDescription("changes that binlog_ignore_db or binlog_do_db may have filtered out")
 	}
 
 	return Effect{
@@ -114,16 +115,16 @@ func (c *effectCollector) addEvent(e event) {
 	case rowlog.XAPrepareEvent:
 		if !rowlog.IsOnePhaseCommit(e.body) {
 			c.markDataChange()
-			c.describe("XA PREPARE")
+			c.addDescription("XA PREPARE")
 		}
 	case rowlog.QueryEvent:
 		c.addStatement(e)
 	case rowlog.TableMapEvent:
 		c.markDataChange()
-		c.describe("rows in " + mappedTableName(e.body))
+		c.addDescription("rows in " + mappedTableName(e.body))
 	case rowlog.PayloadEvent, rowlog.QueryCompressedEvent:
 		c.markDataChange()
-		c.describe(rowlog.DescribeCompressed(e.kind))
+		c.addDescription(rowlog.DescribeCompressed(e.kind))
 	default: // row events, and any type that a later server version adds
 		c.markDataChange()
 	}
@@ -135,8 +136,9 @@ func (c *effectCollector) markDataChange() {
 	c.mayCreate = true
 }
 
-// addStatement updates the collected effect with a query event. A statement counts as a data change that may create
-// something, unless it is transaction control or maintenance, or only empties or drops an object.
+// addStatement updates the summary of what a transaction does with one of its query events. Transaction control and
+// maintenance statements change no data. A statement that empties or drops an object only removes data. Any other
+// statement is assumed to change data, and possibly to create rows or objects.
 func (c *effectCollector) addStatement(e event) {
 	text, readable := statementOf(e.body, c.checksum)
 	if readable && (text == "BEGIN" || isCommitOrRollback(text) || strings.HasPrefix(text, "XA START ") || strings.HasPrefix(text, "XA END ")) {
@@ -158,11 +160,11 @@ func (c *effectCollector) addStatement(e event) {
 	case !isMaintenance(text):
 		c.markDataChange()
 	}
-	c.describe(summarizeStatement(text, schema))
+	c.addDescription(summarizeStatement(text, schema))
 }
 
-// describe adds a description to the list, unless it is already there.
-func (c *effectCollector) describe(description string) {
+// addDescription adds a description of one of the transaction's changes, unless it is already listed.
+func (c *effectCollector) addDescription(description string) {
 	if !slices.Contains(c.descriptions, description) {
 		c.descriptions = append(c.descriptions, description)
 	}

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// Extract writes transactions to w as a binary log that the engine's tool can replay. It copies their format
-// description event, which they must share, and then their events byte for byte, including checksums.
+// Extract writes transactions to w as a binary log that mysqlbinlog or mariadb-binlog can replay. It copies their
+// format description event, which they must share, and then their events byte for byte, including checksums.
 func Extract(w io.Writer, list []Transaction) error {
 	files := fileCache{}
 	defer files.close()

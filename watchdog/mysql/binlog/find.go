@@ -45,8 +45,9 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, reachedSt
 	return found, reachedStart, err
 }
 
-// assembleTransactions reads the summarised parts of the files again, oldest first, and returns the wanted transactions
-// that are complete.
+// assembleTransactions returns the complete transactions among those that the summaries list as wanted. The summaries
+// come from a first pass over the logs, and must be ordered oldest first. Each file is read again, but only as far as
+// that pass got.
 func assembleTransactions(summaries []fileSummary, relay bool) ([]Transaction, error) {
 	assembler := transactionAssembler{}
 	for _, summary := range summaries {

@@ -24,7 +24,8 @@ type Fingerprint struct {
 	SHA256 string `json:"sha256"`
 }
 
-// FingerprintOf computes the fingerprint of a transaction in the binary logs.
+// FingerprintOf returns a transaction's place in the binary logs and a hash of its bytes. Unlike a GTID, these do not
+// match another transaction after the logs were reset.
 func FingerprintOf(t Transaction) (Fingerprint, error) {
 	part := t.Events[0]
 	sum, err := digestOf(part)

@@ -56,7 +56,7 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 		}
 
 		if summary.previousGTIDs != nil {
-			set.addList(*summary.previousGTIDs)
+			set.addSet(*summary.previousGTIDs)
 			return set.String(), nil
 		}
 		next = &summary

@@ -20,15 +20,15 @@ func SetOf(flavor string, list []Transaction) (string, error) {
 	return s.String(), nil
 }
 
-// SetMatcher returns a function that reports whether a GTID is in set. except is used only for MariaDB, where a GTID in
-// a set stands for all earlier ones of the same domain and server. There the function matches only the GTIDs that come
-// after the one with the same domain and server in except.
-func SetMatcher(flavor, set, except string) (func(gtid string) bool, error) {
+// SetMatcher returns a function that reports whether a GTID is in gtidSet. On MariaDB, a GTID in a set stands for all
+// earlier ones of the same domain and server. So there afterGTIDs gives a lower bound for each domain and server, and
+// only later GTIDs match. MySQL ignores afterGTIDs.
+func SetMatcher(flavor, gtidSet, afterGTIDs string) (func(gtid string) bool, error) {
 	if flavor == "mariadb" {
-		return mariaDBMatcher(set, except)
+		return mariaDBMatcher(gtidSet, afterGTIDs)
 	}
 
-	intervals, err := gtidset.ParseIntervals(strings.ToLower(set))
+	intervals, err := gtidset.ParseIntervals(strings.ToLower(gtidSet))
 	if err != nil {
 		return nil, err
 	}
@@ -38,14 +38,14 @@ func SetMatcher(flavor, set, except string) (func(gtid string) bool, error) {
 	}, nil
 }
 
-// mariaDBMatcher returns a function that matches a MariaDB GTID if its sequence number is higher than the one in
-// except, and at most the one in set, for the same domain and server.
-func mariaDBMatcher(set, except string) (func(gtid string) bool, error) {
-	upTo, err := lastSequenceNumbers(set)
+// mariaDBMatcher returns a function that reports whether a MariaDB GTID lies after afterGTIDs and not after lastGTIDs.
+// It compares the sequence numbers of the same domain and server.
+func mariaDBMatcher(lastGTIDs, afterGTIDs string) (func(gtid string) bool, error) {
+	upTo, err := lastSequenceNumbers(lastGTIDs)
 	if err != nil {
 		return nil, err
 	}
-	after, err := lastSequenceNumbers(except)
+	after, err := lastSequenceNumbers(afterGTIDs)
 	if err != nil {
 		return nil, err
 	}
@@ -56,23 +56,23 @@ func mariaDBMatcher(set, except string) (func(gtid string) bool, error) {
 	}, nil
 }
 
-// CheckContiguous returns an error unless found has a transaction for every sequence number that leads up to each GTID
-// in the MariaDB set. For each domain and server, the required numbers start after that pair's GTID in known. If known
-// has none, they start after the domain's GTID in the position applied.
+// CheckContiguous returns an error if the given MariaDB transactions have a gap in their sequence numbers. For each
+// domain and server, the required numbers end at that pair's GTID in wantedGTIDs, and start after its GTID in
+// knownGTIDs. If knownGTIDs has none, they start after the domain's GTID in appliedPosition.
 //
 // Another server may have written the numbers in a gap, so an error means only that completeness cannot be shown.
-func CheckContiguous(set, known, applied string, found []Transaction) error {
-	want, err := lastSequenceNumbers(set)
+func CheckContiguous(wantedGTIDs, knownGTIDs, appliedPosition string, transactions []Transaction) error {
+	want, err := lastSequenceNumbers(wantedGTIDs)
 	if err != nil {
 		return err
 	}
-	lastKnown, err := lastSequenceNumbers(known)
+	lastKnown, err := lastSequenceNumbers(knownGTIDs)
 	if err != nil {
 		return err
 	}
 
 	appliedByDomain := map[string]uint64{}
-	for gtid := range gtidset.Elements(applied) {
+	for gtid := range gtidset.Elements(appliedPosition) {
 		source, n, err := gtidset.Cut(gtid)
 		if err != nil {
 			return err
@@ -81,7 +81,7 @@ func CheckContiguous(set, known, applied string, found []Transaction) error {
 	}
 
 	present := map[string]bool{}
-	for _, t := range found {
+	for _, t := range transactions {
 		present[t.GTID] = true
 	}
 

@@ -65,24 +65,25 @@ func logID(path string) (string, error) {
 // ContinuesFrom reports whether a log that [Logs.Newest] once returned still exists. If so, the logs have not been reset
 // since, and their GTIDs still identify the same transactions.
 func (l Logs) ContinuesFrom(newest string) bool {
-	id, err := l.currentID(newest)
+	id, err := l.logIDOfSameName(newest)
 	return err == nil && id == newest
 }
 
-// currentID takes an earlier result of logID, and returns the logID of the file that has the same name now.
-func (l Logs) currentID(id string) (string, error) {
+// logIDOfSameName returns the id ("name@timestamp") of the log that now has the file name in the given id. The two ids
+// differ if the logs were reset in between, and the name was reused.
+func (l Logs) logIDOfSameName(id string) (string, error) {
 	name, _, _ := strings.Cut(id, "@")
 	return logID(filepath.Join(filepath.Dir(l.resolve(l.Basename)), name))
 }
 
-// ResetSince reports whether the logs are known to have been reset since [Logs.Newest] returned newest. A log that has
-// merely been purged is no evidence.
-func (l Logs) ResetSince(newest string) bool {
-	if id, err := l.currentID(newest); err == nil {
-		return id != newest
+// ResetSince reports whether the logs are known to have been reset since earlierLogID was obtained from [Logs.Newest].
+// That log's absence alone is no evidence, because it may have been purged.
+func (l Logs) ResetSince(earlierLogID string) bool {
+	if id, err := l.logIDOfSameName(earlierLogID); err == nil {
+		return id != earlierLogID
 	}
-	now, err := l.Newest()
-	return err == nil && WasReset(newest, now)
+	newestID, err := l.Newest()
+	return err == nil && WasReset(earlierLogID, newestID)
 }
 
 // WasReset reports whether the numbering of the logs has restarted between two results of [Logs.Newest].

@@ -42,7 +42,7 @@ func (l Logs) Origin(ctx context.Context, gtid string) (rowlog.Origin, error) {
 		return found, err
 	}
 
-	// searchBackward stops at logs that another server's transactions fill, as they do after a switchover.
+	// searchBackward gives up at a log that begins with another server's transactions, as after a switchover.
 	if earlier, err := l.findByPreviousGTIDs(ctx, gtid); err != nil || earlier.GTID == gtid {
 		return earlier, err
 	}
@@ -66,7 +66,7 @@ func (l Logs) findByPreviousGTIDs(ctx context.Context, gtid string) (rowlog.Orig
 		if readErr != nil || setErr != nil || missing == "" {
 			continue
 		}
-		found, _, err := firstIn(ctx, path, func(other string) bool { return other == gtid }, math.MaxInt)
+		found, _, err := firstMatchInLog(ctx, path, func(other string) bool { return other == gtid }, math.MaxInt)
 		return found, err
 	}
 	return rowlog.Origin{}, nil
@@ -75,17 +75,17 @@ func (l Logs) findByPreviousGTIDs(ctx context.Context, gtid string) (rowlog.Orig
 // OldestCreatedAt reports whether the oldest log was created at the given Unix time, in microseconds. If so, a RESET
 // MASTER may have run in that second. MariaDB logs whole seconds and reuses GTIDs after a reset, so two different
 // transactions from that second may have both the same GTID and the same time.
-func (l Logs) OldestCreatedAt(at int64) bool {
+func (l Logs) OldestCreatedAt(unixMicro int64) bool {
 	files, err := l.files()
 	if err != nil || len(files) == 0 {
 		return false
 	}
-	name, err := logID(files[0])
+	id, err := logID(files[0])
 	if err != nil {
 		return false
 	}
-	header, err := hex.DecodeString(name[strings.LastIndex(name, "@")+1:])
-	return err == nil && len(header) >= 4 && int64(binary.LittleEndian.Uint32(header))*1e6 == at
+	header, err := hex.DecodeString(id[strings.LastIndex(id, "@")+1:])
+	return err == nil && len(header) >= 4 && int64(binary.LittleEndian.Uint32(header))*1e6 == unixMicro
 }
 
 // Digest returns a hash of the first rows that a MariaDB transaction inserts; see [rowlog.InsertDigest]. It returns ""
@@ -107,9 +107,11 @@ func (l Logs) Digest(ctx context.Context, gtid string) (string, error) {
 // searchBackward looks for a transaction of one server without reading all logs. fromServer reports whether a GTID is
 // that server's. It returns the zero Origin if it finds nothing.
 //
-// Going from the newest log backwards, it skips each log that begins with a transaction of that server for which
-// tooLate is true. It then searches only the next older log, and returns the first transaction there for which wanted
-// is true. If there is none, it returns the server's first transaction in the oldest skipped log.
+// It works in three steps:
+//  1. From the newest log backwards, it looks for the server's first transaction near the start of each log. It skips
+//     the log if tooLate returns true for that transaction.
+//  2. It searches the first log that it does not skip, and returns the first transaction that satisfies wanted.
+//  3. If that log has none, it returns the server's first transaction in the oldest skipped log.
 func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) bool, tooLate func(rowlog.Origin) bool, wanted func(gtid string) bool) (rowlog.Origin, error) {
 	files, err := l.files()
 	if err != nil {
@@ -118,7 +120,7 @@ func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) b
 
 	var oldest rowlog.Origin
 	for _, path := range slices.Backward(files) {
-		first, read, err := firstIn(ctx, path, fromServer, ownerSampleSize)
+		first, read, err := firstMatchInLog(ctx, path, fromServer, ownerSampleSize)
 		switch {
 		case err != nil:
 			return rowlog.Origin{}, err
@@ -129,7 +131,7 @@ func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) b
 			continue
 		}
 
-		if found, _, err := firstIn(ctx, path, wanted, math.MaxInt); err != nil || found.GTID != "" {
+		if found, _, err := firstMatchInLog(ctx, path, wanted, math.MaxInt); err != nil || found.GTID != "" {
 			return found, err
 		}
 		break
@@ -137,9 +139,9 @@ func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) b
 	return oldest, nil
 }
 
-// firstIn returns the first transaction of a log whose GTID satisfies wanted, or the zero Origin if there is none. It
-// reads at most limit transactions, and also returns how many it has read.
-func firstIn(ctx context.Context, path string, wanted func(gtid string) bool, limit int) (found rowlog.Origin, read int, err error) {
+// firstMatchInLog returns the first transaction of a log whose GTID satisfies wanted, or the zero Origin if there is
+// none. It reads at most limit transactions, and also returns how many it has read.
+func firstMatchInLog(ctx context.Context, path string, wanted func(gtid string) bool, limit int) (found rowlog.Origin, read int, err error) {
 	err = rowlog.Origins(path, func(origin rowlog.Origin) bool {
 		read++
 		if wanted(origin.GTID) {

@@ -44,10 +44,10 @@ func (s *gtidSetBuilder) add(gtid string) error {
 	return nil
 }
 
-// addList adds a complete GTID set.
-func (s *gtidSetBuilder) addList(list string) {
-	if list != "" {
-		s.lists = append(s.lists, list)
+// addSet adds all GTIDs of a set that is given as text.
+func (s *gtidSetBuilder) addSet(gtidSet string) {
+	if gtidSet != "" {
+		s.lists = append(s.lists, gtidSet)
 	}
 }
 

@@ -30,8 +30,8 @@ type Transaction struct {
 	Events []FileRange // more than one if a relay log was rotated within the transaction
 }
 
-// add appends an event, and merges it with the last range if they are adjacent.
-func (t *Transaction) add(file string, e event) {
+// addEventRange appends an event's byte range to t.Events, or extends the last range if the event directly follows it.
+func (t *Transaction) addEventRange(file string, e event) {
 	if len(t.Events) > 0 {
 		last := &t.Events[len(t.Events)-1]
 		if last.File == file && last.Offset+last.Length == e.offset {
@@ -77,7 +77,7 @@ func (a *transactionAssembler) addEvent(e event) error {
 }
 
 // begin starts a new transaction at a GTID event, and drops an unfinished one. The new transaction's events are
-// collected only if it is wanted.
+// collected only if a.wanted lists the offset of its GTID event.
 func (a *transactionAssembler) begin(e event) {
 	a.current = nil
 	a.ended = false
@@ -87,7 +87,7 @@ func (a *transactionAssembler) begin(e event) {
 
 	if gtid, wanted := a.wanted[e.offset]; wanted {
 		a.current = &Transaction{GTID: gtid, Format: a.format}
-		a.current.add(a.file, e)
+		a.current.addEventRange(a.file, e)
 	}
 }
 
@@ -98,8 +98,8 @@ func isStandalone(e event) bool {
 	return len(e.body) > flagsOffset && e.body[flagsOffset]&flStandalone != 0
 }
 
-// addInnerEvent adds an event to the wanted transaction that is being read, if any, and moves that transaction to
-// a.found if the event ends it. An event between such an end and the next GTID event is an error.
+// addInnerEvent adds an event to a.current, the transaction that is being collected, if there is one. If the event ends
+// that transaction, the transaction moves to a.found. Any further event before the next GTID event is an error.
 func (a *transactionAssembler) addInnerEvent(e event) error {
 	if a.ended { // endsTransaction was wrong, so the recorded transaction would be incomplete
 		return fmt.Errorf("the event at position %d is outside any transaction", e.offset)
@@ -108,7 +108,7 @@ func (a *transactionAssembler) addInnerEvent(e event) error {
 		return nil
 	}
 
-	a.current.add(a.file, e)
+	a.current.addEventRange(a.file, e)
 	if a.endsTransaction(e) {
 		a.found = append(a.found, *a.current)
 		a.current = nil
@@ -117,7 +117,8 @@ func (a *transactionAssembler) addInnerEvent(e event) error {
 	return nil
 }
 
-// endsTransaction reports whether e is the last event of its transaction. It also records MySQL's BEGIN.
+// endsTransaction reports whether e is the last event of its transaction. As a side effect, it sets a.afterBegin if e
+// is the statement that opens a MySQL transaction, such as BEGIN.
 func (a *transactionAssembler) endsTransaction(e event) bool {
 	switch e.kind {
 	case rowlog.XIDEvent, rowlog.XAPrepareEvent:

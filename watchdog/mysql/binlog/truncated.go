@@ -25,7 +25,7 @@ func checkTruncatedEnd(truncated, next fileSummary) error {
 	if err != nil {
 		return err
 	}
-	complete, err := lastComplete(truncated)
+	complete, err := lastCompleteSequenceNumbers(truncated)
 	if err != nil {
 		return err
 	}
@@ -37,9 +37,10 @@ func checkTruncatedEnd(truncated, next fileSummary) error {
 	return nil
 }
 
-// lastComplete returns the sequence number of the last complete transaction of each domain and server, in a MariaDB
-// binary log or before it.
-func lastComplete(log fileSummary) (map[gtidset.Source]uint64, error) {
+// lastCompleteSequenceNumbers returns the sequence number of the last complete transaction of each domain and server,
+// as of the end of a MariaDB binary log. If the log has no transaction of a domain and server, the number comes from
+// the GTID list at its start.
+func lastCompleteSequenceNumbers(log fileSummary) (map[gtidset.Source]uint64, error) {
 	last, err := lastSequenceNumbers(*log.previousGTIDs)
 	if err != nil {
 		return nil, err

@@ -34,9 +34,9 @@ const maxBodyBytes = 1 << 20
 // walk passes each complete event in the first limit bytes of a file to visit, until visit returns an error. It returns
 // how far the complete events reach.
 //
-// Each event records its own end position, which distinguishes a corrupt length from an event that a
-// crash cut off. In a relay log, events from the source record their consecutive positions in the
-// source's log. MariaDB 11.4 and later record none inside a transaction (binlog_legacy_event_pos).
+// An event's header has both its length and its end position. walk compares the two, to tell a corrupt length from an
+// event that a crash cut off. In a relay log, the end positions of the source's events refer to the source's log.
+// MariaDB 11.4 and later record no end position inside a transaction (binlog_legacy_event_pos).
 func walk(path string, relay bool, limit int64, visit func(event) error) (extent, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
@@ -121,7 +121,8 @@ func readEvents(file io.Reader, size int64, relay bool, visit func(event) error)
 	return e, nil
 }
 
-// readEvent consumes the event at a position. It keeps the body if that is wanted and small enough.
+// readEvent consumes the next event of r, given its header and its offset in the file. It keeps the event's body only
+// if withBody is set and the body has at most maxBodyBytes.
 func readEvent(r *rowlog.EventReader, header rowlog.Header, at int64, withBody bool) (event, error) {
 	e := event{offset: at, length: header.Length, kind: header.Type, server: header.ServerID}
 
@@ -140,18 +141,18 @@ func readEvent(r *rowlog.EventReader, header rowlog.Header, at int64, withBody b
 	return e, nil
 }
 
-// laterEventExists reports whether the rest of the file holds an event header whose length and end position agree. It
-// searches byte by byte, after the header at which r stands, and consumes what it reads. at is the log position of that
-// header.
-func laterEventExists(r *rowlog.EventReader, at uint32) bool {
+// laterEventExists reports whether the rest of the file holds an event header whose length and end position agree. r
+// must stand at an event header, and position is where that header is in the log. The search starts after that header,
+// goes byte by byte, and consumes what it reads.
+func laterEventExists(r *rowlog.EventReader, position uint32) bool {
 	for step := int64(rowlog.HeaderSize); r.Skip(step) == nil; step = 1 {
-		at += uint32(step)
+		position += uint32(step)
 
 		header, err := r.Peek()
 		if err != nil {
 			return false
 		}
-		if header.Type != 0 && header.Length >= rowlog.HeaderSize && header.EndPos == at+uint32(header.Length) {
+		if header.Type != 0 && header.Length >= rowlog.HeaderSize && header.EndPos == position+uint32(header.Length) {
 			return true
 		}
 	}

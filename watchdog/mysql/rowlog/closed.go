@@ -81,7 +81,8 @@ func encryptedLogIsClosed(format, tail []byte, name string) bool {
 }
 
 // FinalEventLengths returns the possible lengths of the event that closes the named log. That is a stop event, or a
-// rotate event with the next log's name, which may have one more digit.
+// rotate event that holds the next log's name. That name is as long as this one, or one byte longer if its sequence
+// number needs another digit.
 func FinalEventLengths(name string, hasChecksums bool) []int {
 	const positionSize = 8
 	stop := HeaderSize

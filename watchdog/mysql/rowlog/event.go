@@ -87,7 +87,8 @@ func CheckMagic(head []byte) error {
 	return errors.New("not a binary log")
 }
 
-// ReadMagic consumes the first bytes of a log and checks them.
+// ReadMagic consumes the first bytes of a file, and returns an error unless they are the magic number of an unencrypted
+// binary log.
 func ReadMagic(r io.Reader) error {
 	head := make([]byte, len(Magic))
 	if _, err := io.ReadFull(r, head); err != nil {

@@ -9,9 +9,10 @@ type Origin struct {
 	At   int64
 }
 
-// Origins calls visit with the GTID and original time of each transaction of a log, until visit returns false. It skips
-// transactions without a GTID or with a tagged one. It also skips empty ones, which operators inject to fill a gap or
-// to skip another server's transaction. It returns ErrEncrypted for an encrypted log.
+// Origins calls visit for each transaction of a log, until visit returns false. It passes the transaction's GTID and
+// the time at which its original server wrote it. It skips transactions without a GTID or with a tagged one. It also
+// skips empty ones, which operators inject to fill a gap or to skip another server's transaction. It returns
+// ErrEncrypted for an encrypted log.
 func Origins(path string, visit func(Origin) (more bool)) error {
 	var pending Origin // not known yet to be non-empty
 	return readFile(path, 0, func(e event) error {
@@ -21,7 +22,7 @@ func Origins(path string, visit func(Origin) (more bool)) error {
 		case GTIDEvent:
 			pending = Origin{gtidOf(e), originalCommitTime(e.body)}
 			return nil
-		case MariaDBGTIDEvent: // this event has the replica's time, so the next one's is used
+		case MariaDBGTIDEvent: // this event has the replica's time, so the next event's time is used
 			pending = Origin{gtidOf(e), 0}
 			return nil
 		case QueryEvent:

@@ -43,7 +43,7 @@ type EventReader struct {
 // maxReadBuffer is the read size for large logs.
 const maxReadBuffer = 256 << 10
 
-// NewEventReader reads the next size bytes of r, which must be at the start of an event.
+// NewEventReader returns a reader for the events in the next size bytes of r. r must be at the start of an event.
 func NewEventReader(r io.Reader, size int64) *EventReader {
 	buffer := max(HeaderSize, min(size, maxReadBuffer))
 	return &EventReader{r: bufio.NewReaderSize(r, int(buffer)), remaining: size}

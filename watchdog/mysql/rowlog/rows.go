@@ -104,7 +104,8 @@ func (t *Table) parseImage(c *cursor, columnBitmap []byte) (*Image, error) {
 	return &Image{Table: t, columnBitmap: columnBitmap, raw: start[:len(start)-len(c.rest)]}, nil
 }
 
-// nullBitmapSize returns the bytes in an image's NULL bitmap, which has one bit per present column.
+// nullBitmapSize returns the size in bytes of a row image's NULL bitmap, which has one bit for each column in
+// columnBitmap.
 func (t *Table) nullBitmapSize(columnBitmap []byte) int {
 	present := 0
 	for n := range t.Columns {
@@ -115,8 +116,9 @@ func (t *Table) nullBitmapSize(columnBitmap []byte) int {
 	return (present + 7) / 8
 }
 
-// parsePartialJSONOptions consumes the options before an after image, and reports whether its JSON values may be
-// partial updates (binlog_row_value_options). These have a length prefix like any other value.
+// parsePartialJSONOptions consumes the options before an after image, and reports whether the image's JSON values may
+// be partial updates (binlog_row_value_options). A partial update has a length prefix like any other value, so the
+// image is parsed as usual.
 func (t *Table) parsePartialJSONOptions(c *cursor) bool {
 	if c.lengthEncodedInt() == 0 {
 		return false

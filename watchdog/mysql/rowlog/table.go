@@ -191,8 +191,9 @@ func (c Column) hasValidMetadata() bool {
 	return true
 }
 
-// decodeStringColumn decodes the metadata of a MYSQL_TYPE_STRING column. Its first byte is the real type: CHAR, ENUM or
-// SET. For more than 255 bytes, two inverted bits of that byte hold the upper bits of the length.
+// decodeStringColumn decodes the metadata of a MYSQL_TYPE_STRING column. The first byte is the real type: CHAR, ENUM or
+// SET. The second is the column's length in bytes. If the length exceeds 255, its two upper bits are stored, inverted,
+// in the first byte.
 func decodeStringColumn(meta uint16) Column {
 	realKind, length := byte(meta>>8), meta&0xff
 	if realKind&0x30 != 0x30 {

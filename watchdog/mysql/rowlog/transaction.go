@@ -142,8 +142,8 @@ func (r *reader) finishTransaction() error {
 }
 
 // addRows stores a table map event, or appends the changes of a row event to the current transaction. It returns an
-// error for any other event, for one that it cannot parse, and above maxTransactionBytes. The caller uses that error as
-// the transaction's TruncatedReason.
+// error if the event is of another type or cannot be parsed, or if the transaction's rows exceed maxTransactionBytes.
+// The caller uses that error as the transaction's TruncatedReason.
 func (r *reader) addRows(e event) error {
 	switch e.kind {
 	case TableMapEvent:

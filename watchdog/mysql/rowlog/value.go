@@ -15,8 +15,8 @@ import (
 // ErrNoKey means that a column's type, such as JSON, has a binary encoding that cannot be turned into a key value.
 var ErrNoKey = errors.New("values of this type cannot be compared")
 
-// Text returns a column's value in the form of a model.Key: numbers and times as text, and strings in hex. text is nil
-// for NULL. ok is false if the image lacks the column.
+// Text returns a column's value as resilver encodes primary key values (model.Key): numbers and times as text, and
+// strings in hex. The result text is nil for NULL. ok is false if the row image lacks the column.
 func (i *Image) Text(column int, unsigned bool) (text *string, ok bool, err error) {
 	raw, ok := i.columnValue(column)
 	if !ok || raw == nil {
@@ -78,7 +78,7 @@ func timestampText(raw []byte, digits uint16) string {
 	if seconds != 0 {
 		text = time.Unix(seconds, 0).UTC().Format(time.DateTime)
 	}
-	return text + fraction(bigEndian(raw[4:]), digits)
+	return text + fractionalSecondsText(bigEndian(raw[4:]), digits)
 }
 
 // datetimeText formats a DATETIME value. Its first 40 bits are a sign bit, year*13+month, day, hour, minute and second.
@@ -88,7 +88,7 @@ func datetimeText(raw []byte, digits uint16) string {
 	yearMonth := date >> 5
 
 	text := fmt.Sprintf("%04d-%02d-%02d %02d:%02d:%02d", yearMonth/13, yearMonth%13, date&31, clock>>12, clock>>6&63, clock&63)
-	return text + fraction(bigEndian(raw[5:]), digits)
+	return text + fractionalSecondsText(bigEndian(raw[5:]), digits)
 }
 
 func bigEndian(b []byte) (n uint64) {
@@ -103,9 +103,9 @@ func floatText(f float64) string {
 	return strings.Replace(strconv.FormatFloat(f, 'e', -1, 64), "e+", "e", 1)
 }
 
-// fraction formats stored fractional seconds as a dot and the given number of digits, or as "" for zero digits. n is
-// stored with two digits per byte, so an odd precision has one extra digit, which is cut off.
-func fraction(n uint64, digits uint16) string {
+// fractionalSecondsText formats stored fractional seconds as a dot and the given number of digits, or as "" for zero
+// digits. n is stored with two digits per byte, so an odd precision has one extra digit, which is cut off.
+func fractionalSecondsText(n uint64, digits uint16) string {
 	if digits == 0 {
 		return ""
 	}
@@ -124,7 +124,7 @@ func timeText(raw []byte, digits uint16) string {
 	fractionBits := 8 * (len(raw) - 3)
 	clock := n >> fractionBits
 	text := fmt.Sprintf("%s%02d:%02d:%02d", sign, clock>>12&1023, clock>>6&63, clock&63)
-	return text + fraction(uint64(n&(1<<fractionBits-1)), digits) //nolint:gosec // not negative
+	return text + fractionalSecondsText(uint64(n&(1<<fractionBits-1)), digits) //nolint:gosec // not negative
 }
 
 // digitBytes is the storage size of a group of up to nine decimal digits.

@@ -23,8 +23,8 @@ func FormatDescription(path string) (text string, err error) {
 		raw := e.bytes()
 		raw[flagsAt] = 0
 		raw[len(raw)-1] = 0                            // the following events have no checksums
-		raw = binary.LittleEndian.AppendUint32(raw, 0) // this one always has room for one
-		text = encode(raw)
+		raw = binary.LittleEndian.AppendUint32(raw, 0) // a format description event itself always has a checksum field
+		text = encodeEvent(raw)
 		return errDone
 	})
 	return text, err
@@ -40,7 +40,7 @@ func Statements(changes []Change, maxBytes int) (statements []string) {
 		}
 
 		tableMap := changes[0].Table().mapEvent.bytes()
-		statements = append(statements, encode(tableMap)+"\n"+encode(rowsEvent(changes[:n])))
+		statements = append(statements, encodeEvent(tableMap)+"\n"+encodeEvent(rowsEvent(changes[:n])))
 		changes = changes[n:]
 	}
 	return statements
@@ -121,10 +121,10 @@ func encodeLength(n int) []byte {
 	return []byte{252, byte(n), byte(n >> 8)}
 }
 
-// encode sets an event's length field, and returns the event in base64.
-func encode(whole []byte) string {
-	binary.LittleEndian.PutUint32(whole[LengthOffset:], uint32(len(whole))) //nolint:gosec // at most a gigabyte
-	return base64.StdEncoding.EncodeToString(whole)
+// encodeEvent sets an event's length field, and returns the event in base64.
+func encodeEvent(rawEvent []byte) string {
+	binary.LittleEndian.PutUint32(rawEvent[LengthOffset:], uint32(len(rawEvent))) //nolint:gosec // at most a gigabyte
+	return base64.StdEncoding.EncodeToString(rawEvent)
 }
 
 // triggersRan is a table map flag. It means that the source's triggers have run and their changes are in the log, so

@@ -62,14 +62,14 @@ type assessed struct {
 	Lag   state.Lag
 }
 
-// assess derives db2's state and diagnosis from the inputs. m is what earlier assessments have remembered, and is
-// returned updated.
+// assess diagnoses the test node db2 from the inputs. m holds what [state.Assess] has kept from earlier observations,
+// and is returned updated.
 func assess(m state.Memory, in state.Inputs, at time.Time) (assessed, state.Memory) {
 	s, m := state.Assess(m, in, at)
 	return assessed{state.Diagnose("db2", s, nil), s, s.Lag}, m
 }
 
-// AssessOnce assesses a server from a single observation, with no earlier ones.
+// AssessOnce returns the state and diagnosis of a server that has been observed only once.
 func AssessOnce(obs state.Observation, dataConditions ...state.Condition) assessed {
 	d, _ := assess(state.Memory{}, state.Inputs{Current: obs, DataConditions: dataConditions}, Now)
 	return d

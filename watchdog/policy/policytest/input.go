@@ -33,8 +33,8 @@ func HealthyPeer(obs state.Observation) *model.PeerState {
 // NoProblem is a check that ran and found no problem.
 var NoProblem = policy.CheckResult{Checked: true}
 
-// Broken returns an input for which every guard passes: db2 has been stopped on a missing row for long enough, and
-// all facts are gathered.
+// Broken returns an input for which every safety check of a rebuild passes. Replication on the local node db2 has been
+// stopped on a missing row for long enough, and all servers have been queried.
 func Broken() policy.Input {
 	v := Cluster()
 	Change(v, "db2", func(n *state.NodeView) {
