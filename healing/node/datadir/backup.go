@@ -167,6 +167,7 @@ type copyProgress struct {
 	bytes   int64
 }
 
+// Write adds len(b) to the bytes copied so far, and reports the total to the stall detector. It does not store b.
 func (p *copyProgress) Write(b []byte) (int, error) {
 	p.bytes += int64(len(b))
 	stall.Report(p.ctx, stall.Status{

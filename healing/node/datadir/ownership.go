@@ -53,9 +53,9 @@ func ApplyOwnership(ctx context.Context, staged Ref, live Dir, preserve []string
 	})
 }
 
-// copyPreserved copies the files and directories that match preserve. They keep their owner and mode, and get the
-// given SELinux label.
-func copyPreserved(from, to *asuser.Dir, preserve []string, seLinuxLabel string) error {
+// copyPreserved copies the files and directories that match the patterns from sourceDir, in the live datadir, to
+// targetDir, in a clone. They keep their owner and mode, and get the given SELinux label.
+func copyPreserved(sourceDir, targetDir *asuser.Dir, patterns []string, seLinuxLabel string) error {
 	ownerOf := func(info asuser.Info) asuser.Owner {
 		return asuser.Owner{UID: info.Uid, GID: info.Gid, SELinuxLabel: seLinuxLabel}
 	}
@@ -63,39 +63,41 @@ func copyPreserved(from, to *asuser.Dir, preserve []string, seLinuxLabel string)
 	copyFile := func(name string) (err error) {
 		defer wrapError(&err, "preserve %s", name)
 
-		data, info, err := readSmallFile(from, name)
+		data, info, err := readSmallFile(sourceDir, name)
 		if err != nil {
 			return err
 		}
-		return to.WriteFor(ownerOf(info), name, data, info.Mode)
+		return targetDir.WriteFor(ownerOf(info), name, data, info.Mode)
 	}
 
-	copySubdir := func(subdir *asuser.Dir, patterns []string) error {
+	copySubdir := func(subdir *asuser.Dir, subdirPatterns []string) error {
 		name := path.Base(subdir.Path)
-		target, err := asuser.Open(to.Join(name))
+		target, err := asuser.Open(targetDir.Join(name))
 		if errors.Is(err, fs.ErrNotExist) {
-			target, err = to.Mkdir(name, subdir.Mode&0o777, ownerOf(subdir.Info))
+			target, err = targetDir.Mkdir(name, subdir.Mode&0o777, ownerOf(subdir.Info))
 		}
 		if err != nil {
 			return err
 		}
 		defer target.Close()
 
-		return copyPreserved(subdir, target, patterns, seLinuxLabel)
+		return copyPreserved(subdir, target, subdirPatterns, seLinuxLabel)
 	}
 
-	return walkMatching(from, preserve, copyFile, copySubdir)
+	return walkMatching(sourceDir, patterns, copyFile, copySubdir)
 }
 
-// CheckPreservedFiles returns an error if ApplyOwnership would refuse one of the files that match preserve, so that a rebuild
-// does not fail there after hours of cloning. It changes nothing. For an unsuitable file, the error is a *LayoutError
-// that says how to fix it.
-func CheckPreservedFiles(live Dir, preserve []string) error {
-	return live.With(func(dir *asuser.Dir) error { return checkPreserved(dir, preserve) })
+// CheckPreservedFiles returns an error if a file that a rebuild must carry over from the live datadir into the clone
+// cannot be copied. patterns select those files, as in ApplyOwnership. The check keeps a rebuild from failing in
+// ApplyOwnership after hours of cloning. It changes nothing. For an unsuitable file, the error is a *LayoutError that
+// says how to fix it.
+func CheckPreservedFiles(live Dir, patterns []string) error {
+	return live.With(func(dir *asuser.Dir) error { return checkPreserved(dir, patterns) })
 }
 
-// checkPreserved returns an error unless every file in dir that matches preserve is small, regular and readable.
-func checkPreserved(dir *asuser.Dir, preserve []string) error {
+// checkPreserved returns an error unless every file in dir that matches the patterns is small, regular and readable.
+// These are the files that a rebuild must carry over into the clone.
+func checkPreserved(dir *asuser.Dir, patterns []string) error {
 	checkFile := func(name string) error {
 		// A file that was listed can be missing if its owner is replacing it just now.
 		if _, _, err := readSmallFile(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -103,24 +105,25 @@ func checkPreserved(dir *asuser.Dir, preserve []string) error {
 		}
 		return nil
 	}
-	return walkMatching(dir, preserve, checkFile, checkPreserved)
+	return walkMatching(dir, patterns, checkFile, checkPreserved)
 }
 
-// ChecksumPreserved returns one checksum of the paths and contents of all files that match preserve.
-func ChecksumPreserved(live Ref, preserve []string) (string, error) {
+// ChecksumPreserved returns one checksum of the paths and contents of the preserved files, which a rebuild carries over
+// from the live datadir into the clone. patterns select those files.
+func ChecksumPreserved(live Ref, patterns []string) (string, error) {
 	sum := sha256.New()
 
-	var addDir func(dir *asuser.Dir, patterns []string) error
-	addDir = func(dir *asuser.Dir, patterns []string) error {
+	var addDir func(dir *asuser.Dir, dirPatterns []string) error
+	addDir = func(dir *asuser.Dir, dirPatterns []string) error {
 		addFile := func(name string) error {
 			data, _, err := readSmallFile(dir, name)
 			fmt.Fprintf(sum, "%s %x\n", dir.Join(name), sha256.Sum256(data))
 			return err
 		}
-		return walkMatching(dir, patterns, addFile, addDir)
+		return walkMatching(dir, dirPatterns, addFile, addDir)
 	}
 
-	err := live.With(func(dir *asuser.Dir) error { return addDir(dir, preserve) })
+	err := live.With(func(dir *asuser.Dir) error { return addDir(dir, patterns) })
 	return hex.EncodeToString(sum.Sum(nil)), err
 }
 

@@ -75,7 +75,8 @@ func (s StagingArea) Prune(limits PruneLimits) ([]Quarantined, error) {
 	return deleted, errors.Join(failures...)
 }
 
-// isLowOnSpace reports whether any file system that holds a part of the old datadir has less than minFree free.
+// isLowOnSpace reports whether any file system that holds a part of the old datadir has too little free space. minFree
+// returns how many bytes must be free on a file system of the given size.
 func (s StagingArea) isLowOnSpace(old Quarantined, minFree func(total int64) int64) (bool, error) {
 	paths := []string{s.Root}
 	for _, external := range old.ExternalQuarantines {
@@ -135,10 +136,11 @@ func (s StagingArea) markDeleting(old Quarantined) error {
 	return asuser.With(s.Path(NameOld), func(quarantine *asuser.Dir) error { return writeMetadata(quarantine, old) })
 }
 
-// FindExternalQuarantine validates an external quarantine, and returns its current Ref. That is a directory that keeps
-// files which old datadir id stored outside itself, such as binary logs. recorded comes from the old datadir's metadata
-// file. The device number may have changed since, but the inode must be the same. The directory must also belong to
-// ownerUID, the datadir's owner, because that user can write any path into the metadata.
+// FindExternalQuarantine validates an external quarantine, and returns its current Ref. An external quarantine is a
+// directory for the files that a replaced server stored outside its datadir, such as binary logs. id identifies the
+// rebuild that replaced them. recorded is the Ref in the old datadir's metadata file. The device number may have
+// changed since, but the inode must be the same. The directory must also belong to ownerUID, the datadir's owner,
+// because that user can write any path into the metadata.
 func FindExternalQuarantine(recorded Ref, id string, ownerUID uint32) (current Ref, err error) {
 	wantSuffix := filepath.Join("/", NameInnerStagingArea, NameOld, id)
 	if CheckID(id) != nil || CheckPath(recorded.Path) != nil || !strings.HasSuffix(recorded.Path, wantSuffix) {
@@ -158,8 +160,9 @@ func FindExternalQuarantine(recorded Ref, id string, ownerUID uint32) (current R
 	return current, err
 }
 
-// DiscardExternalQuarantine deletes a directory that keeps files which old datadir id stored outside itself, such as
-// binary logs. It first validates the directory with FindExternalQuarantine. A missing directory is not an error.
+// DiscardExternalQuarantine deletes a directory with the files that a replaced server stored outside its datadir, such
+// as binary logs. It first validates the directory with FindExternalQuarantine, which takes the same arguments. A
+// missing directory is not an error.
 func DiscardExternalQuarantine(recorded Ref, id string, ownerUID uint32) (err error) {
 	defer wrapError(&err, "discard %s", recorded.Path)
 
@@ -207,7 +210,7 @@ func (s StagingArea) MarkForDeletion(old Quarantined, now time.Time, minAge time
 	if reason := old.UniqueDataReason(); reason != "" {
 		return fmt.Errorf("it may hold the only copy of some data: %s", reason)
 	}
-	// The system clock may have been set forward since then, so the caller also checks the age with its own timer.
+	// The system clock may have been set forward after old.Since, so the caller also checks the age with its own timer.
 	if age := now.Sub(old.Since); age < minAge {
 		return fmt.Errorf("it has been kept only since %s, less than %s", old.Since, minAge)
 	}

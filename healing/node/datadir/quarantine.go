@@ -61,10 +61,12 @@ type QuarantineRequest struct {
 }
 
 // Quarantine keeps a datadir that a rebuild has replaced. It writes the datadir's metadata file, moves the datadir to
-// old/<id>, and returns its new Ref. It is idempotent, because it recognises the datadir by inode.
+// old/<req.ID> in the staging area, and returns its new Ref. It is idempotent, because it recognises the datadir by
+// inode.
 //
-// After a rollback, which has made an older datadir live again, it also removes the metadata of that older datadir.
-// If the older datadir had an Archive, that stays in old/, and is renamed after req.ID.
+// A rollback makes a quarantined datadir (req.RestoredID) live again. Quarantine then also removes the metadata file of
+// that restored datadir. If the restored datadir has an [Archive] of errant transactions, the archive stays in old/,
+// and its name changes from req.RestoredID to req.ID.
 func (s StagingArea) Quarantine(req QuarantineRequest) (_ Ref, err error) {
 	defer wrapError(&err, "quarantine the old datadir")
 
@@ -107,8 +109,8 @@ func (s StagingArea) Quarantine(req QuarantineRequest) (_ Ref, err error) {
 	})
 }
 
-// ensureMetadata writes the metadata file of an old datadir, unless an earlier attempt has written it. It adds the
-// datadir's archive to the metadata if there is one.
+// ensureMetadata writes the metadata file of an old datadir, unless an earlier attempt has written it. If the rebuild
+// has saved errant transactions or other local data in an archive directory, the metadata points to that directory.
 func ensureMetadata(quarantine *asuser.Dir, old Quarantined) error {
 	if existing, err := readMetadata(quarantine, old.ID); err == nil && existing.Ref.Same(old.Ref) {
 		return nil
@@ -146,9 +148,10 @@ func (s StagingArea) ListQuarantined() ([]Quarantined, error) {
 	return present, err
 }
 
-// listQuarantine reads all metadata files. It returns the datadirs that are present, newest first, and the orphans.
-// An orphan is a datadir that is gone, but whose deletion a crash interrupted before the metadata was removed. A
-// datadir that the operator has removed is not an orphan, so its archive and external quarantines are kept.
+// listQuarantine lists the old datadirs that rebuilds have replaced and kept, by reading their metadata files. present
+// are the datadirs that still exist, newest first. orphans are those that resilver has deleted, but whose metadata file
+// a crash has left behind. A datadir that the operator has removed is in neither list, so resilver deletes none of the
+// files that were saved with it.
 func (s StagingArea) listQuarantine() (present, orphans []Quarantined, err error) {
 	defer wrapError(&err, "list old datadirs")
 
@@ -222,8 +225,8 @@ const archiveSuffix = ".archive"
 // replayed. It is deleted with the datadir, unless KeepForever was called. Only the datadir's owner can read its files.
 type Archive struct{ Ref Ref }
 
-// EnsureArchive returns the directory in which rebuild id saves what exists only in the datadir that it replaces. It
-// creates the directory if it does not exist.
+// EnsureArchive returns a rebuild's archive directory, and creates it if it is missing. There the rebuild saves what
+// exists only in the datadir that it replaces, such as errant transactions. id identifies the rebuild.
 func (s StagingArea) EnsureArchive(id string) (_ Archive, err error) {
 	defer wrapError(&err, "create the archive")
 
@@ -231,10 +234,12 @@ func (s StagingArea) EnsureArchive(id string) (_ Archive, err error) {
 	return Archive{ref}, err
 }
 
-// archiveName returns the path of a rebuild's archive, relative to the staging area.
+// archiveName returns the path, relative to the staging area, of the directory in which a rebuild saves data that only
+// this node has. id identifies the rebuild.
 func archiveName(id string) string { return filepath.Join(NameOld, id+archiveSuffix) }
 
-// Create creates a file in the archive, lets write fill it, and syncs it. It fails if the file exists.
+// Create creates a file in the archive, the directory in which a rebuild saves data that only this node has. It calls
+// write to fill the file, and then syncs it. It fails if the file exists.
 func (a Archive) Create(name string, write func(*os.File) error) (err error) {
 	defer wrapError(&err, "write %s into the archive", name)
 
@@ -247,7 +252,8 @@ func (a Archive) Create(name string, write func(*os.File) error) (err error) {
 	})
 }
 
-// Replace atomically creates or replaces a small file in the archive.
+// Replace atomically creates or replaces a small file in the archive, the directory in which a rebuild saves data that
+// only this node has.
 func (a Archive) Replace(name string, data []byte) (err error) {
 	defer wrapError(&err, "write %s into the archive", name)
 	return a.Ref.With(func(dir *asuser.Dir) error { return dir.Write(name, data, 0o600) })
@@ -256,19 +262,23 @@ func (a Archive) Replace(name string, data []byte) (err error) {
 // keepMarker is the file that exempts an archive from pruning.
 const keepMarker = "KEEP"
 
-// KeepForever marks the archive so that it is not deleted together with its old datadir.
+// KeepForever writes a marker file that keeps the archive from being deleted together with its old datadir. The archive
+// holds what existed only in that datadir, such as errant transactions.
 func (a Archive) KeepForever() error {
 	return a.Replace(keepMarker, []byte("resilver does not delete this archive.\n"))
 }
 
-// isPrunable reports whether the archive may be deleted, because it lacks the marker file that KeepForever writes. It
-// returns false if that cannot be determined.
+// isPrunable reports whether the archive, which holds what existed only in an old datadir, may be deleted with that
+// datadir. It may unless it contains the marker file that KeepForever writes. The result is false if that cannot be
+// determined.
 func (a Archive) isPrunable() bool {
 	_, err := os.Lstat(filepath.Join(a.Ref.Path, keepMarker))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// DiscardArchive deletes the archive of a rebuild that did not replace the datadir. A missing archive is not an error.
+// DiscardArchive deletes a rebuild's archive, the directory in which it has saved what exists only on this node, such
+// as errant transactions. It is for a rebuild that did not replace the datadir after all. A missing archive is not an
+// error.
 func (s StagingArea) DiscardArchive(id string) error {
 	ref, err := s.Find(archiveName(id))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -41,8 +41,8 @@ func (s StagingArea) OpenReplacedRows(id string) (*os.File, error) {
 	})
 }
 
-// CreateExtraRows creates an empty file for the rows that only this replica has, and that rebuild id would lose. It
-// replaces the file of an earlier attempt.
+// CreateExtraRows creates an empty file for the rows that only this replica has, and that a rebuild would lose. id
+// identifies the rebuild. The file of an earlier attempt is replaced.
 func (s StagingArea) CreateExtraRows(id string) (*os.File, error) {
 	return s.openRowFile(NameExtraRows, id, func(dir *asuser.Dir, name string) error {
 		return dir.Write(name, nil, 0o600)
@@ -86,7 +86,8 @@ func (s StagingArea) openRowFile(
 	return f, err
 }
 
-// ReadDifferingRows reads the file at a path that WriteDifferingRows has returned.
+// ReadDifferingRows returns the saved rows in which a replica differs from the primary. path is the file to which
+// WriteDifferingRows has written them.
 func (s StagingArea) ReadDifferingRows(path string) (_ string, err error) {
 	defer wrapError(&err, "read the file of differing rows")
 

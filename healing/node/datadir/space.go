@@ -71,11 +71,11 @@ func TotalSize(dir *asuser.Dir, names []string, sizeOf func(asuser.Info) int64) 
 	return sum, err
 }
 
-// CheckSpace returns an error unless a copy of the named entries of from fits on the file system of the path to, and
-// leaves minFree(size of that file system) bytes free.
-func CheckSpace(from *asuser.Dir, names []string, to string, minFree func(total int64) int64) error {
-	needed, measureErr := TotalSize(from, names, CopySize)
-	free, total, freeErr := FreeSpace(to)
+// CheckSpace returns an error unless a copy of the named files and directories in sourceDir fits on the file system of
+// targetPath. minFree returns how many bytes must remain free on a file system of the given size.
+func CheckSpace(sourceDir *asuser.Dir, names []string, targetPath string, minFree func(total int64) int64) error {
+	needed, measureErr := TotalSize(sourceDir, names, CopySize)
+	free, total, freeErr := FreeSpace(targetPath)
 	if err := errors.Join(measureErr, freeErr); err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func CheckSpace(from *asuser.Dir, names []string, to string, minFree func(total 
 	reserve := minFree(int64(total))
 	if int64(free) < needed+reserve {
 		return fmt.Errorf("the file system of %s has %s free, but the clone needs %s and %s must stay free (rebuild.min_free)",
-			to, size.Text(int64(free)), size.Text(needed), size.Text(reserve))
+			targetPath, size.Text(int64(free)), size.Text(needed), size.Text(reserve))
 	}
 	return nil
 }

@@ -175,7 +175,7 @@ func (s StagingArea) ensureBaseDirs() error {
 		rootMode, subdirMode = 0o700, 0o700 // like the staging areas in external directories
 	}
 
-	// A staging_dir that an administrator has created keeps its owner and mode.
+	// An existing directory that the configuration key rebuild.staging_dir names keeps its owner and mode.
 	_, statErr := os.Lstat(s.Root)
 	isDefaultLocation := s.IsInsideDatadir() || s.Root == s.Live.Path+".resilver"
 	if statErr != nil || isDefaultLocation {
@@ -237,8 +237,8 @@ func isRemovableName(name string) bool {
 	return inQuarantine && CheckID(id) == nil || slices.Contains([]string{NameNew, NameScratch, NameDeleting}, name)
 }
 
-// Find returns the Ref of the directory name in the staging area. It accepts only the names of directories that
-// resilver may delete. The error is fs.ErrNotExist if the directory is missing.
+// Find returns the Ref of a subdirectory of the staging area. name must be one of the subdirectories that resilver may
+// delete. The error is fs.ErrNotExist if the directory is missing.
 func (s StagingArea) Find(name string) (Ref, error) {
 	if !isRemovableName(name) {
 		return Ref{}, fmt.Errorf("%q is not a known staging directory", name)
@@ -246,12 +246,12 @@ func (s StagingArea) Find(name string) (Ref, error) {
 	return RefOf(s.Path(name))
 }
 
-// FindUnjournaled returns the Ref of a staging directory that the current rebuild has created, but whose inode is not
-// in the rebuild's journal. That happens because CLONE creates new/ itself, and because a crash can come between
-// creating a directory and recording it.
+// FindUnjournaled returns the Ref of a subdirectory of the staging area that the current rebuild has created, but has
+// not recorded in its journal. There are two causes. CLONE creates the subdirectory new/ itself, and a crash can come
+// between creating a directory and recording its inode.
 //
-// recordedLive is the live datadir as the journal recorded it before anything was created. FindUnjournaled fails
-// if another directory is live now, because the staging area could then hold the formerly live data.
+// recordedLive is the live datadir as the journal recorded it before anything was created. FindUnjournaled fails if
+// another directory is the live datadir now, because the staging area could then hold the formerly live data.
 func (s StagingArea) FindUnjournaled(name string, recordedLive Ref) (_ Ref, err error) {
 	defer wrapError(&err, "adopt a staging directory")
 
@@ -313,8 +313,8 @@ func (s StagingArea) VerifyExchange() error {
 	return WrapLayoutError(err)
 }
 
-// VerifyMove tests that an entry can be renamed from dir into stagingDir. It uses an empty file, because a running
-// server would take a directory for a schema.
+// VerifyMove tests that a file can be renamed from dir into stagingDir. The test uses an empty file rather than a
+// directory, because a running server would treat a directory as a schema.
 func VerifyMove(dir, stagingDir string) error {
 	return withProbeNames(dir, stagingDir, func(from, to *asuser.Dir, fromName, toName string) error {
 		f, err := from.Create(fromName, 0o600)

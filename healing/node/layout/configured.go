@@ -53,9 +53,10 @@ func splitOption(option string) (variable, value string) {
 	return strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_"), value
 }
 
-// relativeToDatadir returns path relative to the datadir, or "" if it is not below the datadir. It tries both the
-// datadir's resolved path and the one that the server reports. A relative value counts only if its variable is known
-// to hold a path. Names that begin with # also yield "", because the server creates those itself.
+// relativeToDatadir returns path relative to the datadir, or "" if it is not below the datadir. The datadir may have
+// two paths, and both are tried: liveDatadir has its symbolic links resolved, and reportedDatadir is @@datadir. path is
+// the value of a server variable. If that value is relative, the result is "" unless the variable is known to hold a
+// path (isPathVariable). Names that begin with # also yield "", because the server creates those itself.
 func relativeToDatadir(liveDatadir, reportedDatadir, path string, isPathVariable bool) string {
 	if !filepath.IsAbs(path) {
 		if !isPathVariable {
@@ -74,33 +75,36 @@ func relativeToDatadir(liveDatadir, reportedDatadir, path string, isPathVariable
 	return ""
 }
 
-// preservePatterns returns the patterns that give a clone what it needs for a configured path, which is relative to
-// the datadir. For a path that the server only writes to, that is an empty directory. For any other path, it is the
-// file, or the directory with all its files.
-func preservePatterns(liveDatadir, relative string, isOutput bool) []string {
-	info, err := os.Lstat(filepath.Join(liveDatadir, relative))
+// preservePatterns returns the file name patterns of what a rebuild must carry over into a clone for one path in
+// mysqld's configuration. relativePath is that path, relative to the datadir. If it is for the server's output
+// (isOutput), the clone needs only an empty directory. Otherwise the clone needs the file, or the directory with all
+// its files.
+func preservePatterns(liveDatadir, relativePath string, isOutput bool) []string {
+	info, err := os.Lstat(filepath.Join(liveDatadir, relativePath))
 	isDir := err == nil && info.IsDir()
 
 	switch {
 	case isDir && isOutput:
-		return []string{relative + "/"}
+		return []string{relativePath + "/"}
 	case isDir:
-		return []string{relative + "/", relative + "/*"}
-	case isOutput && strings.ContainsRune(relative, '/'):
-		return []string{filepath.Dir(relative) + "/"}
+		return []string{relativePath + "/", relativePath + "/*"}
+	case isOutput && strings.ContainsRune(relativePath, '/'):
+		return []string{filepath.Dir(relativePath) + "/"}
 	case isOutput, err != nil, info.Mode()&os.ModeSocket != 0:
 		return nil
 	}
-	return []string{filepath.Join(filepath.Dir(relative), quote.Glob(filepath.Base(relative)))}
+	return []string{filepath.Join(filepath.Dir(relativePath), quote.Glob(filepath.Base(relativePath)))}
 }
 
 // uncheckableDirs may have other contents for the sidecar than for mysqld. The sidecar's systemd unit hides some of
 // them (PrivateTmp=, ProtectHome=). In the others, mysqld's unit creates directories only when it starts.
 var uncheckableDirs = []string{"/tmp/", "/var/tmp/", "/home/", "/root/", "/run/", "/var/run/"}
 
-// CheckConfiguredDirs returns a *datadir.LayoutError if an option has been changed since the server started, and now
-// makes it write to a missing directory outside the datadir. The next start would fail. The test start of a clone
-// does not detect that, because it writes elsewhere. The arguments are those of ConfiguredEntries.
+// CheckConfiguredDirs returns a *datadir.LayoutError if mysqld's next start would fail because a directory outside the
+// datadir is missing. It checks the output paths that have been changed in the option files since the server started.
+// The temporary mysqld that validates a clone does not detect this problem, because it writes elsewhere. paths holds
+// the running server's variables, and options the current content of its option files. isOutputPath reports whether a
+// variable names a path for the server's output.
 func CheckConfiguredDirs(liveDatadir string, paths map[string]string, options []string, isOutputPath func(variable string) bool) error {
 	for _, option := range options {
 		variable, value := splitOption(option)

@@ -242,20 +242,20 @@ func checkStagingAreaIgnored(paths map[string]string) error {
 	return nil
 }
 
-// mergeDir appends added to dirs. If dirs already has that directory, it only adds the patterns to it. It refuses a
-// directory that dirs has under another path.
-func mergeDir(dirs []swap.ManagedDir, added swap.ManagedDir) ([]swap.ManagedDir, error) {
+// mergeDir appends newDir to dirs. If dirs already has that directory, mergeDir instead adds newDir's patterns to the
+// existing element. It fails if dirs has the same directory under another path.
+func mergeDir(dirs []swap.ManagedDir, newDir swap.ManagedDir) ([]swap.ManagedDir, error) {
 	for i := range dirs {
 		known := dirs[i].Dir
 		switch {
-		case known == added.Dir:
-			dirs[i].Patterns = append(dirs[i].Patterns, added.Patterns...)
+		case known == newDir.Dir:
+			dirs[i].Patterns = append(dirs[i].Patterns, newDir.Patterns...)
 			return dirs, nil
-		case known.Same(added.Dir):
-			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s and %s are the same directory", known.Path, added.Dir.Path)}
+		case known.Same(newDir.Dir):
+			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s and %s are the same directory", known.Path, newDir.Dir.Path)}
 		}
 	}
-	return append(dirs, added), nil
+	return append(dirs, newDir), nil
 }
 
 // absolutePath cleans the value of a path variable, and resolves a relative one against the datadir.

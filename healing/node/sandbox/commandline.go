@@ -87,7 +87,8 @@ var droppedOptions = map[string]bool{
 // shortOptionNames maps the one-letter forms of [droppedOptions] to their long names.
 var shortOptionNames = map[string]string{"-D": "daemonize", "-I": "initialize", "-u": "user", "-r": "chroot"}
 
-// withoutDroppedOptions returns args without [droppedOptions] and their values.
+// withoutDroppedOptions returns args without the options that a temporary mysqld must not get, such as --user and
+// --init-file, and without their values. [droppedOptions] lists those options.
 func withoutDroppedOptions(args []string) []string {
 	var kept []string
 	for i := 0; i < len(args); i++ {

@@ -72,9 +72,9 @@ func (e *engine) writesTo(variable string) bool {
 // outputPathWords occur in the names of variables whose paths a server only writes to.
 var outputPathWords = []string{"log", "pid", "socket", "tmpdir"}
 
-// IsOutputPath reports whether the server only writes to the path that a variable names. A new datadir then needs that
-// location, but none of its contents. paths are the live server's path variables. The result is false for a variable
-// that is not recognised.
+// IsOutputPath reports whether a variable names a path for the server's output, such as a log, rather than for a file
+// that the server must read. A new datadir needs the location of an output path, but none of its contents. paths are
+// the live server's path variables. The result is false for a variable that is not recognised.
 func IsOutputPath(paths map[string]string, variable string) bool {
 	if variable != "init_file" && detectEngine(paths).writesTo(variable) {
 		return true
@@ -182,10 +182,10 @@ var mariaDB = engine{
 	lacksPersistedReadOnly: true,
 }
 
-// mariaDBBinlogOptions returns the binary log options for a test-start of MariaDB. The binary log stores
-// gtid_binlog_state, without which the rebuilt server would refuse its own replicas. The log is written into the clone,
-// by a relative path and under the live log's name. So it becomes the rebuilt server's first binary log, in whichever
-// directory that server keeps its logs.
+// mariaDBBinlogOptions returns the binary log options for the temporary MariaDB that validates a clone. That server
+// must write a binary log, because the log stores gtid_binlog_state. Without that state, the rebuilt server would
+// refuse its own replicas. The options put the log inside the clone, under the file name of the live server's log. It
+// thus becomes the rebuilt server's first binary log, in whichever directory that server keeps its logs.
 func mariaDBBinlogOptions(paths map[string]string, _ WritablePaths) []string {
 	basename := paths["log_bin_basename"]
 	if basename == "" {

@@ -25,8 +25,8 @@ func mySQLIsolationOptions() []string {
 	}
 }
 
-// mySQLTestStartOptions returns the options that make a test-start small and fast. The doublewrite buffer is off,
-// because a clone that crashes during its test-start is discarded.
+// mySQLTestStartOptions returns the options that make a test-start small and fast. A test-start runs a temporary mysqld
+// on a clone to validate it. The doublewrite buffer is off, because a clone is discarded if that mysqld crashes.
 func mySQLTestStartOptions() []string {
 	return []string{
 		"--innodb-buffer-pool-chunk-size=134217728",
@@ -37,8 +37,9 @@ func mySQLTestStartOptions() []string {
 	}
 }
 
-// scratchOptions returns the options of the smallest server that can run CLONE. It needs 160 MB and starts in 0.7 s. Of
-// the performance schema, only the clone tables are enabled.
+// scratchOptions returns the options of the scratch server, the empty temporary mysqld that runs CLONE. They make it as
+// small as possible: it needs 160 MB of memory and starts in 0.7 s. Of the performance schema, only the clone tables
+// are enabled.
 func scratchOptions() []string {
 	options := []string{
 		"--plugin-load-add=mysql_clone.so", "--secure-file-priv=NULL",
@@ -80,8 +81,8 @@ func mariaDBIsolationOptions() []string {
 	}
 }
 
-// mariaDBTestStartOptions returns the options that make a test-start use little memory. On MariaDB 10.11, only the
-// buffer pool size affected its duration.
+// mariaDBTestStartOptions returns the options that make a test-start use little memory. A test-start runs a temporary
+// mysqld on a clone to validate it. On MariaDB 10.11, only the buffer pool size affected how long that takes.
 func mariaDBTestStartOptions() []string {
 	return []string{
 		"--key-buffer-size=16384", "--aria-pagecache-buffer-size=8388608",

@@ -45,12 +45,13 @@ func CheckLandlock() error {
 // live server may have its own.
 const firstVersionWithSafeClone = 90700
 
-// NeedsKernelSandbox reports whether CLONE in a MySQL version, such as 80043, may write outside the staging area.
+// NeedsKernelSandbox reports whether CLONE in this MySQL version may write outside the staging area, so that the kernel
+// must prevent that. version is a number, such as 80043 for 8.0.43.
 func NeedsKernelSandbox(version int) bool { return version < firstVersionWithSafeClone }
 
 // CheckScratchIsolation returns nil if the temporary mysqld that receives a CLONE (the scratch server) cannot write
-// outside the staging area. That is so if CLONE is safe in this MySQL version, such as 80043, or if Landlock or a mount
-// namespace is available.
+// outside the staging area. That is so if this MySQL version restricts CLONE itself, or if Landlock or a mount
+// namespace is available. version is a number, such as 80043 for 8.0.43.
 func CheckScratchIsolation(version int) error {
 	if !NeedsKernelSandbox(version) || CheckLandlock() == nil || CheckBindMount() == nil {
 		return nil

@@ -15,8 +15,9 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// MemoryRequired returns how many bytes a temporary mysqld needs in addition to the live server. That is the need of a
-// test-start with the smallest buffer pool, 128 MiB. MySQL 9.7 used 240 MB while that pool was still empty.
+// MemoryRequired returns how many bytes of memory a temporary mysqld needs in addition to the live server's. The figure
+// is for a mysqld that validates a clone with the smallest buffer pool, 128 MiB. MySQL 9.7 used 240 MB while that pool
+// was still empty.
 func MemoryRequired(flavor string) int64 {
 	if flavor == "mysql" {
 		return 400 << 20

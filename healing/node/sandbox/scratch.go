@@ -141,7 +141,8 @@ func initializeDatadir(ctx context.Context, name string, opts Options, pageSize 
 		return fmt.Errorf("create a template datadir: %w", err)
 	}
 
-	// The redo log is kept small, because it makes up most of a new datadir and is copied for every scratch server.
+	// The redo log is kept small, because it makes up most of a new datadir and this datadir is copied for
+	// every temporary mysqld that receives a CLONE.
 	options := []string{"--initialize-insecure", "--performance-schema=OFF", "--innodb-redo-log-capacity=8M"}
 	if pageSize != "" {
 		options = append(options, formatOption(pageSizeVariable, pageSize))

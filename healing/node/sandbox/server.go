@@ -96,8 +96,8 @@ func (s *Server) cleanUp() {
 func (s *Server) isolateThread() error {
 	writableDirs := s.work.writableDirs()
 
-	// The donor decides where CLONE writes, so options cannot restrict a scratch server. Without Landlock, it gets a mount
-	// namespace instead.
+	// The donor decides where CLONE writes, so options cannot restrict the server that receives a CLONE (roleScratch).
+	// Without Landlock, that server gets a mount namespace instead.
 	needsNamespace := len(s.bindMounts) > 0 || s.role == roleScratch && CheckLandlock() != nil && CheckBindMount() == nil
 	if needsNamespace {
 		if err := enterMountNamespace(s.bindMounts, writableDirs); err != nil {

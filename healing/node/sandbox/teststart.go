@@ -125,7 +125,9 @@ func (o *TestStartOptions) prepareClone(ctx context.Context, db *mysql.Server) (
 	return result, err
 }
 
-// prepareAndVerify connects to the running clone, prepares it, and runs the optional checks.
+// prepareAndVerify connects to the temporary mysqld that runs on a clone, and prepares the clone to become the live
+// datadir. It then runs the checks that o asks for: of the schema, of the data against the primary's, and of the host's
+// maintenance login.
 func (o *TestStartOptions) prepareAndVerify(ctx context.Context, server *Server) (TestStartResult, error) {
 	db, err := o.Connect(server.Socket())
 	if err != nil {
@@ -211,10 +213,10 @@ func (o *TestStartOptions) checkTables(ctx context.Context, db *mysql.Server) (e
 	return contents.ExternalTablespaces, nil
 }
 
-// checkStartsReadOnly fails if a MariaDB clone would start writable once it is the live datadir. It checks nothing on
-// MySQL, where read_only can be persisted in the datadir, or if the service manager forces a read-only start. Otherwise
-// the option files decide. The running clone is asked about them, because the live server knows only what they
-// contained when it was started.
+// checkStartsReadOnly fails if the option files would make a MariaDB clone start writable once it is the live datadir.
+// It asks the temporary mysqld on the clone (db), because the live server knows only what the files contained at its
+// own start. It checks nothing on MySQL, where read_only can be persisted in the datadir. It also checks nothing if the
+// service manager forces a read-only start.
 func (o *TestStartOptions) checkStartsReadOnly(ctx context.Context, db *mysql.Server) error {
 	if !detectEngine(o.Paths).lacksPersistedReadOnly || o.ReadOnlyByManager {
 		return nil

@@ -138,8 +138,8 @@ func lastSequenceByDomain(set string) (map[uint32]uint64, error) {
 	return last, nil
 }
 
-// restoreGTIDs validates the clone's executed GTID set, and corrects it if necessary. It returns the resulting set, and
-// whether it was written, which on MariaDB it always is.
+// restoreGTIDs validates executed, the clone's executed GTID set, and overwrites the clone's GTID state if necessary.
+// On MariaDB, it always overwrites the state. It returns the resulting set, and whether it has overwritten the state.
 func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
 	wanted := o.ReportedGTIDs
 	needsRestore := true

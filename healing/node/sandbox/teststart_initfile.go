@@ -36,9 +36,10 @@ func (o *Options) writeInitFile(work *workDir) ([]string, error) {
 	return append(o.Extensions.PluginLoadOptions(), "--init-file="+work.paths.Work+"/"+initFileName), nil
 }
 
-// checkExtensions compares this node's plugins and similar entries of the mysql schema ([Options.Extensions]) with the
-// clone's. It returns the entries that the clone has too, and the tables in which the two still differ. If the clone's
-// entries cannot be read, it logs a warning and treats the clone as having none.
+// checkExtensions compares the extensions of this node ([Options.Extensions]) with those of the clone. Extensions are
+// the plugins and similar entries in the mysql schema. kept are this node's extensions that the clone has too.
+// differingTables are the tables of the mysql schema in which the two differ. If the clone's extensions cannot be read,
+// it logs a warning and treats the clone as having none.
 func (o *Options) checkExtensions(ctx context.Context, db *mysql.Server) (kept, differingTables []string) {
 	if len(o.Extensions) == 0 {
 		return nil, nil
@@ -51,9 +52,9 @@ func (o *Options) checkExtensions(ctx context.Context, db *mysql.Server) (kept, 
 	return o.Extensions.Compare(inClone)
 }
 
-// maintenanceScript returns the part of the init file that sets the host's maintenance login. mysqld runs that file
-// with all privileges, so the sidecar's account needs none to manage accounts. This part comes last, because mysqld
-// skips the rest of the file after an error.
+// maintenanceScript returns the SQL that gives a clone the host's maintenance login, such as Debian's debian-sys-maint.
+// The SQL is for mysqld's --init-file. mysqld runs that file with all privileges, so the sidecar's account needs no
+// privilege to manage accounts. This SQL must come last in the file, because mysqld skips the rest after an error.
 func (o *Options) maintenanceScript() string {
 	if o.Maintenance.IsZero() {
 		return ""

@@ -11,12 +11,13 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// StartOnClone starts a temporary mysqld on a clone, which must be directly inside the staging area. The server gets the
-// live server's option files and options, with overrides that let it write only to the clone and its work directory. The
-// caller must stop the server; cancelling ctx afterwards does not.
+// StartOnClone starts a temporary mysqld on the clone in datadir, which must be directly inside the staging area. The
+// server gets the live server's option files and options, with overrides that let it write only to the clone and its
+// work directory. The caller must stop the server; cancelling ctx afterwards does not stop it.
 //
-// If the clone does not start with this node's plugins, it is started with the donor's. If prepared transactions keep a
-// MariaDB clone from starting, they are rolled back first; replication will deliver them again.
+// The first attempt uses this node's plugins (opts.Extensions). If mysqld fails to start, a second attempt uses the
+// donor's. If prepared transactions keep MariaDB from starting, they are rolled back first; replication will deliver
+// them again.
 func StartOnClone(ctx context.Context, opts Options, datadir string) (*Server, error) {
 	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
@@ -45,7 +46,7 @@ func StartOnClone(ctx context.Context, opts Options, datadir string) (*Server, e
 // are rolled back, and the start is tried once more.
 func (o *Options) startWithRecovery(ctx context.Context, datadir string) (*Server, error) {
 	engine := detectEngine(o.Paths)
-	server, err := o.startClone(ctx, engine, datadir)
+	server, err := o.startOnCloneOnce(ctx, engine, datadir)
 	var failure *ServerError
 	if engine.failedOnPrepared == nil || !errors.As(err, &failure) || !engine.failedOnPrepared(failure.Tail) {
 		return server, err
@@ -55,11 +56,11 @@ func (o *Options) startWithRecovery(ctx context.Context, datadir string) (*Serve
 	if err := o.rollBackPrepared(ctx, engine, datadir); err != nil {
 		return nil, err
 	}
-	return o.startClone(ctx, engine, datadir)
+	return o.startOnCloneOnce(ctx, engine, datadir)
 }
 
-// startClone makes one attempt to start a temporary mysqld on the clone.
-func (o *Options) startClone(ctx context.Context, engine *engine, datadir string) (*Server, error) {
+// startOnCloneOnce makes one attempt to start a temporary mysqld on the clone in datadir.
+func (o *Options) startOnCloneOnce(ctx context.Context, engine *engine, datadir string) (*Server, error) {
 	spec, err := o.testStartSpec(engine, datadir, o.replicaOptions(engine)...)
 	if err != nil {
 		return nil, err
@@ -67,7 +68,8 @@ func (o *Options) startClone(ctx context.Context, engine *engine, datadir string
 	return startAndWait(ctx, spec)
 }
 
-// testStartSpec prepares the work directory of a test-start, and returns how to launch the server.
+// testStartSpec returns how to launch the temporary mysqld that validates the clone in datadir (a test-start). It also
+// prepares the directory for that server's logs, socket and temporary files.
 func (o *Options) testStartSpec(engine *engine, datadir string, extraOptions ...string) (launchSpec, error) {
 	work, err := openWorkDir(o.StagingArea, roleTestStart, datadir, o.CommandLine)
 	if err != nil {
@@ -89,8 +91,9 @@ func (o *Options) testStartSpec(engine *engine, datadir string, extraOptions ...
 	}, nil
 }
 
-// testStartArgv writes the init file, and returns the command line of a test-start: the live server's options, followed
-// by those that override them.
+// testStartArgv returns the command line of the temporary mysqld that validates a clone (a test-start). It consists of
+// the live server's options, followed by those that override them. testStartArgv also writes the SQL script for
+// --init-file, if one is needed.
 func (o *Options) testStartArgv(engine *engine, work *workDir, extraOptions []string) ([]string, error) {
 	if err := CheckIsolation(o.Paths); err != nil {
 		return nil, err
@@ -117,9 +120,10 @@ func (o *Options) testStartArgv(engine *engine, work *workDir, extraOptions []st
 	), nil
 }
 
-// replicaOptions returns the options of a test-start that replicates, or nil if it does not. Such a server reports no host
-// name to its source, and limits its relay logs to 1 GiB. It does not sync commits, because the clone is used only after a
-// clean shutdown.
+// replicaOptions returns the options that let the temporary mysqld on a clone act as a replica. It returns nil if
+// o.ReplicaServerID is 0, which means that this server does not replicate. The server reports no host name to its
+// source, and limits its relay logs to 1 GiB. It does not sync commits, because the clone is used only after a clean
+// shutdown.
 func (o *Options) replicaOptions(engine *engine) []string {
 	if o.ReplicaServerID == 0 {
 		return nil

@@ -21,9 +21,10 @@ const roleProbe = "probe"
 // probeTimeout limits that run, which normally takes a second or less.
 const probeTimeout = 30 * time.Second
 
-// TryWrite checks that the mysqld binary can write to the staging area, by letting it create an error log there. An
-// AppArmor or SELinux profile that allows only the datadir prevents that regardless of owner and mode, and would break a
-// test-start too. It returns a [DeniedError] in that case.
+// TryWrite checks that the mysqld binary can write to the staging area, by letting it create an error log there. It
+// returns a [DeniedError] if mysqld is denied access. An AppArmor or SELinux profile that allows only the datadir has
+// that effect, regardless of owner and mode. Such a profile would also break the test-start, in which a temporary
+// mysqld validates a clone.
 func TryWrite(ctx context.Context, opts Options) error {
 	if err := opts.validate(); err != nil {
 		return fmt.Errorf("test mysqld's write access: %w", err)

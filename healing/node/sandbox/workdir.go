@@ -71,9 +71,9 @@ func openWorkDir(stagingArea, role, datadir string, commandLine CommandLine) (*w
 	return work, nil
 }
 
-// prepare removes the files of an earlier server, creates the tmpdir, and chooses the socket's path. The removal is
-// necessary because the socket, the socket's lock file or some relay logs of a killed server would make the next server
-// abort.
+// prepare makes the work directory ready for a new temporary mysqld. It removes the files of an earlier server, creates
+// the tmpdir, and chooses the socket's path. A killed server leaves files that would make the next one abort: its
+// socket, the socket's lock file, and some relay logs.
 func (w *workDir) prepare() error {
 	if err := removeMatching(w.root, append(slices.Clone(serverFilePatterns), "mysqld.err")); err != nil {
 		return err

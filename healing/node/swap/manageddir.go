@@ -98,8 +98,9 @@ func checkLocation(staging datadir.StagingArea, dir datadir.Ref) error {
 	return nil
 }
 
-// inspect checks that the server's entries can be moved to the staging area and back. It sets m's owner and SELinux
-// label from the first such entry. If there is none, it takes the label from the directory.
+// inspect checks that mysqld's files and subdirectories in m's directory can be moved to the staging area and back. It
+// also sets m.UID, m.GID and m.SELinuxLabel to those of the first such file. If there is none, it sets only the label,
+// to that of the directory.
 func (m *ManagedDir) inspect() error {
 	return m.Dir.With(func(dir *asuser.Dir) error {
 		if err := checkWritable(dir); err != nil {
@@ -163,12 +164,15 @@ func (m ManagedDir) owner() asuser.Owner {
 // IsServerFile reports whether a file with this name in the directory belongs to the server.
 func (m ManagedDir) IsServerFile(name string) bool { return m.serverEntryMatcher()(name) }
 
-// serverEntryMatcher returns a function that reports whether an entry belongs to the server. Pass it the name of a
-// directory with a trailing slash.
+// serverEntryMatcher returns a function that reports whether a file or subdirectory of m's directory belongs to mysqld.
+// The name of a subdirectory must be passed with a trailing slash.
 //
-// In a datadir every entry belongs to the server, except those that the server ignores. These are hidden names (of
-// the staging area, the file system or the operator), lost+found, and the no-start marker, which must stay in place
-// throughout the swap.
+// In a datadir, everything belongs to mysqld except:
+//   - hidden names, which belong to the staging area, the file system or the operator
+//   - lost+found
+//   - the marker file that forbids starting mysqld, which must stay in place throughout the swap
+//
+// In any other directory, only the names that m.Files lists or m.Patterns match belong to mysqld.
 func (m ManagedDir) serverEntryMatcher() func(name string) bool {
 	pattern, compileErr := regexp.Compile("^(?:" + strings.Join(m.Patterns, "|") + ")$")
 	isTablespace := map[string]bool{}
@@ -208,7 +212,8 @@ func (m ManagedDir) listServerEntries(dir *asuser.Dir) ([]string, error) {
 	return slices.DeleteFunc(names, isUnrelated), err
 }
 
-// planMoves returns a Rename from fromDir to toDir for each of the server's entries in fromDir.
+// planMoves returns a Rename from fromDir to toDir for each file or subdirectory of fromDir that belongs to mysqld. It
+// moves nothing.
 func (m ManagedDir) planMoves(stage Stage, fromDir, toDir string) (renames []Rename, err error) {
 	err = asuser.With(fromDir, func(dir *asuser.Dir) error {
 		names, err := m.listServerEntries(dir)
@@ -243,13 +248,15 @@ func (m ManagedDir) planIncomingMoves(incomingDir string) ([]Rename, error) {
 	return m.planMoves(StageIn, incomingDir, m.Dir.Path)
 }
 
-// QuarantineDir returns the directory that keeps the entries which rebuild id has replaced.
+// QuarantineDir returns the directory that keeps the old files which a rebuild has moved out of m's directory. id
+// identifies the rebuild.
 func (m ManagedDir) QuarantineDir(id string) string {
 	return filepath.Join(m.Dir.Path, datadir.NameInnerStagingArea, datadir.NameOld, id)
 }
 
-// IncomingDir returns the directory that holds the new entries before the swap. That is the quarantine directory of
-// rebuild restoredID in a rollback, and new/ in the staging area if restoredID is empty.
+// IncomingDir returns the directory from which a swap moves files into m's directory. Normally restoredID is empty, and
+// the result is the subdirectory new/ of m's staging area. In a rollback, restoredID identifies the rebuild to undo,
+// and the result is the directory that keeps the files which it replaced.
 func (m ManagedDir) IncomingDir(restoredID string) string {
 	if restoredID != "" {
 		return m.QuarantineDir(restoredID)
@@ -278,8 +285,9 @@ func (m ManagedDir) ensureStagingDir(components ...string) (datadir.Ref, error) 
 	return current, nil
 }
 
-// setAsidePath returns an unused path for an entry that belongs to neither the old nor the new data, and creates its
-// parent. That is old/found-<id> in the staging area, or old/found-<id>-2 and so on if name is taken there.
+// setAsidePath returns an unused path to which a file that belongs to neither the old nor the new data can be moved.
+// The path is old/found-<id>/<name> in m's staging area. If that is taken, the directory is old/found-<id>-2, and so
+// on. setAsidePath creates the directory.
 func (m ManagedDir) setAsidePath(id, name string) (string, error) {
 	dirName := "found-" + id
 	for next := 2; ; next++ {
@@ -293,11 +301,13 @@ func (m ManagedDir) setAsidePath(id, name string) (string, error) {
 	return filepath.Join(dir.Path, name), err
 }
 
-// Prepare creates the directory's staging area for rebuild id, and tests that entries can be moved into it.
+// Prepare creates the staging area inside m's directory for the rebuild with this id, and tests that files can be moved
+// into it.
 //
-// Any files that are already in new/ belong to no known rebuild. They may be real data, if the state directory with the
-// rebuild's journal was lost in the middle of a swap. So Prepare moves them to old/found-<id> rather than deleting them.
-// If m is the datadir, Prepare leaves new/ alone, because the rebuild itself sets such files aside.
+// The staging area's subdirectory new/ receives the clone's files. Any files that are already there belong to no known
+// rebuild. They may be real data, if the rebuild's journal was lost with the state directory in the middle of a swap.
+// So Prepare moves them to old/found-<id> rather than deleting them. If m is the datadir, Prepare leaves new/ alone,
+// because the rebuild itself sets such files aside.
 func (m ManagedDir) Prepare(id string) error {
 	if err := m.prepareStagingArea(id); err != nil {
 		return fmt.Errorf("prepare %s: %w", m.Dir.Path, err)
@@ -305,7 +315,9 @@ func (m ManagedDir) Prepare(id string) error {
 	return nil
 }
 
-// prepareStagingArea creates old/ and, in an external directory, an empty new/. See Prepare.
+// prepareStagingArea creates the subdirectory old/ of m's staging area, for the files that a swap replaces, and tests
+// that files can be moved there. Unless m is the datadir, it also creates an empty new/ for the clone's files. If new/
+// already holds files, it is first renamed to old/found-<id>.
 func (m ManagedDir) prepareStagingArea(id string) error {
 	quarantineRef, err := m.ensureStagingDir(datadir.NameOld)
 	if err != nil {
@@ -337,9 +349,10 @@ func (m ManagedDir) prepareStagingArea(id string) error {
 	return err
 }
 
-// StageFrom moves the entries that belong in this directory out of a clone, which arrives with all its files in one
-// directory, into new/ in this directory's staging area. Whatever remains in the clone belongs in the datadir. If the
-// entries must be copied to another file system, minFree(size of that file system) bytes must remain free.
+// StageFrom moves the files that belong in m's directory out of a clone, into the subdirectory new/ of m's staging
+// area. That is needed because a clone arrives with all its files in one directory. Whatever remains in the clone
+// belongs in the datadir. If the files must be copied to another file system, minFree returns how many bytes must
+// remain free there.
 func (m ManagedDir) StageFrom(clone datadir.Ref, minFree func(total int64) int64) error {
 	if m.IsDatadir {
 		return nil
@@ -348,7 +361,9 @@ func (m ManagedDir) StageFrom(clone datadir.Ref, minFree func(total int64) int64
 	return m.stageEntries(clone, minFree)
 }
 
-// stageEntries moves the server's entries from source to new/ in the staging area, and gives them m's owner.
+// stageEntries moves the files and subdirectories that belong in m's directory from source, a directory of a clone, to
+// new/ in m's staging area. It gives them the owner of the server's files. If they must be copied to another file
+// system, minFree returns how many bytes must remain free there.
 func (m ManagedDir) stageEntries(source datadir.Ref, minFree func(total int64) int64) error {
 	err := source.With(func(from *asuser.Dir) error {
 		names, err := m.listServerEntries(from)
@@ -393,8 +408,8 @@ func moveOrCopy(from, to *asuser.Dir, name string) error {
 }
 
 // cleanStagingArea removes what a swap has left in m's staging area. If hasClone is true, it deletes the clone's files
-// in new/. It also removes the directory old/<quarantineID> if that directory is empty. If m is the datadir, new/ is
-// left alone: it is the clone itself, which the caller deletes.
+// in the subdirectory new/. It also removes the subdirectory old/<quarantineID> if that is empty. If m is the datadir,
+// new/ is left alone: it is the clone itself, which the caller deletes.
 func (m ManagedDir) cleanStagingArea(hasClone bool, quarantineID string) error {
 	if err := m.Dir.Verify(); err != nil {
 		return fmt.Errorf("clear the staging area in %s: %w", m.Dir.Path, err)
@@ -417,7 +432,8 @@ func (m ManagedDir) cleanStagingArea(hasClone bool, quarantineID string) error {
 	return err
 }
 
-// TotalSize returns the total size of the server's entries. sizeOf is datadir.ReclaimableSize or datadir.CopySize.
+// TotalSize returns the total size of the files and subdirectories in m's directory that belong to mysqld. sizeOf is
+// datadir.ReclaimableSize or datadir.CopySize.
 func (m ManagedDir) TotalSize(sizeOf func(asuser.Info) int64) (sum int64, err error) {
 	err = m.Dir.With(func(dir *asuser.Dir) error {
 		names, err := m.listServerEntries(dir)

@@ -16,9 +16,10 @@ import (
 // despite all safeguards does not come up with an empty database (tested on 9.7.4 and 10.11.18).
 const placeholderText = "resilver: there are no data here, see " + datadir.NoStartMarkerName + "\n"
 
-// CreatePlaceholder creates the datadir that a wipe swaps in instead of a clone, and stages it like a clone. It contains:
-//   - the no-start marker, with reason
-//   - the files of the live datadir that match preserve
+// CreatePlaceholder creates a datadir without data, and stages it like a clone. A wipe, which deletes the server's data
+// to free space, swaps this placeholder in for the live datadir. The placeholder contains:
+//   - the marker file that forbids starting mysqld, with reason as its text
+//   - the files of the live datadir that match the patterns in preserve
 //   - an empty directory mysql, so that scripts which initialise a missing datadir leave it alone
 //   - an invalid system tablespace; see placeholderText
 func CreatePlaceholder(staging datadir.StagingArea, dirs []ManagedDir, reason string, preserve []string) (ref datadir.Ref, err error) {
@@ -82,9 +83,9 @@ func IsPlaceholder(dataHome string) (isPlaceholder bool, err error) {
 	return isPlaceholder, err
 }
 
-// DropPlaceholder deletes the replaced datadir after a swap, if that is a placeholder: the datadir without data that a
-// wipe leaves. If the replaced datadir turns out not to be a placeholder, it is kept in quarantine like any old
-// datadir, whatever the rebuild's journal says.
+// DropPlaceholder deletes the datadir that a swap has replaced, if that is a placeholder. A placeholder is a datadir
+// without data, which stands in for one that was deleted to free space (a wipe). If the replaced datadir turns out not
+// to be a placeholder, it is kept in quarantine like any old datadir, whatever the rebuild's journal says.
 func (s *Swap) DropPlaceholder(staging datadir.StagingArea) error {
 	tablespaceDirs := s.systemTablespaceDirs()
 	replacedDir := tablespaceDirs[len(tablespaceDirs)-1]
@@ -101,8 +102,9 @@ func (s *Swap) DropPlaceholder(staging datadir.StagingArea) error {
 	return err
 }
 
-// mayBeQuarantined reports whether the newest quarantined datadir is that of rebuild id. It also returns true if the
-// quarantine cannot be listed.
+// mayBeQuarantined reports whether the rebuild with this id may already have put the datadir that it replaced into
+// quarantine, where old datadirs are kept. That is so if the newest datadir there has this id, or if the quarantine
+// cannot be listed.
 func mayBeQuarantined(staging datadir.StagingArea, id string) bool {
 	all, err := staging.ListQuarantined()
 	return err != nil || len(all) > 0 && all[0].ID == id

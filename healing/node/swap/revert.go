@@ -71,11 +71,12 @@ func (s *Swap) reverseRenames() error {
 	return nil
 }
 
-// planEvictions returns the renames that make room for the old files when a swap is reverted. They move all server
-// files out of s.Dirs, except old files that are still in place.
+// planEvictions returns the renames that make room for the old files when a swap is reverted. The renames move all of
+// mysqld's files out of s.Dirs, except old files that are still in place.
 //
-// The entries that the swap has moved in go back to where they came from, and so do the files that mysqld has created
-// while running on them. Any other server file belongs to neither set of data, and goes to old/found-<id>.
+// The files that the swap has moved in go back to the directory that they came from. The files that mysqld has created
+// while running on the new data go there too. Any other file of mysqld belongs to neither the old nor the new data, and
+// goes to old/found-<id> in the staging area.
 func (s *Swap) planEvictions() (evictions []Rename, err error) {
 	oldEntries, newEntries := s.plannedEntries()
 	openDirs := dirCache{}
@@ -119,8 +120,9 @@ func (s *Swap) planEvictions() (evictions []Rename, err error) {
 	return systemTablespaceLast(evictions), nil
 }
 
-// withNewTablespaces returns a copy of m whose Files also list the entries that the swap moves into m's directory, if
-// that directory holds tablespaces. m.Files lists only the old tablespaces, and the new ones may have other names.
+// withNewTablespaces returns a copy of m whose Files also list the names that the swap moves into m's directory
+// (newEntries). That is needed because m.Files lists only the old tablespaces, and the new ones may have other names.
+// Nothing is added if the directory holds no tablespaces.
 func (m ManagedDir) withNewTablespaces(newEntries map[liveEntry]bool) ManagedDir {
 	m.Files = slices.Clone(m.Files)
 	for entry := range newEntries {
@@ -179,9 +181,9 @@ func ForRollback(
 	return s, nil
 }
 
-// quarantinedTablespaces lists the external tablespaces in quarantine, the directory to which rebuild id has moved the
-// old files of m. It returns the paths that they will have once they are moved back. It fails if quarantine holds any
-// other entry that the server does not expect in m's directory.
+// quarantinedTablespaces lists the tablespace files that an earlier rebuild has moved from m's directory to the
+// directory quarantine. id identifies that rebuild. The results are the paths that the files will have once they are
+// moved back. It fails if quarantine holds anything else that mysqld does not expect in m's directory.
 func (m ManagedDir) quarantinedTablespaces(quarantine datadir.Ref, id string) (tablespaces []string, err error) {
 	if quarantine, err = datadir.FindExternalQuarantine(quarantine, id, m.UID); err != nil {
 		return nil, err

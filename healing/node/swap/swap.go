@@ -28,7 +28,7 @@ type Swap struct {
 	Failpoint func(point string)     // is called at each step, for crash tests
 }
 
-// setPlan replaces the plan and writes it to the journal.
+// setPlan replaces the swap's list of renames, and saves it in the rebuild's journal.
 func (s *Swap) setPlan(plan RenamePlan) error {
 	s.RenamePlan = plan
 	return s.SavePlan(plan)
@@ -45,8 +45,8 @@ var applyOrder = []struct {
 	{StageIn, "moving-in", "moved-in"},
 }
 
-// Apply replaces the old files with the new ones, or completes an interrupted attempt. No server may be running on
-// either set of files; see Lock.
+// Apply replaces the server's datadir and external files with the new ones, such as those of a clone. It can also
+// complete an interrupted attempt. No mysqld may be running on either set of files; see Lock.
 func (s *Swap) Apply() error {
 	if s.Completed {
 		return nil
@@ -94,7 +94,8 @@ func (s *Swap) markNoStart(dir datadir.Ref) error {
 	return datadir.MarkNoStart(dir.Path, "rebuild "+s.ID)
 }
 
-// planRenames lists all renames of the swap, in order. The old server must have stopped.
+// planRenames returns, in order, the renames that replace the server's old files with the new ones. It moves nothing.
+// The mysqld on the old files must have stopped.
 func (s *Swap) planRenames() ([]Rename, error) {
 	var outStage, dataStage, inStage []Rename
 	for _, dir := range s.Dirs {
@@ -134,7 +135,8 @@ func (s *Swap) planRenames() ([]Rename, error) {
 	return slices.Concat(systemTablespaceLast(outStage), systemTablespaceFirst(dataStage), systemTablespaceFirst(inStage)), nil
 }
 
-// checkIncludesTablespaces returns an error unless each of s.Tablespaces is the target of one of the renames.
+// checkIncludesTablespaces returns an error unless the renames move in every external tablespace that the new data
+// needs (s.Tablespaces).
 func (s *Swap) checkIncludesTablespaces(renames []Rename) error {
 	isTarget := map[string]bool{}
 	for _, r := range renames {
@@ -157,7 +159,7 @@ func (s *Swap) PlanBytes() (sum int, err error) {
 
 	for _, dir := range s.Dirs {
 		outgoing, listErr := dir.planMoves(StageOut, dir.Dir.Path, dir.QuarantineDir(s.ID))
-		incoming, _ := dir.planIncomingMoves(dir.IncomingDir(s.RestoredID)) // a placeholder does not exist yet
+		incoming, _ := dir.planIncomingMoves(dir.IncomingDir(s.RestoredID)) // the empty datadir of a wipe does not exist yet
 		for _, r := range slices.Concat(outgoing, incoming) {
 			sum += len(r.From) + len(r.To) + overheadPerRename
 		}
@@ -194,7 +196,8 @@ type liveEntry struct {
 	ino  uint64
 }
 
-// plannedEntries returns the sets of entries that the plan moves out (oldEntries) and in (newEntries).
+// plannedEntries returns the files and directories that the swap's renames move out of the server's directories
+// (oldEntries) and into them (newEntries).
 func (s *Swap) plannedEntries() (oldEntries, newEntries map[liveEntry]bool) {
 	oldEntries = map[liveEntry]bool{}
 	newEntries = map[liveEntry]bool{}
@@ -240,8 +243,8 @@ func (s *Swap) Begun() (bool, error) {
 	return s.RenamePlan.Begun()
 }
 
-// IsApplied reports whether new data has replaced the old. It also returns true if only some of the new files are in
-// place, because an operator may have put a server on them into service.
+// IsApplied reports whether the new data has replaced the old. It also returns true if only some of the new files are
+// in place, because an operator may have started mysqld on them and let clients use it.
 func (s *Swap) IsApplied() (bool, error) {
 	if s.Completed {
 		return true, nil
@@ -257,9 +260,10 @@ func (s *Swap) IsApplied() (bool, error) {
 // DataHomeDir returns the directory in which the server looks for its system tablespace.
 func (s *Swap) DataHomeDir() string { return s.systemTablespaceDirs()[0] }
 
-// systemTablespaceDirs returns the directories that can hold a system tablespace during the swap. The first is the
-// live one, the second holds the new file before the swap, and the last holds the old file after it. If the datadir
-// is exchanged with the file in it, the second is also the last.
+// systemTablespaceDirs returns the two or three directories that can hold a system tablespace (ibdata1) during the
+// swap. The first is where mysqld looks for that file. The second holds the new file before the swap. The last holds
+// the old file after the swap. If ibdata1 is in a datadir that is exchanged as a whole, there are only two, because the
+// old and the new file trade places.
 func (s *Swap) systemTablespaceDirs() []string {
 	// Search backward, so that an external directory wins. The datadir comes first in s.Dirs, and matches any name.
 	for _, dir := range slices.Backward(s.Dirs) {
@@ -274,8 +278,9 @@ func (s *Swap) systemTablespaceDirs() []string {
 // function of each system tablespace by its inode.
 type Locks map[uint64]func() error
 
-// Lock keeps any mysqld from opening the old or the new data, by locking both system tablespaces. If a manually started
-// server has created a third one, that is locked too. Lock fails if it finds fewer than two.
+// Lock keeps any mysqld from opening the old or the new data, by locking the system tablespace (ibdata1) of each. A
+// mysqld that was started manually during the swap may have created a third ibdata1, which is then locked too. Lock
+// fails if it finds fewer than two.
 func (s *Swap) Lock() (Locks, error) {
 	locks := Locks{}
 	for _, dir := range s.systemTablespaceDirs() {
@@ -317,10 +322,10 @@ func (l Locks) Release() (err error) {
 	return err
 }
 
-// ReleaseIn releases only the lock on the system tablespace in dataHome, so that mysqld can start on that data. The
-// lock on the other system tablespace must stay. A mysqld that was started during the swap, despite all safeguards, may
-// have that other file open and be waiting for the lock. If it got the lock, it would combine that file with the rest
-// of the live data.
+// ReleaseIn releases the lock on the system tablespace (ibdata1) in dataHome, so that mysqld can start on that data. A
+// swap locks the ibdata1 of both the old and the new data, and the other of the two must stay locked. The reason is
+// that a mysqld may have been started during the swap, despite all safeguards. It may have the other ibdata1 open, and
+// be waiting for its lock. If it got the lock, it would combine that file with the rest of the live data.
 func (l Locks) ReleaseIn(dataHome string) error {
 	ino, err := systemTablespaceInode(dataHome)
 	if unlock := l[ino]; unlock != nil {
@@ -396,8 +401,8 @@ func (s *Swap) Discard(staging datadir.StagingArea) error {
 	return s.cleanUp(staging, s.ID)
 }
 
-// cleanUp removes what a completed swap has left in the directories that the new files came from. It also removes the
-// directories old/<quarantineID> of s.Dirs that are empty.
+// cleanUp removes what a completed swap has left in the directories that the new files came from. In the staging area
+// of each of s.Dirs, it also removes the subdirectory old/<quarantineID> if that is empty.
 func (s *Swap) cleanUp(staging datadir.StagingArea, quarantineID string) error {
 	// A clone whose entries were moved out one by one leaves its directory behind.
 	if ManagedDatadir(s.Dirs) != nil && s.RestoredID == "" {
@@ -412,8 +417,8 @@ func (s *Swap) cleanUp(staging datadir.StagingArea, quarantineID string) error {
 // a rollback, the old files that it would have restored are kept.
 func (s *Swap) Abandon() error { return s.cleanStagingAreas(s.ID) }
 
-// cleanStagingAreas deletes the staged files of a clone in all external directories, and removes the quarantine
-// directories of quarantineID that are empty.
+// cleanStagingAreas deletes the files of a clone that are still staged in the server's directories outside the datadir.
+// In the staging area of each of s.Dirs, it also removes the subdirectory old/<quarantineID> if that is empty.
 func (s *Swap) cleanStagingAreas(quarantineID string) (err error) {
 	hasClone := s.RestoredID == ""
 	for _, dir := range s.Dirs {

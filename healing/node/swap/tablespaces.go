@@ -74,9 +74,10 @@ func AddTablespaceDirs(staging datadir.StagingArea, dirs []ManagedDir, live, inc
 	return dirs, err
 }
 
-// ClaimTablespaces returns a copy of dirs in which Files lists exactly the live server's tablespaces. It returns a
-// *datadir.LayoutError if a live tablespace is in none of the directories, or if an unrelated file occupies the path
-// of an incoming tablespace.
+// ClaimTablespaces returns a copy of dirs in which each Files field lists exactly the live server's tablespaces in that
+// directory. live holds the paths of those tablespaces. incoming holds the paths of the tablespaces that the swap will
+// move in. The error is a *datadir.LayoutError if a live tablespace is in none of the directories, or if an unrelated
+// file occupies an incoming path.
 func ClaimTablespaces(dirs []ManagedDir, live, incoming []string) (_ []ManagedDir, err error) {
 	defer func() { err = datadir.WrapLayoutError(err) }()
 
@@ -112,8 +113,9 @@ func ClaimTablespaces(dirs []ManagedDir, live, incoming []string) (_ []ManagedDi
 	return dirs, nil
 }
 
-// MakeTablespaceDirs creates the missing directories of the incoming tablespaces, in the way that MySQL creates a schema's
-// directory. Any error is a *datadir.LayoutError.
+// MakeTablespaceDirs creates the missing directories for the tablespaces that a swap will move in. incoming holds the
+// paths of those tablespaces. The directories are created as MySQL creates a schema's directory. Any error is a
+// *datadir.LayoutError.
 func MakeTablespaceDirs(staging datadir.StagingArea, incoming []string) error {
 	for _, path := range incoming {
 		file, err := locateTablespace(path)
@@ -141,8 +143,8 @@ func checkCanCreateDir(staging datadir.StagingArea, file tablespaceFile) error {
 	return withParentOfMissingDir(staging, file, func(*asuser.Dir) error { return nil })
 }
 
-// withParentOfMissingDir checks that the missing directory of a tablespace may be created, and then calls do with its
-// parent.
+// withParentOfMissingDir checks that file.dir, the missing directory of a tablespace, may be created. It then opens the
+// parent of file.dir, and passes it to the function do.
 func withParentOfMissingDir(staging datadir.StagingArea, file tablespaceFile, do func(parent *asuser.Dir) error) (err error) {
 	defer func() {
 		if err != nil {
@@ -170,7 +172,7 @@ type tablespaceFile struct {
 	dirExists bool
 }
 
-// isIn reports whether dir is the managed tablespace directory of the file.
+// isIn reports whether the tablespace file is directly in dir, and dir is marked as holding tablespaces.
 func (f tablespaceFile) isIn(dir ManagedDir) bool { return dir.HasTablespaces && dir.Dir.Path == f.dir }
 
 // locateTablespace resolves the path of an external tablespace. It accepts only absolute paths of .ibd files. Undo
@@ -187,10 +189,10 @@ func locateTablespace(path string) (tablespaceFile, error) {
 	return tablespaceFile{dir: resolvedDir, name: filepath.Base(path), dirExists: true}, err
 }
 
-// AcceptStagedTablespaces checks the files that a temporary mysqld has written to new/ in m's staging area, and gives
-// them the server's owner. tablespaces are the paths of the clone's external tablespaces. It fails if new/ holds
-// anything else, except empty directories, which it removes. Those were the mount points for the staging areas of
-// tablespace directories below m.
+// AcceptStagedTablespaces checks the files that a temporary mysqld has written to the subdirectory new/ of m's staging
+// area, and gives them the server's owner. Each file must be one of the clone's external tablespaces, whose paths are
+// in tablespaces. Empty directories are allowed too, and are removed. They are left over from the bind mounts for
+// tablespace directories below m's directory.
 func (m ManagedDir) AcceptStagedTablespaces(tablespaces []string) error {
 	var expected []string
 	for _, path := range tablespaces {
@@ -231,8 +233,8 @@ const (
 )
 
 // HideLinks renames all MariaDB link files (.isl) in a clone so that mysqld ignores them, and returns them. A link file
-// names the path of a tablespace outside the datadir, where the live server has its own. Without the link files, a
-// temporary mysqld on the clone opens the clone's copies of the tablespaces instead.
+// holds the path of a tablespace outside the datadir. The file at that path belongs to the live server. Without the
+// link files, a temporary mysqld on the clone opens the clone's copies of the tablespaces instead.
 func HideLinks(clone datadir.Ref) (links []TablespaceLink, err error) {
 	err = clone.With(func(root *asuser.Dir) error {
 		names, err := root.Names()
@@ -281,8 +283,9 @@ func hideSchemaLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
 	return err
 }
 
-// StageTarget moves the tablespace out of the clone into the staging area of the directory that the link names, as
-// [ManagedDir.StageFrom] does for other files. It then restores the link file that HideLinks has hidden.
+// StageTarget stages the clone's copy of the external tablespace that a MariaDB link file (.isl) points to. It moves
+// that copy into the staging area of the tablespace's directory, which must be one of dirs. It then gives the link file
+// its original name again, which undoes HideLinks. minFree is as in [ManagedDir.StageFrom].
 func (l TablespaceLink) StageTarget(dirs []ManagedDir, minFree func(total int64) int64) error {
 	file, err := locateTablespace(l.Target)
 	i := slices.IndexFunc(dirs, file.isIn)

@@ -41,9 +41,9 @@ func (h *Hold) Bind(ctx context.Context) (context.Context, context.CancelCauseFu
 	}
 }
 
-// WillStop records that these replication threads are about to be stopped, so that they are started again when the hold
-// ends or after a crash of the sidecar. Call it before stopping threads by any means other than the methods of this
-// package.
+// WillStop records that these replication threads are about to be stopped. They are then started again when h gives up
+// its control of them, or after a crash of the sidecar. Call it before stopping threads by any means other than the
+// methods of this package.
 func (h *Hold) WillStop(threads Set) error { return h.saveRecord(Record{Stopped: threads}) }
 
 // WillChangeSource records that the replication source is about to be changed, so that the change can be completed
@@ -52,9 +52,10 @@ func (h *Hold) WillChangeSource(change SourceChange) error {
 	return h.saveRecord(Record{SourceChange: change})
 }
 
-// saveRecord merges addition into the saved record of what this hold has done to the replication threads. It fails if
-// the hold has ended. A failed write is an error only if the holder's rules have needsRecord, and the hold is not from
-// [Owner.Seize]. Otherwise the record is kept in memory, and is saved later.
+// saveRecord merges addition into the record of what h's operation has done to the replication threads, and writes that
+// record to disk. It fails if h no longer controls the threads. After a failed write, the record normally stays in
+// memory and is saved later. But some operations must not proceed without a record on disk (needsRecord). For those a
+// failed write is an error, unless h is from [Owner.Seize].
 func (h *Hold) saveRecord(addition Record) error {
 	if err := h.Err(); err != nil {
 		return err
@@ -77,10 +78,11 @@ func (h *Hold) saveRecord(addition Record) error {
 	return nil
 }
 
-// Do calls statements, which may stop and start replication threads, while no other goroutine changes them. It fails if
-// the hold has ended. It fails with [ErrHeld] if the primary is being replaced or has been, because the receiver (I/O
-// thread) must not reconnect to the old primary. A failover that begins meanwhile cancels the context of statements.
-// Neither restriction applies to a hold from [Owner.Seize].
+// Do calls statements, which may stop and start the replication threads, while no other goroutine changes them. It
+// fails if h no longer controls the threads. Do also keeps the receiver (I/O thread) from reconnecting to an outgoing
+// or former primary, in two ways. It fails with [ErrHeld] if the primary is being replaced, or has changed. And a
+// failover that begins during the call cancels the context of statements. Neither protection applies if h is from
+// [Owner.Seize].
 func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) error {
 	o := h.owner
 	ctx, cancel := h.Bind(ctx)
@@ -106,9 +108,10 @@ func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) e
 	})
 }
 
-// StopReceiver stops the receiver (I/O thread), and records that it must be started when the hold ends. The applier
-// (SQL thread) keeps running. It does nothing if the receiver was already stopped on purpose. It fails with
-// [ErrRelayLog] if MariaDB would discard its relay log when the receiver is started again.
+// StopReceiver stops the receiver (I/O thread), and records that it must be started again when h gives up its control
+// of the replication threads. The applier (SQL thread) keeps running. StopReceiver does nothing if the receiver was
+// already stopped on purpose. It fails with [ErrRelayLog] if MariaDB would discard its relay log when the receiver is
+// started again.
 func (h *Hold) StopReceiver(ctx context.Context) error {
 	return h.Do(ctx, func(ctx context.Context) error {
 		obs, err := h.owner.observe(ctx)
@@ -127,8 +130,8 @@ func (h *Hold) StopReceiver(ctx context.Context) error {
 }
 
 // ApplyUntil replicates exactly up to a GTID position, and leaves the applier (SQL thread) stopped there. On MariaDB,
-// that stops the receiver (I/O thread) too. The threads are started again when the hold ends. It fails with
-// [ErrStoppedByOperator] if an operator has stopped either thread.
+// that stops the receiver (I/O thread) too. The threads are started again when h gives up its control of them.
+// ApplyUntil fails with [ErrStoppedByOperator] if an operator has stopped either thread.
 func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stallTimeout time.Duration) error {
 	o := h.owner
 	obs, err := o.observe(ctx)
@@ -156,15 +159,16 @@ func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stallTi
 	})
 }
 
-// Resume starts the replication threads that were stopped under this hold, without ending the hold. The receiver (I/O
-// thread) stays stopped if the primary is being replaced or has been. Cancelling ctx does not interrupt Resume.
+// Resume starts the replication threads that h's operation has stopped. The operation keeps its exclusive control of
+// them. The receiver (I/O thread) stays stopped if it would connect to an outgoing or former primary. Cancelling ctx
+// does not interrupt Resume.
 func (h *Hold) Resume(ctx context.Context) error {
 	return h.owner.resume(context.WithoutCancel(ctx), h.holder, h)
 }
 
-// Release ends the hold, and starts the replication threads that were stopped under it. If that fails, [Owner.Run]
-// keeps trying. For a role change or a source change it starts nothing, because those start the threads themselves.
-// Release may be called more than once.
+// Release gives up h's exclusive control of the replication threads, and starts those that h's operation has stopped.
+// If the start fails, [Owner.Run] keeps trying. Release starts nothing for a switchover, a failover or a change of the
+// replication source, because those operations start the threads themselves. It may be called more than once.
 func (h *Hold) Release(ctx context.Context) error {
 	h.cancel(errReleased)
 	defer h.owner.deactivate(h)
@@ -175,8 +179,8 @@ func (h *Hold) Release(ctx context.Context) error {
 	return h.Resume(ctx)
 }
 
-// Close ends the hold and starts the replication threads that were stopped under it, as [Hold.Release] does, but
-// ignores the error. If the threads cannot be started, [Owner.Run] keeps trying.
+// Close gives up h's exclusive control of the replication threads, and starts those that h's operation has stopped. It
+// is [Hold.Release] without the error. If the threads cannot be started, [Owner.Run] keeps trying.
 func (h *Hold) Close(ctx context.Context) { _ = h.Release(ctx) }
 
 // StopAndRestart calls statements, which must stop the replication threads and start them again. It takes exclusive
@@ -249,8 +253,8 @@ func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, whileStopped
 	})
 }
 
-// FinishRestart starts the receiver (I/O thread) if [Owner.RestartReceiver] has left it stopped for holder. [Owner.Run]
-// would otherwise do that later.
+// FinishRestart starts the receiver (I/O thread) if an operation (holder) has called [Owner.RestartReceiver], and that
+// call has left the receiver stopped. [Owner.Run] would otherwise start it later.
 func (o *Owner) FinishRestart(ctx context.Context, holder Holder) error {
 	return o.resume(ctx, holder, nil)
 }

@@ -81,8 +81,9 @@ func New(opts Options) *Owner {
 // Wait returns once all writes of the Owner's records to disk have completed, including those that timed out.
 func (o *Owner) Wait() { o.writes.Wait() }
 
-// Take returns a hold, the exclusive permission to stop and start the replication threads. It fails with [ErrHeld] if
-// another hold is active, or if a switchover or failover must keep the receiver (I/O thread) stopped.
+// Take gives an operation (holder) the exclusive permission to stop and start the replication threads, and returns that
+// permission as a Hold. It fails with [ErrHeld] if another operation has the permission. It also does so if a
+// switchover or failover must keep the receiver (I/O thread) stopped.
 func (o *Owner) Take(holder Holder) (*Hold, error) {
 	h := o.newHold(holder)
 	if o.isReceiverReserved(h.primary) {
@@ -94,10 +95,10 @@ func (o *Owner) Take(holder Holder) (*Hold, error) {
 	return h, nil
 }
 
-// Seize ends the active hold, the exclusive permission to stop and start the replication threads, and returns a new one
-// for holder. It is for callers that replace or remove the replication source. The new hold cannot be taken over, and
-// may start the receiver (I/O thread) even during a switchover or failover. Seize fails with [ErrHeld] if the active
-// hold is that of a rebuild or a row repair, or was itself seized.
+// Seize takes control of the replication threads away from the operation that has it, and gives it to holder. It is for
+// callers that replace or remove the replication source. Nothing can take control away from the returned Hold. That
+// Hold may start the receiver (I/O thread) even during a switchover or failover. Seize fails with [ErrHeld] if a
+// rebuild, a row repair or an earlier caller of Seize has control.
 func (o *Owner) Seize(ctx context.Context, holder Holder) (*Hold, error) {
 	o.preempt(ctx, o.activeHold(), holder)
 
@@ -109,9 +110,10 @@ func (o *Owner) Seize(ctx context.Context, holder Holder) (*Hold, error) {
 	return h, nil
 }
 
-// Adopt takes control of replication threads that an earlier sidecar process, possibly of an earlier release, may have
-// left stopped. Releasing the returned hold starts them. If another hold is active, the returned one has already ended
-// (see [Hold.Err]), but the threads are still recorded as having to be started.
+// Adopt gives an operation (holder) control of replication threads that an earlier sidecar process may have left
+// stopped. That process may have been of an earlier release. Releasing the returned Hold starts the threads. If another
+// operation has control, the returned Hold has already ended (see [Hold.Err]). In either case, Adopt records that the
+// threads must be started.
 func (o *Owner) Adopt(holder Holder, stopped Set) *Hold {
 	h := o.newHold(holder)
 	if err := o.activate(h); err != nil {
@@ -137,14 +139,15 @@ func RetryWhileHeld(ctx context.Context, try func() error) error {
 	})
 }
 
-// newHold returns a hold on the replication threads that is not active yet, and notes the current primary in it.
+// newHold returns a Hold, an operation's permission to stop and start the replication threads. The Hold remembers the
+// current primary. It gives no control until it is passed to activate.
 func (o *Owner) newHold(holder Holder) *Hold {
 	h := &Hold{owner: o, holder: holder, primary: o.primaryNode()}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	return h
 }
 
-// primaryNode returns the name of the recorded primary, or "" if none is known.
+// primaryNode returns the name of the node that the cluster has recorded as its primary, or "" if none is known.
 func (o *Owner) primaryNode() string {
 	if record := o.opts.Primary(); record != nil {
 		return record.Node
@@ -152,7 +155,8 @@ func (o *Owner) primaryNode() string {
 	return ""
 }
 
-// activate gives h control of the replication threads. It fails with [ErrHeld] if another hold has control.
+// activate gives h exclusive control of the replication threads. It fails with [ErrHeld] if another operation has
+// control.
 func (o *Owner) activate(h *Hold) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -174,15 +178,17 @@ func (o *Owner) deactivate(h *Hold) {
 	}
 }
 
-// activeHold returns the hold that has control of the replication threads, or nil.
+// activeHold returns the Hold of the operation that now has exclusive control of the replication threads, or nil.
 func (o *Owner) activeHold() *Hold {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.active
 }
 
-// preempt takes control of the replication threads away from the hold h, to make way for newHolder. It skips that if h
-// is nil or may not be taken over. In any case, it then tries to start the threads that ended holds have left stopped.
+// preempt takes control of the replication threads away from h, to make way for another operation (newHolder). It skips
+// that if h is nil or not preemptible. If h's operation pauses the applier (SQL thread), it first gets up to
+// yieldTimeout to give up control itself. In any case, preempt then tries to start the threads that finished operations
+// have left stopped.
 func (o *Owner) preempt(ctx context.Context, h *Hold, newHolder Holder) {
 	if h != nil && h.isPreemptible() {
 		o.opts.Logger.Warn("pre-empting a hold on the replication threads", "holder", h.holder, "for", newHolder)
@@ -216,7 +222,7 @@ func (o *Owner) observe(ctx context.Context) (*state.Observation, error) {
 	return &obs, nil
 }
 
-// Record returns what the operation holder has recorded about its changes to replication, such as the threads that it
+// Record returns what an operation (holder) has recorded about its changes to replication, such as the threads that it
 // has stopped.
 func (o *Owner) Record(holder Holder) (record Record, exists bool) {
 	o.mu.Lock()
@@ -226,23 +232,23 @@ func (o *Owner) Record(holder Holder) (record Record, exists bool) {
 	return record, exists
 }
 
-// Forget removes the record of what the operation holder has changed in replication. Threads that it has stopped are
-// not started, now or later.
+// Forget removes the record of what an operation (holder) has changed in replication. The Owner then never starts the
+// threads that this operation has stopped.
 func (o *Owner) Forget(holder Holder) {
 	if _, exists := o.Record(holder); exists {
 		o.update(func(r Records) { delete(r, holder) })
 	}
 }
 
-// ForgetReplacedData discards the records of stopped replication threads and of unfinished source changes. Call it once
-// a rebuild has replaced or rewound the data, to which they no longer apply. Completing a source change, in particular,
-// would admit clients to data that was never verified. The record of a switchover or failover is kept, because that
-// operation removes it itself.
-func (o *Owner) ForgetReplacedData() { o.keepOnlyRoleChange() }
+// ForgetReplacedData discards the records of stopped replication threads and of unfinished changes of the replication
+// source. Call it once a rebuild has replaced or rewound the data, because the records apply only to the earlier data.
+// In particular, completing a recorded change of the source would admit clients to data that was never verified. The
+// record of a switchover or failover is kept, because that operation removes it itself.
+func (o *Owner) ForgetReplacedData() { o.forgetAllButRoleChange() }
 
-// keepOnlyRoleChange removes all records of stopped threads and source changes, except that of a switchover or
-// failover.
-func (o *Owner) keepOnlyRoleChange() {
+// forgetAllButRoleChange discards the records in which operations have noted the replication threads that they stopped,
+// or an unfinished change of the replication source. Only the record of a switchover or failover is kept.
+func (o *Owner) forgetAllButRoleChange() {
 	o.update(func(r Records) {
 		maps.DeleteFunc(r, func(holder Holder, _ Record) bool { return holder != RoleChange })
 	})
@@ -250,7 +256,7 @@ func (o *Owner) keepOnlyRoleChange() {
 
 // Stopped returns the threads that resilver may have stopped, and will start again.
 func (o *Owner) Stopped() (stopped Set) {
-	for _, record := range o.snapshot() {
+	for _, record := range o.copyRecords() {
 		stopped = stopped.union(record.Stopped)
 	}
 	return stopped
@@ -262,9 +268,9 @@ func (o *Owner) WantedRunning(obs *state.Observation) Set {
 	return startedThreads(obs).union(o.Stopped())
 }
 
-// IsBrieflyStoppingThreads reports whether resilver may have stopped a replication thread for a moment, to restart the receiver (I/O
-// thread) or for a checksum scan. Health checks must ignore their probes meanwhile, or they would take the stopped
-// thread for a fault.
+// IsBrieflyStoppingThreads reports whether resilver may have stopped a replication thread for a moment. It does that to
+// restart the receiver (I/O thread), and during a checksum scan. Health checks must ignore what they observe meanwhile,
+// or they would report the stopped thread as a fault.
 func (o *Owner) IsBrieflyStoppingThreads() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -274,7 +280,7 @@ func (o *Owner) IsBrieflyStoppingThreads() bool {
 // Holders returns, for `resilver status`, which of resilver's operations controls each replication thread. An operation
 // that has recorded no stopped thread counts as controlling both.
 func (o *Owner) Holders() (holders state.ThreadHolders) {
-	records := o.snapshot()
+	records := o.copyRecords()
 	order := slices.Sorted(maps.Keys(records))
 	if h := o.activeHold(); h != nil {
 		order = append(order, h.holder)

@@ -54,7 +54,7 @@ func (o *Owner) Run(ctx context.Context) error {
 // resumeEndedHolds starts the replication threads that finished operations have left stopped. It skips role changes and
 // source changes, which start the threads themselves.
 func (o *Owner) resumeEndedHolds(ctx context.Context) (err error) {
-	for _, holder := range slices.Sorted(maps.Keys(o.snapshot())) {
+	for _, holder := range slices.Sorted(maps.Keys(o.copyRecords())) {
 		if !holderRules[holder].finishesItself {
 			err = errors.Join(err, o.resume(ctx, holder, nil))
 		}
@@ -62,42 +62,43 @@ func (o *Owner) resumeEndedHolds(ctx context.Context) (err error) {
 	return err
 }
 
-// resume starts the replication threads that the operation holder has recorded as stopped. It does nothing if another
-// operation controls the threads and needs them left alone; see canResume. caller is the caller's own hold on the
-// threads, or nil.
-func (o *Owner) resume(ctx context.Context, holder Holder, caller *Hold) error {
-	if !o.canResume(holder, caller) {
+// resume starts the replication threads that an operation (holder) has recorded as stopped. It does nothing if another
+// operation controls the threads and needs them left alone; see canResume. callerHold is the caller's own permission to
+// stop and start the threads, or nil.
+func (o *Owner) resume(ctx context.Context, holder Holder, callerHold *Hold) error {
+	if !o.canResume(holder, callerHold) {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
 	return o.exclusively(ctx, func() error {
-		if !o.canResume(holder, caller) {
+		if !o.canResume(holder, callerHold) {
 			return nil
 		}
 		return o.startRecorded(ctx, holder)
 	})
 }
 
-// canResume reports whether the operation holder has a record of stopped replication threads, and they may be started
-// now. caller is the caller's own hold on the threads, or nil. If a different hold is active, that hold prevents the
-// start in three cases: it has stopped one of the same threads, it may not be taken over, or it belongs to holder too.
-func (o *Owner) canResume(holder Holder, caller *Hold) bool {
+// canResume reports whether the replication threads that an operation (holder) has recorded as stopped may be started
+// now. It returns false if there is no such record. callerHold is the caller's own permission to stop and start the
+// threads, or nil. If a different Hold controls the threads (o.active), it prevents the start in three cases: it has
+// stopped one of the same threads, it is not preemptible, or it belongs to the same operation.
+func (o *Owner) canResume(holder Holder, callerHold *Hold) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	record, exists := o.records[holder]
-	if o.active == nil || o.active == caller {
+	if o.active == nil || o.active == callerHold {
 		return exists
 	}
 	overlaps := record.Stopped.without(o.records[o.active.holder].Stopped) != record.Stopped
 	return exists && !overlaps && o.active.isPreemptible() && o.active.holder != holder
 }
 
-// startRecorded starts the replication threads that the operation holder has recorded as stopped, and removes that
-// record. If the primary is being replaced or has been, the receiver (I/O thread) stays stopped, and is left to the
-// switchover or failover to start. Call it inside [Owner.exclusively].
+// startRecorded starts the replication threads that an operation (holder) has recorded as stopped, and removes that
+// record. The receiver (I/O thread) stays stopped if it would connect to an outgoing or former primary. The switchover
+// or failover then starts it later. Call startRecorded inside [Owner.exclusively].
 func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 	if record, _ := o.Record(holder); record.Primary != "" && o.primaryNode() == "" {
 		return errors.New("the primary is not known yet")
@@ -125,7 +126,8 @@ func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 
 // threadsToStart returns the replication threads in record that are still stopped, and may be started. It returns none
 // for a server that has been promoted. It leaves out the applier (SQL thread) on a writable server. It also leaves out
-// an applier that has an error, unless the rules ask for a retry or the applier had an UNTIL condition.
+// an applier that has an error, with two exceptions. Either the operation that stopped it removes the cause of such
+// errors (rules.retriesApplier), or the applier had an UNTIL condition.
 func threadsToStart(record Record, rules rules, obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil || obs.Writable() && src.BothStopped() { // it has been promoted
@@ -161,8 +163,9 @@ func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *stat
 	return nil
 }
 
-// removeUntilCondition stops the replication threads that may still be running with an UNTIL condition that holder has
-// set. START REPLICA does not remove the condition from a running thread. The result is the server's state afterwards.
+// removeUntilCondition stops the replication threads that may still be running with an UNTIL condition from the given
+// operation (holder). They must be stopped because START REPLICA does not remove the condition from a running thread.
+// It returns the server's state afterwards.
 func (o *Owner) removeUntilCondition(ctx context.Context, holder Holder) (*state.Observation, error) {
 	record, _ := o.Record(holder)
 	obs, err := o.observe(ctx)
@@ -189,9 +192,9 @@ func (o *Owner) removeUntilCondition(ctx context.Context, holder Holder) (*state
 	return o.observe(ctx)
 }
 
-// stopBoth stops both replication threads, and records that for holder. The receiver (I/O thread) stops first, so that
-// MySQL does not wait for the rest of a transaction from a dead source. On MariaDB, stopBoth fails if it could lose
-// transactions in the relay log.
+// stopBoth stops both replication threads, and records which operation (holder) has stopped them. The receiver (I/O
+// thread) stops first, so that MySQL does not wait for the rest of a transaction from a dead source. On MariaDB,
+// stopBoth fails if it could lose transactions in the relay log.
 func (o *Owner) stopBoth(ctx context.Context, holder Holder, obs *state.Observation) (err error) {
 	o.update(func(r Records) { r.add(holder, Record{Stopped: runningThreads(obs.Source())}) })
 
@@ -207,9 +210,10 @@ func (o *Owner) stopBoth(ctx context.Context, holder Holder, obs *state.Observat
 }
 
 // prepareStopOfBoth returns nil once both of MariaDB's replication threads can be stopped without losing a transaction.
-// MariaDB discards the relay log at the next start after that. So if the applier (SQL thread) runs, this function stops
-// the receiver (I/O thread), and waits up to timeout until the relay log is applied. If the applier is stopped, the
-// result is that of checkMayDiscard, unless the log is already applied.
+// The risk is that MariaDB discards its relay log at the next start after both threads were stopped. So if the applier
+// (SQL thread) runs, prepareStopOfBoth stops the receiver (I/O thread), and waits up to timeout until the relay log is
+// applied. If the applier is stopped and has left transactions unapplied, checkMayDiscard decides whether they may be
+// discarded.
 func (o *Owner) prepareStopOfBoth(ctx context.Context, holder Holder, timeout time.Duration) error {
 	return retry.Until(ctx, timeout, pollInterval/10, func() (bool, error) {
 		obs, err := o.observe(ctx)
@@ -238,10 +242,10 @@ func isRelayLogApplied(obs *state.Observation) bool {
 	return err == nil && unapplied == ""
 }
 
-// checkMayDiscard returns nil if the operation holder may let MariaDB discard a relay log with unapplied transactions,
-// and [ErrRelayLog] otherwise. That is never allowed for a switchover or failover, or while one keeps the receiver (I/O
-// thread) stopped. Otherwise the source must be able to send the transactions again, and semi-sync must not rely on
-// this copy of them.
+// checkMayDiscard returns nil if an operation (holder) may let MariaDB discard a relay log with unapplied transactions,
+// and [ErrRelayLog] otherwise. A switchover or failover may never do that (keepsRelayLog). Nor may any other operation
+// while a switchover or failover keeps the receiver (I/O thread) stopped. In all other cases, the source must be able
+// to send the transactions again, and semi-sync must not rely on this relay log.
 func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
 	if holderRules[holder].keepsRelayLog || o.isReceiverReserved("") {
 		return ErrRelayLog
@@ -255,10 +259,10 @@ func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
 	return o.CheckNotLeavingSemiSync(ctx)
 }
 
-// CheckNotLeavingSemiSync fails with [ErrRelayLog] while this replica is leaving semi-sync and its relay log must be
-// kept. That is the case if its receiver (I/O thread) was stopped for a semi-sync change, and other replicas may still
-// lack commits that it has acknowledged. Meanwhile, no operation may start a thread if that would discard the relay
-// log.
+// CheckNotLeavingSemiSync fails with [ErrRelayLog] if this replica is turning semi-sync off and must still keep its
+// relay log. That is the case if both of these are true. First, the receiver (I/O thread) was stopped for a semi-sync
+// change. Second, other replicas may still lack commits that this replica has acknowledged. While the check fails, no
+// operation may start a thread if that would discard the relay log.
 func (o *Owner) CheckNotLeavingSemiSync(ctx context.Context) error {
 	if _, stopped := o.Record(SemiSync); stopped && o.opts.CheckReleased(ctx) != nil {
 		return errRelayLogStillNeeded

@@ -8,8 +8,8 @@ import (
 )
 
 // isReceiverReserved reports whether only a switchover or failover may start the receiver (I/O thread). That is the
-// case while the thread would connect to a primary that is being replaced or has been. primaryAtHold is the node that
-// was the primary when the caller took control of the threads, or "".
+// case while the thread would connect to an outgoing or former primary. primaryAtHold is the node that was the primary
+// when the caller took control of the threads, or "".
 func (o *Owner) isReceiverReserved(primaryAtHold string) bool {
 	record := o.opts.Primary()
 	if record == nil {
@@ -31,8 +31,9 @@ func (o *Owner) HeldForRoleChange() bool {
 	return held
 }
 
-// HoldForCatchUp records that a failover controls both replication threads, and that they must be started again. Call
-// it before the failover repoints this server, its candidate for promotion, to another replica to catch up.
+// HoldForCatchUp records that a failover controls both replication threads, and that they must be started again. It is
+// for the server that the failover is about to promote. Call it before that server is repointed to another replica to
+// fetch the transactions that it lacks.
 func (o *Owner) HoldForCatchUp() { o.RecordStopped(RoleChange, Both) }
 
 // recordRoleChange records that a switchover or failover controls the receiver (I/O thread), and must start it again.
@@ -60,10 +61,10 @@ func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
 	return true
 }
 
-// StopForFailover stops the receiver (I/O thread), so that the replica acknowledges no more commits, and records that
-// the failover controls that thread. It first takes the threads away from any other operation. A rebuild or a row
-// repair keeps them, but the receiver is stopped anyway. If [CanStopReceiver] is false, the receiver keeps running, and
-// the result is still nil.
+// StopForFailover stops the receiver (I/O thread), so that the replica acknowledges no more commits. It records that
+// the failover controls the receiver. It first takes control of the replication threads away from any other operation,
+// except a rebuild or a row repair. The receiver is stopped even during those two. If [CanStopReceiver] is false, the
+// receiver keeps running, and the result is still nil.
 func (o *Owner) StopForFailover(ctx context.Context) error {
 	o.mu.Lock()
 	o.interrupt(heldError(RoleChange))
@@ -95,7 +96,7 @@ func (o *Owner) StopForPromotion(ctx context.Context) error {
 		}
 
 		o.recordRoleChange(o.primaryNode(), obs)
-		o.keepOnlyRoleChange()
+		o.forgetAllButRoleChange()
 		return o.opts.Server.StopReplica(ctx)
 	})
 }
@@ -128,9 +129,9 @@ func (o *Owner) AbandonRoleChange(ctx context.Context) error {
 	return err
 }
 
-// resumeAfterAbort starts the replication threads that a failover has stopped, if the failover was aborted and this
-// server still replicates from the surviving primary. Commits on the primary may be waiting for this replica's
-// acknowledgement. Package role cannot start the threads during a row repair or a clone, so it is done here.
+// resumeAfterAbort starts the replication threads that an aborted failover has left stopped, if this server still
+// replicates from the surviving primary. Commits on the primary may be waiting for this replica's acknowledgement. The
+// failover code in package role cannot start the threads during a row repair or a clone, so this function does.
 func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 	if o.survivingPrimaryUUID() == "" {
 		return nil
@@ -148,11 +149,11 @@ func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 	})
 }
 
-// survivingPrimaryUUID returns the primary's server UUID if the primary has survived an aborted failover, and this
-// replica's threads are still recorded as stopped for that failover. It returns "" otherwise, and also if another
-// operation has stopped a thread or has seized the threads.
+// survivingPrimaryUUID returns the primary's server UUID if a failover away from it was aborted, and this replica's
+// threads are still recorded as stopped for that failover. It returns "" otherwise. It also returns "" if another
+// operation has stopped a thread, or has taken control of the threads with [Owner.Seize].
 func (o *Owner) survivingPrimaryUUID() string {
-	records := o.snapshot()
+	records := o.copyRecords()
 	if _, held := records[RoleChange]; !held || len(records) > 1 {
 		return ""
 	}

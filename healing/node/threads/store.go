@@ -87,8 +87,8 @@ func (d StateDir) Load() (Records, error) {
 	return records, errors.Join(repointErr, passwordErr, err)
 }
 
-// Save writes the records to [StateFile], or removes that file if there are none. It then removes the files that
-// earlier releases used instead.
+// Save writes the records of what operations have changed in replication to [StateFile], or removes that file if there
+// are none. It then removes the files that earlier releases used instead.
 func (d StateDir) Save(records Records) (err error) {
 	if len(records) == 0 {
 		err = statedir.Remove(d.path(StateFile))
@@ -135,10 +135,10 @@ func (o *Owner) updateWithin(timeout time.Duration, change func(Records)) error 
 	return o.writes.Write(timeout, o.save)
 }
 
-// save writes the current records to the store. It sets o.unsaved if the write fails, or if the records have changed
-// meanwhile.
+// save writes the records of what operations have changed in replication to the store. It sets o.unsaved if the write
+// fails, or if the records have changed meanwhile.
 func (o *Owner) save() error {
-	records := o.snapshot()
+	records := o.copyRecords()
 	err := o.opts.Store.Save(records)
 
 	o.mu.Lock()
@@ -147,14 +147,15 @@ func (o *Owner) save() error {
 	return err
 }
 
-func (o *Owner) snapshot() Records {
+// copyRecords returns a copy of the records of what each operation has changed in replication.
+func (o *Owner) copyRecords() Records {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return maps.Clone(o.records)
 }
 
-// add merges addition into the record of the operation holder, and creates that record if it is missing. An existing
-// record keeps its Primary field.
+// add merges addition into the record of what one operation (holder) has changed in replication. It creates the record
+// if it is missing. An existing record keeps its Primary field.
 func (r Records) add(holder Holder, addition Record) {
 	record, exists := r[holder]
 	if !exists {

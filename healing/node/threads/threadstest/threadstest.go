@@ -9,7 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Owner returns an owner that knows of no primary, and whose source can send every transaction again.
+// Owner returns a threads.Owner, which decides who may stop and start the replication threads, for use in tests. It
+// knows of no primary, and assumes that the replication source can send every transaction again.
 func Owner(server threads.Server, stateDir string) *threads.Owner {
 	return threads.New(threads.Options{
 		Server:        server,
