@@ -39,8 +39,9 @@ const (
 	maxSize = 16 << 30
 )
 
-// Filename returns the name of the dump in innodb_data_home_dir, given a server's variables. It fails if the name
-// leads to another directory, which a rebuild does not manage.
+// Filename returns the file name of a server's buffer pool dump, given the server's variables. The name is relative to
+// innodb_data_home_dir. Filename fails if the name leads to another directory, because a rebuild does not manage that
+// directory.
 func Filename(variables map[string]string) (string, error) {
 	name := filepath.Clean(cmp.Or(variables[mysql.BufferPoolFilename], mysql.DefaultBufferPoolFilename))
 	if !filepath.IsLocal(name) || name != filepath.Base(name) || name == "." {
@@ -108,7 +109,7 @@ func dump(ctx context.Context, server *mysql.Server, dir *asuser.Dir, name strin
 	return fmt.Errorf("mysqld wrote nothing for %s; see Innodb_buffer_pool_dump_status", dumpStallTimeout)
 }
 
-// Send writes a dump to the stream that [Receive] reads.
+// Send writes a buffer pool dump file to stream, preceded by its size. [Receive] reads that format.
 func Send(stream io.Writer, file *os.File) error {
 	info, err := file.Stat()
 	if err != nil {
@@ -121,7 +122,8 @@ func Send(stream io.Writer, file *os.File) error {
 	return err
 }
 
-// Receive stores a dump in a clone under the default name. If it fails, the dump that came with the clone stays.
+// Receive reads the donor's buffer pool dump from stream, and stores it in the clone's directory under the default file
+// name. If that fails, the dump that came with the clone stays.
 func Receive(stream io.Reader, clone *asuser.Dir) error {
 	const name = mysql.DefaultBufferPoolFilename
 	const partial = name + incompleteSuffix
@@ -149,7 +151,8 @@ func Receive(stream io.Reader, clone *asuser.Dir) error {
 	return errors.Join(err, clone.Remove(partial))
 }
 
-// Rename gives a clone's dump, if it has one, the name under which the rebuilt server looks for it.
+// Rename renames the buffer pool dump in a clone from the default file name to name, under which the rebuilt server
+// looks for it. It does nothing if the clone has no dump.
 func Rename(clone *asuser.Dir, name string) error {
 	_, err := clone.Stat(mysql.DefaultBufferPoolFilename)
 	if name == mysql.DefaultBufferPoolFilename || errors.Is(err, fs.ErrNotExist) {
@@ -158,7 +161,8 @@ func Rename(clone *asuser.Dir, name string) error {
 	return replace(clone, mysql.DefaultBufferPoolFilename, name)
 }
 
-// replace renames a file over an existing dump, but over no other kind of file.
+// replace renames a file in dir, and overwrites an existing buffer pool dump of the new name. It fails if any other
+// kind of file has that name.
 func replace(dir *asuser.Dir, from, to string) error {
 	if err := checkReplaceable(dir, to); err != nil {
 		return err

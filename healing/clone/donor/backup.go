@@ -36,8 +36,9 @@ type backup struct {
 	mayStopApplier bool // the tool runs with --safe-slave-backup
 }
 
-// Backup accepts a request for a backup, after checking the token and that the tool is compatible with the server.
-// parallel can lower the donor's configured thread count; 0 keeps it.
+// Backup accepts a recipient's request for a backup. It checks that the recipient's token belongs to the current
+// rebuild lease, and that the named backup tool is compatible with the server. parallel can lower the donor's
+// configured thread count; 0 keeps it.
 //
 // The caller must call the returned function, which runs the tool and streams its output. The stream gets its trailer
 // only if the tool exits with status 0 and prints its success message. The function aborts when the token becomes
@@ -88,7 +89,8 @@ func (d *Donor) Backup(
 	return b.serve, nil
 }
 
-// serve streams the backup to conn. It then closes conn and frees the backup slot.
+// serve streams the backup to conn. It then closes conn and releases backupSlot, the semaphore that allows one backup
+// at a time.
 func (b *backup) serve(ctx context.Context, conn net.Conn) error {
 	defer func() { <-b.donor.backupSlot }()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -130,9 +132,9 @@ func endStream(conn net.Conn, recipientClosed <-chan struct{}) error {
 	return nil
 }
 
-// stream runs the backup tool and sends its output to conn. If the tool may stop a running SQL thread, stream first
-// takes exclusive control of the replication threads (a hold), so that the SQL thread is started again afterwards. A
-// failover revokes the hold, which cancels the backup.
+// stream runs the backup tool and sends its output to conn. Some options let the tool stop a running SQL thread. In
+// that case stream first takes a threads.Hold, which gives it exclusive control of the replication threads and starts
+// the SQL thread again afterwards. A failover revokes that control, which cancels the backup.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 	if !b.mayStopApplier || !b.server.ApplierRunning {
 		return b.runTool(ctx, conn)
@@ -211,7 +213,7 @@ func (b *backup) createTargetDir() (string, error) {
 	return dir, nil
 }
 
-// startTool starts the tool, and returns a pipe with its standard output.
+// startTool starts the backup tool. It returns a pipe with the tool's standard output, and the tool's process.
 func (b *backup) startTool() (*os.File, *tool.Process, error) {
 	r, w, err := tool.Pipe()
 	if err != nil {

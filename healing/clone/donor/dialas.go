@@ -23,8 +23,9 @@ const (
 
 // DialAs connects to a unix socket so that the server sees the named system user as its peer.
 //
-// The server sees the ids of the connecting thread (SO_PEERCRED in unix(7)). If this process is root, a disposable
-// thread therefore drops its privileges and connects, so the peer is never root. Any other process connects as itself.
+// The server sees the uid and gid of the connecting thread (SO_PEERCRED in unix(7)). If this process is root, it
+// therefore switches one OS thread to osUser, connects from that thread, and discards the thread. The peer is never
+// root. If this process is not root, it ignores osUser and connects as its own user.
 func DialAs(ctx context.Context, osUser, socket string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()

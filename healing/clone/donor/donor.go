@@ -99,7 +99,8 @@ func New(opts Options) (*Donor, error) {
 	return &Donor{opts: opts, tokenCheckInterval: tokenCheckInterval, backupSlot: make(chan struct{}, 1)}, nil
 }
 
-// admit checks a request's lease token, and returns the gate that keeps checking it during the transfer.
+// admit checks that this node may be a donor, and that the recipient holds the rebuild lease. It returns a streamGate,
+// which repeats the lease check during the transfer and limits the transfer's rate.
 func (d *Donor) admit(ctx context.Context, lease Lease) (*streamGate, error) {
 	if d.opts.Disabled {
 		return nil, fmt.Errorf("%w: node.donor is false", model.ErrNoDonor)

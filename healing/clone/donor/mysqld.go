@@ -170,8 +170,8 @@ func checkMariabackup(ctx context.Context, tools *tool.Finder, server ServerInfo
 	return err
 }
 
-// AccountName returns the database account that a clone uses on this donor. On MariaDB it is named after the datadir's
-// owner, as whom the tool runs, and is "" if that user is unknown.
+// AccountName returns the database account that a clone uses on this donor. On MariaDB, the backup tool runs as the
+// system user that owns the datadir, and the account has that user's name. The result is "" if that user is unknown.
 func AccountName(obs state.Observation) string {
 	if obs.Flavor != "mariadb" {
 		return CloneAccount

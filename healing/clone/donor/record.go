@@ -29,7 +29,7 @@ type backupRecord struct {
 	StopsApplier bool `json:"restore,omitempty"`
 }
 
-// RecordPath is the file in state_dir that identifies a running backup tool.
+// RecordPath returns the path of the file that identifies the process of a running backup tool.
 func RecordPath(stateDir string) string { return filepath.Join(stateDir, "backup.json") }
 
 func (d *Donor) writeRecord(r backupRecord) error {
@@ -43,9 +43,10 @@ func (d *Donor) writeRecord(r backupRecord) error {
 	return nil
 }
 
-// beginRecord cleans up after an interrupted backup, if there was one, and writes the record of a new one.
+// beginRecord writes to disk the record of a new backup, with which the next sidecar can clean up after a crash. It
+// first cleans up after an earlier backup that was interrupted, if there was one.
 func (d *Donor) beginRecord(r backupRecord) error {
-	if err := d.cleanUp(); err != nil {
+	if err := d.cleanUpInterrupted(); err != nil {
 		return err
 	}
 	return d.writeRecord(r)
@@ -81,13 +82,14 @@ func (d *Donor) cleanUpIfIdle() error {
 		return nil // a backup is running, and has already cleaned up
 	}
 	defer func() { <-d.backupSlot }()
-	return d.cleanUp()
+	return d.cleanUpInterrupted()
 }
 
-// cleanUp kills the backup tool that the record on disk names, if there is a record, and removes the record. If the
-// record says that the tool may have stopped the SQL thread, or cannot be parsed, cleanUp arranges for that thread to
-// be started again.
-func (d *Donor) cleanUp() error {
+// cleanUpInterrupted cleans up after a backup that was interrupted by a crash of the sidecar. Such a backup leaves a
+// record on disk that identifies the backup tool's process. cleanUpInterrupted kills that process and removes the
+// record. If the record says that the tool may have stopped the SQL thread, or cannot be parsed, it arranges for that
+// thread to be started again. It does nothing if there is no record.
+func (d *Donor) cleanUpInterrupted() error {
 	text, err := os.ReadFile(RecordPath(d.opts.StateDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

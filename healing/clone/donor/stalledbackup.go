@@ -65,9 +65,9 @@ func (o *toolOutput) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// stallState returns when data last moved, and whether the backup tool is blocked because the stream to the recipient
-// does not take its output.
-func (o *toolOutput) stallState() (since time.Time, blocked bool) {
+// stallState returns when the backup tool's output last moved. It also reports whether the tool is blocked because the
+// stream to the recipient is not accepting data.
+func (o *toolOutput) stallState() (lastData time.Time, blocked bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lastData, !o.reading
@@ -79,7 +79,8 @@ type stallChecker struct {
 	lockedChecks int // consecutive checks that found DDL blocked; a single one may be another session's short lock
 }
 
-// check returns an error if the stalled backup has blocked DDL for too long, or its redo log has been overwritten.
+// check returns an error if a stalled backup must be aborted. One reason is that it has blocked DDL for too long. The
+// other is that the server has overwritten redo log that the backup tool has not copied yet.
 func (c *stallChecker) check(stalledFor time.Duration, server mysql.BackupState) error {
 	c.firstLSN = cmp.Or(c.firstLSN, server.LSN)
 	if server.BlocksDDL {
@@ -112,8 +113,9 @@ func (b *backup) awaitHarmfulStall(ctx context.Context, output *toolOutput, pid 
 	return nil
 }
 
-// watchStall monitors the stall that began at the given time. It returns an error if the backup must be aborted, and
-// nil if data moves again or ctx is cancelled.
+// watchStall follows one stall of the backup, a period without output that started at the time began. It returns an
+// error once the stall harms the donor or spoils the backup, which must then be aborted. It returns nil if data moves
+// again or ctx is cancelled.
 func (b *backup) watchStall(ctx context.Context, output *toolOutput, began time.Time, pid int) error {
 	// toolActive is cancelled once the tool has neither computed nor read for frozenAfter.
 	toolActive, stop := stall.Watch(ctx, stall.Options{Activity: string(b.tool), PID: stall.Process(pid), Timeout: frozenAfter})

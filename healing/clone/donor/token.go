@@ -21,13 +21,15 @@ const (
 	unknownTokenPollInterval = 50 * time.Millisecond
 )
 
-// AwaitToken calls check, which validates a lease token, and returns its result. It retries for up to 10 s while this
-// node's Raft state has not caught up with the token.
+// AwaitToken calls check, which tests that a recipient's token belongs to the current rebuild lease, and returns its
+// result. It retries for up to 10 s while this node's Raft state has not caught up with the token.
 func AwaitToken(ctx context.Context, check func() error) error {
 	return awaitKnownToken(ctx, unknownTokenTimeout, check)
 }
 
-// awaitKnownToken repeats check for up to limit while it returns [model.ErrTokenAhead].
+// awaitKnownToken calls check, which validates the token of a rebuild lease, and returns its result. It retries for up
+// to limit while check returns [model.ErrTokenAhead], which means that this node's Raft state does not have the token
+// yet.
 func awaitKnownToken(ctx context.Context, limit time.Duration, check func() error) error {
 	deadline := time.Now().Add(limit)
 	for {
@@ -55,7 +57,8 @@ type streamGate struct {
 	lastValidAt time.Time // when the token was last found valid; zero after a check that failed
 }
 
-// watch checks the token periodically, even if the stream is idle. It calls abort once the stream must not continue.
+// watch periodically checks that the recipient still holds the rebuild lease, even if the stream is idle. It calls
+// abort once the stream must not continue.
 func (g *streamGate) watch(ctx context.Context, abort context.CancelCauseFunc) {
 	for retry.Wait(ctx, g.checkInterval) == nil {
 		if err := g.awaitValid(ctx, 0); err != nil {
@@ -65,9 +68,9 @@ func (g *streamGate) watch(ctx context.Context, abort context.CancelCauseFunc) {
 	}
 }
 
-// pace blocks until n bytes may be sent: the rate limit must allow them, and the lease token must be valid. It checks
-// the token again if the last check is older than checkInterval, so that a sidecar that was frozen does not rely on an
-// old check.
+// pace blocks until n bytes may be sent to the recipient. The rate limit must allow them, and the recipient must still
+// hold the rebuild lease. The lease is checked again if the last check is older than checkInterval. So a sidecar that
+// was frozen does not rely on an old check.
 func (g *streamGate) pace(ctx context.Context, n int) error {
 	for g.limit != nil && n > 0 {
 		part := min(n, max(1, g.limit.Burst()))
@@ -79,13 +82,14 @@ func (g *streamGate) pace(ctx context.Context, n int) error {
 	return g.awaitValid(ctx, g.checkInterval)
 }
 
-// awaitValid returns nil if the lease token is valid, or was found valid within maxAge. While this node's Raft state
-// cannot tell, it retries for up to maxPause.
+// awaitValid returns nil if the recipient's token for the rebuild lease is valid, or was found valid within maxAge. It
+// retries for up to maxPause while this node's Raft state cannot tell whether the token is valid.
 func (g *streamGate) awaitValid(ctx context.Context, maxAge time.Duration) error {
 	return awaitKnownToken(ctx, g.maxPause, func() error { return g.verify(maxAge) })
 }
 
-// verify checks the token unless it was found valid within maxAge.
+// verify checks that the recipient's token still belongs to the current rebuild lease. It skips the check if the token
+// was found valid within maxAge.
 func (g *streamGate) verify(maxAge time.Duration) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -41,7 +41,7 @@ type CloneOptions struct {
 // data contains it.
 type Clone struct{ opts CloneOptions }
 
-// NewClone validates the options and returns the method.
+// NewClone validates the options, and returns the rebuild method that uses MySQL's clone plugin.
 func NewClone(opts CloneOptions) (*Clone, error) {
 	switch {
 	case opts.Account == "":
@@ -85,7 +85,7 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 	if job.Tunnel == nil {
 		return Copy{}, errors.New("clone from the donor: no tunnel is available")
 	}
-	if err := job.checkStaging(); err != nil {
+	if err := job.checkCloneDir(); err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 
@@ -128,8 +128,9 @@ type cloneRun struct {
 	total atomic.Int64 // bytes expected
 }
 
-// cloneWithRetries runs CLONE. It retries if the donor is busy with another clone, or has named a setting that the
-// scratch server must adopt.
+// cloneWithRetries runs CLONE on a temporary mysqld, and retries in two cases. If the donor is busy with another clone,
+// it waits first. If CLONE fails because a setting differs from the donor's, the next temporary mysqld gets the donor's
+// value.
 func (r *cloneRun) cloneWithRetries(ctx context.Context) error {
 	pause := initialBusyPause
 	began := time.Now()
@@ -156,7 +157,7 @@ func (r *cloneRun) cloneWithRetries(ctx context.Context) error {
 		}
 
 		// Even a refused CLONE creates the directory, and the next attempt requires that it does not exist.
-		if err := r.removeStaging(); err != nil {
+		if err := r.removeCloneDir(); err != nil {
 			return err
 		}
 	}
@@ -170,9 +171,9 @@ func (r *cloneRun) wrapWithCause(cause, err error) error {
 	return fmt.Errorf("%w (%w)", cause, err)
 }
 
-// removeStaging removes what a failed attempt has left. That is safe because the staging directory did not exist when
-// Stage began.
-func (r *cloneRun) removeStaging() error {
+// removeCloneDir removes the clone's directory after a failed attempt. That is safe because the directory did not exist
+// before the first attempt.
+func (r *cloneRun) removeCloneDir() error {
 	area, err := asuser.Open(r.job.StagingArea)
 	if err != nil {
 		return fmt.Errorf("discard a refused clone: %w", err)
@@ -203,7 +204,8 @@ func (r *cloneRun) attempt(ctx context.Context) error {
 	return errors.Join(err, scratch.Kill()) // its own data is disposable, so it needs no clean shutdown
 }
 
-// runClone executes the CLONE statement on the scratch server, and monitors its progress.
+// runClone executes the CLONE statement on scratch, an empty temporary mysqld. Meanwhile it reports the progress, and
+// aborts the statement if the clone stalls or that mysqld dies.
 func (r *cloneRun) runClone(ctx context.Context, scratch *sandbox.Server) error {
 	db, err := mysql.Open(mysql.Options{
 		Socket:  scratch.Socket(),
@@ -243,7 +245,8 @@ func (r *cloneRun) runClone(ctx context.Context, scratch *sandbox.Server) error 
 	return nil
 }
 
-// watchProgress reports progress until ctx is cancelled. It calls abort if the clone stalls or the scratch server dies.
+// watchProgress reports the clone's progress until ctx is cancelled. It calls abort if the clone stalls, or if scratch,
+// the temporary mysqld that runs CLONE, dies.
 func (r *cloneRun) watchProgress(ctx context.Context, db *mysql.Server, scratch *sandbox.Server, abort context.CancelCauseFunc) {
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
@@ -261,8 +264,8 @@ func (r *cloneRun) watchProgress(ctx context.Context, db *mysql.Server, scratch 
 		}
 		r.updateProgress(ctx, db)
 
-		// Neither count is enough alone. The server counts only whole chunks, and the relay does not see what the
-		// server writes at the end.
+		// Two byte counts are added, because neither shows all progress. mysqld's count (r.done) grows only by whole
+		// chunks. The count of bytes received from the donor (r.relay) misses what mysqld writes at the end.
 		progress := r.done.Load() + r.relay.Bytes()
 		if progress != lastProgress || (r.job.Partitioned != nil && r.job.Partitioned()) {
 			lastProgress, lastProgressAt = progress, time.Now()
@@ -273,8 +276,8 @@ func (r *cloneRun) watchProgress(ctx context.Context, db *mysql.Server, scratch 
 	}
 }
 
-// updateProgress reads and reports the clone's progress, which never decreases. If the server has no figures, the
-// relay's byte count is used.
+// updateProgress reads the clone's progress from db, the mysqld that runs CLONE, and reports it. If that mysqld has no
+// figures, the number of bytes received from the donor is used. The reported progress never decreases.
 func (r *cloneRun) updateProgress(ctx context.Context, db *mysql.Server) {
 	done, total, err := db.CloneProgress(ctx)
 	if err != nil {

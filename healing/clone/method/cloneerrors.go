@@ -102,8 +102,9 @@ var localFileErrorHints = map[int]string{
 // Too many ..." or "Clone Donor Error: Connect failed: 1698 : Access denied ...".
 var donorErrorPattern = regexp.MustCompile(`Clone Donor Error: (?:[A-Za-z ]+: )?(\d+) ?: ?(.*)`)
 
-// parseCloneError returns the MySQL error number and text of a failed CLONE, or 0 if err is not a MySQL error. If the
-// scratch server quotes an error of the donor, it returns the quoted one.
+// parseCloneError returns the MySQL error number and text of a failed CLONE, or 0 if err is not a MySQL error. The
+// local mysqld that runs CLONE quotes a donor's error inside its own. In that case the donor's number and text are
+// returned.
 func parseCloneError(err error) (number int, text string) {
 	var sqlErr *mysql.MySQLError
 	if !errors.As(err, &sqlErr) {
@@ -120,7 +121,8 @@ func parseCloneError(err error) (number int, text string) {
 	return number, strings.TrimSuffix(strings.Join(strings.Fields(text), " "), ".")
 }
 
-// isDonorError reports whether err is an error of the donor that the scratch server quotes.
+// isDonorError reports whether the error of a failed CLONE came from the donor. The local mysqld that runs CLONE quotes
+// such an error inside its own.
 func isDonorError(err error) bool {
 	var sqlErr *mysql.MySQLError
 	return errors.As(err, &sqlErr) && sqlErr.Number == erCloneDonor && donorErrorPattern.MatchString(sqlErr.Message)
@@ -159,8 +161,9 @@ func (r *cloneRun) adoptDonorSetting(err error) bool {
 	return true
 }
 
-// explainError adds advice to a known error of a failed CLONE, as a *RefusedError, and wraps a failure of the relay in
-// transfer.ErrConnectionLost. It returns other errors unchanged.
+// explainError makes the error of a failed CLONE more informative. If the connection to the donor has failed, the
+// result wraps transfer.ErrConnectionLost. Another known MySQL error becomes a *RefusedError with advice for the
+// operator. Any other error is returned unchanged.
 func (r *cloneRun) explainError(err error) error {
 	number, text := parseCloneError(err)
 	if number == erNetRead {
@@ -231,7 +234,8 @@ func (e *RefusedError) RecipientAtFault() bool {
 	return e.Errno == erClonePlugin || e.isLocalFileError && e.Errno != erFileExists
 }
 
-// Transient reports whether the same donor may succeed shortly.
+// Transient reports whether the cause of the failed CLONE is temporary, so that a retry with the same donor may succeed
+// soon.
 func (e *RefusedError) Transient() bool {
 	return !e.isLocalFileError && transientErrorHints[e.Errno] != ""
 }
@@ -252,11 +256,11 @@ var redoOverrunPattern = regexp.MustCompile(`try increasing innodb_log_file_size
 // A burst of writes can cause that.
 func IsRedoOverrun(toolOutput string) bool { return redoOverrunPattern.MatchString(toolOutput) }
 
-// checkCloneComplete checks that the status files in the staging directory show a finished CLONE, and that the system
-// tablespaces exist.
-func checkCloneComplete(staging string) error {
+// checkCloneComplete checks that the status files in cloneDir show a finished CLONE, and that the system tablespaces
+// exist.
+func checkCloneComplete(cloneDir string) error {
 	stat := func(name string) (info asuser.Info, err error) {
-		path := filepath.Join(staging, name)
+		path := filepath.Join(cloneDir, name)
 		err = asuser.With(filepath.Dir(path), func(dir *asuser.Dir) error {
 			info, err = dir.Stat(filepath.Base(path))
 			return err

@@ -24,10 +24,11 @@ var (
 // maxInfoFileSize limits the size of a metadata file. It is generous because a GTID set can be long.
 const maxInfoFileSize = 4 << 20
 
-// readPosition returns the GTID set at which a backup is consistent. For a MariaDB replica that is the position that it
-// had replicated, and replicated is true. Otherwise it is the position of the donor's binary log.
+// readPosition returns the GTID set at which the backup in dir is consistent. If the donor is a MariaDB replica, that is
+// the donor's replication position, and the result replicated is true. Otherwise it is the position of the donor's
+// binary log.
 //
-// The position table inside the backup is not a fallback, because it is empty or outdated on a primary.
+// The table mysql.gtid_slave_pos inside the backup is not a fallback, because it is empty or outdated on a primary.
 func readPosition(dir *asuser.Dir, toolName tool.Name) (gtids string, replicated bool, err error) {
 	type infoFile struct {
 		names      []string

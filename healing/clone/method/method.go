@@ -75,8 +75,9 @@ type Copy struct {
 	Bytes      int64 // the number of bytes copied
 }
 
-// checkStaging checks that the staging directory is directly in the staging area, and does not exist yet.
-func (j *Job) checkStaging() error {
+// checkCloneDir checks that j.CloneDir, the directory for the clone, is directly in j.StagingArea and does not exist
+// yet.
+func (j *Job) checkCloneDir() error {
 	if !filepath.IsAbs(j.StagingArea) || filepath.Dir(j.CloneDir) != filepath.Clean(j.StagingArea) {
 		return fmt.Errorf("staging directory %q is not in the staging area %q", j.CloneDir, j.StagingArea)
 	}

@@ -94,14 +94,14 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 	if job.Backup == nil {
 		return Copy{}, errors.New("cannot request a backup from the donor")
 	}
-	if err := job.checkStaging(); err != nil {
+	if err := job.checkCloneDir(); err != nil {
 		return Copy{}, err
 	}
 	binaries, err := p.tools.Find(p.name)
 	if err != nil {
 		return Copy{}, err
 	}
-	if err := makeStaging(job); err != nil {
+	if err := makeCloneDir(job); err != nil {
 		return Copy{}, err
 	}
 
@@ -132,8 +132,8 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 	return Copy{ReportedGTIDs: gtids, Replicated: replicated, Bytes: received}, err
 }
 
-// makeStaging creates the staging directory, accessible only to the datadir's owner.
-func makeStaging(job Job) error {
+// makeCloneDir creates job.CloneDir, the directory for the clone. Only the datadir's owner can access it.
+func makeCloneDir(job Job) error {
 	return asuser.With(job.StagingArea, func(area *asuser.Dir) error {
 		dir, err := area.Mkdir(filepath.Base(job.CloneDir), 0o700, job.CommandLine.Owner())
 		dir.Close()

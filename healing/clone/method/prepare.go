@@ -14,8 +14,9 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// Prepare applies the redo log that came with the backup, as the datadir's owner. The tool reports success even for
-// some damaged backups, so the stream is verified before this step, and the result is test-started after it.
+// Prepare applies the redo log that came with the backup, by running the backup tool as the datadir's owner. The tool
+// reports success even for some damaged backups. So the backup stream is verified before this step, and a temporary
+// mysqld is started on the result afterwards to validate it.
 func (p *Physical) Prepare(ctx context.Context, job Job) error {
 	if err := p.prepare(ctx, job); err != nil {
 		return fmt.Errorf("prepare the clone: %w", err)
@@ -103,8 +104,8 @@ func (p *Physical) checkPrepared(dir *asuser.Dir, before checkpoints) error {
 const maxIndexLine = 513
 
 // removeDonorBinlog deletes from a clone the donor's last binary log and its index, which XtraBackup adds to every
-// backup. The index holds the log's path on the donor, and mysqld would open that path on this host. The clone's GTIDs
-// are restored without these files when it is test-started.
+// backup. The index holds the log's path on the donor, and mysqld would open that path on this host. The files are not
+// needed: the clone's GTIDs are restored later, when a temporary mysqld is started on the clone to validate it.
 func removeDonorBinlog(dir *asuser.Dir) error {
 	_, binlogInfo, err := readInfoFile(dir, binlogInfoNames)
 	if err != nil {

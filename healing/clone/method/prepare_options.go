@@ -36,9 +36,10 @@ var (
 	dataFile = regexp.MustCompile(`^(?:.*/)?(\w[\w.-]*:\d+[KMGkmg]?(?::autoextend|:autoshrink|:max:\d+[KMGkmg]?)*)$`)
 )
 
-// restrictOptions removes all paths and libraries from the option file that came with the backup, so that the donor
-// cannot make --prepare open or load them. Only known compression plugins are kept, and are loaded from pluginDir, this
-// node's plugin directory ("" if unknown). It returns the extra arguments that --prepare needs for them.
+// restrictOptions rewrites the option file that came with the backup, so that the donor cannot make --prepare open
+// paths or load libraries. It removes all paths, and all libraries except known compression plugins. Those plugins are
+// loaded from pluginDir, this node's plugin directory, which is "" if unknown. restrictOptions returns the extra
+// arguments that --prepare needs to find them.
 func restrictOptions(dir *asuser.Dir, pluginDir string) (args []string, err error) {
 	received, err := dir.Read(backupOptionFile, maxInfoFileSize)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -56,9 +57,9 @@ func restrictOptions(dir *asuser.Dir, pluginDir string) (args []string, err erro
 	return args, dir.Write(backupOptionFile, []byte(kept), 0o640)
 }
 
-// allowedOptions filters the text of the donor's option file. kept is an option file with only the options that
-// describe the format of the data files. providers lists the known compression plugins that text loads, as entries for
-// plugin_load.
+// allowedOptions filters the donor's option file, whose content is in text. The result kept is an option file with only
+// the options that describe the format of the data files. The result providers lists the known compression plugins that
+// the donor's file loads, as entries for plugin_load.
 func allowedOptions(text string) (kept string, providers []string, err error) {
 	values := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -79,7 +80,7 @@ func allowedOptions(text string) (kept string, providers []string, err error) {
 	}
 
 	if value, isSet := values["innodb_data_file_path"]; isSet {
-		files, err := localDataFiles(value)
+		files, err := stripDataFileDirs(value)
 		if err != nil {
 			return "", nil, err
 		}
@@ -95,8 +96,9 @@ func allowedOptions(text string) (kept string, providers []string, err error) {
 	return strings.Join(lines, "\n") + "\n", providers, nil
 }
 
-// localDataFiles removes the directories from innodb_data_file_path. A backup has these files at its top level.
-func localDataFiles(value string) (string, error) {
+// stripDataFileDirs returns a value of innodb_data_file_path without the directory part of each file name. A backup has
+// these files at its top level.
+func stripDataFileDirs(value string) (string, error) {
 	var files []string
 	for entry := range strings.SplitSeq(strings.TrimSuffix(value, ";"), ";") {
 		match := dataFile.FindStringSubmatch(entry)

@@ -42,8 +42,9 @@ func Pipe() (r, w *os.File, err error) {
 	return r, w, nil
 }
 
-// OpenFilesOption returns the option that raises a tool's open file limit, at most to the hard limit. A tool that is
-// asked for more keeps its initial limit, which is 1024 on most machines (seen with MariaDB 10.11).
+// OpenFilesOption returns the option that raises a backup tool's open file limit. The value never exceeds the hard
+// limit. With a higher value the tool would keep its initial limit, which is 1024 on most machines (seen with MariaDB
+// 10.11).
 func OpenFilesOption() string {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {

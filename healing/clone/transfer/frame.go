@@ -69,7 +69,8 @@ var legacyBlamelessTexts = []string{
 	"no quorum: no raft leader answered",
 }
 
-// parseDonorError decodes the payload of an error frame.
+// parseDonorError decodes the payload of an error frame from the donor. The result is Blameless if the payload says
+// that the donor is not at fault. Earlier releases send no mark for that, so their errors are recognised by their text.
 func parseDonorError(line string) *DonorError {
 	blameless := line != "" && line[0] == blamelessMark
 	for _, text := range legacyBlamelessTexts {
@@ -95,21 +96,24 @@ func newChecksumChain(random []byte) *checksumChain {
 	return &checksumChain{crc: crc32.Checksum(random, castagnoli), digest: sha256.New()}
 }
 
-// advance adds a frame to the chain, and returns its checksum.
+// advance updates the stream's running checksum with one frame, and increments the frame number. It returns the new
+// checksum, which is also that frame's checksum.
 func (s *checksumChain) advance(header, payload []byte) uint32 {
 	s.crc = crc32.Update(crc32.Update(s.crc, castagnoli, header), castagnoli, payload)
 	s.nextFrame++
 	return s.crc
 }
 
-// countData adds a data frame to the trailer's totals. It must follow the call of advance for that frame.
+// countData adds a data frame to the byte count, the frame count and the digest that are sent at the end of the stream.
+// Call advance for that frame first.
 func (s *checksumChain) countData(data []byte) {
 	s.dataBytes += uint64(len(data))
 	s.dataFrames++
 	s.digest.Write(binary.BigEndian.AppendUint32(nil, s.crc))
 }
 
-// trailer returns the trailer's payload for the data so far.
+// trailer returns the payload of the trailer, the frame that ends a stream. It holds the number of data bytes and data
+// frames so far, and a digest of those frames' checksums.
 func (s *checksumChain) trailer() []byte {
 	b := make([]byte, 0, trailerSize)
 	b = binary.BigEndian.AppendUint64(b, s.dataBytes)

@@ -25,18 +25,19 @@ type Flow struct {
 	dst, src net.Conn
 }
 
-// Proxy copies data between two connections in both directions, and then closes both. forward throttles and counts only
-// the data that is read from the connection from. An EOF in one direction is passed on as a half-close, while the other
-// direction continues. Proxy returns when both directions have reached EOF, one has failed, or ctx is cancelled.
-func Proxy(ctx context.Context, from, to net.Conn, forward Flow) error {
-	forward.src, forward.dst = from, to
-	backward := Flow{src: to, dst: from}
+// Proxy copies data between two connections in both directions, and then closes both. The throttle and the byte counter
+// in forward apply only to the direction from src to dst. An EOF in one direction is passed on as a half-close, while
+// the other direction continues. Proxy returns when both directions have reached EOF, one has failed, or ctx is
+// cancelled.
+func Proxy(ctx context.Context, src, dst net.Conn, forward Flow) error {
+	forward.src, forward.dst = src, dst
+	backward := Flow{src: dst, dst: src}
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	closeBoth := func() {
-		_ = from.Close()
-		_ = to.Close()
+		_ = src.Close()
+		_ = dst.Close()
 	}
 	stop := context.AfterFunc(ctx, closeBoth)
 	defer closeBoth()
@@ -78,8 +79,9 @@ func (f *Flow) copyUntilEOF(ctx context.Context) error {
 	}
 }
 
-// readAvailable reads once, and continues while more data is available without blocking. Passing on each 16 KiB TLS
-// record separately would cost more.
+// readAvailable reads from src into buf once, and keeps reading while more data is available without blocking. One read
+// of a TLS connection yields at most one 16 KiB record, and forwarding each record with its own write would be less
+// efficient.
 func readAvailable(src io.Reader, buf []byte) (int, error) {
 	total, err := src.Read(buf)
 	buffered, ok := src.(interface{ Ready() bool })

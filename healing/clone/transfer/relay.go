@@ -41,7 +41,8 @@ type Relay struct {
 	err error
 }
 
-// OpenRelay starts a relay on a free port. Cancelling ctx closes the port and all of its connections.
+// OpenRelay listens on a free loopback port, and forwards each connection to the donor's mysqld through opts.Dial.
+// Cancelling ctx closes the port and all of its connections.
 func OpenRelay(ctx context.Context, opts RelayOptions) (*Relay, error) {
 	if opts.Dial == nil || opts.Logger == nil {
 		return nil, errors.New("relay: Dial and a logger are required")
@@ -136,7 +137,8 @@ func (r *Relay) serve(ctx context.Context, conn *net.TCPConn) {
 	r.recordResult(ctx, err)
 }
 
-// checkOwner returns an error unless the client's socket belongs to the allowed user.
+// checkOwner returns an error unless the client's end of the local connection conn belongs to the system user
+// r.opts.UID.
 func (r *Relay) checkOwner(conn *net.TCPConn) error {
 	client, clientIsTCP := conn.RemoteAddr().(*net.TCPAddr)
 	server, serverIsTCP := conn.LocalAddr().(*net.TCPAddr)
@@ -154,7 +156,8 @@ func (r *Relay) checkOwner(conn *net.TCPConn) error {
 	return nil
 }
 
-// recordResult logs a connection's error, and stores it, or nil, for Err. It does nothing once the relay is closed.
+// recordResult stores the outcome of a connection to the donor, so that [Relay.Err] can return it. It logs err unless
+// it is nil. It does nothing once the relay is closed.
 func (r *Relay) recordResult(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return

@@ -32,9 +32,10 @@ type SendOptions struct {
 	Blameless []error
 }
 
-// Send writes the producer's output to w as a framed stream, which ends with a trailer. If the producer or Throttle
-// fails, or ctx is cancelled, the stream ends with an error frame instead. Should that frame not arrive, the receiver
-// still rejects the stream for lack of a trailer. Send closes nothing.
+// Send writes the data from opts.From to w as a stream of checksummed frames. A successful stream ends with a trailer
+// frame. If opts.From, opts.Finish or opts.Throttle fails, or ctx is cancelled, the stream ends with an error frame
+// instead. Should that frame not arrive, the receiver still rejects the stream for lack of a trailer. Send closes
+// nothing.
 func Send(ctx context.Context, w io.Writer, opts SendOptions) error {
 	if opts.From == nil || opts.Finish == nil {
 		return errors.New("send a stream: From and Finish are required")
@@ -67,7 +68,8 @@ func Send(ctx context.Context, w io.Writer, opts SendOptions) error {
 	return fmt.Errorf("send a stream: %w", err)
 }
 
-// errorPayload encodes err for an error frame.
+// errorPayload encodes err as the payload of an error frame. If err is one of o.Blameless, the errors for which the
+// donor is not at fault, the payload starts with blamelessMark.
 func (o *SendOptions) errorPayload(err error) []byte {
 	var payload []byte
 	if slices.ContainsFunc(o.Blameless, func(cause error) bool { return errors.Is(err, cause) }) {

@@ -14,13 +14,14 @@ type ApplyProgress struct {
 	rows     uint64 // the most rows that the current transaction has modified
 }
 
-// Update takes a sample of the applier's work, and sets AdvancedAt to now if it has made progress. A statement that
-// modifies no rows, such as ALTER TABLE, counts as progress for as long as the mysqld process is busy.
-func (p *ApplyProgress) Update(executed string, work mysql.ApplierWork, processIsBusy bool, now time.Time) {
+// Update sets AdvancedAt to now if the replication applier has made progress since the last call. Progress means that
+// executedGTIDs has changed, or that the current transaction has modified more rows. A statement that modifies no rows,
+// such as ALTER TABLE, counts as progress for as long as the mysqld process is busy.
+func (p *ApplyProgress) Update(executedGTIDs string, work mysql.ApplierWork, processIsBusy bool, now time.Time) {
 	// The row count falls and rises again when a transaction is retried, so only a new maximum is progress.
-	committed := executed != p.executed
+	committed := executedGTIDs != p.executed
 	if committed || work.RowsModified > p.rows {
-		p.executed = executed
+		p.executed = executedGTIDs
 		p.rows = work.RowsModified
 		p.AdvancedAt = now
 	}

@@ -18,8 +18,9 @@ type asyncProbe[T any] struct {
 	resultStartedAt time.Time     // when that check started; zero if none has returned
 }
 
-// poll runs check in the background if that is due, waits for at most asyncProbeWait, and returns the latest result. A
-// check is due if none is running, and the last one started before notBefore or at least interval ago.
+// poll returns the latest result of check, which runs in the background. It starts a new check if none is running and
+// the last one is stale: it started before notBefore, or at least interval ago. poll waits for at most asyncProbeWait
+// for a running check.
 //
 // The result is the zero value unless it comes from a check that started at or after notBefore. If a check is still
 // running, pendingFor is how long it has been running.

@@ -44,9 +44,9 @@ func (b *BoundedInstance) HoldForRole() error {
 	return b.setReadOnlyHold(ForRole, true, statedir.SyncTimeout)
 }
 
-// ReleaseForRole removes [ForRole], being the current or a former primary, from the reasons for which mysqld must start
-// read-only. If the disk hangs, it may return [statedir.ErrTimeout], and the change is made once the disk responds
-// again.
+// ReleaseForRole stops making mysqld start read-only on the grounds that it is or was the primary ([ForRole]). Other
+// reasons for a read-only start still apply. If the disk hangs, it may return [statedir.ErrTimeout], and the change is
+// made once the disk responds again.
 func (b *BoundedInstance) ReleaseForRole() error {
 	if b.ReadOnlyStart.isSaved(ForRole, false) {
 		return nil
@@ -89,8 +89,8 @@ type checkResult[T any] struct {
 	err   error
 }
 
-// runWithTimeout runs check through reader, and waits for at most inspectTimeout. After a timeout it returns an error,
-// never the result of an earlier check.
+// runWithTimeout returns the result of check, which may hang. reader runs check in the background, and runWithTimeout
+// waits for at most inspectTimeout. After a timeout it returns an error, never the result of an earlier check.
 func runWithTimeout[T any](reader *statedir.Reader[checkResult[T]], check func() (T, error)) (T, error) {
 	result, err := reader.Read(inspectTimeout, func() checkResult[T] {
 		value, err := check()

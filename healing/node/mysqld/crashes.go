@@ -213,7 +213,8 @@ func (d *CrashDetector) Intact() bool {
 	return d.record.Intact
 }
 
-// UpdateCrash stores the updated state of a crash, such as Verified, unless a later crash has replaced it.
+// UpdateCrash stores changes to the recorded crash, for example that the data has been verified since. It does nothing
+// if a later crash has been recorded in the meantime.
 func (d *CrashDetector) UpdateCrash(crash Crash) {
 	d.update(func(r *crashRecord) {
 		if r.Crash.DetectedAt.Equal(crash.DetectedAt.Time) {
@@ -239,8 +240,8 @@ func (d *CrashDetector) update(change func(*crashRecord)) {
 	}
 }
 
-// save writes the record to disk. It writes the current record rather than the one at the time of an update, so the
-// order in which updates are queued does not matter.
+// save writes the findings about mysqld's crashes, d.record, to disk. It always writes the latest findings, so the
+// order in which queued saves run does not matter.
 func (d *CrashDetector) save() error {
 	d.mu.Lock()
 	record := d.record

@@ -132,7 +132,8 @@ func (d *diskMonitor) checkAll(dirs []writtenDir) []diskCheck {
 	return checks
 }
 
-// probeFor returns the probe of a directory, and creates it on first use.
+// probeFor returns the asyncProbe that checks the disk of the directory path in the background. It creates one on first
+// use.
 func (d *diskMonitor) probeFor(path string) *asyncProbe[diskCheck] {
 	d.mu.Lock()
 	defer d.mu.Unlock()

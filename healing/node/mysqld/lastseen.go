@@ -70,19 +70,20 @@ type LastSeenReader interface{ LastSeen() (LastSeen, error) }
 
 func lastSeenPath(stateDir string) string { return filepath.Join(stateDir, "last.json") }
 
-// Save replaces the stored state with l.
+// Save writes l, mysqld's last known state, to its file in stateDir.
 func (l *LastSeen) Save(stateDir string) error {
 	return statedir.Store(lastSeenPath(stateDir), l)
 }
 
-// LoadLastSeen returns the stored state, or the zero LastSeen if there is none.
+// LoadLastSeen reads mysqld's last known state from its file in stateDir. It returns the zero LastSeen if there is no
+// such file.
 func LoadLastSeen(stateDir string) (LastSeen, error) {
 	var last LastSeen
 	if _, err := statedir.Load(lastSeenPath(stateDir), &last); err != nil {
 		return LastSeen{}, fmt.Errorf("read mysqld's last known state: %w", err)
 	}
 
-	mysql.FillDefaultPaths(last.Paths) // if mysqld is down, the file may still be that of an earlier release
+	mysql.FillDefaultPaths(last.Paths) // an earlier release of resilver may have saved the paths without defaults
 	return last, nil
 }
 
@@ -231,7 +232,8 @@ func (l *LastSeen) IneligibleReason() string {
 // read-only until it went down.
 const minReadOnlyDuration = time.Minute
 
-// wasContinuouslyReadOnly reports whether all probes in the last minReadOnlyDuration found the server read-only.
+// wasContinuouslyReadOnly reports whether the server had been read-only without interruption for at least
+// minReadOnlyDuration when it was last seen.
 func (l *LastSeen) wasContinuouslyReadOnly() bool {
 	return !l.ReadOnlySince.IsZero() && l.Observation.At.Sub(l.ReadOnlySince.Time) >= minReadOnlyDuration
 }
@@ -257,7 +259,8 @@ func (l *LastSeen) KnownExternalTablespaces() ([]string, error) {
 	return l.ExternalTablespaces, nil
 }
 
-// KnownExtensions returns l.Extensions, or an error if they were never read.
+// KnownExtensions returns the server's plugins, components, loadable functions and similar entries of the mysql schema
+// that are not replicated. It returns an error if they were never read.
 func (l *LastSeen) KnownExtensions() (mysql.Extensions, error) {
 	if l.Extensions == nil {
 		return nil, errors.New("mysqld is down, and resilver did not read its tables while it was running")

@@ -45,8 +45,8 @@ func (Host) OptionFiles(ctx context.Context, command sandbox.CommandLine) ([]str
 	return sandbox.ReadOptionFiles(ctx, command)
 }
 
-// TryWrite tests that the mysqld binary is allowed to write to the directory in which clones are prepared; see
-// [sandbox.TryWrite].
+// TryWrite checks that mysqld can write to the directory in which clones are prepared. An AppArmor or SELinux profile
+// may forbid that; see [sandbox.TryWrite].
 func (Host) TryWrite(ctx context.Context, opts sandbox.Options) error {
 	return sandbox.TryWrite(ctx, opts)
 }

@@ -29,8 +29,8 @@ const maxMasterInfoBytes = 64 << 10
 // withMasterInfoPassword returns source with the replication password from MariaDB's master.info. MariaDB does not
 // reveal that password through SQL, but the file is readable even while the server is down.
 //
-// It returns source unchanged if that has a password, or if the file is unreadable or is outdated and describes
-// another source. Without a password, resilver falls back on the mysql.replication setting.
+// It returns source unchanged if source already has a password, if the file is unreadable, or if the file describes
+// another source. Without a password, resilver falls back on the configuration key mysql.replication.
 func withMasterInfoPassword(datadir string, source mysql.SourceConfig) mysql.SourceConfig {
 	if !source.Password.IsZero() || datadir == "" {
 		return source

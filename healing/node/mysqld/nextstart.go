@@ -58,9 +58,9 @@ func (m *Instance) startOptionOrigins(
 	return options.Origins(matches), nil
 }
 
-// Origins returns where a setting comes from: mysqld-auto.cnf, the command line, or lines of option files. matches
-// reports whether a list of options results in the setting. Origins returns nil if all options together do not result
-// in it.
+// Origins returns where a setting comes from: mysqld-auto.cnf, the command line, or lines of option files. The function
+// matches identifies the setting: it must report whether a list of options turns the setting on. Origins returns nil if
+// the setting is not in effect once all options are combined.
 func (o StartOptions) Origins(matches func(options []string) bool) (origins []string) {
 	if !matches(o.All()) {
 		return nil

@@ -23,19 +23,20 @@ type OfflineMarker struct {
 	MovedBy string `json:"moved_by,omitempty"`
 }
 
-// OfflineMarkerPath returns the path of the file that stores the OfflineMarker.
+// OfflineMarkerPath returns the path of the file that records that a failed rebuild has left the server in
+// offline_mode; see [OfflineMarker].
 func OfflineMarkerPath(stateDir string) string { return filepath.Join(stateDir, "closed.json") }
 
 // ReadOfflineMarker returns the record that a failed rebuild saves when it leaves the server read-only and in
-// offline_mode. It returns nil if there is no record, or if the record is about another datadir than live.
-func ReadOfflineMarker(stateDir string, live datadir.Ref) (*OfflineMarker, error) {
+// offline_mode. It returns nil if there is no record, or if the record is not about liveDatadir.
+func ReadOfflineMarker(stateDir string, liveDatadir datadir.Ref) (*OfflineMarker, error) {
 	marker := new(OfflineMarker)
 	exists, err := statedir.Load(OfflineMarkerPath(stateDir), marker)
 	if err != nil {
 		return nil, fmt.Errorf("read the saved read-only and offline_mode settings: %w", err)
 	}
 
-	if !exists || marker.Datadir.Path != live.Path || marker.Datadir.Ino != live.Ino {
+	if !exists || marker.Datadir.Path != liveDatadir.Path || marker.Datadir.Ino != liveDatadir.Ino {
 		return nil, nil
 	}
 	return marker, nil
@@ -50,8 +51,9 @@ func resolveDatadir(path string) (datadir.Ref, error) {
 	return datadir.RefOf(resolved)
 }
 
-// RestoreClientAccess restores the original settings of a server that a failed rebuild has left in offline_mode, and
-// removes the OfflineMarker. It does nothing if there is no marker.
+// RestoreClientAccess lets clients use a server again that a failed rebuild has left in offline_mode. It restores the
+// original settings from the [OfflineMarker], the file in which the rebuild has saved them, and removes that file. It
+// does nothing if there is no such file.
 func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil {
@@ -75,8 +77,9 @@ func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	return statedir.Remove(OfflineMarkerPath(m.StateDir))
 }
 
-// LeftOfflineBy returns the id of the failed rebuild that has left the server on this datadir in offline_mode, or ""
-// if there is none. An unreadable marker still counts, and yields a description of the error instead of an id.
+// LeftOfflineBy returns the id of the failed rebuild that has left the server on this datadir in offline_mode, or "" if
+// there is none. If the file that records this exists but is unreadable, the result is a description of the error
+// instead of an id.
 func (m *Instance) LeftOfflineBy(datadirPath string) string {
 	live, err := resolveDatadir(datadirPath)
 	if err != nil {

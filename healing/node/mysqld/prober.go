@@ -33,8 +33,8 @@ type Prober struct {
 // NewProber returns a Prober. There should be only one for each instance.
 func NewProber(instance Instance) *Prober { return &Prober{instance: instance} }
 
-// Observe probes the server. For a primary, or a server that is down, hung or may have a full disk, it adds the state
-// of the disks. For a server that is down, it also adds what the service manager reports.
+// Observe probes the server. It adds the state of the disks if the server is a primary, is down or hung, or may have a
+// full disk. If the server is down, it also adds what the service manager reports.
 func (p *Prober) Observe(ctx context.Context) state.Observation {
 	obs := p.instance.Server.Observe(ctx)
 

@@ -47,9 +47,9 @@ type ReadOnlyStart struct {
 // out.
 func (r *ReadOnlyStart) Wait() { r.writes.Wait() }
 
-// HoldReadOnlyStart makes the service manager, if it supports that, start mysqld read-only until ReleaseReadOnlyStart
-// is called with the same hold. hold names the reason. It is saved in a file, and survives crashes, reboots and
-// rebuilds.
+// HoldReadOnlyStart makes the service manager start mysqld read-only, if the service manager supports that. The
+// parameter hold names the reason. The reason is saved in a file, and survives crashes, reboots and rebuilds. It
+// applies until ReleaseReadOnlyStart is called with the same reason.
 func (m *Instance) HoldReadOnlyStart(hold ReadOnlyHold) error {
 	return m.setReadOnlyHold(hold, true, statedir.NoTimeout)
 }
@@ -66,9 +66,9 @@ func (m *Instance) HoldsReadOnlyStart(hold ReadOnlyHold) bool {
 	return holds[hold]
 }
 
-// setReadOnlyHold adds a hold, a reason for which mysqld must start read-only, or removes it if held is false. It waits
-// for at most timeout until the change is on disk. A failed write is no error if mysqld starts read-only both before
-// and after the change.
+// setReadOnlyHold changes the saved reasons for which mysqld must start read-only. It adds the reason hold if held is
+// true, and removes it otherwise. It waits for at most timeout until the change is on disk. A failed write is no error
+// if mysqld starts read-only both before and after the change.
 func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Duration) error {
 	owner := cmp.Or(m.ReadOnlyStart, &ReadOnlyStart{})
 	path := service.ReadOnlyEnvPath(m.StateDir)
@@ -81,8 +81,8 @@ func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Du
 	return err
 }
 
-// request records in memory that a hold, a reason for starting mysqld read-only, is to be added (held) or removed. The
-// next save writes that to the file.
+// request notes in memory a change to the reasons for starting mysqld read-only. The reason hold is to be added if held
+// is true, and removed otherwise. The next call of save writes the change to disk.
 func (r *ReadOnlyStart) request(hold ReadOnlyHold, held bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,8 +94,9 @@ func (r *ReadOnlyStart) request(hold ReadOnlyHold, held bool) {
 	delete(r.saved, hold)
 }
 
-// isSaved reports whether the last request for this hold was to add it (if held is true) or to remove it (if held is
-// false), and that request has reached the disk. A hold is a reason for starting mysqld read-only.
+// isSaved reports whether a change to the reasons for starting mysqld read-only is already on disk. The change adds the
+// reason hold if held is true, and removes it otherwise. Only the last change that was requested for that reason
+// counts.
 func (r *ReadOnlyStart) isSaved(hold ReadOnlyHold, held bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,9 +108,9 @@ func (r *ReadOnlyStart) isSaved(hold ReadOnlyHold, held bool) bool {
 // errListNotSaved means that mysqld starts read-only as required, but that the file lists the wrong holds.
 var errListNotSaved = errors.New("cannot update the list of holds")
 
-// save updates the file at path, which makes mysqld start read-only and lists the reasons (holds) for that. It applies
-// all requests to add or remove a hold. If the write fails, but there are holds both before and after the change, the
-// error is errListNotSaved: mysqld still starts read-only, and only the list is wrong.
+// save writes the requested changes to the file at path, which makes mysqld start read-only and lists the reasons
+// (holds) for that. A failed write matters less if the file lists a reason both before and after the change: mysqld
+// still starts read-only, and only the list is wrong. The error then wraps errListNotSaved.
 func (r *ReadOnlyStart) save(path string) error {
 	before, err := readHolds(path)
 	if err != nil {
@@ -141,8 +142,9 @@ func (r *ReadOnlyStart) save(path string) error {
 	return nil
 }
 
-// readHolds returns the reasons (holds) that are listed in the file that makes mysqld start read-only. A missing file
-// has none. A file that lists none counts as listing [ForRole].
+// readHolds returns the reasons (holds) for which mysqld must start read-only, as listed in the file at path. If the
+// file is missing, there are none. If it exists but lists no reason, the result is [ForRole], which means that the
+// server is or was the primary.
 func readHolds(path string) (map[ReadOnlyHold]bool, error) {
 	holds := map[ReadOnlyHold]bool{}
 	text, err := os.ReadFile(path)

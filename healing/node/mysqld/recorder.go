@@ -57,8 +57,8 @@ type datadirInode struct {
 	inode uint64
 }
 
-// NewRecorder returns a Recorder that starts from the stored state. If that is unreadable, nothing is known until the
-// server answers a probe.
+// NewRecorder returns a Recorder, which keeps track of mysqld's last known state. It loads the state that was saved in
+// opts.StateDir. If that is unreadable, nothing is known until the server answers a probe.
 func NewRecorder(opts RecorderOptions) (*Recorder, error) {
 	switch {
 	case opts.StateDir == "" || opts.Socket == "":
@@ -77,7 +77,8 @@ func NewRecorder(opts RecorderOptions) (*Recorder, error) {
 	return r, nil
 }
 
-// Notify records an observation in which the server answered, and wakes Run. It waits only briefly for a hung disk.
+// Notify updates mysqld's last known state in memory with obs, the result of a successful probe. It then wakes
+// [Recorder.Run], which saves the state. Notify reads the datadir's inode, but waits only briefly if the disk hangs.
 func (r *Recorder) Notify(obs state.Observation, role state.Role) {
 	inode := r.inodeOf(obs.Datadir)
 
@@ -108,16 +109,16 @@ func (r *Recorder) inodeOf(dir string) uint64 {
 	return found.inode
 }
 
-// LastSeen returns the last known state. Its Datadir is empty if nothing is known.
+// LastSeen returns mysqld's last known state. The result's Datadir is empty if nothing is known.
 func (r *Recorder) LastSeen() (LastSeen, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.last, r.loadErr
 }
 
-// Run keeps mysqld's last known state up to date until ctx is cancelled. After each call of Notify, it reads the
-// details that a probe does not return, and saves the state to disk. It skips each of the two steps unless that step is
-// due.
+// Run keeps mysqld's last known state up to date until ctx is cancelled. Each call of Notify wakes it. It then reads
+// the details that a probe does not return, if they are outdated. It saves the state to disk after any change, except
+// that new GTIDs are saved at most every gtidSaveInterval. An unchanged state is saved every idleSaveInterval.
 func (r *Recorder) Run(ctx context.Context) error {
 	var savedStable, savedGTIDs string // fingerprints of what is on disk
 	var savedAt time.Time
@@ -188,17 +189,17 @@ func (r *Recorder) refreshDetails(ctx context.Context) {
 }
 
 // readDetails reads what a probe does not return, such as mysqld's paths, command line and replication settings. It
-// returns a LastSeen in which only those fields are set. The list of external tablespaces is copied from before if it
-// is recent enough.
-func (r *Recorder) readDetails(ctx context.Context, before LastSeen) (details LastSeen, err error) {
+// returns a LastSeen in which only those fields are set. It reuses the list of external tablespaces in previous if that
+// list is younger than tablespacesInterval.
+func (r *Recorder) readDetails(ctx context.Context, previous LastSeen) (details LastSeen, err error) {
 	server := r.opts.Server
 	if details.Paths, err = server.PathVariables(ctx); err != nil {
 		return LastSeen{}, err
 	}
 
 	process, err := r.opts.Machine.Find(ctx, service.ProcessLocator{
-		Datadir:     before.Datadir,
-		DataHomeDir: service.DataHomeDir(before.Datadir, details.Paths),
+		Datadir:     previous.Datadir,
+		DataHomeDir: service.DataHomeDir(previous.Datadir, details.Paths),
 		Socket:      r.opts.Socket,
 		PIDFile:     details.Paths["pid_file"],
 	})
@@ -227,9 +228,9 @@ func (r *Recorder) readDetails(ctx context.Context, before LastSeen) (details La
 		return LastSeen{}, err
 	}
 
-	details.ExternalTablespaces = before.ExternalTablespaces
-	details.ExternalTablespacesAt = before.ExternalTablespacesAt
-	if time.Since(before.ExternalTablespacesAt.Time) >= tablespacesInterval {
+	details.ExternalTablespaces = previous.ExternalTablespaces
+	details.ExternalTablespacesAt = previous.ExternalTablespacesAt
+	if time.Since(previous.ExternalTablespacesAt.Time) >= tablespacesInterval {
 		tablespaces, err := server.ExternalTablespaces(ctx)
 		if err != nil {
 			return LastSeen{}, err
@@ -257,8 +258,8 @@ func (r *Recorder) readSource(ctx context.Context) (*mysql.SourceConfig, error) 
 		r.opts.Logger.Warn("cannot save the replication account; if this node is promoted, a former primary may need mysql.replication to rejoin", "error", err)
 	}
 
-	// Keep no more in memory than would be known after a restart of the sidecar, when the password that a stopped
-	// server has stored cannot be read.
+	// A restarted sidecar cannot read the password from a stopped server. The password is dropped here too, so that
+	// the result does not depend on whether the sidecar was restarted.
 	source.Password = secret.Secret{}
 	return &source, nil
 }

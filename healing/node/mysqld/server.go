@@ -89,10 +89,10 @@ type WriteBlock interface {
 // LiveServer implements Server for a running mysqld.
 type LiveServer struct{ *mysql.Server }
 
-// TakeOffline stops the I/O thread, sets the server read-only and offline, and takes the global read lock, which it
-// returns as a WriteBlock. After a failure it restores the settings in before. See [mysql.Server.TakeOffline].
-func (l LiveServer) TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error) {
-	lock, err := l.Server.TakeOffline(ctx, before)
+// TakeOffline stops the I/O thread, sets the server read-only and offline, and takes the global read lock. It returns
+// that lock as a WriteBlock. After a failure it restores the original settings. See [mysql.Server.TakeOffline].
+func (l LiveServer) TakeOffline(ctx context.Context, original mysql.AccessState) (WriteBlock, error) {
+	lock, err := l.Server.TakeOffline(ctx, original)
 	if err != nil {
 		return nil, err
 	}

@@ -13,9 +13,9 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// PasswordPath returns the file in which a rebuild saves the replication password after the test start, in case
-// another sidecar process has to resume it. The file is separate from the journal, only the sidecar can read it, and
-// it is deleted when the rebuild ends.
+// PasswordPath returns the path of the file in which a rebuild saves the replication password, once it has validated
+// the clone. A restarted sidecar needs the password to resume the rebuild. The file is separate from the rebuild's
+// journal, only the sidecar can read it, and it is deleted when the rebuild ends.
 func PasswordPath(stateDir string) string { return filepath.Join(stateDir, "attach.secret") }
 
 // sourceAccount is the replication account, as stored in the file at sourceAccountPath. A promotion removes the
@@ -29,7 +29,8 @@ func sourceAccountPath(stateDir string) string {
 	return filepath.Join(stateDir, "source-account.secret")
 }
 
-// saveSourceAccount stores the account of a source if it has changed and its password is known.
+// saveSourceAccount saves to disk the user and password with which the server logs in to its replication source. It
+// does nothing if they are already saved, or if the password is unknown.
 func saveSourceAccount(stateDir string, source mysql.SourceConfig) error {
 	if source.Password.IsZero() {
 		return nil

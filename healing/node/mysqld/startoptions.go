@@ -78,8 +78,9 @@ var neededSettings = []model.LostSetting{
 	{Name: "sync_binlog", Wanted: "1", Effect: "a power failure could lose its last commits"},
 }
 
-// LostSettings returns the needed settings that the live server has, but would lose at its next start. That happens if
-// only SET GLOBAL has set them, or if an option has been changed since the last start.
+// LostSettings returns the settings that resilver needs, such as gtid_mode=ON, and that the live server has now but
+// would lose at its next start. That happens if only SET GLOBAL has set them, or if an option has been changed since
+// the last start.
 func (m *Instance) LostSettings(ctx context.Context, obs state.Observation) ([]model.LostSetting, error) {
 	options, err := m.startOptions(ctx, obs)
 	if err != nil {

@@ -10,8 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// ValidateOptions has the mysqld binary check the options of the live server's next start, without starting a server. A
-// non-empty stoppedAt names an option that is valid, but after which mysqld could not check any further.
+// ValidateOptions has the mysqld binary check the options of the live server's next start, without starting a server.
+// The check can stop early at a valid option that it does not recognise. stoppedAt then names that option, and later
+// options are unchecked.
 func (m *Instance) ValidateOptions(ctx context.Context, obs state.Observation) (stoppedAt string, err error) {
 	command, _, err := m.commandLine(ctx, obs)
 	if err != nil {
@@ -26,8 +27,9 @@ type OptionSource interface {
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 }
 
-// ValidateOptions has mysqld check the options of a command line, with the plugins of the running server. A non-empty
-// stoppedAt names an option that is valid, but after which mysqld could not check any further.
+// ValidateOptions has the mysqld binary check the options of a command line, with the plugins of the running server.
+// The check can stop early at a valid option that it does not recognise. stoppedAt then names that option, and later
+// options are unchecked.
 func ValidateOptions(ctx context.Context, server OptionSource, command sandbox.CommandLine, flavor string) (stoppedAt string, err error) {
 	extensions, pluginsErr := server.Extensions(ctx)
 	err = sandbox.ValidateOptions(ctx, command, flavor, extensions.PluginLoadOptions())
@@ -37,8 +39,9 @@ func ValidateOptions(ctx context.Context, server OptionSource, command sandbox.C
 		return "", err
 	}
 
-	// The validation loads no components, whose variables have a dot, and no plugins if the account may not list them.
-	// So such an option is accepted if the running server has a variable of that name.
+	// The unknown option may belong to something that the validation has not loaded. It never loads MySQL components,
+	// whose variables have a dot in their names. It loads no plugins if the sidecar's account may not list them. Such
+	// an option is accepted if the running server has a variable of that name.
 	mayNotBeLoaded := pluginsErr != nil || strings.Contains(rejected.Name, ".")
 	if !mayNotBeLoaded {
 		return "", err

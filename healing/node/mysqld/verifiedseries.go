@@ -10,7 +10,8 @@ import (
 
 func verifiedSeriesPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
 
-// VerifiedSeries returns the release series of mysqld for which a clone has been test-started successfully on this node.
+// VerifiedSeries returns the release series of mysqld, such as 8.4, with which this node has validated a clone by
+// starting a temporary mysqld on it.
 func (m *Instance) VerifiedSeries() model.VerifiedSeries {
 	var verified model.VerifiedSeries
 	if _, err := statedir.Load(verifiedSeriesPath(m.StateDir), &verified); err != nil {
@@ -19,9 +20,9 @@ func (m *Instance) VerifiedSeries() model.VerifiedSeries {
 	return verified
 }
 
-// MarkSeriesVerified records that a rebuild has successfully test-started a clone with the running server's release
-// series. It does nothing if that series is already recorded, or if resilver's own tests cover it. Failures are only
-// logged.
+// MarkSeriesVerified records that cloning works with the running server's release series, such as 8.4. Call it once a
+// rebuild has validated a clone by starting a temporary mysqld on it. It does nothing if that series is already
+// recorded, or if resilver's own tests cover it. Failures are only logged.
 func (m *Instance) MarkSeriesVerified(rebuildID string) {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil || last.Observation.Flavor == "" {

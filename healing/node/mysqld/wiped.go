@@ -25,11 +25,13 @@ type WipeMarker struct {
 	LastSeen    LastSeen    `json:"last"`
 }
 
-// WipeMarkerPath returns the path of the file that stores the WipeMarker.
+// WipeMarkerPath returns the path of the file that records a wipe, the deliberate deletion of this node's data; see
+// [WipeMarker].
 func WipeMarkerPath(stateDir string) string { return filepath.Join(stateDir, "wiped.json") }
 
-// ReadWipeMarker returns the record that was saved when this node's data was wiped. It returns nil if there is no
-// record, or if the empty placeholder that the wipe left is no longer the live datadir.
+// ReadWipeMarker returns the record of a wipe, the deliberate deletion of this node's data. A wipe leaves an empty
+// placeholder in place of the datadir. ReadWipeMarker returns nil if there is no record, or if the placeholder has been
+// replaced since.
 func ReadWipeMarker(stateDir string) (*WipeMarker, error) {
 	marker := new(WipeMarker)
 	if exists, err := statedir.Load(WipeMarkerPath(stateDir), marker); err != nil || !exists {
@@ -75,8 +77,8 @@ func RemoveWipeMarkerIfStale(stateDir string) (kept bool, err error) {
 	return false, statedir.Remove(WipeMarkerPath(stateDir))
 }
 
-// Wiped returns the record of the wipe that has removed this node's data. It returns nil if the node has data, or if
-// that cannot be determined.
+// Wiped returns the record of the wipe, a deliberate deletion, that has left this node without data. It returns nil if
+// the node has data, or if that cannot be determined.
 func (m *Instance) Wiped() *model.Wiped {
 	marker, err := ReadWipeMarker(m.StateDir)
 	if err != nil {
@@ -89,8 +91,9 @@ func (m *Instance) Wiped() *model.Wiped {
 	return &marker.Wiped
 }
 
-// LastSeen returns the server's last known state, with the replication password if that is available on disk. For a
-// wiped node, it returns the state and the password that the wipe has saved.
+// LastSeen returns the server's last known state, with the replication password if that is available on disk. If
+// resilver has deleted the node's data (a wipe), it returns the state and the password that were saved before the
+// deletion.
 func (m *Instance) LastSeen() (LastSeen, error) {
 	marker, err := ReadWipeMarker(m.StateDir)
 	if err != nil {

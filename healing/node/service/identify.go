@@ -97,9 +97,10 @@ func identifyPID(ctx context.Context, locator ProcessLocator) (int, error) {
 	return agreedPID(evidence, func(pid int) bool { return mayHaveWorkingDir(pid, locator.Datadir) })
 }
 
-// agreedPID returns the pid that at least two sources name and none contradicts. It fails with [ErrNotRunning] if no
-// source shows a server, and otherwise with [ErrAmbiguousProcess]. A stale pid file may name an unrelated process. So
-// if no other source shows a server, the pid file is ignored unless its process runs in the datadir.
+// agreedPID returns mysqld's pid from the evidence of up to three sources: the datadir lock, the socket and the pid
+// file. At least two must name the same pid, and none may name another. It fails with [ErrNotRunning] if no source
+// shows a server, and otherwise with [ErrAmbiguousProcess]. A stale pid file may name an unrelated process. So a pid
+// that only the pid file names is ignored, unless that process runs in the datadir.
 func agreedPID(evidence []pidEvidence, runsInDatadir func(pid int) bool) (int, error) {
 	var found, unreadable []pidEvidence
 	for _, item := range evidence {
@@ -163,8 +164,8 @@ func readPIDFile(path string) (int, error) {
 // maxPIDFileBytes limits the size of a file that holds a process id.
 const maxPIDFileBytes = 32
 
-// findSocketListener returns the process that has called listen(2) on mysqld's socket, or 0 if there is none. A socket
-// that only waits to activate mysqld counts as having none.
+// findSocketListener returns the process that has called listen(2) on mysqld's socket, or 0 if there is none. It also
+// returns 0 if systemd is listening in order to start mysqld on the first connection (socket activation).
 func findSocketListener(ctx context.Context, locator ProcessLocator) (int, error) {
 	listenerPID := locator.Listener
 	if listenerPID == nil {

@@ -12,8 +12,9 @@ import (
 // proc_pid_oom_score_adj(5).
 const maxOOMScoreAdj = 1000
 
-// RaiseOOMScore makes the OOM killer choose this process and its children, the largest first, before the live mysqld. That
-// needs no privilege. A [Supervisor] must not call it, because its mysqld dies with it.
+// RaiseOOMScore makes the OOM killer choose this process and its children before the live mysqld. Among them, the
+// largest is killed first. Raising the score needs no privilege. A [Supervisor] must not call RaiseOOMScore, because
+// mysqld dies when its supervisor is killed.
 func RaiseOOMScore() error { return setOOMScoreAdj(maxOOMScoreAdj) }
 
 func setOOMScoreAdj(value int) error {

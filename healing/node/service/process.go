@@ -73,8 +73,8 @@ func (p *Process) Close() error { return p.handle.Close() }
 // CommandLine returns the process's command line, split into the server binary and its options; see [SplitCommandLine].
 func (p *Process) CommandLine() (CommandLine, error) { return SplitCommandLine(p.Args) }
 
-// SplitCommandLine splits a command line after the first word whose base name is mysqld or mariadbd. It leaves out the
-// option with which resilver makes a single start read-only.
+// SplitCommandLine splits a command line after the first word whose base name is mysqld or mariadbd. It leaves out
+// readOnlyOption, which resilver appends for one start at a time to make mysqld read-only.
 func SplitCommandLine(args []string) (CommandLine, error) {
 	binary := slices.IndexFunc(args, func(word string) bool {
 		base := filepath.Base(word)

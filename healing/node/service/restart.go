@@ -55,8 +55,9 @@ func (s *Supervisor) restart(target stopRequest) error {
 	return nil
 }
 
-// handleExit handles the exit of mysqld. If a restart was requested, it starts mysqld again at once and answers the
-// waiting requests. If not, or if a later request keeps mysqld stopped, it leaves the exit to [Supervisor.recordExit].
+// handleExit reacts to the exit of mysqld. If the exit is part of a requested restart, it starts mysqld again at once
+// and answers the waiting requests. It passes any other exit to [Supervisor.recordExit]. A restart no longer counts as
+// requested if a later request has blocked starts.
 func (s *Supervisor) handleExit(ctx context.Context, exit childExit) {
 	restarting := s.restarting && s.desired == wantRun
 	s.restarting = false

@@ -39,7 +39,8 @@ func (s Supervised) InhibitStart(ctx context.Context) error {
 	return err
 }
 
-// Stop asks the supervisor to stop its child if that is p, and waits until p has exited.
+// Stop asks the supervisor to stop mysqld's process p, and waits until p has exited. It fails if the supervisor is
+// running another process than p, or if the shutdown stalls.
 func (s Supervised) Stop(ctx context.Context, p *Process, mode StopMode) error {
 	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.stop(ctx, p, mode) })
 }

@@ -114,7 +114,7 @@ func (s *Supervisor) handleRequest(ctx context.Context, req request) {
 
 	switch req.op {
 	case "hold":
-		s.hold()
+		s.blockStarts()
 	case "stop":
 		err = s.stop(req.target)
 		waitsForExit = err == nil && s.child != nil
@@ -122,7 +122,7 @@ func (s *Supervisor) handleRequest(ctx context.Context, req request) {
 		err = s.restart(req.target)
 		waitsForExit = err == nil
 	case "start":
-		err = s.releaseHold(ctx)
+		err = s.unblockAndStart(ctx)
 	case "wake":
 		err = s.startForOperator(ctx)
 	}
@@ -143,11 +143,11 @@ func (s *Supervisor) startForOperator(ctx context.Context) error {
 	if s.child != nil {
 		return nil
 	}
-	return s.releaseHold(ctx)
+	return s.unblockAndStart(ctx)
 }
 
-// hold keeps the supervisor from starting mysqld until [Supervisor.releaseHold].
-func (s *Supervisor) hold() {
+// blockStarts keeps the supervisor from starting mysqld until [Supervisor.unblockAndStart] is called.
+func (s *Supervisor) blockStarts() {
 	if s.desired != wantHeld {
 		s.opts.Logger.Info("mysqld restarts are blocked at the sidecar's request")
 	}
@@ -155,8 +155,9 @@ func (s *Supervisor) hold() {
 	s.guardRefusal = ""
 }
 
-// stop blocks restarts and signals the child, if that is the target process. A child keeps its pid until it is reaped, so
-// signalling by pid is safe. The start time is compared because the caller may have identified its process long ago.
+// stop blocks restarts and sends a stop signal to mysqld, the supervisor's child. It fails if target names another
+// process. The start time is compared as well as the pid, because the caller may have identified the process long ago.
+// A child keeps its pid until it is reaped, so signalling by pid is safe.
 //
 // If there is no child, stop only blocks restarts. It fails if the target still exists, because another service manager
 // must then be running it.
@@ -165,21 +166,21 @@ func (s *Supervisor) stop(target stopRequest) error {
 		if stat, err := proc.ReadStat(target.PID); err == nil && stat.StartTicks == target.StartTicks {
 			return fmt.Errorf("%w: asked to stop process %d, but the supervisor is not running mysqld", ErrOtherProcess, target.PID)
 		}
-		s.hold()
+		s.blockStarts()
 		return nil
 	}
 	if target.PID != s.child.pid || target.StartTicks != s.child.startTicks {
 		return fmt.Errorf("%w: asked to stop process %d, but mysqld is process %d", ErrOtherProcess, target.PID, s.child.pid)
 	}
 
-	s.hold()
+	s.blockStarts()
 	s.stopping = true
 	s.opts.Logger.Info("stopping mysqld", "pid", s.child.pid, "how", string(target.Mode))
 	return s.child.sendStopSignal(target.Mode)
 }
 
-// releaseHold allows restarts again, and starts mysqld unless it is running.
-func (s *Supervisor) releaseHold(ctx context.Context) error {
+// unblockAndStart allows restarts again, and starts mysqld unless it is running.
+func (s *Supervisor) unblockAndStart(ctx context.Context) error {
 	if s.stopping {
 		return errors.New("start mysqld: it is still being stopped")
 	}

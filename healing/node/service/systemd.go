@@ -113,12 +113,12 @@ func (s *Systemd) Status(ctx context.Context) (status Status, err error) {
 	return status, err
 }
 
-// InhibitStart keeps mysqld from being started until Start is called. It writes the hold file, which the unit checks
-// before each start, stops the socket units that could start mysqld, and cancels a pending start. It does not stop a
-// running server.
+// InhibitStart keeps mysqld from being started until Start is called. It writes a file that blocks starts (the hold
+// file), which mysqld's unit checks before each start. It also stops the socket units that could start mysqld, and
+// cancels a pending start. It does not stop a running server.
 func (s *Systemd) InhibitStart(ctx context.Context) error {
 	return withSystemd(ctx, requestTimeout, "block mysqld restarts", func(ctx context.Context, conn *dbus.Conn) error {
-		unit, err := s.hold(ctx, conn)
+		unit, err := s.blockStarts(ctx, conn)
 		if err != nil || unit.pid != 0 || unit.isDown() {
 			return err
 		}
@@ -128,9 +128,9 @@ func (s *Systemd) InhibitStart(ctx context.Context) error {
 	})
 }
 
-// hold blocks starts of mysqld. It writes the hold file, which the unit checks before each start, and stops the socket
-// units that could start mysqld. It returns the state of mysqld's unit afterwards.
-func (s *Systemd) hold(ctx context.Context, conn *dbus.Conn) (unit, error) {
+// blockStarts keeps systemd from starting mysqld. It writes the hold file, which mysqld's unit checks before each
+// start, and stops the socket units that could start mysqld. It returns the state of mysqld's unit afterwards.
+func (s *Systemd) blockStarts(ctx context.Context, conn *dbus.Conn) (unit, error) {
 	server, err := queryUnit(ctx, conn, s.opts.Unit)
 	if err != nil {
 		return server, err
@@ -171,7 +171,7 @@ func (s *Systemd) stop(ctx context.Context, p *Process, mode StopMode) error {
 		if err := s.checkOwnsProcess(ctx, conn, p); err != nil {
 			return err
 		}
-		unit, err := s.hold(ctx, conn)
+		unit, err := s.blockStarts(ctx, conn)
 		if err != nil {
 			return err
 		}

@@ -82,8 +82,9 @@ func UnitProblems(err error) (problems []UnitProblem) {
 // FinishUnit is the systemd unit that completes an interrupted datadir swap before mysqld's unit starts.
 const FinishUnit = "resilver-finish.service"
 
-// checkSetup returns nil if mysqld's unit is set up for resilver. The unit must be loaded, must require [FinishUnit],
-// and must run the start guard, resilver's check before each start, as a well-formed ExecCondition.
+// checkSetup returns nil if mysqld's unit is set up for resilver. The unit must be loaded. It must require
+// [FinishUnit], which completes an interrupted datadir swap. It must also have a well-formed ExecCondition that runs
+// the start guard, resilver's check before each start.
 func (u unit) checkSetup() error {
 	if u.loadState != loadLoaded {
 		return fmt.Errorf("the unit cannot be started: its load state is %s", u.loadState)

@@ -26,8 +26,9 @@ type holdFile struct {
 	Dependents []string `json:"dependents"`
 }
 
-// StartInhibited reports whether the hold file at path keeps mysqld from starting. A file from before the last reboot does
-// not: the sidecar that wrote it is gone, and the rebuild journal records what remains to be done.
+// StartInhibited reports whether resilver is blocking starts of mysqld, according to the file at path (see [HoldPath]).
+// A file from before the last reboot is ignored: the sidecar that wrote it is gone, and the rebuild journal records
+// what remains to be done.
 func StartInhibited(path string) (bool, error) {
 	hold, err := readHoldFile(path)
 	return hold != nil && hold.Held, err
@@ -91,15 +92,16 @@ func (h holdFile) save(path string) error {
 	return nil
 }
 
-// AllowStart lifts the block on starting mysqld that the hold file at path records, if there is one. It is for a
-// datadir swap that was completed without the sidecar that wrote the file.
+// AllowStart lets systemd start mysqld again, by marking the file at path, which blocks starts, as released. It does
+// nothing if there is no such file. Call it after completing a datadir swap that a sidecar began and did not finish.
 func AllowStart(path string) error {
 	_, err := releaseHoldFile(path)
 	return err
 }
 
-// releaseHoldFile records in the hold file at path that mysqld may start again. It returns the file's content, which
-// lists the units that were stopped with mysqld and remain to be started. They stay in the file until [removeHoldFile].
+// releaseHoldFile allows mysqld to start again, by marking the hold file at path, which blocks starts, as released. It
+// returns the file's content, which lists the units that were stopped with mysqld and remain to be started. They stay
+// in the file until [removeHoldFile] is called.
 func releaseHoldFile(path string) (holdFile, error) {
 	hold, err := readHoldFile(path)
 	if err != nil || hold == nil {
@@ -109,8 +111,8 @@ func releaseHoldFile(path string) (holdFile, error) {
 	return *hold, hold.save(path)
 }
 
-// clearHoldDependents removes the units that depend on mysqld from the hold file, which lists the units that remain to
-// be started. Call it once they have been started again.
+// clearHoldDependents records that the units that depend on mysqld have been started again. It removes them from the
+// file at path, which lists the units that were stopped with mysqld and remain to be started.
 func clearHoldDependents(path string) error {
 	hold, err := readHoldFile(path)
 	if err != nil || hold == nil || len(hold.Dependents) == 0 {
@@ -139,5 +141,5 @@ func bootID() (string, error) {
 	return fmt.Sprintf("%s-%d", proc.BootID(), initProcess.StartTicks), nil
 }
 
-// HoldPath returns the path of the hold file in a state directory.
+// HoldPath returns the path of the hold file, with which resilver keeps systemd from starting mysqld.
 func HoldPath(stateDir string) string { return filepath.Join(stateDir, "hold.json") }

@@ -57,16 +57,16 @@ func (s *Systemd) mayConnect(ctx context.Context) error {
 }
 
 // AllowConnectionsDuringStop lets the sidecar connect to mysqld although mysqld's unit is stopping, until done is
-// called. Normally [MayConnect] forbids that, because the connection could make systemd start mysqld again. The caller
-// must be one that the unit's ExecStop command waits for. systemd does not signal mysqld during that wait, so
-// connecting is safe.
+// called. Normally [MayConnect] forbids that, because the connection could make systemd start mysqld again. Call it
+// only while the unit's ExecStop command is waiting for the sidecar. systemd does not signal mysqld during that wait,
+// so connecting is safe.
 func (s *Systemd) AllowConnectionsDuringStop() (done func()) {
 	s.stopDelays.Add(1)
 	return func() { s.stopDelays.Add(-1) }
 }
 
-// stopIsDelayed reports whether the stopping unit u still runs mysqld, because its ExecStop command is waiting for the
-// sidecar. The pid is checked because systemd also runs ExecStop after mysqld has exited.
+// stopIsDelayed reports whether mysqld still runs although its unit u is stopping, because the unit's ExecStop command
+// is waiting for the sidecar. The pid is checked because systemd also runs ExecStop after mysqld has exited.
 func (s *Systemd) stopIsDelayed(u *unit) bool {
 	return s.stopDelays.Load() > 0 && u.subState == subStop && u.pid != 0
 }
@@ -78,9 +78,9 @@ func (u unit) isDownOrStopping() bool { return u.isDown() || u.activeState == st
 // is masked, and while it is being unmasked, when its load state is "error".
 func (u unit) hidesSockets() bool { return u.loadState == loadMasked || u.loadState == loadError }
 
-// mayBeSocketActivated estimates from u, an outdated state of mysqld's unit, whether a connection would make systemd
-// start mysqld. Two things must be true for that. The unit may have socket units, and mysqld was down or stopping or
-// has exited since. The result is false if u is nil.
+// mayBeSocketActivated estimates whether a connection would make systemd start mysqld. u is the last known state of
+// mysqld's unit, and may be outdated. The result is false if u is nil or the unit has no socket units. Otherwise it is
+// true if u shows mysqld as down or stopping, or if u's process has exited since.
 func (u *unit) mayBeSocketActivated() bool {
 	if u == nil {
 		return false

@@ -25,7 +25,7 @@ func (s *Systemd) Start(ctx context.Context) error {
 		}
 
 		if unit.isRunningAndNotStopping() {
-			// A socket unit cannot be started while its service runs, so the sockets stay in the file for the next start.
+			// A socket unit cannot be started while its service runs, so the sockets stay listed for the next start.
 			s.startDependents(ctx, conn, hold.Dependents)
 			return clearHoldDependents(s.opts.HoldFile)
 		}
@@ -33,7 +33,7 @@ func (s *Systemd) Start(ctx context.Context) error {
 			return fmt.Errorf("%s is %s", unit.id, unit.loadState)
 		}
 
-		s.startTriggers(ctx, conn, unit, hold.Stopped)
+		s.startSockets(ctx, conn, unit, hold.Stopped)
 		if err := startUnit(ctx, conn, unit); err != nil {
 			return err
 		}
@@ -42,27 +42,28 @@ func (s *Systemd) Start(ctx context.Context) error {
 	})
 }
 
-// startTriggers starts mysqld's socket units again. It must run before mysqld starts, because systemd does not start a
-// socket whose service is running. Failures are only logged, because mysqld works without these units.
-func (s *Systemd) startTriggers(ctx context.Context, conn *dbus.Conn, server unit, stoppedByHold []string) {
+// startSockets starts mysqld's socket units again. stoppedSockets names those that resilver has stopped. It must run
+// before mysqld starts, because systemd does not start a socket whose service is running. Failures are only logged,
+// because mysqld works without these units.
+func (s *Systemd) startSockets(ctx context.Context, conn *dbus.Conn, server unit, stoppedSockets []string) {
 	// systemd no longer lists a stopped socket among the triggers unless it is enabled.
-	for _, name := range sortedUnique(slices.Concat(server.triggers, stoppedByHold)) {
-		if err := startSocketIfNeeded(ctx, conn, name, stoppedByHold); err != nil {
+	for _, name := range sortedUnique(slices.Concat(server.triggers, stoppedSockets)) {
+		if err := startSocketIfNeeded(ctx, conn, name, stoppedSockets); err != nil {
 			s.opts.Logger.Warn("cannot restart a unit that activates mysqld", "unit", name, "error", err)
 		}
 	}
 }
 
-// startSocketIfNeeded starts a socket unit if resilver has stopped it (stoppedByHold), or if the unit has hit systemd's
-// start limit. The limit is hit if clients keep connecting while mysqld's ExecCondition blocks its start. The socket
-// unit then stays failed permanently.
-func startSocketIfNeeded(ctx context.Context, conn *dbus.Conn, name string, stoppedByHold []string) error {
+// startSocketIfNeeded starts the named socket unit in two cases. One is that resilver has stopped it, so it is listed
+// in stoppedSockets. The other is that it has hit systemd's start limit, after which it stays failed permanently. That
+// happens if clients keep connecting while mysqld's ExecCondition blocks mysqld's start.
+func startSocketIfNeeded(ctx context.Context, conn *dbus.Conn, name string, stoppedSockets []string) error {
 	socket, err := queryUnit(ctx, conn, name)
 	if err != nil {
 		return err
 	}
 	hitStartLimit := socket.activeState == stateFailed && socket.result == resultStartLimit
-	if !hitStartLimit && !containsAny(stoppedByHold, socket.names) {
+	if !hitStartLimit && !containsAny(stoppedSockets, socket.names) {
 		return nil
 	}
 
@@ -77,32 +78,32 @@ func startSocketIfNeeded(ctx context.Context, conn *dbus.Conn, name string, stop
 	return err
 }
 
-// startUnit starts the unit whose current state is before, and returns once its process exists.
-func startUnit(ctx context.Context, conn *dbus.Conn, before unit) error {
+// startUnit starts a unit, and returns once its process exists. initial is the unit's state before the start.
+func startUnit(ctx context.Context, conn *dbus.Conn, initial unit) error {
 	// The unit is in the failed state after a kill, and may have reached its start limit.
-	if err := resetFailed(ctx, conn, before.id); err != nil {
+	if err := resetFailed(ctx, conn, initial.id); err != nil {
 		return err
 	}
 
 	jobDone := make(chan string, 1)
-	if _, err := conn.StartUnitContext(ctx, before.id, "replace", jobDone); err != nil {
+	if _, err := conn.StartUnitContext(ctx, initial.id, "replace", jobDone); err != nil {
 		return err
 	}
-	return awaitStart(ctx, conn, before, jobDone, func(now unit) bool {
-		return now.isRunningAndNotStopping() || now.hasStartedSince(before)
+	return awaitStart(ctx, conn, initial, jobDone, func(now unit) bool {
+		return now.isRunningAndNotStopping() || now.hasStartedSince(initial)
 	})
 }
 
-// awaitStart polls a unit until hasStarted returns true for its state. before is the unit's state before its start job
-// was queued, and jobDone receives the result of that job. awaitStart fails if the job finishes while hasStarted is
-// still false.
-func awaitStart(ctx context.Context, conn *dbus.Conn, before unit, jobDone <-chan string, hasStarted func(unit) bool) error {
+// awaitStart polls a unit until hasStarted returns true for its state. initial is the unit's state from before its
+// start job was queued. jobDone receives the result of that job. awaitStart fails if the job finishes while hasStarted
+// is still false.
+func awaitStart(ctx context.Context, conn *dbus.Conn, initial unit, jobDone <-chan string, hasStarted func(unit) bool) error {
 	tick := time.NewTicker(jobPollInterval)
 	defer tick.Stop()
 
 	jobResult := ""
 	for {
-		now, err := queryUnit(ctx, conn, before.id)
+		now, err := queryUnit(ctx, conn, initial.id)
 		if err != nil {
 			return err
 		}
