@@ -84,7 +84,7 @@ type TLS struct {
 	Key  string `yaml:"key"` // secret
 }
 
-// Configured reports whether all three files are set.
+// Configured reports whether the paths of the CA certificate, the node's certificate and its key are all set.
 func (t TLS) Configured() bool { return t.CA != "" && t.Cert != "" && t.Key != "" }
 
 // Lease configures the cluster-wide rebuild lease.
@@ -178,7 +178,8 @@ type Repair struct {
 	MaxRows int `yaml:"max_rows" shared:"yes"` // 0: never
 }
 
-// RepairEnabled reports whether automatic rebuilds first try a row repair.
+// RepairEnabled reports whether an automatic rebuild first tries to repair only the rows that differ, before it falls
+// back to a full clone.
 func (c *Config) RepairEnabled() bool {
 	return c.Repair.MaxRows > 0 && slices.Contains(c.Rebuild.Methods, MethodAuto)
 }

@@ -30,7 +30,7 @@ func (d *decoder) report(n *yaml.Node, path, message, fix string) {
 
 // reportType records that the value at path has the wrong type. want describes the expected one, such as "an integer".
 func (d *decoder) reportType(n *yaml.Node, path, want string) {
-	d.report(n, path, fmt.Sprintf("expected %s, found %s", want, describeNode(n)), "")
+	d.report(n, path, fmt.Sprintf("expected %s, found %s", want, describeYAMLNode(n)), "")
 }
 
 // decodeValue decodes n into v. An empty node leaves the default in v.
@@ -74,9 +74,9 @@ func (d *decoder) decodeValue(n *yaml.Node, path string, v reflect.Value) {
 	}
 }
 
-// forEachEntry calls the function each for every entry of the YAML mapping n. It reports and skips an entry whose key
-// is a duplicate, a merge key or not a plain scalar. It also reports an n that is not a mapping.
-func (d *decoder) forEachEntry(n *yaml.Node, path string, each func(path string, key, value *yaml.Node)) {
+// forEachEntry calls visit for every entry of the YAML mapping n. It reports and skips an entry whose key is a
+// duplicate, a merge key or not a plain scalar. If n is not a mapping, it reports that instead.
+func (d *decoder) forEachEntry(n *yaml.Node, path string, visit func(path string, key, value *yaml.Node)) {
 	if n.Kind != yaml.MappingNode {
 		d.reportType(n, path, "a section of keys")
 		return
@@ -88,14 +88,14 @@ func (d *decoder) forEachEntry(n *yaml.Node, path string, each func(path string,
 
 		switch {
 		case key.Kind != yaml.ScalarNode || key.Style&yaml.TaggedStyle != 0 || key.Anchor != "":
-			d.report(key, path, "expected a key, found "+describeNode(key), "")
+			d.report(key, path, "expected a key, found "+describeYAMLNode(key), "")
 		case key.Tag == "!!merge":
 			d.report(key, path, "merge keys are not supported", "list each key explicitly")
 		case seen:
 			d.report(key, keyPath, fmt.Sprintf("duplicate key, first set on line %d", line), "keep one")
 		default:
 			d.lines[keyPath] = key.Line
-			each(keyPath, key, value)
+			visit(keyPath, key, value)
 		}
 	}
 }
@@ -118,11 +118,12 @@ func (d *decoder) decodeSection(n *yaml.Node, section string, v reflect.Value) {
 		if dotted {
 			innerKey := *key
 			innerKey.Value = rest
-			delete(d.lines, path) // it is seen again within its section
+			delete(d.lines, path) // decoding the nested form visits this key again, which is no duplicate
 			path = joinPath(section, name)
 			value = &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{&innerKey, value}}
 		}
 
+		// A cluster-wide setting overrides a value that `resilver setup` wrote into the file.
 		if writtenBySetup(path, value) {
 			if _, overridden := d.origin.shared[path]; overridden {
 				return
@@ -144,14 +145,14 @@ func (d *decoder) recordPosition(path string, key, value *yaml.Node) {
 	d.origin.positions[path] = position{n.Line, n.Column}
 }
 
-// decodeMap decodes a mapping with arbitrary keys into the map into. If an entry's value is empty or cannot be decoded,
-// the entry gets the placeholder value that the parameter invalid holds.
-func decodeMap[T any](d *decoder, n *yaml.Node, path string, into map[string]T, invalid T) {
+// decodeMap decodes a YAML mapping with arbitrary keys, and adds its entries to the target map. An entry whose value is
+// empty or cannot be decoded gets the placeholder as its value.
+func decodeMap[T any](d *decoder, n *yaml.Node, path string, target map[string]T, placeholder T) {
 	d.forEachEntry(n, path, func(entryPath string, key, value *yaml.Node) {
 		d.recordPosition(entryPath, key, value)
-		entry := invalid
+		entry := placeholder
 		d.decodeValue(value, entryPath, reflect.ValueOf(&entry).Elem())
-		into[key.Value] = entry
+		target[key.Value] = entry
 	})
 }
 
@@ -174,7 +175,7 @@ func (d *decoder) decodeString(n *yaml.Node, path string, into *string) {
 	case n.Kind == yaml.ScalarNode && n.Tag == "!!str" && n.Anchor == "":
 		*into = n.Value
 	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
-		d.report(n, path, "expected a string, found "+describeNode(n), "put it in quotes")
+		d.report(n, path, "expected a string, found "+describeYAMLNode(n), "put it in quotes")
 	default:
 		d.reportType(n, path, "a string")
 	}
@@ -222,8 +223,8 @@ func joinPath(path, key string) string {
 	return path + "." + key
 }
 
-// describeNode describes what a node contains, for an error message.
-func describeNode(n *yaml.Node) string {
+// describeYAMLNode describes the content of a YAML node for an error message, such as "a list" or "the number 5".
+func describeYAMLNode(n *yaml.Node) string {
 	switch {
 	case n.Kind == yaml.SequenceNode:
 		return "a list"
@@ -244,7 +245,8 @@ func describeNode(n *yaml.Node) string {
 	}
 }
 
-// fieldOf returns the field of the struct v that key names, and its tags.
+// fieldOf returns the field of the struct v whose YAML name is key, and the field's tags. The last result is false if
+// there is no such field.
 func fieldOf(v reflect.Value, key string) (reflect.Value, reflect.StructTag, bool) {
 	for field, value := range v.Fields() {
 		if name, ok := field.Tag.Lookup("yaml"); ok && name == key {

@@ -15,11 +15,12 @@ import (
 // variablePrefix begins every variable. The rest of the name is the key's path, as in RESILVER_POLICY_MODE.
 const variablePrefix = "RESILVER_"
 
-// FromEnvironment generates a configuration file from RESILVER_* variables. fallbacks are values, by path, for keys
-// without a variable. Each line names its variable in a comment, so that an error in the file points to it.
+// FromEnvironment returns the text of a configuration file, generated from the RESILVER_* environment variables.
+// fallbacks maps keys such as policy.mode to the values to use if their variables are not set. Each line names its
+// variable in a comment, so that an error in the file points to it.
 //
-// Unrelated variables, such as those that orchestrators add, are ignored. One that begins with a section's name but
-// matches no key is an error.
+// Unrelated variables, such as those that orchestrators add, are ignored. A variable that begins with RESILVER_ and a
+// section's name, but matches no key, is an error.
 func FromEnvironment(environ []string, fallbacks map[string]string) (string, error) {
 	defaults := reflect.ValueOf(Default()).Elem()
 	paths := variablePaths("", defaults)
@@ -39,8 +40,8 @@ func FromEnvironment(environ []string, fallbacks map[string]string) (string, err
 	return out.String(), nil
 }
 
-// variablePaths returns a map from environment variable name to key path, for every key in v. v is the section or key
-// at path.
+// variablePaths maps the name of each environment variable to the configuration key that it sets, such as
+// RESILVER_POLICY_MODE to policy.mode. It covers the keys in v, which is the section or single key at path.
 func variablePaths(path string, v reflect.Value) map[string]string {
 	if !isSection(v) {
 		return map[string]string{variableName(path): path}
@@ -59,14 +60,15 @@ func variableName(path string) string {
 	return variablePrefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 }
 
-// isSection reports whether a value is a section of keys, as opposed to a value that is a struct, such as Space.
+// isSection reports whether v is a configuration section, that is, a struct whose fields are YAML keys. A struct that
+// represents a single value, such as [Space], is not a section.
 func isSection(v reflect.Value) bool {
 	return v.Kind() == reflect.Struct && v.Type().Field(0).Tag.Get("yaml") != ""
 }
 
-// checkMisspelt returns an error if name, a variable that matches no key, begins with RESILVER_ and the name of a
-// configuration section. The error suggests the most similar of the known variables. Any other variable is taken to be
-// unrelated.
+// checkMisspelt returns an error if an unknown environment variable looks like a misspelt configuration key. That is
+// the case if its name begins with RESILVER_ and the name of a configuration section. The error suggests the most
+// similar of the known variables. Any other variable is taken to be unrelated.
 func checkMisspelt(name string, known map[string]string) error {
 	rest, hasPrefix := strings.CutPrefix(name, variablePrefix)
 	section, _, _ := strings.Cut(strings.ToLower(rest), "_")
@@ -83,7 +85,9 @@ func checkMisspelt(name string, known map[string]string) error {
 	return fmt.Errorf("environment variable %s matches no configuration key; did you mean %s?", name, closest)
 }
 
-// writeSection writes the keys of a section that have a given or a fallback value. It omits empty subsections.
+// writeSection writes the configuration section v to out as YAML. section is its key path. The maps given and fallbacks
+// hold values by key path: given has those from environment variables, and takes precedence. Keys that are in neither
+// map are omitted, as are empty subsections.
 func writeSection(out *strings.Builder, indent, section string, v reflect.Value, given, fallbacks map[string]string) {
 	for field, value := range v.Fields() {
 		key := field.Tag.Get("yaml")
@@ -112,8 +116,8 @@ func writeSection(out *strings.Builder, indent, section string, v reflect.Value,
 // plainWord matches values that need no quotes.
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_.+-]+$`)
 
-// variableToYAML converts a variable's text to YAML for the type of v. A list may be separated by commas without
-// brackets.
+// variableToYAML converts the text of an environment variable to a YAML value for the configuration field v. A list may
+// be written as comma-separated items, without brackets.
 func variableToYAML(v reflect.Value, text string) string {
 	oneLine := strings.ReplaceAll(strings.TrimSpace(text), "\n", " ")
 	switch v.Interface().(type) {

@@ -69,7 +69,8 @@ func (o origin) invisibleProblem(path string, r rune, at position) Problem {
 	return Problem{File: o.file, Line: at.line, Column: at.column, Path: stripInvisible(path), Message: describeInvisible(r), Hint: invisibleFix}
 }
 
-// invisibleInTree reports the first invisible character of each key and value below n.
+// invisibleInTree returns a problem for the first invisible character of each key and value below the YAML node n. path
+// is the key path of n, and lines are the lines of the file.
 func (o origin) invisibleInTree(n *yaml.Node, path string, lines []string) Problems {
 	if r, found := firstInvisible(n.Value); found {
 		return Problems{o.invisibleProblem(path, r, positionOfRune(r, n, lines))}
@@ -149,9 +150,10 @@ func (o origin) invisibleInText() Problems {
 	return found
 }
 
-// blameInvisible returns the problems to show to the operator. If a rejected key or value contains an invisible
-// character, it returns only the file's invisible characters. The original problems would then mislead: a damaged
-// node.name, for example, also shows up as a certificate mismatch. Otherwise it returns problems unchanged.
+// blameInvisible replaces misleading problems with their real cause, an invisible character such as a zero-width space.
+// If the key or value of one of the problems contains such a character, it returns only o.invisible, which has a
+// problem for each such place in the file. Otherwise it returns problems unchanged. For example, an invisible character
+// in the node's name would also show up as a certificate mismatch.
 func (o origin) blameInvisible(problems Problems) Problems {
 	for _, character := range o.invisible {
 		samePath := func(p Problem) bool { return stripInvisible(p.Path) == character.Path }

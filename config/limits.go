@@ -16,7 +16,8 @@ const (
 	maxInvisible = 100     // reported invisible characters; more do not make a file invalid
 )
 
-// checkLimits returns a problem for the first place at which a document exceeds a limit.
+// checkLimits returns a problem if a YAML document is nested too deeply, has too many nodes, or has a key that is too
+// long. It reports only the first such place.
 func (o origin) checkLimits(root *yaml.Node) Problems {
 	nodes := 0
 

@@ -31,9 +31,9 @@ func LoadFile(path string, extraChecks ...Check) (*Config, error) {
 	return Load(f, path, extraChecks...)
 }
 
-// Load reads a configuration on top of the defaults, and validates it with its own and the extra checks. Unless reading
-// r fails, an error is of type [Problems] and lists all of them, with name as the file. For warnings, see
-// [Config.Warnings].
+// Load reads a configuration from r on top of the defaults, and validates it. extraChecks run in addition to the
+// built-in checks. name is the file name for messages. If the configuration is invalid, the error is a [Problems] that
+// lists every mistake. A failure to read r gives an ordinary error. For warnings, see [Config.Warnings].
 func Load(r io.Reader, name string, extraChecks ...Check) (*Config, error) {
 	data, err := readText(r, name)
 	if err != nil {
@@ -127,8 +127,8 @@ func (o *origin) syntaxProblem(err error) Problem {
 	return p
 }
 
-// dropKnownPaths returns found without the problems whose key path already has a problem in known. A value that could
-// not be decoded is thus not also reported as invalid.
+// dropKnownPaths filters the list found: it drops each problem whose configuration key also has a problem in the list
+// known. A value that could not be decoded is thus not also reported as invalid.
 func dropKnownPaths(found, known Problems) Problems {
 	return slices.DeleteFunc(found, func(p Problem) bool {
 		return slices.ContainsFunc(known, func(k Problem) bool {
@@ -137,7 +137,7 @@ func dropKnownPaths(found, known Problems) Problems {
 	})
 }
 
-// hostName returns the default for node.name.
+// hostName returns this host's name, which is the default for the configuration key node.name.
 func hostName() string {
 	name, err := os.Hostname()
 	if err != nil {

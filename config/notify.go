@@ -25,7 +25,7 @@ const (
 	WebhookDiscord    = "discord"
 )
 
-// WebhookFormats returns the values of notify.webhook_format, the default first.
+// WebhookFormats returns the valid values of the configuration key notify.webhook_format, the default first.
 func WebhookFormats() []string {
 	return []string{WebhookJSON, WebhookSlack, WebhookMattermost, WebhookTeams, WebhookGoogleChat, WebhookDiscord}
 }
@@ -40,7 +40,8 @@ func (c *Config) checkNotify(k *checker) {
 	}
 }
 
-// checkWebhookFileExists reports a missing file. This is only a warning, because a broken webhook must not keep the sidecar down.
+// checkWebhookFileExists reports a problem if the file with the webhook's URL is configured but missing. This is only a
+// warning, because a broken webhook must not keep the sidecar down.
 func (c *Config) checkWebhookFileExists(k *checker) {
 	file := c.Notify.WebhookFile
 	if _, err := os.Stat(file); file != "" && errors.Is(err, fs.ErrNotExist) {

@@ -22,7 +22,8 @@ var (
 	logBaseSuffix = regexp.MustCompile(`(bin|log)$`)
 )
 
-// matchingDataFile returns an example of a data file that a pattern of rebuild.preserve would match, or "".
+// matchingDataFile returns the name of a typical mysqld data file that pattern would match, or "" if there is none.
+// pattern is an entry of the configuration key rebuild.preserve, which lists the files that a rebuild keeps.
 func matchingDataFile(pattern string) string {
 	if logOrTablespaceSuffix.MatchString(pattern) {
 		return pattern

@@ -54,7 +54,8 @@ type ProxySQLSidecars struct {
 	KeyFile   string            `yaml:"key_file"`
 }
 
-// DefaultProxySQL returns the defaults. The writer hostgroup and the servers have none.
+// DefaultProxySQL returns the default configuration of `resilver proxysql`. The writer hostgroup and the servers have
+// no default, and must be set.
 func DefaultProxySQL() *ProxySQL {
 	return &ProxySQL{
 		Admin:      ProxySQLAdmin{Address: "127.0.0.1:6032", User: "admin", PasswordFile: "/etc/resilver/proxysql.password"},
@@ -65,8 +66,9 @@ func DefaultProxySQL() *ProxySQL {
 	}
 }
 
-// LoadProxySQL reads and validates the configuration of `resilver proxysql`, on top of its defaults. Like [Load], it
-// returns all mistakes as [Problems], with name as the file. It opens none of the files that the configuration names.
+// LoadProxySQL reads and validates the configuration of `resilver proxysql`, on top of its defaults. name is the file
+// name for messages. If the configuration is invalid, the error is a [Problems] that lists every mistake. It opens none
+// of the files that the configuration names.
 func LoadProxySQL(r io.Reader, name string) (*ProxySQL, error) {
 	data, err := readText(r, name)
 	if err != nil {

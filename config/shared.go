@@ -81,7 +81,8 @@ func (c *Config) IsSetClusterWide(path string) bool {
 	return shared
 }
 
-// LiveKeys returns the keys that can change while the sidecar runs, in the order of the manual.
+// LiveKeys returns the configuration keys that a running sidecar can reload, with their current values. They are in the
+// order in which the manual lists them.
 func (c *Config) LiveKeys() (out []Key) {
 	for _, section := range liveSections {
 		v, _, _ := fieldOf(reflect.ValueOf(c).Elem(), section)
@@ -134,7 +135,7 @@ func formatValue(v reflect.Value) string {
 // CheckShared validates cluster-wide settings against the defaults, without any node's file.
 func CheckShared(settings map[string]string) error {
 	c := Default()
-	problemsOfDefaults := c.validateValues() // these are ignored; only a file can fix them, such as the cluster name
+	problemsOfDefaults := c.validateValues() // such as the missing cluster name; only a node's file can fix these
 
 	found := Problems{}
 	c.origin = origin{positions: map[string]position{}}
@@ -245,7 +246,8 @@ func (c *Config) setShared(path, value string) Problems {
 	return d.problems
 }
 
-// lookup returns the value at path and its struct tag. ok is false for an unknown path or a section.
+// lookup returns the field of c for a configuration key such as policy.mode, and the field's struct tag. ok is false if
+// path is unknown, or names a whole section.
 func (c *Config) lookup(path string) (v reflect.Value, tag reflect.StructTag, ok bool) {
 	v = reflect.ValueOf(c).Elem()
 	for key := range strings.SplitSeq(path, ".") {

@@ -85,7 +85,7 @@ func ParseSpace(text string) (Space, error) {
 	return Space{Bytes: s}, nil
 }
 
-// Of returns the amount in bytes, for a file system of the given size.
+// Of returns s as a number of bytes. If s is a percentage, it is taken of total, the size of the file system in bytes.
 func (s Space) Of(total int64) int64 {
 	return int64(s.Bytes) + int64(float64(total)*s.Percent/100)
 }

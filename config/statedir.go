@@ -14,9 +14,9 @@ import (
 // stateDirLine matches a line that sets state_dir, for files that cannot be parsed.
 var stateDirLine = regexp.MustCompile(`(?m)^[ \t]*["']?state_dir["']?[ \t]*:(.*)$`)
 
-// LoadStateDir reads only state_dir and the log settings from a configuration file. They are all that `resilver
-// start-guard` needs, which runs before each start of mysqld. Errors in other keys are ignored, because they must not
-// keep mysqld from starting. Invalid YAML or an invalid state_dir gives an error of type [Problems].
+// LoadStateDir returns the state directory and the log settings from a configuration file. `resilver start-guard` runs
+// before each start of mysqld, and needs only these. Errors in other keys are ignored, because they must not keep
+// mysqld from starting. Invalid YAML, or an invalid value of the key state_dir, gives an error of type [Problems].
 func LoadStateDir(path string) (string, Log, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -37,8 +37,8 @@ func LoadStateDir(path string) (string, Log, error) {
 	return cfg.StateDir, cfg.Log, problems.err()
 }
 
-// AdminSocketIn returns admin.socket of a file that may have errors in other keys. It returns the default if the file
-// cannot be read.
+// AdminSocketIn returns the value of the key admin.socket in the configuration file at path, even if other keys have
+// errors. It returns the default if the file cannot be read.
 func AdminSocketIn(path string) string {
 	cfg := Default()
 	if data, err := os.ReadFile(path); err == nil {
@@ -48,9 +48,9 @@ func AdminSocketIn(path string) string {
 	return cfg.Admin.Socket
 }
 
-// StateDirsIn guesses the state directory from a file that [LoadStateDir] rejects. It returns every absolute path that
-// a line assigns to state_dir, or the default if that word does not occur. An empty result means that it cannot be
-// determined.
+// StateDirsIn guesses the state directory from a configuration file that [LoadStateDir] rejects. It returns every
+// absolute path that a line assigns to the key state_dir. If the text "state_dir" does not occur in the file, it
+// returns the default directory. An empty result means that the directory cannot be determined.
 func StateDirsIn(path string) ([]string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {

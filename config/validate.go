@@ -56,7 +56,7 @@ func (c *Config) validateValues() Problems {
 	c.checkVirtualIP(k)
 	c.checkPolicy(k)
 	c.checkRebuild(k)
-	c.checkComparisons(k)
+	c.checkRepairScanVerify(k)
 	c.checkDonor(k)
 	c.checkStorage(k)
 	c.checkSidecar(k)
@@ -200,8 +200,8 @@ func (c *Config) checkRebuild(k *checker) {
 	r.Xtrabackup.check(k, "rebuild.xtrabackup")
 }
 
-// checkComparisons checks the sections repair, scan and verify.
-func (c *Config) checkComparisons(k *checker) {
+// checkRepairScanVerify validates the configuration sections repair, scan and verify.
+func (c *Config) checkRepairScanVerify(k *checker) {
 	if c.Repair.MaxRows < 0 {
 		k.report("repair.max_rows", fmt.Sprintf("%d is too small", c.Repair.MaxRows), "use a positive number, or 0 to turn off row repair")
 	}
@@ -238,8 +238,9 @@ func (c *Config) checkStorage(k *checker) {
 	}
 }
 
-// isTablePattern reports whether pattern is valid for verify.exclude. It rejects quotes, separators and other wildcard
-// syntax from SQL or the shell, which would silently match no table.
+// isTablePattern reports whether pattern is a valid SCHEMA or SCHEMA.TABLE pattern for the configuration key
+// verify.exclude. It rejects quotes, separators and other wildcard syntax from SQL or the shell, which would silently
+// match no table.
 func isTablePattern(pattern string) bool {
 	schema, table, hasTable := strings.Cut(pattern, ".")
 	return schema != "" && (table != "" || !hasTable) && !strings.ContainsAny(pattern, "`'\"%,;[]{}\\ \t\r\n")
@@ -251,8 +252,8 @@ const maxParallel = 64
 // minPrepareMemory is the least memory with which a backup can be prepared.
 const minPrepareMemory = 16 << 20
 
-// check validates the thread count and the memory of a backup tool, whose section is at path. Args is validated by the
-// package that runs the tool.
+// check validates the thread count and the memory setting of a backup tool. path is the tool's configuration section.
+// Args is validated by the package that runs the tool.
 func (t Tool) check(k *checker, path string) {
 	if t.Parallel < 1 || t.Parallel > maxParallel {
 		k.report(path+".parallel", fmt.Sprintf("%d is not a valid thread count", t.Parallel), fmt.Sprintf("use 1 to %d", maxParallel))

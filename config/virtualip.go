@@ -74,14 +74,15 @@ func (v VirtualIP) IsCoveredBy(bindAddress string, mariadb bool) bool {
 	return false
 }
 
-// VirtualIP returns node.virtual_ip of a valid configuration, and whether it is set.
+// VirtualIP returns the parsed value of the configuration key node.virtual_ip, and whether that key is set. c must have
+// been validated.
 func (c *Config) VirtualIP() (VirtualIP, bool) {
 	vip, err := ParseVirtualIP(c.Node.VirtualIP)
 	return vip, err == nil
 }
 
-// checkVirtualIP validates node.virtual_ip, if it is set. The address must not be that of a node, and an arbiter must
-// not have the key.
+// checkVirtualIP validates the configuration key node.virtual_ip, if it is set. The address must not be that of a node,
+// and an arbiter must not have the key.
 func (c *Config) checkVirtualIP(k *checker) {
 	const key = "node.virtual_ip"
 	if c.Node.VirtualIP == "" {

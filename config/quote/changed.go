@@ -1,7 +1,7 @@
 package quote
 
-// Changed stores text in last, and reports whether it differs from the previous value. Loops use it to
-// avoid logging the same message repeatedly.
+// Changed reports whether text differs from *last, and then sets *last to text. Loops use it to avoid logging the same
+// message repeatedly.
 func Changed(last *string, text string) bool {
 	changed := *last != text
 	*last = text

@@ -34,8 +34,9 @@ func UnitArgument(text string) string {
 	return `"` + b.String() + `"`
 }
 
-// UnitProgram quotes the executable of an Exec line, which may follow a + or - prefix and expands no variables. It
-// fails for a path that systemd cannot run.
+// UnitProgram escapes the path of the executable for an Exec line of a systemd unit. The result is also valid after a +
+// or - prefix. A $ is left as it is, because systemd expands no variables in this path. It fails for a path that
+// systemd cannot run.
 func UnitProgram(path string) (string, error) {
 	if err := checkUnitPath(path); err != nil {
 		return "", err

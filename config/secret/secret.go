@@ -31,7 +31,7 @@ type Secret struct{ text string }
 // New returns text as a Secret.
 func New(text string) Secret { return Secret{text: text} }
 
-// Reveal returns the plain text. Call it only where the text is used.
+// Reveal returns the secret as plain text. Call it as late as possible, at the place that needs the plain text.
 func (s Secret) Reveal() string { return s.text }
 
 // IsZero reports whether the secret is empty.
@@ -39,24 +39,23 @@ func (s Secret) IsZero() bool { return s.text == "" }
 
 func (Secret) String() string { return hidden }
 
-// GoString hides the text from %#v.
+// GoString returns a placeholder, so that %#v never prints the secret.
 func (Secret) GoString() string { return hidden }
 
-// Format hides the text from every verb.
+// Format writes a placeholder, so that no formatting verb of package fmt prints the secret.
 func (Secret) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, hidden) }
 
-// MarshalJSON hides the text from JSON.
+// MarshalJSON returns a placeholder, so that the secret never appears in JSON.
 func (Secret) MarshalJSON() ([]byte, error) { return []byte(`"` + hidden + `"`), nil }
 
-// MarshalText hides the text from every text encoding, YAML included.
+// MarshalText returns a placeholder, so that the secret never appears in YAML or another text encoding.
 func (Secret) MarshalText() ([]byte, error) { return []byte(hidden), nil }
 
-// LogValue hides the text from slog.
+// LogValue returns a placeholder, so that slog never logs the secret.
 func (Secret) LogValue() slog.Value { return slog.StringValue(hidden) }
 
-// FromFile reads the secret in the file at path, without one newline at its
-// end. It refuses a file that is not a regular one, that is empty, or that
-// group or others may read, write or execute (ErrExposed).
+// FromFile reads the secret in the file at path, and strips one trailing newline. It refuses a file that is empty or
+// not a regular file. If the file's group or other users have any permission on it, the error is [ErrExposed].
 func FromFile(path string) (Secret, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	if err != nil {

@@ -25,10 +25,11 @@ const (
 // wordCasing matches text in all capitals, or in lower case with capitals only where a word can begin.
 var wordCasing = regexp.MustCompile(`^([\p{Lu} _.,-]+|([\pL _.,-][\p{Ll} _.,-]){2}|.?[ _.,-]\pL\p{Ll}+|\pL\p{Ll}?[034@]\p{Ll}+)$`)
 
-// WeakReason returns why the secret looks chosen by a person, or "" if it looks generated. The reason quotes none of it.
+// WeakReason returns why the secret looks chosen by a person, or "" if it looks generated. The reason never quotes the
+// secret.
 //
-// It discounts the characters that follow a pattern, and counts the rest. It has no dictionary, so it catches
-// carelessness but proves no strength.
+// The secret is weak if it is too short, or if too few characters remain after repetitions, sequences and word-like
+// parts are left out. The check has no dictionary, so it catches carelessness but proves no strength.
 func (s Secret) WeakReason() string {
 	text := []rune(s.text)
 	if len(text) < minLength {

@@ -16,11 +16,12 @@ import (
 
 // accountStatements returns the SQL that mysqld runs at each start to create resilver's accounts, so that no
 // administrator's password is needed. The statements for the sidecar's and the donor's account bypass the binary log,
-// and change nothing if the accounts exist. On an empty server that awaits a clone, the sidecar's account gets no
-// privileges to manage accounts.
+// and change nothing if the accounts exist. On an empty server that awaits a clone ([boot.PhaseJoining]), the sidecar's
+// account gets no privileges to manage accounts.
 //
-// Only the cluster's first primary creates the replication account. The sidecar maintains it afterwards; see package
-// accounts. If the image has no entrypoint, that primary also creates what the MYSQL_ and MARIADB_ variables ask for.
+// Only the primary with which a new cluster starts creates the replication account. The sidecar maintains that account
+// afterwards; see package accounts. If the image has no entrypoint, that node also creates the accounts and the
+// database that the MYSQL_ and MARIADB_ variables ask for.
 func (s *server) accountStatements(cfg *config.Config, phase boot.Phase, environ envLookup) ([]string, error) {
 	statements, err := s.localAccountStatements(cfg, phase)
 	if err != nil {
@@ -28,7 +29,7 @@ func (s *server) accountStatements(cfg *config.Config, phase boot.Phase, environ
 	}
 
 	ownsReplicationAccount := cfg.MySQL.Replication.User == clustersecret.ReplicationUser
-	if ownsReplicationAccount { // an earlier release may have created it
+	if ownsReplicationAccount { // an earlier release may have created the account with a password that expires
 		statements = append(statements, mysql.PasswordExpiry{User: clustersecret.ReplicationUser, Host: "%"}.NeverExpireSQL())
 	}
 	if !phase.IsFirstPrimary() {

@@ -64,7 +64,9 @@ func refuseArbiterPasswords(environ []string) error {
 	return nil
 }
 
-// ArbiterCredential issues the credential for an arbiter from the cluster secret of this container.
+// ArbiterCredential returns a new credential for the named arbiter, as one line of text. It holds a certificate and
+// keys, which the arbiter gets instead of the cluster secret. They are derived from the cluster secret of this
+// container, which must be a data node's.
 func ArbiterCredential(environ []string, arbiter string) (string, error) {
 	variables := lookupIn(environ)
 	if isArbiter(variables) {

@@ -21,8 +21,9 @@ import (
 const entrypointVariable = "RESILVER_ENTRYPOINT"
 
 // findEntrypoint returns the path of the image's entrypoint, or "" if it has none. The entrypoint initializes the first
-// datadir with the accounts and data that the container's variables ask for. It is run as root, and must read its _FILE
-// variables before it switches to another user, because only root can read those files.
+// datadir with the accounts and data that the container's variables ask for. It is run as root. Only root can read the
+// files that variables such as MYSQL_ROOT_PASSWORD_FILE name, so the entrypoint must read them before it switches to
+// another user.
 func findEntrypoint(environ envLookup) string {
 	configured := environ(entrypointVariable)
 	if configured == "none" {
@@ -40,7 +41,9 @@ func findEntrypoint(environ envLookup) string {
 	return ""
 }
 
-// bootstrapCluster initializes the datadir of the cluster's first primary, with the image's entrypoint if it has one.
+// bootstrapCluster creates the initial datadir of a new cluster, on the node that is to be its primary. It uses the
+// image's entrypoint script if there is one. It saves the node's progress before and after, so that an interruption can
+// be detected.
 func (n *node) bootstrapCluster(ctx context.Context) error {
 	if err := n.claimEmptyDatadir(boot.PhaseBootstrapping); err != nil {
 		return err

@@ -37,7 +37,8 @@ const (
 	foreignData volumeState = "something else"
 )
 
-// inspectVolume determines what the datadir holds. For foreignData it also returns the names of the first few entries.
+// inspectVolume reports what dir holds: nothing (noData), a datadir (hasData), or other files (foreignData). In the
+// last case it also returns the names of the first few of those files.
 func inspectVolume(dir string) (_ volumeState, foreignNames string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -27,7 +27,7 @@ func (n *node) prepareDirectories(fallbackSocket string) error {
 	}
 
 	// Some file systems refuse these changes. mysqld may still run there, so neither failure stops the container.
-	if err := s.takeOverData(); err != nil {
+	if err := s.chownDatadir(); err != nil {
 		n.opts.Logger.Warn("cannot make mysqld the owner of the files in the datadir", "error", err)
 	}
 	if err := restrictWrites(s.datadir); err != nil {
@@ -97,9 +97,9 @@ func linkSocket(configuredPath, actualPath string) error {
 	return os.Symlink(actualPath, link)
 }
 
-// grantDirectory creates dir if necessary, and makes mysqld's user its owner. An owner can replace everything below a
-// directory. So it returns an error if dir is or contains one of the protected paths, or if dir holds another user's
-// files and is not a datadir. It does nothing if mysqld's user already owns dir.
+// grantDirectory creates dir if necessary, and makes mysqld's user its owner. It refuses if dir is or contains one of
+// the protected paths, because an owner can replace everything below a directory. For the same reason it refuses if dir
+// holds another user's files, unless dir is a datadir. It does nothing if mysqld's user already owns dir.
 func (s *server) grantDirectory(dir string, mode fs.FileMode, protected []string) error {
 	dir, err := install.RealPath(dir)
 	if err != nil {

@@ -44,8 +44,9 @@ func (n *node) recordStartPhase() error {
 		return fmt.Errorf("%s is empty, but %s records a rebuild of that datadir: empty the state volume too", dataDir, stateDir)
 	}
 	if rebuild != nil || journalErr != nil || boot.StartGuard(stateDir, dataDir) != nil {
-		// The sidecar resumes the rebuild, and the start guard is checked again before mysqld starts.
-		if phase.Undecided() { // that phase would make the node count as empty
+		// A rebuild may be unfinished, and the sidecar resumes it. boot.StartGuard, which keeps mysqld stopped
+		// while the datadir is swapped, runs again before mysqld starts.
+		if phase.Undecided() { // with an undecided phase, the other nodes would take this node for empty
 			return boot.SaveFirstStart(stateDir, boot.PhaseNone)
 		}
 		return nil
@@ -86,9 +87,10 @@ func (n *node) runFirstStart(ctx context.Context) error {
 	return err
 }
 
-// prepareForRole waits until the sidecar has decided whether this node starts as the primary or as a replica, and saves
-// the first-start phase that follows. Unless the node has existing data, it also creates a datadir: the cluster's
-// initial one on the primary, or an empty one on a replica, which a clone will replace.
+// prepareForRole waits until the sidecar has decided whether this node starts as the primary or as a replica. It saves
+// the outcome as the node's first-start phase, which says how the node gets its initial data. Unless the node has
+// existing data, it also creates a datadir: the cluster's initial one on the primary, or an empty one on a replica,
+// which a clone will replace.
 func (n *node) prepareForRole(ctx context.Context, phase boot.Phase) error {
 	role, err := n.awaitRole(ctx, phase)
 	switch {
@@ -111,8 +113,9 @@ func (n *node) prepareForRole(ctx context.Context, phase boot.Phase) error {
 
 var errDataAppeared = errors.New(policy.ReasonDataAppeared)
 
-// claimEmptyDatadir checks that the datadir is still empty, and saves the given first-start phase. It must be called
-// before the datadir is initialized. The other nodes learn from the phase that this node no longer counts as empty.
+// claimEmptyDatadir checks that the datadir is still empty, and saves the given first-start phase, which says how this
+// node gets its initial data. It must be called before the datadir is initialized. The other nodes learn from the phase
+// that this node no longer counts as empty.
 func (n *node) claimEmptyDatadir(phase boot.Phase) error {
 	if err := n.checkStillEmpty(); err != nil {
 		return err
@@ -134,9 +137,9 @@ func (n *node) checkStillEmpty() error {
 	return errDataAppeared
 }
 
-// recordExistingData saves the first-start phase for a datadir that this container has not just created.
-// [boot.PhaseExistingData] offers the data as the cluster's initial data. It is saved only if no sidecar has seen this
-// server before, and the server was not a replica. Otherwise the phase is cleared. phase is the one that is saved now.
+// recordExistingData decides whether a datadir that already existed may become the cluster's initial data. It may if no
+// sidecar has seen this server before, and the server was not a replica. In that case it saves [boot.PhaseExistingData]
+// as the first-start phase, and otherwise [boot.PhaseNone]. The parameter phase is the previously saved value.
 func (n *node) recordExistingData(phase boot.Phase) error {
 	lastSeen, err := mysqld.LoadLastSeen(n.cfg.StateDir)
 	neverSeen := err == nil && lastSeen.Datadir == ""
@@ -151,7 +154,8 @@ func (n *node) recordExistingData(phase boot.Phase) error {
 	return boot.SaveFirstStart(n.cfg.StateDir, next)
 }
 
-// mayHaveBeenReplica reports whether the datadir has traces of a replica, or of resilver.
+// mayHaveBeenReplica reports whether the server has files that only a replica or resilver creates: a relay log index, a
+// replication info file, or resilver's directory for clones. It also returns true if the search fails.
 func (s *server) mayHaveBeenReplica() bool {
 	patterns := []string{"*relay*.index", "master.info", "relay-log.info", datadir.NameInnerStagingArea}
 	if s.relayLog != "" {
@@ -199,7 +203,8 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 
 var errFirstStartUnknown = errors.New("the sidecar has not detected the empty datadir yet")
 
-// queryRole asks the sidecar for its decision about this node's first start.
+// queryRole asks the sidecar whether this new node is to start as the primary or as a replica. The answer has a role,
+// which is unknown until the sidecar has decided, and a reason.
 func (n *node) queryRole(ctx context.Context) (policy.FirstStart, error) {
 	status, err := n.sidecarStatus(ctx)
 	if err != nil || status.FirstStart == nil {
@@ -218,8 +223,9 @@ func (n *node) sidecarStatus(ctx context.Context) (admin.Status, error) {
 	return daemon.Status(ctx)
 }
 
-// provisionReplica asks the sidecar to clone a donor onto the new, empty server. It retries until the server is a
-// replica or ctx is cancelled. It does nothing unless the node is in [boot.PhaseJoining].
+// provisionReplica asks the sidecar to make the new, empty server a replica, by cloning another node's data. It retries
+// until the server is a replica or ctx is cancelled. It does nothing unless the saved phase is [boot.PhaseJoining],
+// which marks an empty server that awaits a clone.
 func (n *node) provisionReplica(ctx context.Context) {
 	phase, err := boot.FirstStart(n.cfg.StateDir)
 	if err != nil || phase != boot.PhaseJoining {

@@ -66,7 +66,7 @@ func TestInterruptedFirstStartResumesOrFails(t *testing.T) {
 		if got, err := boot.FirstStart(n.cfg.StateDir); got != c.want || err != nil {
 			t.Errorf("%s: phase %q, %v; want %q", name, got, err, c.want)
 		}
-		if phase, err := n.advancePhase(); strings.Contains(optionFileText(phase, flavorMySQL), "read_only") == c.startsWritable || err != nil {
+		if phase, err := n.refreshPhase(); strings.Contains(optionFileText(phase, flavorMySQL), "read_only") == c.startsWritable || err != nil {
 			t.Errorf("%s: starts writable: %t, %v", name, !c.startsWritable, err)
 		}
 	}

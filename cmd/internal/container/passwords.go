@@ -8,17 +8,17 @@ import (
 	"resilver/healing/clone/tool"
 )
 
-// isPassword reports whether an environment variable of the images or their clients holds a password, or the path of
-// one. It accepts NAME as well as NAME=VALUE.
+// isPassword reports whether an environment variable of a MySQL or MariaDB image, or of the mysql client, holds a
+// password or the path of a password file. variable may be NAME or NAME=VALUE.
 func isPassword(variable string) bool {
 	name, _, _ := strings.Cut(variable, "=")
 	isImageVariable := strings.HasPrefix(name, "MYSQL_") || strings.HasPrefix(name, "MARIADB_")
 	return name == "MYSQL_PWD" || isImageVariable && strings.Contains(name, "PASSWORD")
 }
 
-// withoutPasswords returns the environment for a mysqld that clients can reach. An account with the FILE privilege can
-// read whatever mysqld can, including its environment. Processes started by `docker exec` still get the passwords, even
-// if they run as mysqld's user.
+// withoutPasswords returns a copy of environ without the variables that hold database passwords. mysqld runs with that
+// copy, because an account with the FILE privilege can read mysqld's environment. Processes started by `docker exec`
+// still get the passwords, even if they run as mysqld's user.
 func withoutPasswords(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), isPassword)
 }

@@ -32,7 +32,8 @@ func nodeName(environ envLookup) string {
 	return cmp.Or(environ("RESILVER_NODE_NAME"), host)
 }
 
-// stateDirOf returns state_dir, for the steps that run before the configuration exists.
+// stateDirOf returns the sidecar's state directory, from the environment or else the default. It serves the steps that
+// run before the configuration exists.
 func stateDirOf(environ envLookup) string {
 	return cmp.Or(environ("RESILVER_STATE_DIR"), config.Default().StateDir)
 }

@@ -34,7 +34,8 @@ func readVariableOrFile(environ envLookup, name string) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// OpenKeyring reads the cluster secret of this container, writes the keys derived from it, and returns the keyring.
+// OpenKeyring derives this node's keys from the cluster secret that the container's environment provides. It writes
+// them to keysDir, and returns the keyring that holds them.
 func OpenKeyring(environ []string) (*clustersecret.Keyring, error) {
 	return openKeyring(lookupIn(environ), keysDir)
 }
@@ -48,8 +49,9 @@ func openKeyring(environ envLookup, dir string) (*clustersecret.Keyring, error) 
 	return clustersecret.Open(opts)
 }
 
-// secretOptions returns the options for a keyring in dir. They say where to read the cluster secret or, on an arbiter,
-// the credential that replaces it. It returns an error if the environment provides neither.
+// secretOptions returns the options for a keyring in dir. They say where to read the cluster secret. An arbiter gets a
+// credential, which holds only a certificate and keys, in the same variable. It returns an error if the environment
+// sets neither that variable nor its _FILE variant.
 func secretOptions(environ envLookup, dir string) (clustersecret.Options, error) {
 	opts := clustersecret.Options{
 		Cluster:  environ("RESILVER_CLUSTER_NAME"),

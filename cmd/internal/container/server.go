@@ -73,7 +73,8 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 	return s, nil
 }
 
-// detectVersion sets the flavor and the version from the output of the binary, and refuses an unsupported version.
+// detectVersion sets s.flavor and s.version from the version that the mysqld binary prints. s.version has only the
+// major and minor numbers, with 99 as the patch level. It returns an error for an unsupported version.
 func (s *server) detectVersion(ctx context.Context) error {
 	versionText, err := sandbox.VersionOf(ctx, s.CommandLine)
 	if err != nil {
@@ -116,8 +117,8 @@ func lookupUserIDs(name string) (uid, gid uint32, err error) {
 	return uint32(userID), uint32(groupID), errors.Join(userErr, groupErr)
 }
 
-// addMissingOptions copies the server's paths from its configured options into s, and collects in s the options that a
-// cluster node needs in addition. It replaces a missing or relative datadir or socket with the default. It also
+// addMissingOptions adds to s the mysqld options that a cluster node needs and that are not configured. It also stores
+// the server's configured paths in s. It replaces a missing or relative datadir or socket with the default. It also
 // overrides two settings that packages make for an ordinary host: a loopback bind_address, which is unreachable from
 // outside the container, and log_error, which would hide the log in a file.
 func (s *server) addMissingOptions(configured map[string]string, node string) {
@@ -150,7 +151,8 @@ func (s *server) addMissingOptions(configured map[string]string, node string) {
 	}
 }
 
-// addMissingPlugins adds the options that load the plugins that resilver needs on MySQL, unless they are configured.
+// addMissingPlugins adds to s.pluginOptions the options that load MySQL's auth_socket and clone plugins. It skips a
+// plugin that the configured options already load.
 func (s *server) addMissingPlugins(configured map[string]string) {
 	configuredPlugins := configured["plugin_load_add"] + configured["plugin_load"]
 	for _, option := range mysql.PluginOptions([]string{"auth_socket", "clone"}) {
@@ -192,9 +194,9 @@ func hasOtherAuthPlugin(configured map[string]string) bool {
 }
 
 // command returns the command line that runs mysqld on an initialized datadir. optionFile determines whether mysqld
-// starts read-only. mysqld reads its init file, which creates the accounts, from standard input. In a real file,
-// accounts with the FILE privilege could read the passwords, whereas a pipe is empty by the time mysqld accepts
-// connections.
+// starts read-only. mysqld reads its init file, which creates the accounts, from standard input. The init file contains
+// passwords. If it were on disk, accounts with the FILE privilege could read it, whereas the pipe is empty by the time
+// mysqld accepts connections.
 func (s *server) command(optionFile string) []string {
 	return slices.Concat(s.Prefix, []string{"--defaults-extra-file=" + optionFile}, s.Args, s.addedOptions, s.pluginOptions,
 		[]string{"--datadir=" + s.datadir, "--init-file=/dev/stdin", "--user=" + mysqlUser})

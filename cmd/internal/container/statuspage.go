@@ -86,8 +86,8 @@ func proxyConnection(ctx context.Context, client net.Conn, sidecarAddress string
 }
 
 // hostAddresses returns the container's default gateways, which are the host's addresses in the container's networks.
-// Connections to a port that the host publishes on its loopback interface come from them. The routes are read at each
-// call, because a running container can be connected to other networks.
+// If the host publishes a container's port on its loopback interface, connections to that port have one of these source
+// addresses. The routes are read at each call, because a running container can be connected to other networks.
 func hostAddresses() []netip.Addr {
 	procFS, err := procfs.NewDefaultFS()
 	if err != nil {

@@ -26,7 +26,8 @@ type Accounts struct {
 }
 
 // SidecarGrants returns the options for creating the MySQL account with which the sidecar logs in. The account uses
-// socket authentication, unless a password is configured or MariaDB cannot offer that.
+// socket authentication, except in two cases: a password is configured, or the server is MariaDB and the account's name
+// differs from the system user's.
 func (a Accounts) SidecarGrants(cfg *config.Config) mysql.GrantsOptions {
 	grants := mysql.GrantsOptions{
 		Flavor:   a.Flavor,
@@ -48,7 +49,8 @@ func (a Accounts) SidecarGrants(cfg *config.Config) mysql.GrantsOptions {
 	return grants
 }
 
-// DonorGrants describes the account that is used to clone this server.
+// DonorGrants returns the options for creating the MySQL account with which this server is read when another node
+// clones it.
 func (a Accounts) DonorGrants(cfg *config.Config) mysql.GrantsOptions {
 	if a.Flavor == "mariadb" {
 		return mysql.GrantsOptions{
@@ -69,15 +71,16 @@ func (a Accounts) DonorGrants(cfg *config.Config) mysql.GrantsOptions {
 	}
 }
 
-// accountsThatCanExpire returns resilver's own accounts that a password policy would expire, even if the server has no
-// policy yet.
+// accountsThatCanExpire returns those of resilver's MySQL accounts whose passwords are not exempt from expiry. It
+// returns them even if the server has no password expiry policy yet.
 func (p *planner) accountsThatCanExpire(ctx context.Context, sidecar mysql.GrantsOptions) ([]mysql.PasswordExpiry, error) {
 	accounts, err := p.Server.sql.PasswordExpiries(ctx, sidecar.Name, bundle.ReplicationUser)
 	return ownAccounts(accounts, sidecar), err
 }
 
-// ownAccounts filters accounts down to resilver's replication accounts, and the sidecar's account if that logs in with
-// a password. An account with the sidecar's name at a host other than localhost is not resilver's.
+// ownAccounts returns those of the accounts that belong to resilver and have a password. They are the replication
+// accounts, and the sidecar's account unless it uses socket authentication. An account with the sidecar's name at a
+// host other than localhost is not resilver's.
 func ownAccounts(accounts []mysql.PasswordExpiry, sidecar mysql.GrantsOptions) []mysql.PasswordExpiry {
 	return slices.DeleteFunc(accounts, func(a mysql.PasswordExpiry) bool {
 		sidecarUsesIt := a.User == sidecar.Name && a.Host == "localhost" && sidecar.OSUser == ""
@@ -163,7 +166,8 @@ func (p *planner) planAccounts(ctx context.Context) error {
 	return nil
 }
 
-// describeInstallation lists the changes inside mysqld for the operator.
+// describeInstallation returns a phrase, such as "load the plugin clone", for each change that installation makes
+// inside mysqld. The phrases appear in the plan that the operator sees.
 func describeInstallation(installation mysql.Installation) (actions []string) {
 	for _, plugin := range installation.Plugins {
 		actions = append(actions, "load the plugin "+plugin)
@@ -199,7 +203,8 @@ func (s *Server) hasAccountWithGrants(ctx context.Context, account mysql.GrantsO
 	return err == nil && len(missing) == 0
 }
 
-// planDonorUser creates the system user that serves clones. That user has no privileges except to connect to mysqld.
+// planDonorUser plans to create the system user that serves clones to other nodes, unless it exists. That user has no
+// privileges except to connect to mysqld.
 func (p *planner) planDonorUser(context.Context) error {
 	name := p.Config.Donor.OSUser
 	if _, err := user.Lookup(name); err == nil {

@@ -20,10 +20,9 @@ func isLocalAddress(address string) bool {
 	return slices.ContainsFunc(localAddresses(), net.ParseIP(address).Equal)
 }
 
-// updatedReportHost prepares a change of report_host to the node's advertised address. It returns the IP address that
-// resilver's option file sets now, and that file with the advertised address in its place. The returned address is
-// empty if there is nothing to change: report_host is not an IP address, is already correct, or does not come from that
-// file.
+// updatedReportHost returns the report_host that resilver's option file sets now, and an edited version of that file.
+// The edited file sets report_host to the node's advertised address. Nothing is written. The returned address is empty
+// if there is nothing to change: report_host is not an IP address, is already correct, or does not come from that file.
 func (p *planner) updatedReportHost() (address string, updated file) {
 	address = sandbox.ParseOptions(p.Server.StartupOptions)["report_host"]
 	if net.ParseIP(address) == nil {

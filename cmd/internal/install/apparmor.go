@@ -66,9 +66,9 @@ func (m Machine) appArmorMode(binary string) string {
 	return ""
 }
 
-// refuseAppArmor reports a problem if AppArmor enforces a profile for mysqld, and that profile includes no local file
-// to which resilver could add its rules. The problem is an error if the installation needs a clone, and otherwise a
-// note.
+// refuseAppArmor reports a problem if AppArmor enforces a profile for mysqld, and that profile includes no file for
+// local additions, where resilver would put its rules. The problem is an error if the installation needs a clone, and
+// otherwise a note.
 func (p *planner) refuseAppArmor(context.Context) error {
 	binary := p.Process.binary()
 	if p.appArmorMode(binary) != "enforce" || p.appArmorProfile().local != "" {
@@ -80,8 +80,8 @@ func (p *planner) refuseAppArmor(context.Context) error {
 		"Fix: add the line `include if exists <local/%s>` before the closing brace of that profile", appArmorDir+name, quote.Line(name)))
 }
 
-// planAppArmor adds AppArmor rules that let mysqld use the staging areas. It adds them even if the profile is not
-// loaded, because it may be after the next boot.
+// planAppArmor plans to add AppArmor rules that let mysqld use the staging areas, the directories in which rebuilds
+// store clones. It does so even if mysqld's profile is not loaded now, because the next boot may load it.
 func (p *planner) planAppArmor(context.Context) error {
 	s, profile := p.Server, p.appArmorProfile()
 	if profile.local == "" {
@@ -103,7 +103,7 @@ func (p *planner) planAppArmor(context.Context) error {
 	}
 
 	if text != string(existing) {
-		p.changeAppArmorRules("add AppArmor rules for the staging area to ", profile, p.Process.binary(), string(existing), text)
+		p.planAppArmorWrite("add AppArmor rules for the staging area to ", profile, p.Process.binary(), string(existing), text)
 	}
 	return nil
 }
@@ -118,10 +118,11 @@ func withoutAppArmorRules(text string) string {
 	return strings.Join(slices.DeleteFunc(strings.SplitAfter(text, "\n"), isOwnRule), "")
 }
 
-// changeAppArmorRules adds a change that writes text to a profile's local file, and reloads the profile in its current
-// mode if it is loaded. If the reload fails, the file gets its previous text back, so that the next installation writes
-// and reloads again. action begins the description of the change.
-func (p *planner) changeAppArmorRules(action string, profile appArmorProfile, binary, previous, text string) {
+// planAppArmorWrite plans to write text to profile.local, the file for local additions to an AppArmor profile. If the
+// profile is loaded, the change also reloads it in its current mode. If the reload fails, the change restores the
+// file's previous text, so that the next installation writes and reloads again. action is the first part of the
+// change's description.
+func (p *planner) planAppArmorWrite(action string, profile appArmorProfile, binary, previous, text string) {
 	p.addChange(action+profile.local, func(ctx context.Context) error {
 		mode := p.appArmorMode(binary)
 		if err := p.write(file{profile.local, 0o644, text}); err != nil {
@@ -154,7 +155,7 @@ func (p *planner) planAppArmorRemoval() {
 
 		name := filepath.Base(path)
 		profile := appArmorProfile{path: appArmorDir + name, local: appArmorLocal + name}
-		p.changeAppArmorRules("remove resilver's rules from ", profile, appArmorBinary(name), string(existing), text)
+		p.planAppArmorWrite("remove resilver's rules from ", profile, appArmorBinary(name), string(existing), text)
 	}
 }
 

@@ -30,7 +30,7 @@ const (
 	CARetire CAStep = "retire" // the node trusts only the bundle's CA
 )
 
-// CASteps returns the steps in their order.
+// CASteps returns the steps of replacing the cluster's CA, in the order in which they must run.
 func CASteps() []CAStep { return []CAStep{CATrust, CAIssue, CARetire} }
 
 // installedTrust returns the CA certificates and the node's certificate, from the files that the installed
@@ -43,7 +43,8 @@ func (p *planner) installedTrust() bundle.Trust {
 	return bundle.Trust{CAs: read("ca"), Certificate: read("cert")}
 }
 
-// tlsFile returns the path that a key under cluster.tls, such as "ca", has in the configuration.
+// tlsFile returns the path of a TLS file, as the configuration key cluster.tls.KEY gives it. key is "ca", "cert" or
+// "key".
 func (p *planner) tlsFile(key string) string {
 	var section map[string]string
 	var path string
@@ -77,7 +78,7 @@ func (p *planner) unpackCAStep() error {
 
 	cert, key := b.Node+".crt", b.Node+".key"
 	installed, next := p.installedTrust(), b.Trust()
-	err := errors.Join(p.refuseOtherPath("ca", peer.CACertFile), p.refuseOtherPath("cert", cert), p.refuseOtherPath("key", key))
+	err := errors.Join(p.refuseOtherTLSPath("ca", peer.CACertFile), p.refuseOtherTLSPath("cert", cert), p.refuseOtherTLSPath("key", key))
 	if err != nil {
 		return err
 	}
@@ -99,8 +100,9 @@ func (p *planner) unpackCAStep() error {
 	return nil
 }
 
-// refuseOtherPath checks that a key under cluster.tls names the file that --replace-ca writes.
-func (p *planner) refuseOtherPath(key, name string) error {
+// refuseOtherTLSPath returns an error unless the configuration key cluster.tls.KEY names the file that --replace-ca
+// writes. key is "ca", "cert" or "key". name is the name of that file in the configuration directory.
+func (p *planner) refuseOtherTLSPath(key, name string) error {
 	path := p.tlsFile(key)
 	dir, _ := filepath.EvalSymlinks(p.Root + filepath.Dir(path))
 	configDir, err := filepath.EvalSymlinks(p.Root + bundle.ConfigDir)
@@ -143,9 +145,10 @@ func (p *planner) refuseOmittedNodes(ctx context.Context) error {
 	return errors.Join(problems...)
 }
 
-// refuseEarlyCAStep refuses a step of replacing the CA if another node has missed the previous step. It detects such a
-// node by comparing two queries: the node responds with the certificates that are installed here now, but not with
-// those that this step would install.
+// refuseEarlyCAStep refuses a step of replacing the CA if another node has missed the previous step. It compares two
+// queries of the other nodes. The query made here uses this node's installed certificates. The earlier query, in
+// p.peers, used the certificates that this step would install. A node that responds here, but did not respond earlier,
+// has missed the step. ClockOffsets has an entry for each node that responded.
 func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 	if p.ReplaceCA == CATrust || p.QueryPeers == nil {
 		return nil

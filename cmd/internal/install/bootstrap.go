@@ -49,8 +49,9 @@ type roleFacts struct {
 	peers PeerInfo
 }
 
-// chooseRole decides whether the server becomes the cluster's first primary, becomes a new replica, or stays what it
-// is. An error says why the server cannot join the cluster.
+// chooseRole decides whether the server becomes the cluster's first primary, becomes a new replica, or keeps its role.
+// f holds what the installation has learned about the server and the other nodes. An error says why the server cannot
+// join the cluster.
 //
 // A bundle always names the same first primary, even after a switchover or failover. So the named node takes that role
 // only at its first installation, and only if no peer knows of a primary. Peers that are unreachable may know of one.
@@ -122,9 +123,9 @@ func (p *planner) setsUpReplication() bool {
 	return p.phase == boot.PhaseFirstPrimary || p.phase == boot.PhaseProvisioning
 }
 
-// assignRole decides whether the server becomes the first primary, becomes a new replica, or stays what it is, and
-// stores that in p.Role. If a standalone server joins the cluster, it also sets the fields of p.Server from which later
-// steps derive options such as server_id and report_host.
+// assignRole decides whether the server becomes a new cluster's first primary, becomes a new replica, or keeps its
+// role. It gathers the inputs for chooseRole, and stores the decision in p.Role. If a standalone server joins the
+// cluster, it also sets the fields of p.Server from which later steps derive options such as server_id and report_host.
 func (p *planner) assignRole(ctx context.Context) error {
 	s := p.Server
 	contents, err := p.serverContents(ctx)
@@ -172,8 +173,9 @@ func newServerID() uint32 {
 	return reserved + rand.Uint32N(math.MaxInt32-reserved) //nolint:gosec // not a secret
 }
 
-// serverContents describes the objects or transactions that the server has beyond those of a fresh installation. It
-// returns "" if the server is empty. The sidecar applies the same test before it provisions a server.
+// serverContents describes the user-created objects, such as schemas and tables, or the transactions that the server
+// has beyond those of a fresh installation. It returns "" if the server is empty. The sidecar applies the same test
+// before it clones another node onto an empty server.
 func (p *planner) serverContents(ctx context.Context) (string, error) {
 	s := p.Server
 	accounts := Accounts{Flavor: s.Observation.Flavor, MysqldOSUser: s.User}
@@ -192,8 +194,9 @@ func (p *planner) serverContents(ctx context.Context) (string, error) {
 	return model.AbbreviateList(names), nil
 }
 
-// planFirstPrimary plans to record in the state directory that this node is the cluster's first primary, if that is its
-// role. This must come before any other change, so that an interrupted installation resumes in the same role.
+// planFirstPrimary plans to record in the state directory that this node is the primary with which the new cluster
+// starts. It does nothing on other nodes. This step must come before any other change, so that an interrupted
+// installation resumes in the same role.
 func (p *planner) planFirstPrimary(context.Context) error {
 	if p.Role != RoleFirstPrimary {
 		return nil
@@ -203,9 +206,9 @@ func (p *planner) planFirstPrimary(context.Context) error {
 	return nil
 }
 
-// planProvisioning plans to record in the state directory that the sidecar is to clone the primary onto this empty
-// server, if it is a new replica. This must come after mysqld's restart, because a running sidecar acts on the record
-// at once.
+// planProvisioning plans to save the marker that tells the sidecar to clone the primary onto this empty server. The
+// marker is [boot.PhaseProvisioning], in the state directory. Only a new replica gets it. This step must come after
+// mysqld's restart, because a running sidecar acts on the marker at once.
 func (p *planner) planProvisioning(context.Context) error {
 	if p.Role != RoleNewReplica {
 		return nil
@@ -234,9 +237,9 @@ func (p *planner) planSavePhase(phase boot.Phase, description string) {
 	})
 }
 
-// planReplicationAccount plans to create resilver's replication account on the primary, for the networks that lack one,
-// or to change the account's password. This must come after mysqld's restart, so that the statements get GTIDs: a
-// server that has executed no transaction cannot be a donor.
+// planReplicationAccount plans to create resilver's replication account on the primary, or to change its password.
+// There is one account for each host pattern from which the nodes connect. This must come after mysqld's restart, so
+// that the statements get GTIDs: a server that has executed no transaction cannot be a donor.
 func (p *planner) planReplicationAccount(ctx context.Context) error {
 	s := p.Server
 	account := p.Config.MySQL.Replication
@@ -244,7 +247,7 @@ func (p *planner) planReplicationAccount(ctx context.Context) error {
 		return nil
 	}
 
-	hosts, err := p.missingReplicationHosts(ctx)
+	hosts, err := p.replicationHostsToWrite(ctx)
 	if err != nil || len(hosts) == 0 {
 		return err
 	}
@@ -272,7 +275,8 @@ func (p *planner) planReplicationAccount(ctx context.Context) error {
 	return nil
 }
 
-// isCurrentPrimary reports whether the server is the primary of a cluster that is already running.
+// isCurrentPrimary reports whether the server is the primary of a cluster that is already running. It must be writable
+// and replicate from no other node, and no other node may report being the primary.
 func (p *planner) isCurrentPrimary() bool {
 	s := p.Server
 	replicatesFromPeer := s.IsReplica() && !p.externalSource
@@ -298,10 +302,10 @@ func (p *planner) findExternalSource(ctx context.Context) error {
 	return nil
 }
 
-// missingReplicationHosts returns the host patterns for which the replication account must be created or changed.
+// replicationHostsToWrite returns the host patterns for which the replication account must be created or changed.
 // Normally those are the patterns that the bundle's nodes need and that have no account yet. A new password applies to
 // the existing accounts too.
-func (p *planner) missingReplicationHosts(ctx context.Context) ([]string, error) {
+func (p *planner) replicationHostsToWrite(ctx context.Context) ([]string, error) {
 	existing, err := p.Server.sql.ReplicationHosts(ctx, bundle.ReplicationUser)
 	if err != nil {
 		return nil, err

@@ -17,7 +17,8 @@ import (
 // replicationOptions are the options without which a node cannot replicate, or cannot be cloned.
 var replicationOptions = []string{"log_bin", "log_slave_updates", "gtid_mode", "enforce_gtid_consistency"}
 
-// joinsCluster reports whether the installation sets up replication on a server that was standalone so far.
+// joinsCluster reports whether the installation sets up replication on a server that was standalone so far. Only such a
+// server has s.advertise set.
 func (s *Server) joinsCluster() bool { return s.advertise != "" }
 
 // reportHostOption returns the report_host option, which tells the other nodes the server's address. Without that
@@ -38,7 +39,8 @@ func (s *Server) reportHostOption() []option {
 	}}
 }
 
-// bindsOneAddress reports whether bind_address is a single external address, which the server then reports as its own.
+// bindsOneAddress reports whether bindAddress is a single IP address, and neither a wildcard nor a loopback address. A
+// server with such a bind_address needs no report_host, because its address is known.
 func bindsOneAddress(bindAddress string) bool {
 	ip := net.ParseIP(bindAddress)
 	return ip != nil && !ip.IsUnspecified() && !ip.IsLoopback()
@@ -92,9 +94,10 @@ func (p *planner) refuseConflictingOptions(context.Context) error {
 	return errors.Join(problems...)
 }
 
-// planReadOnlyStart records that an empty, writable first primary needs a restart, even if it lacks no option. mysqld
-// is read-only after that restart. The server may be the reinstalled primary of an existing cluster whose other nodes
-// are unreachable now, so it must not be writable before a quorum has agreed.
+// planReadOnlyStart records that mysqld needs a restart if it is to be a new cluster's first primary, and is empty and
+// writable. It does so even if no option is missing, because the restart makes mysqld read-only. Such a server may
+// really be the reinstalled primary of an existing cluster whose other nodes are unreachable now. So it must not be
+// writable before a quorum has agreed.
 func (p *planner) planReadOnlyStart(context.Context) error {
 	unconfirmed := p.Role == RoleFirstPrimary && p.Empty && p.Server.Observation.Writable()
 	if unconfirmed && len(p.missingOptions.Restart) == 0 {

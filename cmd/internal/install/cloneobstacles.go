@@ -14,8 +14,9 @@ import (
 
 // This file finds what would make the first clone fail, before the installation changes anything.
 
-// reportCloneObstacle returns the problem if the installation depends on a clone to or from this node. Otherwise it
-// only adds a note, because switchover and failover work without clones.
+// reportCloneObstacle reports a problem that prevents cloning to or from this node. If the installation needs such a
+// clone, it returns the problem as an error. Otherwise it only adds a note, because switchover and failover work
+// without clones.
 func (p *planner) reportCloneObstacle(problem error) error {
 	isNewNode := p.setsUpReplication() && (!p.installed || p.Role != RoleUnchanged)
 	willBeProvisioned := p.Provision && (p.Server == nil || p.Server.isNewReplica)
@@ -69,7 +70,8 @@ type DiskUse struct {
 	FreeBytes int64 `json:"free_bytes"`
 }
 
-// DiskUse measures the server's data and the free space beside it. The sidecar checks again before it clones.
+// DiskUse returns the size of the server's data, and the free space on the datadir's file system. The sidecar checks
+// the space again before it clones.
 func (s *Server) DiskUse(ctx context.Context) DiskUse {
 	data, _ := s.sql.DataBytes(ctx)
 	free, _, _ := datadir.FreeSpace(s.Observation.Datadir)

@@ -20,8 +20,9 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// configure builds and loads the configuration. It starts from the installed one or, at the first installation, from
-// the bundle's plus the settings of this server. It then applies the changes that the operator has requested.
+// configure builds the text of the node's configuration in memory, and loads it into p.Config. It starts from the
+// installed configuration file. At the first installation it starts from the file in the bundle instead, and adds the
+// settings of this server. It then applies the changes that the operator has requested.
 func (p *planner) configure(ctx context.Context) error {
 	p.credentialFiles = map[string]string{}
 	existing, err := os.ReadFile(p.Root + bundle.ConfigDir + bundle.ConfigFile)
@@ -65,7 +66,9 @@ func (p *planner) configure(ctx context.Context) error {
 	return err
 }
 
-// unpackBundle takes the configuration, keys, certificates and passwords from the bundle. It writes nothing.
+// unpackBundle copies the bundle's configuration into p.configText, and its keys, certificates and passwords into
+// p.credentialFiles. On an installed node it keeps the existing configuration, and updates only the nodes' addresses,
+// the virtual IP and the webhook. It writes nothing to disk.
 func (p *planner) unpackBundle(ctx context.Context) error {
 	if err := p.refuseOtherNodesBundle(ctx); err != nil {
 		return err
@@ -97,8 +100,9 @@ func (p *planner) unpackBundle(ctx context.Context) error {
 	return p.adoptWebhook(ctx)
 }
 
-// refuseOtherNodesBundle refuses the bundle if this host has the address of another node. If the host has the address
-// of no node, as behind NAT, it only adds a note.
+// refuseOtherNodesBundle returns an error if the bundle is meant for another host, that is, if this host has the
+// address of another node that the bundle lists. If this host has none of the listed addresses, as behind NAT, it only
+// adds a note.
 func (p *planner) refuseOtherNodesBundle(ctx context.Context) error {
 	b := p.Bundle
 	localNode := findLocalNode(ctx, b.Nodes, localAddresses())
@@ -148,10 +152,10 @@ func (p *planner) adoptClusterSettings(bundleConfig string) error {
 	return p.setConfigKey("cluster.advertise", quote.YAML(wanted.Advertise))
 }
 
-// setMode sets policy.mode in this node's configuration, and adjusts the YAML comment after the value. That comment
-// determines whether a cluster-wide mode overrides the value. The mode heal gets [config.SetupComment], which allows
-// the override, so that `resilver mode observe` still stops healing on all nodes. The mode observe gets another
-// comment, so that this node keeps observing when the others heal.
+// setMode sets the configuration key policy.mode on this node, and adjusts the YAML comment after the value. That
+// comment determines whether a cluster-wide mode overrides the value. The value "heal" gets [config.SetupComment],
+// which allows the override, so that `resilver mode observe` still stops healing on all nodes. The value "observe" gets
+// another comment, so that this node keeps observing when the others heal.
 func (p *planner) setMode(mode string) error {
 	if err := p.setConfigKey("policy.mode", mode); err != nil {
 		return err
@@ -165,9 +169,9 @@ func (p *planner) setMode(mode string) error {
 	return nil
 }
 
-// chooseFailover sets policy.failover to the value from the command line. If neither the command line nor the bundle
-// has a value, it may ask the operator. It asks only at a first installation, on a server that already takes part in
-// replication, in a cluster of at least three nodes. Without a value, the key stays unchanged.
+// chooseFailover sets the configuration key policy.failover to the value from the command line. If neither the command
+// line nor the bundle has a value, it may ask the operator. It asks only at a first installation, on a server that
+// already takes part in replication, in a cluster of at least three nodes. Without a value, the key stays unchanged.
 func (p *planner) chooseFailover(firstInstall bool) error {
 	var configured any
 	_ = getKey(p.configText, "policy.failover", &configured) // loadConfig reports the error
@@ -237,7 +241,7 @@ func (p *planner) loadConfig() error {
 
 		finalPath := bundle.ConfigDir + name
 		text = regexp.MustCompile(regexp.QuoteMeta(finalPath)+`(["'\s,}]|$)`).ReplaceAllString(text, memoryPath+"$1")
-		// Later files go first, so that fd/12 is replaced before its prefix fd/1.
+		// The pair is prepended, so that a longer path such as fd/12 is replaced before its prefix fd/1.
 		pathPairs = append([]string{memoryPath, finalPath}, pathPairs...)
 	}
 	restorePaths := strings.NewReplacer(pathPairs...).Replace
@@ -330,7 +334,8 @@ func localAddresses() (ips []net.IP) {
 	return ips
 }
 
-// setReplicationAccount configures the account that the replica uses to connect to its source.
+// setReplicationAccount puts the account with which a replica logs in to its source into the planned configuration. It
+// sets the configuration key mysql.replication, and adds the password file to p.credentialFiles.
 func (p *planner) setReplicationAccount(login Login) error {
 	p.credentialFiles[bundle.ReplicationFile] = login.Password.Reveal() + "\n"
 	return p.setConfigKey("mysql.replication", replicationValue(login.User))

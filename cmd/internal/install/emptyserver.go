@@ -57,7 +57,8 @@ func (s *Server) hasOnlySetupGTIDs(ctx context.Context) bool {
 	return err == nil && complete && uint64(len(found)) >= countGTIDs(obs.Executed)
 }
 
-// countGTIDs returns the number of transactions in a set. On MariaDB, it takes each domain to start at 1.
+// countGTIDs returns the number of transactions in a GTID set. A MariaDB set names only the last sequence number of
+// each domain, so the count assumes that each domain starts at 1.
 func countGTIDs(set string) (count uint64) {
 	for interval := range gtidset.Intervals(set) {
 		count += interval.Last - max(interval.First, 1) + 1
@@ -65,9 +66,9 @@ func countGTIDs(set string) (count uint64) {
 	return count
 }
 
-// planGTIDReset plans to clear the GTIDs of a server that is to become a replica, if they come only from its initial
-// setup, such as setting root's password. On a replica they would be errant. This must come after the steps that set
-// the server read-only.
+// planGTIDReset plans to clear the GTIDs of a server that is to become a replica. It does so only if all of the GTIDs
+// come from the server's initial setup, such as setting root's password. On a replica those would be errant
+// transactions. This step must come after the steps that set the server read-only.
 func (p *planner) planGTIDReset(ctx context.Context) error {
 	s := p.Server
 	executed := s.Observation.Executed

@@ -13,7 +13,8 @@ import (
 	"resilver/cmd/internal/bundle"
 )
 
-// planBinary copies the running binary to its installed path, unless a package provides it or it is already there.
+// planBinary plans to copy the running binary to its installed path, unless a package provides it or it is already
+// there.
 func (p *planner) planBinary(ctx context.Context) error {
 	if p.packaged {
 		return nil
@@ -40,7 +41,8 @@ func (p *planner) planBinary(ctx context.Context) error {
 	return err
 }
 
-// planConfigFiles writes the configuration file, and the keys, certificates and passwords beside it.
+// planConfigFiles plans to write the configuration file, and the keys, certificates and passwords in the same
+// directory.
 func (p *planner) planConfigFiles(context.Context) error {
 	files := maps.Clone(p.credentialFiles)
 	files[bundle.ConfigFile] = p.configText
@@ -79,8 +81,9 @@ func (p *planner) changeNeedsSidecarRestart(name string) bool {
 	return !isCertificate && !onlyJoinChanged
 }
 
-// findBinary determines the path of the installed binary. A binary that a package or `make install` has installed stays
-// in use. Without one, the running binary will be copied to the default path.
+// findBinary sets p.binaryPath to the path that the resilver binary has after the installation. If a package or `make
+// install` has installed a binary, that one stays in use, and p.packaged is set. Otherwise the path is the default one,
+// to which a later step copies the running binary.
 func (p *planner) findBinary(context.Context) error {
 	p.binaryPath = defaultBinaryPath
 	for _, prefix := range []string{strings.TrimSuffix(p.Binary, "/bin/resilver"), "/usr", "/usr/local"} {

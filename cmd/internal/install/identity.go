@@ -16,7 +16,8 @@ type Identity struct {
 	Unit     string `json:"unit"`
 }
 
-// Identity returns the server's identity.
+// Identity returns the values that must be compared between the servers of a cluster. The release series must be equal,
+// and server_id and server_uuid must differ.
 func (s *Server) Identity() Identity {
 	obs := s.Observation
 	id := Identity{Series: fmt.Sprintf("%s %d.%d", s.engineName(), obs.VersionNumber/10000, obs.VersionNumber/100%100)}

@@ -126,8 +126,9 @@ type checkError struct{ problems []error }
 
 func (e *checkError) Error() string { return errors.Join(e.problems...).Error() }
 
-// Prepare inspects the host and changes nothing. An error joins all reasons why resilver cannot be installed, each
-// with its fix. The plan is then incomplete and must not be applied, but it still lists the restarts.
+// Prepare inspects the host, and returns the plan for installing resilver on it. It changes nothing. An error joins all
+// reasons why resilver cannot be installed, each with its fix. After an error the plan is incomplete and must not be
+// applied, but it still lists the options that need a restart of mysqld.
 func Prepare(ctx context.Context, opts Options) (*Plan, error) {
 	p := &planner{Options: opts, Plan: Plan{Changes: []Change{}, Notes: []string{}, Role: RoleUnchanged}}
 	defer func() {
@@ -242,8 +243,8 @@ func (p *planner) steps() (checks, changes []step) {
 	return checks, changes
 }
 
-// Apply makes the changes in order, and calls announce before each. It stops at the first error. A new plan then
-// contains only the remaining changes.
+// Apply makes the changes in order, and calls announce before each. It stops at the first error. If the operator
+// repeats the command, the new plan contains only the changes that were not made.
 func (p *Plan) Apply(ctx context.Context, announce func(description string)) error {
 	for _, change := range p.Changes {
 		announce(change.Description)

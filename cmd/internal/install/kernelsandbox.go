@@ -19,7 +19,7 @@ const sysAdminDropIn = SidecarUnit + ".d/scattered.conf"
 // neither Landlock nor a mount namespace. The problem is an error if the installation needs a clone, and otherwise a
 // note.
 func (p *planner) refuseKernel(ctx context.Context) error {
-	// That the tool is installed is not enough: it also needs an account, which resilver does not create.
+	// XtraBackup counts only if it is configured, not merely installed: it needs an account that resilver does not create.
 	usesXtraBackup := p.Config != nil && slices.Contains(p.Config.Rebuild.Methods, config.MethodXtrabackup)
 	if sandbox.CheckLandlock() == nil || usesXtraBackup {
 		return nil
@@ -43,8 +43,8 @@ func (p *planner) refuseKernel(ctx context.Context) error {
 	return p.reportCloneObstacle(errors.New(problem))
 }
 
-// planSysAdmin installs the drop-in that grants CAP_SYS_ADMIN, if the operator allows it and the node needs it. It keeps
-// an existing drop-in, to which the operator may have added paths.
+// planSysAdmin plans to write the systemd drop-in that grants the sidecar CAP_SYS_ADMIN, if the operator allows it and
+// the node needs it. It keeps an existing drop-in, to which the operator may have added paths.
 func (p *planner) planSysAdmin(ctx context.Context) error {
 	if !p.GrantSysAdmin || p.NoSystemd || p.exists(unitDir+sysAdminDropIn) {
 		return nil
@@ -61,7 +61,8 @@ func (p *planner) planSysAdmin(ctx context.Context) error {
 	return p.planUnitFiles(ctx, []file{{unitDir + sysAdminDropIn, 0o644, text}}, SidecarUnit)
 }
 
-// needsSysAdmin reports whether cloning this server may take a mount namespace, and therefore CAP_SYS_ADMIN.
+// needsSysAdmin reports whether the sidecar may need CAP_SYS_ADMIN, in order to create a mount namespace for a clone.
+// That is the case on MySQL if the kernel's Landlock sandbox is unavailable, or if innodb_directories is set.
 func (s *Server) needsSysAdmin() bool {
 	return !s.isMariaDB() && (sandbox.CheckLandlock() != nil || s.Paths["innodb_directories"] != "")
 }

@@ -35,7 +35,7 @@ var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed
 	proven.json restart.json role.json scan.json sessions-ended.json source-account.secret starts-closed.env supervise.sock threads-stopped.json
 	threads.json virtual-ip.json wiped.json witness.json`)
 
-// isOwnStateEntry reports whether resilver created this entry of state_dir.
+// isOwnStateEntry reports whether resilver created this entry of the sidecar's state directory, dir.
 func isOwnStateEntry(dir string, entry fs.DirEntry) bool {
 	name := entry.Name()
 	if name == "raft" {
@@ -50,7 +50,8 @@ func isOwnStateEntry(dir string, entry fs.DirEntry) bool {
 	return !entry.IsDir() && (slices.Contains(stateFiles, name) || name == "trial.json")
 }
 
-// isOwnStagingEntry reports whether resilver created this entry of rebuild.staging_dir.
+// isOwnStagingEntry reports whether resilver created this entry of the directory for clones, which the configuration
+// key rebuild.staging_dir names.
 func isOwnStagingEntry(_ string, entry fs.DirEntry) bool {
 	names := []string{
 		datadir.NameNew, datadir.NameScratch, datadir.NameTestStart, datadir.NameOld,
@@ -59,8 +60,9 @@ func isOwnStagingEntry(_ string, entry fs.DirEntry) bool {
 	return slices.Contains(names, entry.Name()) || strings.HasPrefix(entry.Name(), "template-")
 }
 
-// isOwnConfigEntry reports whether a purge may remove this entry of the configuration directory. It keeps directories,
-// executables, and the CA's key, of which there may be no other copy.
+// isOwnConfigEntry reports whether `resilver uninstall --purge` may remove this entry of the configuration directory.
+// It returns false for directories and executables. It also returns false for the CA's key, which may exist nowhere
+// else.
 func isOwnConfigEntry(_ string, entry fs.DirEntry) bool {
 	info, err := entry.Info()
 	if err != nil {
@@ -80,7 +82,9 @@ type leftoverDir struct {
 	hasSecrets bool // it holds state and keys, not database data
 }
 
-// findLeftovers lists the entries of dir that belong to resilver.
+// findLeftovers lists the entries of dir that belong to resilver, as isOwn judges them. The result is marked as shared
+// if dir also has other entries, or cannot be read. hasSecrets says that dir holds state or keys rather than database
+// data, and is only passed on in the result.
 func (p *planner) findLeftovers(dir string, hasSecrets bool, isOwn func(dir string, entry fs.DirEntry) bool) leftoverDir {
 	entries, err := os.ReadDir(p.Root + dir)
 	leftover := leftoverDir{
@@ -100,7 +104,8 @@ func (p *planner) findLeftovers(dir string, hasSecrets bool, isOwn func(dir stri
 	return leftover
 }
 
-// removablePaths returns the fewest paths that cover all of resilver's files in the directory.
+// removablePaths returns the paths to delete in order to remove resilver's files. That is the whole directory, unless
+// it is shared with other files. For a shared directory it returns only resilver's own entries.
 func (l leftoverDir) removablePaths() []string {
 	if l.shared {
 		return l.ownPaths
@@ -108,8 +113,9 @@ func (l leftoverDir) removablePaths() []string {
 	return []string{l.dir}
 }
 
-// listLeftovers returns the existing directories with resilver's files. The staging areas, which are the largest, come
-// first, so that an interrupted purge still has the state and configuration with which to find the rest.
+// listLeftovers returns the directories that still hold resilver's files after its units are removed. stagingDirs are
+// the directories for clones and old datadirs. They are the largest, and come first in the result. So if the deletion
+// is interrupted, the state and the configuration still exist, and the next attempt can find the remaining files.
 func (p *planner) listLeftovers(stagingDirs []string) []leftoverDir {
 	var leftovers []leftoverDir
 	for _, dir := range stagingDirs {
@@ -127,7 +133,8 @@ func (p *planner) listLeftovers(stagingDirs []string) []leftoverDir {
 	return slices.DeleteFunc(leftovers, func(l leftoverDir) bool { return !p.exists(l.dir) })
 }
 
-// purgeOrKeep plans the removal of the leftovers if purge is set. Otherwise it returns them as the paths that are kept.
+// purgeOrKeep handles the files that resilver leaves behind at an uninstallation. If purge is true, it plans their
+// removal. Otherwise it returns their paths and sizes, so that the operator learns what is kept.
 func (p *planner) purgeOrKeep(leftovers []leftoverDir, purge bool) []KeptPath {
 	kept := []KeptPath{}
 	for _, leftover := range leftovers {
@@ -146,9 +153,10 @@ func (p *planner) purgeOrKeep(leftovers []leftoverDir, purge bool) []KeptPath {
 	return kept
 }
 
-// planLeftoversFile plans to write the list of paths that a later purge of the package removes or keeps; see
-// leftoversFile. For the state and configuration directories, the list names each of resilver's files, because other
-// files may be added there before the purge. A failed write only adds a note, because a full disk must not prevent the
+// planLeftoversFile plans to write leftoversFile, a list of the paths that resilver leaves behind. If the package is
+// purged later, its removal script reads the list to learn what to delete and what to keep. For the state and
+// configuration directories, which have hasSecrets set, the list names each of resilver's files, because other files
+// may be added there before the purge. A failed write only adds a note, because a full disk must not prevent the
 // removal of the package.
 func (p *planner) planLeftoversFile(leftovers []leftoverDir) {
 	p.addChange("record in "+leftoversFile+" which files are kept", func(context.Context) error {

@@ -73,7 +73,7 @@ func (p *planner) refuseListenAddress(context.Context) error {
 	if p.coversVirtualIP(planned) {
 		return nil
 	}
-	if p.roleRefused && bindsLoopbackOnly(planned) { // the installation will replace it once the server may join
+	if p.roleRefused && bindsLoopbackOnly(planned) { // it is replaced once the server is allowed to join
 		return nil
 	}
 
@@ -88,9 +88,10 @@ func (p *planner) refuseListenAddress(context.Context) error {
 		planned, virtualIP.Addr, options, p.Node)
 }
 
-// planListenAddress plans to widen bind_address if the other nodes or the clients of the virtual IP could not connect.
-// It also records that mysqld needs a restart if the running server listens on too few addresses. The server's package
-// sets bind_address in its own option file, so the new value goes into a file that mysqld reads later.
+// planListenAddress plans to set bind_address to a wildcard address if the other nodes or the clients of the virtual IP
+// could not connect. It also records that mysqld needs a restart if the running server listens on too few addresses.
+// The server's package sets bind_address in its own option file, so the new value goes into a file that mysqld reads
+// later.
 func (p *planner) planListenAddress(context.Context) error {
 	s := p.Server
 	configured, planned := p.listenAddress()

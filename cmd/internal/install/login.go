@@ -70,7 +70,7 @@ func IsDenied(err error) bool {
 // explainDenial extends the error of a refused login with advice on how to provide root's password.
 func (p Process) explainDenial(ctx context.Context, denial error) error {
 	const provide = "put root's password in the [client] section of /root/.my.cnf, with mode 0600, or pass --root-password-file FILE to `resilver install`"
-	log := p.logWithTemporaryPassword(ctx)
+	log := p.temporaryPasswordLogPath(ctx)
 	if log == "" {
 		return fmt.Errorf("%w. Fix: %s", denial, provide)
 	}
@@ -80,9 +80,9 @@ func (p Process) explainDenial(ctx context.Context, denial error) error {
 		"and run `mysql -uroot -p --connect-expired-password -e \"ALTER USER USER() IDENTIFIED BY 'NEW'\"`. Then %s", denial, quote.Shell(log), provide)
 }
 
-// logWithTemporaryPassword returns the path of mysqld's error log if `mysqld --initialize` has written a temporary root
+// temporaryPasswordLogPath returns the path of mysqld's error log if `mysqld --initialize` has written a temporary root
 // password to it. Otherwise it returns "".
-func (p Process) logWithTemporaryPassword(ctx context.Context) string {
+func (p Process) temporaryPasswordLogPath(ctx context.Context) string {
 	const temporaryPasswordCode = "[MY-010454]"
 	options, _ := sandbox.ReadOptionFiles(ctx, p.commandLine()) // without them, the fix is only less specific
 	path := sandbox.ParseOptions(slices.Concat(options, p.Program.Args))["log_error"]
@@ -106,9 +106,9 @@ func (opts Options) LoginOptional() bool {
 	return err == nil && seen.Datadir != ""
 }
 
-// checkMissingLogin handles an installation for which root could not log in to mysqld. It returns the login error if
-// the node's address or the virtual IP changes, because that needs a login. Otherwise it adds a note on what the
-// installation skips.
+// checkMissingLogin decides whether the installation can continue although root could not log in to mysqld. It returns
+// the login error if the node's address or the virtual IP changes, because those changes need a login. Otherwise it
+// adds a note on what the installation skips. It does nothing if there was no login error.
 func (p *planner) checkMissingLogin(context.Context) error {
 	if p.LoginErr == nil {
 		return nil

@@ -118,7 +118,8 @@ func withoutLines(text string, lines []string) string {
 	return strings.Join(slices.DeleteFunc(strings.Split(text, "\n"), unwanted), "\n")
 }
 
-// planOptions determines which of the required server options are missing, and adds them to resilver's option file.
+// planOptions determines which of the required server options are missing, and plans to add them to resilver's option
+// file.
 func (p *planner) planOptions(ctx context.Context) error {
 	s := p.Server
 	autoWritable := p.sidecarMakesPrimaryWritable(ctx)
@@ -137,8 +138,8 @@ func (p *planner) planOptions(ctx context.Context) error {
 	return p.planOptionLines(p.missingOptions.Lines)
 }
 
-// planWritableRecord records in the sidecar's state that this server is a writable primary. The sidecar would record
-// that too, but mysqld may restart, read-only, before the sidecar has run for the first time.
+// planWritableRecord plans to record in the sidecar's state directory that this server is a writable primary. The
+// sidecar would record that too. But mysqld may restart before the sidecar's first run, and is then read-only.
 func (p *planner) planWritableRecord() {
 	s := p.Server
 	stateFile := filepath.Join(p.Config.StateDir, role.StateFile)
@@ -156,7 +157,7 @@ func (p *planner) planWritableRecord() {
 	})
 }
 
-// planOptionLines adds lines to resilver's option file, and makes sure that mysqld reads that file.
+// planOptionLines plans to add lines to resilver's option file, and to make sure that mysqld reads that file.
 func (p *planner) planOptionLines(lines []string) error {
 	if len(lines) == 0 {
 		return nil
@@ -190,8 +191,9 @@ func (p *planner) planOptionLines(lines []string) error {
 	return nil
 }
 
-// sidecarMakesPrimaryWritable reports whether policy.open_primary is auto. It asks the sidecar, because the key may
-// have been set cluster-wide. If the sidecar does not answer, the configuration file decides.
+// sidecarMakesPrimaryWritable reports whether the sidecar makes the primary writable after mysqld starts, that is,
+// whether the configuration key policy.open_primary is "auto". It asks the sidecar, because the key may have been set
+// cluster-wide. If the sidecar does not answer, the configuration file decides.
 func (p *planner) sidecarMakesPrimaryWritable(ctx context.Context) bool {
 	value := p.Config.Policy.OpenPrimary
 	if daemon, err := admin.Dial(p.Config.Admin.Socket); err == nil {

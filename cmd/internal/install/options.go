@@ -28,8 +28,9 @@ type option struct {
 	requires string
 }
 
-// requiredOptions returns the options that resilver needs on this server. autoWritable means that the sidecar makes the
-// primary writable after it starts, so that the primary can start read-only too.
+// requiredOptions returns the mysqld options that resilver needs on this server. autoWritable is true if the sidecar
+// makes the primary writable after each start of mysqld. In that case the primary gets the read-only option too, like
+// the replicas.
 func (s *Server) requiredOptions(autoWritable bool) []option {
 	options := s.binlogOptions()
 
@@ -148,8 +149,8 @@ func (s *Server) syncBinlogOption() option {
 }
 
 // serverIDOption returns the server_id option that a new node needs in order to have a unique id. It returns nil if the
-// option files or the command line already set one. A server that has logged transactions and is not a new replica
-// keeps its current id, and needs no option if that id is the default.
+// option files or the command line already set one. A server that has logged transactions keeps its current id, unless
+// it is a new replica. If the id that it keeps is the default, the result is nil too.
 func (s *Server) serverIDOption() []option {
 	id := option{
 		name:    "server_id",
@@ -189,8 +190,9 @@ func ServerIDFromAddress(address string) uint32 {
 	return max(h.Sum32(), 2)
 }
 
-// mustBeReadOnly reports whether only replication may write to this server. A writable server with a source may have
-// been promoted if it has replicas or is not replicating at the moment, so it is left writable in those cases.
+// mustBeReadOnly reports whether only replication may write to this server. That is true for a replica, including a new
+// one, with one exception. A writable replica that has replicas of its own, or whose replication is stopped, may have
+// been promoted. It is left writable.
 func (s *Server) mustBeReadOnly() bool {
 	if s.isNewReplica {
 		return true

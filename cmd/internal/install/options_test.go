@@ -221,7 +221,7 @@ func TestRestartMustKeepGTIDs(t *testing.T) {
 		s.StartupOptions, s.Persisted = strings.Fields(c.files), strings.Fields(c.persisted)
 		p := &planner{Options: Options{Server: s}, missingOptions: s.findMissingOptions(s.requiredOptions(true))}
 
-		if problems := p.lostSettings(); (len(problems) > 0) != c.refused {
+		if problems := p.lostSettingErrors(); (len(problems) > 0) != c.refused {
 			t.Errorf("%s: %v", name, problems)
 		}
 	}

@@ -93,8 +93,9 @@ func (info *PeerInfo) probeOwnAddress(ctx context.Context, client *peer.Client, 
 	}
 }
 
-// queryNode fills info with another node's clock offset and role, and the addresses at which that node reaches a
-// sidecar with this node's name. A question that fails leaves its fields empty.
+// queryNode asks the sidecar of the named node three questions, and stores the answers in info. The first is its clock
+// offset. The second is whether it is the primary, or knows of one. The third is at which addresses it can reach a
+// sidecar that has our own node name; those become info.NameConflicts. A question that fails leaves its fields empty.
 func (info *PeerInfo) queryNode(ctx context.Context, client *peer.Client, name string) {
 	firstCtx, cancel := context.WithTimeout(ctx, firstResponseTimeout)
 	defer cancel()

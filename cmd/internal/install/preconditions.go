@@ -43,8 +43,9 @@ func (p *planner) refuseOldSystemd(ctx context.Context) error {
 		"Fix: update systemd, or run `resilver install --no-systemd` and start mysqld with `resilver supervise`")
 }
 
-// refuseServer returns an error for a server that resilver does not support, or that would be a second primary. It also
-// decides whether a standalone server becomes the first primary or a new replica, which later steps depend on.
+// refuseServer returns an error for a server that resilver does not support, or that would be a second primary. As a
+// side effect, it decides whether a server without a source becomes a new cluster's primary or a new replica. Later
+// steps depend on that decision.
 func (p *planner) refuseServer(ctx context.Context) error {
 	s := p.Server
 	if s.Observation.GroupMember {
@@ -99,7 +100,7 @@ func (s *Server) switchToGTIDStatements(channel string) string {
 const minFreeBytes = 64 << 20
 
 // refuseMachine returns an error if the host has too little free disk space. Unless --no-systemd was given, it also
-// requires a systemd that is recent enough and that manages mysqld.
+// returns an error if systemd is missing, is too old, or does not manage mysqld.
 func (p *planner) refuseMachine(ctx context.Context) error {
 	if !p.NoSystemd {
 		if !p.exists("/run/systemd/system") {

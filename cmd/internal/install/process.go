@@ -116,8 +116,9 @@ func selectOnlyProcess(found []Process, socket string) (Process, error) {
 	return Process{}, errNoServer
 }
 
-// inspectProcess returns the process if it is a mysqld that serves clients, and not one of resilver's temporary servers.
-// listeningPaths maps the target of a file descriptor, such as socket:[123], to the path of that listening socket.
+// inspectProcess reads the command line, unit, user and socket of a process. isServer is true only for a mysqld that
+// serves clients on a Unix socket. It is false for a temporary mysqld that resilver runs for a clone. listeningPaths
+// maps the target of a file descriptor, such as socket:[123], to the path of that listening socket.
 func inspectProcess(proc procfs.Proc, listeningPaths map[string]string) (p Process, isServer bool) {
 	const maxPrefixWords = 4 // the binary, and at most a dynamic loader with its options
 

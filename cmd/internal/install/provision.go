@@ -6,8 +6,9 @@ import (
 	"fmt"
 )
 
-// decideProvisioning determines whether the installation makes an empty server a replica of primary. It asks the
-// operator unless --provision was given. If the server is not provisioned, a note explains how to do that later.
+// decideProvisioning decides whether the installation provisions this empty server, that is, makes it a replica by
+// cloning another node. It stores the decision in p.Provision, and asks the operator unless --provision was given. If
+// the decision is no, a note explains how to provision the server later. primary is the name of the primary node.
 func (p *planner) decideProvisioning(primary string) (err error) {
 	const command = "`sudo resilver install --provision`"
 	if p.NoSystemd {
@@ -33,7 +34,7 @@ func (p *planner) decideProvisioning(primary string) (err error) {
 
 // planJoin adds a change that asks the sidecar to make this empty server a replica, by cloning another node. It is the
 // last step, because it needs the running sidecar. With a bundle from `resilver setup --primary` it adds nothing,
-// because the sidecar then provisions the server without a request.
+// because the sidecar then starts the clone without being asked.
 func (p *planner) planJoin(context.Context) error {
 	if !p.Provision || !p.Server.isNewReplica || p.setsUpReplication() {
 		return nil
@@ -54,8 +55,8 @@ func rootPasswordNote(node string) string {
 }
 
 // checkStandaloneServer decides what happens to a server without a replication source. primary is the node that the
-// peers report as the primary, if any. Beside such a node, a server with data is refused as a second primary, and an
-// empty one is prepared to become a replica.
+// other sidecars report as the primary, or "". If there is a primary, a server with data is refused, because it would
+// be a second primary. An empty server is marked as a new replica if there is a primary, or if --provision was given.
 func (p *planner) checkStandaloneServer(ctx context.Context, primary string) error {
 	if primary == "" && !p.Provision {
 		return nil

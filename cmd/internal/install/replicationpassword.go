@@ -55,8 +55,8 @@ func receiverStoppedManually(source state.SourceStatus) bool {
 const peerStartTimeout = 15 * time.Second
 
 // refuseQuorumLoss returns an error if the other sidecars would have no quorum while this one is stopped. It gives them
-// peerStartTimeout to respond. A cluster of two nodes always loses its quorum then, so there it is enough that the
-// other sidecar responds.
+// peerStartTimeout to respond. A cluster of two nodes always loses its quorum while one sidecar is stopped, so it is
+// enough that its other sidecar responds. peers.ClockOffsets has an entry for each sidecar that has responded.
 func (p *planner) refuseQuorumLoss(ctx context.Context) error {
 	if p.QueryPeers == nil {
 		return nil
@@ -97,8 +97,8 @@ func (p *planner) notePasswordMismatch() {
 }
 
 // sourceWithNewPassword returns the replica's settings for connecting to its source, with the bundle's replication
-// password in place of the current one. The bool is false if this server's password is not to be changed, or after an
-// error.
+// password in place of the current one. The second result reports whether this server's password is to be changed. It
+// is false after an error.
 func (p *planner) sourceWithNewPassword(ctx context.Context) (mysql.SourceConfig, bool, error) {
 	current := p.Server.Observation.Source()
 	if !p.NewReplicationPassword || p.externalSource || current == nil || current.User != bundle.ReplicationUser {
@@ -132,10 +132,10 @@ func (p *planner) planSourceLoginTest(ctx context.Context) error {
 	return nil
 }
 
-// planSourcePassword adds a change that makes a replica reconnect to its source with the new replication password.
-// Under systemd the sidecar is stopped during that change, because the sidecar also controls the replication threads.
-// Otherwise the sidecar might stop the I/O thread for a failover, and this change would start the thread again. It
-// returns an error if the sidecar must not be stopped now, during a clone or a restart of mysqld.
+// planSourcePassword plans to make a replica reconnect to its source with the new replication password. Under systemd
+// the sidecar is stopped during that change. A running sidecar might stop the I/O thread for a failover, and the change
+// would start the thread again. planSourcePassword returns an error during a clone or a restart of mysqld, because the
+// sidecar must not be stopped then.
 func (p *planner) planSourcePassword(ctx context.Context) error {
 	source, changesPassword, err := p.sourceWithNewPassword(ctx)
 	if !changesPassword {

@@ -34,11 +34,11 @@ const (
 )
 
 // planRestart plans a restart of mysqld if new options require one. If a restart is not allowed, it lists those options
-// in p.PendingRestart instead. It returns an error if the restart could trigger a failover, or if mysqld's options are
-// unfit for a restart.
+// in p.PendingRestart instead. It returns an error if the restart could trigger a failover, if mysqld would not start
+// with its option files, or if the restart would undo a setting that replication depends on.
 func (p *planner) planRestart(ctx context.Context) error {
-	// The lease file exists on a primary with automatic failover. A server that is only now joining the cluster has no
-	// replicas, so it cannot be failed over.
+	// fence.LeaseConfigFile exists on a primary with automatic failover. A server that is only now joining the cluster
+	// has no replicas, so it cannot be failed over.
 	mayFailOver := p.exists(filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)) && !p.Server.joinsCluster()
 
 	switch {
@@ -63,7 +63,7 @@ func (p *planner) planRestart(ctx context.Context) error {
 // would undo a setting that replication depends on. The operator may have edited the files since mysqld's last start.
 func (p *planner) refuseInvalidOptions(ctx context.Context) error {
 	s := p.Server
-	problems := p.lostSettings()
+	problems := p.lostSettingErrors()
 	if _, err := mysqld.ValidateOptions(ctx, s.sql, s.commandLine(), s.Observation.Flavor); err != nil {
 		problems = append(problems, fmt.Errorf("mysqld would not start again: %w. Fix: correct its option files on %s", err, p.Node))
 	}
@@ -74,9 +74,9 @@ func (p *planner) refuseInvalidOptions(ctx context.Context) error {
 	return &checkError{problems}
 }
 
-// lostSettings returns an error for each setting that replication depends on, and that a restart would undo despite the
-// planned option lines.
-func (p *planner) lostSettings() (problems []error) {
+// lostSettingErrors returns an error for each replication setting that a restart of mysqld would undo. It counts only
+// the settings that replication depends on, and assumes that the planned option lines have been written.
+func (p *planner) lostSettingErrors() (problems []error) {
 	s := p.Server
 	next := mysqld.StartOptions{Files: slices.Clone(s.StartupOptions), Persisted: s.Persisted}
 	for _, line := range p.missingOptions.Lines {
@@ -153,8 +153,8 @@ func (p *planner) runUnlessServerStalls(ctx context.Context, argv ...string) err
 }
 
 // revertOptions restores resilver's option files to the settings with which the server was running before a failed
-// restart. If the server was writable and sidecarRuns is false, it also removes the read-only options, because no
-// sidecar would make the server writable again.
+// restart. sidecarRuns says whether a sidecar will make the server writable again. If none will and the server was
+// writable, the read-only options are removed too.
 func (p *planner) revertOptions(sidecarRuns bool) error {
 	s := p.Server
 	location := locateOptionFiles(s.Program.Args)

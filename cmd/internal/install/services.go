@@ -73,7 +73,7 @@ func (p *planner) planUnitFiles(ctx context.Context, files []file, affectedUnits
 	return nil
 }
 
-// planSidecar enables and starts the sidecar, or restarts it if an earlier step requires that.
+// planSidecar plans to enable and start the sidecar's unit, or to restart it if an earlier step requires that.
 func (p *planner) planSidecar(ctx context.Context) error {
 	if p.NoSystemd {
 		return nil
@@ -100,7 +100,7 @@ func (m Machine) sidecarEnabled(ctx context.Context) bool {
 }
 
 // refuseWhileBusy returns an error during a clone to or from this node, or during `resilver restart`. The sidecar must
-// not be restarted or lose its connections then. A sidecar that is not running is not busy.
+// not be restarted or lose its connections during those operations. A sidecar that is not running is not busy.
 func (p *planner) refuseWhileBusy(ctx context.Context) error {
 	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
 	if _, unreachable := errors.AsType[*admin.UnreachableError](err); unreachable {

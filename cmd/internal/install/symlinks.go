@@ -97,7 +97,8 @@ func openOptionFile(path string, flag int) (*os.File, error) {
 
 const notRegularFileFormat = "%s is not a regular file, or has several hard links: replace it with a regular file, then retry"
 
-// readOptionFile reads an option file with the precautions of openOptionFile.
+// readOptionFile returns the content of a mysqld option file. Like openOptionFile, it refuses a pipe, and links with
+// which mysqld's user could make root read another file.
 func readOptionFile(path string) ([]byte, error) {
 	f, err := openOptionFile(path, os.O_RDONLY)
 	if err != nil {

@@ -47,10 +47,10 @@ type Removal struct {
 	Warning string
 }
 
-// PlanUninstall plans an uninstallation, and changes nothing. It refuses during a rebuild, and on a primary whose
-// semi-sync resilver manages. The changes are ordered so that mysqld can start after each of them. In particular the
-// binary is removed last, because mysqld's unit runs `resilver start-guard` before each start until its drop-in is
-// gone.
+// PlanUninstall plans an uninstallation, and changes nothing. It returns an error during a rebuild, or if this node is
+// the primary and resilver manages its semi-sync replication. The changes are ordered so that mysqld can start after
+// each of them. In particular the binary is removed last, because mysqld's unit runs `resilver start-guard` before each
+// start until its drop-in is gone.
 func PlanUninstall(ctx context.Context, opts RemoveOptions) (*Removal, error) {
 	p := &planner{Options: Options{Machine: opts.Machine}, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
 	configPath := p.Root + bundle.ConfigDir + bundle.ConfigFile
@@ -124,9 +124,9 @@ func (p *planner) describeServerCleanup(removal *Removal, lastSeen mysqld.LastSe
 	}
 }
 
-// planFencingRemoval plans to remove the configuration file of the primary lease, if it exists. With that file,
-// `resilver supervise` would keep fencing mysqld after the sidecar is gone. On the primary it also plans to remove the
-// file that makes mysqld start read-only.
+// planFencingRemoval plans to remove the file that turns on fencing of the primary for automatic failover, if it
+// exists. With that file, `resilver supervise` would keep fencing mysqld after the sidecar is gone. On the primary it
+// also plans to remove the file that makes mysqld start read-only.
 func (p *planner) planFencingRemoval(lastSeen mysqld.LastSeen) {
 	leaseConfig := filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)
 	if !p.exists(leaseConfig) {
@@ -156,9 +156,10 @@ func (p *planner) reachablePeers(ctx context.Context) (self string, peers []stri
 	return status.Node, peers
 }
 
-// refuseManagedSemiSync refuses to uninstall on a primary whose semi-sync resilver manages. The replicas would lose
-// their semi-sync settings at their next restart, and the primary's commits would then block indefinitely. On a
-// replica, or without a quorum, it only adds a note. If the sidecar does not answer, the uninstallation may proceed.
+// refuseManagedSemiSync refuses to uninstall if this node is the primary and resilver manages its semi-sync
+// replication. The replicas would lose their semi-sync settings at their next restart, and the primary's commits would
+// then block indefinitely. On a replica, or without a quorum, it only adds a note. If the sidecar does not answer, the
+// uninstallation may proceed.
 func (p *planner) refuseManagedSemiSync(ctx context.Context) error {
 	var status admin.Status
 	if daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket); err == nil {
@@ -178,8 +179,8 @@ func (p *planner) refuseManagedSemiSync(ctx context.Context) error {
 }
 
 // refuseUnfinishedRebuild returns an error if the files that record a rebuild in progress exist, or if the sidecar is
-// cloning or restarting mysqld. Only those files show which datadir is the valid one, and whether the server accepted
-// clients and writes before the rebuild.
+// cloning or restarting mysqld. Only those files show which datadir is the valid one. They also record whether the
+// server was online and writable before the rebuild.
 func (p *planner) refuseUnfinishedRebuild(ctx context.Context, liveDatadir string) error {
 	const fix = "run `resilver cancel` if it is still cloning or waiting to swap; otherwise wait until `resilver status` shows no rebuild, then retry"
 
@@ -203,8 +204,9 @@ func (p *planner) refuseUnfinishedRebuild(ctx context.Context, liveDatadir strin
 	return p.refuseWhileBusy(ctx)
 }
 
-// planWritableStart removes the read-only lines from resilver's option file on the primary, because no sidecar will
-// make it writable after its next start. Such a line in another file is kept, and the primary then starts read-only.
+// planWritableStart plans to remove the read-only lines from resilver's option file on the primary. After the
+// uninstallation, no sidecar would make mysqld writable after a start. A read-only line in another file is kept, and
+// the primary then starts read-only.
 func (p *planner) planWritableStart(lastSeen mysqld.LastSeen) error {
 	if !lastSeen.Observation.Writable() && lastSeen.Role != state.RolePrimary {
 		return nil
@@ -227,7 +229,8 @@ func (p *planner) planWritableStart(lastSeen mysqld.LastSeen) error {
 	return nil
 }
 
-// planUnitRemoval stops and disables resilver's units, and removes the units and drop-ins that an installation wrote.
+// planUnitRemoval plans to stop and disable resilver's systemd units, and to remove the units and drop-ins that an
+// installation wrote.
 func (p *planner) planUnitRemoval(ctx context.Context) {
 	for _, unit := range ownUnits {
 		enabled, _ := p.Run(ctx, "systemctl", "is-enabled", unit)
@@ -256,8 +259,8 @@ func (p *planner) planUnitRemoval(ctx context.Context) {
 	}
 }
 
-// planBinaryRemoval removes the binary, unless a package owns it or mysqld still needs it to start. It must be the
-// last step.
+// planBinaryRemoval plans to remove the resilver binary, unless a package owns it or mysqld still needs it to start. It
+// must be the last step.
 func (p *planner) planBinaryRemoval() {
 	if p.exists("/usr/lib/systemd/system/"+SidecarUnit) || !p.exists(defaultBinaryPath) {
 		return
@@ -295,8 +298,8 @@ func (p *planner) planRemoval(path string) {
 	})
 }
 
-// stagingAreas returns the directories in which rebuilds store clones and old data. The datadir's staging area comes
-// first, followed by one for each directory that the server uses outside the datadir.
+// stagingAreas returns the directories in which rebuilds store clones and replaced datadirs. The one for the datadir
+// comes first, followed by one for each directory that the server uses outside the datadir.
 func stagingAreas(lastSeen mysqld.LastSeen, stagingDir string) []string {
 	if lastSeen.Datadir == "" {
 		return nil

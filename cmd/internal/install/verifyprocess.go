@@ -56,8 +56,9 @@ func ownerOf(info os.FileInfo) uint32 {
 }
 
 // socketOwnerCheck returns a function that checks the process behind each new connection before a login is sent,
-// because another process may have taken over the socket. It accepts pid 1, because systemd listens on behalf of some
-// servers, and any trusted process, because a restarted mysqld has a new pid.
+// because another process may have taken over the socket. Besides p itself, the function accepts pid 1, because systemd
+// listens on behalf of some servers. It also accepts any process that no ordinary user can control, because a restarted
+// mysqld has a new pid.
 func (p Process) socketOwnerCheck(ctx context.Context) func(pid int) error {
 	return func(pid int) error {
 		if pid == p.PID || pid == 1 {

@@ -35,14 +35,14 @@ func (m Machine) address(virtualIP config.VirtualIP) vip.Address {
 // sidecarVirtualIP returns the virtual IP that the sidecar last started with, or the zero value.
 func (p *planner) sidecarVirtualIP() config.VirtualIP {
 	var saved string
-	// The sidecar reports an unreadable file, and also takes it to mean that there was no address.
+	// An unreadable file counts as no address. The sidecar treats it the same way, and reports the error.
 	_, _ = statedir.Load(filepath.Join(p.Root+p.Config.StateDir, virtualIPStateFile), &saved)
 	virtualIP, _ := config.ParseVirtualIP(saved)
 	return virtualIP
 }
 
-// adoptVirtualIP sets, changes or clears node.virtual_ip in an existing configuration, as the bundle asks. It does
-// nothing if the bundle says nothing about a virtual IP.
+// adoptVirtualIP sets, changes or clears the key node.virtual_ip in an existing configuration, as the bundle asks. It
+// does nothing if the bundle says nothing about a virtual IP.
 func (p *planner) adoptVirtualIP() error {
 	var current string
 	if err := getKey(p.configText, virtualIPKey, &current); err != nil {
@@ -62,8 +62,9 @@ func (p *planner) adoptVirtualIP() error {
 	return p.setConfigKey(virtualIPKey, quote.YAML(wanted))
 }
 
-// satisfiesVirtualIP reports whether a node's value of the key already does what the bundle asks for. Interface names may
-// differ between hosts, so a node keeps its own unless the bundle names one.
+// satisfiesVirtualIP reports whether a node's current virtual IP setting already matches the one that the bundle wants.
+// Both are values of the configuration key node.virtual_ip. Interface names may differ between hosts, so a node keeps
+// its own interface unless the bundle names one.
 func satisfiesVirtualIP(current, wanted string) bool {
 	have, haveErr := config.ParseVirtualIP(current)
 	want, wantErr := config.ParseVirtualIP(wanted)
@@ -80,11 +81,11 @@ func (p *planner) refuseVirtualIP(ctx context.Context) error {
 	if !isSet {
 		return nil
 	}
-	return errors.Join(p.refuseInterface(virtualIP), p.refuseOlderPackage(ctx))
+	return errors.Join(p.refuseInterface(virtualIP), p.refusePackageWithoutVirtualIP(ctx))
 }
 
-// refuseInterface reports that no network interface suits the virtual IP, or that something other than resilver has
-// configured the address.
+// refuseInterface returns an error if no network interface suits the virtual IP, or if something other than resilver
+// has configured that address on this host.
 func (p *planner) refuseInterface(virtualIP config.VirtualIP) error {
 	_, err := p.address(virtualIP).Present()
 	if err == nil {
@@ -107,9 +108,9 @@ func (p *planner) refuseInterface(virtualIP config.VirtualIP) error {
 	return fmt.Errorf("this host cannot hold the virtual IP %s: %w. Fix: %s", virtualIP.Addr, err, fix)
 }
 
-// refuseOlderPackage refuses to set node.virtual_ip for a packaged binary that does not know that key, because the
-// sidecar would not start again.
-func (p *planner) refuseOlderPackage(ctx context.Context) error {
+// refusePackageWithoutVirtualIP returns an error if the resilver binary that a package has installed is too old to know
+// the configuration key node.virtual_ip. With that key set, its sidecar would not start again.
+func (p *planner) refusePackageWithoutVirtualIP(ctx context.Context) error {
 	if !p.packaged || p.binaryPath == p.Binary {
 		return nil
 	}
@@ -124,7 +125,7 @@ func (p *planner) refuseOlderPackage(ctx context.Context) error {
 	return nil
 }
 
-// planFormerVirtualIPRemoval plans to remove the virtual IP from a host whose configuration no longer has
+// planFormerVirtualIPRemoval plans to remove the virtual IP from a host whose configuration no longer has the key
 // node.virtual_ip. The sidecar is restarted first, because one that still runs with the key would put the address back.
 // This step must come before the removal of the drop-ins that grant the network capabilities, because without those the
 // sidecar could not remove the address.
@@ -135,13 +136,13 @@ func (p *planner) planFormerVirtualIPRemoval(context.Context) error {
 	}
 
 	p.addCommand("systemctl", "try-restart", SidecarUnit)
-	p.removeAddress(former) // in case the sidecar is stopped
+	p.planAddressRemoval(former) // in case the sidecar is stopped
 	return nil
 }
 
-// removeAddress plans the removal of the virtual IP from this host. It does so even if the host lacks the address now,
+// planAddressRemoval plans the removal of the virtual IP from this host. It does so even if the host lacks the address now,
 // because it may become the primary before the plan is applied.
-func (p *planner) removeAddress(virtualIP config.VirtualIP) {
+func (p *planner) planAddressRemoval(virtualIP config.VirtualIP) {
 	p.addChange("remove the virtual IP "+virtualIP.Addr.String()+" if this host has it", func(context.Context) error {
 		address := p.address(virtualIP)
 		if held, _ := address.Present(); !held { // an error means that resilver cannot have added it
@@ -152,9 +153,9 @@ func (p *planner) removeAddress(virtualIP config.VirtualIP) {
 }
 
 // planVirtualIPUninstall plans the removal of the virtual IP from this host, and returns a warning if the host has the
-// address now. The caller must have planned to stop resilver's units first. The address must be removed explicitly:
-// without the primary lease of automatic failover it does not expire, and would stay on this host after another node
-// became the primary.
+// address now. The caller must have planned to stop resilver's units first. The address must be removed explicitly,
+// because it expires only if automatic failover is on. Otherwise it would stay on this host after another node became
+// the primary.
 func (p *planner) planVirtualIPUninstall() (warning string) {
 	// The sidecar's record comes first: the configuration may be broken, or edited since the sidecar started.
 	virtualIP := p.sidecarVirtualIP()
@@ -165,7 +166,7 @@ func (p *planner) planVirtualIPUninstall() (warning string) {
 		return ""
 	}
 
-	p.removeAddress(virtualIP)
+	p.planAddressRemoval(virtualIP)
 	if held, _ := p.address(virtualIP).Present(); !held {
 		return ""
 	}

@@ -19,21 +19,21 @@ const (
 	sidecarCapabilities = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
 )
 
-// planVirtualIPUnits plans to write or remove the drop-ins that give the sidecar and the fence unit the capabilities
-// for the virtual IP. It records which of the two units must be restarted. A unit also needs a restart if its running
-// process lacks the capabilities: an earlier installation may have been interrupted after it wrote the drop-in, and a
-// daemon-reload does not change a running process.
+// planVirtualIPUnits plans to write or remove the systemd drop-ins with the Linux capabilities that managing the
+// virtual IP requires. Two units need them: the sidecar and resilver-fence.service. It records which of the two units
+// must be restarted. A unit also needs a restart if its running process lacks the capabilities: an earlier installation
+// may have been interrupted after it wrote the drop-in, and a daemon-reload does not change a running process.
 func (p *planner) planVirtualIPUnits(ctx context.Context) error {
 	if p.NoSystemd {
 		return nil
 	}
 	configured, isSet := p.Config.VirtualIP()
 
-	sidecarChanged, err := p.syncVirtualIPDropIn(SidecarUnit, isSet)
+	sidecarChanged, err := p.planVirtualIPDropIn(SidecarUnit, isSet)
 	if err != nil {
 		return err
 	}
-	fenceChanged, err := p.syncVirtualIPDropIn(fenceUnit, isSet)
+	fenceChanged, err := p.planVirtualIPDropIn(fenceUnit, isSet)
 	if err != nil {
 		return err
 	}
@@ -49,8 +49,9 @@ func (p *planner) planVirtualIPUnits(ctx context.Context) error {
 	return nil
 }
 
-// syncVirtualIPDropIn plans to write or remove the drop-in of one unit.
-func (p *planner) syncVirtualIPDropIn(unit string, wanted bool) (changed bool, err error) {
+// planVirtualIPDropIn plans to write the systemd drop-in that gives a unit the capabilities for the virtual IP. If
+// wanted is false, it plans to remove that drop-in instead.
+func (p *planner) planVirtualIPDropIn(unit string, wanted bool) (changed bool, err error) {
 	name := unit + ".d/virtual-ip.conf"
 	if wanted {
 		text, err := renderShippedUnit(name, p.binaryPath)
@@ -69,9 +70,10 @@ func (p *planner) syncVirtualIPDropIn(unit string, wanted bool) (changed bool, e
 	return true, nil
 }
 
-// planFenceRestart plans to restart the fence unit if its capabilities have changed. That unit renews the primary lease
-// when the sidecar does not, and the primary is fenced if neither does. So the two processes restart one after the
-// other. The fence process is slower to take over the renewal, so it restarts last: this step must follow planSidecar.
+// planFenceRestart plans to restart resilver-fence.service if its capabilities have changed. That service renews the
+// primary lease, the primary's time-limited right to accept writes, when the sidecar does not. If neither renews the
+// lease, the primary is fenced. So the two processes restart one after the other. The fence service is slower to take
+// over the renewal, so it restarts last: this step must follow planSidecar.
 func (p *planner) planFenceRestart(context.Context) error {
 	if p.restartFence {
 		p.addCommand("systemctl", "try-restart", fenceUnit)
@@ -79,9 +81,9 @@ func (p *planner) planFenceRestart(context.Context) error {
 	return nil
 }
 
-// FenceCannotRenewVirtualIP reports whether the running fence unit lacks CAP_NET_ADMIN or netlink sockets, now or after
-// its next restart. The unit needs both to keep the virtual IP from expiring while the sidecar is down. The result is
-// false if the unit is not running, or if systemd cannot be asked.
+// FenceCannotRenewVirtualIP reports whether resilver-fence.service lacks CAP_NET_ADMIN or netlink sockets, now or after
+// its next restart. While the sidecar is down, that unit renews the virtual IP so that the address does not expire, and
+// it needs both for that. The result is false if the unit is not running, or if systemd cannot be asked.
 func (m Machine) FenceCannotRenewVirtualIP(ctx context.Context) bool {
 	if m.mainPID(ctx, fenceUnit) == 0 {
 		return false

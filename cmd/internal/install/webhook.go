@@ -30,8 +30,8 @@ func configuredWebhook(text string) (config.Notify, error) {
 }
 
 // adoptWebhook sets or removes the webhook keys in the configuration, as the bundle asks. It does nothing if the bundle
-// says nothing about a webhook. It writes notify.webhook_format only if the value changes, because older releases
-// reject that key.
+// says nothing about a webhook. It writes the key notify.webhook_format only if the value changes, because older
+// releases reject that key.
 func (p *planner) adoptWebhook(ctx context.Context) error {
 	if p.Bundle.Webhook == "" {
 		return nil
@@ -41,7 +41,7 @@ func (p *planner) adoptWebhook(ctx context.Context) error {
 		return err
 	}
 	if !p.Bundle.HasWebhook() {
-		return p.removeWebhook(current)
+		return p.planWebhookRemoval(current)
 	}
 
 	if err := p.refusePackageWithoutWebhook(ctx); err != nil {
@@ -61,9 +61,9 @@ func (p *planner) adoptWebhook(ctx context.Context) error {
 	return p.setConfigKey(webhookFormatKey, quote.YAML(p.Bundle.Webhook))
 }
 
-// removeWebhook plans to delete the URL file of the webhook that `resilver setup` configured, and clears the
+// planWebhookRemoval plans to delete the URL file of the webhook that `resilver setup` configured, and clears the
 // configuration keys that refer to it. A webhook that the operator has configured with another file is kept.
-func (p *planner) removeWebhook(current config.Notify) error {
+func (p *planner) planWebhookRemoval(current config.Notify) error {
 	if p.exists(clusterWebhookPath) {
 		p.addChange("delete "+clusterWebhookPath, func(context.Context) error { return os.Remove(p.Root + clusterWebhookPath) })
 	}
@@ -80,8 +80,8 @@ func (p *planner) removeWebhook(current config.Notify) error {
 	return p.setConfigKey(webhookFileKey, `""`)
 }
 
-// refusePackageWithoutWebhook refuses to set the webhook keys for a packaged binary that may not know them, because the
-// sidecar would not start again.
+// refusePackageWithoutWebhook returns an error if the resilver binary that a package has installed is too old for the
+// bundle's webhook. With configuration keys that it does not know, its sidecar would not start again.
 func (p *planner) refusePackageWithoutWebhook(ctx context.Context) error {
 	if !p.packaged || p.binaryPath == p.Binary {
 		return nil
@@ -97,8 +97,9 @@ func (p *planner) refusePackageWithoutWebhook(ctx context.Context) error {
 	return nil
 }
 
-// RecoverWebhook copies into cluster the webhook that `resilver setup` has configured on a node. installed holds the
-// contents of that node's files, by name. A webhook that the operator has configured for that node alone is not copied.
+// RecoverWebhook reads the cluster-wide webhook from the files of an installed node, and stores it in *cluster.
+// installed holds the contents of those files, by name. Only a webhook from `resilver setup` counts. One that the
+// operator has configured for that node alone is ignored.
 func RecoverWebhook(cluster *bundle.Cluster, installed map[string]string) error {
 	current, err := configuredWebhook(installed[bundle.ConfigFile])
 	if err != nil || current.WebhookFile != clusterWebhookPath {

@@ -104,8 +104,8 @@ func findKey(mapping *yaml.Node, key string) (name, value *yaml.Node) {
 	return nil, nil
 }
 
-// byteOffset converts a line and a column, both counted from 1, to an offset in the joined lines. Like the YAML parser,
-// it counts columns in characters and does not count a byte order mark.
+// byteOffset converts a line and a column, both counted from 1, to a byte offset in a text. lines is that text, split
+// after each newline. Like the YAML parser, it counts columns in characters and does not count a byte order mark.
 func byteOffset(lines []string, line, column int) int {
 	offset := 0
 	for _, previous := range lines[:line-1] {
@@ -120,8 +120,8 @@ func byteOffset(lines []string, line, column int) int {
 	return offset + len(lines[line-1]) - len(rest)
 }
 
-// endOffset returns the offset in the joined lines just after a plain or quoted scalar, or a sequence of them. found is
-// false for any other kind of node.
+// endOffset returns the byte offset just after a YAML node. lines is the YAML text, split after each newline. The node
+// must be a plain or quoted scalar, or a sequence of such scalars. Otherwise found is false.
 func endOffset(lines []string, node *yaml.Node) (offset int, found bool) {
 	start := byteOffset(lines, node.Line, node.Column)
 	text := strings.Join(lines, "")
