@@ -106,7 +106,8 @@ func (t *Tracker) Conditions() []state.Condition {
 	return []state.Condition{t.condition}
 }
 
-// Notify queues an observation without blocking, and drops it if one is already queued.
+// Notify hands a probe of the local server to [Tracker.Run] without blocking. It drops the probe if another is still
+// waiting.
 func (t *Tracker) Notify(obs state.Observation) {
 	select {
 	case t.observations <- obs:
@@ -114,7 +115,8 @@ func (t *Tracker) Notify(obs state.Observation) {
 	}
 }
 
-// Run handles observations until ctx is cancelled.
+// Run keeps track of the primary's replication channel from outside the cluster, and removes that channel from a former
+// primary. It acts on each probe of the local server that [Tracker.Notify] passes in, until ctx is cancelled.
 func (t *Tracker) Run(ctx context.Context) error {
 	lastLogged := ""
 	for {
@@ -132,9 +134,9 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
-// handle acts on one probe of the local server, and updates the node's condition. On the primary it saves the state of
-// a channel from outside the cluster. On a former primary it stops and removes that channel. It forgets a saved channel
-// that no longer needs attention.
+// handle acts on one probe of the local server. On the primary it saves the state of a replication channel from outside
+// the cluster. On a former primary it stops and removes that channel. It forgets a saved channel that no longer needs
+// attention. It also updates what the node's status says about the channel.
 func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 	record := t.opts.Consensus.Primary()
 	if record == nil || !obs.Reachable || len(obs.Sources) > 1 { // several channels have their own condition
@@ -154,7 +156,7 @@ func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 	case channel.matches(src) && t.belongsToCluster(src): // that may show only once the channel has connected
 		err = t.save(Channel{})
 	case replaced && channel.matches(src):
-		t.report(record, obs, nil) // stopping can take long, and the node must not serve reads meanwhile
+		t.updateCondition(record, obs, nil) // stopping can take long, and the node must not serve reads meanwhile
 		err = t.detach(ctx)
 	case serving && t.isExternal(src):
 		err = t.trackChannel(ctx, obs, src)
@@ -165,7 +167,7 @@ func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 		err = t.save(Channel{})
 	}
 
-	t.report(record, obs, err)
+	t.updateCondition(record, obs, err)
 	return err
 }
 
@@ -260,8 +262,9 @@ func (t *Tracker) detach(ctx context.Context) error {
 	})
 }
 
-// mayDetach reports whether resilver may remove this node's external channel. Another node must be the primary. If
-// resilver did not promote that node itself, it must also be neither paused on this node nor in observe mode.
+// mayDetach reports whether resilver may remove this node's replication channel from outside the cluster. Another node
+// must be the primary. If resilver promoted that node, this is enough. Otherwise the channel is left alone while
+// resilver is in observe mode or paused on this node.
 func (t *Tracker) mayDetach() bool {
 	consensus := t.opts.Consensus.State()
 	handsOff := t.opts.ObserveOnly() || consensus.PausedOn(t.opts.Node)
@@ -300,9 +303,10 @@ func (t *Tracker) save(channel Channel) error {
 	return err
 }
 
-// report sets the status condition that describes the external channel: running, stopped, left on a former primary, or
-// removed. err is the failure of the last attempt to manage the channel, or nil, and is quoted in the condition.
-func (t *Tracker) report(record *state.PrimaryRecord, obs *state.Observation, err error) {
+// updateCondition sets the status condition that describes the external channel: running, stopped, left on a former
+// primary, or removed. err is the failure of the last attempt to manage the channel, or nil, and is quoted in the
+// condition.
+func (t *Tracker) updateCondition(record *state.PrimaryRecord, obs *state.Observation, err error) {
 	channel := t.current()
 	src := cmp.Or(obs.External, obs.Source())
 	c := state.Condition{Source: channel.address()}

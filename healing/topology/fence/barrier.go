@@ -8,16 +8,16 @@ import (
 )
 
 // NoteBarrier records that the semi-sync replicas have received everything that the server had logged when obs was
-// taken. A later failover then does not report data loss for earlier commits that no replica had acknowledged. It does
-// nothing unless obs shows semi-sync active. The periodic probes would reach the same conclusion, but the server may
-// fail before the next one. If the disk hangs, the record of unacknowledged commits is not cleared, which at worst
-// causes a needless report of data loss.
+// taken. That includes commits which succeeded without an acknowledgement, so a later failover does not report them as
+// data loss. It does nothing unless obs shows semi-sync active. The periodic probes would reach the same conclusion,
+// but the server may fail before the next one. If the disk hangs, those commits stay recorded as unacknowledged. At
+// worst that causes a needless report of data loss.
 func (h *LeaseHolder) NoteBarrier(ctx context.Context, obs state.Observation) {
 	if !obs.SemiSync.On || obs.SemiSync.FellBackToAsync {
 		return
 	}
 
-	observedAt := h.onClock(obs.At)
+	observedAt := h.toClockReading(obs.At)
 	if err := h.publish(func(s *HolderState) { s.BarrierAt = observedAt }); err != nil {
 		h.opts.Logger.Debug("cannot save the time of a semi-sync barrier", "error", err)
 	}
@@ -33,7 +33,7 @@ func (h *LeaseHolder) NoteBarrier(ctx context.Context, obs state.Observation) {
 		defer cancel()
 		skipped.updating.Lock()
 		defer skipped.updating.Unlock()
-		h.saveAckRecord(func(r ackRecord) ackRecord { return r.afterBarrier(obs.SemiSync) })
+		h.saveAckRecord(func(r ackRecord) ackRecord { return r.afterReplicasCaughtUp(obs.SemiSync) })
 	})
 	<-ctx.Done()
 }

@@ -40,7 +40,7 @@ type loadedConfig struct {
 	err   error
 }
 
-// NewBoundedStore returns a store that limits how long a holder waits for disk.
+// NewBoundedStore wraps disk in a store whose reads and writes time out, so that a hung disk cannot block fencing.
 func NewBoundedStore(disk DiskStore) *BoundedStore { return &BoundedStore{disk: disk} }
 
 // LoadLeaseConfig returns the saved lease, or nil if there is none. If the disk does not respond in time, it returns an

@@ -28,6 +28,7 @@ type Member struct {
 // RenewInterval returns how often a lease with the given TTL is renewed.
 func RenewInterval(ttl time.Duration) time.Duration { return min(ttl/7, time.Second) }
 
+// interval returns the time between two renewals of the lease.
 func (c *LeaseConfig) interval() time.Duration { return RenewInterval(c.TTL) }
 
 // fenceMargin is the remaining lease time at which the server is set read-only.

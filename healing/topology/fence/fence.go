@@ -20,7 +20,7 @@ func (h *LeaseHolder) fenceIfDue(ctx context.Context, lease *LeaseConfig) {
 		return
 	}
 
-	h.readOther() // the other holder may have renewed the lease
+	h.readOther() // the other process (sidecar or standby fence process) may have renewed the lease
 	if h.remaining() <= lease.fenceMargin() && h.MayBeWritable() {
 		h.Fence(ctx, "the primary lease was not renewed by a quorum of sidecars")
 	}
@@ -87,6 +87,8 @@ func (h *LeaseHolder) mayBecomeWritableTooLate(lease *LeaseConfig) bool {
 	return h.combinedState().WritablePending && h.remaining() <= lease.killMargin()+lease.interval()/2
 }
 
+// kill kills mysqld unless it has already exited, and logs that. reason says why the server had to be fenced. fenceErr
+// is the error, if any, of the attempt to set it read-only.
 func (h *LeaseHolder) kill(lease *LeaseConfig, reason string, fenceErr error) {
 	if h.opts.Node.ProcessExited(lease.Process) {
 		return

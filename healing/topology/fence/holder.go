@@ -70,7 +70,8 @@ type LeaseHolder struct {
 	shutdown     shutdownTracker
 }
 
-// NewLeaseHolder returns a holder that resumes from the state in the store.
+// NewLeaseHolder returns a LeaseHolder that continues with the primary lease and the fencing state that an earlier
+// process has saved in opts.Store.
 func NewLeaseHolder(opts Options) *LeaseHolder {
 	h := &LeaseHolder{
 		opts:         opts,
@@ -93,13 +94,15 @@ func NewLeaseHolder(opts Options) *LeaseHolder {
 	return h
 }
 
-// ActiveLease returns the lease being enforced, or nil if the holder is disarmed.
+// ActiveLease returns the primary lease that is being enforced, or nil if there is none.
 func (h *LeaseHolder) ActiveLease() *LeaseConfig {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.lease
 }
 
+// setLease sets the primary lease that this process enforces; nil means none. It wakes the loops of Run if enforcement
+// starts or stops.
 func (h *LeaseHolder) setLease(lease *LeaseConfig) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -111,8 +114,8 @@ func (h *LeaseHolder) setLease(lease *LeaseConfig) {
 }
 
 // Arm saves the primary lease, so that the sidecar and the standby fence process both enforce it. If no lease was being
-// enforced, Arm first has a quorum grant it, and returns [model.ErrNoQuorum] if that fails. Enforcing a lease that was
-// never granted would fence a writable server at once.
+// enforced, Arm first asks the other nodes to grant the lease, and returns [model.ErrNoQuorum] unless a quorum does.
+// Enforcing a lease that was never granted would fence a writable server at once.
 func (h *LeaseHolder) Arm(ctx context.Context, lease LeaseConfig) error {
 	previous := h.ActiveLease()
 	if reflect.DeepEqual(previous, &lease) {
@@ -137,7 +140,7 @@ func (h *LeaseHolder) Arm(ctx context.Context, lease LeaseConfig) error {
 	return nil
 }
 
-// Disarm stops enforcing the lease. It does not change the server.
+// Disarm stops enforcing the primary lease, and deletes the saved lease. It does not change mysqld.
 func (h *LeaseHolder) Disarm() error {
 	if err := h.opts.Store.SaveLeaseConfig(nil); err != nil {
 		return err
@@ -149,7 +152,7 @@ func (h *LeaseHolder) Disarm() error {
 // StandbyRunning reports whether the standby fence process, which enforces the lease if the sidecar dies, is running.
 func (h *LeaseHolder) StandbyRunning() bool { return h.opts.Store.StandbyRunning() }
 
-// ProcessExited reports whether the process has exited.
+// ProcessExited reports whether the mysqld process p has exited.
 func (h *LeaseHolder) ProcessExited(p proc.Identity) bool { return h.opts.Node.ProcessExited(p) }
 
 // publish applies change to this process's state, and writes the state to the store for the other lease holder (the
@@ -164,6 +167,8 @@ func (h *LeaseHolder) publish(change func(*HolderState)) error {
 	return h.opts.Store.Write(h.opts.Standby, own)
 }
 
+// states returns the state of this process, and the last known state of the other process that enforces the primary
+// lease. The two processes are the sidecar and the standby fence process.
 func (h *LeaseHolder) states() (own, other HolderState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -202,13 +207,13 @@ func (h *LeaseHolder) MayBeWritable() bool {
 	return s.WritablePending || !s.NotWritable || s.ObservedAt <= s.SetWritableAt
 }
 
-// NoteReadOnly records that the caller has just set the server read-only, as the next probe would. The server is then
-// not fenced again, which would disconnect its clients a second time.
+// NoteReadOnly records that the caller has just set the server read-only. Without this call, only the next probe would
+// find that out. Until then the server could be fenced again, which would disconnect its clients a second time.
 func (h *LeaseHolder) NoteReadOnly() {
 	if h.ActiveLease() == nil {
 		return
 	}
-	// If this write fails, the other holder just assumes a writable server for longer.
+	// If this write fails, the standby fence process just assumes a writable server for longer.
 	_ = h.publish(func(s *HolderState) {
 		s.ObservedAt = h.opts.Clock()
 		s.NotWritable = true
@@ -223,7 +228,8 @@ func (h *LeaseHolder) Fenced() bool {
 	return s.FencedAt > s.SetWritableAt
 }
 
-// FencedAt returns when the server was fenced, or zero unless it is Fenced.
+// FencedAt returns when the server was fenced. It returns zero if the server has not been fenced since it was last made
+// writable.
 func (h *LeaseHolder) FencedAt() time.Time {
 	if !h.Fenced() {
 		return time.Time{}
@@ -243,8 +249,11 @@ func (h *LeaseHolder) UnprotectedAt() time.Time {
 	return time.Now().Add(s.UnprotectedAt - h.opts.Clock())
 }
 
-// onClock converts a recent time to a reading of Options.Clock.
-func (h *LeaseHolder) onClock(t time.Time) time.Duration { return h.opts.Clock() - time.Since(t) }
+// toClockReading returns what Options.Clock, the time since boot, showed at time t. It subtracts the age of t from the
+// current reading, so t should be recent.
+func (h *LeaseHolder) toClockReading(t time.Time) time.Duration {
+	return h.opts.Clock() - time.Since(t)
+}
 
 // Fencing reports whether fencing may be in progress: the server was fenced less than one lease TTL ago, or its clients
 // were disconnected for a shutdown. Unlike Fenced, it does not stay true for a server that an operator has made
@@ -312,7 +321,7 @@ func (h *LeaseHolder) SetWritable(ctx context.Context, setWritable func(checkLea
 		return publishErr
 	})
 
-	// If this write fails, the other holder just assumes a writable server for longer.
+	// If this write fails, the standby fence process just assumes a writable server for longer.
 	_ = h.publish(func(s *HolderState) {
 		s.WritablePending = false
 		s.NotWritable = false
@@ -330,7 +339,7 @@ func (h *LeaseHolder) Run(ctx context.Context) error {
 	defer h.tasks.Wait()
 	var loops sync.WaitGroup
 	if lease := h.ActiveLease(); lease != nil {
-		// Renew before enforcing: the lease may have expired only because no holder was running.
+		// Renew before enforcing: the lease may have expired only because no process was running to renew it.
 		h.probe(ctx, lease)
 		_ = h.renew(ctx, lease, h.MayBeWritable())
 	}
@@ -362,10 +371,10 @@ func (h *LeaseHolder) reloadLease() {
 	}
 }
 
-// repeatWhileArmed calls do perInterval times in each renewal interval, until ctx is cancelled. It sleeps while there
-// is no lease to enforce.
+// repeatWhileArmed calls action periodically, until ctx is cancelled. timesPerInterval is the number of calls between
+// two renewals of the primary lease. No calls are made while there is no lease to enforce.
 func (h *LeaseHolder) repeatWhileArmed(
-	ctx context.Context, perInterval time.Duration, do func(context.Context, *LeaseConfig),
+	ctx context.Context, timesPerInterval time.Duration, action func(context.Context, *LeaseConfig),
 ) {
 	for ctx.Err() == nil {
 		h.mu.Lock()
@@ -374,8 +383,8 @@ func (h *LeaseHolder) repeatWhileArmed(
 		h.mu.Unlock()
 		var next <-chan time.Time
 		if lease != nil {
-			next = time.After(retry.UntilNextTick(lease.interval() / perInterval))
-			do(ctx, lease)
+			next = time.After(retry.UntilNextTick(lease.interval() / timesPerInterval))
+			action(ctx, lease)
 		}
 		select {
 		case <-ctx.Done():
@@ -385,7 +394,8 @@ func (h *LeaseHolder) repeatWhileArmed(
 	}
 }
 
-// StandsIn reports whether this is the standby process, and it enforces a lease in place of the sidecar.
+// StandsIn reports whether this is the standby fence process, and it is renewing the primary lease because the sidecar
+// has stopped doing so.
 func (h *LeaseHolder) StandsIn() bool {
 	lease := h.ActiveLease()
 	return h.opts.Standby && lease != nil && !h.standbyIdle(lease)
@@ -410,6 +420,7 @@ type taskGroup struct {
 	all     sync.WaitGroup
 }
 
+// Go runs do in a new goroutine. Wait waits for that goroutine, unless Wait has already been called.
 func (g *taskGroup) Go(do func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -420,6 +431,7 @@ func (g *taskGroup) Go(do func()) {
 	}
 }
 
+// Wait waits for the goroutines that were started before this call.
 func (g *taskGroup) Wait() {
 	g.mu.Lock()
 	g.awaited = true

@@ -29,8 +29,9 @@ type observationHistory struct {
 // settleTime is longer than any commit waits for healthy replicas.
 const settleTime = 30 * time.Second
 
-// add records a probe of the primary. It updates when commits last made progress, and which probe is the newest whose
-// transactions all count as acknowledged.
+// add records a probe of the primary. It updates h.lastProgress, the last time that a commit was acknowledged or none
+// was waiting. It also updates h.settled, the newest probe whose transactions are all taken to be acknowledged by
+// semi-sync replicas. If some commit is always waiting, a probe qualifies once it is older than settleTime.
 func (h *observationHistory) add(obs observation) {
 	commitsWaiting := obs.SemiSync.On && obs.SemiSync.Waiting > 0
 	if !commitsWaiting || h.last.Reachable && obs.SemiSync.Acknowledged != h.last.SemiSync.Acknowledged {

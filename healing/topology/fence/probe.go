@@ -50,7 +50,7 @@ func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probe
 	cancel()
 
 	result := probeResult{
-		observation: observation{obs, h.onClock(obs.At)},
+		observation: observation{obs, h.toClockReading(obs.At)},
 		alive:       obs.Failure != state.FailureDown,
 		notWritable: obs.Reachable && !obs.Writable(),
 	}
@@ -123,7 +123,8 @@ func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
 	if result.alive {
 		h.lastAlive = h.opts.Clock()
 	}
-	if result.Reachable && !result.drained { // a drained server completes its waiting commits, but answers no client
+	// Once its clients were disconnected for a shutdown, the server completes waiting commits that no client learns of.
+	if result.Reachable && !result.drained {
 		h.history.add(result.observation)
 		h.noteCounters(result.SemiSync)
 	}

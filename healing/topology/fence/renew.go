@@ -28,7 +28,8 @@ func (h *LeaseHolder) heartbeat(ctx context.Context, lease *LeaseConfig) {
 	}
 }
 
-// renewalRequest builds a renewal. It also returns the UUIDs of the connected replicas, if a recent probe saw them.
+// renewalRequest builds the request to renew the primary lease. It also returns the server UUIDs of the connected
+// replicas, if the last probe is less than two renewal intervals old.
 func (h *LeaseHolder) renewalRequest(lease *LeaseConfig, extend bool) (req model.LeaseRenewal, attached []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -88,7 +89,7 @@ func (h *LeaseHolder) renew(ctx context.Context, lease *LeaseConfig, extend bool
 	}
 	if extend {
 		// The lease counts from before the request, so it expires before any voter's promise. If this write fails,
-		// the other holder only sees an earlier expiry.
+		// the other process (sidecar or standby fence process) only sees an earlier expiry.
 		_ = h.publish(func(s *HolderState) { s.ExpiresAt = max(s.ExpiresAt, sentAt+lease.TTL) })
 	}
 	return nil
@@ -110,9 +111,10 @@ type arbiterError struct{ error }
 
 func (e arbiterError) Unwrap() error { return e.error }
 
-// requestVote asks member m to grant a lease renewal, and returns nil if it does. The primary always grants its own.
-// attached says that m's mysqld is connected to this one as a replica; a refused connection to m's sidecar is then a
-// sidecarDownError. An unreachable arbiter gives an arbiterError.
+// requestVote asks member m to grant a renewal of the primary lease, and returns nil if it does. The primary always
+// grants its own renewal. attached says that m's mysqld is connected to this one as a replica. If such a member's
+// sidecar port refuses the connection, the result is a sidecarDownError. If m is an arbiter that does not answer, the
+// result is an arbiterError.
 func (h *LeaseHolder) requestVote(
 	ctx context.Context, lease *LeaseConfig, m Member, req model.LeaseRenewal, attached bool,
 ) error {
@@ -120,11 +122,11 @@ func (h *LeaseHolder) requestVote(
 		return nil
 	}
 	err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, req)
-	_, refused := errors.AsType[answerError](err)
+	_, answered := errors.AsType[answerError](err)
 	switch {
 	case err == nil:
 		return nil
-	case m.Arbiter && !refused:
+	case m.Arbiter && !answered:
 		return arbiterError{fmt.Errorf("%s: %w", m.Name, err)}
 	case attached && errors.Is(err, syscall.ECONNREFUSED):
 		return sidecarDownError{m}

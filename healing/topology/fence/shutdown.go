@@ -16,10 +16,11 @@ type shutdownTracker struct {
 	urgent  bool          // it must be killed now, not only when the lease ends
 }
 
-// observe records a probe, made at time at, that found mysqld shutting down. It reports whether the server counts as
-// fenced, which means that it can no longer confirm a commit that no replica has. A server that does not count as
-// fenced by the end of the lease is killed. If commits are stuck waiting for semi-sync, observe sets s.urgent to have
-// it fenced at once. renewed is when the last successful lease renewal was sent.
+// observe records a probe that found mysqld shutting down. It reports whether the server counts as fenced, which means
+// that it can no longer confirm a commit that no replica has. A server that does not count as fenced by the end of the
+// lease is killed. If commits are stuck waiting for semi-sync, observe sets s.urgent to have the server fenced at once.
+// The parameter at is the time of the probe, renewed is when the last successful lease renewal was sent, and interval
+// is the time between renewals.
 func (s *shutdownTracker) observe(at, renewed, interval time.Duration, seen *observationHistory) (fenced bool) {
 	if s.since == 0 {
 		s.since = at
@@ -41,7 +42,8 @@ func (s *shutdownTracker) observe(at, renewed, interval time.Duration, seen *obs
 	return seen.last.Reachable && !seen.last.SemiSync.On && at-s.since >= 2*interval
 }
 
-// report returns the shutdown state to send with the next renewal.
+// report returns whether mysqld is shutting down, and whether its clients were disconnected (drained) first. It returns
+// "" if there is no shutdown. The result is sent with the next lease renewal.
 func (s *shutdownTracker) report() model.Shutdown {
 	switch {
 	case s.drained:

@@ -51,9 +51,10 @@ func (r ackRecord) next(counters state.SemiSync) ackRecord {
 	return r
 }
 
-// afterBarrier returns the record with Outstanding cleared, given that the replicas have received every commit that
-// counters includes. It returns r unchanged if a probe has meanwhile counted more unacknowledged commits than that.
-func (r ackRecord) afterBarrier(counters state.SemiSync) ackRecord {
+// afterReplicasCaughtUp returns the record with Outstanding cleared. Call it once the replicas have received every
+// commit that was made before the given counters were read. It returns r unchanged if a later probe has counted more
+// unacknowledged commits.
+func (r ackRecord) afterReplicasCaughtUp(counters state.SemiSync) ackRecord {
 	covered := int64(counters.Unacknowledged)
 	if r.Unacknowledged > covered || r.Unacknowledged == covered && !r.Outstanding {
 		return r
@@ -61,7 +62,8 @@ func (r ackRecord) afterBarrier(counters state.SemiSync) ackRecord {
 	return ackRecord{Acknowledged: int64(counters.Acknowledged), Unacknowledged: covered}
 }
 
-// Outstanding reports whether a commit has skipped its acknowledgement, and no replica is known to have received it.
+// Outstanding reports whether a commit has succeeded without a semi-sync acknowledgement, and no replica is known to
+// have received it since.
 func (s *SkippedAcks) Outstanding() (bool, error) {
 	record, err := s.load()
 	return record.Outstanding, err
@@ -84,7 +86,8 @@ func (s *SkippedAcks) load() (record ackRecord, err error) {
 	return record, err
 }
 
-// update applies change to the saved record. It writes and syncs the file only if the record has changed.
+// update applies change to the semi-sync counters that are saved on disk. It writes and syncs the file only if they
+// have changed.
 func (s *SkippedAcks) update(change func(ackRecord) ackRecord) error {
 	record, err := s.load()
 	next := change(record)
@@ -132,7 +135,7 @@ func (h *LeaseHolder) noteFinalCounters(ctx context.Context, lease *LeaseConfig)
 			h.opts.Logger.Debug("cannot read the semi-sync counters while fencing", "error", err)
 			return
 		}
-		if h.drained(lease) { // its commits answer no client
+		if h.drained(lease) { // the clients are disconnected, so none learns of these commits
 			return
 		}
 
@@ -143,6 +146,8 @@ func (h *LeaseHolder) noteFinalCounters(ctx context.Context, lease *LeaseConfig)
 	<-ctx.Done()
 }
 
+// saveCounters saves on disk whether the server's semi-sync counters show commits that succeeded without an
+// acknowledgement. It only logs a failure.
 func (h *LeaseHolder) saveCounters(counters state.SemiSync) {
 	h.saveAckRecord(func(r ackRecord) ackRecord { return r.next(counters) })
 }

@@ -13,7 +13,8 @@ import (
 const stepDownTimeout = 5 * time.Second
 
 // StepDown fences a primary that gives up its role voluntarily, with or without a lease. It tries to set the server
-// read-only, and then calls inspect. If either fails, it kills the mysqld process and returns true.
+// read-only. It then calls inspect, in which the caller can read the server's final state. If either step fails,
+// StepDown kills the mysqld process and returns true.
 //
 // A killed mysqld may linger with threads that wait for a hung disk. Those threads never run again, so the server
 // counts as fenced.

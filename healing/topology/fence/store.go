@@ -77,14 +77,16 @@ type configFile struct {
 	StandbyConfig StandbyConfig `json:"access"`
 }
 
-func (f FileStore) load() (s configFile, found bool, err error) {
+// loadConfigFile reads the file with the primary lease and the settings of the standby fence process. found is false if
+// the file is missing or unreadable.
+func (f FileStore) loadConfigFile() (s configFile, found bool, err error) {
 	found, err = statedir.Load(filepath.Join(f.Dir, LeaseConfigFile), &s)
 	return s, found && err == nil, err
 }
 
 // LoadLeaseConfig reads the saved lease. It returns nil if there is none.
 func (f FileStore) LoadLeaseConfig() (*LeaseConfig, error) {
-	s, found, err := f.load()
+	s, found, err := f.loadConfigFile()
 	if !found {
 		return nil, err
 	}
@@ -94,7 +96,7 @@ func (f FileStore) LoadLeaseConfig() (*LeaseConfig, error) {
 // LoadStandbyConfig returns the connection settings of the standby fence process, which are saved with the lease. It
 // returns false if there are none or they cannot be read.
 func (f FileStore) LoadStandbyConfig() (StandbyConfig, bool) {
-	s, found, _ := f.load() // the sidecar reports the error
+	s, found, _ := f.loadConfigFile() // the sidecar reports the error
 	return s.StandbyConfig, found
 }
 
@@ -102,7 +104,7 @@ func (f FileStore) LoadStandbyConfig() (StandbyConfig, bool) {
 // f.StandbyConfig, as after an edit of the sidecar's configuration. Those settings are otherwise saved only when the
 // lease changes.
 func (f FileStore) UpdateStandbyConfig() error {
-	saved, found, _ := f.load() // the holder reports the error
+	saved, found, _ := f.loadConfigFile() // NewLeaseHolder logs the error
 	if !found || saved.StandbyConfig == f.StandbyConfig {
 		return nil
 	}
@@ -117,10 +119,13 @@ func (f FileStore) SaveLeaseConfig(lease *LeaseConfig) error {
 	return statedir.Store(filepath.Join(f.Dir, LeaseConfigFile), configFile{*lease, f.StandbyConfig})
 }
 
+// openSlots opens the file in which the sidecar and the standby fence process share their state, in fixed-size slots.
 func (f FileStore) openSlots(flag int) (*os.File, error) {
 	return os.OpenFile(filepath.Join(f.Dir, slotsFile), flag|unix.O_NOFOLLOW, 0o600)
 }
 
+// slotOffset returns where in the shared file the standby fence process stores its state, or the sidecar if standby is
+// false.
 func slotOffset(standby bool) int64 {
 	if standby {
 		return slotSize
@@ -128,8 +133,8 @@ func slotOffset(standby bool) int64 {
 	return 0
 }
 
-// checksum returns the CRC-32 of the host's boot ID and a slot's content. Because of the boot ID, a reboot invalidates
-// every slot.
+// checksum returns the CRC-32 of the host's boot ID followed by slot, the bytes of one entry in the file that the
+// sidecar and the standby fence process share. Because of the boot ID, a reboot invalidates every entry.
 func checksum(slot []byte) uint32 {
 	return crc32.ChecksumIEEE(append([]byte(proc.BootID()), slot...))
 }

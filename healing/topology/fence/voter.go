@@ -31,10 +31,10 @@ type LeaseVoter struct {
 	shutdown         model.Shutdown
 }
 
-// NewLeaseVoter returns a voter, which grants renewals of the primary lease to the node that record names. It must be
-// called after the sidecar's port is listening. While the port refuses connections, the primary may renew its lease
-// without this voter (see LeaseHolder.renew). A new voter assumes that it has just granted a renewal, and that assumed
-// renewal must not be older than any that it has missed.
+// NewLeaseVoter returns a voter, which grants lease renewals to the current primary. The function record tells it which
+// node that is. Call NewLeaseVoter only once the sidecar's port is listening. While the port refuses connections, the
+// primary may renew its lease without this voter (see LeaseHolder.renew). A new voter allows for such renewals by
+// assuming that it has just granted one. That is safe only if it misses no later renewal.
 func NewLeaseVoter(record func() *state.PrimaryRecord) *LeaseVoter {
 	return &LeaseVoter{record: record, started: time.Now()}
 }
@@ -60,7 +60,7 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 	case record.Node != node:
 		return fmt.Errorf("the primary is %s", record.Node)
 	case record.Stage() == state.StageLeaseExpiring:
-		// Refuse, but still record what the holder reports. It overrides this voter's own probes, which cannot tell
+		// Refuse, but still record what the primary reports. It overrides this voter's own probes, which cannot tell
 		// a working primary from one that has restarted read-only without its sidecar.
 		refused = fmt.Errorf("a failover from %s is in progress", node)
 	}
@@ -132,8 +132,9 @@ func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	return liveness, record.Epoch
 }
 
-// Run probes the mysqld of a primary that has stopped renewing, until ctx is cancelled. probe opens a new
-// connection. The replication connection is no substitute: it takes a minute to notice a dead host.
+// Run probes the primary's mysqld whenever the primary has stopped renewing its lease, until ctx is cancelled. self is
+// this node's name. probe must open a new connection to mysqld. The replication connection is no substitute: it takes a
+// minute to notice a dead host.
 func (v *LeaseVoter) Run(
 	ctx context.Context, self string, probe func(ctx context.Context, node string) model.ProbeReply,
 ) error {
@@ -154,13 +155,13 @@ func (v *LeaseVoter) Run(
 	return nil
 }
 
-// recordProbe records the reply to a probe of the primary's mysqld that was sent at asked. It ignores the reply if a
-// lease renewal has arrived since then. Any answer counts as a sign of life, unless the server is read-only. A primary
-// that is read-only and has stopped renewing has fenced itself, and cannot become writable again without a quorum.
-func (v *LeaseVoter) recordProbe(node string, asked time.Time, reply model.ProbeReply) {
+// recordProbe records the reply to a probe of the primary's mysqld. It ignores the reply if a lease renewal has arrived
+// since the probe was sent. Any answer counts as a sign of life, unless the server is read-only. A primary that is
+// read-only and has stopped renewing has fenced itself, and cannot become writable again without a quorum.
+func (v *LeaseVoter) recordProbe(node string, sentAt time.Time, reply model.ProbeReply) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.primary != node || !asked.After(v.renewedAt) {
+	if v.primary != node || !sentAt.After(v.renewedAt) {
 		return
 	}
 
@@ -171,6 +172,6 @@ func (v *LeaseVoter) recordProbe(node string, asked time.Time, reply model.Probe
 		v.probeReplyAt = time.Time{}
 	case model.ReplyWritable, model.ReplyWithoutLogin:
 		v.aliveAt = time.Now()
-		v.probeReplyAt = asked
+		v.probeReplyAt = sentAt
 	}
 }

@@ -63,9 +63,9 @@ func (d *Detector) newComparison(primary state.NodeView, local state.Observation
 	return c
 }
 
-// compare compares the primary's GTID set with the one saved earlier. It returns a loss if the primary lacks
-// transactions that this node has, and otherwise saves the current set for the next comparison. conclusive is false if
-// there is no result yet, usually because comparisons are rate-limited.
+// compare compares the primary's GTID set with the one saved earlier. If the primary has lost transactions that this
+// node has, it returns a description of that loss. Otherwise it saves the current set for the next comparison.
+// conclusive is false if there is no result yet, usually because comparisons are rate-limited.
 func (d *Detector) compare(
 	ctx context.Context, primary state.NodeView, local state.Observation, localBinlog string,
 ) (loss *model.HistoryLoss, conclusive bool, err error) {
@@ -177,7 +177,8 @@ func (d *Detector) lostByPrimary(c comparison, primary state.Observation) (strin
 	}
 
 	if !c.binlogReset {
-		// Ignore the GTIDs of a server that last wrote before the primary's own history began.
+		// Some of these GTIDs may come from a server whose last write is older than the primary's whole GTID history.
+		// ErrantGTIDs leaves those out.
 		return state.ErrantGTIDs(lost, 0, primary)
 	}
 	if lost == "" {
@@ -191,7 +192,8 @@ func (d *Detector) lostByPrimary(c comparison, primary state.Observation) (strin
 	return lost, nil
 }
 
-// saveBaseline makes the current positions the baseline for the next comparison.
+// saveBaseline saves the current GTID sets and binary log names of the primary and of this node. The next comparison
+// starts from them.
 func (d *Detector) saveBaseline(c comparison) error {
 	d.differsSince = time.Time{}
 	d.localStartedAt = c.local.StartedAt
@@ -261,7 +263,8 @@ func gtidsOverlap(a, b string) (bool, error) {
 	return onlyB != b, nil
 }
 
-// newLoss describes a confirmed loss and its probable cause.
+// newLoss describes the transactions that the primary has lost, with the probable cause. The parameter lost is their
+// GTID set.
 func newLoss(c comparison, lost string) *model.HistoryLoss {
 	primary := c.current.Node
 	loss := &model.HistoryLoss{Primary: primary, GTIDs: gtids.Abbreviate(lost), Since: state.StampOf(time.Now())}

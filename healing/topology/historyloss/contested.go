@@ -30,7 +30,7 @@ func (d *Detector) trackContested(ctx context.Context, view state.View, local my
 		if err := d.requireServer(ctx); err != nil {
 			return err
 		}
-		beyond, err := firstBeyond(local.Observation, state.Observation{Executed: primary.Executed})
+		beyond, err := firstMissingOnPrimary(local.Observation, state.Observation{Executed: primary.Executed})
 		i := slices.IndexFunc(beyond, func(gtid string) bool { return state.AllWrittenBy(gtid, primary.ServerUUID) })
 		if i < 0 {
 			return err
@@ -48,9 +48,10 @@ func (d *Detector) trackContested(ctx context.Context, view state.View, local my
 	return d.update(func(s *persistentState) { s.Contested = "" })
 }
 
-// compareContested compares the saved Contested GTID, which the primary called name had lost, on this node and on the
-// primary. It records a loss unless the primary has that GTID again with the same commit time.
-func (d *Detector) compareContested(ctx context.Context, name string, local mysqld.LastSeen, localBinlog string) error {
+// compareContested checks whether the primary has reused a GTID that it had lost, the one saved in d.state.Contested.
+// It records that the primary has lost transactions, unless the primary has that GTID again with the same commit time
+// as this node.
+func (d *Detector) compareContested(ctx context.Context, primary string, local mysqld.LastSeen, localBinlog string) error {
 	if err := d.requireServer(ctx); err != nil {
 		return err
 	}
@@ -67,8 +68,8 @@ func (d *Detector) compareContested(ctx context.Context, name string, local mysq
 	}
 
 	return d.recordLoss(ctx, &model.HistoryLoss{
-		Primary:     name,
-		Description: name + " was made writable although it had lost transactions, the first of which is " + d.state.Contested,
+		Primary:     primary,
+		Description: primary + " was made writable although it had lost transactions, the first of which is " + d.state.Contested,
 		Since:       state.StampOf(time.Now()),
 	}, localBinlog)
 }
@@ -89,9 +90,9 @@ func loggedCommitTime(ctx context.Context, local mysqld.LastSeen, gtid string) (
 	return origin.At, nil
 }
 
-// compareWithPrimary checks whether the primary has the transaction ours, by its GTID and commit time. The verdict is
-// shared if both match, diverged if the primary lacks the GTID or has it with another commit time, and inconclusive if
-// either commit time is unknown. It also returns its probe of the primary.
+// compareWithPrimary checks whether the primary has one of this node's transactions, by its GTID and commit time. The
+// verdict is shared if both match. It is diverged if the primary lacks the GTID, or has it with another commit time. It
+// is inconclusive if either commit time is unknown. The second result is the probe of the primary that was used.
 func (d *Detector) compareWithPrimary(ctx context.Context, ours model.TransactionOrigin) (verdict, state.Observation, error) {
 	name, primary, err := d.observePrimary(ctx)
 	if err != nil {

@@ -105,7 +105,7 @@ func New(opts Options) (*Detector, error) {
 	return d, nil
 }
 
-// Run checks the primary periodically until ctx ends.
+// Run periodically checks whether the primary has lost transactions, until ctx ends.
 func (d *Detector) Run(ctx context.Context) error {
 	for retry.Wait(ctx, retry.UntilNextTick(d.opts.Interval)) == nil {
 		if err := d.check(ctx); err != nil && ctx.Err() == nil {
@@ -138,8 +138,9 @@ func (d *Detector) DataID() string {
 	return d.state.DataID
 }
 
-// check runs all periodic checks once, unless this node's data cannot be identified. Only checkPrimary needs this node
-// to replicate from a writable primary; the other steps also work without one.
+// check looks once for transactions that the primary has lost, and applies the operator's decisions about them. It does
+// nothing if it cannot tell which data is in this node's datadir (see trackDataID). Only the step checkPrimary needs
+// this node to replicate from a writable primary.
 func (d *Detector) check(ctx context.Context) error {
 	local, err := d.opts.LastSeen.LastSeen()
 	if err != nil || local.Datadir == "" {
@@ -175,7 +176,7 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 
 	localBinlog := view.Nodes[d.opts.Node].Log
 	if primaryName == d.opts.Node {
-		if err := errors.Join(d.trackReportedLoss(view), d.clearAcceptedRepair(local.Datadir)); err != nil {
+		if err := errors.Join(d.trackReportedLoss(view), d.clearRepairMarkerIfAccepted(local.Datadir)); err != nil {
 			return err
 		}
 	}
@@ -213,7 +214,8 @@ func (d *Detector) requireServer(ctx context.Context) error {
 	return err
 }
 
-// recordLoss saves a loss together with this node's position, which clearLossIfReset needs.
+// recordLoss saves the finding that the primary has lost transactions. It also saves this node's GTID set and newest
+// binary log, from which clearLossIfReset can later tell that this node was reset.
 func (d *Detector) recordLoss(ctx context.Context, loss *model.HistoryLoss, localBinlog string) error {
 	executed, err := d.opts.Server.ExecutedGTIDs(ctx)
 	if err != nil {
@@ -285,9 +287,9 @@ func (d *Detector) lossHolders(view state.View) (holders []string, allReachable 
 	return holders, allReachable
 }
 
-// clearAcceptedRepair handles a node that was promoted in the middle of a row repair. It removes the
-// repair marker once an operator has accepted this node's data as authoritative.
-func (d *Detector) clearAcceptedRepair(dir string) error {
+// clearRepairMarkerIfAccepted removes the marker of an unfinished row repair from the datadir dir, once an operator has
+// declared this node the source of truth. A primary has that marker if it was promoted in the middle of a repair.
+func (d *Detector) clearRepairMarkerIfAccepted(dir string) error {
 	accepted := d.opts.Leases.State().Accepted
 	if accepted == nil || accepted.Node != d.opts.Node {
 		return nil
@@ -300,7 +302,8 @@ func (d *Detector) clearAcceptedRepair(dir string) error {
 	return err
 }
 
-// trackDataID saves the data ID if it has changed. It returns false if the ID is unknown or cannot be saved.
+// trackDataID saves the ID of the data in this node's datadir if that ID has changed, as it does in a rebuild. It
+// returns false if the ID is unknown or cannot be saved.
 func (d *Detector) trackDataID(local mysqld.LastSeen) bool {
 	id := local.DataID()
 	if id == "" {
@@ -334,7 +337,7 @@ func (d *Detector) applyAcceptance(ctx context.Context, local mysqld.LastSeen) (
 	covered := false
 	loss := d.state.loss()
 	if loss != nil && !d.mayHaveJoinedAfter(accepted) {
-		if covered, err = d.predates(ctx, loss, accepted); err != nil {
+		if covered, err = d.lossPredatesAccept(ctx, loss, accepted); err != nil {
 			return err
 		}
 	}
@@ -359,8 +362,8 @@ func (d *Detector) applyAcceptance(ctx context.Context, local mysqld.LastSeen) (
 	})
 }
 
-// clearLossIfReset clears the record that a primary on another node has lost transactions, if this node's own GTID
-// history has been reset since. Such a reset means that an operator has resolved the loss manually.
+// clearLossIfReset forgets that another node has lost transactions as the primary, if this node's own GTID history has
+// been reset since. Such a reset means that an operator has resolved the loss manually.
 func (d *Detector) clearLossIfReset(ctx context.Context, loss *model.HistoryLoss, localBinlog string) error {
 	if loss.Primary == d.opts.Node {
 		return nil

@@ -10,8 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Status returns, for the other nodes, which `resilver accept` this node has applied and with what result, and what the
-// primary had when it last took writes.
+// Status returns what other nodes need to know about this node's GTID history. That is the last `resilver accept` that
+// this node has applied, whether it discarded transactions here, and the primary's GTID set when it was last seen
+// writable.
 func (d *Detector) Status() *model.HistoryStatus {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -27,15 +28,15 @@ func (d *Detector) Status() *model.HistoryStatus {
 }
 
 // applyDiscards handles a new `resilver accept`, by which an operator has declared one node the source of truth. If
-// this node has transactions that the accepted node lacks, it records them as a loss, even if it has not detected one
-// itself.
+// this node has transactions that the source of truth lacks, applyDiscards records them as lost. It does so even if
+// this node's own checks had not noticed them.
 func (d *Detector) applyDiscards(ctx context.Context, local mysqld.LastSeen, localBinlog string) error {
 	accepted := d.opts.Leases.State().Accepted
 	if accepted == nil || accepted.At.Equal(d.state.DiscardsApplied.Time) {
 		return nil
 	}
 
-	loss, err := d.discardedHere(ctx, accepted, local)
+	loss, err := d.findDiscarded(ctx, accepted, local)
 	d.noteCompareError(err)
 	if err != nil {
 		return err
@@ -74,10 +75,10 @@ func (d *Detector) noteCompareError(err error) {
 	d.compareError = cause
 }
 
-// discardedHere returns, as a loss, the transactions of this node that `resilver accept` discards because the accepted
-// node lacks them. It returns nil if there are none. If the loss has no Resolution, it is unclear whether the
-// operator's decision covers them, and the operator must decide again.
-func (d *Detector) discardedHere(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (none *model.HistoryLoss, err error) {
+// findDiscarded returns the transactions of this node that an operator has discarded by declaring another node, which
+// lacks them, the source of truth (`resilver accept`). It returns nil if there are none. An empty Resolution in the
+// result means that it is unclear whether the decision covers them, and the operator must decide again.
+func (d *Detector) findDiscarded(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (none *model.HistoryLoss, err error) {
 	listed := accepted.DivergenceOf(d.opts.Node)
 	if listed == nil || !listed.Covers(d.state.DataID) {
 		return none, nil
@@ -110,9 +111,9 @@ func (d *Detector) discardedHere(ctx context.Context, accepted *model.Acceptance
 	return loss, d.resolve(ctx, loss, accepted, local)
 }
 
-// resolve marks loss as settled by `resilver accept`, so that this node's extra transactions may be discarded. It is
-// for a loss that the command did not list. If someone may have written on this node since the command, resolve leaves
-// the loss unsettled and says so in its description.
+// resolve notes in loss that `resilver accept` allows this node's extra transactions to be discarded. It is for extra
+// transactions that the command did not list. If someone may have written on this node since the command, resolve
+// leaves loss.Resolution empty, and says why in loss.Description.
 func (d *Detector) resolve(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance, local mysqld.LastSeen) error {
 	own := state.WrittenOn(local.Observation.Executed, local.Observation.ServerUUID)
 	written, err := d.writtenSince(ctx, own, accepted.Position, local)
@@ -130,8 +131,8 @@ func (d *Detector) resolve(ctx context.Context, loss *model.HistoryLoss, accepte
 	return nil
 }
 
-// firstBeyond returns the first GTID of each range that this node has received and that the primary lacks.
-func firstBeyond(local, primary state.Observation) (first []string, err error) {
+// firstMissingOnPrimary returns the first GTID of each range that this node has received and that the primary lacks.
+func firstMissingOnPrimary(local, primary state.Observation) (first []string, err error) {
 	received, err := local.ExecutedAndReceived()
 	if err != nil {
 		return nil, err
@@ -188,10 +189,10 @@ func (d *Detector) mayHaveJoinedAfter(accepted *model.Acceptance) bool {
 	return hasList && !named && d.startedAt.After(accepted.At.Time)
 }
 
-// predates reports whether the primary lost the transactions before the operator ran `resilver accept`. A loss that was
-// detected only afterwards counts too if the accepted mysqld has run ever since, because it cannot have lost anything
-// meanwhile.
-func (d *Detector) predates(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance) (bool, error) {
+// lossPredatesAccept reports whether the primary lost the transactions before the operator declared a node the source
+// of truth with `resilver accept`. A loss that was detected only afterwards counts too, provided that mysqld on that
+// node has not restarted since. Without a restart it cannot have lost anything meanwhile.
+func (d *Detector) lossPredatesAccept(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance) (bool, error) {
 	if accepted.Position.StartedAt.IsZero() || !loss.Since.After(accepted.At.Time) {
 		return true, nil
 	}

@@ -20,8 +20,8 @@ type NewestBinlog struct {
 	name         string
 }
 
-// Name returns the name, or "" if it is unknown. It is called for every report, so it reads the binary
-// logs only if their index file has changed.
+// Name returns the name of this node's newest binary log, or "" if it is unknown. It is called for every gossip report,
+// so it reads the binary logs only if their index file has changed.
 func (n *NewestBinlog) Name() string {
 	local, err := n.LastSeen.LastSeen()
 	index := local.Paths["log_bin_index"]

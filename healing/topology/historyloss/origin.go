@@ -30,9 +30,9 @@ type historyScope struct {
 	binlog     string // the primary's newest binary log
 }
 
-// covers reports whether the result of a check for reused GTIDs, made for s, is still valid for current. It is not if
-// this node's data or the primary has changed, or if the primary's binary logs were reset or are known for the first
-// time.
+// covers reports whether an earlier check for reused GTIDs is still valid. s describes the nodes at that check, and
+// current describes them now. The check is invalid if this node's data or the primary has changed. It is also invalid
+// if the primary's binary logs were reset, or are known for the first time.
 func (s historyScope) covers(current historyScope) bool {
 	if s.dataID != current.dataID || s.serverUUID != current.serverUUID {
 		return false
@@ -41,10 +41,10 @@ func (s historyScope) covers(current historyScope) bool {
 	return !binlogNewlyKnown && !binlog.WasReset(s.binlog, current.binlog)
 }
 
-// detectReusedGTIDs returns a loss if the primary has given old GTIDs to new transactions, and otherwise nil. It covers
-// a reuse that the periodic comparison of GTID sets has missed because this sidecar was down or just starting. It
-// checks once for each primary, and again after each reset of the primary's binary logs. An inconclusive check is
-// repeated later and is not a loss, because binary logs get purged.
+// detectReusedGTIDs checks whether the primary has given old GTIDs to new transactions. If so, it returns a description
+// of the lost history, and otherwise nil. The periodic comparison of GTID sets misses such a reuse if this sidecar was
+// down or just starting. The check runs once for each primary, and again after each reset of the primary's binary logs.
+// An inconclusive check returns nil and is repeated later, because the binary logs may merely have been purged.
 func (d *Detector) detectReusedGTIDs(ctx context.Context, primary state.NodeView, local mysqld.LastSeen) *model.HistoryLoss {
 	if primary.Node == d.opts.Node {
 		return nil

@@ -53,7 +53,7 @@ type primaryObservation struct {
 	PrimarySinceMillis int64 `json:"reign,omitempty"`
 }
 
-// loss returns the loss recorded for the current data, or nil.
+// loss returns the primary's loss of transactions that was recorded while this node had its current datadir, or nil.
 func (s *persistentState) loss() *model.HistoryLoss {
 	if loss, found := s.Losses[s.DataID]; found {
 		return &loss
@@ -63,7 +63,7 @@ func (s *persistentState) loss() *model.HistoryLoss {
 
 func statePath(stateDir string) string { return filepath.Join(stateDir, "witness.json") }
 
-// loadState reads witness.json. The state that it returns is usable even if there is an error.
+// loadState reads the Detector's saved state from stateDir. With an error it returns an empty state, which is usable.
 func loadState(stateDir string) (persistentState, error) {
 	path := statePath(stateDir)
 	initial := persistentState{Version: stateVersion, Losses: map[string]model.HistoryLoss{}}

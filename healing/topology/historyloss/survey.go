@@ -67,9 +67,9 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 }
 
 // mustList reports whether `resilver accept` must list a node, because the node has transactions to discard or could
-// not be compared. It also fills in the remaining fields of the node's entry, found. If the node has not applied the
-// previous `resilver accept` yet, the entry carries that decision along. A comparison could miss what it discarded,
-// because the primary may have reused those GTIDs.
+// not be compared. The parameter found is the node's entry for that list, and mustList completes it. If the node has
+// not applied the previous `resilver accept` yet, the entry includes that earlier decision. A new comparison could miss
+// the transactions discarded then, because the primary may have reused their GTIDs.
 func (s Survey) mustList(found *model.Divergence, node *model.FailoverStatus) bool {
 	reported := node.Report.ReportedState()
 	found.ReportsLoss = reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory)
@@ -87,6 +87,7 @@ func (s Survey) mustList(found *model.Divergence, node *model.FailoverStatus) bo
 	return diverged || found.UnknownReason != ""
 }
 
+// askAll requests the replication status of the nodes concurrently. Both results are in the order of nodes.
 func (s Survey) askAll(ctx context.Context, nodes []string) ([]model.FailoverStatus, []error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()

@@ -24,9 +24,10 @@ const (
 	diverged                    // the primary lacks it
 )
 
-// divergedBefore looks for a transaction that this node had before `resilver accept` was run, and that the primary
-// lacks. It checks the latest such decision, and earlier ones that this node has not applied yet. It returns the GTID
-// with the worst verdict (diverged, then inconclusive), or the verdict shared if there is none.
+// divergedBefore looks for a transaction that this node had before an operator ran `resilver accept`, and that the
+// primary lacks. It checks the latest run of that command, and earlier runs that this node has not applied yet. It
+// returns the first GTID whose verdict is diverged, or else one whose verdict is inconclusive. If it finds neither, it
+// returns no GTID and the verdict shared.
 func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (gtid string, worst verdict, err error) {
 	if record := d.opts.Leases.State().Primary; record != nil && record.Node == d.opts.Node {
 		return "", shared, nil // an operator has promoted it since
@@ -44,7 +45,7 @@ func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptanc
 			return "", inconclusive, err
 		}
 		for _, ours := range beyond {
-			found, err := d.judge(ctx, ours, decision, local.Observation)
+			found, err := d.judgeTransaction(ctx, ours, decision, local.Observation)
 			if err != nil || found == diverged {
 				return ours.GTID, found, err
 			}
@@ -56,16 +57,17 @@ func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptanc
 	return gtid, worst, nil
 }
 
-// originsBeyond returns the first GTID of each range that this node has received and that position lacks. Each comes
-// with its commit time from this node's binary logs, which is 0 if unknown.
+// originsBeyond finds the GTID ranges that this node has received, and that the source of truth lacked when an operator
+// ran `resilver accept`. It returns the first GTID of each range, with its commit time from this node's binary logs.
+// The time is 0 if unknown.
 func (d *Detector) originsBeyond(ctx context.Context, local mysqld.LastSeen, position model.AcceptedPosition) (origins []model.TransactionOrigin, err error) {
 	primary := state.Observation{Executed: position.Executed, ServerID: position.ServerID, Replicated: position.Replicated}
-	beyond, err := firstBeyond(local.Observation, primary)
+	beyond, err := firstMissingOnPrimary(local.Observation, primary)
 	if err != nil {
 		return nil, err
 	}
 
-	// MariaDB servers share a domain's sequence, so firstBeyond names the same number for each server that wrote
+	// MariaDB servers share a domain's sequence, so firstMissingOnPrimary names the same number for each server that wrote
 	// there. Usually only one of those GTIDs exists.
 	dated := map[string]bool{}
 	for _, gtid := range beyond {
@@ -90,12 +92,12 @@ func placeInSequence(gtid string) string {
 	return fmt.Sprintf("%s-%d", source.Domain(), number)
 }
 
-// judge decides whether `resilver accept` discards ours, a transaction of this node that the accepted node lacked at
-// that time. The verdict is diverged if so, and inconclusive if that cannot be told. It is shared if the primary has
-// the transaction, or if the decision does not cover it. The decision covers no later transaction. Nor does it cover
-// writes on a replica, or those that a failover left on a former primary: the operator was not shown them, so
-// policy.errant handles them.
-func (d *Detector) judge(ctx context.Context, ours model.TransactionOrigin, decision model.EarlierAcceptance, local state.Observation) (verdict, error) {
+// judgeTransaction decides whether `resilver accept` discards one transaction of this node, which the source of truth
+// lacked when the operator ran that command. The verdict is diverged if the transaction is discarded, and inconclusive
+// if that cannot be told. It is shared if the primary has the transaction, or if the operator's decision does not cover
+// it. The decision does not cover later transactions, writes on a replica, or writes that a failover left on a former
+// primary. The operator was not shown those, so the configuration key policy.errant applies to them.
+func (d *Detector) judgeTransaction(ctx context.Context, ours model.TransactionOrigin, decision model.EarlierAcceptance, local state.Observation) (verdict, error) {
 	position := decision.Position
 	dated := ours.At != 0
 	wroteIt := func(server string) bool { return state.AllWrittenBy(ours.GTID, server) }
@@ -119,7 +121,8 @@ func (d *Detector) judge(ctx context.Context, ours model.TransactionOrigin, deci
 	return inconclusive, d.requireApplied(ours.GTID, local)
 }
 
-// leftByFailover reports whether server wrote a transaction before a failover to a replica that lacked it.
+// leftByFailover reports whether a failover left a transaction behind on the former primary, whose UUID is given as
+// server. That is so if the transaction is older than the failover, and the promoted replica lacked it.
 func (d *Detector) leftByFailover(ours model.TransactionOrigin, server string) bool {
 	return slices.ContainsFunc(d.opts.Leases.State().Failovers, func(change state.RoleChange) bool {
 		failover := change.Failover
@@ -146,8 +149,9 @@ func (d *Detector) clonedSince(at state.Stamp) bool {
 	})
 }
 
-// writtenSince reports whether any transaction in own, the GTIDs written on this node itself, may have been committed
-// after position was recorded by `resilver accept`. An unknown commit time counts as later.
+// writtenSince reports whether someone may have written directly on this node after the operator ran `resilver accept`.
+// The parameter own holds the GTIDs that were written on this node, and position is what that command recorded. A
+// transaction with an unknown commit time counts as written afterwards.
 func (d *Detector) writtenSince(ctx context.Context, own string, position model.AcceptedPosition, local mysqld.LastSeen) (bool, error) {
 	if own == "" || position.At.IsZero() { // an older release records no position
 		return false, nil

@@ -41,7 +41,8 @@ type CommitMonitor struct {
 	conditions []state.Condition
 }
 
-// Conditions returns the problems found. It never blocks.
+// Conditions returns the status conditions for a hung disk and for stalled commits, as of the last check. It never
+// blocks.
 func (m *CommitMonitor) Conditions() []state.Condition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -55,11 +56,12 @@ func (m *CommitMonitor) DiskHangs() bool {
 	if write == nil {
 		return false
 	}
-	_, since := write.stalled()
+	_, since := write.lastProgress()
 	return time.Since(since) >= reportAfter
 }
 
-// Run monitors the server until ctx is cancelled. It does not wait for a write that hangs.
+// Run checks every second whether mysqld's commits stall or its disks hang, until ctx is cancelled. It tests the disks
+// with a write in the background, and returns without waiting for that write.
 func (m *CommitMonitor) Run(ctx context.Context) error {
 	m.progressAt = time.Now()
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
@@ -84,7 +86,7 @@ func (m *CommitMonitor) check(ctx context.Context, obs *state.Observation) {
 		m.waitingSince = time.Time{}
 		return
 	}
-	if obs.Failure == state.FailureDown { // its files may be being replaced
+	if obs.Failure == state.FailureDown { // do not test the disks: mysqld's files may be replaced at this moment
 		m.waitingSince = time.Time{}
 		return
 	}
@@ -118,11 +120,11 @@ func (m *CommitMonitor) checkSessions(ctx context.Context, obs *state.Observatio
 	}
 }
 
-// assess returns a condition for a disk that hangs, and one for commits that stall, if the checks have shown that for
-// at least reportAfter.
+// assess returns a status condition if the test write to the disks hangs, and another if sessions are stuck in a
+// commit. Either problem must have lasted for at least reportAfter.
 func (m *CommitMonitor) assess(obs *state.Observation) (found []state.Condition) {
 	if write := m.write.Load(); write != nil {
-		dir, since := write.stalled()
+		dir, since := write.lastProgress()
 		if m.progressAt.After(since) {
 			since = m.progressAt
 		}

@@ -36,13 +36,15 @@ type diskWrite struct {
 	progressAt time.Time
 }
 
+// startDiskWrite starts a test write in the background on each device that holds one of dirs, to find out whether a
+// disk hangs.
 func startDiskWrite(disk Disk, dirs []string) *diskWrite {
 	w := &diskWrite{disk: disk, progressAt: time.Now()}
 	go w.run(dirs)
 	return w
 }
 
-// run makes a synced write on each device that holds one of dirs, and then marks the test as done.
+// run makes a synced test write on each device that holds one of dirs, and then sets w.done.
 func (w *diskWrite) run(dirs []string) {
 	tested := map[uint64]bool{}
 	for _, dir := range dirs {
@@ -61,7 +63,8 @@ func (w *diskWrite) run(dirs []string) {
 	w.done = true
 }
 
-// begin records that the test has moved on to dir, which counts as progress. device is 0 if not known yet.
+// begin records that the test write has moved on to the directory dir, which counts as progress. device is 0 if not
+// known yet.
 func (w *diskWrite) begin(dir string, device uint64) {
 	sectors := w.disk.SectorsWritten(device)
 
@@ -79,9 +82,10 @@ func (w *diskWrite) finished() bool {
 	return w.done
 }
 
-// stalled returns the directory that is being tested, and when its disk last made progress. An fsync can queue behind
-// gigabytes of other writes, so any write that the device completes counts as progress.
-func (w *diskWrite) stalled() (dir string, since time.Time) {
+// lastProgress returns the directory of the current test write, and when its disk last made progress. That time is now
+// if all test writes have finished. An fsync can queue behind gigabytes of other writes, so any write that the device
+// completes counts as progress.
+func (w *diskWrite) lastProgress() (dir string, since time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.done {
@@ -111,7 +115,7 @@ func (HostDisk) Device(dir string) (device uint64, ok bool) {
 func (HostDisk) WriteAndSync(dir string) {
 	file, err := os.OpenFile(dir, unix.O_TMPFILE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		// NFS has no such files, but it sends this query to its server.
+		// NFS does not support unnamed files. Statfs tests it instead, because that call goes to the NFS server.
 		_ = unix.Statfs(dir, new(unix.Statfs_t))
 		return
 	}

@@ -72,7 +72,7 @@ func (p *PrimaryProbe) setUnreachable(node string) {
 	p.unreachable = node
 }
 
-// Run tests the port periodically, until ctx is cancelled.
+// Run periodically tests whether this replica can connect to the primary's SQL port, until ctx is cancelled.
 func (p *PrimaryProbe) Run(ctx context.Context) error {
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		p.test(ctx)
@@ -80,8 +80,8 @@ func (p *PrimaryProbe) Run(ctx context.Context) error {
 	return nil
 }
 
-// test updates the results of Unreachable and LinkDown. If a test is due, it connects to the primary's SQL port to do
-// so.
+// test checks whether this replica can connect to the primary's SQL port, if such a check is due. It stores the outcome
+// for [PrimaryProbe.Unreachable] and [PrimaryProbe.LinkDown].
 func (p *PrimaryProbe) test(ctx context.Context) {
 	view := p.View()
 	obs := p.LastObservation()
@@ -153,8 +153,8 @@ func (p *PrimaryProbe) confirmAddress(ctx context.Context, primary state.NodeVie
 	p.confirmed = address
 }
 
-// trusts reports whether the replication password may be sent to address. That must be source, the address from which
-// this replica replicates, or the one that the primary's sidecar has confirmed. Gossip alone is not enough, because any
+// trusts reports whether the replication password may be sent to address. Two addresses are trusted: this replica's
+// current source, and the address that the primary's sidecar has confirmed. Gossip alone is not enough, because any
 // holder of the gossip key, including an arbiter, can send a report in another node's name.
 func (p *PrimaryProbe) trusts(address, source string) bool {
 	p.mu.Lock()
@@ -162,9 +162,9 @@ func (p *PrimaryProbe) trusts(address, source string) bool {
 	return address == source || address == p.confirmed
 }
 
-// testLink updates the result of LinkDown. If the primary's sidecar is unreachable and the connected I/O thread
-// receives nothing, either the network has failed, or the primary is idle and only its sidecar is down. testLink then
-// connects to the primary's SQL port to tell which.
+// testLink finds out whether the network link to the primary has failed, and stores that for [PrimaryProbe.LinkDown].
+// The link is in doubt if the primary's sidecar is unreachable and the connected I/O thread receives nothing. But the
+// primary may just be idle, with only its sidecar down. testLink connects to the primary's SQL port to tell which.
 func (p *PrimaryProbe) testLink(ctx context.Context, primary state.NodeView, src *state.SourceStatus) {
 	quiet := p.connected && src.Retrieved == p.received
 	if primary.Alive || !quiet || p.reachedAt != primary.SQLAddress {

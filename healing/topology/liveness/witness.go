@@ -39,8 +39,8 @@ func (w *PortWitness) Run(ctx context.Context) error {
 	return nil
 }
 
-// test updates the result of Reached. While a replica reports that it cannot connect to the primary's SQL port, it
-// tries that port itself, at most every quietInterval.
+// test tries to connect to the primary's SQL port while any replica reports that it cannot. It does so at most every
+// quietInterval, and stores the outcome for [PortWitness.Reached].
 func (w *PortWitness) test(ctx context.Context) {
 	view := w.View()
 	reporters := view.NamesWhere(func(_ string, n state.NodeView) bool {

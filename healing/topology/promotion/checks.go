@@ -17,8 +17,8 @@ import (
 const MaxEvents = 2000
 
 // checkReplication fails if c is writable, or an attempt to promote it has just failed. It also fails if c's SQL thread
-// is stopped, or has stalled and was given up by the failover. A replica without a single source passes only in a
-// failover, and a switchover also requires a running I/O thread.
+// is stopped, or has stalled and the operator has given up its unapplied transactions with --lose. A replica that does
+// not have exactly one source passes only in a failover. A switchover also requires a running I/O thread.
 func (p *planner) checkReplication(c *Candidate) Finding {
 	src := c.Observation.Source()
 	switch {
@@ -62,7 +62,7 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 			Value:  "broken",
 			Reason: fmt.Sprintf("the SQL thread on %s stopped with error %d", c.Name, src.Applier.Errno),
 		}
-		if p.primaryAlive() {
+		if p.assumesLivePrimary() {
 			broken.Fix = "run `resilver plan` on " + c.Name + " to see how to fix it"
 		}
 		return broken
@@ -70,7 +70,7 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 
 	stopped := Finding{Value: "stopped", Reason: "the SQL thread on " + c.Name + " is stopped"}
 	switch {
-	case src.BothStopped() && p.primaryAlive():
+	case src.BothStopped() && p.assumesLivePrimary():
 		stopped.Fix = "run `" + startReplica(obs) + "` on " + c.Name
 	case obs.Flavor == "mariadb" && src.BothStopped() && !c.Received.Equal(c.Executed):
 		stopped.Reason = "both replication threads of " + c.Name + " are stopped, and starting either discards its relay log"
@@ -105,7 +105,8 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	case Switchover:
 		// Ignore Recovering: the replica is about to catch up with the primary, which is a stronger test.
 		required := state.Read | state.Donate | state.HoldOnlyCopy | state.Promote | state.PromoteFirst
-		if p.Request.ForShutdown { // the failover that would follow does not wait for a drill or a backup either
+		if p.Request.ForShutdown {
+			// The alternative is a failover, which would not wait for a test rebuild or a backup either.
 			required &^= state.Donate
 		}
 		blockers = slices.DeleteFunc(s.Blockers(required), func(found state.Condition) bool {
@@ -124,7 +125,7 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	}
 
 	finding := Finding{Value: string(blockers[0].ID), Reason: c.Name + ": " + s.MessageFor(blockers[0])}
-	if p.primaryAlive() {
+	if p.assumesLivePrimary() {
 		finding.Fix = cmp.Or(blockers[0].HintOn(c.Name), "choose another node; see `resilver status` for details")
 	}
 	return finding
@@ -144,15 +145,16 @@ func (p *planner) uncompared(c *Candidate) Finding {
 
 	finding.Reason += ": " + c.History.CompareError
 	finding.Fix = "fix that cause, or run `resilver rebuild` on " + c.Name
-	if !p.primaryAlive() {
+	if !p.assumesLivePrimary() {
 		finding.Fix = "fix that cause; or, to keep whatever " + c.Name + " has, promote it manually (docs/failover.md) and run " +
 			"`resilver accept --role-only " + quote.Shell(c.Name) + "`"
 	}
 	return finding
 }
 
-// checkSettings requires binary logs that other replicas can replicate from.
-func (*planner) checkSettings(c *Candidate) Finding {
+// checkBinlogSettings fails unless c writes binary logs that include replicated transactions. The other replicas need
+// those to replicate from c.
+func (*planner) checkBinlogSettings(c *Candidate) Finding {
 	if obs := &c.Observation; !obs.LogBin || !obs.LogUpdates {
 		return Finding{
 			Value:  "no logs",
@@ -218,7 +220,8 @@ func (*planner) checkStopping(c *Candidate) Finding {
 	return Finding{Value: "stopping", Reason: "mysqld on " + c.Name + " is being stopped", Fix: "wait until it has restarted"}
 }
 
-// checkPause fails if resilver is paused on the replica, unless the operator has named it.
+// checkPause fails if resilver is paused on the replica, unless the operator has explicitly chosen that replica for
+// promotion.
 func (p *planner) checkPause(c *Candidate) Finding {
 	if c.PausedBy == "" || p.Request.To == c.Name {
 		return Finding{}
@@ -255,8 +258,8 @@ func (*planner) checkProgress(c *Candidate) Finding {
 	return Finding{Value: "stalled", Reason: c.Name + " is not catching up"}
 }
 
-// checkLag fails if the replica lags by more than verify.max_lag. A failover uses the lag from the sidecar's last
-// report, if that has one.
+// checkLag fails if the replica lags by more than the configuration key verify.max_lag allows. A failover uses the lag
+// from the sidecar's last report, if that has one.
 func (p *planner) checkLag(c *Candidate) Finding {
 	lag := c.state.Lag.Behind
 	if p.Purpose == Failover && c.Report.LagSeconds != nil { // the server reports none without its source
@@ -281,7 +284,7 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 	if !c.Errant.IsEmpty() {
 		finding.Reason += ": " + state.OneLine(c.Errant.String())
 	}
-	if p.primaryAlive() {
+	if p.assumesLivePrimary() {
 		finding.Fix = "run `resilver rejoin` on " + c.Name + " to archive them and roll them back"
 	}
 	return finding
@@ -308,7 +311,8 @@ func (*planner) checkPosition(c *Candidate) Finding {
 	return Finding{}
 }
 
-// correctPosition returns the statements that set gtid_slave_pos to what the replica has applied.
+// correctPosition returns the SQL statements with which an operator corrects gtid_slave_pos, so that it matches what
+// the replica has really applied.
 func correctPosition(c *Candidate) string {
 	set := "SET GLOBAL gtid_slave_pos = " + quote.Literal(c.Skipped.Correct)
 	if c.Skipped.StrictConflict {
@@ -362,9 +366,9 @@ func (p *planner) cannotReplicateReason(n *Node, c *Candidate) string {
 }
 
 // mustBeRepointed reports whether n has to be able to replicate from the replica that is promoted. The old primary of a
-// switchover always has to. A replica that needs a rebuild or is being rebuilt is exempt, because it would count
-// against every choice alike. A switchover also exempts a replica that its sidecar will not repoint or whose SQL thread
-// is not running. Such a replica can keep the old primary as its source.
+// switchover always has to. A replica that needs a rebuild or is being rebuilt is exempt, because its inability to
+// replicate would rule out every candidate. A switchover also exempts a replica that its sidecar will not repoint, or
+// whose SQL thread is not running. Such a replica can keep the old primary as its source.
 func (p *planner) mustBeRepointed(n *Node) bool {
 	if n == p.Primary.Node {
 		return true

@@ -26,8 +26,8 @@ type primaryGTIDSets struct {
 	history  gtidset.History
 }
 
-// parseGTIDs parses every set in advance, so that no check can take an unreadable set for an empty one. It
-// copies the nodes, which belong to the caller.
+// parseGTIDs parses the GTID sets of all nodes in advance, so that no check can take an unreadable set for an empty
+// one. It stores the results in copies of the nodes, because the originals belong to the caller.
 func (p *planner) parseGTIDs() error {
 	texts := gtidset.Texts{}
 
@@ -64,10 +64,10 @@ func (n *Node) addGTIDTexts(texts gtidset.Texts) {
 	}
 }
 
-// Missing returns the transactions of set that this replica lacks, assuming that it has executed the second argument.
-// Callers pass c.Executed, or c.Expected to include the relay log.
-func (c *Candidate) Missing(set, executed gtidset.Set) gtidset.Set {
-	return set.Errant(0, gtidset.History{Logged: executed, Replicated: c.gtids.replicated, ServerID: c.Observation.ServerID})
+// Missing returns the transactions in wanted that this replica lacks. present is the GTID set that the replica is taken
+// to have: c.Executed, or c.Expected to include its relay log.
+func (c *Candidate) Missing(wanted, present gtidset.Set) gtidset.Set {
+	return wanted.Errant(0, gtidset.History{Logged: present, Replicated: c.gtids.replicated, ServerID: c.Observation.ServerID})
 }
 
 // computeGTIDSets fills in the GTID sets of a replica. It also records why the replica will not apply its relay log,
@@ -77,7 +77,7 @@ func (p *planner) computeGTIDSets(c *Candidate) {
 	c.Executed = p.withoutDataless(c.gtids.applied)
 	c.Errant = p.errant(c)
 	if !c.Errant.IsEmpty() {
-		// On MariaDB, removing a server's GTID also removes what it wrote as an earlier primary.
+		// On MariaDB, subtracting c.Errant also removes what this replica wrote when it was the primary. Add that back.
 		byOthers := state.NotWrittenOn(p.lastSeen.executed, obs.ServerUUID)
 		earlier := p.lastSeen.executed.Subtract(byOthers)
 		c.Executed = c.Executed.Subtract(c.Errant).Union(earlier)
@@ -108,7 +108,8 @@ func (p *planner) withoutDataless(set gtidset.Set) gtidset.Set {
 		}
 		rest := set.Subtract(n.gtids.dataless)
 
-		// See model.DatalessGTIDs.Shared: on MariaDB the subtraction removes too much.
+		// On MariaDB a GTID implies all earlier ones of the same server, so the subtraction has removed those too. Put
+		// back the ones that the primary also has (n.gtids.shared).
 		removed := set.Subtract(rest)
 		if !removed.Subset(n.gtids.shared) {
 			removed = n.gtids.shared
@@ -208,7 +209,7 @@ func (p *planner) notApplying(c *Candidate) Finding {
 		return p.stoppedApplier(c)
 	case c.state.Has(state.TransactionsSkipped):
 		skipped := Finding{Value: "skipped", Reason: c.Name + " has skipped transactions"}
-		if p.primaryAlive() {
+		if p.assumesLivePrimary() {
 			skipped.Fix = "run `resilver rebuild` on " + c.Name
 		}
 		return skipped

@@ -7,8 +7,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// checkLogins fails if the last test login to c has failed on a node that would have to replicate from c. That result
-// may be out of date. So it only ranks c lower, and the node still counts among c's future semi-sync replicas.
+// checkLogins fails if a node that would have to replicate from c has failed its last test of the replication login to
+// c. That test may be out of date, so this failure does not rule c out, but only ranks it lower. The node also still
+// counts among c's future semi-sync replicas.
 func (p *planner) checkLogins(c *Candidate) Finding {
 	for _, n := range p.futureReplicas(c) {
 		if p.mustBeRepointed(n) {

@@ -128,10 +128,10 @@ type Finding struct {
 	Fix    string
 }
 
-// Eligible reports whether no guard refuses the replica.
+// Eligible reports whether the replica has passed every safety check for a promotion.
 func (c *Candidate) Eligible() bool { return c.FirstRefusal().Reason == "" }
 
-// FirstRefusal returns the first failed guard, or the zero Finding if the replica is eligible.
+// FirstRefusal returns the first safety check that the replica has failed, or the zero Finding if it may be promoted.
 func (c *Candidate) FirstRefusal() Finding {
 	if failing := model.Failing(c.Guards); len(failing) > 0 {
 		return Finding{Value: failing[0].Value, Reason: failing[0].Reason, Fix: failing[0].Hint}
@@ -192,11 +192,12 @@ type planner struct {
 	candidates Ranking
 }
 
-// primaryAlive reports whether a suggested fix may rely on the primary, as repairs and rejoins do.
-func (p *planner) primaryAlive() bool { return p.Purpose == Switchover || p.Forecast }
+// assumesLivePrimary reports whether the suggested fixes may assume a running primary, which repairs and rejoins need.
+// They may in a switchover, and when a failover is only ranked in advance.
+func (p *planner) assumesLivePrimary() bool { return p.Purpose == Switchover || p.Forecast }
 
 // preferences returns the sort key that orders replicas which pass the same rules; lower is better. It prefers a higher
-// node.priority, and then the primary's zone.
+// value of the configuration key node.priority, and then the primary's zone.
 func (p *planner) preferences(c *Candidate) []int {
 	return []int{-c.Priority, penalty(c.Report.Zone != p.Primary.Zone)}
 }

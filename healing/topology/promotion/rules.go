@@ -59,7 +59,7 @@ var rules = []rule{
 	},
 	{
 		guard:    GuardCandidate,
-		check:    (*planner).checkSettings,
+		check:    (*planner).checkBinlogSettings,
 		severity: severities{Switchover: refuses, Failover: refuses, Advice: refuses},
 	},
 	{
@@ -144,7 +144,7 @@ var guards = []model.Guard{
 	{ID: "events", Want: "same as on the primary"},
 }
 
-// OverridableGuards returns the ids of the guards that an operator may override.
+// OverridableGuards returns the ids of the safety checks of a promotion that an operator may override.
 func OverridableGuards() (ids []string) {
 	for _, g := range guards {
 		if g.Overridable {
@@ -195,14 +195,15 @@ func (p *planner) evaluate(c *Candidate) {
 }
 
 // verdict returns the safety check g with its result filled in from the finding f. A failed check counts as passed if
-// the operator has overridden it with --override. If the operator could do so, the hint names that command.
+// the operator has overridden it with --override. If it was not overridden but can be, the hint names the command for
+// that.
 func (p *planner) verdict(g model.Guard, c *Candidate, f Finding) model.Guard {
 	g.Verdict = model.Fail
 	g.Value = f.Value
 	g.Reason = f.Reason
 	g.Hint = f.Fix
 
-	// A failover promotes a replica despite a guard only if the operator names it.
+	// A failover promotes a replica despite a failed check only if the operator names it.
 	mayOverride := g.Overridable && (p.Purpose == Switchover || p.Request.To == c.Name)
 	overridden := mayOverride && slices.Contains(p.Request.Override, g.ID)
 	switch {
@@ -222,7 +223,8 @@ func (p *planner) verdict(g model.Guard, c *Candidate, f Finding) model.Guard {
 	return g
 }
 
-// OverrideCommand returns the command that promotes a replica despite a failed guard.
+// OverrideCommand returns the command that promotes a replica despite a failed safety check. guard is the id of that
+// check.
 func OverrideCommand(node, guard string) string {
 	return "`resilver switch " + quote.Shell(node) + " --override " + quote.Shell(guard) + "`"
 }

@@ -34,7 +34,8 @@ func (r *Remediator) Run(ctx context.Context) error {
 	}
 }
 
-// resumePending retries the pending source change, if any. It abandons the change on a permanent error.
+// resumePending retries a change of the replication source that was saved but not finished, if there is one. It
+// abandons the change on a permanent error.
 func (r *Remediator) resumePending(ctx context.Context) error {
 	if !r.mu.TryLock() {
 		return nil // a change is running
@@ -89,8 +90,9 @@ func replicatesAgain(change threads.SourceChange, src *state.SourceStatus) bool 
 	return !src.BothStopped()
 }
 
-// completePending removes the saved record of an unfinished source change, if there is one, on a server that already
-// replicates from src. If src is the source that the change aimed at, it first restores client access.
+// completePending finishes an interrupted change of the replication source, on a server that already replicates from
+// src. It removes the saved record of that change, if there is one. If src is the intended source, it first lets
+// clients connect to the server again.
 func (r *Remediator) completePending(ctx context.Context, src *state.SourceStatus) error {
 	record, pending := r.Threads.Record(threads.Repoint)
 	change := record.SourceChange
@@ -103,9 +105,9 @@ func (r *Remediator) completePending(ctx context.Context, src *state.SourceStatu
 	return nil
 }
 
-// admitClients restores client access to the server, and then removes the saved record of the source change, whose last
-// step this is. After a failure the record stays, so that the step is retried: nothing else would bring a replicating
-// server online.
+// admitClients is the last step of a change of the replication source. It lets clients connect to the server again, and
+// then removes the saved record of the change. After a failure the record stays, so that this step is retried. Nothing
+// else would let clients back onto a server that already replicates.
 func (r *Remediator) admitClients(ctx context.Context) error {
 	if err := r.RestoreClientAccess(ctx); err != nil {
 		return fmt.Errorf("%w: restore client access: %w", model.ErrCausePersists, err)

@@ -41,7 +41,7 @@ type Reconnector struct {
 	backoff          time.Duration
 }
 
-// Run restarts the I/O thread whenever necessary, until ctx ends.
+// Run restarts an I/O thread that is waiting to reconnect as soon as the primary is reachable again, until ctx ends.
 func (r *Reconnector) Run(ctx context.Context) error {
 	for {
 		select {

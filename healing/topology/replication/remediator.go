@@ -63,9 +63,10 @@ const (
 	refetchCheckTimeout = 10 * time.Second
 )
 
-// ApplyRemedy starts or restarts replication, or fetches the relay logs again, according to assessed.Escalation. It
-// first confirms that the server still has the assessed fault, that it can log in to its source, and that no
-// transaction would be lost with the relay logs. source names the node that the server replicates from.
+// ApplyRemedy starts or restarts replication, or fetches the relay logs again. The parameter assessed is the replica's
+// state as diagnosed earlier, and its Escalation selects the remedy. ApplyRemedy first confirms that the server still
+// has the same fault, and that it can log in to its source. If the remedy discards the relay logs, it also confirms
+// that this loses no transaction. source names the node that the server replicates from.
 func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
@@ -126,8 +127,9 @@ func retryableIfHeld(err error) error {
 	return err
 }
 
-// confirmFault probes the server. It returns an error if the fault differs from the assessed one, or
-// if an operator has intervened since the assessment.
+// confirmFault probes the server again before a replication fault is remedied. The parameter assessed is the earlier
+// state for which the remedy was chosen. It returns an error if the fault has changed since, or if an operator has
+// intervened.
 func (r *Remediator) confirmFault(ctx context.Context, assessed state.State) (state.Observation, error) {
 	obs := r.Server.Observe(ctx)
 	src := obs.Source()

@@ -145,7 +145,8 @@ func (r *Remediator) changeSource(
 	}
 
 	err = hold.Do(ctx, func(ctx context.Context) error {
-		// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
+		// Skip the primary's errant transactions that change no data. They must not be replicated, because one of them
+		// may set a password that is meant for that node only.
 		if err := r.Server.InjectEmptyTransactions(ctx, peer.SkippableGTIDs()); err != nil {
 			return err
 		}
@@ -180,8 +181,9 @@ func (r *Remediator) takeSourceConfig(ctx context.Context, primary *model.PeerSt
 	return prepared.source, nil
 }
 
-// alreadyRefused reports whether the last source change already tried the source and GTID set in start, and the source
-// refused because this replica is ahead of it.
+// alreadyRefused reports whether a change of the source would only repeat the last attempt, which the source refused
+// because this replica is ahead of it. The parameter start holds the source and this replica's GTID set for the new
+// attempt.
 func (r *Remediator) alreadyRefused(start startPosition, obs state.Observation) bool {
 	src := obs.Source()
 	sameSource := src != nil && src.Host == start.host && src.Port == start.port
@@ -189,9 +191,10 @@ func (r *Remediator) alreadyRefused(start startPosition, obs state.Observation) 
 }
 
 // checkNoDataLoss returns an error if this server has transactions that the primary lacks, or needs some that the
-// primary has purged. It queries the primary again, so that the primary's GTID set is newer than obs. allowed can
-// permit two kinds of extra transactions, which are then returned instead. errant is those that were written on this
-// server. discard is those of a failed primary that are only in the relay log, and for which no client received an OK.
+// primary has purged. It queries the primary again, so that the primary's GTID set is newer than obs. The options in
+// allowed can permit two kinds of extra transactions, which are then returned without an error. The result errant holds
+// the GTIDs that were written on this server. The result discard holds a failed primary's GTIDs that are only in the
+// relay log, and for which no client received an OK.
 func (r *Remediator) checkNoDataLoss(
 	ctx context.Context, primary string, obs state.Observation, allowed model.RepointOptions,
 ) (errant, discard string, err error) {
@@ -225,9 +228,10 @@ func (r *Remediator) checkNoDataLoss(
 	return errant, discard, r.checkNotPurged(primary, &peer, obs)
 }
 
-// missingOnSource returns as errant the transactions that the server in obs has and source lacks. That includes those
-// in the relay log, which a change of the source discards. If all of them that are not applied yet were written by the
-// server unacknowledgedFrom, it returns that part as unacknowledged, and only the applied part as errant.
+// missingOnSource returns the transactions that the observed server has and that its new source lacks. That includes
+// transactions in the relay log, which a change of the source discards. Normally all of them are returned in errant.
+// The exception is if all the unapplied ones were written by the failed primary whose UUID is unacknowledgedFrom. Those
+// are then returned in unacknowledged, and errant holds only the applied ones.
 func missingOnSource(obs, source state.Observation, unacknowledgedFrom string) (errant, unacknowledged string, err error) {
 	received, err := obs.ExecutedAndReceived()
 	if err != nil {
@@ -273,7 +277,8 @@ func (r *Remediator) checkNotPurged(primary string, peer *model.PeerState, obs s
 		return err
 	}
 
-	// Skippable GTIDs are injected as empty transactions, not fetched.
+	// The primary's errant GTIDs that change no data need not be fetched: this server commits them as empty
+	// transactions.
 	if missing != "" && peer.SkippableGTIDs() != "" {
 		missing, err = gtidset.Subtract(missing, peer.SkippableGTIDs())
 		if err != nil {

@@ -23,7 +23,7 @@ const (
 
 const memoryTablesTimeout = 2 * time.Second
 
-// OverridableGuards returns the ids that --override accepts.
+// OverridableGuards returns the ids of the safety checks of a restart that an operator may skip with --override.
 func OverridableGuards() []string {
 	return []string{guardNodesUp, guardKeepServing, guardSemiSync, guardOptionFiles}
 }
@@ -130,6 +130,7 @@ type finding struct {
 	final bool
 }
 
+// err returns the failure of a safety check as an error with its hint, or nil if the check has passed.
 func (f finding) err() error {
 	if f.reason == "" {
 		return nil
@@ -298,7 +299,8 @@ func (f *facts) checkNodesUp() finding {
 	return found
 }
 
-// checkKeepServing fails if fewer than policy.keep_serving other nodes are healthy enough to serve clients.
+// checkKeepServing fails if too few other nodes are healthy enough to serve clients. The configuration key
+// policy.keep_serving sets the minimum.
 func (f *facts) checkKeepServing() finding {
 	serving, _ := f.otherNodes(func(name string) bool {
 		return f.view.StateOf(name, f.cluster.Primary.Node, f.maxReportAge).May(state.CountAsServing) == state.Yes
@@ -325,8 +327,9 @@ func (f *facts) acknowledges() bool {
 	return f.primary.SemiSync.On && f.self.SemiSync.Replica && source != nil && source.Receiver.Running == state.ThreadRunning
 }
 
-// tooFewAcknowledgers reports whether this node is needed for semi-sync: it acknowledges commits, and too few other
-// replicas do. That also works for the primary, because a switchover does not change the number of semi-sync replicas.
+// tooFewAcknowledgers reports whether too few replicas would acknowledge semi-sync commits while this node restarts. It
+// is false if this node does not acknowledge any. If this node is the primary, the answer is for the time after its
+// switchover, which does not change the number of semi-sync replicas.
 func (f *facts) tooFewAcknowledgers() bool {
 	if !f.acknowledges() {
 		return false
@@ -394,6 +397,8 @@ func (f *facts) checkStartsReadOnly() finding {
 	return finding{value: "read-only"}
 }
 
+// warnings returns the risks of restarting this node that the operator should know, but that do not prevent the
+// restart.
 func (f *facts) warnings() (warnings []string) {
 	if f.tooFewAcknowledgers() && f.checkSemiSync().reason == "" {
 		warnings = append(warnings, "while "+f.node+" restarts, no replica acknowledges commits: if the primary fails then, acknowledged writes may be lost")

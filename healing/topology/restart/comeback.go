@@ -59,9 +59,10 @@ func (m *Manager) pollServer(ctx context.Context, grace time.Duration) error {
 	})
 }
 
-// awaitServer waits until the new mysqld answers, for as long as its startup makes progress.
+// awaitServer waits until the new mysqld answers, for as long as its startup makes progress. grace is how long it
+// tolerates that no mysqld process is running.
 func (m *Manager) awaitServer(ctx context.Context, grace time.Duration) error {
-	err := stall.Run(ctx, m.serverWatch("startup and recovery"), func(ctx context.Context) error { return m.pollServer(ctx, grace) })
+	err := stall.Run(ctx, m.stallOptions("startup and recovery"), func(ctx context.Context) error { return m.pollServer(ctx, grace) })
 	if errors.Is(err, errCancelled) {
 		hint := "wait until mysqld on " + m.opts.Node + " has started, run `START REPLICA` there if replication is stopped, and check semi-sync with `resilver doctor`"
 		return hintedError{fmt.Errorf("%w while mysqld was starting", err), hint}
@@ -70,7 +71,7 @@ func (m *Manager) awaitServer(ctx context.Context, grace time.Duration) error {
 		return m.notStarted(ctx, err)
 	}
 
-	m.note(func(j *job) { j.Phase = model.RestartCatchingUp })
+	m.updateOrWarn(func(j *job) { j.Phase = model.RestartCatchingUp })
 	return nil
 }
 
@@ -189,10 +190,11 @@ func (m *Manager) awaitThreads(ctx context.Context) (obs state.Observation, err 
 	return obs, err
 }
 
-// awaitCaughtUp waits until the replica's lag is at most verify.max_lag. It measures the lag in rounds: it reads the
-// primary's position, and times how long the replica takes to reach it. The lag that the server reports is no use here,
-// because it is 0 until the I/O thread has fetched the backlog. It fails if the rounds have not become shorter for
-// rebuild.stall_timeout. It does not wait for a delayed or filtered replica to catch up.
+// awaitCaughtUp waits until the replica's lag is within the configuration key verify.max_lag. It measures the lag in
+// rounds: it reads the primary's position, and times how long the replica takes to reach it. The lag that the server
+// reports is no use here, because it is 0 until the I/O thread has fetched the backlog. It fails if the rounds have not
+// become shorter for the time in the configuration key rebuild.stall_timeout. It does not wait for a delayed or
+// filtered replica to catch up.
 func (m *Manager) awaitCaughtUp(ctx context.Context) error {
 	obs, err := m.awaitThreads(ctx)
 	if err != nil {
@@ -206,7 +208,7 @@ func (m *Manager) awaitCaughtUp(ctx context.Context) error {
 	shortest, gainedAt := time.Duration(0), time.Now()
 	for {
 		began := time.Now()
-		if err := m.reachPrimary(ctx); err != nil {
+		if err := m.awaitPrimaryPosition(ctx); err != nil {
 			return err
 		}
 
@@ -222,9 +224,9 @@ func (m *Manager) awaitCaughtUp(ctx context.Context) error {
 	}
 }
 
-// reachPrimary reads the primary's current GTID position, and waits until this replica has applied it. It fails if the
-// replica stops making progress.
-func (m *Manager) reachPrimary(ctx context.Context) error {
+// awaitPrimaryPosition reads the primary's current GTID position, and waits until this replica has applied it. It fails
+// if the replica stops making progress.
+func (m *Manager) awaitPrimaryPosition(ctx context.Context) error {
 	var position string
 	err := retry.Until(ctx, threadsTimeout, pollInterval, func() (last bool, err error) {
 		if err := m.checkMayWait(); err != nil {

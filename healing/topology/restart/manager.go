@@ -91,7 +91,8 @@ type Manager struct {
 	cancelledBy string // who has cancelled the current job
 }
 
-// New returns a Manager that knows the last restart. [Manager.Run] completes it if it was interrupted.
+// New returns a Manager, and loads the saved state of the last restart. If that restart was interrupted, [Manager.Run]
+// completes it.
 func New(opts Options) *Manager {
 	if opts.Failpoint == nil {
 		opts.Failpoint = func(string) {}
@@ -135,9 +136,9 @@ func (m *Manager) update(change func(*job)) error {
 	return nil
 }
 
-// note changes and saves the state of the current restart, and only logs a failure to save it. It is for changes that
-// the next sidecar process does not need in order to resume the restart.
-func (m *Manager) note(change func(*job)) {
+// updateOrWarn changes and saves the state of the current restart, and only logs a failure to save it. It is for
+// changes that the next sidecar process does not need in order to resume the restart.
+func (m *Manager) updateOrWarn(change func(*job)) {
 	if err := m.update(change); err != nil {
 		m.opts.Logger.Warn("cannot save the state of the restart", "error", err)
 	}
@@ -161,7 +162,8 @@ func (m *Manager) Conditions() []state.Condition {
 func (m *Manager) RestartStatus(ctx context.Context) (model.RestartStatus, error) {
 	status := m.current().RestartStatus
 
-	// Warming up is not a phase of the restart, which would hold the lease and keep the node out of service.
+	// Warming up is not a phase of the restart. As a phase, it would keep the rebuild lease and leave the node out of
+	// service.
 	if status.Phase == model.RestartDone {
 		obs := m.opts.Server.Observe(ctx)
 		status.WarmingUp = obs.IsWarmingUp(m.opts.Config().Policy.WarmUpTimeout)
@@ -169,8 +171,9 @@ func (m *Manager) RestartStatus(ctx context.Context) (model.RestartStatus, error
 	return status, nil
 }
 
-// Cancel ends the running restart at its next wait, and returns its id; "" if none is running. A request that the
-// service manager has already received is completed.
+// Cancel ends the running restart the next time that it waits for something, and returns its id. It returns "" if no
+// restart is running. If the service manager has already been asked to stop or start mysqld, that still happens. The
+// parameter by names who cancels.
 func (m *Manager) Cancel(by string) (id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -210,6 +213,8 @@ func (m *Manager) CheckRestart(ctx context.Context, req model.RestartRequest) (m
 	return m.gather(ctx).evaluate(req), nil
 }
 
+// lockChecks waits until no other request is running the safety checks of a restart, and keeps others out until unlock
+// is called. It fails if ctx ends first.
 func (m *Manager) lockChecks(ctx context.Context) (unlock func(), err error) {
 	select {
 	case m.checking <- struct{}{}:
@@ -246,7 +251,7 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 		return check, err
 	}
 
-	m.note(func(j *job) {
+	m.updateOrWarn(func(j *job) {
 		m.cancelledBy = ""
 		*j = job{RestartStatus: status, Token: lease.Token(), Datadir: facts.self.Datadir}
 		j.MayBlockCommits = slices.Contains(req.Override, guardSemiSync)
@@ -258,7 +263,7 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 	return check, nil
 }
 
-// threads returns the threads that must run after the restart.
+// threads returns the replication threads that must run after the restart.
 func (j job) threads() threads.Set { return threads.Set{Receiver: j.Receiving, Applier: j.Applying} }
 
 // rememberReplication records whether the replica is replicating and acknowledging semi-sync commits, so that the
@@ -285,7 +290,7 @@ func (m *Manager) Run(ctx context.Context) error {
 			m.carryOut(ctx, lease)
 		case <-probeAgain:
 			if m.opts.Server.Observe(ctx).Reachable {
-				m.note(func(j *job) { j.LeftDown = false })
+				m.updateOrWarn(func(j *job) { j.LeftDown = false })
 			}
 		}
 	}
@@ -298,9 +303,9 @@ func (m *Manager) releaseReadOnlyStart() {
 	}
 }
 
-// carryOut performs the current restart, releases the rebuild lease, and saves the outcome. lease is nil if an earlier
-// sidecar process began the restart, which is then resumed. If ctx ends first, the restart is left for the next sidecar
-// process.
+// carryOut performs the current restart of mysqld, releases the rebuild lease, and saves the outcome. A nil lease means
+// that an earlier sidecar process began the restart, and carryOut resumes it. If ctx ends first, the restart is left
+// for the next sidecar process.
 func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 	var err error
 	if lease != nil {
@@ -321,7 +326,7 @@ func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 		m.opts.Threads.Forget(threads.Restart) // the operator decides how mysqld starts
 	}
 	m.release(ctx, lease)
-	m.note(func(j *job) {
+	m.updateOrWarn(func(j *job) {
 		j.Phase, j.Ended, j.LeftDown = model.RestartDone, state.StampOf(time.Now()), leftDown
 		if err != nil {
 			j.Phase, j.Error, j.Hint = model.RestartFailed, state.OneLine(err.Error()), m.hintFor(err)

@@ -16,9 +16,10 @@ import (
 // noDeadline is the timeout of a wait that has no time limit, and is aborted only when progress stalls.
 const noDeadline = 365 * 24 * time.Hour
 
-// serverWatch returns the options with which package stall detects that mysqld makes no progress in activity. They
-// select whichever mysqld process runs on the datadir, even one that is still in crash recovery.
-func (m *Manager) serverWatch(activity string) stall.Options {
+// stallOptions returns the options with which package stall detects that mysqld makes no progress. The parameter
+// activity names what mysqld is doing, such as "replication". The options select whichever mysqld process runs on the
+// datadir, even one that is still in crash recovery.
+func (m *Manager) stallOptions(activity string) stall.Options {
 	j := m.current()
 	pid := func(ctx context.Context) int {
 		if holder := service.LockHolder(cmp.Or(j.DataHome, j.Datadir)); holder != 0 {
@@ -30,10 +31,11 @@ func (m *Manager) serverWatch(activity string) stall.Options {
 	return stall.Options{Activity: activity, PID: pid, Timeout: m.opts.Config().Rebuild.StallTimeout}
 }
 
-// awaitPosition waits until the replica has applied the GTID set position. It fails if the replica makes no progress
-// for rebuild.stall_timeout. It calls probe to observe the server while it waits, and returns any error of probe.
+// awaitPosition waits until the replica has applied all GTIDs in position. It fails if the replica makes no progress
+// for the time in the configuration key rebuild.stall_timeout. While it waits, it calls probe to observe the server,
+// and stops if that returns an error.
 func (m *Manager) awaitPosition(ctx context.Context, position string, probe func(context.Context) (state.Observation, error)) error {
-	watch := m.serverWatch("replication")
+	watch := m.stallOptions("replication")
 	working, stop := stall.Watch(ctx, watch)
 	defer stop()
 

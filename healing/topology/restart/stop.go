@@ -36,7 +36,8 @@ func (m *Manager) restart(ctx context.Context, lease model.Lease) error {
 		return notStopped(err)
 	}
 
-	// Once mysqld has been replaced, the primary may add the replica again as soon as it has caught up.
+	// Stop acknowledging commits. After rejoinSemiSync, the primary may make this node a semi-sync replica again as
+	// soon as the node has caught up.
 	rejoinSemiSync, err := m.opts.Role.LeaveSemiSync(ctx)
 	if err != nil {
 		return notStopped(err)
@@ -69,10 +70,12 @@ func (m *Manager) restart(ctx context.Context, lease model.Lease) error {
 
 var errNotStopped = errors.New("mysqld was not stopped")
 
+// notStopped marks err as a failure that ended the restart before mysqld was stopped.
 func notStopped(err error) error { return fmt.Errorf("%w: %w", errNotStopped, err) }
 
-// drain gives load balancers time to notice the node's health check, which has been failing since the restart began. It
-// then waits up to policy.drain_timeout for client transactions to end. It does neither if that timeout is 0.
+// drain lets clients leave before mysqld is stopped. The node's health check has been failing since the restart began,
+// and drain first gives load balancers time to notice that. It then waits for client transactions to end, for as long
+// as the configuration key policy.drain_timeout allows. It does neither if that timeout is 0.
 func (m *Manager) drain(ctx context.Context) error {
 	timeout := m.opts.Config().Policy.DrainTimeout
 	if timeout == 0 {
@@ -126,7 +129,7 @@ func (m *Manager) prepare(ctx context.Context, lease model.Lease) (*service.Proc
 // A restart may discard that log, and with it commits that the replica has acknowledged. It does nothing if resilver
 // manages semi-sync, because resilver has then already made sure that another replica has those commits.
 func (m *Manager) applyRelayLog(ctx context.Context) error {
-	if !m.stopsReceiver() {
+	if !m.mustApplyRelayLog() {
 		return nil
 	}
 
@@ -151,9 +154,10 @@ func (m *Manager) applyRelayLog(ctx context.Context) error {
 	return nil
 }
 
-// stopsReceiver reports whether the I/O thread must be stopped, and the relay log applied, before the restart. That is
-// so for a running semi-sync replica, unless resilver manages semi-sync.
-func (m *Manager) stopsReceiver() bool {
+// mustApplyRelayLog reports whether the I/O thread must be stopped, and the relay log applied, before the restart. That
+// is so for a running semi-sync replica, because a restart may discard commits that it has acknowledged. It is not
+// needed if resilver manages semi-sync, because another replica then has those commits.
+func (m *Manager) mustApplyRelayLog() bool {
 	j := m.current()
 	return j.Acknowledges && j.Replicating && m.opts.Leases.State().Primary.ManagedSemiSync() == nil
 }
@@ -169,22 +173,24 @@ func (m *Manager) holdThreads(ctx context.Context) error {
 		return err
 	}
 
-	// An operator may have stopped a thread during the drain, or another holder may have started one.
+	// Probe again. While the restart waited, an operator may have stopped a thread, or another operation of resilver
+	// may have started one.
 	obs := m.opts.Server.Observe(ctx)
 	if !obs.Reachable {
 		return errors.New("it does not respond: " + obs.Err)
 	}
 	wanted := m.opts.Threads.WantedRunning(&obs)
-	m.note(func(j *job) {
+	m.updateOrWarn(func(j *job) {
 		j.Receiving, j.Applying = wanted.Receiver, wanted.Applier
 		j.Replicating = j.Replicating && wanted == threads.Both
 	})
 	return m.hold.WillStop(m.current().threads())
 }
 
-// recheck is the last step before mysqld is stopped. It confirms that this node is still a replica, that the restart
-// still has the rebuild lease and the replication threads, and that it was not cancelled. A promotion is recorded in
-// Raft before it begins, so this check would see one. It then arranges for mysqld to start read-only.
+// recheck is the last step before mysqld is stopped. It confirms that this node is still a replica, and that the
+// restart was not cancelled. The restart must also still hold the rebuild lease, and have exclusive control of the
+// replication threads. A promotion is recorded in Raft before it begins, so this check would see one. Finally, recheck
+// arranges for mysqld to start read-only.
 func (m *Manager) recheck(ctx context.Context, lease model.Lease) error {
 	if err := m.gatherCluster(ctx).requireReplica(); err != nil {
 		return err
@@ -214,15 +220,15 @@ func (m *Manager) replaceProcess(ctx context.Context, process *service.Process) 
 	ctx = context.WithoutCancel(ctx)
 	stopErr := manager.Stop(ctx, process, service.Shutdown)
 	m.opts.Failpoint("restart.stopped")
-	if stopErr != nil && m.survives(ctx, stopRequestDelay) {
+	if stopErr != nil && m.survivesStop(ctx, stopRequestDelay) {
 		return errors.Join(stopErr, m.start(ctx))
 	}
 	return m.start(ctx)
 }
 
-// start asks the service manager to start mysqld after a stop request, and records that no start is owed any more. It
-// is also called if the old mysqld still runs, because an older release of resilver's supervisor keeps mysqld from
-// starting again until it gets a start request.
+// start asks the service manager to start mysqld after a stop request, and clears the job's NeedsStart. It is also
+// called if the old mysqld still runs, because an older release of resilver's supervisor keeps mysqld from starting
+// again until it gets a start request.
 func (m *Manager) start(ctx context.Context) error {
 	if m.current().Process.Exited() {
 		m.awaitStopNoticed(ctx)
@@ -230,7 +236,7 @@ func (m *Manager) start(ctx context.Context) error {
 	if err := m.opts.Instance.Service.Start(ctx); err != nil {
 		return err
 	}
-	m.note(func(j *job) { j.NeedsStart = false })
+	m.updateOrWarn(func(j *job) { j.NeedsStart = false })
 	return nil
 }
 
@@ -243,10 +249,11 @@ func (m *Manager) awaitStopNoticed(ctx context.Context) {
 	})
 }
 
-// survives waits for the outcome of a request to stop mysqld, and reports whether the old process is still running. It
-// returns false once the process has exited, and true if the process keeps answering for grace, or its shutdown stalls.
-// Cancelling the restart does not shorten the wait, because that does not withdraw the stop request.
-func (m *Manager) survives(ctx context.Context, grace time.Duration) bool {
+// survivesStop waits for the outcome of a request to stop mysqld, and reports whether the old process is still running.
+// It returns false once the process has exited. It returns true if the shutdown stalls, or if the process keeps
+// answering queries for longer than the grace period. Cancelling the restart does not shorten the wait, because that
+// does not withdraw the stop request.
+func (m *Manager) survivesStop(ctx context.Context, grace time.Duration) bool {
 	process := m.current().Process
 	lastSilent := time.Now()
 
@@ -278,7 +285,7 @@ func (m *Manager) resume(ctx context.Context) error {
 	if j.NeedsStart {
 		grace = slowStopDelay
 	}
-	survived := m.survives(ctx, grace)
+	survived := m.survivesStop(ctx, grace)
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -69,7 +69,8 @@ func New(opts Options) (*Monitor, error) {
 	return &Monitor{opts: opts, replicas: map[string]*replicaPosition{}}, nil
 }
 
-// Run checks the replicas periodically until ctx ends.
+// Run periodically checks whether this primary is about to purge binary logs that a replica still needs, until ctx
+// ends.
 func (m *Monitor) Run(ctx context.Context) error {
 	for retry.Wait(ctx, retry.UntilNextTick(m.opts.Interval)) == nil {
 		m.check(ctx)
@@ -85,7 +86,8 @@ func (m *Monitor) UpcomingPurges() map[string]state.Stamp {
 	return m.purges
 }
 
-// check updates the purge deadlines from the replicas' gossip reports.
+// check works out, for each replica, when this primary will purge binary logs that the replica still needs. It starts
+// from the replicas' gossip reports, and stores the result for [Monitor.UpcomingPurges].
 func (m *Monitor) check(ctx context.Context) {
 	view := m.opts.Cluster.View()
 	deadlines := map[string]time.Time{}
@@ -156,7 +158,9 @@ func (m *Monitor) purgeDeadline(ctx context.Context, node state.NodeView) time.T
 	return replica.deadline
 }
 
-// addSample adds a sample, drops those older than rateWindow, and recomputes the deadline.
+// addSample records a measurement of the replica's lag and of when the next binary log that it needs expires. It drops
+// measurements older than rateWindow. From the oldest and the newest one it recomputes p.deadline, the time at which
+// the replica will lack a purged log.
 func (p *replicaPosition) addSample(sample model.BinlogNeed) {
 	for len(p.samples) > 0 && sample.At.Sub(p.samples[0].At) > rateWindow {
 		p.samples = p.samples[1:]

@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// activate starts managing semi-sync, by adding a semi-sync part to the primary record, and reports whether it has
-// tried to change the record. It does nothing while the server is not writable, and fails if any node reports an
-// obstacle. Semi-sync that an operator has set up stays on throughout.
+// activate starts managing semi-sync, by adding the semi-sync record to the primary record in Raft. It reports whether
+// it has tried that write. It does nothing while the server is not writable. It fails if any node reports a reason why
+// resilver cannot manage semi-sync there. Semi-sync that an operator has set up stays on throughout.
 func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, mode state.SemiSyncMode) (bool, error) {
 	server := c.opts.Server.Observe(ctx)
 	if !server.Writable() {
@@ -36,7 +36,7 @@ func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, 
 	}
 
 	c.obstacle.Store(nil)
-	return true, c.commit(ctx, record, next)
+	return true, c.saveRecord(ctx, record, next)
 }
 
 // Survey asks all data nodes for their semi-sync status, and returns it by node. The request should set ListObstacles.
@@ -87,17 +87,18 @@ func (c *Controller) nextMode(ctx context.Context, current state.SemiSyncMode, p
 	return current
 }
 
-// allNodesAccept reports whether every other member answers, and none is configured with another mode.
+// allNodesAccept reports whether all other data nodes agree to the given semi-sync mode. Each must answer, and none may
+// be configured with a different mode.
 func (c *Controller) allNodesAccept(ctx context.Context, mode state.SemiSyncMode) bool {
 	statuses, _ := c.ask(ctx, c.liveReplicas(), model.SemiSyncRequest{Mode: mode}, statusTimeout)
 	accepting := count(slices.Collect(maps.Keys(statuses)), func(node string) bool { return len(statuses[node].Obstacles) == 0 })
 	return accepting == len(c.opts.Members())-1
 }
 
-// deactivate takes the next of two steps that end managed semi-sync, and reports whether it has tried to change the
-// record. The first step records that no replica should acknowledge commits. The second turns semi-sync off on the
-// servers, and removes the semi-sync part of the record. If semi-sync were left on, commits would block as soon as the
-// replicas had restarted.
+// deactivate takes one of the two steps with which resilver stops managing semi-sync, and reports whether it has tried
+// to change the semi-sync record in Raft. The first step records that no replica should acknowledge commits. The second
+// turns semi-sync off on the servers, and removes that record. If semi-sync were left on, commits would block as soon
+// as the replicas had restarted.
 func (c *Controller) deactivate(ctx context.Context, record *state.PrimaryRecord) (bool, error) {
 	if record.SemiSync.Mode != state.SemiSyncManual {
 		next := record.SemiSync.Clone()
@@ -107,12 +108,13 @@ func (c *Controller) deactivate(ctx context.Context, record *state.PrimaryRecord
 		for i := range next.Acknowledgers {
 			next.Acknowledgers[i].Leaving = true
 		}
-		return true, c.commit(ctx, record, next)
+		return true, c.saveRecord(ctx, record, next)
 	}
 
 	if err := c.configureServer(ctx, record); err != nil {
 		return false, err
 	}
-	c.ask(ctx, c.liveReplicas(), model.SemiSyncRequest{Epoch: record.Epoch}, statusTimeout) // one that stays on does no harm
-	return true, c.commit(ctx, record, nil)
+	// This request makes the replicas turn semi-sync off. A replica that misses it does no harm.
+	c.ask(ctx, c.liveReplicas(), model.SemiSyncRequest{Epoch: record.Epoch}, statusTimeout)
+	return true, c.saveRecord(ctx, record, nil)
 }

@@ -121,7 +121,8 @@ func New(opts Options) *Controller {
 	}
 }
 
-// Notify passes on a probe of the local server without blocking.
+// Notify hands a probe of the local server to [Controller.Run] without blocking. It drops the probe if another is still
+// waiting.
 func (c *Controller) Notify(obs state.Observation) {
 	select {
 	case c.probes <- obs:
@@ -137,10 +138,11 @@ func (c *Controller) Trigger() {
 	}
 }
 
-// Obstacle returns why policy.semi_sync has not taken effect, or nil.
+// Obstacle returns why the configuration key policy.semi_sync has not taken effect, or nil.
 func (c *Controller) Obstacle() *model.SemiSyncObstacle { return c.obstacle.Load() }
 
-// Run keeps the record and the servers in line with the policy, until ctx is cancelled.
+// Run manages semi-sync while this node is the primary, until ctx is cancelled. It records in Raft which replicas
+// acknowledge commits and how many a commit waits for, and configures the servers to match.
 func (c *Controller) Run(ctx context.Context) {
 	lastLogged := ""
 	for {
@@ -189,8 +191,8 @@ func (c *Controller) roundDue(obs *state.Observation) bool {
 	return changed || c.unsettled || c.commits.elapsed > 0 || time.Since(c.lastRoundAt) >= idleInterval
 }
 
-// round adjusts the semi-sync record and the server, one step at a time, until a step changes nothing or fails. It
-// takes at most maxSteps.
+// round adjusts the semi-sync record in Raft and the local server's settings, one step at a time, until a step changes
+// nothing or fails. It takes at most maxSteps steps.
 func (c *Controller) round(ctx context.Context) error {
 	defer func() { c.lastRoundAt = time.Now() }()
 
@@ -202,7 +204,8 @@ func (c *Controller) round(ctx context.Context) error {
 	return nil
 }
 
-// step makes at most one change to the record or the server.
+// step makes at most one change, either to the semi-sync record in Raft or to the local server's semi-sync settings. It
+// does nothing unless this node is the primary.
 func (c *Controller) step(ctx context.Context) (changed bool, err error) {
 	record := c.opts.Record()
 	policy := c.opts.Policy()
@@ -240,9 +243,9 @@ func (c *Controller) resetTimers() {
 }
 
 // maintain makes the next change that managed semi-sync needs, and reports whether another step should follow at once.
-// In this order, it records changes that are safe immediately, makes the server match the record, releases commits that
-// wait needlessly, and records the changes for which the replicas must first have received the primary's current
-// position.
+// It tries four things in order. First it saves the changes to the semi-sync record in Raft that are safe immediately.
+// Next it configures the server to match that record. Then it releases commits that wait needlessly. Last it saves the
+// changes for which the replicas must have received the primary's current position.
 func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, policy Policy) (bool, error) {
 	current := record.SemiSync
 	c.unsettled = true
@@ -254,12 +257,12 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 	}
 	ready := count(current.Active(), s.ready)
 
-	if next := s.adjusted(current); !reflect.DeepEqual(next, current) {
+	if next := s.withImmediateChanges(current); !reflect.DeepEqual(next, current) {
 		if s.blockedTooLong && next.WaitFor < current.WaitFor && ready >= current.WaitFor {
 			c.raiseAfter = time.Now().Add(raiseBackoff)
 		}
 		c.logIneligible(current, next, s)
-		return true, c.commit(ctx, record, next)
+		return true, c.saveRecord(ctx, record, next)
 	}
 
 	server := s.server.SemiSync
@@ -272,20 +275,20 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 	}
 
 	c.disconnectLeavers(ctx, current, s)
-	if next := s.settled(current); !reflect.DeepEqual(next, current) {
-		if err := c.barrier(ctx, record, s, next.Guaranteed); err != nil {
+	if next := s.withConfirmedChanges(current); !reflect.DeepEqual(next, current) {
+		if err := c.requireReceived(ctx, record, s, next.Guaranteed); err != nil {
 			return false, err
 		}
-		return true, c.commit(ctx, record, next)
+		return true, c.saveRecord(ctx, record, next)
 	}
 
 	c.unsettled = !current.Protected() || ready < len(current.Acknowledgers) || c.foreign.running()
 	return false, nil
 }
 
-// gather asks the replicas and probes the primary, updates the controller's timers, and returns the combined result. It
-// returns nil on an error, if the cluster's members are unknown, or if the local server is not the recorded primary,
-// writable and unfenced.
+// gather collects the semi-sync status of the replicas and of the primary, and updates the controller's timers. It
+// returns nil on an error, or if the cluster's members are unknown. It also returns nil unless the local server is the
+// recorded primary, writable and not fenced.
 func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, policy Policy) (*situation, error) {
 	position, err := c.opts.Server.LoggedPosition(ctx)
 	if err != nil {
@@ -314,8 +317,8 @@ func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, po
 	s.foreignClient = c.foreign.elapsed >= foreignAfter
 	s.mayRaise = now.After(c.raiseAfter)
 
-	// Call on the last-resort replicas after a third of DegradeAfter. They then have the rest of that time to connect
-	// before WaitFor is lowered.
+	// Once commits have been blocked for a third of DegradeAfter, unhealthy replicas may acknowledge as a last resort.
+	// They have the rest of that time to connect before WaitFor is lowered.
 	if c.commits.elapsed >= policy.DegradeAfter/3 {
 		c.blockedAt = now
 	}
@@ -358,9 +361,10 @@ func (c *Controller) trackLeftoverDumpThreads(s *situation, now time.Time) {
 // errBarrier means that a barrier has not passed yet.
 var errBarrier = errors.New("too few semi-sync replicas have received the primary's latest commits")
 
-// barrier checks that at least the given number of acknowledging replicas have received everything that the primary has
-// logged so far. Each replica waits up to PositionWait for that. It returns errBarrier if too few have.
-func (c *Controller) barrier(ctx context.Context, record *state.PrimaryRecord, s *situation, replicas int) error {
+// requireReceived checks that at least the given number of acknowledging replicas have received everything that the
+// primary has logged so far. This package calls that check a barrier. Each replica waits up to PositionWait for the
+// transactions. The result is errBarrier if too few have them.
+func (c *Controller) requireReceived(ctx context.Context, record *state.PrimaryRecord, s *situation, replicas int) error {
 	if replicas == 0 {
 		return nil
 	}
@@ -380,10 +384,10 @@ func (c *Controller) barrier(ctx context.Context, record *state.PrimaryRecord, s
 	return nil
 }
 
-// releaseCommits lets commits complete that still wait for an acknowledgement, although enough replicas have received
-// them. If commits have needed that again and again for Policy.DegradeAfter, it fences the server instead. Releasing
-// can fail to help, for example behind a FLUSH BINARY LOGS. In auto mode the controller then lowers the number of
-// acknowledgements that commits wait for. Strict mode can only end the commits with an error, which fencing does.
+// releaseCommits completes the commits that still wait for an acknowledgement although enough replicas have received
+// them. That does not always help, for example if they wait behind a FLUSH BINARY LOGS. In auto mode the controller
+// then lowers the number of acknowledgements that commits wait for. Strict mode can only end the commits with an error.
+// So if releases have been needed again and again for Policy.DegradeAfter, releaseCommits fences the server instead.
 // Package role then makes the server writable again.
 func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRecord, s *situation) error {
 	return c.opts.WhileCurrent(ctx, record, func(ctx context.Context) error {
@@ -394,7 +398,7 @@ func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRe
 		}
 
 		return c.opts.Server.ReleaseCommits(ctx, func(ctx context.Context) error {
-			if err := c.barrier(ctx, record, s, record.SemiSync.WaitFor); err != nil {
+			if err := c.requireReceived(ctx, record, s, record.SemiSync.WaitFor); err != nil {
 				return err
 			}
 			c.opts.Logger.Info("releasing waiting commits that the semi-sync replicas have already received")
@@ -404,11 +408,11 @@ func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRe
 	})
 }
 
-// commit writes next to the primary record in Raft. If that changes how many acknowledgements a commit waits for, it
-// then sets the new number on the server. A nil next ends managed semi-sync.
-func (c *Controller) commit(ctx context.Context, record *state.PrimaryRecord, next *state.ManagedSemiSync) error {
+// saveRecord replaces the semi-sync record in Raft with next. If that changes how many acknowledgements a commit waits
+// for, it then sets the new number on the server. If next is nil, resilver stops managing semi-sync.
+func (c *Controller) saveRecord(ctx context.Context, record *state.PrimaryRecord, next *state.ManagedSemiSync) error {
 	current := record.SemiSync
-	if err := c.opts.Propose(ctx, record, stamped(current, next)); err != nil {
+	if err := c.opts.Propose(ctx, record, withSince(current, next)); err != nil {
 		return fmt.Errorf("record the semi-sync replicas: %w", err)
 	}
 	c.logChange(current, next)
@@ -467,7 +471,7 @@ func (c *Controller) liveReplicas() []string {
 	})
 }
 
-// ask sends a request to the nodes concurrently. Each node appears in one of the two results.
+// ask requests the semi-sync status of the nodes concurrently. Each node appears in one of the two results.
 func (c *Controller) ask(
 	ctx context.Context, nodes []string, request model.SemiSyncRequest, timeout time.Duration,
 ) (statuses map[string]model.SemiSyncStatus, failures map[string]error) {

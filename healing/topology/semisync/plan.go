@@ -42,10 +42,11 @@ func maxWaitFor(flavor string, nodes int) int {
 
 func (s *situation) maxWaitFor() int { return maxWaitFor(s.server.Flavor, len(s.members)) }
 
-// adjusted returns a copy of the semi-sync record with all changes that are safe to record at once: which replicas
-// start or stop acknowledging, how many a commit waits for, and a lower Guaranteed. The changes that have to wait for
-// the replicas are left to settled.
-func (s *situation) adjusted(current *state.ManagedSemiSync) *state.ManagedSemiSync {
+// withImmediateChanges returns a copy of the semi-sync record with all changes that are safe to save at once. Those are
+// which replicas start or stop acknowledging, and how many a commit waits for. It may also lower Guaranteed, the number
+// of replicas that are known to have every acknowledged commit. The changes that the replicas must confirm are left to
+// withConfirmedChanges.
+func (s *situation) withImmediateChanges(current *state.ManagedSemiSync) *state.ManagedSemiSync {
 	next := current.Clone()
 	next.Mode = s.mode
 	next.ForeignClient = s.foreignClient || current.ForeignClient && s.hasUnexplainedClient(current)
@@ -65,9 +66,10 @@ func (s *situation) adjusted(current *state.ManagedSemiSync) *state.ManagedSemiS
 	return next
 }
 
-// considerLeaving marks an acknowledging node as Leaving in next if it cannot or should not acknowledge commits any
-// longer. If the node leaves for a rebuild or repair, it also lowers next.WaitFor to fit the remaining replicas. If the
-// node has lost its relay log in a restart, it may only clear the entry's ServerStart.
+// considerLeaving tells a node to stop acknowledging commits if it cannot or should not do so any longer, by setting
+// Leaving in the planned record next. If the node leaves for a rebuild or repair, it also lowers next.WaitFor to fit
+// the remaining replicas. A node that has lost its relay log in a restart can stay. Its ServerStart is then cleared,
+// which tells a failover not to rely on that log.
 func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 	entry := next.Find(node)
 	status, answered := s.statuses[node]
@@ -91,24 +93,24 @@ func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 	case status.MustRefetch && !entry.ServerStart.IsZero():
 		entry.ServerStart = state.Stamp{} // the recorded process and its relay log are gone
 
-	case answered && !s.wanted(next, node) && !s.neededAsLastResort(next, node):
+	case answered && !s.shouldAcknowledge(next, node) && !s.neededAsLastResort(next, node):
 		// An ineligible replica is still a second copy of each commit, so it stays unless it can be spared.
-		replacements := count(others, func(other string) bool { return s.ready(other) && s.wanted(next, other) })
+		replacements := count(others, func(other string) bool { return s.ready(other) && s.shouldAcknowledge(next, other) })
 		entry.Leaving = replacements >= max(1, next.WaitFor)
 	}
 }
 
-// considerJoining adds a node to the acknowledging replicas in next if it is connected, has caught up and is needed. It
-// also lists a node on which semi-sync was enabled outside resilver. For a node that remains Leaving and may discard
-// its relay log, it clears ServerStart, so that no failover relies on that log. It does nothing for a node that is
-// already listed and not Leaving.
+// considerJoining adds a node to the acknowledging replicas in the planned record next, if the node is connected, has
+// caught up and is needed. It also lists a node on which semi-sync was enabled outside resilver. It does nothing for a
+// node that is already recorded as acknowledging. A node that was told to stop acknowledging (Leaving) may be about to
+// discard its relay log. Its ServerStart is then cleared, which tells a failover not to rely on that log.
 func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 	if next.IsActive(node) {
 		return
 	}
 	entry := next.Find(node)
 	status := s.statuses[node]
-	wanted := s.wanted(next, node) || s.neededAsLastResort(next, node)
+	wanted := s.shouldAcknowledge(next, node) || s.neededAsLastResort(next, node)
 	joins := status.Connected && status.HasPosition && !status.Healing && wanted
 	mustKeepRelayLog := entry != nil && status.MustRefetch && state.SameStart(entry.ServerStart.Time, status.ServerStart.Time)
 
@@ -129,9 +131,9 @@ func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 }
 
 // neededAsLastResort reports whether a replica that cannot apply its relay log should acknowledge commits anyway. It
-// should if commits were recently blocked, or too few healthy replicas are listed. A failover may then have to wait for
-// this replica, but commits would otherwise block or be unprotected. A brief outage of another replica is not enough,
-// because it may be the first sign of the primary's failure.
+// should if commits were recently blocked, or if the semi-sync record has too few healthy replicas that acknowledge. A
+// failover may then have to wait for this replica, but commits would otherwise block or be unprotected. A brief outage
+// of another replica is not enough, because it may be the first sign of the primary's failure.
 func (s *situation) neededAsLastResort(record *state.ManagedSemiSync, node string) bool {
 	others := count(record.Active(), func(other string) bool {
 		status := s.statuses[other]
@@ -140,10 +142,10 @@ func (s *situation) neededAsLastResort(record *state.ManagedSemiSync, node strin
 	return s.statuses[node].LastResort && (s.recentlyBlocked || others < max(1, record.WaitFor))
 }
 
-// wanted reports whether a replica should acknowledge commits. It must have reported no reason against that. A replica
-// in the primary's zone is also not wanted if more replicas acknowledge in other zones than a commit waits for. A
-// failover can then do without the primary's whole zone.
-func (s *situation) wanted(record *state.ManagedSemiSync, node string) bool {
+// shouldAcknowledge reports whether a replica should acknowledge commits. It should not if it reports that it is
+// ineligible. A replica in the primary's zone also should not if more replicas acknowledge in other zones than a commit
+// waits for. A failover can then do without the primary's whole zone.
+func (s *situation) shouldAcknowledge(record *state.ManagedSemiSync, node string) bool {
 	eligible := func(node string) bool { return s.statuses[node].IneligibleReason == "" }
 	primaryZone := s.view.Nodes[s.primary].Zone
 	if primaryZone == "" || s.view.Nodes[node].Zone != primaryZone {
@@ -157,7 +159,9 @@ func (s *situation) wanted(record *state.ManagedSemiSync, node string) bool {
 	return eligible(node) && remote <= s.maxWaitFor()
 }
 
-// waitFor returns how many replicas the primary should wait for.
+// waitFor returns how many semi-sync acknowledgements each commit should wait for, given the replicas in the planned
+// record next. It lowers the number if commits have been blocked for too long, and raises it when more replicas keep
+// up.
 func (s *situation) waitFor(next *state.ManagedSemiSync) int {
 	active := next.Active()
 	ready := count(active, s.ready)
@@ -174,11 +178,12 @@ func (s *situation) waitFor(next *state.ManagedSemiSync) int {
 	return min(waitFor, s.maxWaitFor(), max(1, len(active)))
 }
 
-// settled returns a copy of the semi-sync record with the changes that must wait for the replicas. It removes the
-// leaving replicas that have stopped acknowledging, notes the new start time of restarted ones, and raises Guaranteed.
-// Before recording the result, the caller must read the primary's position again, and check that Guaranteed replicas
-// have received it; see Controller.barrier.
-func (s *situation) settled(current *state.ManagedSemiSync) *state.ManagedSemiSync {
+// withConfirmedChanges returns a copy of the semi-sync record with the changes that the replicas must confirm. It
+// removes the replicas that have stopped acknowledging as they were told to, and notes the new start time of restarted
+// ones. It also raises Guaranteed, the number of replicas that are known to have every acknowledged commit. Before
+// saving the result, the caller must check that this many replicas have received the primary's current position; see
+// Controller.requireReceived.
+func (s *situation) withConfirmedChanges(current *state.ManagedSemiSync) *state.ManagedSemiSync {
 	next := current.Clone()
 
 	for _, entry := range current.Acknowledgers {
@@ -199,13 +204,13 @@ func (s *situation) settled(current *state.ManagedSemiSync) *state.ManagedSemiSy
 	return next
 }
 
-// confirmedOff reports whether a node that is Leaving can no longer acknowledge.
+// confirmedOff reports whether a node that was told to stop acknowledging commits is known to have stopped.
 func (s *situation) confirmedOff(node string) bool {
 	switch {
 	case node == s.primary:
 		return !s.server.MayAcknowledge()
 	case !slices.Contains(s.members, node):
-		return true // if it still acknowledges, it is detected as a foreign client
+		return true // if it still acknowledges, it is detected as a semi-sync client from outside the cluster
 	}
 
 	status := s.statuses[node]
@@ -213,8 +218,8 @@ func (s *situation) confirmedOff(node string) bool {
 	return (status.Off || status.OffWhenDisconnected && disconnected) && status.Epoch == s.epoch
 }
 
-// ready reports whether a replica acknowledges commits, and has received the primary's position that was sent with the
-// request.
+// ready reports whether a replica acknowledges commits and keeps up: it has received everything that the primary had
+// logged when it asked for the replica's status.
 func (s *situation) ready(node string) bool {
 	status := s.statuses[node]
 	return status.Acknowledging && status.HasPosition
@@ -237,7 +242,8 @@ func (s *situation) attached(node string) bool {
 	return slices.Contains(s.server.Attached, s.view.Nodes[node].ServerUUID)
 }
 
-// hasUnexplainedClient reports whether the primary has more semi-sync clients than the nodes account for.
+// hasUnexplainedClient reports whether the primary counts more semi-sync clients than there are cluster nodes that may
+// be connected as such. The extra client is then presumably a replica from outside the cluster.
 func (s *situation) hasUnexplainedClient(record *state.ManagedSemiSync) bool {
 	explained := count(s.members, func(node string) bool {
 		if status := s.statuses[node]; status.Connected {

@@ -37,7 +37,7 @@ func AfterPromotion(current *state.ManagedSemiSync, p Promotion) *state.ManagedS
 	expected := count(p.Replicas, next.IsActive)
 	next.WaitFor = max(next.Mode.MinWaitFor(), min(expected, maxWaitFor(p.Flavor, p.Nodes)))
 	next.Guaranteed = next.WaitFor
-	return stamped(current, next)
+	return withSince(current, next)
 }
 
 // Lowered returns a copy of the semi-sync record in which commits wait for no more replicas than have connected to the
@@ -46,12 +46,12 @@ func Lowered(current *state.ManagedSemiSync, connected int) *state.ManagedSemiSy
 	next := current.Clone()
 	next.WaitFor = min(next.WaitFor, max(connected, next.Mode.MinWaitFor()))
 	next.Guaranteed = min(next.Guaranteed, next.WaitFor)
-	return stamped(current, next)
+	return withSince(current, next)
 }
 
-// stamped returns next, with Since set to now if current is nil, or if commits become protected by semi-sync or cease
-// to be. next may be nil.
-func stamped(current, next *state.ManagedSemiSync) *state.ManagedSemiSync {
+// withSince sets next.Since to now if commits become protected by semi-sync with next, or cease to be. It also does so
+// if current is nil. It returns next, which may be nil.
+func withSince(current, next *state.ManagedSemiSync) *state.ManagedSemiSync {
 	if next != nil && (current == nil || current.Protected() != next.Protected()) {
 		next.Since = state.StampOf(time.Now())
 	}

@@ -44,7 +44,8 @@ func (w *commitWatch) observe(record *state.ManagedSemiSync, server state.SemiSy
 		*w = commitWatch{acknowledged: server.Acknowledged}
 	}
 
-	// Strict mode gives the replicas the same time to connect before it first blocks commits.
+	// The timer also runs while strict mode has yet to take effect. The replicas thus get time to connect before that
+	// mode first blocks commits.
 	notStrictYet := record.WaitFor < record.Mode.MinWaitFor()
 	w.update(server.Waiting > 0 || server.Clients < record.WaitFor || notStrictYet, now)
 }
@@ -58,7 +59,8 @@ type releaseSeries struct {
 	first, last time.Time
 }
 
-// add notes that waiting commits were released now. After a pause of more than releaseGap, that starts a new series.
+// add notes that the controller has just released commits that were stuck waiting for a semi-sync acknowledgement. If
+// it last did so more than releaseGap ago, a new series of releases begins.
 func (r *releaseSeries) add(now time.Time) {
 	if now.Sub(r.last) > releaseGap {
 		r.first = now
@@ -66,8 +68,8 @@ func (r *releaseSeries) add(now time.Time) {
 	r.last = now
 }
 
-// duration returns the time from the first to the last release of the series, or 0 if the last one was more than
-// releaseGap ago.
+// duration returns for how long the controller has had to release stuck commits again and again. That is the time from
+// the first release of the series to the last. It returns 0 if the last one was more than releaseGap ago.
 func (r *releaseSeries) duration(now time.Time) time.Duration {
 	if now.Sub(r.last) > releaseGap {
 		return 0

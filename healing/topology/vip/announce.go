@@ -36,7 +36,7 @@ func (h Host) Announce() error {
 		err = sendNeighborAdvertisement(h.Addr, mac, at.linkIndex)
 	}
 	if err != nil {
-		return explain("announce the address", err)
+		return wrapError("announce the address", err)
 	}
 	return nil
 }

@@ -39,8 +39,8 @@ type placement struct {
 	present   bool
 }
 
-// hostRoute returns the virtual IP as a network of one address (/32 or /128).
-func (h Host) hostRoute() *net.IPNet {
+// singleAddressNet returns the virtual IP as a network of one address (/32 or /128).
+func (h Host) singleAddressNet() *net.IPNet {
 	return &net.IPNet{IP: h.Addr.AsSlice(), Mask: net.CIDRMask(h.Addr.BitLen(), h.Addr.BitLen())}
 }
 
@@ -48,8 +48,9 @@ func (h Host) hostRoute() *net.IPNet {
 const labelSuffix = ":rv"
 
 // isOurs reports whether resilver has added the address a to the host. An address that is there by other means may be
-// the host's own, if node.virtual_ip has a typo. resilver marks an IPv4 address with a label. IPv6 has no labels, so
-// there it recognizes the flags and the deprecated state: nobody configures a host's own address as deprecated.
+// the host's own, if the configuration key node.virtual_ip has a typo. resilver marks an IPv4 address with a label.
+// IPv6 has no labels, so resilver recognizes its address by ipv6Flags and a preferred lifetime of 0 (deprecated).
+// Nobody configures a host's own address as deprecated.
 func isOurs(a netlink.Addr) bool {
 	if a.IP.To4() != nil {
 		return strings.HasSuffix(a.Label, labelSuffix)
@@ -119,7 +120,7 @@ func (h Host) Hold(lifetime time.Duration) error {
 		return err
 	}
 
-	address := &netlink.Addr{IPNet: h.hostRoute(), LinkIndex: at.linkIndex, ValidLft: int(lifetime / time.Second)}
+	address := &netlink.Addr{IPNet: h.singleAddressNet(), LinkIndex: at.linkIndex, ValidLft: int(lifetime / time.Second)}
 	if h.Addr.Is4() {
 		link, err := netlink.LinkByIndex(at.linkIndex)
 		if err != nil {
@@ -132,13 +133,13 @@ func (h Host) Hold(lifetime time.Duration) error {
 		address.Flags = ipv6Flags
 	}
 	if err := netlink.AddrReplace(nil, address); err != nil {
-		return explain("add the address", err)
+		return wrapError("add the address", err)
 	}
 
 	if at.present && h.Addr.Is4() {
 		// A process may have died in Remove, after it had deleted this route.
 		if err := netlink.RouteAdd(h.localRoute(at)); err != nil && !errors.Is(err, unix.EEXIST) {
-			return explain("restore the local route", err)
+			return wrapError("restore the local route", err)
 		}
 	}
 	return nil
@@ -147,7 +148,7 @@ func (h Host) Hold(lifetime time.Duration) error {
 // localRoute is the route by which the kernel accepts IPv4 packets for the address.
 func (h Host) localRoute(at placement) *netlink.Route {
 	return &netlink.Route{
-		Dst:       h.hostRoute(),
+		Dst:       h.singleAddressNet(),
 		Src:       h.Addr.AsSlice(),
 		LinkIndex: at.linkIndex,
 		Table:     unix.RT_TABLE_LOCAL,
@@ -176,9 +177,9 @@ func (h Host) Remove() error {
 		_ = netlink.RouteDel(h.localRoute(at)) // this only narrows a race
 		resetConnections(h.Addr)
 	}
-	err = netlink.AddrDel(nil, &netlink.Addr{IPNet: h.hostRoute(), LinkIndex: at.linkIndex})
+	err = netlink.AddrDel(nil, &netlink.Addr{IPNet: h.singleAddressNet(), LinkIndex: at.linkIndex})
 	if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) { // it may have just expired
-		return explain("remove the address", err)
+		return wrapError("remove the address", err)
 	}
 	if h.Addr.Is6() {
 		resetConnections(h.Addr)
@@ -199,9 +200,9 @@ func CheckCapabilities() error {
 	return nil
 }
 
-// explain prefixes err with the action that failed. It also wraps [ErrNotAllowed] if err is one of the errors with
+// wrapError prefixes err with the action that failed. It also wraps [ErrNotAllowed] if err is one of the errors with
 // which a systemd sandbox denies the action.
-func explain(action string, err error) error {
+func wrapError(action string, err error) error {
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EAFNOSUPPORT) {
 		return fmt.Errorf("%s: %w (%w)", action, ErrNotAllowed, err)
 	}

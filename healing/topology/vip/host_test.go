@@ -193,7 +193,7 @@ func TestHoldRepairsAnInterruptedRemove(t *testing.T) {
 	must(t, host.Hold(Forever))
 	connect(t, host, "tcp", onClient)
 
-	must(t, netlink.AddrDel(nil, &netlink.Addr{IPNet: host.hostRoute(), LinkIndex: at.linkIndex}))
+	must(t, netlink.AddrDel(nil, &netlink.Addr{IPNet: host.singleAddressNet(), LinkIndex: at.linkIndex}))
 	if err := netlink.RouteDel(host.localRoute(at)); err == nil {
 		t.Error("the restored route has outlived the address")
 	}

@@ -63,8 +63,8 @@ func NewManager(opts Options) *Manager {
 	return &Manager{opts: opts, wake: make(chan struct{}, 1)}
 }
 
-// Run keeps the address in step with the role until ctx ends. It then leaves the address in place, so that clients do
-// not notice a restart of the process.
+// Run keeps the virtual IP on this host while the node is the writable primary, and removes it otherwise, until ctx
+// ends. It then leaves the address in place, so that clients do not notice a restart of this process.
 func (m *Manager) Run(ctx context.Context) error {
 	for {
 		m.Sync()
@@ -85,10 +85,10 @@ func (m *Manager) Wake() {
 	}
 }
 
-// Held reports whether the host had the address at the last sync.
+// Held reports whether this host had the virtual IP when the Manager last checked or changed it.
 func (m *Manager) Held() bool { return m.held.Load() }
 
-// Failure returns the error of the last sync, or nil.
+// Failure returns the error of the last attempt to add, renew or remove the virtual IP, or nil.
 func (m *Manager) Failure() error {
 	if err := m.failure.Load(); err != nil {
 		return *err
@@ -102,7 +102,7 @@ func (m *Manager) Release() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.releasedAt = time.Now()
-	m.report(m.remove())
+	m.recordOutcome(m.remove())
 }
 
 // Sync adds, renews or removes the virtual IP once, according to whether this node is the writable primary and how long
@@ -110,11 +110,11 @@ func (m *Manager) Release() {
 func (m *Manager) Sync() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.report(m.sync())
+	m.recordOutcome(m.sync())
 }
 
-// sync adds, renews or removes the virtual IP as decide says, and announces it to the subnet when that is due. The
-// caller holds m.mu.
+// sync adds or renews the virtual IP if this node is the writable primary, and removes it if the node is known not to
+// be. It also announces the address to the subnet when that is due. The caller holds m.mu.
 func (m *Manager) sync() error {
 	present, err := m.opts.Address.Present()
 	if err != nil {
@@ -190,8 +190,9 @@ func (m *Manager) remove() error {
 	return nil
 }
 
-// report records the result of an attempt, and logs an error unless it is the same as the last one.
-func (m *Manager) report(err error) {
+// recordOutcome stores the outcome of the last attempt to add, renew or remove the virtual IP. It logs an error unless
+// it is the same as the previous one.
+func (m *Manager) recordOutcome(err error) {
 	if last := m.Failure(); err != nil && (last == nil || last.Error() != err.Error()) {
 		m.opts.Logger.Error("cannot manage the virtual IP", "error", err)
 	}
