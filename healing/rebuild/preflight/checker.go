@@ -53,7 +53,8 @@ func (o *Options) MaintenanceLogin() (mysql.MaintenanceLogin, error) {
 	return mysql.ReadMaintenanceLogin(o.DebianConfig, o.Socket)
 }
 
-// ConfiguredPassword returns the current password of mysql.replication, or the zero Secret if there is none.
+// ConfiguredPassword returns the current replication password from the configuration key mysql.replication, or the zero
+// Secret if there is none.
 func (o *Options) ConfiguredPassword() secret.Secret {
 	if o.Password == nil {
 		return secret.Secret{}
@@ -83,8 +84,8 @@ type Checker struct {
 
 // GatherFacts collects what a rebuild's safety checks need to know about the local server, its disks, the donor
 // candidates and the primary. The primary is queried last, so that its GTID set is at least as recent as those of the
-// other nodes. GatherFacts writes only scratch files in and next to the staging area, with which it tests the swap of
-// the datadirs, and on MariaDB the record of errant GTIDs in state_dir.
+// other nodes. GatherFacts writes only two things. It creates scratch files in and next to the staging area, to test
+// that the datadir can be swapped. On MariaDB it also records errant GTIDs in resilver's state directory.
 func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.RebuildRequest) policy.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.ReadLogsTimeout)
 	defer cancel()
@@ -158,7 +159,8 @@ func (c *factCollector) collect(requestedDonor string) {
 	}
 }
 
-// checkLocalNode runs the checks that need no answer from another sidecar.
+// checkLocalNode runs the checks of this node's mysqld, disks and service manager, and stores the results in c.facts.
+// They need no answer from another sidecar.
 func (c *factCollector) checkLocalNode() {
 	if c.checker.Policy().RepairRows && !c.manual && !c.rejoin && c.facts.Self.Reachable {
 		c.facts.Repair = policy.CheckResultOf(c.checker.Server.RepairBlocker(c.ctx))
@@ -181,7 +183,7 @@ func (c *factCollector) checkLocalNode() {
 	c.checkMethods()
 	c.checkStartsReadOnly()
 	c.checkNextServerID()
-	if !c.provision && !c.rejoin { // for those two, collect checks the account once the primary has answered
+	if !c.provision && !c.rejoin { // otherwise collect checks the account later, once the primary has answered
 		c.checkReplicationAccount()
 	}
 	if !c.provision {

@@ -119,10 +119,10 @@ func (c *factCollector) whyCannotCompare() string {
 	return c.facts.PrimaryErr
 }
 
-// runErrantChecks fills in each check with the GTIDs of its set that the primary lacks. A replica can receive a
+// runErrantChecks sets Errant in each check to the GTIDs of check.Set that the primary lacks. A replica can receive a
 // transaction a moment before the primary lists it as executed, and the transaction then only appears errant. So if
-// needsConfirmation is true for any result, the comparison is repeated with fresh GTID sets from the primary, for up to
-// the policy's ErrantConfirm.
+// needsConfirmation is true for any result, the comparison is repeated with fresh GTID sets from the primary. That
+// lasts at most Policy().ErrantConfirm.
 func (c *factCollector) runErrantChecks(checks []*gtids.ErrantCheck, needsConfirmation func(*gtids.ErrantCheck) bool) {
 	refetchPrimary := func(ctx context.Context) (model.PeerState, error) {
 		return FetchPeerState(ctx, c.checker.Peers, c.role.Primary)
@@ -135,8 +135,8 @@ func (c *factCollector) runErrantChecks(checks []*gtids.ErrantCheck, needsConfir
 	}
 }
 
-// isAlreadyConfirmed reports whether check is of this node's GTIDs, and has found the same errant set as a recent run
-// of the checks. Such a set need not be compared with the primary's again.
+// isAlreadyConfirmed reports whether check.Errant is this node's errant GTID set, and equals the set that was recently
+// read from its logs. Such a set need not be confirmed by another comparison with the primary.
 func (c *factCollector) isAlreadyConfirmed(check *gtids.ErrantCheck) bool {
 	c.checker.mu.Lock()
 	defer c.checker.mu.Unlock()
@@ -156,9 +156,9 @@ func (c *factCollector) localGTIDs() (executed, executedOrReceived string, err e
 	return c.facts.Self.Executed, executedOrReceived, err
 }
 
-// checkDonorGTIDs records in donor two sets of transactions that this donor candidate lacks. Purged has those that are
-// no longer in the primary's binary logs. Missing has those that a clone for this node must contain. The caller checks
-// separately whether the candidate has errant GTIDs, because that may take repeated comparisons.
+// checkDonorGTIDs records which transactions a donor candidate lacks. donor.Purged gets those that are no longer in the
+// primary's binary logs. donor.Missing gets those that a clone for this node must contain. The caller checks separately
+// whether the candidate has errant GTIDs, because that may take repeated comparisons.
 func (c *factCollector) checkDonorGTIDs(donor *policy.DonorFacts, localExecuted string) {
 	donorExecuted := donor.State.Observation.Executed
 	donor.Purged = policy.CheckResultOf(c.facts.Primary.Observation.PurgedBeyond(donorExecuted))

@@ -48,7 +48,8 @@ func (c *factCollector) checkDownServer() {
 	c.facts.Self = self
 }
 
-// confirmDown checks that the last known state is complete, and waits until no mysqld runs on the datadir.
+// confirmDown waits until no mysqld runs on the datadir. lastSeen is the state that was recorded while mysqld ran. It
+// must have everything that a rebuild needs and still describe the datadir, or confirmDown fails at once.
 func (c *factCollector) confirmDown(lastSeen *mysqld.LastSeen) error {
 	if err := lastSeen.CheckComplete(); err != nil {
 		return err

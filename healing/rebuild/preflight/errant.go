@@ -54,8 +54,8 @@ func (t cachedErrantTrace) isFresh() bool {
 }
 
 // analyzeErrant reads what this node's errant transactions do, and records in c.facts whether they can be discarded,
-// rolled back or archived. If they can be discarded because they change no data, it clears c.facts.Errant.Problem, so
-// that they do not block a rebuild.
+// rolled back or archived. It takes their GTID set from c.facts.Errant.Problem. It clears that field if they change no
+// data and can be discarded, so that they do not block a rebuild.
 func (c *factCollector) analyzeErrant() {
 	set := c.facts.Errant.Problem
 	if c.facts.Errant.UnknownReason() != "" || set == "" || c.provision { // an empty server has nothing to analyze
@@ -68,10 +68,10 @@ func (c *factCollector) analyzeErrant() {
 		trace.effect = binlog.Effect{Dataless: true, Descriptions: []string{"maintenance statements, checked earlier"}}
 	}
 
-	// The logs may allow a rollback that the server does not. The server's answer can change, so it is not cached.
+	// Even if the logs suffice for a rollback, the server may prevent it. That can change, so it is asked every time.
 	c.facts.Rejoin.Undo = trace.undo
 	if trace.undo == policy.CheckResultOf("", nil) {
-		c.facts.Rejoin.Undo = checkDespiteTimeouts(func() (string, error) {
+		c.facts.Rejoin.Undo = checkWithRetries(func() (string, error) {
 			return c.checker.Server.UndoBlocker(c.ctx, trace.tables)
 		})
 	}
@@ -101,7 +101,7 @@ func (c *factCollector) analyzeErrant() {
 	switch {
 	case errant.Discardable():
 		c.facts.Errant.Problem = ""
-	case c.mayArchive || errant.Unacknowledged || trace.err != nil: // after an error, the result selects the advice
+	case c.mayArchive || errant.Unacknowledged || trace.err != nil: // after an error, c.facts.Archive determines the operator's advice
 		c.facts.Archive = checkArchivable(trace, reuseErr)
 	}
 }
@@ -126,11 +126,11 @@ func checkArchivable(trace cachedErrantTrace, reuseErr error) policy.CheckResult
 	return policy.CheckResultOf("", err)
 }
 
-// advanceSequenceHint tells the operator how to advance a MariaDB primary's sequence numbers past the errant set, so
-// that its GTIDs are not reused. It returns "" if that cannot be determined.
-func (c *factCollector) advanceSequenceHint(set string) string {
+// advanceSequenceHint tells the operator how to advance a MariaDB primary's sequence numbers past errantGTIDs, so that
+// those GTIDs are not assigned again. It returns "" if it cannot determine which GTIDs are at risk.
+func (c *factCollector) advanceSequenceHint(errantGTIDs string) string {
 	primary := c.facts.Primary.Observation
-	reusable, err := mysql.ReusableGTIDs(set, primary.Executed, c.facts.Self)
+	reusable, err := mysql.ReusableGTIDs(errantGTIDs, primary.Executed, c.facts.Self)
 	if err != nil {
 		return ""
 	}
@@ -162,11 +162,11 @@ func (c *factCollector) checkMySQLGTIDReuse(set string) (problem, hint string) {
 		"commit an empty transaction for each of these GTIDs on the primary: `SET gtid_next='GTID'; BEGIN; COMMIT; SET gtid_next='AUTOMATIC'`"
 }
 
-// traceErrant reads from the local logs what the errant transactions in set do, and caches the result. If the cached
-// result is for the same set, it is returned instead. So is one for a part of set that already changes data. If that
-// part changes no data, only the other transactions are read, except for a rejoin.
-func (c *factCollector) traceErrant(set string) cachedErrantTrace {
-	trace := cachedErrantTrace{set: set, serverUUID: c.facts.Self.ServerUUID, at: time.Now()}
+// traceErrant reads from the local logs what the transactions of errantGTIDs do, and caches the result. It returns the
+// cached result instead if that is for the same GTIDs, or for a subset that changes data. If the cached subset changes
+// no data, only the remaining transactions are read. A rejoin reads all of them even then.
+func (c *factCollector) traceErrant(errantGTIDs string) cachedErrantTrace {
+	trace := cachedErrantTrace{set: errantGTIDs, serverUUID: c.facts.Self.ServerUUID, at: time.Now()}
 	paths, err := c.readPathVariables()
 	logs := binlog.LogsOf(c.facts.Self.Datadir, paths, "log_bin", false)
 	if err == nil && c.facts.Self.LogBin {
@@ -180,10 +180,10 @@ func (c *factCollector) traceErrant(set string) cachedErrantTrace {
 	alreadyTraced := ""
 	cached, isValid := c.cachedTrace(logs, trace.newestLog)
 	if isValid {
-		noLongerErrant, err := gtidset.Subtract(cached.set, set)
+		noLongerErrant, err := gtidset.Subtract(cached.set, errantGTIDs)
 		coversPart := err == nil && noLongerErrant == "" && cached.err == nil
 		switch {
-		case cached.set == set:
+		case cached.set == errantGTIDs:
 			return cached
 		case coversPart && !cached.effect.Dataless: // the larger set changes data too
 			return cached
@@ -194,7 +194,7 @@ func (c *factCollector) traceErrant(set string) cachedErrantTrace {
 	}
 
 	began := time.Now()
-	trace.err = c.readErrantFromLogs(paths, set, alreadyTraced, &trace)
+	trace.err = c.readErrantFromLogs(paths, errantGTIDs, alreadyTraced, &trace)
 	trace.took = time.Since(began)
 	if alreadyTraced == "" {
 		trace.at = time.Now()
@@ -211,9 +211,9 @@ func (c *factCollector) traceErrant(set string) cachedErrantTrace {
 	return trace
 }
 
-// cachedTrace returns the last result of reading errant transactions from the logs. The result is valid if it is
-// recent, is of the same server, and the binary logs have not been reset since. For a rejoin, it must also say whether
-// the transactions can be rolled back.
+// cachedTrace returns the cached result of reading errant transactions from the logs, and whether it is still valid. It
+// is valid if it is recent, comes from the same server, and the binary logs have not been reset since. If this node is
+// to rejoin as a replica, the result must also say whether the transactions can be rolled back.
 func (c *factCollector) cachedTrace(logs binlog.Logs, newestLog string) (cached cachedErrantTrace, isValid bool) {
 	c.checker.mu.Lock()
 	cached = c.checker.errantTrace
@@ -226,9 +226,9 @@ func (c *factCollector) cachedTrace(logs binlog.Logs, newestLog string) (cached 
 	return cached, cached.newestLog == newestLog || logs.ContinuesFrom(cached.newestLog)
 }
 
-// readErrantFromLogs finds the transactions of set, except those already traced, in the binary and relay logs. It
-// stores in trace what they change and when they were written.
-func (c *factCollector) readErrantFromLogs(paths map[string]string, set, alreadyTraced string, trace *cachedErrantTrace) error {
+// readErrantFromLogs finds the transactions of errantGTIDs in the binary and relay logs, and skips those in
+// alreadyTraced. It stores in trace what the transactions change and when they were written.
+func (c *factCollector) readErrantFromLogs(paths map[string]string, errantGTIDs, alreadyTraced string, trace *cachedErrantTrace) error {
 	ctx, cancel := context.WithTimeoutCause(c.ctx, mysqld.ReadLogsTimeout, fmt.Errorf("timed out after %s", mysqld.ReadLogsTimeout))
 	defer cancel()
 
@@ -240,7 +240,7 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, set, already
 		return errors.New("mysqld's command line and paths have not been read yet")
 	}
 	if alreadyTraced != "" {
-		set, err = gtidset.Subtract(set, alreadyTraced)
+		errantGTIDs, err = gtidset.Subtract(errantGTIDs, alreadyTraced)
 		if err != nil {
 			return err
 		}
@@ -258,13 +258,13 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, set, already
 			return c.checker.Peers.Objects(ctx, c.role.Primary)
 		},
 	}
-	transactions, err := finder.Find(ctx, set, alreadyTraced)
+	transactions, err := finder.Find(ctx, errantGTIDs, alreadyTraced)
 	if err != nil {
 		return err
 	}
 
 	trace.span, err = transactions.Span(ctx)
-	if err != nil { // without the time span, policy.errant decides
+	if err != nil { // without the time span, the configuration key policy.errant decides
 		c.checker.Logger.Debug("cannot read when the errant transactions were written", "error", err)
 	}
 	trace.effect, err = transactions.Effects(ctx)
@@ -277,10 +277,10 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, set, already
 	return nil
 }
 
-// FindErrant returns the transactions that this replica has and its primary lacks, and what they do. known is the
-// result of the previous call. FindErrant returns known unchanged on an error. It also does so if the errant set is
-// still the same, and the previous call was able to analyze it.
-func (c *Checker) FindErrant(ctx context.Context, view state.View, known model.ErrantTransactions) (model.ErrantTransactions, error) {
+// FindErrant returns the transactions that this replica has and its primary lacks, and what they do. The caller passes
+// the result of its last call as previous. That value is returned unchanged after an error. It is also returned if the
+// errant GTIDs are still the same and were analyzed successfully.
+func (c *Checker) FindErrant(ctx context.Context, view state.View, previous model.ErrantTransactions) (model.ErrantTransactions, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.ReadLogsTimeout)
 	defer cancel()
 
@@ -295,14 +295,14 @@ func (c *Checker) FindErrant(ctx context.Context, view state.View, known model.E
 		collector.rejoin = true
 	}
 
-	set, err := collector.findErrantGTIDs(known.GTIDs)
+	set, err := collector.findErrantGTIDs(previous.GTIDs)
 	switch {
 	case err != nil:
-		return known, err
+		return previous, err
 	case set == "":
 		return model.ErrantTransactions{}, nil
-	case set == known.GTIDs && known.Err == "":
-		return known, nil
+	case set == previous.GTIDs && previous.Err == "":
+		return previous, nil
 	}
 
 	collector.facts.Errant = policy.CheckResultOf(set, nil)
@@ -344,14 +344,14 @@ func (c *factCollector) findErrantGTIDs(knownSet string) (string, error) {
 	return c.checker.mergeAndRecordErrant(check.Errant, primary.Observation)
 }
 
-// isKnownDataless reports whether all of an errant set was found to change no data while its binary
-// logs could still be read.
-func (c *factCollector) isKnownDataless(set string) bool {
+// isKnownDataless reports whether an earlier check has found that none of errantGTIDs changes data. That finding still
+// holds when the binary logs can no longer be read.
+func (c *factCollector) isKnownDataless(errantGTIDs string) bool {
 	if c.checker.Dataless == nil {
 		return false
 	}
 	known := c.checker.Dataless()
-	unchecked, err := gtidset.Subtract(set, known.GTIDs)
+	unchecked, err := gtidset.Subtract(errantGTIDs, known.GTIDs)
 	if err != nil || unchecked != "" {
 		return false
 	}
@@ -361,9 +361,9 @@ func (c *factCollector) isKnownDataless(set string) bool {
 	return err == nil && unchecked == ""
 }
 
-// purgedWithData returns the GTIDs that this node has not executed and that the primary has purged from its binary
-// logs. On MySQL it omits the primary's GTIDs that are known to change no data, because this node commits empty
-// transactions in their place.
+// purgedWithData returns the GTIDs that this node still needs, but that the primary has purged from its binary logs. On
+// MySQL, GTIDs that are known to change no data are not needed, because this node commits empty transactions in their
+// place.
 func (c *factCollector) purgedWithData() (string, error) {
 	primary := c.facts.Primary
 	missing, err := primary.Observation.PurgedBeyond(c.facts.Self.Executed)

@@ -36,8 +36,9 @@ const maxErrantRecords = 16
 
 func (o *Options) errantRecordPath() string { return filepath.Join(o.StateDir, "own.json") }
 
-// loadErrantRecord returns the errant record of the current datadir, which is zero if there is none. It also returns
-// that datadir's id, and all records by id. It deletes the record if an operator has reset the binary logs since.
+// loadErrantRecord returns the stored record of the current datadir's errant GTIDs, which is zero if there is none. It
+// also returns that datadir's id, and the records of all datadirs by id. It deletes the record if an operator has reset
+// the binary logs since it was written.
 func (o *Options) loadErrantRecord() (record ErrantRecord, dataID string, records map[string]ErrantRecord, err error) {
 	lastSeen, err := o.LastSeenReader.LastSeen()
 	if err == nil {
@@ -76,8 +77,8 @@ func (o *Options) AddHiddenErrant(visible string, primary state.Observation) (st
 	return gtidset.Union(visible, hidden)
 }
 
-// hiddenBy returns the recorded GTIDs that no longer appear errant, because the primary's sequence numbers have
-// reached them.
+// hiddenBy returns the errant GTIDs in e that a comparison with primary no longer finds, because the primary's MariaDB
+// sequence numbers have reached them.
 func (e ErrantRecord) hiddenBy(primary state.Observation) (string, error) {
 	visible, err := gtidset.Subtract(e.GTIDs, primary.Executed)
 	if err != nil {
@@ -86,10 +87,10 @@ func (e ErrantRecord) hiddenBy(primary state.Observation) (string, error) {
 	return gtidset.Subtract(e.GTIDs, visible)
 }
 
-// recordErrant adds set to the errant GTIDs that are stored in state_dir for the current datadir. A new record also
-// stores the primary's position. It does nothing on MySQL, which needs no such record.
-func (o *Options) recordErrant(set string, primary state.Observation) error {
-	if primary.Flavor != "mariadb" || set == "" {
+// recordErrant adds errantGTIDs to the current datadir's [ErrantRecord] in resilver's state directory. A new record
+// also stores the primary's GTID position. It does nothing on MySQL, which needs no such record.
+func (o *Options) recordErrant(errantGTIDs string, primary state.Observation) error {
+	if primary.Flavor != "mariadb" || errantGTIDs == "" {
 		return nil
 	}
 	record, dataID, records, err := o.loadErrantRecord()
@@ -102,7 +103,7 @@ func (o *Options) recordErrant(set string, primary state.Observation) error {
 		record.Replicated = primary.Replicated
 		record.ServerID = primary.ServerID
 	}
-	merged, err := gtidset.Union(record.GTIDs, set)
+	merged, err := gtidset.Union(record.GTIDs, errantGTIDs)
 	if err != nil || merged == record.GTIDs {
 		return err
 	}
@@ -128,8 +129,8 @@ func (o *Options) recordErrant(set string, primary state.Observation) error {
 	return statedir.Store(o.errantRecordPath(), records)
 }
 
-// ClearErrant deletes the current datadir's errant record, for example after the transactions have been archived and
-// rolled back.
+// ClearErrant deletes the stored record of the current datadir's errant GTIDs, for example after the transactions have
+// been archived and rolled back.
 func (o *Options) ClearErrant() error {
 	_, dataID, records, err := o.loadErrantRecord()
 	if err != nil {
@@ -143,8 +144,9 @@ func (o *Options) ClearErrant() error {
 	return statedir.Store(o.errantRecordPath(), records)
 }
 
-// PrimaryAtDetection returns primary with the position that it had when this node's errant GTIDs were first detected.
-// That position identifies the errant transactions in the local logs. Without a record, primary is returned unchanged.
+// PrimaryAtDetection returns primary with the GTID position that it had when this node's errant GTIDs were first
+// detected. That position identifies the errant transactions in the local logs. It comes from the stored
+// [ErrantRecord], which only MariaDB nodes have. If there is none, primary is returned unchanged.
 func (o *Options) PrimaryAtDetection(primary state.Observation) state.Observation {
 	if primary.Flavor != "mariadb" {
 		return primary
@@ -160,8 +162,9 @@ func (o *Options) PrimaryAtDetection(primary state.Observation) state.Observatio
 	return primary
 }
 
-// clearErrantIfOnPrimary deletes the errant record if the primary has all of its transactions after all. They may have
-// been replayed there, or the server that wrote them may have become the primary with all of its data.
+// clearErrantIfOnPrimary deletes the stored record of this MariaDB node's errant GTIDs if the primary now has all those
+// transactions. They may have been replayed there. Or the server that wrote them may have become the primary with all
+// of its data.
 func (o *Options) clearErrantIfOnPrimary(ctx context.Context, primary model.PeerState) error {
 	if primary.Observation.Flavor != "mariadb" {
 		return nil
@@ -203,8 +206,9 @@ func (o *Options) hasSameTransaction(ctx context.Context, node, gtid string) (bo
 	return remote.GTID == local.GTID && remote.At == local.At, nil
 }
 
-// mergeAndRecordErrant returns the errant GTIDs that a comparison has just found (visible), together with the stored
-// ones that a MariaDB primary's sequence numbers now hide. On MariaDB it also stores the result; see [ErrantRecord].
+// mergeAndRecordErrant returns all of this node's errant GTIDs, given those that a comparison with the primary has just
+// found (visible). On MariaDB, a comparison misses an errant GTID once the primary's sequence numbers have passed it.
+// So on MariaDB it adds such GTIDs from the stored [ErrantRecord], and stores the result there.
 func (o *Options) mergeAndRecordErrant(visible string, primary state.Observation) (string, error) {
 	set, err := o.AddHiddenErrant(visible, primary)
 	if err != nil {

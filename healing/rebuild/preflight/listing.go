@@ -31,10 +31,10 @@ type listing struct {
 	took    time.Duration
 }
 
-// recent returns the result of query, and waits at most listingWait for it. A slower query continues in the background.
-// recent then returns the previous result for the same key, or errStillListing if there is none. A query that is known
-// to be slow is not waited for, and is repeated only after a pause.
-func (l *listing) recent(ctx context.Context, key string, query func(context.Context) ([]string, error)) ([]string, error) {
+// recentResult runs query in the background, and waits at most listingWait for its result. If the query takes longer,
+// it returns the previous result for the same key, or errStillListing if there is none. A query that is known to be
+// slow is not waited for, and is repeated only after a pause.
+func (l *listing) recentResult(ctx context.Context, key string, query func(context.Context) ([]string, error)) ([]string, error) {
 	l.mu.Lock()
 	slow := l.key == key && l.err == nil && l.took > listingWait
 	if l.running == nil && (!slow || time.Since(l.ended) > listingCostFactor*l.took) {

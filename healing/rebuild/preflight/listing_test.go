@@ -20,7 +20,7 @@ func TestFastListingIsAlwaysNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l listing
 		for _, want := range []string{"first", "second"} {
-			got, err := l.recent(t.Context(), "", func(context.Context) ([]string, error) { return []string{want}, nil })
+			got, err := l.recentResult(t.Context(), "", func(context.Context) ([]string, error) { return []string{want}, nil })
 			if err != nil || !slices.Equal(got, []string{want}) {
 				t.Errorf("got %v, %v; want %s", got, err, want)
 			}
@@ -38,7 +38,7 @@ func TestSlowListingContinuesInBackground(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			began := time.Now()
-			_, err := l.recent(ctx, key, func(ctx context.Context) ([]string, error) {
+			_, err := l.recentResult(ctx, key, func(ctx context.Context) ([]string, error) {
 				queries.Add(1)
 				time.Sleep(took)
 				return nil, ctx.Err()

@@ -156,9 +156,9 @@ func (t *limitedTester) OffersTLS(ctx context.Context, source mysql.SourceConfig
 }
 
 // try calls login and records its result, unless another failure could lock the account or block the host. In that case
-// it returns an error without calling login, normally the previous one. A login that the server has rejected is not
-// repeated. One that breaks off is tried maxAbortedLogins times, and then at most maxLateLogins more times with growing
-// pauses.
+// it returns an error without calling login, normally the previous error. A login that the server has rejected is not
+// repeated. A login whose connection ends without an answer is tried maxAbortedLogins times. After that it is tried at
+// most maxLateLogins more times, with growing pauses.
 func (f *failedLogin) try(login func() error) error {
 	if mysql.LoginRejected(f.err) {
 		return f.err

@@ -27,9 +27,9 @@ type loginTester interface {
 
 // NextSource returns the configuration with which this node should replicate from the recorded primary.
 //
-// It uses the first account that the primary accepts, in this order: the server's own, that of mysql.replication, those
-// of the other replicas, and the one that the primary used as a replica. If none is accepted, it returns all accounts
-// that the sidecar could not test, in the same order, for mysqld to try.
+// It uses the first account that the primary accepts. It tries the server's own account, the one in the configuration
+// key mysql.replication, those of the other replicas, and then the one that the primary used as a replica. If none is
+// accepted, the result lists all accounts that the sidecar could not test, in the same order, for mysqld to try.
 func (o *Options) NextSource(
 	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View,
 ) (mysql.SourceConfig, error) {
@@ -37,9 +37,9 @@ func (o *Options) NextSource(
 }
 
 // nextSource returns the configuration with which this node should replicate from primary. It tries the known
-// replication accounts through tester, and uses the first that primary accepts. If none is accepted, the configuration
-// has the accounts that only mysqld can test. If there are none of those either, it fails. [Options.NextSource] gives
-// the order of the accounts.
+// replication accounts through tester, and uses the first that primary accepts. If none is accepted, the result lists
+// the accounts that the sidecar could not test, for mysqld to try. It fails if there are no such accounts either.
+// [Options.NextSource] gives the order of the accounts.
 func (o *Options) nextSource(
 	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View, tester loginTester,
 ) (mysql.SourceConfig, error) {
@@ -101,8 +101,9 @@ type replicaAccounts struct {
 	promotedErr error
 }
 
-// fetchReplicaAccounts asks the primary and every other live replica for their replication accounts. A primary that
-// still has a source and is not yet writable also counts as a replica.
+// fetchReplicaAccounts asks the primary and every other live replica for the account with which it logs in, or last
+// logged in, to its source. The primary's answer is returned in the field promoted, and the replicas' answers in the
+// field reported. A primary that still has a source and is not yet writable appears in both.
 func (o *Options) fetchReplicaAccounts(ctx context.Context, view state.View, primary string) replicaAccounts {
 	var accounts replicaAccounts
 	accounts.promoted, accounts.promotedErr = o.FetchAccount(ctx, primary)
@@ -159,9 +160,9 @@ func (c *accountChoice) tryLogin(ctx context.Context, login mysql.Login) bool {
 	return err == nil
 }
 
-// fallback returns the configuration to use after the source has accepted none of the accounts. It has the accounts
-// that the sidecar could not test, for mysqld to try. If there are none, fallback returns an error. queryErr is why
-// some nodes have not reported their accounts.
+// fallback returns the replication settings to use after the source has accepted none of the accounts. The settings
+// list the accounts that the sidecar could not test, for mysqld to try. If there are no such accounts, it returns an
+// error. That error includes queryErr, the failure to ask other nodes for their accounts.
 func (c *accountChoice) fallback(queryErr error) (mysql.SourceConfig, error) {
 	if len(c.untested) > 0 {
 		c.source.User, c.source.Password = c.untested[0].User, c.untested[0].Password
@@ -208,8 +209,8 @@ func verifiesTLSWithoutCA(obs state.Observation) bool {
 
 // newSourceConfig builds the replication settings for a server that has no source, such as a former primary.
 //
-// It uses the TLS settings of the other replicas. If they use no TLS, it still enables TLS if the primary offers it.
-// If their settings are unknown, certificate verification follows the server's default.
+// It copies the TLS settings of the other replicas. Even if those use no TLS, it enables TLS when the primary offers
+// it. If the other replicas' settings are unknown, certificate verification follows the server's default.
 func (o *Options) newSourceConfig(
 	ctx context.Context, self state.Observation, primary *model.PeerState, login mysql.Login, others replicaAccounts,
 	tester loginTester,
@@ -239,7 +240,7 @@ func (o *Options) newSourceConfig(
 
 	hasCA := source.TLSCA != "" || source.TLSCAPath != ""
 	if !hasCA && verifiesTLSWithoutCA(primary.Observation) && !verifiesTLSWithoutCA(self) {
-		source.TLSVerify = false // this server is too old to verify by password
+		source.TLSVerify = false // this server's version cannot verify a certificate without a CA
 	}
 	source.SourceTLS = mergeOwnTLS(source.SourceTLS, lastSeen.TLS, self.Datadir)
 	if source.TLS {
@@ -252,11 +253,11 @@ func (o *Options) newSourceConfig(
 	return source, err
 }
 
-// clusterTLSSettings returns the TLS settings with which the other replicas replicate. If none reports any, it returns
-// the settings that the primary and this node (own) last used as replicas. Those come second because their CA may have
-// been retired since. If there are no settings at all, it returns the errors of the nodes that did not answer, because
-// those nodes may use TLS.
-func clusterTLSSettings(others replicaAccounts, own *model.SourceTLS) ([]model.SourceTLS, error) {
+// clusterTLSSettings returns the TLS settings with which the other replicas replicate. If none reports any, it falls
+// back to the settings that the primary and this node (ownTLS) last used as replicas. Those are only a fallback because
+// their CA may have been retired since. If there are no settings at all, it returns the errors of the nodes that did
+// not answer, because those nodes may use TLS.
+func clusterTLSSettings(others replicaAccounts, ownTLS *model.SourceTLS) ([]model.SourceTLS, error) {
 	var settings []model.SourceTLS
 	add := func(tls *model.SourceTLS) {
 		if tls != nil {
@@ -272,7 +273,7 @@ func clusterTLSSettings(others replicaAccounts, own *model.SourceTLS) ([]model.S
 	}
 
 	add(others.promoted.TLS)
-	add(own)
+	add(ownTLS)
 	if len(settings) > 0 {
 		return settings, nil
 	}
@@ -305,20 +306,20 @@ func strongestTLS(candidates []model.SourceTLS, datadir string) (model.SourceTLS
 		errNoAccount, missingFile)
 }
 
-// mergeOwnTLS returns tls combined with the TLS settings that this server last used as a replica (own). It prefers own
-// if that is stricter and its CA and CRL files still exist. It also takes this server's client certificate from own,
-// and the TLS versions and ciphers if tls names none. A client certificate whose files are not on this node is dropped;
-// the source will refuse the login if it requires one.
-func mergeOwnTLS(tls model.SourceTLS, own *model.SourceTLS, datadir string) model.SourceTLS {
-	if own != nil && own.TLS {
-		if own.Strength() > tls.Strength() && firstMissingTrustFile(datadir, *own) == "" {
-			tls = *own
+// mergeOwnTLS returns tls combined with ownTLS, the settings that this server last used as a replica. ownTLS replaces
+// tls if it is stricter and its CA and CRL files still exist. ownTLS also supplies the client certificate, and any TLS
+// versions and ciphers that tls leaves empty. A client certificate whose files are not on this node is dropped. The
+// source will then refuse the login if it requires one.
+func mergeOwnTLS(tls model.SourceTLS, ownTLS *model.SourceTLS, datadir string) model.SourceTLS {
+	if ownTLS != nil && ownTLS.TLS {
+		if ownTLS.Strength() > tls.Strength() && firstMissingTrustFile(datadir, *ownTLS) == "" {
+			tls = *ownTLS
 		}
-		tls.TLSVersion = cmp.Or(tls.TLSVersion, own.TLSVersion)
-		tls.TLSCipher = cmp.Or(tls.TLSCipher, own.TLSCipher)
-		tls.TLSCiphersuites = cmp.Or(tls.TLSCiphersuites, own.TLSCiphersuites)
-		if own.TLSCert != "" && firstMissingFile(datadir, own.TLSCert, own.TLSKey) == "" {
-			tls.TLSCert, tls.TLSKey = own.TLSCert, own.TLSKey
+		tls.TLSVersion = cmp.Or(tls.TLSVersion, ownTLS.TLSVersion)
+		tls.TLSCipher = cmp.Or(tls.TLSCipher, ownTLS.TLSCipher)
+		tls.TLSCiphersuites = cmp.Or(tls.TLSCiphersuites, ownTLS.TLSCiphersuites)
+		if ownTLS.TLSCert != "" && firstMissingFile(datadir, ownTLS.TLSCert, ownTLS.TLSKey) == "" {
+			tls.TLSCert, tls.TLSKey = ownTLS.TLSCert, ownTLS.TLSKey
 		}
 	}
 

@@ -23,8 +23,9 @@ type cachedLocalObjects struct {
 
 const localObjectsCacheTTL = time.Minute
 
-// ResetLocalObjectsCache makes the next GatherFacts list the local objects again. Otherwise a rebuild would not report
-// those created since the last listing.
+// ResetLocalObjectsCache discards the cached list of the database objects, such as tables and accounts, that exist only
+// on this node. The next GatherFacts then lists them again. Otherwise a rebuild would not report objects that were
+// created since the last listing.
 func (c *Checker) ResetLocalObjectsCache() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,8 +53,9 @@ func (c *factCollector) checkLocalObjects() {
 	c.facts.LocalObjects.Objects = objects
 }
 
-// localObjects returns the objects that exist only on this node, from the cache if possible. It returns
-// errStillListing if the request does not allow waiting for a new list.
+// localObjects returns the database objects, such as tables and accounts, that exist only on this node. It uses the
+// cache if possible. Otherwise c.listings decides. ListingsCurrent waits for a new list. ListingsRecent waits briefly,
+// and then falls back to an older list or errStillListing. ListingsRecorded returns errStillListing at once.
 func (c *factCollector) localObjects() ([]string, error) {
 	nodes := []string{c.role.Primary}
 	for _, donor := range c.facts.Donors {
@@ -75,8 +77,9 @@ func (c *factCollector) localObjects() ([]string, error) {
 		return nil, errStillListing
 	}
 	if c.listings == policy.ListingsRecent {
-		// This result may be old, so it must not enter the cache, which a rebuild resets and then relies on.
-		return c.checker.objectListing.recent(c.ctx, cacheKey, list)
+		// This result may be old, so it must not enter the cache. A rebuild clears the cache, and then expects
+		// everything in it to be current.
+		return c.checker.objectListing.recentResult(c.ctx, cacheKey, list)
 	}
 
 	objects, err := list(c.ctx)
@@ -89,7 +92,8 @@ func (c *factCollector) localObjects() ([]string, error) {
 	return objects, nil
 }
 
-// listLocalObjects returns this node's objects that the primary, nodes[0], lacks, unless all the other nodes have them.
+// listLocalObjects returns the names of the database objects, such as tables and accounts, that this node has and the
+// primary lacks. nodes[0] must be the primary. If there are further nodes, an object that all of them have is omitted.
 func (c *Checker) listLocalObjects(ctx context.Context, nodes []string) ([]string, error) {
 	objects, err := c.Server.Objects(ctx)
 	if err != nil {
@@ -114,7 +118,8 @@ func (c *Checker) listLocalObjects(ctx context.Context, nodes []string) ([]strin
 	return names, nil
 }
 
-// commonObjects returns the keys of the objects that all of the nodes have. A node that does not answer has none.
+// commonObjects returns the database objects, such as tables and accounts, that all of the nodes have. Each is given as
+// its [mysql.Object.Key]. The result is empty if a node does not answer.
 func (c *Checker) commonObjects(ctx context.Context, nodes []string) []string {
 	count := map[string]int{}
 	for _, node := range nodes {
@@ -127,7 +132,7 @@ func (c *Checker) commonObjects(ctx context.Context, nodes []string) []string {
 	return slices.Collect(maps.Keys(count))
 }
 
-// withoutObjects returns a copy of objects without those that have one of the keys.
+// withoutObjects returns a copy of a list of database objects, without those whose Key() is in keys.
 func withoutObjects(objects []mysql.Object, keys []string) []mysql.Object {
 	excluded := map[string]bool{}
 	for _, key := range keys {
@@ -139,8 +144,9 @@ func withoutObjects(objects []mysql.Object, keys []string) []mysql.Object {
 // Provisioning turns an empty server into a replica with the ordinary steps of a rebuild, but other preconditions. The
 // server must have no user data, no source and no replicas. It may be writable, and has no source configuration to keep.
 
-// checkUserObjects lists the objects that users have created on this server, because only an empty server may be
-// provisioned. The list is never cached.
+// checkUserObjects records the database objects, such as tables and accounts, that users have created on this server.
+// Only a server without any may be provisioned, which means filled with a clone to become a new replica. The list is
+// never cached.
 func (c *factCollector) checkUserObjects() {
 	if !c.facts.Self.Reachable {
 		return

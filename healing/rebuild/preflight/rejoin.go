@@ -27,7 +27,7 @@ func (c *factCollector) checkRejoin() {
 	}
 
 	c.facts.Rejoin.Purged = policy.CheckResultOf(c.purgedWithData())
-	c.facts.Rejoin.Crash = checkDespiteTimeouts(func() (string, error) {
+	c.facts.Rejoin.Crash = checkWithRetries(func() (string, error) {
 		return c.checkCrashRisk(c.facts.ErrantTransactions.GTIDs)
 	})
 	if c.facts.Rejoin.Crash.Problem != "" || len(c.facts.Self.Sources) > 0 {
@@ -42,9 +42,9 @@ func (c *factCollector) checkRejoin() {
 	}
 }
 
-// checkDespiteTimeouts runs check and returns its result. It tries up to three times if the check's query times out,
-// because an inconclusive result costs a full clone.
-func checkDespiteTimeouts(check func() (problem string, err error)) policy.CheckResult {
+// checkWithRetries calls check and returns its result. It tries up to three times if the check's query times out. An
+// inconclusive result would force the node to be rebuilt from a full clone.
+func checkWithRetries(check func() (problem string, err error)) policy.CheckResult {
 	const attempts = 3
 	for attempt := 1; ; attempt++ {
 		problem, err := check()
@@ -104,8 +104,8 @@ func (t *cachedErrantTrace) checkUndo(ctx context.Context, transactions *archive
 	}
 }
 
-// checkUnlogged finds the transactions that this node has neither executed nor received, and that the primary cannot
-// send because it has purged them or never logged them.
+// checkUnlogged records in c.facts.Unlogged the transactions that this node needs but cannot get by replication. This
+// node has neither executed nor received them, and the primary has purged them or never logged them.
 func (c *factCollector) checkUnlogged() {
 	source := c.facts.Self.Source()
 	if !c.facts.Self.Reachable || source == nil || c.facts.Primary == nil || !c.facts.Primary.Observation.Reachable {

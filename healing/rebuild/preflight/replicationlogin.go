@@ -16,9 +16,9 @@ import (
 // for the primary role. [Options.ReplicationLoginCheck] is a LoginCheck.
 type LoginCheck func(ctx context.Context, self state.Observation, view state.View) func(candidate *model.PeerState) model.LoginResult
 
-// ReplicationLoginCheck returns a function that tests whether this node could log in to another node for replication,
-// if that candidate became the primary. The function chooses accounts as [Options.NextSource] does, and may be called
-// concurrently until ctx is cancelled.
+// ReplicationLoginCheck returns a function that tests this node's replication login on a candidate for the primary
+// role. The function chooses accounts as [Options.NextSource] does. It may be called concurrently until ctx is
+// cancelled.
 //
 // The function repeats even logins that have failed before, which can lock the account. So it is meant for an
 // operator's request, and a loop must use [LoginLimiter].

@@ -20,8 +20,8 @@ type rollbackError struct{ reason string }
 
 func (e *rollbackError) Error() string { return e.reason }
 
-// checkRollback checks whether the node can return to the datadir that its last rebuild quarantined, and compares that
-// datadir's GTID set with the primary's.
+// checkRollback records whether the node can return to the old datadir that its last rebuild moved aside (quarantined).
+// It also compares that datadir's GTID set with the primary's.
 func (c *factCollector) checkRollback() {
 	result := &c.facts.Quarantined
 	switch {
@@ -70,9 +70,9 @@ func rollbackResult(err error) policy.CheckResult {
 	return policy.CheckResultOf("", err)
 }
 
-// PlanRollback returns the datadir that the last rebuild moved aside (quarantined), and the swap that restores it. Only
-// that old datadir is considered, because older ones may be pruned. PlanRollback changes nothing. If the datadir cannot
-// be used, the error is a *rollbackError or a *datadir.LayoutError.
+// PlanRollback returns the old datadir that the last rebuild moved aside (quarantined), and a plan for swapping it back
+// in. It changes nothing. It ignores the datadirs of earlier rebuilds, because they may be pruned. If the old datadir
+// cannot be used, the error is a *rollbackError or a *datadir.LayoutError.
 func PlanRollback(
 	area datadir.StagingArea, paths map[string]string, self state.Observation, externalTablespaces []string,
 ) (datadir.Quarantined, swap.Swap, error) {
@@ -115,8 +115,8 @@ func PlanRollback(
 	return old, plan, layout.CheckTablespaceDirs(self.Flavor, paths, plan.Tablespaces)
 }
 
-// checkOldDatadirStartsReadOnly checks that mysqld would start read-only on a quarantined datadir. Unlike a clone, that
-// datadir cannot be modified beforehand to ensure it.
+// checkOldDatadirStartsReadOnly checks that mysqld would start read-only on an old datadir that a rebuild has moved
+// aside. A clone can be modified to start read-only, but an old datadir cannot.
 func (c *factCollector) checkOldDatadirStartsReadOnly(old datadir.Quarantined) error {
 	variable, err := datadir.FindPersistedWritable(old.Ref)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 )
 
 // checkNextServerID records the server_id with which mysqld would start on the clone. A value from SET PERSIST counts
-// only if rebuild.preserve includes mysqld-auto.cnf. An init_file that sets the id is not considered.
+// only if the configuration key rebuild.preserve carries mysqld-auto.cnf over into the clone. An init_file that sets
+// the id is not considered.
 func (c *factCollector) checkNextServerID() {
 	if !c.isServerKnown() {
 		return
@@ -43,7 +44,7 @@ func (c *factCollector) checkNextServerIDOn(dir datadir.Ref, usePersisted bool) 
 // readNextServerID reads the server_id from the option files, the command line and, optionally, dir's mysqld-auto.cnf.
 func (c *factCollector) readNextServerID(dir datadir.Ref, usePersisted bool) (policy.NextServerID, error) {
 	live := c.area.Live
-	if live.Path == "" { // the datadir cannot be swapped, which the staging-place guard reports
+	if live.Path == "" { // the datadir cannot be swapped, which the safety check staging-place reports
 		return policy.NextServerID{ID: c.facts.Self.ServerID, Source: policy.ByOptionFiles}, nil
 	}
 	if dir.Path == "" {

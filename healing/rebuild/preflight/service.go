@@ -39,7 +39,7 @@ func (c *factCollector) checkStartsReadOnly() {
 }
 
 // serviceStartsReadOnly reports whether the service manager can start mysqld fully read-only. That is possible only on
-// MariaDB. On MySQL, read_only alone is not enough, because it also takes super_read_only.
+// MariaDB, where read_only is enough. MySQL would need super_read_only too.
 func (c *factCollector) serviceStartsReadOnly() bool {
 	if c.facts.Self.Flavor != "mariadb" {
 		return false
@@ -48,17 +48,18 @@ func (c *factCollector) serviceStartsReadOnly() bool {
 	return err == nil && status.SupportsReadOnlyStart
 }
 
-// recheckInOptionFiles reads mysqld's option files and command line, and returns "" if they make it start read-only.
-// Otherwise it returns writableReason, which is the running server's own explanation of why it would start writable.
+// recheckInOptionFiles returns "" if mysqld's option files and command line make it start read-only. Otherwise it
+// returns writableReason, which is the running server's own explanation of why it would start writable.
 //
-// That explanation is not enough. It reflects the options of the last start, and the server no longer knows them once
-// SET GLOBAL has changed the read-only variable, as a switchover or an external failover tool does.
+// The files are read because writableReason may be wrong. It reflects the options of the last start. The server no
+// longer knows even those after SET GLOBAL has changed the read-only variable, as a switchover or an external failover
+// tool does.
 func (c *factCollector) recheckInOptionFiles(writableReason string) (string, error) {
 	live := c.area.Live
 	if live.Path == "" { // the datadir cannot be swapped, but the server may still start read-only
 		dir, err := datadir.Inspect(c.facts.Self.Datadir)
 		if err != nil {
-			return writableReason, nil // the staging-place guard reports the error
+			return writableReason, nil // the safety check staging-place reports the error
 		}
 		live = dir
 	}

@@ -29,8 +29,9 @@ const (
 // maxReplicationPasswordLen is MySQL's limit for a replication password (error 3056).
 const maxReplicationPasswordLen = 32
 
-// checkReplicationAccount checks that a replication password is stored or configured, and that the source is not known
-// to refuse it. A rebuilt server that cannot log in would stay offline, whereas the old one still served clients.
+// checkReplicationAccount checks that the rebuilt server could log in to its source. mysqld or resilver's configuration
+// must have a replication password, and the source must not be known to refuse it. A rebuilt server that cannot log in
+// would stay offline, whereas it still served clients before the rebuild.
 func (c *factCollector) checkReplicationAccount() {
 	if !c.isServerKnown() {
 		return
@@ -194,7 +195,8 @@ func (l *loginCache) check(
 	return l.refusalMessage(), l.err
 }
 
-// resetFor discards the cached result, because the settings have changed. The caller holds l.mu.
+// resetFor discards the cached login result, and makes the cache refer to the new replication settings in source. The
+// caller holds l.mu.
 func (l *loginCache) resetFor(source mysql.SourceConfig) {
 	l.source = source
 	l.refusal = ""
@@ -250,8 +252,8 @@ func (s *sourceCache[T]) get(source mysql.SourceConfig, fetch func() (value T, c
 	return value
 }
 
-// TryLogin tests a login from the sidecar. If the same login has recently turned out to be one that only mysqld can
-// test, it returns that error again without logging in.
+// TryLogin logs in to source from the sidecar, as a test. Some logins can be tested only by mysqld, and return
+// mysql.ErrLoginUntested. That error is cached, and returned for a while without another login.
 func (t cachingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	return t.checker.untestedLogins.get(source, func() (error, bool) {
 		err := t.checker.Server.TryLogin(ctx, source)

@@ -51,9 +51,9 @@ func (c *factCollector) checkSpace() {
 	}
 }
 
-// checkExternalSpace checks the free space for the server's directories outside the datadir. If one of their file
-// systems has less space to spare than the datadir's, it overwrites the free and required bytes in c.facts with those
-// of the file system that has the least, and returns that requirement. Otherwise it returns nil.
+// checkExternalSpace checks the free space for the server's directories outside the datadir. It finds the file system
+// that would have the least space left after the clone. If that is the datadir's, it returns nil. Otherwise it stores
+// that file system's numbers in c.facts.FreeBytes and c.facts.RequiredBytes, and returns its element of requirements.
 func (c *factCollector) checkExternalSpace(requirements []layout.SpaceRequirement) (tightest *layout.SpaceRequirement) {
 	for _, requirement := range requirements {
 		free, total, err := datadir.FreeSpace(requirement.Dir.Path)
@@ -112,7 +112,7 @@ func (c *factCollector) listOldDatadirs(device uint64) {
 			if err != nil || current.Ino != recorded.Ino || current.Dev != device {
 				continue
 			}
-			usage, ok := c.checker.measureOnce(current)
+			usage, ok := c.checker.cachedSizeOf(current)
 			if !ok {
 				continue
 			}
@@ -128,9 +128,9 @@ func (c *factCollector) listOldDatadirs(device uint64) {
 	}
 }
 
-// measureOnce returns the size of a quarantined directory, or false on an error. The size is cached, because such a
-// directory no longer changes.
-func (c *Checker) measureOnce(dir datadir.Ref) (cachedDiskUsage, bool) {
+// cachedSizeOf returns the disk usage of an old datadir that a rebuild has moved aside, or false on an error. The size
+// is cached, because such a directory no longer changes.
+func (c *Checker) cachedSizeOf(dir datadir.Ref) (cachedDiskUsage, bool) {
 	c.mu.Lock()
 	usage, isCached := c.diskUsage[dir]
 	c.mu.Unlock()
@@ -167,8 +167,9 @@ func redoBytes(dir fs.FS) (sum int64) {
 	return sum
 }
 
-// checkMemory checks that a temporary mysqld, which receives or test-starts the clone, fits next to the live one. If
-// together they exceed the memory limit, the kernel kills one of them, usually the larger.
+// checkMemory checks that there is enough memory for a temporary mysqld next to the live one. A rebuild runs that
+// mysqld to receive the clone, or to test that the clone starts. If the two exceed the memory limit, the kernel kills
+// one of them, usually the larger.
 func (c *factCollector) checkMemory() {
 	available, limit, err := sandbox.MemoryAvailable()
 	required := sandbox.MemoryRequired(c.facts.Self.Flavor)

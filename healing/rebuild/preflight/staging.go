@@ -18,8 +18,9 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// verifyStagingArea tests the file operations that a rebuild will perform in the staging area. Once the swap and
-// mysqld's write access have worked for a datadir, they are not tested again.
+// verifyStagingArea tests the file operations that a rebuild will perform in the staging area, where it prepares the
+// clone. That includes swapping directories, and writing as mysqld. These two tests are not repeated for a datadir once
+// they have passed.
 func (c *factCollector) verifyStagingArea(area datadir.StagingArea, paths map[string]string) error {
 	if err := area.VerifyMode(); err != nil {
 		return err
@@ -92,7 +93,8 @@ func (c *factCollector) verifyMysqldCanWrite(area datadir.StagingArea, paths map
 	return err
 }
 
-// checkStaging checks that a clone can be staged and then swapped with the live datadir.
+// checkStaging checks that a clone can be written to the staging area, the directory in which a rebuild prepares it. It
+// also checks that the clone can then be swapped with the live datadir.
 func (c *factCollector) checkStaging() {
 	if !c.isServerKnown() {
 		return
@@ -105,7 +107,8 @@ func (c *factCollector) checkStaging() {
 	}
 }
 
-// resolveStagingArea finds and tests the staging area. On success it stores the paths for the later checks.
+// resolveStagingArea finds and tests the staging area, the directory in which a rebuild prepares the clone. On success
+// it stores the area and the server's paths in c, for the later checks.
 func (c *factCollector) resolveStagingArea() error {
 	paths, err := c.readPathVariables()
 	if err != nil {
@@ -137,7 +140,8 @@ func (c *factCollector) resolveStagingArea() error {
 	return nil
 }
 
-// checkPreservedFiles checks that the files that a clone needs from the live datadir can be copied.
+// checkPreservedFiles returns an error if a file that must be carried over from the live datadir into the clone cannot
+// be copied.
 func (c *factCollector) checkPreservedFiles(area datadir.StagingArea, paths map[string]string) error {
 	commandLine, err := c.commandLine(area.Live.UID, area.Live.GID)
 	if err != nil {
@@ -166,8 +170,9 @@ func stagingResult(err error) policy.CheckResult {
 	return policy.CheckResultOf("", err)
 }
 
-// checkLayout checks that the server's files outside the datadir can be swapped too, and that a temporary mysqld can be
-// kept away from all of the live server's paths. It returns the space that is needed outside the datadir.
+// checkLayout checks that a rebuild can replace the server's files outside the datadir with the clone's. It also checks
+// that a temporary mysqld can run without using any of the live server's paths. It returns the disk space that is
+// needed outside the datadir.
 func (c *factCollector) checkLayout(area datadir.StagingArea, paths map[string]string) ([]layout.SpaceRequirement, error) {
 	channel := layout.ChannelOf(c.facts.Self)
 	if _, err := layout.ExternalDirs(area, paths, channel); err != nil {
@@ -210,10 +215,11 @@ func (c *factCollector) readPathVariables() (map[string]string, error) {
 }
 
 // PreservedFiles returns the files of the live datadir that must be copied into a clone, in the form that
-// datadir.ApplyOwnership takes. They are those of rebuild.preserve, and those that the server's options refer to.
+// datadir.ApplyOwnership takes. They are the files that the server's options refer to, and the patterns in preserve
+// (the configuration key rebuild.preserve).
 //
-// It fails if the current option files would keep mysqld from starting. A test start would not reveal that, because it
-// does not write to the configured paths.
+// It fails if the current option files would keep mysqld from starting. Testing the clone with a temporary mysqld would
+// not reveal that, because that mysqld does not write to the configured paths.
 func PreservedFiles(
 	ctx context.Context, machine mysqld.Machine, commandLine sandbox.CommandLine, liveDatadir string,
 	paths map[string]string, preserve []string,
@@ -250,15 +256,15 @@ func (c *factCollector) commandLine(uid, gid uint32) (sandbox.CommandLine, error
 	return result, err
 }
 
-// listExternalTablespaces returns the paths of the local server's external tablespaces. The query is slow with many
-// tables, so a recent or recorded list is used unless the request needs a current one.
+// listExternalTablespaces returns the paths of the local server's tablespace files outside the datadir. The query is
+// slow with many tables, so it may return an earlier result unless c.listings is ListingsCurrent.
 func (c *factCollector) listExternalTablespaces() ([]string, error) {
 	if c.isDown() {
 		return c.lastSeen.KnownExternalTablespaces()
 	}
 
 	if c.listings == policy.ListingsRecent {
-		paths, err := c.checker.tablespaceListing.recent(c.ctx, c.facts.Self.ServerUUID, c.checker.Server.ExternalTablespaces)
+		paths, err := c.checker.tablespaceListing.recentResult(c.ctx, c.facts.Self.ServerUUID, c.checker.Server.ExternalTablespaces)
 		if !errors.Is(err, errStillListing) {
 			return paths, err
 		}
@@ -300,8 +306,8 @@ func (c *factCollector) checkDonorTablespaces() {
 	}
 }
 
-// checkTablespacePaths checks that this node can store a donor's external tablespaces at their paths, and has a clone
-// method that supports them.
+// checkTablespacePaths checks that this node can receive a donor's tablespace files that are stored outside the
+// datadir. The files must be able to keep their paths, and one of the clone methods must support such files.
 func (c *factCollector) checkTablespacePaths(donorTablespaces []string) error {
 	if err := layout.CheckTablespaceDirs(c.facts.Self.Flavor, c.pathVariables, donorTablespaces); err != nil {
 		return err

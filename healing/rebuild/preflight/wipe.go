@@ -11,7 +11,9 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// checkWipe runs the additional checks for --wipe-first.
+// checkWipe runs the additional checks for --wipe-first, which deletes this node's data before the clone. The
+// replication login must work, and resilver's state directory must be outside the datadir. It also records how much
+// space the wipe would free.
 func (c *factCollector) checkWipe() {
 	if !c.isServerKnown() || c.isDown() {
 		return
@@ -66,9 +68,9 @@ func (c *factCollector) bytesFreedByWipe() (total int64, err error) {
 	return total, nil
 }
 
-// verifySourceLogin tests the replication login before a wipe, without using the cache. Unlike the safety check
-// source-account, it does not pass if the test is inconclusive. The exception is a login that only mysqld can test.
-// That passes here, because the wipe step has mysqld test it before taking the server offline.
+// verifySourceLogin tests the replication login, without the cache, before --wipe-first deletes this node's data. An
+// inconclusive test does not pass here, although it passes the safety check source-account. A login that only mysqld
+// can test does pass, because mysqld will test it before the server is taken offline.
 func (c *factCollector) verifySourceLogin() policy.CheckResult {
 	source, err := c.sourceConfig()
 	if err != nil {

@@ -86,8 +86,9 @@ func (f *Finder) allVolatile(ctx context.Context, tables []binlog.Table) (bool, 
 	return true, nil
 }
 
-// loadDurableTables fills in f.durable with the objects of this server and of the primary. An entry is false only if
-// the object is a MEMORY table on each server that has it.
+// loadDurableTables fills in f.durable, which says for each table whether its rows survive a restart. It covers the
+// tables and other database objects of this server and of the primary. An entry is false only for a table that is a
+// MEMORY table on each server that has it.
 func (f *Finder) loadDurableTables(ctx context.Context) error {
 	local, err := f.Objects(ctx)
 	if err != nil {

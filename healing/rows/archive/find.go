@@ -58,13 +58,14 @@ func (e *ErrantTransactions) Bytes() (total int64) {
 	return total
 }
 
-// Find locates all transactions of an errant GTID set in the server's logs, and fails if one is missing. archived are
-// errant GTIDs that the caller has already dealt with, and that need not be found again.
+// Find locates all transactions of an errant GTID set in the server's logs, and fails if one is missing. handledGTIDs
+// lists errant transactions that the caller has already dealt with, so they need not be found again.
 //
-// Executed transactions come from the binary logs, which are read back to a file that begins before the whole set.
-// Those that were only received come from the relay logs. A *NotArchivableError is permanent.
-func (f *Finder) Find(ctx context.Context, set, archived string) (*ErrantTransactions, error) {
-	known, err := gtidset.Union(f.PrimaryAtDetection.Executed, archived)
+// Executed transactions come from the binary logs. These are searched backwards, until a file begins before all the
+// errant transactions. Transactions that were only received come from the relay logs. If the error is a
+// *NotArchivableError, a retry will not help.
+func (f *Finder) Find(ctx context.Context, set, handledGTIDs string) (*ErrantTransactions, error) {
+	known, err := gtidset.Union(f.PrimaryAtDetection.Executed, handledGTIDs)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +73,7 @@ func (f *Finder) Find(ctx context.Context, set, archived string) (*ErrantTransac
 	query := binlog.Query{NoneBefore: func(earlierGTIDs string) (bool, error) {
 		errant, err := state.ErrantGTIDs(earlierGTIDs, f.Self.ServerID, f.PrimaryAtDetection)
 		if err == nil {
-			errant, err = gtidset.Subtract(errant, archived)
+			errant, err = gtidset.Subtract(errant, handledGTIDs)
 		}
 		return errant == "", err
 	}}
@@ -90,14 +91,15 @@ func (f *Finder) Find(ctx context.Context, set, archived string) (*ErrantTransac
 	return &ErrantTransactions{f, set, found}, nil
 }
 
-// search reads the binary logs, and also the relay logs if part of set is still missing.
-func (f *Finder) search(ctx context.Context, query binlog.Query, set string) ([]binlog.Transaction, error) {
+// search returns the transactions that match query in the binary logs. If any of wantedGTIDs is not among them, it adds
+// the matches from the relay logs.
+func (f *Finder) search(ctx context.Context, query binlog.Query, wantedGTIDs string) ([]binlog.Transaction, error) {
 	found, err := f.findInBinaryLogs(ctx, query)
 	if err != nil {
 		return nil, err
 	}
 
-	missing, err := f.notInList(set, found)
+	missing, err := f.notInList(wantedGTIDs, found)
 	if err != nil || missing == "" {
 		return found, err
 	}
@@ -156,14 +158,14 @@ func (f *Finder) addFromRelayLogs(ctx context.Context, query binlog.Query, list 
 	return list, nil
 }
 
-// checkComplete returns a *NotArchivableError unless list has every transaction of set. known are the GTIDs that need
-// not be in list, because the primary has them or they were dealt with earlier.
+// checkComplete returns a *NotArchivableError unless list has every transaction of errantGTIDs. The transactions of
+// knownGTIDs need not be in list, because the primary has them or they were dealt with earlier.
 //
-// A MariaDB GTID stands for all earlier ones of the same server, so finding it is not enough. This server's own
-// transactions are all in its binary logs, which have been read from before the first. Those of other servers must be
-// present without a gap.
-func (f *Finder) checkComplete(set, known string, list []binlog.Transaction) error {
-	missing, err := f.notInList(set, list)
+// A MariaDB GTID also stands for all earlier transactions of the same server, so finding that one GTID is not enough.
+// The transactions that other servers wrote must be in list without a gap. This server's own need no such check: they
+// are all in its binary logs, and the search began before the first of them.
+func (f *Finder) checkComplete(errantGTIDs, knownGTIDs string, list []binlog.Transaction) error {
+	missing, err := f.notInList(errantGTIDs, list)
 	if err != nil {
 		return err
 	}
@@ -178,7 +180,7 @@ func (f *Finder) checkComplete(set, known string, list []binlog.Transaction) err
 	if err != nil {
 		return err
 	}
-	foreign := slices.DeleteFunc(strings.Split(set, ","), func(gtid string) bool {
+	foreign := slices.DeleteFunc(strings.Split(errantGTIDs, ","), func(gtid string) bool {
 		return strings.Contains(gtid, fmt.Sprintf("-%d-", f.Self.ServerID)) && executed(gtid)
 	})
 
@@ -186,7 +188,7 @@ func (f *Finder) checkComplete(set, known string, list []binlog.Transaction) err
 	if f.Self.LogBin && f.Self.LogUpdates {
 		logged = f.Self.Replicated
 	}
-	if err := binlog.CheckContiguous(strings.Join(foreign, ","), known, logged, list); err != nil {
+	if err := binlog.CheckContiguous(strings.Join(foreign, ","), knownGTIDs, logged, list); err != nil {
 		return &NotArchivableError{err.Error()}
 	}
 	return nil

@@ -22,7 +22,7 @@ import (
 // returns that manifest.
 func (e *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, error) {
 	m.Files = append([]File{}, m.Files...)
-	segments, err := e.segments()
+	segments, err := e.splitIntoSegments()
 	if err != nil {
 		return m, err
 	}
@@ -76,10 +76,10 @@ type logSegment struct {
 	skipReason   string // see File.SkipReason
 }
 
-// segments divides the transactions into archive files. Transactions that only empty or drop something go into separate
-// files, which the replay commands skip. For example, a restarted server logs a TRUNCATE for each MEMORY table, and
-// replaying that would empty the primary's table.
-func (e *ErrantTransactions) segments() ([]logSegment, error) {
+// splitIntoSegments divides the transactions into segments, each of which becomes one archive file. Transactions that
+// only empty or drop something get separate segments, which the replay commands skip. For example, a restarted server
+// logs a TRUNCATE for each MEMORY table, and replaying that would empty the primary's table.
+func (e *ErrantTransactions) splitIntoSegments() ([]logSegment, error) {
 	var segments []logSegment
 	for _, group := range groupByFormat(e.transactions) {
 		replayed := logSegment{}

@@ -81,8 +81,8 @@ type undoBuilder struct {
 }
 
 // add processes the next transaction of the binary log, and collects its row changes if it is errant. It returns a
-// *NotArchivableError if the transaction rules out a flashback, for example because it is not errant and follows an
-// errant one that changes data.
+// *NotArchivableError if the transaction makes it impossible to roll the errant ones back. For example, a non-errant
+// transaction must not follow an errant one that changes data.
 func (b *undoBuilder) add(t *rowlog.Transaction) error {
 	start, errant := b.errantStarts[t.GTID]
 	if !errant {

@@ -144,12 +144,13 @@ func (c *Comparison) CompareRanges(ctx context.Context, ranges []model.TableRang
 	c.prefetched = nil
 	inTime := func() bool { return until.IsZero() || time.Now().Before(until) }
 	for len(ranges) > 0 && inTime() {
-		// Differences are examined after several snapshots, not after each: the examination makes the prefetched
-		// response stale, and lets this replica fall behind another one that shares the primary's responses.
+		// A round collects several snapshots before OnDifference examines their differences. An examination after each
+		// snapshot would make the prefetched response stale. It would also let this replica fall behind other
+		// replicas, with which it shares the primary's responses.
 		r := round{left: ranges, began: time.Now()}
-		err := c.advance(ctx, &r)
+		err := c.compareNextBatch(ctx, &r)
 		for err == nil && len(r.left) > 0 && !r.full() && c.opts.AllowAhead && inTime() {
-			err = c.advance(ctx, &r)
+			err = c.compareNextBatch(ctx, &r)
 		}
 
 		if ctx.Err() != nil { // the round's differences were not examined, so this is no success
@@ -214,10 +215,10 @@ func (c *Comparison) report(ctx context.Context, r *round) error {
 	return c.opts.OnProgress(ctx, r.left, r.read)
 }
 
-// advance compares as much of the round's remaining ranges as the primary reads in one snapshot, and adds the result to
-// the round. It first waits while a replica lags. It retries transient errors and empty responses until
-// Options.Timeout.
-func (c *Comparison) advance(ctx context.Context, r *round) error {
+// compareNextBatch compares as much of r.left as the primary reads in one snapshot. It adds the result to r, and
+// removes the compared part from r.left. It first waits while a replica lags. It retries transient errors and empty
+// responses until Options.Timeout.
+func (c *Comparison) compareNextBatch(ctx context.Context, r *round) error {
 	if err := c.throttle(ctx); err != nil {
 		return err
 	}
@@ -245,7 +246,8 @@ func (c *Comparison) advance(ctx context.Context, r *round) error {
 	}
 }
 
-// finishBatch adds a batch to the summary, and returns the ranges that are left.
+// finishBatch adds the chunks and the skipped tables of one response of the primary to c.summary. It allows larger
+// chunks again if timeouts had reduced them. It returns the ranges that have yet to be compared.
 func (c *Comparison) finishBatch(ranges []model.TableRange, batch model.Checksums) []model.TableRange {
 	for _, skipped := range batch.Skipped {
 		c.summary.Skip(skipped)
@@ -294,7 +296,7 @@ func (c *Comparison) compareBatch(ctx context.Context, ranges []model.TableRange
 			differ = append(differ, Difference{onPrimary, local[i], batch.Position})
 		}
 	}
-	c.window.observe(response.step, &batch, len(differ))
+	c.window.adaptTo(response.step, &batch, len(differ))
 	return batch, differ, nil
 }
 

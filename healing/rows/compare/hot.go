@@ -19,10 +19,10 @@ const (
 	hotAttempts    = 5
 )
 
-// dismissHot returns found without the ranges that differed only because they are hot, which means written so often
-// that any two reads differ. It compares the ranges again up to hotAttempts times without a pause, while it samples
-// their states on the replica. It stops early once the checksums no longer change, and leaves it to the caller to
-// confirm those ranges.
+// dismissHot drops the ranges that differed only because they are hot, and returns the others. A hot range is written
+// so often that any two reads differ. It compares the ranges again up to hotAttempts times without a pause, while it
+// samples their checksums on the replica. It stops early once the checksums no longer change. The caller must confirm
+// that the returned ranges differ.
 func (c *Comparison) dismissHot(ctx context.Context, found []Difference) ([]Difference, error) {
 	if c.opts.Sample == nil {
 		return found, nil
@@ -50,9 +50,9 @@ func sampleKeyOf(rangeID string, c model.Chunk) sampleKey {
 	return sampleKey{rangeID, c.Rows, c.Sum, c.ColumnSignature}
 }
 
-// compareWhileSampling compares the ranges again, while a goroutine keeps computing the checksums of the small ones on
-// the replica. It returns the ranges in which the primary's checksum matches neither the regular local read nor any of
-// those samples.
+// compareWhileSampling compares the ranges again, and returns those that still differ. A range that is written
+// constantly may match the primary's only for a moment. So a goroutine meanwhile computes the local checksums of the
+// small ranges over and over. A range also counts as equal if one of these samples matches the primary's checksum.
 func (c *Comparison) compareWhileSampling(ctx context.Context, found []Difference) ([]Difference, error) {
 	var chunks []model.Chunk
 	var rangeIDs []string

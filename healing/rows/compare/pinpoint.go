@@ -21,11 +21,11 @@ const (
 // maxRangesToSplit is the most ranges that are split further. If more differ, the rows are unlikely to be far apart.
 const maxRangesToSplit = 500
 
-// Pinpoint takes chunks whose checksums differed once, and compares them repeatedly and in smaller pieces. differ are
-// the small ranges that really differ. busy are the ranges that clients wrote to during every read, so that it is
-// unknown whether they differ.
+// Pinpoint takes chunks whose checksums differed once, and compares them repeatedly and in smaller pieces. It returns
+// the small ranges that really differ. It also returns the busy ranges: clients wrote to those during every read, so it
+// is unknown whether they differ.
 func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []model.TableRange, err error) {
-	if found, err = c.recheckWhileShrinking(ctx, found); err != nil {
+	if found, err = c.recheckUntilFewMatch(ctx, found); err != nil {
 		return nil, nil, err
 	}
 	if found, err = c.narrow(ctx, found); err != nil {
@@ -65,10 +65,10 @@ func (c *Comparison) narrow(ctx context.Context, found []Difference) ([]Differen
 	return fine, err
 }
 
-// recheckWhileShrinking compares the ranges again, and returns those that still differ. It repeats this for as long as
+// recheckUntilFewMatch compares the ranges again, and returns those that still differ. It repeats this for as long as
 // over a quarter of the ranges turn out equal each time. If clients write all over a table, many ranges differ once,
 // but few of those differ twice.
-func (c *Comparison) recheckWhileShrinking(ctx context.Context, found []Difference) ([]Difference, error) {
+func (c *Comparison) recheckUntilFewMatch(ctx context.Context, found []Difference) ([]Difference, error) {
 	for len(found) > 0 {
 		again, err := c.compareOnce(ctx, Ranges(found))
 		if err != nil {
@@ -82,8 +82,9 @@ func (c *Comparison) recheckWhileShrinking(ctx context.Context, found []Differen
 	return found, nil
 }
 
-// Recheck compares ranges that were found to differ some time ago, and narrows those that still differ down to small
-// ranges. busy are the ranges that clients wrote to during every read, so that it is unknown whether they differ.
+// Recheck compares ranges that were found to differ some time ago, and returns the small parts of them that still
+// differ. It also returns the busy ranges: clients wrote to those during every read, so it is unknown whether they
+// differ.
 func (c *Comparison) Recheck(ctx context.Context, ranges []model.TableRange) (differ []Difference, busy []model.TableRange, err error) {
 	found, err := c.compareOnce(ctx, ranges)
 	if err != nil {

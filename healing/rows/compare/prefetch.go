@@ -32,8 +32,8 @@ func (c *Comparison) nextResponse(ctx context.Context, ranges []model.TableRange
 		Ranges:             ranges,
 		Hash:               model.HashCRC,
 		MaxAgeSeconds:      c.maxAge().Seconds(),
-		MaxSeconds:         c.window.span().Seconds(),
-		MaxRows:            c.window.rows(),
+		MaxSeconds:         c.window.snapshotDuration().Seconds(),
+		MaxRows:            c.window.maxChunkRows(),
 		AllowLaterPosition: c.opts.AllowAhead,
 	})
 	if sums.Seconds == 0 { // an older release does not report it
@@ -57,16 +57,16 @@ func (c *Comparison) maxAge() time.Duration {
 	return min(time.Since(c.opts.Since), c.window.maxAge())
 }
 
-// prefetch sends the request for the ranges in left in the background, if Options.Prefetch is set. The caller must call
-// finish. finish(true) waits for the response and stores it for the next call of nextResponse. finish(false) cancels
-// the request.
-func (c *Comparison) prefetch(ctx context.Context, left []model.TableRange) (finish func(keep bool)) {
-	if !c.opts.Prefetch || len(left) == 0 {
+// prefetch requests the primary's checksums for ranges in the background, if Options.Prefetch is set. The caller must
+// call finish. finish(true) waits for the response and stores it for the next call of nextResponse. finish(false)
+// cancels the request.
+func (c *Comparison) prefetch(ctx context.Context, ranges []model.TableRange) (finish func(keep bool)) {
+	if !c.opts.Prefetch || len(ranges) == 0 {
 		return func(bool) {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan primaryResponse, 1)
-	go func() { done <- c.nextResponse(ctx, left) }()
+	go func() { done <- c.nextResponse(ctx, ranges) }()
 	return func(keep bool) {
 		if !keep {
 			cancel()

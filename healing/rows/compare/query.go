@@ -16,8 +16,9 @@ var chunkRowLimits = []int{0, 1000, 100, 10, 1}
 // chunksToRelaxLimit is the number of chunks in one response which shows that larger chunks would also be read in time.
 const chunksToRelaxLimit = 20
 
-// query sends a request to the primary, and retries until Options.Timeout. After a chunk timeout, and no other error,
-// it asks for smaller chunks.
+// query sends a checksum request to the primary, and retries until Options.Timeout unless the error is permanent. If
+// the primary times out while it reads a chunk, the retry asks for smaller chunks. Other errors do not change the chunk
+// size.
 func (c *Comparison) query(ctx context.Context, request model.ChecksumRequest) (model.Checksums, error) {
 	deadline := time.Now().Add(c.opts.Timeout)
 	requestedRows := request.MaxRows
@@ -76,8 +77,8 @@ type BlockedError struct{ error }
 func (e *BlockedError) Unwrap() error { return e.error }
 
 // throttle waits while any replica lags by more than Options.MaxLag, and fails if that lasts longer than
-// Options.Timeout. Without Options.AllowAhead, as when a clone is compared, a replica counts only if its lag has grown
-// since the comparison began.
+// Options.Timeout. A comparison of a clone, or any other without Options.AllowAhead, ignores a replica whose lag has
+// not grown since the comparison began.
 func (c *Comparison) throttle(ctx context.Context) error {
 	began := time.Now()
 	logged := false

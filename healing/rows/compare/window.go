@@ -46,6 +46,8 @@ const (
 // maxShrunk is the highest value of window.shrunk.
 const maxShrunk = 5
 
+// newWindow returns the initial duration of snapshots and size of chunks for a comparison. live means that the local
+// server keeps applying writes while it is compared.
 func newWindow(live bool) window {
 	if live {
 		return window{live: true, step: firstLiveStep}
@@ -53,9 +55,9 @@ func newWindow(live bool) window {
 	return window{step: firstExactStep}
 }
 
-func (w *window) span() time.Duration { return windowSteps[w.step].span }
+func (w *window) snapshotDuration() time.Duration { return windowSteps[w.step].span }
 
-func (w *window) rows() int { return windowSteps[w.step].rows }
+func (w *window) maxChunkRows() int { return windowSteps[w.step].rows }
 
 // maxAge returns the age up to which checksums that the primary has computed for another replica are likely to match
 // the local ones. There is no limit until a chunk has differed, which suggests concurrent writes.
@@ -63,16 +65,17 @@ func (w *window) maxAge() time.Duration {
 	if !w.sawWrites {
 		return math.MaxInt64
 	}
-	return max(w.span(), 150*time.Millisecond)
+	return max(w.snapshotDuration(), 150*time.Millisecond)
 }
 
-// observe adapts the duration of snapshots and the size of chunks to the result of a batch. differ is the number of the
-// batch's chunks that did not match. The window shrinks if more than an eighth of the chunks differ, and grows after
-// enough chunks with few or no differences. If the local server is not live, it always grows. step is the index into
-// windowSteps with which the batch was requested. A batch from another step than the current one causes no adjustment.
-func (w *window) observe(step int, batch *model.Checksums, differ int) {
+// adaptTo adjusts the window, which is the duration of snapshots and the size of chunks, to the result of a batch.
+// differ is the number of the batch's chunks that did not match. The window shrinks if more than an eighth of the
+// chunks differ. It grows after enough chunks with few or no differences. It always grows if the local server does not
+// keep applying writes (w.live is false). step is the index into windowSteps with which the batch was requested. A
+// batch from an earlier step causes no adjustment.
+func (w *window) adaptTo(step int, batch *model.Checksums, differ int) {
 	w.sawWrites = w.sawWrites || differ > 0
-	if step != w.step { // prefetched before the last move
+	if step != w.step { // prefetched before the window last changed
 		return
 	}
 	w.chunks += len(batch.Chunks)
@@ -80,19 +83,20 @@ func (w *window) observe(step int, batch *model.Checksums, differ int) {
 
 	switch {
 	case !w.live: // both servers are at the same position, so the window cannot cause a difference
-		w.move(-1)
+		w.shrinkBy(-1)
 	case len(batch.Chunks) == 0 && batch.RangesDone == 0: // an older primary may spend a short snapshot on metadata
-		w.move(-1)
+		w.shrinkBy(-1)
 	case w.differ >= 2 && 8*w.differ > w.chunks:
 		w.shrunk = min(w.shrunk+1, maxShrunk)
-		w.move(+1)
+		w.shrinkBy(+1)
 	case w.chunks >= 40<<w.shrunk && 40*w.differ < w.chunks, w.chunks >= 24 && !w.sawWrites:
-		w.move(-1)
+		w.shrinkBy(-1)
 	}
 }
 
-// move shrinks the window by the given number of steps, or grows it if that is negative, and resets the counts.
-func (w *window) move(steps int) {
+// shrinkBy makes snapshots shorter and chunks smaller by the given number of entries in windowSteps. A negative number
+// makes them longer and larger. It also resets the counts of compared and of differing chunks.
+func (w *window) shrinkBy(steps int) {
 	w.step = min(max(w.step+steps, 0), len(windowSteps)-1)
 	w.chunks, w.differ = 0, 0
 }

@@ -36,13 +36,13 @@ const (
 	retryFactor     = 20
 )
 
-// classify looks for GTIDs that this server wrote, that the primary lacks, and that have not been checked yet. It reads
-// their transactions from the binary logs. If none of them changes data, it adds them to the stored list of dataless
-// GTIDs. Otherwise it leaves the list as it is, and postpones the next attempt.
+// classify looks for new errant GTIDs that this server wrote, and reads their transactions from the binary logs. If
+// none of them changes data, it adds them to the stored list of errant GTIDs that change no data. Otherwise it leaves
+// the list as it is, and postpones the next attempt.
 func (t *Tracker) classify(ctx context.Context, obs state.Observation, view state.View) error {
 	own, _ := splitByWriter(obs.Executed, obs.ServerUUID)
 	now := comparison{own, view.Primary.ServerUUID}
-	if own == "" || now == t.compared || obs.ServerUUID == view.Primary.ServerUUID || t.stillRejected(obs, view) {
+	if own == "" || now == t.compared || obs.ServerUUID == view.Primary.ServerUUID || t.tooEarlyToRetry(obs, view) {
 		return nil
 	}
 	primary, err := t.primaryState(ctx, view)
@@ -94,10 +94,10 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 	return t.store(next)
 }
 
-// stillRejected reports whether it is too early to read the binary logs again, after an attempt that found data changes
-// or failed. The wait ends early if gossip shows that the primary has since received more of this server's GTIDs. It
-// sends no request to another node.
-func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
+// tooEarlyToRetry reports whether it is too early to look for this server's errant transactions in the binary logs
+// again. There is a wait after an attempt that failed or found data changes. The wait ends early if gossip shows that
+// the primary has since received more of this server's GTIDs. It sends no request to another node.
+func (t *Tracker) tooEarlyToRetry(obs state.Observation, view state.View) bool {
 	if !time.Now().Before(t.rejected.until) {
 		return false
 	}
@@ -133,9 +133,10 @@ type difference struct {
 var errHasData = errors.New("errant transactions change data")
 
 // inspect reads the transactions of d.unchecked from the binary logs, and returns errHasData if any of them changes
-// data. It judges them in the same way as a rebuild does. On success, v identifies the datadir, the server and the logs
-// that were read, and the caller fills in its GTIDs. what lists the kinds of the statements.
-func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, what []string, err error) {
+// data. It judges them in the same way as a rebuild does. On success, it returns a verdict that identifies the datadir,
+// the server and the logs that were read. The caller fills in the verdict's GTIDs. statementKinds describes the
+// statements that were found.
+func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, statementKinds []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, mysqld.ReadLogsTimeout)
 	defer cancel()
 

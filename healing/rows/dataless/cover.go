@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// coverTimeout bounds how long one attempt can delay a switchover. The next one continues a large set.
-	coverTimeout = 3 * time.Second
-	// coverRetry is the pause after an attempt that failed or was not possible.
-	coverRetry = 5 * time.Second
+	// injectTimeout bounds how long one attempt can delay a switchover. The next one continues a large set.
+	injectTimeout = 3 * time.Second
+	// injectRetry is the pause after an attempt that failed or was not possible.
+	injectRetry = 5 * time.Second
 )
 
-// coverOnPrimary commits, on this node as the writable primary, an empty transaction for each errant GTID of the other
-// nodes that changes no data. The empty transactions replicate, so no node will ever request the originals. It does
-// nothing while commits are stuck waiting for a semi-sync acknowledgement.
-func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, view state.View) error {
+// injectEmptyOnPrimary commits an empty transaction for each errant GTID of the other nodes that changes no data. The
+// empty transactions replicate, so no node will ever request the originals. It does nothing unless this node is the
+// writable primary. It also does nothing while commits are stuck waiting for a semi-sync acknowledgement.
+func (t *Tracker) injectEmptyOnPrimary(ctx context.Context, obs state.Observation, view state.View) error {
 	// Under load some commits always wait for a moment. They are stuck if none is acknowledged.
 	stuck := obs.SemiSync.Waiting > 0 && obs.SemiSync.Acknowledged == t.acknowledged
 	t.acknowledged = obs.SemiSync.Acknowledged
@@ -29,8 +29,8 @@ func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, vie
 	}
 
 	var errs []error
-	for _, node := range t.nodesToCover(obs, view, view.Names()...) {
-		errs = append(errs, t.cover(ctx, node, func(_ context.Context, now, _ state.Observation) (bool, error) {
+	for _, node := range t.nodesToInjectFor(obs, view, view.Names()...) {
+		errs = append(errs, t.injectEmptyFor(ctx, node, func(_ context.Context, now, _ state.Observation) (bool, error) {
 			return t.isWritablePrimary(now), nil
 		}))
 	}
@@ -44,17 +44,17 @@ func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 	return record != nil && record.Node == t.opts.Node && record.ServerUUID == obs.ServerUUID && !record.ChangeInProgress() && obs.Writable()
 }
 
-// coverOnReplica commits empty transactions on this replica for the GTIDs that the primary wrote while it was itself a
-// replica, and that change no data.
+// injectEmptyOnReplica commits empty transactions on this replica for errant GTIDs of the primary that change no data.
+// The primary wrote those GTIDs while it was itself a replica.
 //
-// It does nothing on a server that has no source, or has errant transactions. Such a server commits the empty
-// transactions when it rejoins as a replica. Committed now, they would follow the errant transactions and prevent their
-// rollback. After a crash, they would also hide that crash in the binary log.
-func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, view state.View) error {
-	if len(obs.Sources) == 0 || view.Primary.ChangeInProgress() || len(t.nodesToCover(obs, view, view.Primary.Node)) == 0 {
+// It does nothing if this server has no source, or has errant transactions. Such a server commits the empty
+// transactions later, when it rejoins as a replica. If it committed them now, they would follow its errant transactions
+// and prevent their rollback. After a crash, they would also hide that crash in the binary log.
+func (t *Tracker) injectEmptyOnReplica(ctx context.Context, obs state.Observation, view state.View) error {
+	if len(obs.Sources) == 0 || view.Primary.ChangeInProgress() || len(t.nodesToInjectFor(obs, view, view.Primary.Node)) == 0 {
 		return nil
 	}
-	return t.cover(ctx, view.Primary.Node, func(ctx context.Context, now, primary state.Observation) (bool, error) {
+	return t.injectEmptyFor(ctx, view.Primary.Node, func(ctx context.Context, now, primary state.Observation) (bool, error) {
 		if len(now.Sources) == 0 || now.Writable() || !primary.Writable() {
 			return false, nil
 		}
@@ -71,11 +71,12 @@ func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, vie
 	})
 }
 
-// nodesToCover returns those of the nodes for whose errant GTIDs this server should now commit empty transactions.
-// According to gossip, such a node has GTIDs that change no data and that this server lacks, and resilver may act on
-// both nodes. The result is empty on MariaDB, and during the pause after a failed attempt.
-func (t *Tracker) nodesToCover(obs state.Observation, view state.View, nodes ...string) (selected []string) {
-	if obs.Flavor != "mysql" || time.Now().Before(t.nextCover) {
+// nodesToInjectFor selects the nodes for whose errant GTIDs this server should now commit empty transactions. A node is
+// selected if gossip shows that it has errant GTIDs that change no data, and this server lacks them. resilver must also
+// be allowed to change both that node and this one. The result is empty on MariaDB, and during the pause after a failed
+// attempt.
+func (t *Tracker) nodesToInjectFor(obs state.Observation, view state.View, nodes ...string) (selected []string) {
+	if obs.Flavor != "mysql" || time.Now().Before(t.nextInject) {
 		return nil
 	}
 	for _, name := range nodes {
@@ -90,16 +91,17 @@ func (t *Tracker) nodesToCover(obs state.Observation, view state.View, nodes ...
 	return selected
 }
 
-// cover asks a node for its errant GTIDs that change no data, and commits empty transactions with those GTIDs on this
-// server. Right before that, it calls allowed with the state of this server (here) and of that node (there), and
-// commits nothing if the result is false. If nothing was committed, the next attempt is postponed by coverRetry.
-func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx context.Context, here, there state.Observation) (bool, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, coverTimeout)
+// injectEmptyFor asks a node for its errant GTIDs that change no data, and commits empty transactions with those GTIDs
+// on this server. Right before the commit, it calls allowed with the state of this server (here) and of that node
+// (there). It commits nothing if allowed returns false. If nothing was committed, the next attempt is postponed by
+// injectRetry.
+func (t *Tracker) injectEmptyFor(ctx context.Context, node string, allowed func(ctx context.Context, here, there state.Observation) (bool, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, injectTimeout)
 	defer cancel()
-	covered := false
+	injected := false
 	defer func() {
-		if !covered {
-			t.nextCover = time.Now().Add(coverRetry)
+		if !injected {
+			t.nextInject = time.Now().Add(injectRetry)
 		}
 	}()
 
@@ -124,7 +126,7 @@ func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx conte
 		if err := t.opts.Server.InjectEmptyTransactions(ctx, set); err != nil {
 			return err
 		}
-		covered = true
+		injected = true
 		t.opts.Logger.Info("injected empty transactions for errant GTIDs that change no data", "written_by", node, "gtids", set)
 		return nil
 	})

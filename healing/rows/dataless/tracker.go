@@ -69,14 +69,15 @@ type Tracker struct {
 	compared     comparison // the last one that needs no repetition
 	rejected     rejection
 	acknowledged int // semi-sync commits at the previous observation
-	nextCover    time.Time
+	nextInject   time.Time
 	nextRetire   time.Time
 }
 
 // peerTimeout bounds a request to another sidecar, which may be dead.
 const peerTimeout = time.Second
 
-// New returns a Tracker with the list of dataless GTIDs that an earlier process has stored.
+// New returns a Tracker. It loads the list of errant GTIDs that change no data, if an earlier sidecar process has
+// stored one.
 func New(opts Options) *Tracker {
 	t := &Tracker{opts: opts, observed: make(chan state.Observation, 1)}
 	t.load()
@@ -93,7 +94,8 @@ func (t *Tracker) Notify(obs state.Observation) {
 	t.observed <- obs
 }
 
-// Run processes each observation until ctx is cancelled.
+// Run calls [Tracker.Step] for each observation of the local mysqld that [Tracker.Notify] hands over, until ctx is
+// cancelled.
 func (t *Tracker) Run(ctx context.Context) error {
 	logged := ""
 	for {
@@ -109,8 +111,8 @@ func (t *Tracker) Run(ctx context.Context) error {
 }
 
 // Step does the tracker's work for one observation of the local mysqld. It drops the stored list of errant GTIDs that
-// change no data if that is outdated, and on a replica adds new ones. On MySQL it then commits empty transactions for
-// such GTIDs of other nodes. It must not be called concurrently with Run.
+// change no data, if the list is outdated. On a replica, it adds new such GTIDs to the list. On MySQL, it then commits
+// empty transactions for such GTIDs of other nodes. It must not be called concurrently with Run.
 func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
 	view := t.opts.View()
 	if !obs.Reachable || view.Primary == nil || t.opts.Busy() {
@@ -120,12 +122,12 @@ func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
 		return err
 	}
 	if view.Primary.Node == t.opts.Node {
-		return t.coverOnPrimary(ctx, obs, view)
+		return t.injectEmptyOnPrimary(ctx, obs, view)
 	}
 	if err := t.classify(ctx, obs, view); err != nil {
 		return err
 	}
-	return t.coverOnReplica(ctx, obs, view)
+	return t.injectEmptyOnReplica(ctx, obs, view)
 }
 
 // peerState requests another node's current state.

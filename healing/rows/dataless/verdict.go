@@ -33,13 +33,15 @@ func (t *Tracker) load() {
 	}
 }
 
+// stored returns the stored list of errant GTIDs that change no data, without checking that it is still valid.
 func (t *Tracker) stored() verdict {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.verdict
 }
 
-// store replaces the list of dataless GTIDs in memory and on disk. It takes effect even if the disk is full.
+// store replaces the list of errant GTIDs that change no data, in memory and on disk. The list in memory is replaced
+// even if the disk is full.
 func (t *Tracker) store(v verdict) error {
 	t.mu.Lock()
 	t.verdict = v
@@ -75,17 +77,17 @@ func logsOf(last *mysqld.LastSeen) binlog.Logs {
 	return binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
 }
 
-// checkedRecently reports whether this sidecar process has confirmed within Options.MaxReportAge that the stored list
-// of dataless GTIDs is still valid.
+// checkedRecently reports whether the stored list of errant GTIDs that change no data was confirmed to be valid within
+// Options.MaxReportAge. Only a confirmation by this sidecar process counts.
 func (t *Tracker) checkedRecently() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Since(t.checkedAt) < t.opts.MaxReportAge
 }
 
-// applies reports whether the verdict's GTIDs still name the transactions that were found to change no data. They do
-// not if the datadir or the server_uuid has changed, or if the binary logs were reset. checkedRecently means that this
-// was last confirmed only a few probes ago.
+// applies reports whether v.GTIDs still name the same transactions that were found to change no data. They do not if
+// the datadir or the server_uuid has changed, or if the binary logs were reset. checkedRecently means that they were
+// last confirmed only a few health probes ago.
 func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, error) {
 	logs := logsOf(last)
 	if _, err := logs.Newest(); err != nil { // the files are not known, or not readable
@@ -108,9 +110,9 @@ func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, er
 	return err == nil && state.ContainsGTID(head, v.Last.GTID), err
 }
 
-// revalidate clears the stored list of dataless GTIDs if the datadir or the binary logs were replaced, or if every
-// member has those GTIDs by now. Otherwise it records the newest binary log, by which a later check detects a reset of
-// the logs.
+// revalidate clears the stored list of errant GTIDs that change no data, if the list is outdated. It is outdated once
+// the datadir or the binary logs were replaced, or every cluster member has those GTIDs. Otherwise revalidate records
+// the newest binary log, by which a later check detects a reset of the logs.
 func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view state.View) error {
 	v := t.stored()
 	if v.GTIDs == "" {
@@ -151,9 +153,9 @@ func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view st
 // retireInterval is how often the members are asked whether a verdict is still needed.
 const retireInterval = 30 * time.Second
 
-// everyMemberHas reports whether all other members have executed set. It returns false without asking if it has asked
-// within retireInterval.
-func (t *Tracker) everyMemberHas(ctx context.Context, set string, view state.View) bool {
+// everyMemberHas reports whether all other cluster members have executed the GTIDs in gtidSet. It asks them at most
+// once per retireInterval, and returns false in between.
+func (t *Tracker) everyMemberHas(ctx context.Context, gtidSet string, view state.View) bool {
 	if time.Now().Before(t.nextRetire) {
 		return false
 	}
@@ -165,7 +167,7 @@ func (t *Tracker) everyMemberHas(ctx context.Context, set string, view state.Vie
 			continue
 		}
 		// Gossip omits a long GTID set, so an empty one is no evidence.
-		if n := view.Nodes[name]; !n.Alive || n.Progress != nil || n.Executed != "" && !state.ContainsGTID(n.Executed, set) {
+		if n := view.Nodes[name]; !n.Alive || n.Progress != nil || n.Executed != "" && !state.ContainsGTID(n.Executed, gtidSet) {
 			return false
 		}
 
@@ -173,7 +175,7 @@ func (t *Tracker) everyMemberHas(ctx context.Context, set string, view state.Vie
 		if err != nil {
 			return false
 		}
-		if lacks, err := gtidset.Subtract(set, answer.Observation.Executed); err != nil || lacks != "" {
+		if lacks, err := gtidset.Subtract(gtidSet, answer.Observation.Executed); err != nil || lacks != "" {
 			return false
 		}
 	}

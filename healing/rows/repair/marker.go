@@ -119,9 +119,9 @@ func LoadUnverified(dir string) (*Unverified, error) {
 
 var errRepairedAgain = errors.New("another row repair ran in the meantime")
 
-// MarkCompared records that the tables have been compared, by removing the repair marker from the datadir. It fails if
-// another repair has changed the marker since it was loaded. The caller must first save any differences that the
-// comparison has found.
+// MarkCompared records that the repaired tables have been compared with the primary's. It does so by removing the
+// repair marker, the file in the datadir that lists them. It fails if another repair has changed the marker since it
+// was loaded. The caller must first save any differences that the comparison has found.
 func (u *Unverified) MarkCompared() error {
 	current, err := readMarker(u.dir)
 	if err != nil {
@@ -133,7 +133,8 @@ func (u *Unverified) MarkCompared() error {
 	return datadir.RemoveRepairMarker(u.dir)
 }
 
-// MarkUnverified adds tables to a datadir's marker, so that they are compared as if they had been repaired.
+// MarkUnverified makes the background scan compare tables with the primary's, as if they had been repaired. It adds
+// them to the repair marker file in the datadir dir, and creates that file if necessary.
 func MarkUnverified(dir string, tables []model.TrackedTable) error {
 	m, err := readMarker(dir)
 	if err != nil {
@@ -148,7 +149,8 @@ func MarkUnverified(dir string, tables []model.TrackedTable) error {
 	return m.save(dir)
 }
 
-// add appends the tables that are not listed yet, and updates At.
+// add adds tables to the marker's list of tables that must be compared, without duplicates. It sets m.At, the time of
+// the last repair, to now.
 func (m *marker) add(tables []model.TrackedTable) {
 	for _, t := range tables {
 		sameTable := func(other model.TrackedTable) bool {

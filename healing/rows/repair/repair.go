@@ -74,7 +74,7 @@ type Repair struct {
 	conflict error // an extra row has kept some ranges from being repaired
 }
 
-// New prepares a repair.
+// New returns a Repair, which fixes a replica's rows without a clone. It changes nothing yet.
 func New(opts Options) *Repair {
 	r := &Repair{opts: opts, marker: &marker{Rebuild: opts.Rebuild, Since: opts.Since}}
 	r.comparison = opts.Compare(compare.Options{
@@ -93,9 +93,9 @@ func (r *Repair) Progress() (model.RepairSummary, int64) {
 	return r.summary, r.bytes
 }
 
-// Run fixes one applier error after another, until replication keeps running. Every row is saved to a file before it is
-// replaced, so nothing is lost if Run is interrupted. Differing rows that no failed transaction touches are left to the
-// background scan.
+// Run fixes one applier error after another, until replication keeps running. Rows that the relay log cannot restore
+// reliably are then overwritten with the primary's. Every row is saved to a file before it is replaced, so nothing is
+// lost if Run is interrupted. Differing rows that no failed transaction touches are left to the background scan.
 func (r *Repair) Run(ctx context.Context) error {
 	if err := r.writeMarker(ctx); err != nil {
 		return err
@@ -115,9 +115,9 @@ func (r *Repair) Run(ctx context.Context) error {
 }
 
 // replaceUncertainRows stops the applier at the primary's position, and overwrites the rows in ranges with the
-// primary's. These are rows that the relay log could not restore reliably: it has only some of their columns, or they
-// were removed because of a duplicate unique value. A failure is only logged, and leaves the rows to the background
-// scan. The result is an error only if ctx has ended.
+// primary's. The repair could not restore these rows reliably. Either the relay log has only some of their columns, or
+// the repair removed them because of a duplicate unique value. A failure is only logged, and leaves the rows to the
+// background scan. The result is an error only if ctx has ended.
 func (r *Repair) replaceUncertainRows(ctx context.Context, ranges []model.TableRange) error {
 	var err error
 	if r.opts.BeforePause != nil {
@@ -136,8 +136,9 @@ func (r *Repair) replaceUncertainRows(ctx context.Context, ranges []model.TableR
 	return nil
 }
 
-// writeMarker writes the repair marker to the datadir. The marker records whether super_read_only was on, so that it
-// can be restored if the sidecar dies during the repair. It keeps the tables and that setting from an earlier marker.
+// writeMarker writes the repair marker, the file in the datadir that records a row repair. The marker says whether
+// super_read_only was on, so that it can be turned back on if the sidecar dies during the repair. If an earlier repair
+// has left a marker, the new one keeps its list of tables and its record that super_read_only was on.
 func (r *Repair) writeMarker(ctx context.Context) error {
 	dir := r.opts.StagingArea.Live.Path
 	previous, err := readRepairableMarker(dir)
@@ -174,8 +175,9 @@ func (r *Repair) markUnverified(ctx context.Context, tables []model.TableName) e
 	return r.marker.save(r.opts.StagingArea.Live.Path)
 }
 
-// fixUntilReplicating restores the rows for each failed transaction, until replication keeps running. It returns the
-// rows that may still differ from the primary's.
+// fixUntilReplicating fixes one applier error after another, until replication keeps running. For each error, it puts
+// the affected rows into the state that the failed transaction expects, and restarts the applier. It returns the rows
+// that may still differ from the primary's.
 func (r *Repair) fixUntilReplicating(ctx context.Context) (uncertain []model.TableRange, err error) {
 	lastGTID := ""
 	for {
@@ -226,9 +228,9 @@ func (r *Repair) countStop(restored mysql.RestoredRows, lastGTID string) error {
 	return nil
 }
 
-// restoreRows restores the rows that the failed transaction expects, and normally also those of the next transactions
-// in the relay log (the lookahead). It retries transient errors, such as a lock wait timeout. Retries use no lookahead,
-// because the locked row may belong to a later transaction.
+// restoreRows puts local rows into the state that the failed transaction expects, so that the applier can apply it. It
+// normally does the same for the next transactions in the relay log (the lookahead). It retries transient errors, such
+// as a lock wait timeout. Retries use no lookahead, because the locked row may belong to a later transaction.
 func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
 	record := func(restored mysql.RestoredRows, statements string) error {
 		return errors.Join(r.markUnverified(ctx, restored.Tables), r.saveOldRows(restored.RepairCounts, statements))

@@ -15,8 +15,8 @@ import (
 // are fetched.
 const maxSplits = 3
 
-// replace overwrites ranges with the primary's rows. It falls back to single rows if a range does not fit into one
-// response.
+// replace overwrites the local rows in ranges with the primary's. If a range is too large for one response of the
+// primary, it splits the remaining ranges into their differing rows, and fetches those.
 func (r *Repair) replace(ctx context.Context, ranges []model.TableRange) error {
 	splits := 0
 	for len(ranges) > 0 {
@@ -106,8 +106,8 @@ func (r *Repair) applyUntil(ctx context.Context, position string) error {
 	return r.opts.ApplyUntil(ctx, r.opts.Channel, position, r.opts.StallTimeout)
 }
 
-// saveOldRows appends the rows that are about to be replaced to the repair's file, and syncs it. It fails if the repair
-// would exceed repair.max_rows.
+// saveOldRows appends statements, which contain the rows that are about to be replaced, to the repair's backup file and
+// syncs it. It fails if the rows in counts would take the repair over its limit, the configuration key repair.max_rows.
 func (r *Repair) saveOldRows(counts mysql.RepairCounts, statements string) error {
 	if max(r.summary.Removed+counts.Removed, r.summary.Added+counts.Added) > r.opts.MaxRows {
 		return r.errTooManyRows()

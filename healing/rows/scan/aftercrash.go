@@ -25,9 +25,9 @@ const (
 )
 
 // requestAfterCrash queues a comparison of all tables that have not been compared since a crash of this server or of
-// the primary. For the same crash, it does so again after crashRetry, once the previous request has finished. It also
-// makes postponed row repairs due: all of them once the crashed primary is trusted again, and otherwise, after this
-// server's own crash, those that met a transient obstacle.
+// the primary. It repeats the request for the same crash after crashRetry, once the previous request has finished. It
+// also makes postponed row repairs due. When a crashed primary's data is trusted again, all of them become due. After
+// this server's own crash, those with a transient obstacle become due after crashRepairRetry.
 func (s *Scanner) requestAfterCrash() {
 	crash := s.opts.AfterCrash()
 	if s.disabledReason() != "" {
@@ -54,7 +54,7 @@ func (s *Scanner) requestAfterCrash() {
 
 	s.crashRequestedAt = time.Now()
 	s.requests = append(s.requests, &request{by: "resilver", at: state.StampOf(crash.Since), afterCrash: true})
-	// If a repaired row differs again now, the crash explains that, and it does not point to a local writer.
+	// If a repaired row differs again now, the crash explains that, and it is no sign of writes on this replica.
 	clear(s.stored.Repaired)
 }
 

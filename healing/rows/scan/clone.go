@@ -72,7 +72,8 @@ func (s *Scanner) CompareClone(ctx context.Context, clone Clone) (model.Checksum
 	return c.Summary(), err
 }
 
-// compareAllTables compares the given tables, and then those that were created meanwhile.
+// compareAllTables compares the given tables in full with the primary's. It then lists the primary's tables again, and
+// compares any new ones. It stops after maxRounds such rounds.
 func compareAllTables(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
 	const maxRounds = 3
 
@@ -180,15 +181,15 @@ func (e *DiffersError) Error() string {
 	return text
 }
 
-// chunkText describes the contents of chunk c for a message. other is the chunk with whose columns those of c are
-// compared.
-func chunkText(c, other model.Chunk) string {
+// chunkText describes the contents of chunk c for a message. It says "different columns" if c has other columns than
+// the reference chunk.
+func chunkText(c, reference model.Chunk) string {
 	switch {
 	case c.Rows == model.TooManyRows:
 		return "many more rows"
 	case c.Rows < 0:
 		return "no such table"
-	case c.ColumnSignature != other.ColumnSignature:
+	case c.ColumnSignature != reference.ColumnSignature:
 		return "different columns"
 	}
 	return fmt.Sprintf("%d rows with checksum %s", c.Rows, c.Sum)

@@ -54,6 +54,8 @@ const (
 	recheckExtraRows  = 6 * time.Hour    // they may be intentional, such as an archive
 )
 
+// trackedTables returns d's table with its InnoDB ids, as the one-element list with which FindTrackedTables finds it
+// after a rename.
 func (d *difference) trackedTables() []model.TrackedTable {
 	return []model.TrackedTable{{TableName: d.TableName, IDs: d.IDs, MaxTableID: d.Newest}}
 }
@@ -61,8 +63,8 @@ func (d *difference) trackedTables() []model.TrackedTable {
 // unresolved reports whether the rows still differ, or have not been examined yet.
 func (d *difference) unresolved() bool { return d.Any() || d.Reason != "" || d.CheckedAt.IsZero() }
 
-// postpone schedules an early recheck after an inconclusive examination. If the difference is unresolved and has no
-// Reason yet, it sets the given one. Otherwise a difference whose rows were never counted would look resolved.
+// postpone schedules an early recheck of these rows, after a check that was inconclusive. It stores reason if d is
+// unresolved and has no Reason yet. Without a Reason, d would look resolved if its rows were never counted.
 func (d *difference) postpone(reason string) {
 	if d.unresolved() && d.Reason == "" {
 		d.Reason, d.Hint = reason, hintCheckAgain
@@ -151,16 +153,17 @@ func definitionDiffers(d *compare.Difference) bool {
 	return d.Local.Rows == -1 || d.Local.ColumnSignature != d.Primary.ColumnSignature
 }
 
-// addDifference adds a differing range to the record of its table's differences, and makes that record due for an
-// examination. The first range of a new comparison replaces those of the previous one. If the table is missing on this
-// replica or has other columns, only that fact is noted. tracked has the tables' InnoDB ids.
+// addDifference adds a differing key range to its table's record in s.Differences, and makes that record due for a
+// recheck. Ranges from an earlier comparison of the table are dropped first. If this replica lacks the table or has it
+// with other columns, it only sets the table's definitionDiffers. tracked supplies the table's InnoDB ids, by which it
+// can be found after a rename.
 func (s *persistentState) addDifference(found *compare.Difference, tracked []model.TrackedTable) {
 	name := found.Primary.TableName
 	table := s.find(name)
 	if table == nil { // it has been dropped
 		return
 	}
-	if definitionDiffers(found) { // the schema check reports that
+	if definitionDiffers(found) { // the separate schema check reports this
 		table.definitionDiffers = true
 		return
 	}
@@ -185,7 +188,7 @@ func (s *persistentState) addDifference(found *compare.Difference, tracked []mod
 	}
 }
 
-// differenceFor returns a table's difference, and creates it if there is none.
+// differenceFor returns the record of a table's differing rows, and creates an empty one if there is none.
 func (s *persistentState) differenceFor(name model.TableName) *difference {
 	if i := slices.IndexFunc(s.Differences, func(d *difference) bool { return d.TableName == name }); i >= 0 {
 		return s.Differences[i]
@@ -196,9 +199,9 @@ func (s *persistentState) differenceFor(name model.TableName) *difference {
 	return d
 }
 
-// dueDifferences returns the known differences that are due to be examined again. It omits those of tables that a row
-// repair has changed and that have not been compared since. If an operator has asked to delete a table's extra rows, it
-// notes that in the difference.
+// dueDifferences returns the records of differing rows that are due for a recheck. It omits tables that a row repair
+// has changed and that have not been compared since. It sets removeExtraBy in a record if an operator has asked to
+// delete the rows that only this replica has.
 func (s *Scanner) dueDifferences() (due []*difference) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -245,7 +248,8 @@ func (s *Scanner) examineDifferences(ctx context.Context, primary string) error 
 	return lastErr
 }
 
-// updateDifference stores the result of an examination. A nil result removes the difference.
+// updateDifference overwrites d, a stored record of differing rows, with the result of rechecking them. If updated is
+// nil, it removes the record.
 func (s *Scanner) updateDifference(d, updated *difference) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

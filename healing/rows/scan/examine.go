@@ -35,12 +35,13 @@ type diffRange struct {
 	shared bool // another replica also differs from the primary in these rows
 }
 
-// hasMissingOrChanged reports whether a difference is more than extra rows.
+// hasMissingOrChanged reports whether this replica lacks any of the primary's rows, or has them with other values. Rows
+// that only this replica has do not count.
 func hasMissingOrChanged(rows model.RowDiff) bool { return rows.Missing+rows.Changed > 0 }
 
-// sum adds up the counts of differing rows. If shared is true, it counts the ranges that also differ on other replicas,
-// and otherwise those that differ only on this replica.
-func (a *diffAnalysis) sum(shared bool) (total model.RowDiff) {
+// countRows returns the numbers of missing, changed and extra rows. If shared is true, it counts the rows in the ranges
+// that also differ on other replicas. Otherwise it counts the rows in the remaining ranges.
+func (a *diffAnalysis) countRows(shared bool) (total model.RowDiff) {
 	for _, r := range a.ranges {
 		if r.shared == shared {
 			total = total.Add(r.rows)
@@ -49,8 +50,9 @@ func (a *diffAnalysis) sum(shared bool) (total model.RowDiff) {
 	return total
 }
 
-// examine rechecks a table's differing rows, and repairs them if that is safe. It returns what remains of the
-// difference, or nil if nothing does.
+// examine compares a table's differing rows with the primary's again, and repairs them if that is safe. It returns d
+// updated with the outcome, or nil if d can be dropped. A range is busy if clients wrote to it during every read. Busy
+// ranges stay in the result for a later check.
 func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*difference, error) {
 	settings := s.opts.Settings()
 	if d.ExcludedBy(settings.Exclude) != "" {
@@ -134,10 +136,10 @@ const maxRangesToSplit = 100
 // maxStatementBytes limits the SQL text that is saved for a table's differing rows.
 const maxStatementBytes = 64 << 20
 
-// readRows fetches the primary's rows in the ranges of d, compares them with the local rows, and stores the result in
-// a. It stops early, and marks the result as truncated, if there are too many rows or they cannot be read. Rows that
-// cannot be read are reported in a, not as an error.
-func (s *Scanner) readRows(ctx context.Context, c *compare.Comparison, d *difference, a *diffAnalysis) error {
+// readRows fetches the primary's rows in d.Ranges, compares them with the local rows, and stores the result in
+// analysis. It stops early, and marks the result as truncated, if there are too many rows or they cannot be read.
+// Unreadable rows set analysis.unreadableReason, and cause no error.
+func (s *Scanner) readRows(ctx context.Context, c *compare.Comparison, d *difference, analysis *diffAnalysis) error {
 	justSplit := false
 	for remaining := d.Ranges; len(remaining) > 0; {
 		batch, err := c.Fetch(ctx, remaining)
@@ -149,11 +151,11 @@ func (s *Scanner) readRows(ctx context.Context, c *compare.Comparison, d *differ
 			continue
 		}
 		if errors.Is(err, model.ErrChunkTooLarge) || errors.Is(err, model.ErrRowsNotRepairable) {
-			a.unreadableReason = err.Error()
+			analysis.unreadableReason = err.Error()
 			break
 		}
 		if errors.Is(err, model.ErrTokenStale) {
-			a.inconclusiveReason = "the primary's sidecar runs an older release that cannot send rows"
+			analysis.inconclusiveReason = "the primary's sidecar runs an older release that cannot send rows"
 			break
 		}
 		if err != nil {
@@ -166,22 +168,22 @@ func (s *Scanner) readRows(ctx context.Context, c *compare.Comparison, d *differ
 
 		rows, statements, err := s.opts.Server.DiffRows(ctx, batch.Chunks)
 		if err != nil {
-			a.unreadableReason = err.Error()
+			analysis.unreadableReason = err.Error()
 			break
 		}
-		a.add(batch.Chunks, rows)
-		a.statements += statements
+		analysis.add(batch.Chunks, rows)
+		analysis.statements += statements
 
 		remaining = remaining[batch.RangesDone:]
-		overLimit := a.exceedsMaxRows(d) || len(a.statements) > maxStatementBytes
+		overLimit := analysis.exceedsMaxRows(d) || len(analysis.statements) > maxStatementBytes
 		if overLimit && len(remaining) > 0 {
-			a.rows.Truncated = true
+			analysis.rows.Truncated = true
 			break
 		}
 	}
 
-	a.rows.Truncated = a.rows.Truncated || d.Truncated || a.unreadableReason != ""
-	a.lastRepairedAt = s.lastRepairOf(d.TableName, a.rows.Keys)
+	analysis.rows.Truncated = analysis.rows.Truncated || d.Truncated || analysis.unreadableReason != ""
+	analysis.lastRepairedAt = s.lastRepairOf(d.TableName, analysis.rows.Keys)
 	return nil
 }
 
@@ -245,11 +247,11 @@ func (a *diffAnalysis) extraRowsAdvice(d *difference) (reason, fix string) {
 	return "the primary lacks these rows, which may be intentional", fix
 }
 
-// exceedsMaxRows reports whether a repair would change more rows than repair.max_rows. Rows that also differ on other
-// replicas do not count, because a repair leaves them alone. Rows that only this replica has count only if an operator
-// has asked to delete them.
+// exceedsMaxRows reports whether a repair would change more rows than the configuration key repair.max_rows allows.
+// Rows that also differ on other replicas do not count, because a repair leaves them alone. Rows that only this replica
+// has count only if an operator has asked to delete them.
 func (a *diffAnalysis) exceedsMaxRows(d *difference) bool {
-	rows := a.sum(false)
+	rows := a.countRows(false)
 	rows.Truncated = a.rows.Truncated
 	if d.removeExtraBy == "" {
 		rows.Extra = 0
@@ -262,8 +264,9 @@ func (a *diffAnalysis) rebuildAdvice() string {
 	return "run `resilver rebuild` on " + a.node + " to clone all data again"
 }
 
-// sharedAdvice explains why rows that also differ on other replicas are not repaired, and what the operator can do.
-func (a *diffAnalysis) sharedAdvice() (reason, fix string) {
+// otherReplicasDifferAdvice explains why rows that also differ on other replicas are not repaired, and what the
+// operator can do.
+func (a *diffAnalysis) otherReplicasDifferAdvice() (reason, fix string) {
 	return "the same rows also differ from the primary on " + strings.Join(a.alsoOn, ", ") + ", so the primary may be wrong",
 		"correct the rows on the primary or, if the primary is right, " + a.rebuildAdvice()
 }
@@ -271,7 +274,7 @@ func (a *diffAnalysis) sharedAdvice() (reason, fix string) {
 // repairObstacle returns why the rows must not be repaired now, and how to fix that. reason is empty if they may be.
 // transient means that the obstacle can clear soon.
 func (a *diffAnalysis) repairObstacle(d *difference) (reason, fix string, transient bool) {
-	unshared := a.sum(false)
+	unshared := a.countRows(false)
 	removeExtra := d.removeExtraBy != ""
 	onlyExtra := !hasMissingOrChanged(a.rows) && a.unreadableReason == ""
 	scanCommand := "`resilver scan " + quote.Shell(d.TableName.String()) + "` on " + a.node
@@ -289,7 +292,7 @@ func (a *diffAnalysis) repairObstacle(d *difference) (reason, fix string, transi
 		return reason, fix, false
 
 	case len(a.alsoOn) > 0 && !hasMissingOrChanged(unshared) && (!removeExtra || unshared.Extra == 0):
-		reason, fix = a.sharedAdvice()
+		reason, fix = a.otherReplicasDifferAdvice()
 		return reason, fix, false
 
 	case a.unreadableReason != "":
@@ -314,9 +317,9 @@ func (a *diffAnalysis) repairObstacle(d *difference) (reason, fix string, transi
 
 // remainingAfterRepair returns the rows that a repair leaves as they are, with the reason and the advice.
 func (a *diffAnalysis) remainingAfterRepair(d *difference) (rows model.RowDiff, reason, fix string) {
-	rows = a.sum(true)
+	rows = a.countRows(true)
 	if rows.Any() {
-		reason, fix = a.sharedAdvice()
+		reason, fix = a.otherReplicasDifferAdvice()
 	}
 
 	if d.removeExtraBy == "" {

@@ -29,11 +29,12 @@ type ExtraRowsOptions struct {
 	CheckSpace func(bytes int64) error
 }
 
-// SaveExtraRows writes the rows that scans have found only on this replica to a file, before a rebuild replaces them.
-// It returns nil if there are none. For an unreachable server, it uses the rows that were saved when they were found.
+// SaveExtraRows writes the rows that scans have found only on this replica (extra rows) to a file, before a rebuild
+// replaces them. It returns nil if there are none. For an unreachable server, it uses the rows that were saved when
+// they were found.
 //
 // Rows that cannot be read are reported in the result, and do not block the rebuild. Extra rows in tables that are not
-// scanned, such as those in verify.exclude, remain only in the old datadir.
+// scanned remain only in the old datadir. That includes the tables that the configuration key verify.exclude matches.
 func (s *Scanner) SaveExtraRows(ctx context.Context, opts ExtraRowsOptions) (*model.ExtraRows, error) {
 	differences := s.differencesWithExtraRows()
 	if len(differences) == 0 {
@@ -72,7 +73,8 @@ func (s *Scanner) SaveExtraRows(ctx context.Context, opts ExtraRowsOptions) (*mo
 	return &w.result, nil
 }
 
-// differencesWithExtraRows returns copies of the differences that have, or may have, rows that the primary lacks.
+// differencesWithExtraRows returns a copy of the difference record of each table in which this replica has, or may
+// have, rows that the primary lacks.
 func (s *Scanner) differencesWithExtraRows() (found []difference) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +100,7 @@ type extraRowsWriter struct {
 	result  model.ExtraRows
 }
 
-// saveFromServer reads the rows of a difference that only this replica has from the running server, and saves them. The
+// saveFromServer saves the rows of d's table that only this replica has, by reading them from the running server. The
 // table may have been renamed or rebuilt since the scan, so it reads every table that may contain the rows now.
 func (w *extraRowsWriter) saveFromServer(ctx context.Context, d *difference) error {
 	names, newer, err := w.scanner.opts.Server.FindTrackedTables(ctx, d.trackedTables())
@@ -114,9 +116,9 @@ func (w *extraRowsWriter) saveFromServer(ctx context.Context, d *difference) err
 	return nil
 }
 
-// saveTable saves the local rows of one table that the primary does not have now. It does not wait for this replica to
-// catch up. It searches the ranges of d, or the whole table if those ranges are incomplete or were recorded under
-// another table name.
+// saveTable writes to w's file the local rows of the named table that the primary does not have now. It searches the
+// key ranges in d.Ranges. It searches the whole table instead if that list is truncated, or was recorded under another
+// table name. It does not wait for this replica to catch up.
 func (w *extraRowsWriter) saveTable(ctx context.Context, d *difference, name model.TableName) error {
 	server := w.scanner.opts.Server
 	lastKey, err := server.LastKey(ctx, name)
@@ -177,8 +179,9 @@ func (w *extraRowsWriter) saveRanges(ctx context.Context, c *compare.Comparison,
 	return nil
 }
 
-// saveFromDiffFile saves a table's extra rows while mysqld is unreachable, by copying the statements that the scan
-// wrote when it found the rows. It returns an error afterwards if those statements may not cover all extra rows.
+// saveFromDiffFile saves the rows of a table that only this replica has, without querying mysqld, which is unreachable.
+// It copies the statements that the scan wrote to d.File when it found the rows. After copying, it returns an error if
+// the statements may not cover all such rows.
 func (w *extraRowsWriter) saveFromDiffFile(d *difference) error {
 	if d.Listed > 0 {
 		statements, err := w.area.ReadDifferingRows(d.File)

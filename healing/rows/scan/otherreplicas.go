@@ -19,8 +19,9 @@ const otherReplicaAttempts = 8
 const rangesPerRequest = 200
 
 // compareOtherReplicas checks whether the rows that are missing or changed on this replica also differ from the
-// primary's on other replicas. It returns those replicas as alsoOn, and sets shared on the affected elements of ranges.
-// inconclusiveReason is set if a replica could not be checked, or if its lag or its state may explain the difference.
+// primary's on other replicas. alsoOn names the replicas on which they do. It sets the field shared in each element of
+// ranges that has such rows. inconclusiveReason is set if a replica could not be checked, or if its lag or its state
+// may explain the difference.
 func (s *Scanner) compareOtherReplicas(ctx context.Context, primary string, ranges []diffRange) (alsoOn []string, inconclusiveReason string, err error) {
 	var toRepair []model.TableRange
 	for _, r := range ranges {
@@ -96,11 +97,11 @@ func (s *Scanner) rangesDifferingOn(ctx context.Context, primary, node string, r
 	return ranges, nil
 }
 
-// markSharedDifferences finds out whether another replica (node) lacks any of the primary's rows that are also missing
-// or changed on this replica. It sets shared on each element of local in which that is so, and reports whether there
-// was one. differing are the ranges whose checksums differ between node and the primary. If the rows themselves cannot
-// be fetched, all of those ranges count as shared.
-func (s *Scanner) markSharedDifferences(ctx context.Context, primary, node string, differing []model.TableRange, local []diffRange) (bool, error) {
+// markSharedDifferences checks whether node, another replica, also lacks the primary's version of a row that is missing
+// or changed on this replica. It sets the field shared in each element of localRanges that has such a row, and reports
+// whether it set any. It looks only at the ranges in differing, whose checksums differ between node and the primary. If
+// their rows cannot be fetched, all of those ranges count as shared.
+func (s *Scanner) markSharedDifferences(ctx context.Context, primary, node string, differing []model.TableRange, localRanges []diffRange) (bool, error) {
 	rowsOn := map[string]map[string]bool{}
 	rowsUnavailable := false
 	for _, name := range []string{primary, node} {
@@ -124,8 +125,8 @@ func (s *Scanner) markSharedDifferences(ctx context.Context, primary, node strin
 
 	nodeLacks := func(row model.Row) bool { return rowsOn[primary][row.String()] && !rowsOn[node][row.String()] }
 	anyShared := false
-	for i := range local {
-		r := &local[i]
+	for i := range localRanges {
+		r := &localRanges[i]
 		sameKeys := func(other model.TableRange) bool {
 			return slices.Equal(other.After, r.After) && slices.Equal(other.Upto, r.Upto)
 		}

@@ -54,7 +54,8 @@ func (s *Scanner) disabledReason() string {
 	return ""
 }
 
-// currentPrimary returns the node to compare with, or "" if scans are disabled. An error means that the scan must wait.
+// currentPrimary returns the name of the primary to compare with. It returns "" without an error if this node cannot be
+// scanned, for example because it is the primary itself. An error means that the scan must wait.
 func (s *Scanner) currentPrimary() (string, error) {
 	if s.disabledReason() != "" {
 		return "", nil

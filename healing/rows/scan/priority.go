@@ -11,7 +11,7 @@ import (
 //  1. tables that a row repair has changed;
 //  2. tables that an operator has named;
 //  3. all tables, after a crash or at an operator's request;
-//  4. tables that are due by scan.every.
+//  4. tables whose periodic comparison is due (the configuration key scan.every).
 func (s *Scanner) nextTables() []*tableState {
 	interval := s.opts.Settings().Interval
 
@@ -46,12 +46,13 @@ func (s *Scanner) nextTables() []*tableState {
 	return nil
 }
 
-// requestedTablesLocked returns the tables that scan requests still wait for, apart from those in except. named are
-// those that a request lists by name, and unnamed those that only a request for all tables covers.
-func (s *Scanner) requestedTablesLocked(except []*tableState) (named, unnamed []*tableState) {
+// requestedTablesLocked returns the tables that scan requests still wait for, without those in the list omitted. The
+// first result has the tables that a request lists by name. The second has those that only a request for all tables
+// covers.
+func (s *Scanner) requestedTablesLocked(omitted []*tableState) (named, unnamed []*tableState) {
 	for _, t := range s.stored.Tables {
 		wantedBy := func(r *request) bool { return r.remaining[t.TableName] }
-		if !slices.ContainsFunc(s.requests, wantedBy) || slices.Contains(except, t) {
+		if !slices.ContainsFunc(s.requests, wantedBy) || slices.Contains(omitted, t) {
 			continue
 		}
 
@@ -79,7 +80,8 @@ func (s *Scanner) urgentWorkBlocked() bool {
 	return err != nil && s.urgent()
 }
 
-// urgentWorkArrived reports whether a crash or a finished row repair has happened that runPass has not seen yet.
+// urgentWorkArrived reports whether tables need a comparison that runPass does not know of yet, because a server has
+// crashed or a row repair has finished.
 func (s *Scanner) urgentWorkArrived() bool {
 	dir := s.opts.Datadir()
 	if dir == "" || !s.opts.Idle() || s.disabledReason() != "" {
@@ -93,7 +95,7 @@ func (s *Scanner) urgentWorkArrived() bool {
 	if !crash.Since.IsZero() && !crash.Since.Equal(s.crash.Since) {
 		return true
 	}
-	// The next pass reports the error.
+	// An error from LoadUnverified is ignored here, because the next runPass reports it.
 	return err == nil && repaired != nil && (s.unverified == nil || repaired.At.After(s.unverified.At.Time))
 }
 

@@ -25,39 +25,40 @@ const unlimitedBudget = 1 << 30
 // repairTimeout limits a repair, because the applier is stopped meanwhile.
 const repairTimeout = time.Minute
 
-// repairOrExplain repairs the rows that the analysis a has found to differ. If it must not or the repair fails, it
-// records the reason and the advice in d, and saves both versions of the rows to a file for the operator. It returns d.
-func (s *Scanner) repairOrExplain(ctx context.Context, primary string, d *difference, a *diffAnalysis) (*difference, error) {
+// repairOrExplain repairs the differing rows that analysis lists. If a repair is not allowed or fails, it records the
+// reason and advice in d. It then also writes the local and the primary's version of the rows to a file for the
+// operator. It returns d.
+func (s *Scanner) repairOrExplain(ctx context.Context, primary string, d *difference, analysis *diffAnalysis) (*difference, error) {
 	previousReason, previousHint := d.Reason, d.Hint
-	d.RowDiff = a.rows
-	d.AlsoOn = append([]string{}, a.alsoOn...)
+	d.RowDiff = analysis.rows
+	d.AlsoOn = append([]string{}, analysis.alsoOn...)
 	d.RepairedAt = state.Stamp{}
 	d.RepairedRows = model.RowDiff{}
-	d.OtherReplicasDiffer = len(a.alsoOn) > 0 && !hasMissingOrChanged(a.sum(false)) && !a.rows.Truncated
+	d.OtherReplicasDiffer = len(analysis.alsoOn) > 0 && !hasMissingOrChanged(analysis.countRows(false)) && !analysis.rows.Truncated
 
 	if d.Extra > 0 { // extra rows survive a repair, unless an operator asks to delete them
-		if err := s.writeDiffFile(d, a.statements); err != nil {
+		if err := s.writeDiffFile(d, analysis.statements); err != nil {
 			return d, err
 		}
-		d.Listed = d.Extra - a.rows.Unsaved
+		d.Listed = d.Extra - analysis.rows.Unsaved
 	}
 
-	d.Reason, d.Hint, d.Transient = a.repairObstacle(d)
+	d.Reason, d.Hint, d.Transient = analysis.repairObstacle(d)
 	if d.Reason == "" && d.removeExtraBy == "" && d.Tries >= maxTries {
 		d.Reason, d.Hint = previousReason, previousHint
 	}
 	if d.Reason == "" {
-		summary, err := s.repairUnderLease(ctx, primary, d, a)
+		summary, err := s.repairUnderLease(ctx, primary, d, analysis)
 		if err == nil {
-			s.recordRepair(d, a, summary.File)
+			s.recordRepair(d, analysis, summary.File)
 			return d, nil
 		}
-		d.recordRepairError(a, err)
+		d.recordRepairError(analysis, err)
 	}
 
 	var err error
 	if d.Extra == 0 {
-		err = s.writeDiffFile(d, a.statements)
+		err = s.writeDiffFile(d, analysis.statements)
 	}
 	if quote.Changed(&previousReason, d.Reason) {
 		s.opts.Logger.Warn("rows differ from the primary", "table", d.String(), "reason", d.Reason, "file", d.File)
@@ -65,9 +66,10 @@ func (s *Scanner) repairOrExplain(ctx context.Context, primary string, d *differ
 	return d, err
 }
 
-// recordRepair updates d after a successful repair, which has saved the old rows in file.
+// recordRepair records a successful row repair in d: which rows were repaired, and which still differ and why. file is
+// the path at which the repair has saved the old rows.
 func (s *Scanner) recordRepair(d *difference, a *diffAnalysis, file string) {
-	d.RepairedRows = a.sum(false)
+	d.RepairedRows = a.countRows(false)
 	if d.removeExtraBy == "" {
 		s.rememberRepairedRows(d, a)
 		d.RepairedRows.Extra = 0
@@ -116,8 +118,8 @@ func (d *difference) recordRepairError(a *diffAnalysis, err error) {
 	}
 }
 
-// rememberRepairedRows records the keys of repaired rows, so that a row that differs again reveals a local writer. It
-// also expires old entries.
+// rememberRepairedRows records the keys of repaired rows. If such a row differs again later, something is writing
+// directly to this replica. It also forgets rows that were repaired long ago.
 func (s *Scanner) rememberRepairedRows(d *difference, a *diffAnalysis) {
 	const maxRemembered = 10_000
 
@@ -140,7 +142,8 @@ func (s *Scanner) rememberRepairedRows(d *difference, a *diffAnalysis) {
 	}
 }
 
-// writeDiffFile saves both versions of the differing rows for the operator, and sets d.File.
+// writeDiffFile writes statements to a file for the operator, and stores the file's path in d.File. The statements show
+// the differing rows as this replica and as the primary have them.
 func (s *Scanner) writeDiffFile(d *difference, statements string) error {
 	area, err := s.stagingArea()
 	if err != nil || statements == "" {
@@ -203,9 +206,9 @@ func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *diffe
 	return summary, err
 }
 
-// replaceRows overwrites the rows that differ only on this replica with the primary's. It first takes a hold on the
-// replication threads, which is the exclusive permission to stop and start them. A failover ends that hold, and so
-// cancels the repair.
+// replaceRows overwrites differing rows with the primary's, except for rows that also differ on other replicas. It
+// first takes a hold on the replication threads, which is the exclusive permission to stop and start them. A failover
+// ends that hold, and so cancels the repair.
 func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area datadir.StagingArea, lease model.Lease, d *difference, a *diffAnalysis) (model.RepairSummary, error) {
 	hold, err := s.opts.Threads.Take(threads.Scan)
 	if err != nil {
@@ -257,8 +260,9 @@ func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area data
 	return summary, errors.Join(err, s.cleanUp(context.WithoutCancel(ctx), area))
 }
 
-// cleanUp restores super_read_only after a row repair, removes the repair marker unless it is still needed, and saves
-// that no repair is running.
+// cleanUp restores super_read_only after a row repair, and records on disk that no repair is running. It also removes
+// the repair marker file from the datadir, unless the marker is still needed, for example to list tables that await a
+// comparison.
 func (s *Scanner) cleanUp(ctx context.Context, area datadir.StagingArea) error {
 	if err := repair.CleanUp(ctx, s.opts.Server, area.Live.Path, s.opts.Logger); err != nil {
 		return fmt.Errorf("clean up after row repair: %w", err)
@@ -266,7 +270,7 @@ func (s *Scanner) cleanUp(ctx context.Context, area datadir.StagingArea) error {
 	return s.saveRepairing(false)
 }
 
-// rangesToRepair returns the ranges that differ only on this replica.
+// rangesToRepair returns the key ranges that differ from the primary's on this replica, but not on other replicas.
 func (a *diffAnalysis) rangesToRepair() (ranges []model.TableRange) {
 	for _, r := range a.ranges {
 		if !r.shared {

@@ -53,10 +53,10 @@ func (r *request) covers(t model.TableName) bool {
 	return len(r.tables) == 0 || slices.Contains(r.tables, t)
 }
 
-// Begin requests an immediate scan of the tables, or of all if none is named. With removeExtra, rows that only this
-// replica has are deleted. The operator is assumed to have stopped any local writes to these tables, so rows that were
-// repaired before may be repaired again.
-func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removeExtra bool, by string) error {
+// Begin requests an immediate scan of the given tables, or of all tables if none is given. With removeExtra, rows that
+// only this replica has are deleted. requestedBy names the operator. Begin assumes that the operator has stopped any
+// local writes to these tables, so rows that were repaired before may be repaired again.
+func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removeExtra bool, requestedBy string) error {
 	s.awaitProbe(ctx)
 	if reason := s.disabledReason(); reason != "" {
 		return &Refusal{reason, "run `resilver status` to list the replicas, then run the scan on one of them"}
@@ -68,7 +68,7 @@ func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removeExt
 
 	s.discardStaleState()
 	tables = s.normalizeCase(ctx, tables)
-	r := &request{tables: tables, removeExtra: removeExtra, by: cmp.Or(by, "an operator"), at: state.StampOf(time.Now())}
+	r := &request{tables: tables, removeExtra: removeExtra, by: cmp.Or(requestedBy, "an operator"), at: state.StampOf(time.Now())}
 	s.mu.Lock()
 	s.requests = append(s.requests, r)
 	s.stopped = false
@@ -104,7 +104,7 @@ func (s *Scanner) normalizeCase(ctx context.Context, tables []model.TableName) (
 		return nil
 	}
 	if values, err := s.opts.Server.Variables(ctx, variable); err != nil || values[variable] != "1" {
-		return tables // if the server does not respond, the scan waits for it, like one without names
+		return tables // an unresponsive server is no error here; the scan will wait for it
 	}
 
 	for _, t := range tables {
@@ -153,9 +153,9 @@ func (s *Scanner) checkScannable(tables []model.TableName) error {
 	return nil
 }
 
-// awaitsExaminationLocked reports whether a scan request must stay open for differing rows in one of its tables that
-// have not been examined yet. That is so while a row repair has changed the table, and the examination waits for the
-// table to be compared again. A table whose comparison has failed does not keep the request open.
+// awaitsExaminationLocked reports whether scan request r must stay open because differing rows in one of its tables
+// await their recheck. The recheck waits if a row repair has changed the table, until the table has been compared
+// again. A table whose comparison has failed does not keep the request open.
 func (s *Scanner) awaitsExaminationLocked(r *request) bool {
 	unverified, _ := s.unverifiedTablesLocked()
 	return slices.ContainsFunc(s.stored.Differences, func(d *difference) bool {
@@ -164,8 +164,9 @@ func (s *Scanner) awaitsExaminationLocked(r *request) bool {
 	})
 }
 
-// hasWork reports whether the scanner has anything to do: a requested scan, repaired tables to compare, a known
-// difference to recheck, or a table or a listing of the tables that is due by scan.every.
+// hasWork reports whether the scanner has anything to do. It has work if a scan was requested, repaired tables await
+// their comparison, or known differing rows are due for a recheck. If periodic scans are on, it also has work when a
+// table is due or the table list is out of date.
 func (s *Scanner) hasWork() bool {
 	interval := s.opts.Settings().Interval
 	now := time.Now()
@@ -182,14 +183,16 @@ func (s *Scanner) hasWork() bool {
 	return interval > 0 && (now.Sub(s.listedAt) > listInterval(interval) || s.stored.anyDue(dueBefore(interval)))
 }
 
-// dueBefore returns the cutoff for periodic scans: a table is due if it was last compared before that time. The cutoff
-// is three quarters of the interval ago, which leaves a quarter for the comparison itself.
+// dueBefore returns the cutoff for periodic scans. A table is due if it was last compared before that time. Each table
+// should be compared once per interval, so the cutoff is three quarters of interval ago. That leaves a quarter for the
+// comparison itself.
 func dueBefore(interval time.Duration) time.Time { return time.Now().Add(-interval / 4 * 3) }
 
-// shouldInterruptLocked reports whether the running comparison was stopped, is no longer needed, or must yield to a new
-// request.
-func (s *Scanner) shouldInterruptLocked(interval time.Duration) bool {
-	unneeded := interval == 0 && len(s.requests) == 0 && s.unverified == nil
+// shouldInterruptLocked reports whether the running comparison must end. It must if an operator has stopped it, or if a
+// new scan request is waiting. It must also end if periodic scans are off (scanInterval is 0) and no request or row
+// repair needs it.
+func (s *Scanner) shouldInterruptLocked(scanInterval time.Duration) bool {
+	unneeded := scanInterval == 0 && len(s.requests) == 0 && s.unverified == nil
 	newRequest := slices.ContainsFunc(s.requests, func(r *request) bool { return r.listed && !r.begun })
 	return s.stopped || unneeded || newRequest
 }

@@ -138,7 +138,8 @@ const (
 	missingTableRetry = 10 * time.Second
 )
 
-// listInterval returns how often to list the primary's tables, for a value of scan.every.
+// listInterval returns how often to fetch the primary's list of tables. scanInterval is the value of the configuration
+// key scan.every, and 0 means no periodic scans.
 func listInterval(scanInterval time.Duration) time.Duration {
 	if scanInterval == 0 {
 		return time.Hour
@@ -146,7 +147,8 @@ func listInterval(scanInterval time.Duration) time.Duration {
 	return min(time.Hour, scanInterval/10)
 }
 
-// Run scans until ctx is cancelled, and then saves its state.
+// Run compares this replica's tables with the primary's in the background, and repairs differing rows if it may. When
+// ctx is cancelled, it saves its progress and returns.
 func (s *Scanner) Run(ctx context.Context) error {
 	pause := passInterval
 	for s.wait(ctx, pause) {
@@ -177,7 +179,8 @@ func (s *Scanner) stagingArea() (datadir.StagingArea, error) {
 	return datadir.StagingAreaFor(dir, s.opts.StagingDir)
 }
 
-// wait pauses until the next pass, or until an operator or urgent work needs one. It returns false if ctx has ended.
+// wait sleeps for about pause between two passes of the scanner. It returns early after wakeUp, or when a comparison
+// after a crash or a row repair becomes necessary or possible. It returns false if ctx has ended.
 func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
 	wasBlocked := pause > passInterval && s.urgentWorkBlocked()
 	for left := pause; left > 0; left -= passInterval {
@@ -195,7 +198,7 @@ func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
 	return true
 }
 
-// wakeUp ends the current or the next wait.
+// wakeUp makes Run start its next pass without waiting. If a pass is running, the pause after it is skipped.
 func (s *Scanner) wakeUp() {
 	select {
 	case s.wake <- struct{}{}:
@@ -244,7 +247,8 @@ func (s *Scanner) runPass(ctx context.Context) error {
 	return s.scanDueTables(ctx, primary)
 }
 
-// scanDueTables compares tables in order of priority, and examines the differences after each group.
+// scanDueTables compares the tables that are due with the primary's, in groups and in order of priority. After each
+// group it rechecks the rows that differ, and repairs them if it may.
 func (s *Scanner) scanDueTables(ctx context.Context, primary string) error {
 	for tables := s.nextTables(); len(tables) > 0; tables = s.nextTables() {
 		if err := s.compareTables(ctx, primary, tables); err != nil {
@@ -268,7 +272,8 @@ func (s *Scanner) scanDueTables(ctx context.Context, primary string) error {
 	return s.examineDifferences(ctx, primary)
 }
 
-// discardStaleState forgets the results for data that a rebuild has replaced, and applies verify.exclude.
+// discardStaleState forgets all scan results if a rebuild has replaced the datadir. It also drops the tables that the
+// configuration key verify.exclude matches.
 func (s *Scanner) discardStaleState() {
 	dataID := s.opts.DataID()
 	settings := s.opts.Settings()
@@ -288,8 +293,8 @@ func (s *Scanner) discardStaleState() {
 	s.applyExcludeLocked(settings)
 }
 
-// applyExcludeLocked applies the current verify.exclude to the table list and the requests, and reports whether that
-// setting has changed.
+// applyExcludeLocked removes the tables that settings.Exclude (the configuration key verify.exclude) matches from the
+// table list and from the scan requests. It reports whether the patterns have changed.
 func (s *Scanner) applyExcludeLocked(settings Settings) bool {
 	if !s.stored.setExclude(settings.Exclude) {
 		return false
@@ -333,9 +338,9 @@ func (s *Scanner) refreshTableList(ctx context.Context, primary string) error {
 }
 
 // tableListIsCurrentLocked reports whether the stored list of the primary's tables can be used without fetching it
-// again. Normally it can if it is recent. After a row repair, a list of any age will do if it has all repaired tables
-// and one of them is due. Otherwise the list must also be newer than the repair, and is fetched again every
-// missingTableRetry while it lacks a repaired table.
+// again. Normally the list only has to be recent. Other rules apply while repaired tables await their comparison. A
+// list of any age will do if it has all repaired tables and one of them is due. Any other list must be recent and newer
+// than the repair. A list that lacks a repaired table expires after missingTableRetry.
 func (s *Scanner) tableListIsCurrentLocked() bool {
 	recent := time.Since(s.listedAt) < listInterval(s.opts.Settings().Interval)
 	if s.unverified == nil {
@@ -351,7 +356,8 @@ func (s *Scanner) tableListIsCurrentLocked() bool {
 	return recent && s.listedAt.After(s.unverified.At.Time) && !retryMissing
 }
 
-// save writes the state to disk. It does not hold mu during the write, so that a slow disk does not block `status`.
+// save writes the scan's progress and findings to disk. It does not hold s.mu during the write, so that a slow disk
+// does not block `resilver status`.
 func (s *Scanner) save() error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()

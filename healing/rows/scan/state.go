@@ -79,7 +79,7 @@ func loadState(stateDir string) (*persistentState, error) {
 	if s.Repaired == nil {
 		s.Repaired = map[string]repairedRow{}
 	}
-	s.index()
+	s.indexTablesByName()
 	return s, err
 }
 
@@ -100,7 +100,7 @@ func (s *persistentState) setTables(listed []model.TableSize, skipped []model.Sk
 		s.Tables = append(s.Tables, t)
 	}
 	s.Skipped = skipped
-	s.index()
+	s.indexTablesByName()
 
 	for _, d := range s.Differences {
 		if s.find(d.TableName) == nil { // its rows may be in another table now
@@ -109,8 +109,8 @@ func (s *persistentState) setTables(listed []model.TableSize, skipped []model.Sk
 	}
 }
 
-// setExclude applies new exclude patterns, and reports whether they have changed. Newly excluded tables lose their
-// results, and those that are no longer excluded are compared from scratch.
+// setExclude applies the table patterns of the configuration key verify.exclude, and reports whether they have changed.
+// Newly excluded tables lose their results. Tables that are no longer excluded are compared from scratch.
 func (s *persistentState) setExclude(patterns []string) bool {
 	if slices.Equal(s.Exclude, patterns) {
 		return false
@@ -127,7 +127,8 @@ func (s *persistentState) setExclude(patterns []string) bool {
 	return true
 }
 
-// skippedTables returns the tables that the primary skips or that are excluded, with the reasons.
+// skippedTables returns the tables that are not scanned, each with the reason. Either the primary has reported that it
+// cannot compare the table, or the configuration key verify.exclude matches it.
 func (s *persistentState) skippedTables() []model.SkippedTable {
 	skipped := slices.Clone(s.Skipped)
 	for _, t := range s.Excluded {
@@ -136,7 +137,8 @@ func (s *persistentState) skippedTables() []model.SkippedTable {
 	return skipped
 }
 
-func (s *persistentState) index() {
+// indexTablesByName rebuilds s.byName from s.Tables.
+func (s *persistentState) indexTablesByName() {
 	s.byName = make(map[model.TableName]*tableState, len(s.Tables))
 	for _, t := range s.Tables {
 		s.byName[t.TableName] = t
@@ -149,9 +151,10 @@ func (s *persistentState) find(name model.TableName) *tableState { return s.byNa
 // failedTableDelay is how long a table that could not be compared is postponed.
 const failedTableDelay = time.Hour
 
-// due reports whether the table was last compared before since, and is not postponed.
-func (t *tableState) due(since time.Time) bool {
-	stale := t.VerifiedAt.Before(since) || inFuture(t.VerifiedAt)
+// due reports whether the table should be compared now. It is due if it was last compared before cutoff, unless a
+// recent failure has postponed it.
+func (t *tableState) due(cutoff time.Time) bool {
+	stale := t.VerifiedAt.Before(cutoff) || inFuture(t.VerifiedAt)
 	retryAllowed := time.Since(t.DeferredSince.Time) > failedTableDelay || inFuture(t.DeferredSince)
 	return stale && retryAllowed
 }
@@ -160,14 +163,15 @@ func (t *tableState) due(since time.Time) bool {
 // was taken, which makes the timestamp meaningless.
 func inFuture(s state.Stamp) bool { return s.After(time.Now().Add(time.Minute)) }
 
-func (s *persistentState) anyDue(since time.Time) bool {
-	return slices.ContainsFunc(s.Tables, func(t *tableState) bool { return t.due(since) })
+func (s *persistentState) anyDue(cutoff time.Time) bool {
+	return slices.ContainsFunc(s.Tables, func(t *tableState) bool { return t.due(cutoff) })
 }
 
-// dueTables returns the tables that have not been compared since the given time, the longest ago first.
-func (s *persistentState) dueTables(since time.Time) (due []*tableState) {
+// dueTables returns the tables that were last compared before cutoff and are not postponed. The table with the oldest
+// comparison comes first.
+func (s *persistentState) dueTables(cutoff time.Time) (due []*tableState) {
 	for _, t := range s.Tables {
-		if t.due(since) {
+		if t.due(cutoff) {
 			due = append(due, t)
 		}
 	}

@@ -13,6 +13,8 @@ import (
 // Status returns the scan's progress and findings.
 func (s *Scanner) Status() model.ScanStatus { return s.status(s.disabledReason()) }
 
+// status returns the scan's progress and findings. disabledReason is why this node cannot be scanned, or "". Findings
+// for a datadir that has since been replaced are omitted.
 func (s *Scanner) status(disabledReason string) model.ScanStatus {
 	interval := s.opts.Settings().Interval
 
@@ -50,7 +52,8 @@ func (s *Scanner) status(disabledReason string) model.ScanStatus {
 	return status
 }
 
-// reportTables adds the tables to a status, and returns the comparable one that was verified the longest ago, if any.
+// reportTables adds to status the skipped tables, the failed tables, and the number of tables that are not skipped.
+// Among the tables that are not skipped, it returns the one with the oldest VerifiedAt, or nil.
 func (s *persistentState) reportTables(status *model.ScanStatus) (oldest *tableState) {
 	for _, t := range s.Tables {
 		if t.SkipReason != "" {
@@ -87,8 +90,8 @@ func (s *persistentState) reportDifferences(status *model.ScanStatus) {
 	}
 }
 
-// VerifiedSince returns the time since which every table has been found equal to the primary's. It is zero if one has
-// not, or if rows differ.
+// VerifiedSince returns the start of the oldest among the tables' last complete comparisons with the primary. Every
+// table has been found equal since then. The result is zero if a table has never been compared, or if rows differ.
 func (s *Scanner) VerifiedSince() state.Stamp {
 	status := s.status("")
 	if len(status.Diffs) > 0 {

@@ -49,7 +49,8 @@ func (s *Scanner) compareTables(ctx context.Context, primary string, tables []*t
 	return s.recordFailure(tables, err)
 }
 
-// startTables returns the range that is left of each table, and records the start of each new comparison.
+// startTables returns, for each table, the key range that has yet to be compared. If a table's comparison starts from
+// the first row, it records the start time in Began.
 func (s *Scanner) startTables(tables []*tableState) []model.TableRange {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,8 +114,8 @@ func (s *Scanner) recordFailure(tables []*tableState, err error) error {
 	return nil
 }
 
-// latestStart returns when the last of the tables' comparisons began. Checksums that the primary has computed for other
-// replicas since then can be reused.
+// latestStart returns the most recent time at which the comparison of one of the tables began. The scan may reuse
+// checksums that the primary has computed for other replicas since then.
 func (s *Scanner) latestStart(tables []*tableState) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +153,8 @@ func (s *Scanner) compareOptions(settings Settings, primary string, opts compare
 // maxStall is how long a comparison waits without progress before it gives up for now.
 const maxStall = 30 * time.Second
 
-// saveProgress records a batch, and writes the state to disk at most once per saveInterval.
+// saveProgress records how far the comparison of tables has come after a batch of chunks. It writes the scanner's state
+// to disk at most once per saveInterval.
 func (s *Scanner) saveProgress(tables []*tableState, remaining []model.TableRange, batch model.Checksums) error {
 	s.recordProgress(tables, remaining, batch)
 
@@ -165,9 +167,9 @@ func (s *Scanner) saveProgress(tables []*tableState, remaining []model.TableRang
 	return s.save()
 }
 
-// recordProgress records how far a comparison of tables has come. remaining has one range for each unfinished table,
-// and these are the last ones in tables. The tables before them are marked as compared, and the first unfinished one
-// stores the key that it has reached.
+// recordProgress records how far the comparison of tables has come. The tables are compared in order, and remaining has
+// one range for each unfinished table. The finished tables are marked as compared. The first unfinished table stores
+// the key that it has reached.
 func (s *Scanner) recordProgress(tables []*tableState, remaining []model.TableRange, batch model.Checksums) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -191,8 +193,8 @@ const (
 	reasonDefinitionDiffers = "the table is missing on the replica, or its columns differ from the primary's"
 )
 
-// finishTableLocked records the end of a table's comparison. A table whose last chunk the primary has not read, because
-// it was dropped or skipped, does not count as equal.
+// finishTableLocked records that a table's comparison has ended with lastBatch. The table does not count as equal
+// unless the primary has read its last chunk. That chunk is missing if the table was dropped or skipped.
 func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 	for _, d := range s.stored.Differences {
 		if d.TableName == t.TableName && !d.Pass.Equal(t.Began.Time) { // this comparison has not found it again
@@ -220,7 +222,8 @@ func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 		if t.Failed != "" {
 			t.DeferredSince = state.StampOf(time.Now())
 		}
-		// That repair may have removed rows that a scan had repaired, which must not block repairing them again.
+		// The repair that changed this table may have removed rows that a scan had repaired earlier. Forget those
+		// rows, so that they may be repaired again.
 		maps.DeleteFunc(s.stored.Repaired, func(_ string, row repairedRow) bool { return row.Table == t.TableName })
 	}
 
@@ -232,8 +235,8 @@ func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 	}
 }
 
-// skipReasonAfter returns why a finished table was not compared to its end, or "" if it was. unexpected is false if
-// the primary itself reported skipping it.
+// skipReasonAfter returns why the table's comparison, which ended with lastBatch, did not cover all rows. The reason is
+// "" if it did. unexpected is true for any reason that the primary did not report itself.
 func (t *tableState) skipReasonAfter(lastBatch *model.Checksums) (reason string, unexpected bool) {
 	for _, skipped := range slices.Backward(lastBatch.Skipped) {
 		if skipped.Table == t.String() {

@@ -34,10 +34,10 @@ type readRate struct {
 	current float64
 }
 
-// pauseAfter returns how long the scan should pause after a batch, and whether the primary is overloaded. The pause is
-// proportional to the time that the primary took to read the batch, and shorter if hurry is set. It is longer if the
-// primary reads much slower than at its best, or to stay below maxRate bytes per second. The comparison itself already
-// pauses for half of the read time, so that is subtracted.
+// pauseAfter returns how long the scan should pause after a batch of chunks, and whether the primary is overloaded. The
+// pause is proportional to the time that the primary took to read the batch. It is shorter if hurry is set. It is
+// longer if the primary reads much more slowly than at its best, or if the scan would exceed maxRate bytes per second.
+// Half of the read time is subtracted, because package compare already pauses for that long.
 func (r *readRate) pauseAfter(batch model.Checksums, maxRate int64, hurry bool) (pause time.Duration, overloaded bool) {
 	pausePerSecondRead := float64(dutyCycleDivisor - 1)
 	if hurry {
@@ -79,7 +79,8 @@ type interruption struct{ error }
 
 func (i *interruption) Unwrap() error { return i.error }
 
-// pauseAfterBatch throttles the comparison. It returns an error as soon as the comparison must stop or yield.
+// pauseAfterBatch sleeps after a batch of chunks, to limit the load on the primary. It returns an error as soon as the
+// comparison must stop, or must give way to more urgent work.
 func (s *Scanner) pauseAfterBatch(ctx context.Context, primary string, batch model.Checksums) error {
 	settings := s.opts.Settings()
 	s.mu.Lock()

@@ -15,8 +15,9 @@ import (
 // unverifiedRetry is the pause before retrying a repaired table that could not be compared.
 const unverifiedRetry = time.Minute
 
-// loadUnverified reads which tables a row repair has left to be compared, under their current names. They take
-// priority over all others, regardless of scan.every.
+// loadUnverified sets s.unverified to the tables that a row repair has changed and that have not been compared with the
+// primary's since. It reads them from the repair marker file in the datadir, and looks up their current names. They are
+// compared before all other tables, even if periodic scans are off.
 func (s *Scanner) loadUnverified(ctx context.Context) error {
 	dir := s.opts.Datadir()
 	if dir == "" || !s.opts.Idle() { // a repair that is running may still add tables
@@ -61,9 +62,10 @@ func (s *Scanner) loadUnverified(ctx context.Context) error {
 	return nil
 }
 
-// unverifiedTablesLocked returns the tables that a row repair has changed and that have not been compared since, and
-// those of them that are due now. It restarts any of their comparisons that began before the repair. A table that the
-// primary does not list stays unverified, because the primary may already have renamed it.
+// unverifiedTablesLocked returns the tables that a row repair has changed and that have not been compared since. The
+// second result omits those that cannot be compared now. A comparison that began before the repair is reset to the
+// first row. A table that the primary does not list stays in the first result, because the primary may already have
+// renamed it.
 func (s *Scanner) unverifiedTablesLocked() (all, due []*tableState) {
 	if s.unverified == nil {
 		return nil, nil
@@ -108,10 +110,10 @@ func (s *Scanner) listedAllLocked(tables []model.TableName) bool {
 	return !s.listedAt.IsZero() && !slices.ContainsFunc(tables, func(t model.TableName) bool { return s.stored.find(t) == nil })
 }
 
-// findLocalOnlyTables determines which of s.newerTables exist only on this replica, and adds them to s.localOnlyTables,
-// because they need no comparison. A table that the primary does not list may merely have been dropped or renamed
-// there. So this replica first catches up with the primary after a fresh listing, and the table counts as local only if
-// it still exists here then.
+// findLocalOnlyTables adds to s.localOnlyTables the tables that were created after a row repair (s.newerTables) and
+// exist only on this replica. Such tables need no comparison. A table may also be missing on the primary because it was
+// just dropped or renamed there. To rule that out, it lists the primary's tables again, waits for this replica to catch
+// up, and checks that the table still exists here.
 func (s *Scanner) findLocalOnlyTables(ctx context.Context, primary string) error {
 	var candidates []model.TableName
 	s.mu.Lock()
@@ -157,8 +159,8 @@ func (s *Scanner) catchUp(ctx context.Context, primary string) error {
 	return opts.SyncTo(ctx, response.Position)
 }
 
-// finishVerification removes the repair marker once all its tables have been compared. Any rows that still differ are
-// then in the list of differences.
+// finishVerification removes the repair marker, the file in the datadir that lists repaired tables, once all those
+// tables have been compared with the primary's. Any rows that still differ are then in s.stored.Differences.
 func (s *Scanner) finishVerification(ctx context.Context) error {
 	if err := s.loadUnverified(ctx); err != nil { // a table may have been renamed since its comparison
 		return err
@@ -189,10 +191,10 @@ func (s *Scanner) finishVerification(ctx context.Context) error {
 	return nil
 }
 
-// closeDifference handles a difference whose ranges now match the primary's or no longer apply. It returns nil if the
-// difference can be dropped, and d after an error. If the table was renamed or rebuilt, the differing rows may be in
-// other tables now, so those are first marked for a full comparison. With keyChanged, which means that the primary key
-// has changed, the table itself is compared again too.
+// closeDifference prepares to drop d, the record of a table's differing rows, after its ranges have matched the
+// primary's or have become invalid. If the table was renamed or rebuilt, the differing rows may be in other tables now,
+// so it marks those for a full comparison. keyChanged means that the table's primary key has changed, and marks the
+// table itself too. It returns nil if d can be dropped, and d after an error.
 func (s *Scanner) closeDifference(ctx context.Context, d *difference, keyChanged bool) (*difference, error) {
 	names, newer, err := s.opts.Server.FindTrackedTables(ctx, d.trackedTables())
 	if err != nil {
@@ -201,7 +203,7 @@ func (s *Scanner) closeDifference(ctx context.Context, d *difference, keyChanged
 
 	names = append(names, newer...)
 	if !keyChanged {
-		untracked := len(d.IDs) == 0 // an older release has recorded it
+		untracked := len(d.IDs) == 0 // an older release recorded d, without InnoDB table ids
 		names = slices.DeleteFunc(names, func(name model.TableName) bool { return name == d.TableName || untracked })
 	}
 	if len(names) == 0 {

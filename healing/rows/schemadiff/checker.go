@@ -58,7 +58,8 @@ const dutyCycleDivisor = 200
 // settingsPollInterval is how soon a changed interval takes effect.
 const settingsPollInterval = time.Minute
 
-// Run checks the schema periodically until ctx is cancelled. A random offset keeps the nodes from checking at once.
+// Run periodically compares this replica's schema with the primary's, until ctx is cancelled. A random offset keeps the
+// nodes from all checking at the same time.
 func (c *Checker) Run(ctx context.Context) error {
 	lastStart := time.Now()
 	var lastDuration time.Duration
@@ -86,8 +87,9 @@ func (c *Checker) Run(ctx context.Context) error {
 	}
 }
 
-// check compares this replica's schema with the primary's once, and stores the missing objects. It clears the result on
-// the primary, and on a filtered or delayed replica. If the node is not replicating, the last result stays.
+// check compares this replica's schema with the primary's once, and stores which tables and other schema objects are
+// missing or different here. It clears the result if this node is the primary, or a filtered or delayed replica. If the
+// node is not replicating, the last result stays.
 func (c *Checker) check(ctx context.Context) error {
 	obs := c.opts.LastObservation()
 	source := obs.Source()
@@ -135,7 +137,8 @@ func (c *Checker) observe(ctx context.Context) (state.Observation, error) {
 	return obs, nil
 }
 
-// record stores the result of a check, and logs a warning when objects first go missing.
+// record stores which of the primary's schema objects, such as tables, are missing or different on this node. It logs a
+// warning if there are some and the previous check found none.
 func (c *Checker) record(dataID, primary string, missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -150,7 +153,8 @@ func (c *Checker) record(dataID, primary string, missing []string) {
 	c.primary = primary
 }
 
-// DataCondition returns the condition for the objects that the last check found missing, or nil.
+// DataCondition returns a health condition that names the primary's schema objects, such as tables, that the last check
+// found missing or different on this node. It returns nil if there are none.
 func (c *Checker) DataCondition() *state.Condition {
 	c.mu.Lock()
 	defer c.mu.Unlock()

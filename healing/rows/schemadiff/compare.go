@@ -27,9 +27,9 @@ const (
 	checkPause      = time.Second
 )
 
-// Missing returns the objects of the primary's schema snapshot that the replica lacks, or has with another definition.
-// It checks up to checksToConfirm times, each time after the replica has caught up, and returns only the objects that
-// were missing every time. It ignores objects that change on the primary meanwhile.
+// Missing returns the schema objects, such as tables, that the replica lacks or defines differently from the primary's
+// snapshot. It checks up to checksToConfirm times, each time after the replica has caught up. It returns only the
+// objects that were missing every time. It ignores objects that change on the primary meanwhile.
 func (c *Comparison) Missing(ctx context.Context, snapshot model.SchemaSnapshot) (missing []string, err error) {
 	for i := range checksToConfirm {
 		if i > 0 {

@@ -66,9 +66,10 @@ func (d *ErrantDetector) Run(ctx context.Context) error {
 	return nil
 }
 
-// check looks for errant transactions and stores the result, but only if there is a reason to look. The reasons are
-// that the datadir, the source or the primary has changed, that the periodic check is due, or that a replica without
-// known errant transactions has committed one itself. On the primary, it clears the result.
+// check looks for errant transactions and stores the result, but only if there is a reason to look. One reason is a
+// change of the datadir, the source or the primary. Another is that the periodic check is due. The third is that this
+// server has written a new GTID of its own, while no errant transactions are known. On the primary, it clears the
+// result.
 func (d *ErrantDetector) check(ctx context.Context) error {
 	view := d.opts.Cluster.View()
 	obs := d.opts.LastObservation()
@@ -136,7 +137,8 @@ func (d *ErrantDetector) record(topology topologyKey, found model.ErrantTransact
 	d.foundTopology = topology
 }
 
-// Reset forgets the last result. Call it after a rebuild has changed the server's data.
+// Reset forgets the errant transactions that the last check found. Call it after a rebuild has changed the server's
+// data.
 func (d *ErrantDetector) Reset() { d.record(topologyKey{}, model.ErrantTransactions{}) }
 
 // DataCondition returns the condition for the errant transactions that the last check found. It is nil if there are

@@ -32,7 +32,8 @@ func (ts Tables) Diff(want []model.Chunk) (diffs []model.RowDiff) {
 	return diffs
 }
 
-// Repair passes the number of changes to record, and then writes the chunks' rows, like mysql.Server.RepairRows.
+// Repair writes the rows of the primary's chunks in want to these tables, like mysql.Server.RepairRows. Before it
+// changes any row, it calls record with the numbers of rows that it will add and remove.
 func (ts Tables) Repair(want []model.Chunk, extra mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (counts mysql.RepairCounts, err error) {
 	for _, diff := range ts.Diff(want) {
 		counts.Added += diff.Missing + diff.Changed

@@ -30,13 +30,13 @@ func (t Rows) KeysIn(after, upto model.Key) []int {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(k int) bool { return k <= low || k > high })
 }
 
-// Chunk returns the checksum of a range, and with data also its rows.
-func (t Rows) Chunk(name model.TableName, after, upto model.Key, data bool) model.Chunk {
+// Chunk returns the checksum of the key range (after, upto]. If withRows is set, the chunk also contains the rows.
+func (t Rows) Chunk(name model.TableName, after, upto model.Key, withRows bool) model.Chunk {
 	c := model.Chunk{TableName: name, After: after, Upto: upto}
 	for _, k := range t.KeysIn(after, upto) {
 		c.Rows++
 		c.Sum += fmt.Sprintf("%d=%d ", k, t[k])
-		if data {
+		if withRows {
 			c.Data = append(c.Data, model.Row{new(strconv.Itoa(k)), new(strconv.Itoa(t[k]))})
 		}
 	}
