@@ -41,12 +41,14 @@ type access struct {
 	readers, writers []string
 }
 
-// mayWrite reports whether the caller may make changes: it is root, the sidecar's own user, or listed in admin.writers.
+// mayWrite reports whether the caller may make changes. Root and the sidecar's own user may, and so may anyone listed
+// in the configuration key admin.writers.
 func (a access) mayWrite(c caller) bool {
 	return c.identified && (c.uid == 0 || c.uid == a.ownUID || isListed(c, a.writers))
 }
 
-// mayRead reports whether the caller may use the read-only routes: it may make changes, or is listed in admin.readers.
+// mayRead reports whether the caller may use the read-only routes. That is so if the caller may make changes, or is
+// listed in the configuration key admin.readers.
 func (a access) mayRead(c caller) bool {
 	return c.identified && (a.mayWrite(c) || isListed(c, a.readers))
 }

@@ -62,7 +62,8 @@ func (c *Client) Status(ctx context.Context) (Status, error) { return get[Status
 // Plan returns the recovery action that the node's sidecar would take now, and the results of its safety checks.
 func (c *Client) Plan(ctx context.Context) (Plan, error) { return get[Plan](ctx, c, "plan") }
 
-// Primary returns the recorded primary, confirmed by a quorum rather than read from the node's local state.
+// Primary returns the primary that is recorded in Raft. A quorum confirms the answer, so it is not just this node's
+// local copy.
 func (c *Client) Primary(ctx context.Context) (Primary, error) {
 	return get[Primary](ctx, c, "primary")
 }
@@ -87,8 +88,8 @@ func (c *Client) Rejoin(ctx context.Context, r RebuildRequest) (RebuildResponse,
 	return c.requestRebuild(ctx, "rejoin", r)
 }
 
-// Drill starts a drill (a test rebuild). It returns once the node has been granted the cluster's rebuild lease, and
-// does not wait for the drill to finish.
+// Drill starts a drill: a test rebuild that takes and validates a clone, but does not touch the live server. It returns
+// once the node has been granted the cluster's rebuild lease, and does not wait for the drill to finish.
 func (c *Client) Drill(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "drill", r)
 }
@@ -105,6 +106,7 @@ func (c *Client) Rollback(ctx context.Context, r RebuildRequest) (RebuildRespons
 	return c.requestRebuild(ctx, "rollback", r)
 }
 
+// requestRebuild posts r to route, which starts a rebuild or a related operation, such as a backup or rollback.
 func (c *Client) requestRebuild(ctx context.Context, route string, r RebuildRequest) (out RebuildResponse, err error) {
 	err = c.post(ctx, route, r, &out)
 	return out, err
@@ -121,7 +123,7 @@ func (c *Client) Pause(ctx context.Context, r PauseRequest) error {
 	return c.post(ctx, "pause", r, nil)
 }
 
-// Resume ends a pause.
+// Resume lifts a pause of automatic recovery.
 func (c *Client) Resume(ctx context.Context, r ResumeRequest) error {
 	return c.post(ctx, "resume", r, nil)
 }
@@ -133,8 +135,9 @@ func (c *Client) AckDataLoss(ctx context.Context) (out AckDataLossResponse, err 
 	return out, err
 }
 
-// Ack resets the circuit breaker, which blocks all rebuilds while it is open. It also revokes the rebuild lease if the
-// node that holds it has been in the critical phase of its rebuild, which follows the cloning, for too long.
+// Ack resets the circuit breaker, which blocks all rebuilds while it is open. It also revokes the rebuild lease of a
+// rebuild that has been in its critical phase for too long. The critical phase is the part of a rebuild after the
+// cloning.
 func (c *Client) Ack(ctx context.Context) (out AckResponse, err error) {
 	err = c.post(ctx, "ack", struct{}{}, &out)
 	return out, err
@@ -146,7 +149,8 @@ func (c *Client) Accept(ctx context.Context, r AcceptRequest) (out AcceptRespons
 	return out, err
 }
 
-// Switchover makes another node the primary. A dry run is sent as a GET request, so that readers may make it.
+// Switchover makes another node the primary. A dry run is sent as a GET request, so that users with read-only access
+// can run it.
 func (c *Client) Switchover(ctx context.Context, r model.SwitchoverRequest) (out model.SwitchoverResult, err error) {
 	if !r.DryRun {
 		err = c.post(ctx, "switch", r, &out)
@@ -164,7 +168,7 @@ func (c *Client) Switchover(ctx context.Context, r model.SwitchoverRequest) (out
 }
 
 // PrepareShutdown tells the sidecar that its mysqld is about to be stopped, and returns once the caller may stop
-// mysqld. With policy.switchover_on_shutdown, a primary first switches over to a replica.
+// mysqld. If the configuration key policy.switchover_on_shutdown is on, a primary first switches over to a replica.
 func (c *Client) PrepareShutdown(ctx context.Context) (out model.ShutdownResult, err error) {
 	err = c.post(ctx, "before-stop", struct{}{}, &out)
 	return out, err
@@ -188,9 +192,9 @@ func get[T any](ctx context.Context, c *Client, route string) (T, error) {
 	return out, nil
 }
 
-// post sends in as the JSON body of a POST request for route, and decodes the response into out, unless out is nil.
-func (c *Client) post(ctx context.Context, route string, in, out any) error {
-	raw, err := c.do(ctx, http.MethodPost, route, in)
+// post sends a POST request for route, with body encoded as JSON. It decodes the response into out, unless out is nil.
+func (c *Client) post(ctx context.Context, route string, body, out any) error {
+	raw, err := c.do(ctx, http.MethodPost, route, body)
 	if err != nil || out == nil {
 		return err
 	}
@@ -200,13 +204,13 @@ func (c *Client) post(ctx context.Context, route string, in, out any) error {
 	return nil
 }
 
-// do sends a request with in as its JSON body, and returns the body of a successful response. It returns an
+// do sends a request with body encoded as JSON, and returns the content of a successful response. It returns an
 // [*UnreachableError] if the sidecar does not respond, and an [*Error] if the sidecar rejects the request.
-func (c *Client) do(ctx context.Context, method, route string, in any) (json.RawMessage, error) {
+func (c *Client) do(ctx context.Context, method, route string, body any) (json.RawMessage, error) {
 	requestCtx, cancel := context.WithTimeout(ctx, longTimeout+writeTimeout)
 	defer cancel()
 
-	status, raw, err := unixhttp.Request(requestCtx, c.socket, method, "/v1/"+route, in)
+	status, raw, err := unixhttp.Request(requestCtx, c.socket, method, "/v1/"+route, body)
 	switch {
 	case ctx.Err() != nil && err != nil:
 		return nil, fmt.Errorf("ask the sidecar for %s: %w", route, context.Cause(ctx))

@@ -28,7 +28,7 @@ type ConfigRequest struct {
 // Config returns each node's values of the configuration keys that can be set cluster-wide.
 func (c *Client) Config(ctx context.Context) (Config, error) { return get[Config](ctx, c, "config") }
 
-// Configure sets keys for all nodes, and returns the resulting configuration.
+// Configure sets configuration keys for all nodes, and returns the resulting configuration.
 func (c *Client) Configure(ctx context.Context, r ConfigRequest) (out Config, err error) {
 	err = c.post(ctx, "config", r, &out)
 	return out, err

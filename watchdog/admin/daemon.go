@@ -165,9 +165,9 @@ type ResumeRequest struct {
 }
 
 // NewAckResponse returns what `resilver ack` has reset, given the Raft state before and after that command. The
-// response has the circuit breaker as it was before, and the rebuild lease if the command revoked it. Only a lease in
-// its critical phase can be revoked, and the history then records its rebuild as failed. Any other outcome means that
-// the rebuild happened to finish at the same moment.
+// response has the circuit breaker as it was before. It also has the rebuild lease, if the command revoked it. The
+// command can revoke a lease only in the critical phase, which follows the cloning. The history then records that
+// rebuild as failed. Any other outcome means that the rebuild finished at the same moment and was not revoked.
 func NewAckResponse(before, after model.ConsensusState) AckResponse {
 	response := AckResponse{Breaker: new(before.Breaker)}
 

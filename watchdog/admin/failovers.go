@@ -28,8 +28,8 @@ type AckDataLossResponse struct {
 	Failovers []model.Record `json:"failovers" api:"always"`
 }
 
-// recentFailovers returns the failovers that `resilver status` shows: the last one if it is younger than
-// recentFailoverAge, and all whose data loss no operator has acknowledged yet.
+// recentFailovers returns the failovers that `resilver status` shows. The last failover is shown while it is younger
+// than recentFailoverAge. A failover that lost data, or may have, is shown until an operator acknowledges the loss.
 func recentFailovers(consensus model.ConsensusState, now time.Time) []RecentFailover {
 	var out []RecentFailover
 	for i, s := range consensus.Failovers {
@@ -55,32 +55,32 @@ func recentFailovers(consensus model.ConsensusState, now time.Time) []RecentFail
 	return out
 }
 
-// recoveryStep returns advice on how to recover the transactions that the failover s lost. They exist only on the
-// former primary, s.From, so the advice depends on whether that node has come back, and on whether a rebuild in history
-// has archived or discarded them.
-func recoveryStep(s state.RoleChange, history []model.Record) string {
+// recoveryStep returns advice on how to recover the transactions that were lost in the failover that change describes.
+// They exist only on the former primary, change.From. The advice depends on whether that node has come back, and on
+// whether a rebuild has since archived or discarded the transactions.
+func recoveryStep(change state.RoleChange, history []model.Record) string {
 	const checkApplication = "check the application's last writes before the failover"
 
 	// Only the former primary's first rebuild after the failover can have archived the lost transactions.
 	for _, r := range slices.Backward(history) {
-		if r.Node != s.From || r.Started.Before(s.Failover.LastAliveAt.Time) {
+		if r.Node != change.From || r.Started.Before(change.Failover.LastAliveAt.Time) {
 			continue
 		}
 		if r.Archive != nil {
-			return fmt.Sprintf("review the archived transactions in %s on %s, and replay them on the primary", r.Archive.Path, s.From)
+			return fmt.Sprintf("review the archived transactions in %s on %s, and replay them on the primary", r.Archive.Path, change.From)
 		}
 		if r.ReplacesData() && r.Outcome == model.Healed {
 			return checkApplication
 		}
 	}
 
-	switch missing := s.Failover.Missing; {
-	case !missing.Compared && s.Failover.PromotedGTIDs == "": // the lost transactions will never be counted
-		return checkApplication + ", and " + s.From + " for errant transactions"
+	switch missing := change.Failover.Missing; {
+	case !missing.Compared && change.Failover.PromotedGTIDs == "": // the lost transactions will never be counted
+		return checkApplication + ", and " + change.From + " for errant transactions"
 	case !missing.Compared:
-		return fmt.Sprintf("bring %s back with its datadir to recover the transactions (if that is gone or it has already rejoined, %s)", s.From, checkApplication)
+		return fmt.Sprintf("bring %s back with its datadir to recover the transactions (if that is gone or it has already rejoined, %s)", change.From, checkApplication)
 	case missing.Transactions == 0:
 		return checkApplication
 	}
-	return fmt.Sprintf("run `resilver rejoin` on %s to move them into an archive, review it, and replay it on the primary", s.From)
+	return fmt.Sprintf("run `resilver rejoin` on %s to move them into an archive, review it, and replay it on the primary", change.From)
 }

@@ -106,7 +106,8 @@ func (view jsonView) marshalStruct() ([]byte, error) {
 	return slices.Concat([]byte("{"), bytes.Join(parts, []byte(",")), []byte("}")), nil
 }
 
-// encodeField applies a struct field's tags. It returns the JSON member, or false if the field is omitted.
+// encodeField returns the JSON name and value of one field of the viewed struct, as the field's `json` and `api` tags
+// specify. It returns false if the field is omitted.
 func (view jsonView) encodeField(field reflect.StructField) (_ jsonField, included bool) {
 	name, omitOption, _ := strings.Cut(field.Tag.Get("json"), ",")
 	options := strings.Split(field.Tag.Get("api"), ",")
@@ -137,8 +138,9 @@ func (view jsonView) encodeField(field reflect.StructField) (_ jsonField, includ
 }
 
 // redact returns what unauthenticated clients see of the field value v, given the options of the field's `api` tag.
-// Numbers, times, booleans and public fields are returned unchanged. Any other value may quote a server's data, and is
-// replaced by a placeholder text if the tag names one, and by the zero value otherwise.
+// Numbers, times, booleans and fields tagged "public" are returned unchanged. Any other value may quote a server's
+// data. A field tagged "plain" is replaced by the struct's Plain field, which is the same text without the quotations.
+// Other fields are replaced by the placeholder text that the tag names, or else by the zero value.
 func (view jsonView) redact(v reflect.Value, options []string) reflect.Value {
 	switch v.Interface().(type) {
 	case bool, int, int64, uint64, float64, *float64, state.Seconds, state.Stamp:

@@ -112,7 +112,7 @@ func TestExpiredLeaseIsNotShown(t *testing.T) {
 	if s := NewStatus("orders", "db1", stamp(9), l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
 		t.Errorf("status: %+v", s)
 	}
-	if s := newLease(l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
+	if s := leaseResponse(l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
 		t.Errorf("lease: %+v", s)
 	}
 }

@@ -30,7 +30,8 @@ type Estimate struct {
 	OutageSeconds *float64 `json:"outage_seconds"`
 }
 
-// NewPlan converts a policy decision into its API form.
+// NewPlan returns the response for `resilver plan`: what is wrong with node, the recovery action that was decided on,
+// and the results of its safety checks.
 func NewPlan(node string, diagnosis state.Diagnosis, decision model.Decision, estimate Estimate) Plan {
 	return Plan{
 		Node:       node,

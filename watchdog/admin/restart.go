@@ -81,7 +81,8 @@ func (s *Server) handleRestartStatus(r *http.Request, _ string) (any, error) {
 	return s.opts.Daemon.RestartStatus(r.Context(), r.URL.Query().Get("node"))
 }
 
-// PlanRestart returns the steps of a restart and their safety checks.
+// PlanRestart returns the steps and safety checks for restarting mysqld on one node or on all nodes. It restarts
+// nothing.
 func (c *Client) PlanRestart(ctx context.Context, r RestartPlanRequest) (RestartPlan, error) {
 	query := url.Values{"node": {r.Node}, "override": r.Override}
 	if r.All {
@@ -90,7 +91,7 @@ func (c *Client) PlanRestart(ctx context.Context, r RestartPlanRequest) (Restart
 	return get[RestartPlan](ctx, c, "restart/plan?"+query.Encode())
 }
 
-// BeginRestart starts the restart of a replica.
+// BeginRestart starts restarting a replica's mysqld, and returns the restart's initial status.
 func (c *Client) BeginRestart(ctx context.Context, r model.RestartRequest) (out model.RestartStatus, err error) {
 	err = c.post(ctx, "restart", r, &out)
 	return out, err

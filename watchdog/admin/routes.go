@@ -22,7 +22,8 @@ const (
 	longTimeout = 3 * time.Minute
 )
 
-// routes returns the handler of all routes. Readers may use the GET routes; POST routes need a writer.
+// routes returns the handler of all routes of the admin API. GET routes need read access, and POST routes need write
+// access.
 func (s *Server) routes() http.Handler {
 	daemon := s.opts.Daemon
 	mux := http.NewServeMux()
@@ -76,17 +77,17 @@ func (s *Server) routes() http.Handler {
 	return mux
 }
 
-// withoutInput makes a handler of a function that needs nothing from the request.
+// withoutInput adapts fn, which needs nothing from the request, to a route handler.
 func withoutInput[Response any](fn func(ctx context.Context) (Response, error)) handler {
 	return func(r *http.Request, _ string) (any, error) { return fn(r.Context()) }
 }
 
-// withCaller makes a handler of a function that needs only the caller's user name.
+// withCaller adapts fn to a route handler. fn receives only the caller's user name, in its parameter by.
 func withCaller[Response any](fn func(ctx context.Context, by string) (Response, error)) handler {
 	return func(r *http.Request, by string) (any, error) { return fn(r.Context(), by) }
 }
 
-// withBody makes a handler of a function that takes the decoded JSON body of the request.
+// withBody adapts fn to a route handler. fn receives the decoded JSON body of the request, and the caller's user name.
 func withBody[Request, Response any](fn func(ctx context.Context, req Request, by string) (Response, error)) handler {
 	return func(r *http.Request, by string) (any, error) {
 		var req Request
@@ -162,7 +163,7 @@ func (s *Server) handleEvents(r *http.Request, _ string) (any, error) {
 // handleLease returns the rebuild lease and related fields from this node's copy of the Raft state.
 func (s *Server) handleLease(r *http.Request, _ string) (any, error) {
 	consensus, err := s.opts.Daemon.Lease(r.Context())
-	return newLease(consensus), err
+	return leaseResponse(consensus), err
 }
 
 // handleSwitchoverDryRun runs the safety checks of the switchover that the query parameters describe, and changes
@@ -182,7 +183,8 @@ func (s *Server) handleSwitchoverDryRun(r *http.Request, by string) (any, error)
 // resort.
 const triggerRejoin = "rejoin"
 
-// rebuildHandler returns the handler that validates and starts a rebuild, rejoin, drill, backup or rollback.
+// rebuildHandler returns a handler that validates a request and starts the operation that trigger names: a rebuild,
+// rejoin, drill (test rebuild), backup or rollback.
 func (s *Server) rebuildHandler(trigger string) handler {
 	return func(r *http.Request, by string) (any, error) {
 		var req RebuildRequest
@@ -209,7 +211,8 @@ func (s *Server) rebuildHandler(trigger string) handler {
 	}
 }
 
-// validate rejects options that do not apply to the trigger, or that exclude each other.
+// validate returns an error if the request's options exclude each other, or do not apply to the operation. trigger
+// names that operation, such as a manual rebuild, a backup or a rollback.
 func (r RebuildRequest) validate(trigger string) error {
 	isBackup := trigger == state.TriggerBackup
 	switch {
@@ -246,6 +249,7 @@ func (s *Server) pause(ctx context.Context, req PauseRequest, by string) error {
 	return s.opts.Daemon.Pause(ctx, pause)
 }
 
+// resume lifts the pause of automatic recovery that req names. by is the caller's user name.
 func (s *Server) resume(ctx context.Context, req ResumeRequest, by string) error {
 	return s.opts.Daemon.Resume(ctx, req.Node, by)
 }

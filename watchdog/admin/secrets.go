@@ -26,8 +26,8 @@ type RevokeSecretsRequest struct {
 	Force bool `json:"force"` // even if that locks out a node
 }
 
-// Secrets returns the fingerprints of the cluster secrets that each node has. Containers derive their credentials from
-// such a secret.
+// Secrets returns the fingerprints of the cluster secrets that each node has. A cluster secret is a shared secret from
+// which sidecars in containers derive their credentials.
 func (c *Client) Secrets(ctx context.Context) (Secrets, error) {
 	return get[Secrets](ctx, c, "secret")
 }

@@ -35,12 +35,13 @@ type SemiSync struct {
 }
 
 // NewSemiSync returns the status of the semi-sync replication that resilver manages, based on the Raft record of the
-// primary. policy is the value of policy.semi_sync, and blocked means that commits on the primary are waiting for a
-// replica. The result is nil if policy is manual and the record has no managed semi-sync.
-func NewSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked bool) *SemiSync {
+// primary. configuredMode is the value of the configuration key policy.semi_sync. blocked means that commits on the
+// primary are waiting for a replica. The result is nil if configuredMode is "manual" and the record has no managed
+// semi-sync.
+func NewSemiSync(configuredMode state.SemiSyncMode, record *state.PrimaryRecord, blocked bool) *SemiSync {
 	managed := record.ManagedSemiSync()
 	if managed == nil {
-		return inactiveSemiSync(policy, record)
+		return inactiveSemiSync(configuredMode, record)
 	}
 
 	s := &SemiSync{
@@ -71,9 +72,9 @@ func NewSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked
 	return s
 }
 
-// CheckAgainst corrects a "protected" state that the nodes' current reports in view do not confirm. That state comes
-// from the Raft record alone. It becomes "unprotected" if the reports show that commits are not protected, and
-// "unknown" if no report younger than maxAge shows a writable primary. s may be nil.
+// CheckAgainst corrects the state "protected" if the nodes' status reports in view do not confirm it. That state was
+// derived from the Raft state alone, and means that semi-sync protects commits. It becomes "unprotected" if the reports
+// show otherwise, and "unknown" if no report younger than maxAge shows a writable primary. s may be nil.
 func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
 	if !s.Is(SemiSyncProtected) {
 		return
@@ -87,14 +88,14 @@ func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
 	}
 }
 
-// inactiveSemiSync returns the status for a cluster in which policy.semi_sync asks resilver to manage semi-sync, but
-// that has not taken effect yet. It returns nil if policy is manual.
-func inactiveSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord) *SemiSync {
-	if policy == state.SemiSyncManual {
+// inactiveSemiSync returns the status for a cluster in which resilver should manage semi-sync, but does not yet.
+// configuredMode is the value of the configuration key policy.semi_sync. The result is nil if that is "manual".
+func inactiveSemiSync(configuredMode state.SemiSyncMode, record *state.PrimaryRecord) *SemiSync {
+	if configuredMode == state.SemiSyncManual {
 		return nil
 	}
 
-	s := &SemiSync{Mode: policy}
+	s := &SemiSync{Mode: configuredMode}
 	if record.CurrentLease() == nil {
 		s.setState(SemiSyncInactive, "not in effect until automatic failover is active")
 	} else {
@@ -109,5 +110,6 @@ func (s *SemiSync) setState(newState SemiSyncState, text string) {
 	s.Summary = "semi-sync: " + string(s.Mode) + "; " + text
 }
 
-// Is reports whether managed semi-sync is in this state. s may be nil.
+// Is reports whether s.State equals wanted. It returns false if s is nil, which means that resilver does not manage
+// semi-sync.
 func (s *SemiSync) Is(wanted SemiSyncState) bool { return s != nil && s.State == wanted }

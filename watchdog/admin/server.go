@@ -191,7 +191,8 @@ func (s *Server) audit(route string, from caller, write bool, body []byte, err e
 	}
 }
 
-// writeResponse sends value as JSON, or err if it is not nil.
+// writeResponse sends value as the JSON response. If err is not nil, it sends that error instead, with the matching
+// HTTP status.
 func writeResponse(w http.ResponseWriter, value any, err error) {
 	if err != nil {
 		apiErr := toError(err)

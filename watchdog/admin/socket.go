@@ -26,8 +26,8 @@ const (
 	dirMode = 0o751
 )
 
-// socketMode returns the file mode of the admin socket. If admin.readers or admin.writers names anyone but root, the
-// mode lets every user connect. Otherwise only the socket's owner and group may connect.
+// socketMode returns the file mode of the admin socket. If the configuration key admin.readers or admin.writers names
+// anyone but root, the mode lets every user connect. Otherwise only the socket's owner and group may connect.
 func (a access) socketMode() fs.FileMode {
 	isNotRoot := func(entry string) bool { return entry != "root" && entry != "0" }
 	if slices.ContainsFunc(slices.Concat(a.readers, a.writers), isNotRoot) {

@@ -109,7 +109,8 @@ type ArbiterStatus struct {
 	state.Description
 }
 
-// NewArbiterStatus describes an arbiter, which is healthy if its report is no older than maxAge.
+// NewArbiterStatus returns the status of an arbiter, a node that votes in Raft but has no mysqld. The arbiter counts as
+// healthy if its last status report is no older than maxAge.
 func NewArbiterStatus(n state.NodeView, maxAge time.Duration) ArbiterStatus {
 	s := ArbiterStatus{Name: n.Node, Address: n.Address, Health: state.HealthHealthy}
 	if !n.Fresh(maxAge) {
@@ -168,7 +169,8 @@ func NewStatus(cluster, node string, now state.Stamp, consensus model.ConsensusS
 }
 
 // NewNodeStatus converts the status that a node has gossiped into its entry in `resilver status`. lease is the active
-// rebuild lease, or nil. The node is shown as a clone's donor only if that lease names it as the donor.
+// rebuild lease (the cluster-wide right to rebuild a node), or nil. The node is shown as the donor of a clone only if
+// lease.Donor names it.
 func NewNodeStatus(node state.NodeView, role state.Role, lease *model.LeaseInfo) NodeStatus {
 	status := NodeStatus{
 		Name:           node.Node,
@@ -197,7 +199,7 @@ func NewNodeStatus(node state.NodeView, role state.Role, lease *model.LeaseInfo)
 	return status
 }
 
-// LastDrillStatus returns the node's last drill or backup in history, or nil if there is none.
+// LastDrillStatus returns the result of the node's last drill (test rebuild) or backup, or nil if history has neither.
 func LastDrillStatus(history []model.Record, node string) *DrillStatus {
 	record := model.LastDrill(history, node)
 	if record == nil {
@@ -217,7 +219,8 @@ func LastDrillStatus(history []model.Record, node string) *DrillStatus {
 	return status
 }
 
-// NewRowsStatus summarizes the row scan for `resilver status`. It returns nil if scanning is disabled.
+// NewRowsStatus summarizes, for `resilver status`, the scan that compares a replica's rows with the primary's. It
+// returns nil if scanning is disabled.
 func NewRowsStatus(scan model.ScanStatus) *RowsStatus {
 	const maxListed = 10
 
@@ -232,7 +235,8 @@ func NewRowsStatus(scan model.ScanStatus) *RowsStatus {
 	}
 }
 
-// mostRelevantPause returns the pause of the whole cluster, else that of node, else any other, else nil.
+// mostRelevantPause picks one pause of automatic recovery to display. It prefers a pause of the whole cluster, then a
+// pause of the given node, then any other. It returns nil if pauses is empty.
 func mostRelevantPause(pauses []model.Pause, node string) *model.Pause {
 	if len(pauses) == 0 {
 		return nil
@@ -268,7 +272,8 @@ type Lease struct {
 	LeaseUnknownSince state.Stamp      `json:"lease_unknown_since"`
 }
 
-func newLease(consensus model.ConsensusState) Lease {
+// leaseResponse returns the response of the route /v1/lease: the rebuild lease, and related fields of the Raft state.
+func leaseResponse(consensus model.ConsensusState) Lease {
 	return Lease{
 		ClusterID:         consensus.ClusterID,
 		Quorum:            consensus.Quorum,
@@ -284,10 +289,10 @@ func newLease(consensus model.ConsensusState) Lease {
 	}
 }
 
-// HistoryForDisplay returns a copy of records for `resilver history`, with each Outcome set to the result that is displayed.
-//
-// The steps and safety checks of a running rebuild are known only on its own node. Records of recovery actions without
-// a clone have no donor, and are missing for unreachable sidecars.
+// HistoryForDisplay returns a copy of records for `resilver history`. In the copy, each Outcome is replaced by
+// [model.Record.Result], so that a scan that has repaired rows is shown as healed. The records may be incomplete: only
+// the node that runs a rebuild knows its steps and safety checks before it ends. A recovery action without a clone has
+// no donor, and its record is missing while its node's sidecar is unreachable.
 func HistoryForDisplay(records []model.Record) []model.Record {
 	out := append([]model.Record{}, records...)
 	for i := range out {

@@ -80,7 +80,8 @@ func (s *Status) writes() state.Writes {
 	return state.Writes{}
 }
 
-// unacknowledgedLoss returns one phrase for the worst unacknowledged data loss of a failover, or nil if there is none.
+// unacknowledgedLoss returns a phrase for the status headline if a failover lost data, or may have, and no operator has
+// acknowledged that yet. The result has at most one element. A confirmed loss takes precedence over a possible one.
 func (s *Status) unacknowledgedLoss() (problem []string) {
 	for _, f := range s.RecentFailovers {
 		switch {

@@ -39,27 +39,27 @@ type requirement struct {
 	static   bool                    // changing it needs a restart
 }
 
-// sourceVariable returns both names of a semi-sync variable on the source: rpl_semi_sync_source_SUFFIX and the older
-// rpl_semi_sync_master_SUFFIX.
-func sourceVariable(suffix string) []string {
+// sourceVariableNames returns both names of a semi-sync variable on the source: rpl_semi_sync_source_SUFFIX and the
+// older rpl_semi_sync_master_SUFFIX.
+func sourceVariableNames(suffix string) []string {
 	return []string{"rpl_semi_sync_source_" + suffix, "rpl_semi_sync_master_" + suffix}
 }
 
 // sourceEnabled requires only that rpl_semi_sync_source_enabled exists. It accepts any value, because resilver turns
 // the variable on when it promotes a node.
-var sourceEnabled = requirement{names: sourceVariable("enabled"), accepts: func(string) bool { return true }}
+var sourceEnabled = requirement{names: sourceVariableNames("enabled"), accepts: func(string) bool { return true }}
 
 var requirements = []requirement{
 	sourceEnabled,
 	{
-		names:    sourceVariable("timeout"),
+		names:    sourceVariableNames("timeout"),
 		want:     "36000000",
 		accepts:  isLongTimeout,
 		semiSync: true,
 		risk:     "After that many milliseconds without a replica, a primary acknowledges writes that no replica has",
 	},
 	{
-		names:    sourceVariable("wait_point"),
+		names:    sourceVariableNames("wait_point"),
 		want:     "AFTER_SYNC",
 		semiSync: true,
 		risk:     "Clients can read rows that no replica has yet, and that a failover loses",
@@ -113,8 +113,8 @@ func (r requirement) isMetBy(value string) bool {
 	return strings.EqualFold(value, r.want)
 }
 
-// fix returns instructions for the operator on how to set the variable name to the required value. nodes lists the
-// affected nodes, formatted for a message.
+// fix returns instructions for the operator on how to give a server variable its required value. name is the variable's
+// name. nodes lists the affected nodes, formatted for a message.
 func (r requirement) fix(name, nodes string) string {
 	line := name + "=" + r.want
 	if r.static {
@@ -130,9 +130,10 @@ func (r requirement) fix(name, nodes string) string {
 // primary returns the name of the primary, or "" if it is unknown.
 func (facts *Facts) primary() string { return cmp.Or(facts.Failover.Primary, facts.Role.Primary) }
 
-// checkDurability warns about everything that lets a failover lose acknowledged writes, and returns true if all
-// conditions for a lossless failover hold. settings holds the server variables by node name. A cluster with neither
-// automatic failover nor semi-sync expects no such guarantee, so it gets no warnings and the result is false.
+// checkDurability warns about everything that lets a failover lose acknowledged writes. It returns true if all
+// conditions for a lossless failover hold. settings holds the server variables by node name. If the cluster uses
+// neither automatic failover nor semi-sync, it adds no warnings and returns false, because nobody expects a lossless
+// failover there.
 func (f *Findings) checkDurability(facts Facts, settings map[string]map[string]string) bool {
 	if facts.SemiSync.Wanted() {
 		return f.checkManagedSemiSync(facts)
@@ -204,7 +205,8 @@ func (f *Findings) checkSemiSyncState(primary string, status state.SemiSync, set
 
 const loadPluginsHint = "add `plugin_load_add=semisync_source.so` and `plugin_load_add=semisync_replica.so` to the option file and restart mysqld"
 
-// checkRequirement warns once for each wrong value of a setting, naming the nodes that have it.
+// checkRequirement warns about the nodes on which a server variable lacks the value that r requires. Nodes with the
+// same wrong value share one warning. settings holds the server variables by node name.
 func (f *Findings) checkRequirement(r requirement, settings map[string]map[string]string) {
 	nodesByProblem := map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(settings)) {
@@ -222,7 +224,9 @@ func (f *Findings) checkRequirement(r requirement, settings map[string]map[strin
 	}
 }
 
-// checkSettingsAvailable warns about nodes whose semi-sync settings could not be checked.
+// checkSettingsAvailable warns about each node whose server variables could not be read, or include none for a
+// semi-sync source. Doctor cannot tell whether such a node is configured for a lossless failover. settings holds the
+// server variables by node name.
 func (f *Findings) checkSettingsAvailable(facts Facts, settings map[string]map[string]string) {
 	nodes := []string{facts.Node}
 	for _, p := range facts.Peers {

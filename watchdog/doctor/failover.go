@@ -21,9 +21,9 @@ type Failover struct {
 }
 
 // checkFailover adds findings on whether resilver would replace a failed primary automatically, and whether
-// acknowledged writes could be lost then. durable means that the servers' settings allow a lossless failover; see
-// checkDurability. With automatic failover, it also warns if node lacks the fence process, or the privileges to take
-// over the primary's scheduled events.
+// acknowledged writes could be lost then. durable means that the servers' settings allow a lossless failover. With
+// automatic failover, it also warns if node does not run the fence process (failover.StandbyRunning), which a primary
+// needs for automatic failover. It warns too if node lacks the privileges to take over the primary's scheduled events.
 func (f *Findings) checkFailover(node string, failover Failover, durable bool) {
 	const id = "failover"
 
@@ -70,8 +70,8 @@ func (f *Findings) checkFailover(node string, failover Failover, durable bool) {
 }
 
 // checkDurabilityExceptions warns about the writes that a switchover or failover can lose although semi-sync works,
-// such as writes to schemas that are not in the binary log. It covers the primary, and also this node, which may be
-// promoted. Both usually have the same problems, so each kind is reported once, for the primary if it applies there.
+// such as writes to schemas that are not in the binary log. It checks the primary, and also this node, which may be
+// promoted. A warning that applies to both nodes is reported only for the primary.
 func (f *Findings) checkDurabilityExceptions(facts Facts) {
 	warnings := append(facts.Failover.Exceptions.Warnings(facts.primary()), facts.Exceptions.Warnings(facts.Node)...)
 

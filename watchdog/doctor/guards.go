@@ -18,10 +18,11 @@ var rootCauseGuards = []string{"role-known", "server", "primary-alive"}
 // measuredGuards are the safety checks whose reason does not include the observed value.
 var measuredGuards = []string{"keep-serving", "single-source", "not-delayed", "same-filters", "primary-alive", "semi-sync", "versions", "disk-space"}
 
-// PlanRebuild returns the policy's decision on a manual rebuild of server, so that doctor can report its safety checks.
-// evaluate computes the decision for a request. A server without a replication source is evaluated for provisioning, or
-// for a rejoin if it was the primary and cannot be provisioned. A drill (a test rebuild) is not evaluated, because it
-// would leave out the checks that protect the node's clients.
+// PlanRebuild returns the decision on whether an operator could rebuild server now, so that doctor can report the
+// safety checks. evaluate computes the decision for a request. A server without a replication source is evaluated for
+// provisioning, which turns an empty server into a replica. If it cannot be provisioned and was the primary, it is
+// evaluated for rejoining as a replica. A drill (a test rebuild) is never evaluated, because it would leave out the
+// checks that protect the node's clients.
 func PlanRebuild(server state.Observation, wasPrimary bool, evaluate func(policy.RebuildRequest) model.Decision) model.Decision {
 	noSource := server.Reachable && len(server.Sources) == 0
 	decision := evaluate(policy.RebuildRequest{Manual: true, Provision: noSource})
@@ -40,8 +41,9 @@ func canProvision(guards []model.Guard) bool {
 	return slices.ContainsFunc(guards, func(g model.Guard) bool { return g.ID == "provision" && g.Verdict == model.Pass })
 }
 
-// addGuards turns the safety checks of a rebuild into findings, except those with an ID in skip. Each reason is
-// reported once, and checks that are unknown only because a more basic check failed are left out.
+// addGuards adds a finding for each safety check (guard) of a rebuild, except those with an ID in skip. Checks that
+// fail for the same reason share one finding. A check is left out if its result is unknown only because a more basic
+// check failed.
 func (f *Findings) addGuards(node string, guards []model.Guard, skip ...string) {
 	rootCause := slices.IndexFunc(guards, func(g model.Guard) bool {
 		return g.Verdict != model.Pass && slices.Contains(rootCauseGuards, g.ID)
@@ -110,9 +112,9 @@ func guardHint(id, node string) string {
 	return cmp.Or(hintOverrides[id], policy.GuardHintForNode(id, node))
 }
 
-// checkCloneSize adds a failure if a clone of the given size would exceed limit, which is policy.max_bytes, or 0 for no
-// limit. Doctor's other findings come from the safety checks of a manual rebuild. Those ignore this limit, so it is
-// checked separately here.
+// checkCloneSize adds a failure if a clone of the given size would exceed limit. limit is the value of the
+// configuration key policy.max_bytes, or 0 for no limit. This is checked separately, because doctor otherwise reports
+// the safety checks of a manual rebuild, which ignore the limit.
 func (f *Findings) checkCloneSize(node string, bytes, limit int64) {
 	if limit > 0 && bytes > limit {
 		f.Fail("size", "a clone would exceed policy.max_bytes, so resilver will not rebuild "+node+" automatically", guardHint("size", node))

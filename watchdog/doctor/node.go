@@ -61,7 +61,8 @@ type Facts struct {
 // Problem describes a fault, with a hint on how to fix it if one is known.
 type Problem struct{ Message, Hint string }
 
-// Evaluate runs all checks of a data node on the facts.
+// Evaluate runs all checks of `resilver doctor` for a node that has a mysqld, and returns the findings. facts holds
+// what the sidecar knows and has queried about this node and its peers.
 func Evaluate(facts Facts) Findings {
 	var f Findings
 	f.checkServer(facts)
@@ -131,8 +132,8 @@ func (f *Findings) checkPrimaryNextStart(facts Facts) {
 	}
 }
 
-// checkLostSettings adds a finding for each setting that a restart of mysqld would undo. The finding is a failure if
-// the loss is marked as fatal, and a warning otherwise.
+// checkLostSettings adds a finding for each server setting that a restart of mysqld would undo. The finding is a
+// failure if the setting's Fatal field is set, and a warning otherwise.
 func (f *Findings) checkLostSettings(facts Facts) {
 	for _, lost := range facts.LostSettings {
 		report := f.Warn
@@ -184,7 +185,8 @@ func (f *Findings) checkServer(facts Facts) {
 func (f *Findings) checkDonor(facts Facts) {
 	const id = "copied-from"
 
-	// While the sidecar's account lacks privileges, something may appear to be missing only because it cannot be read.
+	// While the sidecar's account lacks privileges, a donor's prerequisite may seem missing only because the account
+	// cannot see it. facts.Grants lists the missing privileges.
 	if len(facts.Grants) == 0 {
 		for _, missing := range facts.MissingForDonor {
 			f.Warn(id, facts.Node+" cannot be a donor: "+missing, "on "+facts.Node+", "+prepareDonorHint(facts.Server.Flavor))
@@ -214,7 +216,8 @@ func (facts *Facts) unreachableState() state.State {
 	return s
 }
 
-// checkRowPrivileges warns if the sidecar's account lacks the privileges to compare or repair rows.
+// checkRowPrivileges warns if the sidecar's database account lacks the privileges to compare a replica's rows with the
+// primary's, or to repair rows that differ.
 func (f *Findings) checkRowPrivileges(facts Facts) {
 	const cannotScan = "scans cannot compare the replicas' rows with the primary's"
 
@@ -275,7 +278,8 @@ func (f *Findings) checkUnit(facts Facts) {
 	}
 }
 
-// checkReplica checks that a replica replicates, and that the safety checks would allow a rebuild if it broke now.
+// checkReplica adds the findings for a replica: whether it replicates, whether it is read-only, and whether the safety
+// checks would allow rebuilding it if it broke now.
 func (f *Findings) checkReplica(facts Facts) {
 	hostFaultHint := facts.State.HostFaultHint(facts.Node)
 	switch {
@@ -298,8 +302,8 @@ func (f *Findings) checkReplica(facts Facts) {
 	f.checkCloneSize(facts.Node, facts.Bytes, facts.MaxBytes)
 }
 
-// guardsToSkip returns the IDs of the safety checks that doctor does not report for a replica, because they do not
-// apply to a healthy one or another finding covers them.
+// guardsToSkip returns the IDs of the rebuild's safety checks (guards) that doctor does not report for a replica. These
+// either do not apply to a healthy replica, or are covered by another finding.
 func guardsToSkip(facts Facts) []string {
 	skip := []string{"mode", "fixable-by-rebuild", "broken-long-enough"}
 	if !facts.Server.Reachable {

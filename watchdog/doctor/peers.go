@@ -37,17 +37,17 @@ func (p *Peer) HasSettings() bool { return p.Response != nil && p.Response.Err =
 // maxSkew is the largest tolerated difference between two nodes' clocks.
 const maxSkew = 2 * time.Second
 
-// checkPeer adds findings on whether this node, self, and the peer p reach each other's ports, whether the peer's
-// mysqld options could be read, and whether their clocks agree. An unreachable peer gets a single finding, which is a
-// failure if there is no quorum.
-func (f *Findings) checkPeer(self string, p Peer, quorum bool) {
+// checkPeer adds findings on the peer p: whether it and localNode reach each other's ports, whether its mysqld options
+// could be read, and whether the two clocks agree. An unreachable peer gets a single finding, which is a failure if
+// there is no quorum.
+func (f *Findings) checkPeer(localNode string, p Peer, quorum bool) {
 	anyPortOpen := slices.ContainsFunc(p.PortChecks, func(c model.PortCheck) bool { return c.Err == "" || c.Connected })
 	if p.Node == "" || !p.Alive || !anyPortOpen && p.Response == nil {
-		f.addUnreachablePeer(self, p, quorum)
+		f.addUnreachablePeer(localNode, p, quorum)
 		return
 	}
 
-	outboundOK := f.checkPorts(self, p.Node, p.Node, p.PortChecks)
+	outboundOK := f.checkPorts(localNode, p.Node, p.Node, p.PortChecks)
 	if p.OlderRelease {
 		f.add("release", admin.Warn, p.Node, fmt.Sprintf("%s runs an older resilver release, so its outgoing connections, clock and options were not checked", p.Node),
 			"upgrade resilver on "+p.Node+" and restart its sidecar")
@@ -60,23 +60,23 @@ func (f *Findings) checkPeer(self string, p Peer, quorum bool) {
 		return
 	}
 
-	inboundOK := f.checkPorts(p.Node, self, p.Node, p.Response.PortChecks)
+	inboundOK := f.checkPorts(p.Node, localNode, p.Node, p.Response.PortChecks)
 	if outboundOK && inboundOK {
-		f.add("ports", model.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, formatPorts(p.PortChecks)), "")
+		f.add("ports", model.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", localNode, p.Node, formatPorts(p.PortChecks)), "")
 	}
 	if p.Response.Err != "" {
 		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Response.Err),
 			fmt.Sprintf("run `resilver doctor` on %s", p.Node))
 	}
-	f.checkClock(self, p)
+	f.checkClock(localNode, p)
 }
 
-// checkClock warns if the clocks of the peer and of this node, self, differ by more than maxSkew plus the uncertainty
-// of the measurement. Otherwise it adds a passing finding.
-func (f *Findings) checkClock(self string, p Peer) {
+// checkClock warns if the clocks of the peer p and of localNode differ by more than maxSkew plus the uncertainty of the
+// measurement. Otherwise it adds a passing finding.
+func (f *Findings) checkClock(localNode string, p Peer) {
 	ahead, uncertainty := clockSkew(p)
 	if ahead.Abs()-uncertainty <= maxSkew {
-		f.add("clock", model.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", self, p.Node), "")
+		f.add("clock", model.Pass, p.Node, fmt.Sprintf("the clocks of %s and %s agree", localNode, p.Node), "")
 		return
 	}
 
@@ -84,7 +84,7 @@ func (f *Findings) checkClock(self string, p Peer) {
 	if ahead < 0 {
 		direction = "behind"
 	}
-	f.add("clock", admin.Warn, p.Node, fmt.Sprintf("the clock of %s is %s %s that of %s", p.Node, ahead.Abs().Round(100*time.Millisecond), direction, self),
+	f.add("clock", admin.Warn, p.Node, fmt.Sprintf("the clock of %s is %s %s that of %s", p.Node, ahead.Abs().Round(100*time.Millisecond), direction, localNode),
 		"check time synchronization with `timedatectl` on both hosts")
 }
 
@@ -98,9 +98,9 @@ func clockSkew(p Peer) (ahead, uncertainty time.Duration) {
 }
 
 // checkPorts adds a finding for each failed connection test in checks, and returns true if none has failed. The tests
-// were made from the node from to the node to. peer is whichever of the two is not the local node, and the findings are
+// connected from fromNode to toNode. peer is whichever of the two is not the local node, and the findings are
 // attributed to it.
-func (f *Findings) checkPorts(from, to, peer string, checks []model.PortCheck) bool {
+func (f *Findings) checkPorts(fromNode, toNode, peer string, checks []model.PortCheck) bool {
 	allReachable := true
 	for _, c := range checks {
 		if c.Err == "" {
@@ -113,8 +113,8 @@ func (f *Findings) checkPorts(from, to, peer string, checks []model.PortCheck) b
 		if c.Port == model.PortPeer {
 			verdict = model.Fail
 		}
-		text := fmt.Sprintf("%s cannot reach the %s port of %s, %s %s: %s", from, c.Port, to, c.Net, c.Address, portFailureReason(c))
-		f.add("ports", verdict, peer, text, portFailureHint(c, from, to))
+		text := fmt.Sprintf("%s cannot reach the %s port of %s, %s %s: %s", fromNode, c.Port, toNode, c.Net, c.Address, portFailureReason(c))
+		f.add("ports", verdict, peer, text, portFailureHint(c, fromNode, toNode))
 	}
 	return allReachable
 }
@@ -155,9 +155,9 @@ func portFailureHint(check model.PortCheck, from, to string) string {
 	return fmt.Sprintf("allow connections from %s to port %s/%s on %s in the host and network firewalls", from, port, check.Net, to)
 }
 
-// addUnreachablePeer adds a finding for a peer whose sidecar does not respond to this node, self. The finding is a
-// warning while the cluster has quorum, and a failure otherwise.
-func (f *Findings) addUnreachablePeer(self string, p Peer, quorum bool) {
+// addUnreachablePeer adds a finding for a peer whose sidecar does not respond to localNode. The finding is a warning
+// while the cluster has quorum, and a failure otherwise.
+func (f *Findings) addUnreachablePeer(localNode string, p Peer, quorum bool) {
 	host := p.Node
 	text := "the sidecar on " + p.Node + " is unreachable"
 	if p.Node == "" {
@@ -168,7 +168,7 @@ func (f *Findings) addUnreachablePeer(self string, p Peer, quorum bool) {
 	hint := fmt.Sprintf("see `systemctl status resilver` on %s", host)
 	if i := slices.IndexFunc(p.PortChecks, func(c model.PortCheck) bool { return c.Err != "" }); i >= 0 {
 		text += ": " + portFailureReason(p.PortChecks[i])
-		hint = portFailureHint(p.PortChecks[i], self, host)
+		hint = portFailureHint(p.PortChecks[i], localNode, host)
 	}
 	hint += fmt.Sprintf("; if that host is permanently gone, run `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
 

@@ -16,7 +16,8 @@ type SemiSync struct {
 	Nodes map[string]model.SemiSyncStatus
 }
 
-// Wanted reports whether resilver manages semi-sync now, or policy.semi_sync on this node asks it to.
+// Wanted reports whether resilver manages semi-sync now, or the configuration key policy.semi_sync on this node asks it
+// to.
 func (s SemiSync) Wanted() bool {
 	return s.Record.InUse() || s.Mode == state.SemiSyncAuto || s.Mode == state.SemiSyncStrict
 }
@@ -31,9 +32,9 @@ func DurabilityObstacles(node string, settings map[string]string) (obstacles []m
 	return obstacles
 }
 
-// checkManagedSemiSync adds findings on the semi-sync replication that resilver manages under policy.semi_sync auto or
-// strict: what prevents it on any node, and whether it protects commits now. It returns true if a failover would be
-// lossless. checkDurability calls it instead of checking the servers' settings itself.
+// checkManagedSemiSync adds findings on semi-sync replication for a cluster in which resilver manages it, that is, the
+// configuration key policy.semi_sync is "auto" or "strict". The findings say what prevents semi-sync on any node, and
+// whether it protects commits now. It returns true if a failover would be lossless.
 func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	const id = "semi-sync"
 	record := facts.SemiSync.Record

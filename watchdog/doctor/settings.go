@@ -73,7 +73,8 @@ var reportOnlyVariables = []string{"binlog_row_metadata", "innodb_flush_log_at_t
 // server's owner.
 var identifyingVariables = []string{"time_zone", "version", "innodb_data_file_path"}
 
-// ReportedVariables selects the server variables for an [admin.Report]. None of them reveals a name or a location.
+// ReportedVariables selects the server variables for an [admin.Report], the description of a tested platform that users
+// can share. None of them reveals a name or a location.
 func ReportedVariables(all map[string]string) map[string]string {
 	out := map[string]string{}
 	for _, s := range comparedVariables {
@@ -182,13 +183,12 @@ func comparableValue(variables map[string]string, name string) (string, bool) {
 	return value, has
 }
 
-// distinctElements shortens a comma-separated value, such as sql_mode, to the elements that set it apart. all holds the
-// values of all nodes, and the elements that occur in every one of them are dropped. It returns "none" if no element is
-// left.
-func distinctElements(value string, all []string) string {
+// distinctElements returns the elements of a comma-separated value, such as sql_mode, that not all nodes have.
+// allValues holds the variable's values on all nodes. It returns "none" if there is no such element.
+func distinctElements(value string, allValues []string) string {
 	var out []string
 	for part := range strings.SplitSeq(value, ",") {
-		shared := !slices.ContainsFunc(all, func(other string) bool { return !slices.Contains(strings.Split(other, ","), part) })
+		shared := !slices.ContainsFunc(allValues, func(other string) bool { return !slices.Contains(strings.Split(other, ","), part) })
 		if part != "" && !shared {
 			out = append(out, part)
 		}
@@ -203,9 +203,9 @@ type IgnoredSetting struct {
 	LocalOnly       bool // the key can only be set in each node's own file
 }
 
-// warnIgnoredSetting warns about a configuration key that was set for the whole cluster, but that this node ignores. An
-// earlier release allowed some keys to be set cluster-wide that now belong in each node's own file. For such a key, the
-// hint gives the line to add to those files.
+// warnIgnoredSetting warns about a configuration key that was set for the whole cluster, but that this node ignores.
+// Some keys (setting.LocalOnly) could be set cluster-wide in an earlier release, and now belong in each node's
+// configuration file. For such a key, the hint gives the line to add to those files.
 func (f *Findings) warnIgnoredSetting(setting IgnoredSetting, facts Facts) {
 	isKnownKey := slices.ContainsFunc(facts.Files, func(n admin.NodeConfig) bool {
 		return n.Name == facts.Node && n.Key(setting.Path).Path != ""

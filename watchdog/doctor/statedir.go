@@ -23,9 +23,9 @@ const (
 	minInodes = 64
 )
 
-// CheckStateDir adds a finding on the sidecar's state directory, given the result of a test write in disk. The finding
-// is a failure if the write failed, and a warning if space or inodes are running out. reserveUsed means that Raft has
-// used up the space that it reserves for a full disk.
+// CheckStateDir adds a finding on the sidecar's state directory. The parameter disk holds the result of a test write
+// there. The finding is a failure if the write failed, and a warning if space or inodes are running out. reserveUsed
+// means that Raft has used up the space that it reserves for a full disk.
 func (f *Findings) CheckStateDir(disk statedir.DiskStatus, reserveUsed bool) {
 	const id = "state-dir"
 

@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// checkVirtualIP warns if the data nodes disagree on node.virtual_ip. Clients would then lose the address when the
-// primary changes. own maps this node's name to its address, and is empty on an arbiter.
+// checkVirtualIP warns if the data nodes disagree on the configuration key node.virtual_ip. Clients would then lose the
+// address when the primary changes. The parameter own maps this node's name to its virtual IP. It is empty on an
+// arbiter, which has no mysqld.
 func (f *Findings) checkVirtualIP(own map[string]string, peers []Peer) {
 	const id = "virtual-ip"
 	addresses := map[string]string{}

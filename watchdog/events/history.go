@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Merge returns the events at or after since, oldest first. They are the logged events, and events derived from the
-// rebuilds and failovers in history. A logged event that a node is healthy again is dropped if a rebuild caused it,
-// because the event for the end of that rebuild already says so.
+// Merge combines the logged events with events that it derives from the rebuilds and failovers in history. It returns
+// those that are not older than since, oldest first. If a rebuild healed a node, the logged "healthy again" event is
+// dropped, because the event for the end of that rebuild says the same.
 func Merge(logged []model.Event, history []model.Record, since time.Time) []model.Event {
 	var all []model.Event
 	for _, r := range history {
@@ -64,10 +64,10 @@ func operationName(r model.Record) string {
 // startEvent returns the event for the start of the operation in a history record.
 func startEvent(r model.Record) model.Event {
 	if remedy := state.Remedy(r.Method).Message(); remedy != "" {
-		return recordEvent(r, r.Started, remedy+" because of "+string(r.Cause.Reason))
+		return operationEvent(r, r.Started, remedy+" because of "+string(r.Cause.Reason))
 	}
 	if r.Trigger == state.TriggerScan {
-		return recordEvent(r, r.Started, fmt.Sprintf("rows differ from the primary's: row repair from %s started (token %d)", r.Donor, r.Token))
+		return operationEvent(r, r.Started, fmt.Sprintf("rows differ from the primary's: row repair from %s started (token %d)", r.Donor, r.Token))
 	}
 
 	text := operationName(r) + " started"
@@ -88,7 +88,7 @@ func startEvent(r model.Record) model.Event {
 	if r.Trigger != state.TriggerAuto {
 		initiator = "by " + cmp.Or(r.By, "an operator")
 	}
-	return recordEvent(r, r.Started, text+" ("+initiator+")")
+	return operationEvent(r, r.Started, text+" ("+initiator+")")
 }
 
 // endEvent returns the event for the outcome of a history record. For a simple recovery action that succeeded, such as
@@ -98,7 +98,7 @@ func endEvent(r model.Record) model.Event {
 		if r.Outcome == model.Healed {
 			return model.Event{}
 		}
-		return recordEvent(r, r.Ended, joinNonEmpty("recovery action did not help", remedy, abbreviateError(r.Error)))
+		return operationEvent(r, r.Ended, joinNonEmpty("recovery action did not help", remedy, abbreviateError(r.Error)))
 	}
 
 	elapsed := state.FormatDuration(r.Ended.Sub(r.Started.Time))
@@ -128,16 +128,16 @@ func endEvent(r model.Record) model.Event {
 		text = "restored its old datadir in " + elapsed + downtime
 	default:
 		reason := abbreviateError(cmp.Or(r.Error, "no reason was given"))
-		event := recordEvent(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", operationName(r), r.Outcome, elapsed, downtime, reason))
+		event := operationEvent(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", operationName(r), r.Outcome, elapsed, downtime, reason))
 		event.Hint = r.NextAction()
 		return event
 	}
-	return recordEvent(r, r.Ended, text)
+	return operationEvent(r, r.Ended, text)
 }
 
 // healingDetails returns a suffix for the event text "healed in ...". The suffix says if the node was healed without a
-// clone, by row repair or flashback. It also names the archive, if any, of transactions whose commit no client saw
-// succeed. It is empty if neither applies.
+// clone, by repairing rows or by rolling back errant transactions (flashback). If transactions were archived whose
+// commit was never acknowledged to a client, it also names the archive. It is empty if neither applies.
 func healingDetails(r model.Record) string {
 	var text string
 	switch r.Method {
@@ -153,8 +153,9 @@ func healingDetails(r model.Record) string {
 	return text
 }
 
-// recordEvent returns an event with the given time and text about the operation in the history record r.
-func recordEvent(r model.Record, at state.Stamp, text string) model.Event {
+// operationEvent returns an event with the given time and text about the operation, such as a rebuild, that the history
+// record r describes.
+func operationEvent(r model.Record, at state.Stamp, text string) model.Event {
 	return model.Event{Time: at, Node: r.Node, Kind: model.EventRebuild, Text: text, ID: r.ID}
 }
 

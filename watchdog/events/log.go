@@ -73,9 +73,9 @@ func (l *Log) Run(ctx context.Context) error {
 
 func (l *Log) reportedStatePath() string { return filepath.Join(l.opts.StateDir, reportedStateFile) }
 
-// loadReportedState loads the cluster state that the previous sidecar process last reported, so that only changes since
-// then produce events. If there was such a process, it returns an event that says for how long no sidecar was running,
-// unless the sidecar is in a restart loop.
+// loadReportedState loads the cluster state that the previous sidecar process last reported, so that only later changes
+// produce events. It returns an event that says how long the sidecar was down. It returns none on the first start, or
+// if the sidecar has already been reported as restarting in a loop.
 func (l *Log) loadReportedState(now time.Time) []model.Event {
 	found, err := statedir.Load(l.reportedStatePath(), &l.reported)
 	if err != nil {
@@ -91,9 +91,9 @@ func (l *Log) loadReportedState(now time.Time) []model.Event {
 	return l.reported.RecordRestart(l.opts.Node, now.Sub(info.ModTime()), now)
 }
 
-// record adds events to those that wait in memory, and writes all of them to disk. If the last write failed, the next
-// is attempted only after heartbeatInterval, unless the failure was a timeout. With nothing to write, it touches the
-// state file once per heartbeatInterval, to record that the sidecar is running.
+// record appends events to l.pending, and writes all pending events to disk. After a failed write, it waits
+// heartbeatInterval before the next attempt, unless the failure was a timeout. With nothing to write, it updates the
+// state file's modification time once per heartbeatInterval, to record that the sidecar is running.
 func (l *Log) record(events []model.Event, now time.Time) {
 	l.mu.Lock()
 	l.pending = append(l.pending, events...)
@@ -162,16 +162,16 @@ func (l *Log) Since(t time.Time) []model.Event {
 	var written []model.Event
 	result, err := l.reads.Read(statedir.SyncTimeout, func() *[]model.Event { return new(l.file.readSince(t)) })
 	if err == nil {
-		written, *result = *result, nil // the reader need not keep them in memory
+		written, *result = *result, nil // l.reads caches its last result, so empty it to free the memory
 	}
 	return append(written, without(waiting, written)...)
 }
 
-// without returns events with those removed that are also in other. It modifies events in place. Two events are equal
-// if they have the same node, text and millisecond.
-func without(events, other []model.Event) []model.Event {
+// without removes from events every event that is also in excluded, and returns the rest. It modifies events in place.
+// Two events are equal if they have the same node, text and time in milliseconds.
+func without(events, excluded []model.Event) []model.Event {
 	return slices.DeleteFunc(events, func(e model.Event) bool {
-		return slices.ContainsFunc(other, func(o model.Event) bool {
+		return slices.ContainsFunc(excluded, func(o model.Event) bool {
 			return e.Time.UnixMilli() == o.Time.UnixMilli() && e.Node == o.Node && e.Text == o.Text
 		})
 	})

@@ -89,7 +89,7 @@ func observeNode(node *state.NodeView) observedState {
 	// A report that has passed through a sidecar of an earlier release has a description, but no conditions.
 	if node.Description != (state.Description{}) {
 		if node.Hint != "" {
-			observed.conditions = "cure"
+			observed.conditions = "cure" // stands for any condition that has a suggested fix
 		}
 		return observed
 	}
@@ -104,14 +104,14 @@ func observeNode(node *state.NodeView) observedState {
 	for _, c := range health.Displayed() {
 		observed.conditions += conditionIDs(c.ID + " ")
 	}
-	for _, c := range node.Outlook {
+	for _, c := range node.Outlook { // the conditions that say what happens next
 		observed.conditions += conditionIDs(string(c.ID) + ":" + c.Object + " ")
 	}
 	return observed
 }
 
 // description returns the details and the suggested fix from the node's status report, shortened for an event. It is
-// empty if s has no report, as for an unreachable node or a subject that is not a node.
+// empty if s has no report: the node is unreachable, or s is the state of something else, such as semi-sync.
 func (s *observedState) description() state.Description {
 	if s.report == nil {
 		return state.Description{}

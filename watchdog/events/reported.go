@@ -36,9 +36,9 @@ type Restarts struct {
 	Count int         `json:"times"`
 }
 
-// RecordRestart counts a restart of this sidecar, which was down for gap, and returns the event for it. To keep a
-// restart loop from flooding the log, restart number flappingThreshold within one flappingReminder period is reported
-// as a loop, and later restarts in that period return no event.
+// RecordRestart counts a restart of this sidecar, and returns the event for it. gap is how long the sidecar was down.
+// Restarts are counted per period of flappingReminder, so that a restart loop does not flood the log. When the count
+// reaches flappingThreshold, the event reports a loop. Later restarts in that period return no event.
 func (r *ReportedState) RecordRestart(node string, gap time.Duration, now time.Time) []model.Event {
 	if now.Sub(r.Restarts.Since.Time) >= flappingReminder {
 		r.Restarts = Restarts{Since: state.StampOf(now)}
@@ -62,8 +62,8 @@ type Snapshot struct {
 	MaxReportAge time.Duration // a node with an older report counts as unreachable
 }
 
-// Compare returns events for what has changed since the last call, sorted by node, and records them as reported. It
-// does no I/O and does not read the clock.
+// Compare compares the cluster snapshot s with the state that was last reported, and returns an event for each change,
+// sorted by node. It updates r, so that each change is reported once. It does no I/O and does not read the clock.
 func (r *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
 	if r.Nodes == nil {
 		r.Nodes = map[string]*Tracker{}
@@ -99,8 +99,9 @@ func (s *Snapshot) hasMember(name string) bool { return s.View.Member(name).Node
 // noPrimary is the tracked state while the primary is unknown.
 const noPrimary = "-"
 
-// primaryEvents returns an event if the primary has changed or has become unknown, once that has lasted for a few
-// seconds. If the primary keeps changing, it returns a summary instead of an event for each change.
+// primaryEvents returns an event if another node has become the primary, or the primary has become unknown. The new
+// state must first have lasted for a few seconds. If the primary keeps changing, it returns a summary instead of an
+// event for each change.
 func (r *ReportedState) primaryEvents(s Snapshot, now time.Time) []model.Event {
 	primary, whyUnknown := findPrimary(s)
 	debounce := stateDebounce
@@ -129,10 +130,10 @@ func (r *ReportedState) primaryEvents(s Snapshot, now time.Time) []model.Event {
 	return []model.Event{event}
 }
 
-// roleChangeEvents returns an event with the outcome of the switchover or aborted failover in record, the Raft record
-// of the primary, once it has finished. Each is reported once. A completed failover gets no event here, because [Merge]
-// derives its events from the history. In all these cases the recorded primary is marked as reported, so that
-// primaryEvents does not report the same change again.
+// roleChangeEvents returns an event with the outcome of a finished switchover or an aborted failover, once for each.
+// record is the Raft record of the primary. A completed failover gets no event here, because [Merge] derives its events
+// from the history. After any finished role change, the primary is marked as reported, so that primaryEvents does not
+// report the change again.
 func (r *ReportedState) roleChangeEvents(record *state.PrimaryRecord, now time.Time) []model.Event {
 	if record.Stage() != state.StageDone || record.RoleChange.StartEpoch == r.LastRoleChange {
 		return nil
@@ -149,8 +150,8 @@ func (r *ReportedState) roleChangeEvents(record *state.PrimaryRecord, now time.T
 	return []model.Event{{Time: state.StampOf(now), Node: record.Node, Kind: model.EventPrimary, Text: record.RoleChange.Outcome()}}
 }
 
-// hookEvents returns an event with the result of each node's latest run of its node.on_role hook script, unless that
-// run has already been reported.
+// hookEvents returns an event for each node whose hook script (the configuration key node.on_role) has run since the
+// last report. The event has the result of the latest run.
 func (r *ReportedState) hookEvents(view state.View, now time.Time) (events []model.Event) {
 	for name, node := range view.Nodes {
 		nodeState := node.ReportedState()

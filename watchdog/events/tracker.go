@@ -74,7 +74,8 @@ type change struct {
 	flappingFor      time.Duration // since the first of those changes
 }
 
-// update records the observed state of the tracker's subject, and returns a change and true if an event is due:
+// update records the observed state of the tracker's subject, such as a node's health. It returns the change and true
+// if an event is due:
 //
 //   - A new state is reported once it has lasted for debounce.
 //   - Different conditions within the same state are reported once they have lasted for detailDebounce.
@@ -130,8 +131,8 @@ func (t *Tracker) update(now time.Time, observed observedState, debounce time.Du
 	return c, true
 }
 
-// observe stores the observed state, and counts it towards flapping if its name or reason differs from the previous
-// one. The count starts again once nothing has changed for stablePeriod.
+// observe stores the observed state. If its name or reason differs from that of the previous state, it increments
+// t.changes, the counter that detects flapping. The counter is reset once nothing has changed for stablePeriod.
 func (t *Tracker) observe(now time.Time, observed observedState) {
 	if now.Sub(t.lastChange) >= stablePeriod {
 		t.changes = 0
@@ -154,7 +155,8 @@ func (t *Tracker) observe(now time.Time, observed observedState) {
 	t.lastObserved = observed
 }
 
-// markReported records the state that was last reported, and since when it has applied.
+// markReported stores a state as the one that was last reported in an event. The parameter since is when that state
+// began.
 func (t *Tracker) markReported(since time.Time, name, reason string, conditions conditionIDs) {
 	t.State = name
 	t.Reason = reason

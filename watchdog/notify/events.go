@@ -22,7 +22,8 @@ type event struct {
 	text     string
 }
 
-// eventsOf lists the events that the Raft state still holds, oldest first.
+// eventsOf returns an event for each failover, switchover and finished recovery that is still recorded in the Raft
+// state, oldest first.
 func eventsOf(raft model.ConsensusState) []event {
 	var all []event
 	for _, change := range raft.Failovers {
@@ -58,7 +59,7 @@ func failoverEvent(change state.RoleChange) event {
 	if f.UnmanagedWarning != "" {
 		e.text += " " + f.UnmanagedWarning
 	}
-	return e.escalatedIfLost(f)
+	return e.escalatedIfDataLost(f)
 }
 
 // failoverUpdateEvent returns the event that corrects what the first message about a failover said about data loss.
@@ -72,11 +73,12 @@ func failoverUpdateEvent(change state.RoleChange) event {
 		at:       f.Missing.RevisedAt.Time,
 		text:     fmt.Sprintf("Update on the failover from %s to %s: %s.", change.From, change.To, f.DataLossMessage(change.From)),
 	}
-	return e.escalatedIfLost(f)
+	return e.escalatedIfDataLost(f)
 }
 
-// escalatedIfLost returns the event as critical if the failover lost data, or may have.
-func (e event) escalatedIfLost(f *state.Failover) event {
+// escalatedIfDataLost returns e with critical severity if the failover f lost data, or may have. Otherwise it returns e
+// unchanged.
+func (e event) escalatedIfDataLost(f *state.Failover) event {
 	if f.DataLoss() != state.LossNone {
 		e.severity = Critical
 		e.text += seeStatus
@@ -106,7 +108,8 @@ func switchoverEvent(raft model.ConsensusState) (event, bool) {
 	}, true
 }
 
-// historyEvent returns the event for a history record that ended as healed or failed, and false for any other.
+// historyEvent returns the event for a rebuild or other operation in the history, if it healed its node or failed. It
+// returns false for any other outcome.
 func historyEvent(r model.Record) (event, bool) {
 	e := event{node: r.Node, at: r.Ended.Time, severity: Warning}
 	seeHistory := fmt.Sprintf(` Run "resilver history %s" for details.`, r.ID)

@@ -27,7 +27,7 @@ func TestChangedVerdictIsSentOnce(t *testing.T) {
 		raft := model.ConsensusState{Failovers: []state.RoleChange{{From: "db1", To: "db2", Failover: f}}}
 
 		var o outbox
-		o.start("orders", "db2", now)
+		o.prepare("orders", "db2", now)
 		o.queueEvents(eventsOf(raft), now)
 
 		// The former primary returns when the failover itself is too old to be sent.

@@ -86,8 +86,8 @@ const codeDelimiter = "`"
 // codeSpan formats text as inline code. The text must have passed plainText, which removes backticks and line breaks.
 func codeSpan(text string) string { return codeDelimiter + text + codeDelimiter }
 
-// codePayload returns a message with the text as inline code. It has no other field, because Google Chat rejects
-// unknown ones.
+// codePayload returns the JSON body of a chat message that shows text as inline code. The body has only the field
+// "text", because Google Chat rejects unknown fields.
 func codePayload(text string) object { return object{"text": codeSpan(text)} }
 
 // teamsPayload returns an Adaptive Card. It uses a TextRun, because Teams reads a TextBlock as Markdown.
@@ -161,8 +161,9 @@ func (e *FormatError) Error() string {
 	return fmt.Sprintf("the URL belongs to %s, which needs the format %s and does not display %s", e.Service, e.Want, e.Have)
 }
 
-// CheckFormat returns a [*FormatError] if the URL belongs to a known chat service that does not display the format, and
-// otherwise nil. A test request cannot replace this check: Teams responds with 202 to any JSON, and discards it later.
+// CheckFormat returns a [*FormatError] if the webhook URL in address belongs to a known chat service that cannot
+// display messages in the given format. Otherwise it returns nil. A test request cannot replace this check, because
+// Microsoft Teams responds with 202 to any JSON, and discards it later.
 func CheckFormat(address secret.Secret, format string) error {
 	service, isKnown := serviceWithFormat(DetectFormat(address))
 	if !isKnown || format == service.format || slices.Contains(service.alsoDisplays, format) {

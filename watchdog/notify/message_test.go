@@ -31,7 +31,7 @@ func TestManualShowsARealMessage(t *testing.T) {
 	breakNode(&s.Status.Nodes[1], state.Condition{ID: state.DuplicateKey, Thread: "applier", Errno: 1062})
 	now := time.Date(2026, 12, 20, 2, 0, 0, 0, time.UTC)
 	var o outbox
-	o.start("orders", "db3", now)
+	o.prepare("orders", "db3", now)
 	o.observe(s, now)
 	o.observe(s, now.Add(afterRestart))
 

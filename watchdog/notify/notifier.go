@@ -88,7 +88,7 @@ func New(o Options) (*Notifier, error) {
 		o.Logger.Warn("cannot read the webhook's saved state; current problems may be reported again", "error", err)
 		n.outbox = outbox{}
 	}
-	n.outbox.start(o.Cluster, o.Node, time.Now())
+	n.outbox.prepare(o.Cluster, o.Node, time.Now())
 	return n, nil
 }
 
@@ -116,8 +116,9 @@ func (n *Notifier) Run(ctx context.Context) error {
 	return nil
 }
 
-// observe takes a snapshot of the cluster, queues the messages that are due, and logs those that a full queue has
-// dropped. idle means that no message is queued, and no problem is present or waiting to be reported as resolved.
+// observe takes a snapshot of the cluster, and queues messages for new events and for problems that have begun or
+// ended. If the queue overflows, it logs the dropped messages. idle is true if no message is queued, and no problem is
+// present or waiting to be reported as resolved.
 func (n *Notifier) observe() (idle bool) {
 	snapshot := n.opts.Observe()
 
@@ -132,7 +133,8 @@ func (n *Notifier) observe() (idle bool) {
 	return idle
 }
 
-// save writes the outbox in the background, if it has changed.
+// save writes the message queue and the record of sent messages (the outbox) to disk in the background, if they have
+// changed.
 func (n *Notifier) save() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -153,8 +155,9 @@ func (n *Notifier) save() {
 	})
 }
 
-// Ledger returns what the other nodes need to know to avoid sending duplicates: the messages that were delivered, the
-// problems that this node sees, the message that it is sending, and what remains of a Retry-After.
+// Ledger returns what the other nodes need to know so that they send no duplicate webhook messages. That is: which
+// messages were delivered, which problems this node sees, which message it is sending (Claim), and how much longer the
+// receiver's Retry-After header asks it to wait (ThrottledFor).
 func (n *Notifier) Ledger() model.NotificationLedger {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -199,8 +202,8 @@ func (n *Notifier) sendNext(ctx context.Context) {
 	}
 	defer n.releaseClaim()
 
-	// One node's Retry-After applies to all, since they normally share the receiver. If they do not, one
-	// overloaded receiver must not hold back a message for long.
+	// All nodes normally post to the same receiver, so this node also obeys a Retry-After that another has received.
+	// The receivers may differ, however, so that delays only a message that is younger than maxBackoff.
 	mustWait := slices.ContainsFunc(n.readLedgers(ctx), func(other model.NotificationLedger) bool {
 		return other.Claim == next.Message.ID || other.ThrottledFor > 0 && time.Since(next.Mark.At.Time) < maxBackoff
 	})
@@ -208,7 +211,7 @@ func (n *Notifier) sendNext(ctx context.Context) {
 		return
 	}
 
-	err := n.request(ctx, next.Message)
+	err := n.sendOnce(ctx, next.Message)
 	switch {
 	case err == nil:
 		n.mu.Lock()
@@ -233,6 +236,7 @@ func (n *Notifier) claimNext() (queued, bool) {
 	return next, true
 }
 
+// releaseClaim records that this node is no longer sending a message, so that another node may send it.
 func (n *Notifier) releaseClaim() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -245,8 +249,9 @@ func (n *Notifier) isQueued(q queued) bool {
 	return n.outbox.index(q.Message.ID) >= 0
 }
 
-// scheduleRetry counts a failed attempt to send q, and sets the time of the next one. After maxAttempts, or an HTTP
-// status that is not temporary, it removes the message from the queue instead and returns false.
+// scheduleRetry counts a failed attempt to send q, and sets the time of the next attempt. It gives up after
+// maxAttempts, or if the HTTP status is a permanent error. It then removes the message from the queue, and only then
+// returns false.
 func (n *Notifier) scheduleRetry(q queued, err error) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -274,8 +279,9 @@ func (n *Notifier) scheduleRetry(q queued, err error) bool {
 	return true
 }
 
-// request sends a message once, and records the result.
-func (n *Notifier) request(ctx context.Context, m Message) error {
+// sendOnce makes one attempt to send m to the webhook. It logs and counts the outcome, and stores it for
+// [Notifier.LastFailure]. A failure after ctx was cancelled is only returned.
+func (n *Notifier) sendOnce(ctx context.Context, m Message) error {
 	err := n.opts.Send(ctx, m)
 	if err != nil && ctx.Err() != nil {
 		return err
@@ -308,7 +314,8 @@ func (n *Notifier) LastFailure() Failure {
 	return n.failure
 }
 
-// SendTest sends a test message from this node, once and ahead of the queue. It returns the message's id.
+// SendTest makes one attempt to send a test message from this node, bypassing the queue. It returns the message's ID.
+// by is the user who asked for the test.
 func (n *Notifier) SendTest(ctx context.Context, by string) (string, error) {
 	now := time.Now()
 	m := Message{
@@ -319,5 +326,5 @@ func (n *Notifier) SendTest(ctx context.Context, by string) (string, error) {
 		Node:     n.opts.Node,
 		Text:     "Test message from " + n.opts.Node + ", requested by " + by + ".",
 	}.withEnvelope(n.opts.Cluster, n.opts.Node, now)
-	return m.ID, n.request(ctx, m)
+	return m.ID, n.sendOnce(ctx, m)
 }

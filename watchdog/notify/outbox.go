@@ -59,8 +59,9 @@ type presence struct {
 	after     time.Duration
 }
 
-// start prepares an empty or a loaded outbox for use.
-func (o *outbox) start(cluster, node string, now time.Time) {
+// prepare initializes an outbox that is new or was loaded from disk. It drops queued messages that are older than
+// maxAge.
+func (o *outbox) prepare(cluster, node string, now time.Time) {
 	o.cluster, o.node = cluster, node
 	o.present, o.absentSince = map[string]presence{}, map[string]time.Time{}
 	if o.Since.IsZero() {
@@ -78,7 +79,8 @@ func (o *outbox) start(cluster, node string, now time.Time) {
 	o.Queue = slices.DeleteFunc(o.Queue, func(q queued) bool { return now.Sub(q.Mark.At.Time) > maxAge })
 }
 
-// observe queues the messages that are due. It returns those that were dropped because the queue is full.
+// observe queues messages for the snapshot's new events, and for problems that have lasted, or have been gone, long
+// enough. If the queue then exceeds maxQueued, it drops the oldest messages and returns them.
 func (o *outbox) observe(s Snapshot, now time.Time) (dropped []queued) {
 	if s.Status.Quorum { // otherwise the copy of the Raft state may be incomplete
 		o.queueEvents(eventsOf(s.Raft), now)
@@ -96,7 +98,8 @@ func (o *outbox) observe(s Snapshot, now time.Time) (dropped []queued) {
 }
 
 // queueEvents queues a message for each event that has not been queued or delivered before. It skips events that are
-// older than maxAge, or from before this node had a webhook. It also forgets the records of old events.
+// older than maxAge, or from before this node had a webhook. It also removes old events from o.Raised and o.Delivered,
+// which remember what has been queued and delivered.
 func (o *outbox) queueEvents(events []event, now time.Time) {
 	for _, e := range events {
 		_, known := o.Raised[e.key]
@@ -112,9 +115,9 @@ func (o *outbox) queueEvents(events []event, now time.Time) {
 	maps.DeleteFunc(o.Delivered, isExpired)
 }
 
-// isMarkExpired reports whether the record (mark) of a topic's last message is old enough to be forgotten. That applies
-// only to events. The record of a problem never expires, because its sequence number gives the id of the next message
-// about that problem.
+// isMarkExpired reports whether mark, the record of the last message about a topic, is old enough to be forgotten. A
+// topic is a one-time event or a lasting problem. Only the marks of events expire. The mark of a problem is kept,
+// because the ID of the next message about it continues the mark's sequence number.
 func isMarkExpired(topic string, mark model.NotificationMark, now time.Time) bool {
 	_, isProblem := problemOf(topic)
 	return !isProblem && now.Sub(mark.At.Time) > keepEvents
@@ -128,7 +131,9 @@ func problemOf(topic string) (p Problem, ok bool) {
 	return Problem{Kind: Kind(kind), Node: node}, ok
 }
 
-// queueProblems tracks how long each problem has lasted, and queues a message for those that have become due.
+// queueProblems tracks how long each problem has lasted, and queues a message once that is at least the problem's
+// After. If After changes, the wait starts again, but the total is at most the longer of After and afterTransient. A
+// problem is reported only once until it is resolved.
 func (o *outbox) queueProblems(problems []Problem, now time.Time) {
 	before := o.present
 	o.present = map[string]presence{}
@@ -210,19 +215,23 @@ func (o *outbox) queueResolutions(problems []Problem, quorum bool, now time.Time
 	}
 }
 
+// problemID returns the ID of a message about a problem: the problem's topic (its kind and node), followed by the
+// message's sequence number.
 func problemID(topic string, mark model.NotificationMark) string {
 	return fmt.Sprintf("%s:%d", topic, mark.Sequence)
 }
 
-// add queues a message, and records it as the latest of its topic, which is the event or problem that it is about.
+// add queues the message m, and stores mark in o.Raised as the latest of its topic. The topic is the event or problem
+// that m is about. mark holds the time of m and its sequence number within that topic.
 func (o *outbox) add(topic string, mark model.NotificationMark, m Message) {
 	o.Raised[topic] = mark
 	o.Queue = append(o.Queue, queued{Topic: topic, Mark: mark, Message: m.withEnvelope(o.cluster, o.node, mark.At.Time)})
 	o.changed = true
 }
 
-// merge updates the outbox from another node's report. It removes the messages that were already delivered from the
-// queue. For each problem that the other node still sees, it restarts the wait before that problem counts as resolved.
+// merge updates the outbox from another node's ledger, which lists the messages that were delivered and the problems
+// that the node sees. It removes the delivered messages from the queue. For each listed problem, it restarts the wait
+// before that problem counts as resolved.
 func (o *outbox) merge(other model.NotificationLedger, now time.Time) {
 	for topic, mark := range other.Delivered {
 		if !isMarkExpired(topic, mark, now) {
@@ -236,7 +245,8 @@ func (o *outbox) merge(other model.NotificationLedger, now time.Time) {
 	}
 }
 
-// markDelivered records that some node has delivered a message, and removes it and earlier ones of its topic from the
+// markDelivered records that some node has delivered a message. The message is identified by its topic (the event or
+// problem that it is about) and by mark.Sequence. That message and earlier ones of the topic are removed from the
 // queue.
 func (o *outbox) markDelivered(topic string, mark model.NotificationMark) {
 	if mark.Sequence <= o.Delivered[topic].Sequence {

@@ -32,7 +32,8 @@ type Problem struct {
 	Undecided bool
 }
 
-// topic identifies a problem across nodes and across its occurrences.
+// topic returns the key under which messages about the problem are tracked: "kind" or "kind:node". The key is the same
+// on every sidecar, and each time the problem occurs.
 func (p Problem) topic() string {
 	if p.Node == "" {
 		return string(p.Kind)
@@ -84,7 +85,7 @@ func Problems(s Snapshot) []Problem {
 		return append(certificateProblems(s.Status), noQuorum)
 	}
 
-	all := slices.Concat(writeProblems(s.Status), semiSyncProblems(s), protectionProblems(s), certificateProblems(s.Status))
+	all := slices.Concat(primaryProblems(s.Status), semiSyncProblems(s), protectionProblems(s), certificateProblems(s.Status))
 	for _, name := range s.Raft.Members {
 		if p, ok := nodeProblem(s, name); ok {
 			all = append(all, p)
@@ -108,8 +109,8 @@ func noQuorumText(s admin.Status) string {
 	return text + ". Start the sidecars or restore the network."
 }
 
-// certificateProblems returns the problems of expired certificates, expiring certificates and expiring CAs. It combines
-// all warnings of one kind into one problem, because all certificates usually expire together.
+// certificateProblems returns up to three problems: certificates have expired, node certificates expire soon, and CAs
+// expire soon. It combines all warnings of one kind into one problem, because all certificates usually expire together.
 func certificateProblems(s admin.Status) []Problem {
 	texts := map[Kind]string{}
 	for _, w := range s.Certificates {
@@ -128,15 +129,16 @@ func certificateProblems(s admin.Status) []Problem {
 		switch {
 		case texts[kind] != "":
 			all = append(all, Problem{Kind: kind, After: afterGossip, Text: strings.TrimSpace(texts[kind])})
-		case s.HasExpiredCertificate(): // a certificate that has now expired must not resolve the warning
+		case s.HasExpiredCertificate(): // an "expiring" problem is not resolved by the certificate's expiry
 			all = append(all, Problem{Kind: kind, Undecided: true})
 		}
 	}
 	return all
 }
 
-// writeProblems reports a cluster that takes no writes, a risk of split brain, and unacknowledged data loss.
-func writeProblems(s admin.Status) []Problem {
+// primaryProblems returns the problems that concern clients' writes: no primary accepts writes, split brain is
+// possible, or a failover's data loss has not been acknowledged by an operator.
+func primaryProblems(s admin.Status) []Problem {
 	var all []Problem
 	report := func(kind Kind, after time.Duration, text string) {
 		all = append(all, Problem{Kind: kind, After: after, Text: text + seeStatus})
@@ -169,7 +171,8 @@ func writeProblems(s admin.Status) []Problem {
 	return all
 }
 
-// semiSyncProblems reports semi-sync that the operator has asked for, but that does not protect commits.
+// semiSyncProblems returns a problem if the operator has asked for semi-sync, but it does not protect commits. If no
+// node takes writes, the problem is marked Undecided, so that it is neither reported nor resolved.
 func semiSyncProblems(s Snapshot) []Problem {
 	var text string
 	switch managed := s.Raft.Primary.ManagedSemiSync(); {
@@ -187,8 +190,9 @@ func semiSyncProblems(s Snapshot) []Problem {
 	return []Problem{{Kind: KindUnprotected, After: afterRestart, Text: text}}
 }
 
-// protectionProblems reports what keeps the cluster from recovering from another fault: failover not ready, no healthy
-// replica, an open circuit breaker, or an indefinite pause.
+// protectionProblems returns the problems that would keep the cluster from recovering from another fault: failover is
+// not ready, no replica is healthy, the circuit breaker is open, or automatic recovery is paused indefinitely. A
+// problem that cannot be judged now is marked Undecided, so that it is neither reported nor resolved.
 func protectionProblems(snapshot Snapshot) []Problem {
 	s := snapshot.Status
 	var all []Problem
@@ -197,7 +201,7 @@ func protectionProblems(snapshot Snapshot) []Problem {
 	}
 
 	switch {
-	case s.Failover == nil && s.FailoverSeconds != nil: // only a writable primary forecasts a failover
+	case s.Failover == nil && s.FailoverSeconds != nil: // only a writable primary reports failover readiness
 		all = append(all, Problem{Kind: KindFailoverNotReady, Undecided: true})
 	case s.Failover != nil && !s.Failover.Ready && len(s.Pauses) > 0:
 		all = append(all, Problem{Kind: KindFailoverNotReady, Undecided: true})
@@ -237,7 +241,8 @@ func nodeProblem(s Snapshot, name string) (Problem, bool) {
 		return p, false
 	}
 
-	// A pause announces maintenance. A rebuild or restart reports its own outcome, unless its sidecar has died.
+	// A paused node is under maintenance. A rebuild or restart reports its own outcome, unless the node's sidecar has
+	// died.
 	health := state.State{Conditions: n.Conditions}
 	restarting := health.Has(state.Restarting) && !health.Has(state.SidecarUnreachable)
 	if s.Raft.PausedOn(name) || n.Health == state.HealthRebuilding || restarting {

@@ -18,8 +18,9 @@ import (
 // maxFile bounds the URL's file, in bytes.
 const maxFile = 16 << 10
 
-// ReadURL reads the URL from a file. Unlike [secret.FromFile] it accepts any file mode, because containers mount
-// secrets world-readable, and a private copy would not follow a rotation.
+// ReadURL reads the webhook's URL from the file at path. Unlike [secret.FromFile], it accepts any file mode, because
+// containers mount secrets world-readable. A copy with a stricter mode would be no solution: it would go stale when the
+// secret is rotated.
 func ReadURL(path string) (secret.Secret, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block
 	if err != nil {

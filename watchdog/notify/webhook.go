@@ -35,7 +35,8 @@ type urlResult struct {
 	err error
 }
 
-// NewWebhook returns a Webhook that reads the file before each request. proxy is as in [http.Transport].
+// NewWebhook returns a Webhook that reads its URL from cfg.WebhookFile before each request. proxy selects the HTTP
+// proxy, like the field of that name in [http.Transport].
 func NewWebhook(cfg config.Notify, proxy func(*http.Request) (*url.URL, error)) *Webhook {
 	return &Webhook{file: cfg.WebhookFile, format: cfg.WebhookFormat, client: &http.Client{
 		Transport:     &http.Transport{Proxy: proxy, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10},
@@ -50,9 +51,9 @@ func (w *Webhook) CheckFile() error {
 	return err
 }
 
-// FormatMismatch returns an error if the webhook's URL belongs to a known chat service that does not display the
-// configured format, and otherwise nil. Send does not check this, because a URL of Teams Workflows may also lead to a
-// custom flow that reads the JSON.
+// FormatMismatch returns an error if the webhook's URL belongs to a known chat service that cannot display messages in
+// the configured format. Otherwise it returns nil. [Webhook.Send] does not refuse such a URL, because a Microsoft Teams
+// Workflows URL may lead to a custom flow that does read the JSON.
 func (w *Webhook) FormatMismatch() *FormatError {
 	address, _ := w.url() // CheckFile reports the error
 	mismatch, _ := errors.AsType[*FormatError](CheckFormat(address, w.format))

@@ -16,9 +16,9 @@ const maxBalancerName = 128
 const haproxyStateHeader = "X-Haproxy-Server-State"
 
 // balancerOf identifies the load balancer that sent a health check, so that a switchover can wait until that balancer
-// has drained its connections. takesPart is true if the balancer identifies itself, by the query parameter "balancer"
-// or by HAProxy's state header. done means that the balancer no longer sends clients to this node's mysqld.
-func balancerOf(r *http.Request) (balancer drain.Balancer, done, takesPart bool) {
+// has drained its connections. identified is true if the balancer names itself, in the query parameter "balancer" or in
+// HAProxy's state header. drained means that the balancer no longer sends clients to this node's mysqld.
+func balancerOf(r *http.Request) (balancer drain.Balancer, drained, identified bool) {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr) // the listener is TCP
 	named := func(kind drain.Kind, name string) drain.Balancer {
 		return drain.Balancer{Kind: kind, Name: host + " " + strings.Clone(name[:min(len(name), maxBalancerName)])}

@@ -67,12 +67,13 @@ func (o Options) registerHealthChecks(mux *http.ServeMux) {
 // the calling load balancer has drained its connections to this node.
 func (o Options) healthCheckHandler(path string, check healthCheck) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if balancer, done, takesPart := balancerOf(r); takesPart && path == "/primary" {
-			o.Drain.Report(balancer, done)
+		if balancer, drained, identified := balancerOf(r); identified && path == "/primary" {
+			o.Drain.Report(balancer, drained)
 		}
 
-		// Read the drain announcement before the node's state. A switchover withdraws the announcement after the
-		// primary role has moved. In the other order, a response could show the old primary as no longer draining.
+		// A switchover announces that load balancers should drain this node, and withdraws that once the primary role
+		// has moved. Read the announcement before the role. In the other order, a response could show the former
+		// primary as still the primary and no longer draining.
 		draining := o.Drain.Announced()
 		serving := o.Node.Serving()
 		response := checkResponse{Node: serving.Node, Role: serving.OwnRole.Role, Draining: draining}

@@ -33,8 +33,8 @@ func pageVersion(dir fs.FS) string {
 	return hex.EncodeToString(sum.Sum(nil)[:8])
 }
 
-// pageHandler serves the status page and its data. view is admin.OperatorJSON or admin.PublicJSON, and determines
-// which fields the client sees.
+// pageHandler returns the handler of the status page and its JSON data. The function view determines which JSON fields
+// the client sees: admin.OperatorJSON shows all, and admin.PublicJSON only the public ones.
 func (o Options) pageHandler(view func(any) json.Marshaler) http.Handler {
 	dir, _ := fs.Sub(files, "page") // cannot fail for an embedded directory
 	fileServer := http.FileServerFS(dir)

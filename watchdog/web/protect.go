@@ -15,17 +15,17 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// protectPage returns a handler that serves the status page with access control. Clients that authenticate as
-// http.web_config requires are served by full, which includes server messages that may quote data. Other clients are
-// served by public if they connect on loopback, and are refused otherwise. The returned TLS configuration is for the
-// whole port, and is nil without TLS.
-func (o Options) protectPage(listener net.Listener, public, full http.Handler) (http.Handler, *tls.Config, error) {
+// protectPage returns a handler that serves the status page with access control. Authenticated clients get fullPage,
+// which includes server messages that may quote data. Other clients get publicPage if they connect on loopback, and are
+// refused otherwise. The passwords and TLS settings come from the file o.Config (the configuration key
+// http.web_config). The returned TLS configuration is for the whole port, and is nil without TLS.
+func (o Options) protectPage(listener net.Listener, publicPage, fullPage http.Handler) (http.Handler, *tls.Config, error) {
 	guarded := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case o.isAuthenticated(r):
-			full.ServeHTTP(w, r)
+			fullPage.ServeHTTP(w, r)
 		case isLocal(r):
-			public.ServeHTTP(w, r)
+			publicPage.ServeHTTP(w, r)
 		default:
 			http.Error(w, "Remote access to the status page requires passwords in http.web_config.\n"+
 				"No password is needed on the node itself or through ssh -L 7375:127.0.0.1:7375. `resilver status` shows the same information.", http.StatusForbidden)
@@ -107,20 +107,21 @@ var errListenerClosed = errors.New("nothing is accepted here")
 func (closedListener) Accept() (net.Conn, error) { return nil, errListenerClosed }
 func (closedListener) Close() error              { return nil }
 
-// CheckConfig validates a file for http.web_config, which holds the TLS settings and passwords of the HTTP port. It
-// returns the error with which [Listen] would reject the file.
+// CheckConfig validates a file with the TLS settings and passwords of the HTTP port, as named by the configuration key
+// http.web_config. It returns the error with which [Listen] would reject the file.
 func CheckConfig(file string) error { return toolkit.Validate(file) }
 
 // isAuthenticated reports whether a request came with a verified client certificate or a valid password. The request
-// must already have passed the Prometheus exporter toolkit, which rejects wrong passwords. So the password was valid if
-// http.web_config requires one. For the certificate, the connection is checked instead of that file, because the
-// connection, or a port without TLS, may have been opened before the file demanded certificates.
+// must already have passed the Prometheus exporter toolkit, which rejects wrong passwords. So if the web configuration
+// file o.Config requires a password, the request had a valid one. The same reasoning fails for certificates: the
+// connection, or a port without TLS, may have been opened before the file demanded them. The certificate is therefore
+// checked on the connection.
 func (o Options) isAuthenticated(r *http.Request) bool {
 	return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 || o.Config != "" && requiresPassword(o.Config)
 }
 
-// requiresPassword reports whether the http.web_config file demands basic authentication. It reads the file on every
-// call, as the Prometheus exporter toolkit does for every request.
+// requiresPassword reports whether file, the HTTP port's web configuration, demands basic authentication. It reads the
+// file on every call, as the Prometheus exporter toolkit does for every request.
 func requiresPassword(file string) bool {
 	var c struct {
 		Users map[string]string `yaml:"basic_auth_users"`

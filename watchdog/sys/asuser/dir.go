@@ -56,7 +56,7 @@ func Open(path string) (*Dir, error) {
 	}
 
 	d := &Dir{Path: path, root: root}
-	if err := d.verifyOpened(); err != nil {
+	if err := d.finishOpen(); err != nil {
 		d.Close()
 		return nil, err
 	}
@@ -64,9 +64,9 @@ func Open(path string) (*Dir, error) {
 	return d, nil
 }
 
-// verifyOpened returns an error if the path of the opened directory, as the kernel reports it, differs from d.Path.
-// That happens if d.Path contains a symbolic link. It also fills in d.file and d.Info.
-func (d *Dir) verifyOpened() error {
+// finishOpen fills in d.file and d.Info for the directory that d.root has opened. It returns an error if the
+// directory's path, as the kernel reports it, differs from d.Path. That happens if d.Path contains a symbolic link.
+func (d *Dir) finishOpen() error {
 	opened, err := d.root.OpenFile(".", unix.O_DIRECTORY, 0)
 	if err != nil {
 		return pathError("open directory", d.Path, err)
@@ -90,14 +90,14 @@ func (d *Dir) verifyOpened() error {
 	return pathError("stat", d.Path, unix.Fstat(fd, &d.Stat_t))
 }
 
-// With opens the directory at path, calls do with it, and then closes the directory.
-func With(path string, do func(*Dir) error) error {
+// With opens the directory at path, calls work with it, and then closes the directory.
+func With(path string, work func(*Dir) error) error {
 	d, err := Open(path)
 	if err != nil {
 		return err
 	}
 	defer d.Close()
-	return do(d)
+	return work(d)
 }
 
 // Close closes the directory. It does nothing if d is nil.
@@ -256,21 +256,21 @@ func (d *Dir) RemoveEmpty(name string) error {
 	return pathError("remove directory", d.Join(name), err)
 }
 
-// Rename moves the entry name into the directory to, where it gets the name as. It fails if that name exists.
-func (d *Dir) Rename(name string, to *Dir, as string) error {
-	return d.rename(name, to, as, unix.RENAME_NOREPLACE)
+// Rename moves the entry name in d to newName in newDir. It fails if newName exists.
+func (d *Dir) Rename(name string, newDir *Dir, newName string) error {
+	return d.rename(name, newDir, newName, unix.RENAME_NOREPLACE)
 }
 
-// Exchange atomically swaps the entry name in d with the entry named as in the directory to.
-func (d *Dir) Exchange(name string, to *Dir, as string) error {
-	return d.rename(name, to, as, unix.RENAME_EXCHANGE)
+// Exchange atomically swaps the entry name in d with the entry newName in newDir.
+func (d *Dir) Exchange(name string, newDir *Dir, newName string) error {
+	return d.rename(name, newDir, newName, unix.RENAME_EXCHANGE)
 }
 
-// rename calls renameat2(2) with the flags how, to move the entry name in d to the name as in the directory to.
-func (d *Dir) rename(name string, to *Dir, as string, how uint) error {
-	err := d.asUserOrRoot(func() error { return unix.Renameat2(int(d.file.Fd()), name, int(to.file.Fd()), as, how) })
+// rename calls renameat2(2) with the given flags, to move the entry name in d to newName in newDir.
+func (d *Dir) rename(name string, newDir *Dir, newName string, flags uint) error {
+	err := d.asUserOrRoot(func() error { return unix.Renameat2(int(d.file.Fd()), name, int(newDir.file.Fd()), newName, flags) })
 	if err != nil {
-		return &os.LinkError{Op: "rename", Old: d.Join(name), New: to.Join(as), Err: err}
+		return &os.LinkError{Op: "rename", Old: d.Join(name), New: newDir.Join(newName), Err: err}
 	}
 	return nil
 }
@@ -337,8 +337,8 @@ func (d *Dir) copy(ctx context.Context, name, pathInTree string, opts CopyOption
 // copyChunkBytes is how much is copied between two checks of the context.
 const copyChunkBytes = 16 << 20
 
-// copyFile copies the regular file name to the destination in opts, and to the writer from opts.Tee, as far as these
-// are set. It stops if ctx is cancelled. pathInTree is passed to opts.Tee.
+// copyFile copies the regular file name into the directory opts.To, if that is set. If opts.Tee is set, it also writes
+// the content to the writer that opts.Tee returns for pathInTree. It stops if ctx is cancelled.
 func (d *Dir) copyFile(ctx context.Context, name, pathInTree string, mode uint32, opts CopyOptions) error {
 	from, err := d.Open(name)
 	if err != nil {

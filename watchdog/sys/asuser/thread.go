@@ -49,8 +49,8 @@ func (u *user) groups() (gids []int) {
 func RunAs(uid, gid uint32, work func() error) error { return userOf(uid, gid).do(work) }
 
 // do runs work with the file permissions of u instead of root's, by changing the file system ids of the calling thread.
-// If u is nil, it only calls work. Without CAP_SETUID, which the systemd units of earlier releases lack, the ids do not
-// change, but os.Root still confines the work to the directory.
+// If u is nil, it only calls work. Changing the ids needs CAP_SETUID, which the systemd units of earlier releases lack.
+// Without it the ids stay the same, but the methods of [Dir] are still confined to their directory by os.Root.
 //
 // Afterwards the thread's ids are restored. The thread cannot be discarded instead, because any child process that was
 // started from it would then get its parent-death signal.

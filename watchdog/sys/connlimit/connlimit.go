@@ -51,7 +51,7 @@ type Limit struct {
 	bytes int
 }
 
-// New returns a Limit without connections.
+// New returns a Limit, which caps the connections, the bytes and the read rate of one port.
 func New(opts Options) *Limit {
 	return &Limit{
 		opts:     opts,
@@ -74,8 +74,8 @@ type Conn struct {
 	free  int // bytes that can still be read without counting
 }
 
-// Add wraps conn so that it counts against the limit. If there are then too many connections, it closes the longest
-// idle one of the client that has the most.
+// Add wraps conn so that it counts against the limit. If there are then too many connections, Add finds the client with
+// the most connections, and closes the one that has been idle longest.
 func (l *Limit) Add(conn net.Conn) *Conn {
 	c := &Conn{Conn: conn, limit: l, from: originOf(conn), free: l.opts.Free}
 	c.counted, c.stopCounting = context.WithCancel(context.Background())
@@ -94,9 +94,10 @@ func originOf(conn net.Conn) string {
 	return host
 }
 
-// Read reads from the connection, and counts the bytes against the port's limit. Before it returns them, it waits for
-// the port's read rate limit. If the port's byte limit is exceeded, connections of the heaviest client are closed. If
-// this connection is among them, Read returns net.ErrClosed. A released connection is read without any limit.
+// Read reads from the connection, and counts the bytes against the port's byte limit. Before it returns them, it waits
+// as long as the port's read rate limit requires. If the byte limit is exceeded, connections of the client with the
+// most counted bytes are closed. If this connection is among them, Read returns net.ErrClosed. After [Conn.Release], no
+// limit applies.
 func (c *Conn) Read(b []byte) (int, error) {
 	if c.counted.Err() != nil {
 		return c.Conn.Read(b)
@@ -127,9 +128,10 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// awaitTurn waits until the port's read rate limit allows this connection to continue, or until the connection is
-// closed or released. Connections queue on a channel, and only the first in the queue reserves a turn from the rate
-// limiter. If all of them reserved at once, closed connections would keep their reservations and delay the others.
+// awaitTurn waits until the port's read rate limit allows this connection to continue. It returns early if the
+// connection is closed, or exempted by [Conn.Release]. Waiting connections queue on a channel, and only the first
+// reserves a token from the rate limiter. If all of them reserved at once, closed connections would keep their
+// reservations and delay the others.
 func (c *Conn) awaitTurn() {
 	select {
 	case c.limit.queue <- struct{}{}:
@@ -139,10 +141,11 @@ func (c *Conn) awaitTurn() {
 	}
 }
 
-// Release stops counting a connection whose client has authenticated. It must not be called during a Read.
+// Release exempts the connection from the port's limits. Call it once the client has authenticated, and never during a
+// Read.
 func (c *Conn) Release() { c.limit.updateAndEvict(func() { c.limit.removeLocked(c) }) }
 
-// Close closes the connection, and stops counting it.
+// Close closes the connection, so that it no longer counts against the port's limits.
 func (c *Conn) Close() error {
 	defer c.Release()
 	return c.Conn.Close()
@@ -157,8 +160,8 @@ func (l *Limit) removeLocked(c *Conn) {
 	c.stopCounting()
 }
 
-// updateAndEvict calls update with l.mu held. It then closes connections of the heaviest client until the numbers of
-// connections and bytes are within their limits again.
+// updateAndEvict calls update with l.mu held. While the port then has too many connections or bytes, it closes a
+// connection of the client that has the most of them.
 func (l *Limit) updateAndEvict(update func()) {
 	var evicted []*Conn
 	l.mu.Lock()
@@ -169,7 +172,7 @@ func (l *Limit) updateAndEvict(update func()) {
 			weight = func(c *Conn) int { return c.bytes }
 		}
 
-		c := heaviest(l.conns, weight)
+		c := pickConnToEvict(l.conns, weight)
 		_ = c.Conn.Close() // before removeLocked, after which Read would apply no limit
 		l.removeLocked(c)
 		evicted = append(evicted, c)
@@ -184,9 +187,10 @@ func (l *Limit) updateAndEvict(update func()) {
 	}
 }
 
-// heaviest picks the connection to evict. It finds the origin (a remote host or local uid) whose connections have the
-// highest total weight, and returns the one of them with the highest weight. Among equals it picks the first in conns.
-func heaviest(conns []*Conn, weight func(*Conn) int) *Conn {
+// pickConnToEvict returns the connection to close when a limit is exceeded. It finds the client (a remote host or local
+// uid) whose connections have the highest total weight. Of that client's connections, it returns the one with the
+// highest weight. Among equals it picks the first in conns.
+func pickConnToEvict(conns []*Conn, weight func(*Conn) int) *Conn {
 	byOrigin := map[string]int{}
 	for _, c := range conns {
 		byOrigin[c.from] += weight(c)

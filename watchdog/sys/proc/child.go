@@ -45,7 +45,8 @@ type Child struct {
 	exited bool // the PID may be reused from now on
 }
 
-// Start starts cmd as a Child and reaps it in the background.
+// Start starts cmd in its own process group, and reaps it in the background when it exits. The kernel kills the child
+// if the calling process dies.
 func Start(cmd *exec.Cmd, opts ChildOptions) (*Child, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: opts.Credential}
 	exited, err := fork(cmd, opts.PrepareThread)
@@ -133,8 +134,8 @@ func (c *Child) reap(cmd *exec.Cmd) error {
 	return cmd.Wait()
 }
 
-// Signal sends sig to the child, and SIGKILL to the child's whole process group. It does nothing once the child has
-// exited, so it may be called at any time.
+// Signal sends sig to the child. If sig is SIGKILL, it also goes to the child's whole process group. Signal does
+// nothing once the child has exited, so it may be called at any time.
 func (c *Child) Signal(sig syscall.Signal) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,7 +24,8 @@ type Record struct {
 	Boot  string `json:"boot"`
 }
 
-// RecordOf returns the Record of an existing process.
+// RecordOf returns the PID, start time and boot ID of an existing process. Together they identify the process even
+// after its PID has been reused.
 func RecordOf(pid int) (Record, error) {
 	stat, err := ReadStat(pid)
 	if err != nil {
@@ -109,8 +110,8 @@ func (i Identity) Find() (handle Handle, found bool, err error) {
 	return Handle{}, false, nil
 }
 
-// KillAndWait kills the identified process and waits until it has exited. If no process certainly has this identity, it
-// kills nothing and found is false.
+// KillAndWait kills the identified process and waits until it has exited. It kills only a process whose identity it can
+// confirm. If there is none, found is false.
 func (i Identity) KillAndWait() (found bool, err error) {
 	handle, found, err := i.Find()
 	if !found {

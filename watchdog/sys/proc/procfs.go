@@ -43,7 +43,7 @@ func (s Stat) Dying() bool {
 	return s.State == 'Z' || s.State == 'X'
 }
 
-// ReadStat reads the Stat of a process.
+// ReadStat returns a process's state, parent and start time, from /proc/PID/stat.
 func ReadStat(pid int) (Stat, error) {
 	process, err := procfs.NewProc(pid)
 	if err != nil {
@@ -71,8 +71,8 @@ func Owner(pid int) (uid, gid uint32, err error) {
 	return uint32(status.UIDs[effective]), uint32(status.GIDs[effective]), nil
 }
 
-// Args returns the command line of a process, which has at least one element. Callers start another server with it, so
-// it must be exact. The procfs library is not used, because it drops empty arguments at the end.
+// Args returns the command line of a process, which has at least one element. It must be exact, because callers use it
+// to start another mysqld. The procfs library is not used, because it drops empty arguments at the end.
 func Args(pid int) ([]string, error) {
 	cmdline, err := os.ReadFile(Path(pid, "cmdline"))
 	return strings.Split(strings.TrimSuffix(string(cmdline), "\x00"), "\x00"), err

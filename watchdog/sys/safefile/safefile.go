@@ -119,10 +119,10 @@ func openPath(path string, flags int, checkLinks bool) (*os.File, error) {
 	return open(dir, name, flags, checkLinks)
 }
 
-// open opens the entry name in dir with the given open(2) flags, and fails unless it is a regular file. With
-// checkLinks, it also refuses a link to a file that the users who can write to dir may not read. It first inspects the
-// entry through an O_PATH descriptor, which has no side effects. It then reopens that descriptor, so that it gets the
-// inspected file even if the name has been replaced meanwhile.
+// open opens the entry name in dir with the given open(2) flags, and fails unless it is a regular file. Users who can
+// write to dir could plant a link there to a file that they may not read. With checkLinks, such a link is refused. The
+// entry is first inspected through an O_PATH descriptor, which has no side effects. That descriptor is then reopened,
+// so the result is the inspected file even if the name has been replaced meanwhile.
 func open(dir *os.File, name string, flags int, checkLinks bool) (*os.File, error) {
 	path := filepath.Join(dir.Name(), name)
 	fd, err := unix.Openat(int(dir.Fd()), name, unix.O_PATH|unix.O_CLOEXEC|flags&unix.O_NOFOLLOW, 0)
@@ -156,9 +156,9 @@ func open(dir *os.File, name string, flags int, checkLinks bool) (*os.File, erro
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// unreadableByDirWriters reports whether some user who can create entries in dir has no permission to read file. If dir
-// belongs to root and is writable by a group or by all, it is not known here who those users are. The result is then
-// true only for a file that root owns.
+// unreadableByDirWriters reports whether a user who can create entries in dir lacks the permission to read file. Such a
+// user must not get the file's content by planting a link to it. If dir belongs to root and is writable by a group or
+// by all, those users are unknown. The result is then true only for a file that root owns.
 func unreadableByDirWriters(dir, file *unix.Stat_t) bool {
 	switch {
 	case file.Mode&unix.S_IROTH != 0, file.Mode&unix.S_IRGRP != 0 && file.Gid == dir.Gid && dir.Gid != 0:
@@ -169,7 +169,8 @@ func unreadableByDirWriters(dir, file *unix.Stat_t) bool {
 	return file.Uid == 0 && dir.Mode&(unix.S_IWGRP|unix.S_IWOTH) != 0
 }
 
-// isDirectEntry reports whether name refers to the file itself, and not to a symbolic link to it.
+// isDirectEntry reports whether the entry name in dir is the very file whose stat is given, and not a symbolic link to
+// it.
 func isDirectEntry(dir *os.File, name string, file *unix.Stat_t) bool {
 	var st unix.Stat_t
 	return unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && st.Dev == file.Dev && st.Ino == file.Ino

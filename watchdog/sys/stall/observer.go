@@ -33,8 +33,8 @@ func WithObserver(ctx context.Context, observe func(Status)) context.Context {
 	return context.WithValue(ctx, observerKey{}, observe)
 }
 
-// Report passes status to the function that [WithObserver] has stored in ctx, if there is one. It is for work that the
-// calling process does itself, which no [Watch] reports.
+// Report passes a progress status to the function that [WithObserver] has stored in ctx, if there is one. Use it for
+// work that this process does itself. [Watch] reports the progress of other processes.
 func Report(ctx context.Context, status Status) {
 	observerOf(ctx)(status)
 }

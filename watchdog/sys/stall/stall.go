@@ -132,10 +132,10 @@ func newTracker(timeout time.Duration, now time.Time) *tracker {
 	return &tracker{timeout: timeout, started: now, progressAt: now, ioAt: now}
 }
 
-// add records the sample u of a process's resource usage, and reports whether the process has made progress. Progress
-// is enough I/O since the last progress. Using the CPU or waiting for a disk counts too, but only for a limited time
-// after the last such I/O. Nothing counts once the PID has changed so often that more than maxProcesses processes were
-// seen.
+// add records the sample u of a process's resource usage, and reports whether the process has made progress. It has if
+// its I/O since the previous progress amounts to minBytesPerSecond for the length of t.timeout. Using the CPU or
+// waiting for a disk also counts as progress, but only up to busyLimit after the last progress by I/O. If the watched
+// PID keeps changing, nothing counts as progress after maxProcesses processes.
 func (t *tracker) add(u usage, now time.Time) bool {
 	if u.pid == 0 {
 		return false

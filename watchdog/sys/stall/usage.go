@@ -22,15 +22,15 @@ type usage struct {
 	waitsForDisk bool
 }
 
-// readUsage returns the I/O and CPU time of the process pid and its descendants, added up. Only with checkThreads does
-// it also check whether any of their threads is waiting for a disk.
+// readUsage returns the total I/O bytes and CPU time of the process pid and its descendants. If checkThreads is true,
+// it also checks whether any of their threads is waiting for a disk.
 func readUsage(pid int, checkThreads bool) usage {
 	if pid <= 0 {
 		return usage{}
 	}
 
 	total := usage{hasIO: true}
-	for _, member := range tree(pid) {
+	for _, member := range processTree(pid) {
 		process, err := procfs.NewProc(member)
 		if err != nil {
 			continue
@@ -50,14 +50,14 @@ func readUsage(pid int, checkThreads bool) usage {
 	return total
 }
 
-// tree returns pid and the PIDs of its descendants. It follows only the children of each process's main thread, which
-// is enough to find a mysqld that a wrapper script has started.
-func tree(pid int) []int {
+// processTree returns pid and the PIDs of its descendants. It follows only the children of each process's main thread,
+// which is enough to find a mysqld that a wrapper script has started.
+func processTree(pid int) []int {
 	pids := []int{pid}
 	children, _ := os.ReadFile(proc.Path(pid, "task/"+strconv.Itoa(pid)+"/children"))
 	for field := range strings.FieldsSeq(string(children)) {
 		if child, err := strconv.Atoi(field); err == nil {
-			pids = append(pids, tree(child)...)
+			pids = append(pids, processTree(child)...)
 		}
 	}
 	return pids

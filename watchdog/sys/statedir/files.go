@@ -40,7 +40,7 @@ func Sync(dir string) error {
 	return nil
 }
 
-// Store saves v as indented JSON.
+// Store atomically replaces the file at path with v, encoded as indented JSON. [Load] reads it back.
 func Store(path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

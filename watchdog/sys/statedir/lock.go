@@ -15,7 +15,8 @@ import (
 var ErrInUse = errors.New("another resilver process is using this state directory")
 
 // Lock gives this process exclusive use of a state directory, until unlock is called or the process exits. A sidecar
-// holds it for its whole life, and `resilver finish` briefly. Lock waits up to timeout for another holder.
+// holds the lock as long as it runs, and `resilver finish` holds it briefly. If another process holds the lock, Lock
+// waits up to timeout for it.
 func Lock(stateDir string, timeout time.Duration) (unlock func() error, err error) {
 	f, err := os.OpenFile(filepath.Join(stateDir, "lock"), os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
 	if err != nil {

@@ -35,9 +35,10 @@ type queuedWrite struct {
 	err       error // set before done is closed
 }
 
-// Write queues the function write, waits for it, and returns its result. If a newer write replaces it before it starts,
-// the result is that of the newer one. Write returns [ErrTimeout] after timeout, or at once if the write ahead of it
-// has already been running for that long. The function then stays queued, and may still run.
+// Write queues the function write, waits for it, and returns its result. If a newer function replaces it before it
+// starts, Write returns the result of the newer one. Write returns [ErrTimeout] if timeout passes first. It does so at
+// once if the function that is running has already taken longer than timeout. After a timeout, the function stays
+// queued and may still run.
 func (q *Queue) Write(timeout time.Duration, write func() error) error {
 	queued, stalledFor := q.submit(write)
 	if stalledFor >= timeout || !closedWithin(queued.done, timeout) {
@@ -46,11 +47,12 @@ func (q *Queue) Write(timeout time.Duration, write func() error) error {
 	return queued.err
 }
 
-// Submit queues write without waiting for it.
+// Submit queues the function write, and does not wait for it. It replaces any queued function that has not started yet.
 func (q *Queue) Submit(write func() error) { q.submit(write) }
 
-// submit starts write in the background if the queue is idle. Otherwise write becomes the next to run, and replaces any
-// write that was waiting. It returns the queue entry to wait for, and how long the write ahead of it has been running.
+// submit starts the function write in the background if the queue is idle. Otherwise the function becomes the next to
+// run, and replaces any that was waiting. submit returns the queue entry to wait for. stalledFor is how long the
+// function ahead of it has been running.
 func (q *Queue) submit(write func() error) (queued *queuedWrite, stalledFor time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -89,8 +91,8 @@ func (q *Queue) start(w *queuedWrite) {
 // HasPendingWrites reports whether any submitted write has not completed yet.
 func (q *Queue) HasPendingWrites() bool { return q.current() != nil }
 
-// Wait returns once all submitted writes have completed, however long that takes. Call it before something else takes
-// over the file.
+// Wait returns once all submitted writes have completed, however long that takes. Call it before other code starts
+// using the file that the queue writes.
 func (q *Queue) Wait() {
 	for w := q.current(); w != nil; w = q.current() {
 		<-w.done

@@ -18,10 +18,10 @@ type Reader[T any] struct {
 	lastSeq uint64 // which read returned last; 0 if none has completed
 }
 
-// Read calls read in the background, and returns its result. If read takes longer than timeout, Read returns the result
-// of the last completed read, or the zero value, with [ErrTimeout]. It does the same at once, without calling read,
-// while an earlier read that has timed out is still running. Until a first read has completed, the timeout is at least
-// firstReadTimeout.
+// Read calls the function read in the background, and returns its result. If the call takes longer than timeout, Read
+// returns [ErrTimeout] and the result of the last call that completed, or the zero value. While a call that has timed
+// out is still running, Read starts no new one, and returns in the same way at once. Until the first call has
+// completed, the timeout is at least firstReadTimeout.
 func (r *Reader[T]) Read(timeout time.Duration, read func() T) (T, error) {
 	r.mu.Lock()
 	if r.overdue > 0 {
@@ -64,7 +64,8 @@ func (r *Reader[T]) Read(timeout time.Duration, read func() T) (T, error) {
 	return r.last, ErrTimeout
 }
 
-// Latest returns the result of read, or the last result if read takes longer than [ShortTimeout].
+// Latest calls the function read and returns its result. If the call takes longer than [ShortTimeout], Latest returns
+// the result of the last call that completed.
 func (r *Reader[T]) Latest(read func() T) T {
 	value, _ := r.Read(ShortTimeout, read)
 	return value

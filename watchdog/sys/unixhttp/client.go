@@ -14,12 +14,12 @@ import (
 // maxResponseBytes limits what Request reads.
 const maxResponseBytes = 32 << 20
 
-// Request sends a request to the server on a Unix socket, with in as its JSON body unless that is nil. It returns the
+// Request sends a request to the server on a Unix socket, with payload, unless nil, as its JSON body. It returns the
 // response's status and body. An error means that no complete response arrived.
-func Request(ctx context.Context, socket, method, route string, in any) (status int, response []byte, err error) {
+func Request(ctx context.Context, socket, method, route string, payload any) (status int, response []byte, err error) {
 	var body io.Reader
-	if in != nil {
-		data, err := json.Marshal(in)
+	if payload != nil {
+		data, err := json.Marshal(payload)
 		if err != nil {
 			return 0, nil, err
 		}

@@ -89,12 +89,12 @@ func ServeUntil(ctx context.Context, server *http.Server, serve func() error, on
 	return fmt.Errorf("serve http: %w", err)
 }
 
-// Stop shuts a server down, and closes the connections that are still active after the given time.
-func Stop(h *http.Server, within time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), within)
+// Stop shuts an HTTP server down gracefully, and closes the connections that are still active after timeout.
+func Stop(server *http.Server, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	if h.Shutdown(ctx) != nil {
-		_ = h.Close()
+	if server.Shutdown(ctx) != nil {
+		_ = server.Close()
 	}
 }
 

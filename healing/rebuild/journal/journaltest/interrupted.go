@@ -19,9 +19,9 @@ type Interrupted struct {
 	Journal  *journal.Journal
 }
 
-// New creates the files of an interrupted rebuild: a live datadir and a staged clone. Each has a file named "which",
-// which contains "old" in the datadir and "new" in the clone. The returned journal is at the given step, with its Done
-// field set to done, and is not saved yet.
+// New creates the files of an interrupted rebuild: a live datadir, and a clone that is to replace it. Each has a marker
+// file named "which", which contains "old" in the datadir and "new" in the clone. The rebuild's journal gets the given
+// step and done values, and is not saved yet.
 func New(t *testing.T, step state.Step, done bool) Interrupted {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
@@ -46,13 +46,13 @@ func New(t *testing.T, step state.Step, done bool) Interrupted {
 	return r
 }
 
-// createDatadir creates a minimal datadir whose file "which" contains version.
-func createDatadir(t *testing.T, dir, version string) datadir.Ref {
+// createDatadir creates a minimal datadir at dir. It writes label, such as "old" or "new", to the marker file "which".
+func createDatadir(t *testing.T, dir, label string) datadir.Ref {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Join(dir, "mysql"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for file, text := range map[string]string{"ibdata1": "", "which": version} {
+	for file, text := range map[string]string{"ibdata1": "", "which": label} {
 		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func createDatadir(t *testing.T, dir, version string) datadir.Ref {
 	return ref
 }
 
-// Save writes the journal.
+// Save writes r.Journal, the record of the rebuild's progress, to r.StateDir. It fails the test on an error.
 func (r Interrupted) Save(t *testing.T) {
 	t.Helper()
 	if err := r.Journal.Save(r.StateDir, time.Now()); err != nil {
@@ -73,7 +73,7 @@ func (r Interrupted) Save(t *testing.T) {
 	}
 }
 
-// Load reads the journal back.
+// Load returns the rebuild's journal as it is saved in r.StateDir. It fails the test on an error.
 func (r Interrupted) Load(t *testing.T) *journal.Journal {
 	t.Helper()
 	j, err := journal.Load(r.StateDir)
@@ -83,7 +83,8 @@ func (r Interrupted) Load(t *testing.T) *journal.Journal {
 	return j
 }
 
-// LiveData returns "old" if the original data is at the datadir's path, and "new" if the clone has been swapped in.
+// LiveData tells which data is at the datadir's path, by reading the marker file "which". It returns "old" for the
+// original data, and "new" if the rebuild has replaced that with its clone.
 func (r Interrupted) LiveData(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(r.Journal.Live.Path, "which"))

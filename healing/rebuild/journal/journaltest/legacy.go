@@ -36,8 +36,8 @@ func AssertRoundTrip(t *testing.T, file string, target any, converted ...string)
 	assertContains(t, "", want, got, converted)
 }
 
-// assertContains fails the test unless the decoded JSON got has every value of want, at any depth. path is the position
-// of both in the document, such as ".a.b". The paths in converted are skipped.
+// assertContains fails the test unless every value in want, at any depth, is also in got. Both are decoded JSON. path
+// is their position in the document, such as ".a.b". The paths that the parameter converted lists are not compared.
 func assertContains(t *testing.T, path string, want, got any, converted []string) {
 	t.Helper()
 	if slices.Contains(converted, path) {

@@ -14,9 +14,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// NewWithExternalLogs creates and saves a rebuild that was interrupted before swapping in the clone, on a server whose
-// binary logs are outside the datadir. Their directory is returned as logs. The old binary logs are in place, and those
-// of the clone are staged. The directory also holds an unrelated error.log, which a swap must not move.
+// NewWithExternalLogs creates and saves a rebuild that was interrupted before its clone replaced the datadir. The
+// server's binary logs are in a directory outside the datadir, and the result logs is its path. The old binary logs are
+// still in that directory, and those of the clone are ready to be moved in. The directory also holds an unrelated
+// error.log, which the rebuild must not move.
 func NewWithExternalLogs(t *testing.T) (r Interrupted, logs string) {
 	t.Helper()
 	r = New(t, state.StepSwap, false)
@@ -42,14 +43,14 @@ func NewWithExternalLogs(t *testing.T) (r Interrupted, logs string) {
 	return r, logs
 }
 
-// LiveDataAndLogs returns a text such as "new data, old logs", which says whether the datadir and the directory logs
-// hold the original files or the clone's. It fails the test if the unrelated error.log in logs was moved or changed.
-func (r Interrupted) LiveDataAndLogs(t *testing.T, logs string) string {
+// LiveDataAndLogs returns a text such as "new data, old logs", which says whether the datadir and logDir hold the
+// original files or the clone's. It fails the test if the unrelated error.log in logDir was moved or changed.
+func (r Interrupted) LiveDataAndLogs(t *testing.T, logDir string) string {
 	t.Helper()
-	if text, err := os.ReadFile(filepath.Join(logs, "error.log")); err != nil || string(text) != "foreign" {
+	if text, err := os.ReadFile(filepath.Join(logDir, "error.log")); err != nil || string(text) != "foreign" {
 		t.Fatalf("error.log: %q, %v", text, err)
 	}
-	text, err := os.ReadFile(filepath.Join(logs, "binlog.000001"))
+	text, err := os.ReadFile(filepath.Join(logDir, "binlog.000001"))
 	if err != nil {
 		text = []byte("none")
 	}
@@ -65,15 +66,15 @@ func (r Interrupted) Update(change func(*journal.Journal)) error {
 // simulatedCrash is the panic value that simulates a crash at a failpoint.
 type simulatedCrash struct{}
 
-// SwapUntil swaps the staged clone with the live datadir, and simulates a crash at the failpoint named point. If point
-// is empty, the swap completes.
+// SwapUntil starts replacing the live datadir with the rebuild's clone, and simulates a crash at the failpoint named
+// point. If point is empty, the swap completes.
 func (r Interrupted) SwapUntil(t *testing.T, point string) {
 	t.Helper()
 	r.CrashWhen(t, (*swap.Swap).Apply, func(at string) bool { return at == point })
 }
 
-// CrashWhen runs operation, which applies or reverts the swap, and simulates a crash at the first
-// failpoint for which crashAt returns true.
+// CrashWhen runs operation, which replaces the live datadir with the rebuild's clone or undoes that. It simulates a
+// crash at the first failpoint for which crashAt returns true.
 func (r Interrupted) CrashWhen(t *testing.T, operation func(*swap.Swap) error, crashAt func(point string) bool) {
 	t.Helper()
 	defer func() {
