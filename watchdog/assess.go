@@ -40,7 +40,7 @@ func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now t
 		obs.Sources[0].Lag = l.state.Lag
 	}
 	l.obs = obs.WithLostSettings(&l.lastReachable)
-	l.purgeDeadline = model.PurgedAt(inputs.View, l.opts.Node, inputs.MaxReportAge)
+	l.purgeDeadline = model.PurgeTime(inputs.View, l.opts.Node, inputs.MaxReportAge)
 	if primary != nil {
 		l.epoch = primary.Epoch
 	}

@@ -84,7 +84,7 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 	}
 
 	// Most rejoins need no clone, so try first without the queries that only a clone needs. RowsOnly skips them.
-	if req.AvoidsCopy() && !req.RowsOnly {
+	if req.AvoidsClone() && !req.RowsOnly {
 		withoutClone := req
 		withoutClone.RowsOnly = true
 		decision, plan := l.Evaluate(ctx, withoutClone)

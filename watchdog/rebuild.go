@@ -102,7 +102,7 @@ func (l *Loop) recordRebuildEndLocked(rebuild model.Record, now time.Time) {
 	// The faults of the old data must not count against the new data.
 	if rebuild.Outcome == model.Healed {
 		l.memory.RecordRebuild()
-		if !rebuild.CopiesNothing() {
+		if !rebuild.ClonesNothing() {
 			l.memory.RecordDataReplaced()
 		}
 	}

@@ -64,7 +64,7 @@ func (l *Loop) Serving() state.Serving {
 
 	// A clone has just replaced the data, but the state may still be that of the old mysqld, whose buffer pool was
 	// warm. So treat the rebuild as still running until the next probe.
-	dataReplaced := lastRebuild.Outcome == model.Healed && !lastRebuild.CopiesNothing()
+	dataReplaced := lastRebuild.Outcome == model.Healed && !lastRebuild.ClonesNothing()
 	if rebuild == nil && dataReplaced && lastRebuild.Ended != l.lastRebuildEnd {
 		rebuild = &state.Progress{Trigger: lastRebuild.Trigger, Step: state.StepSettle}
 	}

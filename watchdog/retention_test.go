@@ -39,13 +39,13 @@ func TestPurgeWarningReachesReplicaStatusAndPlan(t *testing.T) {
 		if got := strings.Join(policy.Decide(in, Now).Warnings, "|"); got != c.want {
 			t.Errorf("%s: plan warns %q, want %q", name, got, c.want)
 		}
-		l := &Loop{opts: LoopOptions{Policy: Fixed(in.Policy)}, state: in.State, obs: in.Facts.Self, purgeDeadline: model.PurgedAt(in.View, "db2", in.Policy.MaxReportAge)}
+		l := &Loop{opts: LoopOptions{Policy: Fixed(in.Policy)}, state: in.State, obs: in.Facts.Self, purgeDeadline: model.PurgeTime(in.View, "db2", in.Policy.MaxReportAge)}
 		if got := statusDescription(l).Detail; !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: status says %q, want %q", name, got, c.want)
 		}
 	}
 	v := Change(Cluster(), "db1", func(n *state.NodeView) { n.Purges, n.Age = map[string]state.Stamp{"db2": at}, time.Minute })
-	if got := model.PurgedAt(v, "db2", 5*time.Second); !got.IsZero() {
+	if got := model.PurgeTime(v, "db2", 5*time.Second); !got.IsZero() {
 		t.Errorf("an old word counts: %s", got)
 	}
 }

@@ -105,7 +105,7 @@ func (m *stateMachine) view(now time.Time) model.ConsensusState {
 		History:              slices.Clone(s.History),
 		Accepted:             s.Accepted,
 		Failovers:            s.Failovers,
-		Attempts:             s.Attempts.Clone(),
+		Attempts:             s.Attempts.DeepCopy(),
 		RepairLeaseSupported: s.OldestProtocol >= protocolRepairLease,
 	}
 	if primary := m.primary.Load(); primary != nil {

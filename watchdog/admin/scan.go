@@ -20,9 +20,9 @@ func (c *Client) Scan(ctx context.Context) (model.ScanStatus, error) {
 	return get[model.ScanStatus](ctx, c, "scan")
 }
 
-// BeginScan starts comparing the node's tables with the primary's, and does not wait for the result. With r.Stop, it
+// StartOrStopScan starts comparing the node's tables with the primary's, and does not wait for the result. With r.Stop, it
 // cancels the requested scan instead.
-func (c *Client) BeginScan(ctx context.Context, r ScanRequest) (out model.ScanStatus, err error) {
+func (c *Client) StartOrStopScan(ctx context.Context, r ScanRequest) (out model.ScanStatus, err error) {
 	err = c.post(ctx, "scan", r, &out)
 	return out, err
 }

@@ -78,7 +78,7 @@ func startEvent(r model.Record) model.Event {
 	}
 
 	switch {
-	case r.CopiesNothing():
+	case r.ClonesNothing():
 		text += fmt.Sprintf(": by %s, without a clone, token %d", r.Method, r.Token)
 	case r.Donor != "":
 		text += fmt.Sprintf(": from %s by %s, token %d", r.Donor, r.Method, r.Token)

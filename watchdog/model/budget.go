@@ -111,7 +111,7 @@ func (a *Attempts) ChargeFallback(rec Record) {
 	}
 
 	a.Charges = a.Without(rec.Token).Charges
-	if rec.Method != "" && !rec.CopiesNothing() {
+	if rec.Method != "" && !rec.ClonesNothing() {
 		a.Charge(AttemptClone, withoutClone[i], true)
 	}
 }
@@ -138,7 +138,7 @@ func (a *Attempts) MoveCharge(from, to uint64) {
 // Without returns a copy of the attempts that omits the one with the given lease token, so that it does not count
 // against the rate limits.
 func (a Attempts) Without(token uint64) Attempts {
-	a = a.Clone()
+	a = a.DeepCopy()
 	for _, charges := range a.allCharges() {
 		*charges = slices.DeleteFunc(*charges, hasToken(token))
 	}
@@ -149,8 +149,8 @@ func hasToken(token uint64) func(BudgetCharge) bool {
 	return func(c BudgetCharge) bool { return c.Token == token }
 }
 
-// Clone returns a copy of the attempts that can be changed without affecting the original.
-func (a Attempts) Clone() Attempts {
+// DeepCopy returns a copy of the attempts that can be changed without affecting the original.
+func (a Attempts) DeepCopy() Attempts {
 	a.Nodes = maps.Clone(a.Nodes)
 	for _, charges := range a.allCharges() {
 		*charges = slices.Clone(*charges)
@@ -168,7 +168,7 @@ func (a Attempts) Retimed(convert func(at int64) int64) Attempts {
 		}
 	}
 
-	a = a.Clone()
+	a = a.DeepCopy()
 	update(&a.LastFailover)
 	for _, charges := range a.allCharges() {
 		for i := range *charges {

@@ -123,9 +123,9 @@ func (r *Record) IsRollback() bool { return r.Trigger == state.TriggerRollback }
 // IsHealAttempt reports whether the record describes an attempt to heal a node.
 func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
 
-// CopiesNothing reports whether the rebuild cloned no data, because it only repaired rows or undid errant transactions
+// ClonesNothing reports whether the rebuild cloned no data, because it only repaired rows or undid errant transactions
 // (flashback). Its donor was only reserved, in case a clone became necessary.
-func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodFlashback }
+func (r *Record) ClonesNothing() bool { return r.Method == MethodRepair || r.Method == MethodFlashback }
 
 // ReplacesData reports whether the record describes a rebuild, or a rollback to the old datadir. It is false for a
 // drill (a test rebuild), a failover, and the repair of rows that a checksum scan found to differ.

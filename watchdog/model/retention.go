@@ -66,10 +66,10 @@ func EarliestPurges(deadlines map[string]time.Time) map[string]state.Stamp {
 	return earliest
 }
 
-// PurgedAt returns when the primary will purge binary logs that the given node still needs, according to the primary's
+// PurgeTime returns when the primary will purge binary logs that the given node still needs, according to the primary's
 // gossip report. It returns zero if no such purge is due, if that report is older than maxAge, or if the node is itself
 // the primary.
-func PurgedAt(view state.View, node string, maxAge time.Duration) state.Stamp {
+func PurgeTime(view state.View, node string, maxAge time.Duration) state.Stamp {
 	primary := view.Nodes[state.RoleOf(view, node, maxAge).Primary]
 	if !primary.Fresh(maxAge) || primary.Node == node {
 		return state.Stamp{}

@@ -21,7 +21,7 @@ func (v VerifiedSeries) UnverifiedReason(obs *state.Observation) string {
 	}
 
 	if treatedAs != 0 {
-		return fmt.Sprintf("%s is newer than this resilver release knows and is treated as %s", obs.Version, series.Number(treatedAs))
+		return fmt.Sprintf("%s is newer than this resilver release knows and is treated as %s", obs.Version, series.Format(treatedAs))
 	}
 
 	return "resilver's automated tests do not cover " + name

@@ -59,7 +59,7 @@ func Decide(in Input, now time.Time) model.Decision {
 // fault.
 func chooseRemedy(in Input) state.Remedy {
 	switch {
-	case in.AvoidsCopy() && in.Wiped == nil && (in.Manual || in.State.Escalation.Remedy == state.RemedyRepoint):
+	case in.AvoidsClone() && in.Wiped == nil && (in.Manual || in.State.Escalation.Remedy == state.RemedyRepoint):
 		return in.rejoinRemedy()
 	case in.Manual || in.Drill || in.Wiped != nil:
 		return state.RemedyRebuild

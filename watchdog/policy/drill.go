@@ -31,7 +31,7 @@ func leaseNeededReason(view state.View) string {
 	for _, name := range view.Names() {
 		node := view.Nodes[name]
 		ownJobRunning := name == view.Self && node.Progress != nil
-		if node.Alive && view.NeedsCopy(name) && !ownJobRunning {
+		if node.Alive && view.NeedsClone(name) && !ownJobRunning {
 			return fmt.Sprintf("%s is %s and may need the rebuild lease", name, node.Class)
 		}
 	}

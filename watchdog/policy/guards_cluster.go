@@ -36,7 +36,7 @@ func (e *evaluator) checkMode() {
 	if guard.Verdict == model.Fail && e.in.Policy.ObserveReason != "" {
 		guard.Hint = "on " + e.node() + ", fix what `resilver doctor` reports, or run `resilver rebuild` to rebuild now"
 	}
-	if e.in.AvoidsCopy() {
+	if e.in.AvoidsClone() {
 		guard.Hint = strings.NewReplacer("`resilver rebuild`", "`resilver rejoin`", "to rebuild now", "to rejoin now").Replace(guard.Hint)
 	}
 }

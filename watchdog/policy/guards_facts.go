@@ -181,7 +181,7 @@ func (e *evaluator) checkSemiSync() {
 		value = "the primary has fallen back to asynchronous replication"
 	case !e.in.Facts.Self.SemiSync.Replica:
 		value = e.node() + " is not an active semi-sync replica"
-	case managed != nil && !managed.IsActive(e.node()):
+	case managed != nil && !managed.MustAcknowledge(e.node()):
 		// The node may have reconnected between the probes of the two servers, and is then not among Clients.
 		value = "the primary has released " + e.node()
 	case remaining >= semiSync.RequiredAcks:

@@ -52,7 +52,7 @@ func (r RebuildRequest) QuotedCommand() string {
 		args = append(args, "rebuild", "--wipe-first")
 	case r.Provision:
 		args = append(args, "rebuild", "--provision")
-	case r.AvoidsCopy():
+	case r.AvoidsClone():
 		args = append(args, "rejoin")
 	default:
 		args = append(args, "rebuild")

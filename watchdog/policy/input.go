@@ -49,7 +49,7 @@ type RebuildRequest struct {
 	// role and fault guards.
 	Provision bool
 	// Rejoin is set for a node that should replicate from the recorded primary and does not yet. See
-	// [RebuildRequest.AvoidsCopy] for whether it is cloned.
+	// [RebuildRequest.AvoidsClone] for whether it is cloned.
 	Rejoin bool
 	// AfterRoleChange is set if the primary has changed during the rebuild. The node may then still point at the
 	// former primary, which may be down.

@@ -15,10 +15,10 @@ type RejoinFacts struct {
 	Undo   CheckResult // why its errant transactions cannot be rolled back; only checked if it has some
 }
 
-// AvoidsCopy reports whether the request is for the node to rejoin as a replica with its own data, and to clone only as
+// AvoidsClone reports whether the request is for the node to rejoin as a replica with its own data, and to clone only as
 // a last resort. That is so for an automatic rejoin. It is also so for a manual rejoin that archives the errant
 // transactions (r.Archive). Any other manual request asks for a clone.
-func (r RebuildRequest) AvoidsCopy() bool { return r.Rejoin && (!r.Manual || r.Archive) }
+func (r RebuildRequest) AvoidsClone() bool { return r.Rejoin && (!r.Manual || r.Archive) }
 
 // rejoinRemedy returns how a node rejoins as a replica of the primary. It needs a rebuild if its data may be damaged,
 // if it has errant transactions, or if the primary has purged transactions that it lacks. Otherwise, and while that is
@@ -41,7 +41,7 @@ func (in Input) rejoinRemedy() state.Remedy {
 // there is nothing to roll back.
 func (in Input) canFlashback() (ok bool, whyNot string) {
 	facts := in.Facts
-	if facts == nil || !in.AvoidsCopy() || facts.Errant.UnknownReason() != "" {
+	if facts == nil || !in.AvoidsClone() || facts.Errant.UnknownReason() != "" {
 		return false, ""
 	}
 

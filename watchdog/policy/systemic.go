@@ -128,7 +128,7 @@ func (in Input) rowsAlreadyMatch() bool {
 // All replicas then break at the next write to those tables. A clone fixes each of them, but only an operator knows
 // whether that is right: the dump may have replaced tables that only the replicas still have.
 func (in Input) lacksUnloggedTransactions() bool {
-	purgedAt := model.PurgedAt(in.View, in.View.Self, in.Policy.MaxReportAge)
+	purgedAt := model.PurgeTime(in.View, in.View.Self, in.Policy.MaxReportAge)
 	return !purgedAt.IsZero() && purgedAt.Unix() <= 0
 }
 

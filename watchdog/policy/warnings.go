@@ -19,7 +19,7 @@ func (in Input) warnings(primary string, now time.Time) []string {
 	}
 	binlogs := in.unloggedCondition(primary)
 	if binlogs.ID == "" {
-		purgeAt := model.PurgedAt(in.View, in.View.Self, in.Policy.MaxReportAge)
+		purgeAt := model.PurgeTime(in.View, in.View.Self, in.Policy.MaxReportAge)
 		binlogs = PurgeWarning(purgeAt, in.State, source, now)
 	}
 	if binlogs.ID != "" {

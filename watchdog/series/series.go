@@ -75,11 +75,11 @@ func Engine(flavor string) string { return names[flavor] }
 
 // Name returns the display name of a version's series, such as "MySQL 8.0".
 func Name(flavor string, version int) string {
-	return fmt.Sprintf("%s %s", names[flavor], Number(version/100))
+	return fmt.Sprintf("%s %s", names[flavor], Format(version/100))
 }
 
-// Number formats a release series for display: 907 becomes "9.7".
-func Number(series int) string { return fmt.Sprintf("%d.%d", series/100, series%100) }
+// Format formats a release series for display: 907 becomes "9.7".
+func Format(series int) string { return fmt.Sprintf("%d.%d", series/100, series%100) }
 
 // UnsupportedReason returns why a version cannot be used, or "" if it can.
 func UnsupportedReason(flavor string, version int) string {

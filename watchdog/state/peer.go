@@ -242,8 +242,8 @@ func (c Cause) State() State {
 	return r.ReportedState()
 }
 
-// NeedsCopy reports whether the node's last report has a condition that only a rebuild fixes.
-func (v View) NeedsCopy(name string) bool {
+// NeedsClone reports whether the node's last report has a condition that only a rebuild fixes.
+func (v View) NeedsClone(name string) bool {
 	n := v.Nodes[name]
 	s := n.ReportedState()
 	if v.Primary.Matches(n) {

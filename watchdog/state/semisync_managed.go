@@ -91,9 +91,9 @@ func (m *ManagedSemiSync) Active() (nodes []string) {
 	return nodes
 }
 
-// IsActive reports whether the node is one of the replicas that must acknowledge commits, and has not been told to
+// MustAcknowledge reports whether the node is one of the replicas that must acknowledge commits, and has not been told to
 // stop.
-func (m *ManagedSemiSync) IsActive(node string) bool {
+func (m *ManagedSemiSync) MustAcknowledge(node string) bool {
 	a := m.Find(node)
 	return a != nil && !a.Leaving
 }

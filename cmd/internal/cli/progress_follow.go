@@ -249,7 +249,7 @@ func (w *progressWatcher) printOutcome(record model.Record) {
 	}
 
 	transferred := size.Text(record.Bytes) + " from " + orDash(record.Donor)
-	if record.CopiesNothing() {
+	if record.ClonesNothing() {
 		transferred = "without a clone"
 	}
 	safeFprintf(w.out, "%s: %s in %s, %s\n", outcomeText(record), transferred, totalDurationText(record), effect)

@@ -35,7 +35,7 @@ func (a *app) scanCommand() *cobra.Command {
 			if stop {
 				message := "the manual scan is stopped; the background scan continues if scan.every is set"
 				return a.requestChange(c, &message, func(client *admin.Client, ctx context.Context) error {
-					_, err := client.BeginScan(ctx, admin.ScanRequest{Stop: true})
+					_, err := client.StartOrStopScan(ctx, admin.ScanRequest{Stop: true})
 					return err
 				})
 			}
@@ -71,7 +71,7 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 	ctx, cancel := context.WithTimeout(c.Context(), planTimeout)
 	defer cancel()
 
-	status, err := client.BeginScan(ctx, req)
+	status, err := client.StartOrStopScan(ctx, req)
 	if err != nil {
 		return a.reportRefusal(c.Name(), err)
 	}

@@ -30,7 +30,7 @@ const (
 // It must run before the sidecar starts, because the sidecar reports the phase to the other nodes.
 func (n *node) recordStartPhase() error {
 	stateDir, dataDir := n.cfg.StateDir, n.server.datadir
-	phase, err := boot.FirstStart(stateDir)
+	phase, err := boot.LoadFirstStartPhase(stateDir)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (n *node) recordStartPhase() error {
 // If data appears in the volume meanwhile, it blocks until ctx is cancelled. Only the operator who copies the data knows
 // when it is complete, and restarts the container then.
 func (n *node) runFirstStart(ctx context.Context) error {
-	phase, err := boot.FirstStart(n.cfg.StateDir)
+	phase, err := boot.LoadFirstStartPhase(n.cfg.StateDir)
 	if err != nil || !phase.Undecided() {
 		return err
 	}
@@ -227,7 +227,7 @@ func (n *node) sidecarStatus(ctx context.Context) (admin.Status, error) {
 // until the server is a replica or ctx is cancelled. It does nothing unless the saved phase is [boot.PhaseJoining],
 // which marks an empty server that awaits a clone.
 func (n *node) provisionReplica(ctx context.Context) {
-	phase, err := boot.FirstStart(n.cfg.StateDir)
+	phase, err := boot.LoadFirstStartPhase(n.cfg.StateDir)
 	if err != nil || phase != boot.PhaseJoining {
 		return
 	}

@@ -63,7 +63,7 @@ func TestInterruptedFirstStartResumesOrFails(t *testing.T) {
 		if err := n.recordStartPhase(); (err != nil) != c.fails {
 			t.Errorf("%s: %v", name, err)
 		}
-		if got, err := boot.FirstStart(n.cfg.StateDir); got != c.want || err != nil {
+		if got, err := boot.LoadFirstStartPhase(n.cfg.StateDir); got != c.want || err != nil {
 			t.Errorf("%s: phase %q, %v; want %q", name, got, err, c.want)
 		}
 		if phase, err := n.refreshPhase(); strings.Contains(optionFileText(phase, flavorMySQL), "read_only") == c.startsWritable || err != nil {

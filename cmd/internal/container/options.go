@@ -58,7 +58,7 @@ func (n *node) hasWrongSecret(ctx context.Context) bool {
 // in getting its initial data. It changes only on the cluster's first primary: once the sidecar has seen mysqld
 // writable, the first start is complete, and the phase becomes [boot.PhaseNone].
 func (n *node) refreshPhase() (boot.Phase, error) {
-	phase, err := boot.FirstStart(n.cfg.StateDir)
+	phase, err := boot.LoadFirstStartPhase(n.cfg.StateDir)
 	if err != nil || !phase.IsFirstPrimary() {
 		return phase, err
 	}

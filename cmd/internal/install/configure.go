@@ -62,7 +62,7 @@ func (p *planner) configure(ctx context.Context) error {
 	if err := p.loadConfig(); err != nil {
 		return err
 	}
-	p.phase, err = boot.FirstStart(p.Root + p.Config.StateDir)
+	p.phase, err = boot.LoadFirstStartPhase(p.Root + p.Config.StateDir)
 	return err
 }
 

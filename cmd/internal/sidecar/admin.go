@@ -271,7 +271,7 @@ func (d *daemon) Serving() state.Serving { return d.loop.Serving() }
 // new container requests its first clone automatically, as root and without options. For that request the name is
 // policy.ByFirstStart instead of root.
 func (d *daemon) rebuildRequester(req admin.RebuildRequest) string {
-	phase, _ := boot.FirstStart(d.cfg.StateDir)
+	phase, _ := boot.LoadFirstStartPhase(d.cfg.StateDir)
 	hasOptions := req.From != "" || req.Method != "" || len(req.Override) > 0
 	if phase == boot.PhaseJoining && req.Provision && !hasOptions {
 		return policy.ByFirstStart

@@ -64,7 +64,7 @@ func withDiskTimeout[T any](read func() T) func() T {
 // [boot.PhaseNone] if the file cannot be read, and the last known phase while the disk hangs.
 func (s *Sidecar) firstStartPhase() boot.Phase {
 	return s.disk.firstStart.Latest(func() boot.Phase {
-		phase, _ := boot.FirstStart(s.cfg.StateDir)
+		phase, _ := boot.LoadFirstStartPhase(s.cfg.StateDir)
 		return phase
 	})
 }

@@ -227,7 +227,7 @@ func (s *Sidecar) onObservation(obs state.Observation, nodeState state.State, de
 	s.notifyRole(obs, &serving)
 	s.datalessTracker.Notify(obs)
 
-	s.metrics.setPurgeTime(model.PurgedAt(view, s.cfg.Node.Name, maxReportAge), time.Now())
+	s.metrics.setPurgeTime(model.PurgeTime(view, s.cfg.Node.Name, maxReportAge), time.Now())
 	s.metrics.scan.update(s.scanner.Status())
 	s.metrics.setLastDrill(model.LastDrill(s.raft.State().History, s.cfg.Node.Name))
 }

@@ -105,7 +105,7 @@ func healWithCautiousDefaults(r *incidentRun) {
 	must(r.t, r.db2.Kill(r.ctx, lab.Sidecar)) // for new sessions
 	must(r.t, r.db2.StartSidecar())
 
-	if repair := awaitHealed(r.t, r.db2, 1); !repair.CopiesNothing() {
+	if repair := awaitHealed(r.t, r.db2, 1); !repair.ClonesNothing() {
 		r.t.Errorf("db2 was cloned for one row: %+v", repair)
 	}
 	if r.Engine() == lab.MariaDB {

@@ -126,7 +126,7 @@ func failRepairBesideClone(r *incidentRun) {
 
 	must(r.t, os.WriteFile(gate, nil, 0o644))
 	awaitHealed(r.t, r.db3, 1)
-	if record := awaitHealed(r.t, r.db2, 2); record.CopiesNothing() {
+	if record := awaitHealed(r.t, r.db2, 2); record.ClonesNothing() {
 		r.t.Errorf("db2 was healed by %s, want a clone", record.Method)
 	}
 }

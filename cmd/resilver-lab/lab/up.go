@@ -376,7 +376,7 @@ func (n *Node) grantStatements(ctx context.Context) ([]string, error) {
 		"--mysqld-user", c.users.server,
 	}
 	if series.Supported(c.Engine(), version) { // a newer server gets the grants of the newest supported series
-		args = append(args, "--series", series.Number(version/100))
+		args = append(args, "--series", series.Format(version/100))
 	}
 	if c.Engine() == MariaDB {
 		args = append(args, "--password-file", filepath.Join(c.Dir, sidecarPasswordFile))

@@ -105,7 +105,7 @@ func (f *Finder) FindCompatible(ctx context.Context, name Name, flavor string, s
 		return binaries, err
 	case toolVersion/100 != serverVersion/100:
 		return binaries, fmt.Errorf("the installed %s is version %s, but the server is version %s",
-			name, series.Number(toolVersion/100), series.Number(serverVersion/100))
+			name, series.Format(toolVersion/100), series.Format(serverVersion/100))
 	case name == Xtrabackup && toolVersion < oldestXtrabackup:
 		return binaries, fmt.Errorf("the installed xtrabackup is version 8.0.%d, which refuses newer servers: upgrade it to 8.0.%d or later",
 			toolVersion%100, oldestXtrabackup%100)

@@ -44,9 +44,9 @@ type firstStart struct {
 // FirstStartPath returns the path of the file that stores the phase of this node's first start.
 func FirstStartPath(stateDir string) string { return filepath.Join(stateDir, "first-start.json") }
 
-// FirstStart returns how far a new node has got with obtaining its initial data and joining or founding the cluster. It
+// LoadFirstStartPhase returns how far a new node has got with obtaining its initial data and joining or founding the cluster. It
 // returns [PhaseNone] if no phase is saved.
-func FirstStart(stateDir string) (Phase, error) {
+func LoadFirstStartPhase(stateDir string) (Phase, error) {
 	var saved firstStart
 	_, err := statedir.Load(FirstStartPath(stateDir), &saved)
 	return saved.Phase, err
@@ -62,6 +62,6 @@ func SaveFirstStart(stateDir string, p Phase) error {
 
 // AwaitsFirstStart reports whether this node is known to have no data yet.
 func AwaitsFirstStart(stateDir string) bool {
-	p, err := FirstStart(stateDir)
+	p, err := LoadFirstStartPhase(stateDir)
 	return err == nil && p == PhaseWaiting
 }

@@ -7,12 +7,12 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// NoteBarrier records that the semi-sync replicas have received everything that the server had logged when obs was
+// NoteReplicasCaughtUp records that the semi-sync replicas have received everything that the server had logged when obs was
 // taken. That includes commits which succeeded without an acknowledgement, so a later failover does not report them as
 // data loss. It does nothing unless obs shows semi-sync active. The periodic probes would reach the same conclusion,
 // but the server may fail before the next one. If the disk hangs, those commits stay recorded as unacknowledged. At
 // worst that causes a needless report of data loss.
-func (h *LeaseHolder) NoteBarrier(ctx context.Context, obs state.Observation) {
+func (h *LeaseHolder) NoteReplicasCaughtUp(ctx context.Context, obs state.Observation) {
 	if !obs.SemiSync.On || obs.SemiSync.FellBackToAsync {
 		return
 	}

@@ -32,7 +32,7 @@ func TestBarrierWithdrawsOnlyEarlierEvidence(t *testing.T) {
 		if err := store.Write(true, HolderState{UnprotectedAt: c.unprotectedAt}); err != nil {
 			t.Fatal(err)
 		}
-		holder.NoteBarrier(t.Context(), state.Observation{At: time.Now().Add(-10 * time.Second), SemiSync: c.observed})
+		holder.NoteReplicasCaughtUp(t.Context(), state.Observation{At: time.Now().Add(-10 * time.Second), SemiSync: c.observed})
 
 		// The sidecar dies with its server, before another probe.
 		unprotected := !start().UnprotectedAt().IsZero()

@@ -239,7 +239,7 @@ func (h *LeaseHolder) FencedAt() time.Time {
 
 // UnprotectedAt returns when a probe last found that clients could receive an OK for a commit without any replica's
 // acknowledgement. It is zero if that has not happened since the host booted, or if the replicas have since received
-// those commits (see [LeaseHolder.NoteBarrier]).
+// those commits (see [LeaseHolder.NoteReplicasCaughtUp]).
 func (h *LeaseHolder) UnprotectedAt() time.Time {
 	h.readOther()
 	s := h.combinedState()

@@ -338,7 +338,7 @@ func (p *planner) futureReplicas(c *Candidate) (nodes []*Node) {
 // checkSeries fails if a future replica runs another engine or an older release series than c.
 func (p *planner) checkSeries(c *Candidate) Finding {
 	own := &c.Observation
-	finding := Finding{Value: series.Engine(own.Flavor) + " " + series.Number(own.VersionNumber/100)}
+	finding := Finding{Value: series.Engine(own.Flavor) + " " + series.Format(own.VersionNumber/100)}
 
 	var older []string
 	for _, other := range p.futureReplicas(c) {

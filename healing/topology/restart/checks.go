@@ -318,7 +318,7 @@ func (f *facts) checkKeepServing() finding {
 // is the primary, it reports whether the node will be such a replica after a switchover.
 func (f *facts) acknowledges() bool {
 	if managed := f.cluster.Primary.ManagedSemiSync(); managed != nil {
-		return managed.InUse() && (f.isPrimary() || managed.IsActive(f.node))
+		return managed.InUse() && (f.isPrimary() || managed.MustAcknowledge(f.node))
 	}
 	if f.isPrimary() {
 		return f.primary.SemiSync.On

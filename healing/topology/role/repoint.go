@@ -140,7 +140,7 @@ func (r *Reconciler) repoint(
 	change := cmp.Or(record.RoleChange, &state.RoleChange{}) // nil if an operator has since declared the primary
 	if managed := record.SemiSync; managed != nil {
 		// Replicating matters more than acknowledging, but a node outside the record must not acknowledge.
-		active := managed.IsActive(r.opts.Node)
+		active := managed.MustAcknowledge(r.opts.Node)
 		if err := r.opts.Server.SetSemiSyncReplica(ctx, active); err != nil && !active {
 			return err
 		}

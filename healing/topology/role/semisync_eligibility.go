@@ -128,7 +128,7 @@ func (r *Reconciler) statusWithoutProbe(ctx context.Context, epoch uint64) (mode
 		}
 
 		record := r.record()
-		if record.ManagedSemiSync() == nil || record.SemiSync.IsActive(r.opts.Node) {
+		if record.ManagedSemiSync() == nil || record.SemiSync.MustAcknowledge(r.opts.Node) {
 			return nil
 		}
 		status.Epoch = record.Epoch

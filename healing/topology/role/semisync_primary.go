@@ -28,7 +28,7 @@ func (r *Reconciler) newSemiSyncController() *semisync.Controller {
 			return r.withActionLock(ctx, func(ctx context.Context) error { return r.proposeSemiSync(ctx, record, next) })
 		},
 		WhileCurrent: r.whileCurrent,
-		OnBarrier:    r.opts.LeaseHolder.NoteBarrier,
+		OnBarrier:    r.opts.LeaseHolder.NoteReplicasCaughtUp,
 		Logger:       r.opts.Logger,
 	})
 }

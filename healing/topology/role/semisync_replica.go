@@ -45,7 +45,7 @@ func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Obs
 	}
 
 	server := obs.SemiSync
-	change := replicaSideChange{on: managed.IsActive(r.opts.Node) && server.HasPlugins()}
+	change := replicaSideChange{on: managed.MustAcknowledge(r.opts.Node) && server.HasPlugins()}
 	change.set = server.ReplicaEnabled != change.on || server.On && !obs.Writable()
 
 	src := obs.Source()
@@ -278,7 +278,7 @@ func (r *Reconciler) describeReplicaSide(
 	status.Acknowledging = status.Connected && obs.SemiSync.Replica
 	status.MustRefetch = threads.MustKeepReceiving(obs) && (!obs.SemiSync.Replica || obs.Source().BothStopped())
 
-	active := record.SemiSync != nil && record.SemiSync.IsActive(r.opts.Node)
+	active := record.SemiSync != nil && record.SemiSync.MustAcknowledge(r.opts.Node)
 	notApplying := r.whyNotApplying(ctx, self, active)
 	if status.IneligibleReason = whyNotAcknowledger(self); status.IneligibleReason == "" {
 		status.IneligibleReason = notApplying

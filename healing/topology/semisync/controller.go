@@ -453,8 +453,8 @@ func (c *Controller) logIneligible(current, next *state.ManagedSemiSync, s *situ
 	for node, status := range s.statuses {
 		reason := node + " " + status.IneligibleReason
 		switch {
-		case status.IneligibleReason == "" || current.IsActive(node) == next.IsActive(node):
-		case next.IsActive(node):
+		case status.IneligibleReason == "" || current.MustAcknowledge(node) == next.MustAcknowledge(node):
+		case next.MustAcknowledge(node):
 			c.opts.Logger.Warn("too few healthy replicas acknowledge commits, so an unhealthy one will; a failover may have to wait for it", "problem", reason)
 		default:
 			c.opts.Logger.Info("a replica will stop acknowledging commits", "reason", reason)

@@ -105,7 +105,7 @@ func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 // node that is already recorded as acknowledging. A node that was told to stop acknowledging (Leaving) may be about to
 // discard its relay log. Its ServerStart is then cleared, which tells a failover not to rely on that log.
 func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
-	if next.IsActive(node) {
+	if next.MustAcknowledge(node) {
 		return
 	}
 	entry := next.Find(node)

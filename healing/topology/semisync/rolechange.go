@@ -34,7 +34,7 @@ func AfterPromotion(current *state.ManagedSemiSync, p Promotion) *state.ManagedS
 		next.Put(*p.Demoted)
 	}
 
-	expected := count(p.Replicas, next.IsActive)
+	expected := count(p.Replicas, next.MustAcknowledge)
 	next.WaitFor = max(next.Mode.MinWaitFor(), min(expected, maxWaitFor(p.Flavor, p.Nodes)))
 	next.Guaranteed = next.WaitFor
 	return withSince(current, next)
