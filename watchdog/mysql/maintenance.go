@@ -102,7 +102,7 @@ func (l MaintenanceLogin) RepairStatements(flavor string) []string {
 	const exists = "EXISTS(SELECT 1 FROM mysql.user WHERE User = '" + maintenanceUser + "' AND Host = 'localhost')"
 	statements := AllowPasswordHashes(slices.Concat(
 		[]string{"SET SESSION sql_log_bin = 0", "SET @e = " + exists},
-		createOrAlterUser(l.definition(flavor)),
+		createOrAlterUserSQL(l.definition(flavor)),
 		[]string{
 			// A script has no IF statement. After a failed CREATE, MariaDB's GRANT could create the account without a password.
 			"SET @g = IF(NOT @e AND " + exists + ", 'GRANT ALL ON *.* TO `" + maintenanceUser + "`@localhost WITH GRANT OPTION', 'DO 0')",

@@ -16,6 +16,9 @@ import (
 // Observe probes the server with a few read-only statements in one session. If an essential value cannot be read, the
 // observation reports the server as unreachable, with the error. Optional values that cannot be read are listed in
 // [state.Observation.Unread].
+//
+// A replication channel from a server outside the cluster is reported in the field External instead of Sources, because
+// it does not make this server a replica within the cluster.
 func (s *Server) Observe(ctx context.Context) state.Observation {
 	obs := state.Observation{At: time.Now()}
 	err := s.observe(ctx, &obs)
@@ -147,8 +150,8 @@ func advertisedAddress(variables *row) string {
 	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
-// observeAttached lists the connected replicas. An empty list can be trusted, because the server refuses SHOW REPLICAS
-// to an account without REPLICATION SLAVE.
+// observeAttached adds the replicas that are connected to this server to obs.Attached. A missing privilege cannot hide
+// them: without REPLICATION SLAVE, SHOW REPLICAS fails rather than return no rows.
 func (mySQL) observeAttached(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read attached replicas", "SHOW REPLICAS")
 	if err != nil {
@@ -160,8 +163,8 @@ func (mySQL) observeAttached(ctx context.Context, ss *session, obs *state.Observ
 	return rows.err()
 }
 
-// addAttached adds a connected replica to obs, with a name for messages. On MySQL, host is empty unless the replica has
-// set report_host.
+// addAttached adds a replica that is connected to this server to obs.Attached. It also stores a name for the replica in
+// obs.AttachedNames, for use in messages. On MySQL, host is empty unless the replica has set report_host.
 func addAttached(obs *state.Observation, uuid string, serverID int, host string) {
 	name := "server_id " + strconv.Itoa(serverID)
 	if host != "" {
@@ -175,7 +178,8 @@ func addAttached(obs *state.Observation, uuid string, serverID int, host string)
 	obs.Attached = append(obs.Attached, uuid)
 }
 
-// observeStatus reads the server's start time, its connections, semi-sync, and membership in Group Replication.
+// observeStatus fills in obs with the server's start time, number of connections, semi-sync status, and membership in
+// Group Replication. If both replication threads are stopped, it also checks whether an operator may have stopped them.
 func (d mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.query(ctx, "read status", `SELECT VARIABLE_NAME AS name, VARIABLE_VALUE AS value
 			FROM performance_schema.global_variables WHERE VARIABLE_NAME LIKE 'rpl\\_semi\\_sync\\_%'
@@ -232,9 +236,9 @@ func (d mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observ
 	return rows.err()
 }
 
-// observeManualStop sets obs.StartsReplica to false if STOP REPLICA or CHANGE REPLICATION SOURCE has run since mysqld
-// started, or if that cannot be determined. obs.StartsReplica means that mysqld will start replication automatically.
-// It must be false if an operator may have stopped the threads.
+// observeManualStop sets obs.StartsReplica, which means that mysqld will start replication automatically. That field
+// must be false if an operator may have stopped the threads. It is therefore true only if MySQL's statement counters
+// show no STOP REPLICA and no CHANGE REPLICATION SOURCE since mysqld started.
 func (mySQL) observeManualStop(ctx context.Context, ss *session, obs *state.Observation) error {
 	nonZeroCounters, err := ss.query(ctx, "check whether replication was stopped manually", `SHOW GLOBAL STATUS
 			WHERE Variable_name IN ('Com_replica_stop', 'Com_change_replication_source') AND Value <> '0'`)

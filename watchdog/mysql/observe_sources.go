@@ -56,11 +56,11 @@ func parseSourceStatus(r *row) state.SourceStatus {
 	}
 }
 
-// observeSources reads every replication channel. If one has an error, it also reads the failed worker's message, which
-// SHOW REPLICA STATUS does not show.
+// observeSources adds the status of every replication channel to obs.Sources. If one has an error, it also reads the
+// failed worker's message from performance_schema, because SHOW REPLICA STATUS does not show it.
 //
-// An empty result really means that there is no channel. Without REPLICATION CLIENT the server refuses SHOW REPLICA
-// STATUS, and without SELECT on performance_schema it refuses the query for the details.
+// A missing privilege cannot hide a channel or a message. Without REPLICATION CLIENT, or SELECT on performance_schema,
+// the queries fail rather than return no rows.
 func (mySQL) observeSources(ctx context.Context, ss *session, obs *state.Observation) error {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil {

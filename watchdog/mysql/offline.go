@@ -64,9 +64,9 @@ type OfflineLock struct {
 	before  AccessState // what Undo restores
 }
 
-// setOffline turns on super_read_only and offline_mode. before holds the settings that the caller read earlier. If the
-// server was read-only then and is writable now, it has been promoted in the meantime, and it stays writable and
-// online.
+// setOffline turns on super_read_only and offline_mode. The parameter before holds the settings that the caller read
+// earlier. A server that was read-only then and is writable now has been promoted, and must stay writable and online.
+// The statements ensure that by taking their values from the current variables, instead of setting ON.
 func (mySQL) setOffline(ctx context.Context, ss *session, before AccessState) error {
 	setSuperReadOnly := "SET GLOBAL super_read_only = @@GLOBAL.read_only"
 	if !before.ReadOnly {
@@ -77,9 +77,11 @@ func (mySQL) setOffline(ctx context.Context, ss *session, before AccessState) er
 		statement{what: "set offline_mode", text: "SET GLOBAL offline_mode = @@GLOBAL.offline_mode OR @@GLOBAL.super_read_only"})
 }
 
-func (mySQL) isOffline(now AccessState) bool { return now.SuperReadOnly && now.OfflineMode }
+// isOffline reports whether both super_read_only and offline_mode are on in the given settings.
+func (mySQL) isOffline(access AccessState) bool { return access.SuperReadOnly && access.OfflineMode }
 
-// Check returns an error unless the locking session is alive and the server is still offline.
+// Check returns an error unless the session that holds the lock is alive, the server is still offline, and its I/O
+// thread is still stopped.
 func (l *OfflineLock) Check(ctx context.Context) error {
 	now, err := l.session.accessState(ctx)
 	if err != nil {
@@ -100,9 +102,11 @@ func (l *OfflineLock) Undo(ctx context.Context) error {
 // Release closes the session that holds the lock, and changes nothing else.
 func (l *OfflineLock) Release() { l.session.disconnect() }
 
-// RestoreAccess undoes the steps of [Server.TakeOffline] in reverse order, and continues after a failed step. It
-// only lifts restrictions, and never reimposes one that was lifted in the meantime. It does not start the I/O
-// thread of a server that has been promoted.
+// RestoreAccess undoes the steps of [Server.TakeOffline] in reverse order. The parameter before holds the settings that
+// the server had until then. A failed step does not stop the later ones.
+//
+// RestoreAccess only lifts restrictions such as offline_mode, and never turns one on. It does not start the I/O thread
+// of a server that has been promoted.
 func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*changeTimeout)
 	defer cancel()
@@ -158,8 +162,8 @@ func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
 	})
 }
 
-// retryOnTimeout calls action in a session, and repeats it after each statement timeout until ctx ends. A retry can
-// succeed, because an earlier statement that timed out may have been blocking action.
+// retryOnTimeout calls the callback action in a session, and calls it again after each statement timeout, until ctx
+// ends. A retry can succeed, because the cause may be an earlier timed-out statement that has not ended yet.
 func (s *Server) retryOnTimeout(ctx context.Context, action func(*session) error) error {
 	for {
 		err := s.withSession(ctx, action)

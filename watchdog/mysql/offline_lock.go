@@ -14,8 +14,8 @@ func (l *OfflineLock) takeGlobalReadLock(ctx context.Context) error {
 	return l.session.exec(ctx, changeTimeout, "take the global read lock", "FLUSH TABLES WITH READ LOCK")
 }
 
-// takeLock takes the global read lock. Unlike on MySQL, it does not deal with blocking sessions first: on MariaDB, a
-// lock request that times out has delayed only writers.
+// takeLock takes the global read lock. Unlike the MySQL version, it neither waits for nor kills the sessions that block
+// the lock. That is unnecessary on MariaDB, where a lock request that times out has delayed only writers.
 func (mariaDB) takeLock(ctx context.Context, lock *OfflineLock) error {
 	return lock.takeGlobalReadLock(ctx)
 }
@@ -51,10 +51,12 @@ func (l *OfflineLock) lockKillingBlockers(ctx context.Context) error {
 	}
 }
 
-// waitForOldBlockers waits until the sessions that would already block the global read lock have finished. Those are
-// sessions that offline_mode has killed, and statements of privileged sessions, which offline_mode spares. Blockers
-// that start during the wait are ignored. It fails after longRunningAge, or at once if a spared session's statement or
-// lock is already that old. If the server refuses to list blockers, it returns nil.
+// waitForOldBlockers waits for the sessions that would block a request for the global read lock now. offline_mode has
+// killed some of them, but they have not ended yet. The others are privileged sessions, which offline_mode spares.
+// Sessions that begin to block during the wait are ignored.
+//
+// It fails after waiting for longRunningAge. It fails at once if a privileged session (needsOperator) has already been
+// blocking for that long. If the server refuses to list the blocking sessions, it returns nil.
 func (l *OfflineLock) waitForOldBlockers(ctx context.Context) error {
 	tracker := blockerTracker{server: l.server}
 	start := time.Now()

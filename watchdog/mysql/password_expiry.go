@@ -40,7 +40,9 @@ const mariadbLifetimes = `SELECT User AS name, Host AS host, IFNULL(JSON_VALUE(P
 		IFNULL(JSON_VALUE(Priv, '$.password_last_changed'), 0) AS changed, @@GLOBAL.default_password_lifetime AS fallback
 		FROM mysql.global_priv WHERE User <> '' AND IFNULL(JSON_VALUE(Priv, '$.plugin'), '') <> 'unix_socket' ORDER BY 1, 2`
 
-// PasswordExpiries returns the accounts with these user names, at any host, whose passwords can expire.
+// PasswordExpiries returns when the passwords of the accounts with these user names expire, at any host. It omits
+// accounts that are set never to expire. An account that uses the server's default lifetime is always included, with a
+// zero time if that default is unlimited.
 func (s *Server) PasswordExpiries(ctx context.Context, users ...string) ([]PasswordExpiry, error) {
 	return inSession(ctx, s, func(ss *session) ([]PasswordExpiry, error) {
 		text := mysqlLifetimes

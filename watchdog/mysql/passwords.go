@@ -62,15 +62,18 @@ func newStoredSHA2Hash(password secret.Secret) string {
 	return fmt.Sprintf("$A$%03X$%s%s", thousandsOfRounds, salt, shaCrypt([]byte(password.Reveal()), []byte(salt), 1000*thousandsOfRounds))
 }
 
+// accountAtAnyHost returns the account name 'user'@'%', quoted for SQL.
 func accountAtAnyHost(user string) string { return quote.Literal(user) + "@'%'" }
 
 // CreateAccountSQL returns the statements that create user@'%' with this password, or set the password if the account
 // exists. The server's password policy applies to the account.
 func CreateAccountSQL(flavor, user string, password secret.Secret) []string {
-	return createOrAlterUser(accountAtAnyHost(user) + IdentifiedClause(flavor, password))
+	return createOrAlterUserSQL(accountAtAnyHost(user) + IdentifiedClause(flavor, password))
 }
 
-func createOrAlterUser(definition string) []string {
+// createOrAlterUserSQL returns the statements that create an account, or update it if it exists. definition is the
+// account's quoted name, followed by its options.
+func createOrAlterUserSQL(definition string) []string {
 	return []string{"CREATE USER IF NOT EXISTS " + definition, "ALTER USER " + definition}
 }
 
@@ -91,7 +94,7 @@ func CreateReplicationAccountByHashSQL(user string, password secret.Secret) []st
 // replicationAccountSQL returns the statements that create or update the replication account user@'%'. identified is
 // the IDENTIFIED clause that sets its password.
 func replicationAccountSQL(flavor, user, identified string) []string {
-	result := createOrAlterUser(accountAtAnyHost(user) + identified + neverExpires)
+	result := createOrAlterUserSQL(accountAtAnyHost(user) + identified + neverExpires)
 	if flavor != flavorMariaDB {
 		result = append(result, "ALTER USER "+accountAtAnyHost(user)+" DISCARD OLD PASSWORD")
 	}

@@ -89,8 +89,9 @@ func (ss *session) persistedVariables(ctx context.Context) (map[string]string, e
 	return variables, rows.err()
 }
 
-// ResetPersistedWritable undoes SET PERSIST read_only=OFF and super_read_only=OFF for the next
-// start, and returns the variables that it has reset. The running values stay. For MySQL only.
+// ResetPersistedWritable removes read_only=OFF and super_read_only=OFF from mysqld-auto.cnf, so that they no longer
+// make the server start writable. It returns the names of the variables that it has removed. The running server's
+// values do not change. It is for MySQL only.
 func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) (reset []string, err error) {
 		persisted, err := ss.persistedVariables(ctx)
@@ -110,9 +111,10 @@ func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 	})
 }
 
-// BringOnline turns off offline_mode, unless wasOffline, and restores the values that mysqld-auto.cnf had before
-// [Server.PersistOffline]. super_read_only is on afterwards, whatever was persisted. Nothing changes on MariaDB.
-// If the server has been made writable, BringOnline leaves it writable and returns an error.
+// BringOnline undoes [Server.PersistOffline], and lets clients connect again. It writes the saved values, the parameter
+// before, back to mysqld-auto.cnf. It turns offline_mode off, unless the parameter wasOffline is true. super_read_only
+// is on afterwards, whatever was persisted. If the server has been made writable, BringOnline leaves it writable and
+// returns an error. Nothing changes on MariaDB.
 func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline bool) error {
 	return s.withSession(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
 }
@@ -191,9 +193,10 @@ func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error)
 // read-only. It returns "" if there is none.
 //
 // For MySQL it is enough that the server loads mysqld-auto.cnf (see [Server.PersistOffline]) or that an option file
-// sets super_read_only. MariaDB depends on its option files alone. Once SET GLOBAL has changed the read-only setting,
-// the server no longer reports the value from its option files. So the caller must read those files before it relies on
-// the reason.
+// sets super_read_only. MariaDB depends on its option files alone.
+//
+// The reason can be wrong once SET GLOBAL has changed the read-only setting, because the server then no longer reports
+// the value from its option files. The caller must therefore check those files itself.
 func (s *Server) WhyNotReadOnlyAtStart(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) { return ss.version.whyNotReadOnlyAtStart(ctx, ss) })
 }

@@ -167,7 +167,9 @@ const roleBypassers = `WITH RECURSIVE
 	FROM reachable g JOIN mysql.global_priv p ON p.User = g.Role AND p.Host = ''
 	WHERE ` + bypassesReadOnly
 
-// readReadOnlyBypassers adds to settings the connected MariaDB accounts that can write despite read_only.
+// readReadOnlyBypassers adds the connected MariaDB accounts that can write despite read_only to settings.Privileged.
+// For each one, it adds the holder of that privilege to settings.Grantees: either the account itself or one of its
+// roles.
 func (ss *session) readReadOnlyBypassers(ctx context.Context, settings *model.PrimarySettings) error {
 	for _, query := range []string{directBypassers, roleBypassers} {
 		rows, err := ss.query(ctx, "list connected accounts that bypass read_only", query)

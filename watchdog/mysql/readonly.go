@@ -43,8 +43,8 @@ var errMadeWritable = errors.New("mysqld was made writable with SET GLOBAL in th
 // SetReadOnly turns on read_only, and super_read_only on MySQL. It then disconnects clients, so that writers reconnect
 // to the primary.
 //
-// A server that was made writable with SET GLOBAL stays writable, because someone is promoting it. If force is true,
-// such a server is set read-only too. That is for a caller that already knows that it was made writable.
+// If someone has made the server writable with SET GLOBAL, SetReadOnly assumes a manual promotion, leaves the server
+// writable and returns an error. A caller that knows about that change can override the check by setting force.
 func (s *Server) SetReadOnly(ctx context.Context, force bool) error {
 	err := s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, clientGracePeriod, force) })
 	if !errors.Is(err, ErrStatementTimeout) {
@@ -115,8 +115,9 @@ func (ss *session) checkNotMadeWritable(ctx context.Context) error {
 // demotedPrimary is a primary that [Server.Demote] has set read-only. On MariaDB, ss holds the global read lock.
 type demotedPrimary struct{ ss *session }
 
-// Demote sets the primary read-only. It fails rather than kill a statement that blocks it. After an error the server
-// may or may not be read-only.
+// Demote sets the primary read-only. The result keeps the session open for the next steps of the switchover, and the
+// caller must release it. If a client's statement blocks the change, Demote fails and does not kill that statement.
+// After an error the server may or may not be read-only.
 func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -166,8 +167,8 @@ func (s *Server) describeOldestStatement(ctx context.Context) string {
 	return fmt.Sprintf("%s: the oldest statement is in session %d (%s), running for %d s", why, rows[0].unsigned("id"), rows[0].text("user"), rows[0].int("seconds"))
 }
 
-// Position returns the server's GTID position. It fails if the server is writable again, as the position is then
-// not final.
+// Position returns the final GTID position of the former primary. It fails if someone has made that server writable
+// again, because the position could then still advance.
 func (p demotedPrimary) Position(ctx context.Context) (string, error) {
 	access, err := p.ss.version.accessVariables(ctx, p.ss)
 	if err != nil {
@@ -179,7 +180,8 @@ func (p demotedPrimary) Position(ctx context.Context) (string, error) {
 	return p.ss.position(ctx)
 }
 
-// DisconnectClients ends the client sessions, so that they reconnect to the new primary. A running clone continues.
+// DisconnectClients kills the client sessions, so that they reconnect to the new primary. It spares a session that is
+// cloning this server for another node (isDonor).
 func (p demotedPrimary) DisconnectClients(ctx context.Context) error {
 	isDonor := p.donorSessionMatcher()
 	_, err := p.ss.killClientsWhere(ctx, func(client processInfo) bool { return !isDonor(client) })
@@ -199,7 +201,7 @@ func (p demotedPrimary) donorSessionMatcher() func(processInfo) bool {
 
 // Release closes the session that has set the former primary read-only. On MariaDB that session holds the global read
 // lock, which may be all that keeps waiting clients from writing. Release therefore first disconnects MariaDB's clients
-// that are waiting for a lock.
+// that are waiting for a lock. It spares a session that is cloning this server for another node (isDonor).
 func (p demotedPrimary) Release(ctx context.Context) {
 	if p.ss.version.syntax().lockBeforeReadOnly != "" {
 		isDonor := p.donorSessionMatcher()
@@ -266,10 +268,12 @@ func (s *sqlSyntax) fenceStatement() string { return "SET GLOBAL " + s.readOnlyV
 // fenceLockTimeout is how long one attempt at the global read lock may take while fencing.
 const fenceLockTimeout = 400 * time.Millisecond
 
-// fenceSemiSyncMariaDB sets a MariaDB primary read-only and disconnects its clients. It is for a primary that has
-// semi-sync enabled. It retries after each timeout until ctx ends. Killing a session that waits for an ACK would send
-// an OK to the other clients in its group commit. So sessions are killed only under a lock that blocks commits. MariaDB
-// grants no such lock while a commit is waiting, and the result is then [ErrCommitsWait].
+// fenceSemiSyncMariaDB sets a MariaDB primary with semi-sync read-only, and disconnects its clients. After each timeout
+// it disconnects the clients that block the change and retries, until ctx ends.
+//
+// Killing a session that waits for a semi-sync acknowledgement would send an OK to the other clients in its group
+// commit. So both steps take a lock that blocks commits before they kill any session. MariaDB grants no such lock while
+// a commit is waiting, and the result is then [ErrCommitsWait].
 func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	for {
 		err := s.withSession(ctx, func(ss *session) error { return ss.setReadOnly(ctx, fenceLockTimeout, true) })
@@ -284,11 +288,12 @@ func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	}
 }
 
-// unblockFence kills the clients that block setterID, the session that is setting the server read-only.
+// unblockFence kills all clients if a lock blocks the session that is setting the server read-only. setterID is the
+// connection id of that session, the setter.
 //
-// On MySQL, KILL does not release a commit that waits for an ACK. Only turning semi-sync off does, and that sends
-// an OK to any client that is still connected. Semi-sync is therefore turned off only when the setter already
-// blocks new writers, and every earlier session has lost its connection.
+// On MySQL, KILL does not release a commit that waits for a semi-sync acknowledgement. Only turning semi-sync off does,
+// and that sends an OK to any client that is still connected. So unblockFence turns semi-sync off only when every
+// killed client has lost its connection, and the setter's lock request already blocks new writers.
 func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
 	if waiting, err := ss.isWaitingForLock(ctx, setterID); err != nil || !waiting {
 		return err

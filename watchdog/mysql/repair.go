@@ -42,13 +42,13 @@ const (
 type recordFunc = func(rows RepairCounts, text string) error
 
 // RepairRows makes a replica's rows equal to primaryChunks, which are key ranges of rows read on the primary. The
-// replica must be stopped at position, the GTID position at which the chunks were read. RepairRows first calls record
-// with an SQL script of the rows that it will remove and add. It then writes in one transaction that is not written to
-// the binary log. read_only stays on.
+// parameter position is the GTID position at which they were read, and the replica must be stopped there. RepairRows
+// first calls record with an SQL script of the rows that it will remove and add. It then writes in one transaction that
+// is not written to the binary log. read_only stays on.
 //
-// Extra rows are those whose primary keys exist only on the replica. If extraRows is RemoveExtra, a new row may
-// conflict on a unique key with a row in another range. RepairRows then only removes rows, and the caller must repair
-// these ranges again later.
+// extraRows says whether to keep or remove the rows whose primary keys exist only on the replica. With RemoveExtra,
+// inserting a row may fail because a row in another key range has the same unique key value. RepairRows then commits
+// its deletions but no inserts, and the caller must repair these ranges again later.
 func (s *Server) RepairRows(ctx context.Context, position string, primaryChunks []model.Chunk, extraRows ExtraRowPolicy,
 	record func(rows RepairCounts, text string) error,
 ) (RepairCounts, error) {
@@ -182,7 +182,7 @@ func (tx *repairTx) compare(ctx context.Context) error {
 			unreadExtra: unread,
 		}
 		if tx.extraRows == KeepExtra {
-			diff.keepExtraRows()
+			diff.excludeExtraRowsFromRemoval()
 		}
 
 		if err := tx.checkWritable(ctx, &diff); err != nil {
@@ -202,9 +202,11 @@ const (
 	maxKeysToLookUp    = 200
 )
 
-// readReplicaRows returns the replica's rows in the key range of chunk, which holds rows read on the primary. The range
-// may have too many extra rows, whose keys exist only on the replica. Those rows are then left out, and unread is their
-// number.
+// readReplicaRows returns the replica's rows in the key range of chunk, which holds rows read on the primary.
+//
+// The replica may have extra rows, whose keys do not exist on the primary. If the repair keeps those and there are more
+// than maxExtraRowsToRead, only the rows with the primary's keys are read. The result unread is then the number of rows
+// left out. That shortcut needs a chunk of at most maxKeysToLookUp rows.
 func (tx *repairTx) readReplicaRows(ctx context.Context, layout *tableLayout, chunk model.Chunk) (rows []model.Row, unread int, err error) {
 	count := 0
 	canLookUpByKey := tx.extraRows == KeepExtra && len(layout.key) > 0 && len(chunk.Data) <= maxKeysToLookUp
@@ -231,8 +233,9 @@ func (tx *repairTx) readReplicaRows(ctx context.Context, layout *tableLayout, ch
 	return rows, count - len(rows), err
 }
 
-// checkWritable returns an error if the range needs changes that INSERT and DELETE cannot make exactly, or that would
-// have side effects such as firing a trigger.
+// checkWritable returns an error if INSERT and DELETE cannot safely repair the differing rows in diff. That is so if a
+// value cannot be written exactly, or if the statements would have side effects, such as firing a trigger. It checks
+// nothing if no row will be written.
 func (tx *repairTx) checkWritable(ctx context.Context, diff *rangeDiff) error {
 	if tx.diffOnly || len(diff.toRemove)+len(diff.toAdd) == 0 {
 		return nil
@@ -243,8 +246,9 @@ func (tx *repairTx) checkWritable(ctx context.Context, diff *rangeDiff) error {
 	return tx.ss.checkWritableBySQL(ctx, diff.tableLayout)
 }
 
-// keepExtraRows moves the rows whose keys do not exist on the primary from toRemove to extra.
-func (diff *rangeDiff) keepExtraRows() {
+// excludeExtraRowsFromRemoval moves the replica's extra rows from diff.toRemove to diff.extra, so that the repair keeps
+// them. A row is extra if its primary key does not exist on the primary.
+func (diff *rangeDiff) excludeExtraRowsFromRemoval() {
 	keyText := func(row model.Row) string { return fmt.Sprintf("%q", diff.keyOf(row)) }
 	onPrimary := map[string]bool{}
 	for _, row := range diff.toAdd {

@@ -11,8 +11,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// RepairBlocker explains why the sidecar's account cannot repair rows on this server, or cannot restore the rows on
-// which the applier has stopped. It returns "" if no obstacle is known.
+// RepairBlocker explains why resilver cannot repair rows on this server. It first checks that the sidecar can write
+// rows at all. If the applier has stopped on an error, it also checks that the relay log allows restoring the rows that
+// the failed transaction needs. It returns "" if no obstacle is known.
 func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) {
 		if reason, err := ss.whyCannotWriteRows(ctx); reason != "" || err != nil {

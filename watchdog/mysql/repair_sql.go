@@ -33,9 +33,10 @@ const RowDiffHeader = `-- Rows that differ between this replica and the primary.
 const rowFileSettings = `SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES';
 `
 
-// script returns an SQL script that would restore the rows that the replica has before the repair. The primary's rows
-// follow as SQL comments with the prefix "now:". If tx.diffOnly is set, the replica's version of a differing row is
-// also only a comment, with the prefix "here:".
+// script returns an SQL script of the rows that differ between the replica and the primary. Its statements recreate the
+// replica's version of each row: INSERT for a row that only the replica has and keeps, and REPLACE for a row that the
+// repair removes. The primary's versions follow as SQL comments with the prefix "now:". If the rows are only being
+// compared (tx.diffOnly), the REPLACE statements are comments too, with the prefix "here:".
 func (tx *repairTx) script() (string, error) {
 	var script strings.Builder
 	for _, diff := range tx.diffs {

@@ -92,9 +92,12 @@ func (tx *repairTx) checkStillAtPosition(ctx context.Context) error {
 	return nil
 }
 
-// replaceAllRanges deletes the replica's wrong rows, inserts the primary's, and verifies the result. An insert can fail
-// on a unique value that a wrong row in another range still has. It then undoes the inserts, keeps the deletions and
-// returns nil. A later repair can insert the rows, once the wrong rows of every range are deleted.
+// replaceAllRanges deletes the replica's differing rows in all key ranges of tx.diffs, inserts the primary's rows, and
+// verifies the result.
+//
+// An insert can fail because a wrong row outside these ranges has the same unique key value. In that case
+// replaceAllRanges undoes the inserts, keeps the deletions and returns nil. A later repair can insert the rows, once
+// that wrong row has been deleted too.
 func (tx *repairTx) replaceAllRanges(ctx context.Context) error {
 	const savepoint = "removed"
 	if err := tx.forEachRange(ctx, tx.deleteRows); err != nil {
@@ -140,8 +143,10 @@ func (tx *repairTx) replaceRangesWithoutConflict(ctx context.Context) error {
 	}
 }
 
-// tryReplacingRanges sets the savepoint "untouched", deletes the wrong rows of all ranges, and then inserts the new rows
-// range by range. It returns the ranges whose rows were inserted without a duplicate key error.
+// tryReplacingRanges makes one attempt to replace the replica's differing rows with the primary's. It deletes the rows
+// of all key ranges first, and then inserts the new rows range by range. It returns the ranges whose inserts caused no
+// duplicate key error, and stores the last such error in tx.conflict. The caller can undo the whole attempt by rolling
+// back to the savepoint "untouched".
 func (tx *repairTx) tryReplacingRanges(ctx context.Context) (succeeded []rangeDiff, err error) {
 	if err := tx.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT untouched"); err != nil {
 		return nil, err
@@ -172,7 +177,8 @@ func (tx *repairTx) tryReplacingRanges(ctx context.Context) (succeeded []rangeDi
 	return succeeded, nil
 }
 
-// forEachRange calls action for the differences of each range, until it fails.
+// forEachRange calls action with the differing rows of each key range in tx.diffs. It stops at the first error, and
+// returns it.
 func (tx *repairTx) forEachRange(ctx context.Context, action func(context.Context, rangeDiff) error) error {
 	for _, diff := range tx.diffs {
 		if err := action(ctx, diff); err != nil {
@@ -182,11 +188,13 @@ func (tx *repairTx) forEachRange(ctx context.Context, action func(context.Contex
 	return nil
 }
 
+// deleteRows deletes the rows in diff.toRemove from the replica, by primary key.
 func (tx *repairTx) deleteRows(ctx context.Context, diff rangeDiff) error {
 	prefix := "DELETE FROM " + diff.quotedName() + " WHERE "
 	return tx.execInBatches(ctx, "remove rows of "+diff.String(), prefix, " OR ", diff.toRemove, diff.rowCondition)
 }
 
+// insertRows inserts the primary's rows in diff.toAdd on the replica.
 func (tx *repairTx) insertRows(ctx context.Context, diff rangeDiff) error {
 	prefix := "INSERT INTO " + diff.quotedName() + " (" + diff.columnList() + ") VALUES "
 	return tx.execInBatches(ctx, "add rows to "+diff.String(), prefix, ", ", diff.toAdd, diff.valuesTuple)

@@ -43,7 +43,8 @@ func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stall
 	return c.run(ctx, stallTimeout)
 }
 
-// run polls the server until it has stopped at the position, has failed, or has made no progress for stallTimeout.
+// run makes the server replicate up to the GTID position c.position, and polls until it has stopped there. It returns
+// an error if replication fails, or makes no progress for stallTimeout.
 func (c *catchUp) run(ctx context.Context, stallTimeout time.Duration) error {
 	defer c.releaseSession()
 
@@ -130,9 +131,9 @@ func (c *catchUp) poll(ctx context.Context) (arrived bool, progress string, err 
 	return false, progress, err
 }
 
-// start starts replication with an UNTIL condition that stops it at c.position. If the server is already at that
-// position, it only reports arrived. On a node's regular mysqld (c.live), it stops replication first. On a temporary
-// mysqld, threads that are already running are left as they are.
+// start starts replication with an UNTIL condition that stops it at the GTID position c.position. If the server is
+// already at that position, it starts nothing and returns true. On a node's regular mysqld (c.live), it stops
+// replication first. On a temporary mysqld, threads that are already running are left as they are.
 func (c *catchUp) start(ctx context.Context) (arrived bool, err error) {
 	if c.live {
 		err = c.stopReplication(ctx)
@@ -170,7 +171,8 @@ func (c *catchUp) stopReplication(ctx context.Context) error {
 	return c.ss.execStop(ctx, stopTimeout, stop.what, stop.text, stop.args...)
 }
 
-// requireReadOnly returns errPromoted if read_only is off.
+// requireReadOnly returns errPromoted if read_only is off, because a writable server is assumed to have been promoted
+// to primary.
 func (ss *session) requireReadOnly(ctx context.Context) error {
 	r, err := ss.queryRow(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
 	if err != nil {
@@ -285,7 +287,7 @@ func (d mySQL) isPastPosition(ctx context.Context, ss *session, position string)
 }
 
 // startUntilStatements returns the statement that makes a replica apply up to a GTID position and stop there. It starts
-// both threads each time, because MariaDB's source stops sending at the position.
+// the I/O thread with the same condition as the applier, because a MariaDB source stops sending at that position.
 func (mariaDB) startUntilStatements(channel, position string) []statement {
 	return []statement{{"start replica", "START SLAVE ? UNTIL master_gtid_pos = ?", []any{channel, position}}}
 }

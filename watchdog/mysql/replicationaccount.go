@@ -49,7 +49,7 @@ func (s *Server) CreateReplicationAccounts(ctx context.Context, user string, pas
 
 	for _, host := range hosts {
 		account := quote.Literal(user) + "@" + quote.Literal(host)
-		statements := createOrAlterUser(account + IdentifiedClause(ss.version.flavor, password) + neverExpires)
+		statements := createOrAlterUserSQL(account + IdentifiedClause(ss.version.flavor, password) + neverExpires)
 		statements = append(statements, "GRANT REPLICATION SLAVE ON *.* TO "+account)
 		for _, text := range statements {
 			if err := ss.execAccountStatement(ctx, "create the account "+user+"@"+host, text); err != nil {

@@ -23,6 +23,9 @@ type RepointOptions struct {
 // Repoint makes a read-only replica replicate from another source. It works even while a backup holds a lock on the
 // replica. The relay log may be discarded, so the caller must know that the new source has every transaction in that
 // log.
+//
+// If the callback opts.CheckApplied is set, the relay log is always discarded. Repoint calls it once both threads have
+// stopped. If it fails, replication resumes from the old source.
 func (s *Server) Repoint(ctx context.Context, source SourceConfig, opts RepointOptions) error {
 	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
 		if err := ss.requireReadOnly(ctx); err != nil {

@@ -39,7 +39,8 @@ func (s *Server) RestoreRows(ctx context.Context, lookaheadBytes int, record fun
 	}
 	defer ss.disconnect() // discards the session's settings and any uncommitted changes
 
-	// Searching by hashed keys is slow, so they are left out at first.
+	// Searching MariaDB's hashed unique keys for conflicting rows reads the whole table. So the first attempt omits
+	// that search, and is repeated with it after a duplicate key error.
 	tx := restoreTx{ss: ss, record: record}
 	err = tx.run(ctx, lookaheadBytes)
 	if errno(err) == errnoDuplicateKey {
@@ -69,9 +70,9 @@ func (tx *restoreTx) run(ctx context.Context, lookaheadBytes int) error {
 	return tx.write(ctx)
 }
 
-// readExpectations determines from the relay log which rows must exist, and which must not, for the failed transaction
-// to apply. It includes later transactions, up to lookaheadBytes of row data. It fails if none of the changed tables
-// can be restored.
+// readExpectations reads from the relay log which rows the applier's failed transaction expects to be present or
+// absent, and stores that in tx.tables. It includes later transactions, up to lookaheadBytes of row data. It skips
+// tables whose rows resilver cannot repair, and fails if no table is left.
 func (tx *restoreTx) readExpectations(ctx context.Context, lookaheadBytes int) (err error) {
 	if tx.failure, err = tx.ss.readApplierFailure(ctx); err != nil {
 		return err
@@ -134,9 +135,10 @@ func (tx *restoreTx) addChanges(ctx context.Context, changes []rowlog.Change) er
 	return nil
 }
 
-// preventsLookahead reports whether, because of this table, rows can be restored only for the applier's failed
-// transaction and not for later ones. There are two such cases. The relay log may lack changes that foreign keys have
-// cascaded into the table. Or one of MariaDB's hashed unique keys must be searched, which is slow.
+// preventsLookahead reports whether a table limits the repair to the applier's failed transaction. Normally the repair
+// also looks ahead, and restores the rows that later transactions in the relay log need. A table prevents that in two
+// cases. Foreign keys may have cascaded changes into it that the relay log lacks. Or it has one of MariaDB's hashed
+// unique keys and that key must be searched, which is slow.
 func (tx *restoreTx) preventsLookahead(table *tableExpectations) bool {
 	isSlowToSearch := func(key uniqueKey) bool { return key.hashed && tx.searchHashedKeys }
 	return table.hasUnloggedCascades || slices.ContainsFunc(table.uniqueKeys, isSlowToSearch)
@@ -179,9 +181,11 @@ func (ss *session) rowEventSettings(formatDescription string) []statement {
 	return settings
 }
 
-// removeConflictingRows deletes the replica's rows whose unique key values would conflict with the relay log's
-// unapplied transactions. It first saves them by calling tx.record. If a deleted row occurs in none of those
-// transactions, it is listed in tx.Displaced, because the primary may have that row with another value.
+// removeConflictingRows deletes the replica's rows that would cause a duplicate key error in the relay log's unapplied
+// transactions. It first saves those rows by calling tx.record.
+//
+// A deleted row that none of those transactions changes is listed in tx.Displaced. Such a row may still exist on the
+// primary, with a different unique key value.
 func (tx *restoreTx) removeConflictingRows(ctx context.Context) error {
 	removal := repairTx{ss: tx.ss}
 	var displacedByTable [][]model.Key // in the same order as tx.tables
@@ -227,7 +231,8 @@ func (tx *restoreTx) removeConflictingRows(ctx context.Context) error {
 
 // insertMissingRows inserts the rows that the relay log's unapplied transactions need and the replica lacks. It applies
 // them as row events, as the applier would. If the relay log lacks some columns of a row, that row is listed in
-// tx.Missing instead.
+// tx.Missing instead. Before it inserts anything, it passes the repair's summary, tx.RestoredRows, to the callback
+// tx.record.
 func (tx *restoreTx) insertMissingRows(ctx context.Context) error {
 	var inserts []rowlog.Change
 	for _, table := range tx.tables {

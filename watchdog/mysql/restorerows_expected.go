@@ -64,8 +64,9 @@ type expectedRow struct {
 	condition string
 }
 
-// newTableExpectations reads a table's columns and keys, and returns an empty record of the rows that must be present
-// or absent for the relay log to apply. It returns an error if the table's rows cannot be restored.
+// newTableExpectations reads a table's columns and keys, and returns them as a tableExpectations without any rows yet.
+// The caller then adds the rows that must be present or absent for the relay log to apply. It returns an error if
+// resilver cannot repair this table from row events.
 func (ss *session) newTableExpectations(ctx context.Context, name model.TableName) (*tableExpectations, error) {
 	if reason, err := ss.whyCannotRestoreTable(ctx, name); reason != "" || err != nil {
 		return nil, errors.Join(err, errorFromReason(reason))
@@ -133,9 +134,9 @@ func parseUniqueKeys(table model.TableName, columns []columnInfo, keyParts resul
 	return keys, nil
 }
 
-// addChange notes what the next row change needs in order to apply: the row of its before image must exist, and no
-// other row may have the unique key values of its after image. A key value that also occurs in an earlier change is
-// skipped, because the earlier change decides whether a row must have it.
+// addChange notes what the relay log's next row change needs in order to apply. The row of its before image must exist.
+// No other row may have the unique key values of its after image. A key value that has occurred in an earlier change is
+// skipped, because only its first occurrence shows whether the replica must have it now.
 func (t *tableExpectations) addChange(change rowlog.Change) error {
 	t.changes = append(t.changes, change)
 	if t.isCascadeTarget && !change.Table().Cascades {
@@ -165,9 +166,9 @@ func (t *tableExpectations) addChange(change rowlog.Change) error {
 	return nil
 }
 
-// expectPresent notes that the row in a row event's before image must already exist on the replica. It does not require
-// that if an earlier row image had the same primary key, because the earlier image decides. It then marks the row's
-// unique key values as seen.
+// expectPresent adds the row of a row event's before image to t.present, the rows that the replica must already have.
+// It skips a row whose primary key has occurred in an earlier event, because applying that event leaves the row as this
+// one needs it. In both cases it marks the row's unique key values as seen.
 func (t *tableExpectations) expectPresent(before expectedRow) {
 	if !t.seen[keyValue{primaryKeyIndex, before.keyConditions[primaryKeyIndex]}] {
 		t.present = append(t.present, before)
@@ -177,9 +178,9 @@ func (t *tableExpectations) expectPresent(before expectedRow) {
 	}
 }
 
-// expectAbsent notes that no other row may already have the unique key values of an after image. It skips values that
-// occur in an earlier row image, because the earlier image decides whether a row must have them. changedRow is the SQL
-// condition for the updated row, or "" for an insert.
+// expectAbsent adds the unique key values of a row event's after image to t.absent, the values that no other row on the
+// replica may have. It skips a value that has occurred in an earlier row image, because only a value's first occurrence
+// shows whether the replica must have it now. changedRow is the SQL condition for the updated row, or "" for an insert.
 func (t *tableExpectations) expectAbsent(after expectedRow, changedRow string) {
 	for keyIndex, condition := range after.keyConditions {
 		value := keyValue{keyIndex, condition}
@@ -197,7 +198,8 @@ func (t *tableExpectations) expectAbsent(after expectedRow, changedRow string) {
 }
 
 // conditionsOf returns the SQL conditions that find a row image's row, one for each unique key of the table. It fails
-// if the table has a different number of columns on the replica than in the logged event.
+// if the table has a different number of columns on the replica than in the logged event. The event may have one more
+// column for each of MariaDB's hashed unique keys, which store their hash in a hidden column.
 func (t *tableExpectations) conditionsOf(image *rowlog.Image) (expectedRow, error) {
 	hiddenColumns := 0
 	for _, key := range t.uniqueKeys {

@@ -55,8 +55,9 @@ type applierFailure struct {
 	truncated bool   // that transaction contains more than row changes
 }
 
-// readApplierFailure finds out where the applier has stopped. It returns ErrNotRowError unless the server has exactly one
-// channel, whose applier has stopped on a missing or duplicate row.
+// readApplierFailure returns the error and the relay log position at which the applier has stopped. The server must
+// have exactly one channel, whose applier has stopped on a missing or duplicate row. Otherwise the error wraps
+// ErrNotRowError, as ErrApplierRunning does too.
 func (ss *session) readApplierFailure(ctx context.Context) (applierFailure, error) {
 	sources, err := ss.sources(ctx)
 	if err != nil {
@@ -144,9 +145,10 @@ func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ str
 	return r.err()
 }
 
-// readChanges returns the row changes of the failed transaction from the relay log. It adds the changes that later,
-// unapplied transactions make to the same tables, until it has read lookaheadBytes of row data. It stops at a transaction
-// that contains more than row changes.
+// readChanges returns the row changes of the applier's failed transaction from the relay log, and sets f.gtid and
+// f.truncated. It adds the changes that later, unapplied transactions make to the same tables, until it has read
+// lookaheadBytes of row data. If it is uncertain which transaction has failed (f.ambiguous), it adds the changes to all
+// tables. It stops at a transaction that contains more than row changes.
 func (f *applierFailure) readChanges(lookaheadBytes int) (changes []rowlog.Change, err error) {
 	failedTables := map[model.TableName]bool{}
 

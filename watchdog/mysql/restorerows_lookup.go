@@ -40,9 +40,9 @@ func (t *tableExpectations) findMissingRows(ctx context.Context, ss *session) (m
 	return missing, nil
 }
 
-// findConflictingRows locks and returns the replica's rows that would cause a duplicate key error. Each has a unique
-// key value that, on the primary, belonged to another row or to none. displaced lists the primary keys of those
-// conflicting rows that occur in none of the relay log's unapplied changes.
+// findConflictingRows locks and returns the replica's rows that would cause a duplicate key error in the relay log's
+// unapplied changes. The result displaced has the primary keys of the conflicting rows that none of those changes
+// touches.
 //
 // MariaDB's hashed unique keys are searched only if searchHashedKeys is set, because that reads the whole table. Five
 // million short rows take a second, and localChunkTimeout limits the search.
@@ -188,7 +188,8 @@ func (t *tableExpectations) keyOfImage(ctx context.Context, ss *session, image *
 	return key, nil
 }
 
-// singleRowRange returns the key range that ends with key, and contains none of this server's other rows.
+// singleRowRange returns a primary key range that covers the given key and no other row of this server. The range
+// begins after the preceding row, if there is one, and ends at the given key.
 func (t *tableExpectations) singleRowRange(ctx context.Context, ss *session, key model.Key) (model.TableRange, error) {
 	keyRange := model.TableRange{TableName: t.TableName, SingleChunk: true, Upto: key}
 	beforeKey, err := t.boundCondition("<", key)

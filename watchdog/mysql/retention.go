@@ -26,9 +26,9 @@ func (s *Server) BinlogPurgeTime(ctx context.Context, executed string) (purgeAt 
 	return purgeAt, retention, err
 }
 
-// binlogPurgeTime returns when the server will purge the binary log that a replica must read next. executed is that
-// replica's GTID set. retention is how long the server keeps a log. See [Server.BinlogPurgeTime] for the special values
-// of purgeAt.
+// binlogPurgeTime returns when the server will purge the binary log that a replica must read next. The parameter
+// executed holds that replica's GTID set. The result retention says how long the server keeps a log. purgeAt is zero if
+// no purge is expected, and is the Unix epoch if the log has already been purged.
 func (ss *session) binlogPurgeTime(ctx context.Context, executed string) (purgeAt time.Time, retention time.Duration, err error) {
 	if err := ss.version.validateGTIDSet(executed); err != nil {
 		return time.Time{}, 0, err
@@ -60,9 +60,9 @@ func (ss *session) binlogPurgeTime(ctx context.Context, executed string) (purgeA
 	return policy.purgeTime(logs, needed, time.Now())
 }
 
-// firstNeededLog returns the index of the first binary log that a replica still needs, given the replica's executed
-// GTID set. logs are the rows of SHOW BINARY LOGS. The needed log is the last one whose preceding transactions the
-// replica has all executed.
+// firstNeededLog returns the index of the oldest binary log that a replica still needs. The parameter logs holds the
+// rows of SHOW BINARY LOGS, and the parameter executed holds the replica's GTID set. A log is no longer needed once the
+// replica has every transaction that precedes the next log.
 func (ss *session) firstNeededLog(ctx context.Context, logs resultSet, executed string) (int, error) {
 	var searchErr error
 	index := sort.Search(len(logs)-1, func(i int) bool {
@@ -89,6 +89,7 @@ type purgePolicy struct {
 	maxBytes uint64        // of all logs together
 }
 
+// isEnabled reports whether the server purges binary logs automatically, by age or by total size.
 func (p purgePolicy) isEnabled() bool { return p.maxAge > 0 || p.maxBytes > 0 }
 
 // readPurgePolicy reads the variables that decide when the server purges binary logs. No server version has all of
@@ -133,9 +134,9 @@ func (ss *session) readPurgePolicy(ctx context.Context) (purgePolicy, error) {
 	return policy, rows.err()
 }
 
-// purgeTime returns when the binary log logs[index] will be purged, and how long logs are retained. logs are the rows
-// of SHOW BINARY LOGS, and logs[index] must not be the newest. If there are limits on both age and size, the one that
-// is reached first counts.
+// purgeTime returns when the server will purge the binary log logs[index], and how long it retains a log. The parameter
+// logs holds the rows of SHOW BINARY LOGS, and index must not select the newest log. If both the age and the total size
+// of the logs are limited, the limit that is reached first applies.
 func (p purgePolicy) purgeTime(logs resultSet, index int, now time.Time) (purgeAt time.Time, retention time.Duration, err error) {
 	if p.maxAge > 0 {
 		closedAt, err := p.lastWriteTime(logs[index])

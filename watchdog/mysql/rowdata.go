@@ -79,6 +79,7 @@ func (ss *session) readTableRows(ctx context.Context, timeout time.Duration, lay
 	return rows, result.err()
 }
 
+// totalChunkSize returns the sum of the chunks' sizes in bytes.
 func totalChunkSize(chunks []model.Chunk) (bytes int) {
 	for i := range chunks {
 		bytes += chunks[i].Size()

@@ -87,6 +87,7 @@ func (ss *session) definitionHashes(ctx context.Context, what string) (map[model
 	return hashes, nil
 }
 
+// splitSchemaList splits a comma-separated list of schema names, such as a value of Binlog_Do_DB. It drops empty names.
 func splitSchemaList(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 }

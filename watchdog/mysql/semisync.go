@@ -50,8 +50,8 @@ func (v semiSyncVariables) set(ctx context.Context, ss *session, name, value str
 	return true, ss.setGlobal(ctx, Setting{Name: current.Name, Value: value})
 }
 
-// readSemiSyncSettings fills in the semi-sync fields of settings. settings.SemiSync is set only if the source side is
-// enabled.
+// readSemiSyncSettings reads the server's semi-sync variables into settings. It fills in the map settings.SemiSync only
+// if rpl_semi_sync_source_enabled is on.
 func (ss *session) readSemiSyncSettings(ctx context.Context, settings *model.PrimarySettings) error {
 	variables, err := ss.readSemiSyncVariables(ctx)
 	settings.HasSemiSyncSource = variables[sourceSide+"enabled"].Name != ""
@@ -113,10 +113,10 @@ func (ss *session) waitForSemiSyncReplicas(ctx context.Context, count string) (b
 	}
 }
 
-// enableSemiSyncSource enables the source side of semi-sync. inherited holds the previous primary's semi-sync settings.
-// Each setting gets the safer of two values: the server's own, or the inherited one. The exception is a larger
-// wait_for_replica_count that the connected replicas cannot meet: it would block every commit, so the inherited count
-// is used.
+// enableSemiSyncSource turns rpl_semi_sync_source_enabled on, after adopting the previous primary's semi-sync settings
+// from the map inherited. The server keeps its own value of a setting if that protects commits better, such as a longer
+// timeout. But it keeps a larger wait_for_replica_count only if that many replicas are connected, because every commit
+// would block otherwise.
 func (ss *session) enableSemiSyncSource(ctx context.Context, inherited map[string]string) error {
 	variables, err := ss.readSemiSyncVariables(ctx)
 	if err != nil {

@@ -17,9 +17,12 @@ import (
 // errNoSemiSyncPlugin means that a side of semi-sync cannot be enabled.
 var errNoSemiSyncPlugin = errors.New("a semi-sync plugin is not loaded: run `resilver doctor`")
 
-// SemiSyncWaitCount returns how many replicas every commit waits for. That is 0 if semi-sync is off, has timed out, or
-// has other settings than [state.ManagedSourceSettings]. On a read-only server it returns an error instead of 0. A
-// restart or fencing turns semi-sync off on such a server, so 0 would wrongly suggest that commits went unprotected.
+// SemiSyncWaitCount returns how many replicas must acknowledge each commit on this primary. It returns 0 if no
+// acknowledgement is guaranteed: semi-sync is off, has timed out, or has other settings than
+// [state.ManagedSourceSettings].
+//
+// It fails on a read-only server. A restart or fencing may have turned semi-sync off there, so 0 would wrongly suggest
+// that earlier commits were not acknowledged.
 func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
 	return inSession(ctx, s, func(ss *session) (int, error) {
 		variables, err := ss.readSemiSyncVariables(ctx)
@@ -55,9 +58,9 @@ func (ss *session) requireWritable(ctx context.Context) error {
 }
 
 // SetSemiSyncSource makes a primary's commits wait for acknowledgements from the given number of replicas. A count of 0
-// turns semi-sync off. Lowering the count sends an OK to clients whose commits are waiting.
+// turns semi-sync off. If the count is lowered, waiting commits may complete, and their clients then receive an OK.
 //
-// It always turns the replica side of semi-sync off, so that this server sends no acknowledgements when it next becomes
+// It always turns rpl_semi_sync_replica_enabled off, so that this server sends no acknowledgements when it next becomes
 // a replica.
 func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
 	return s.withSession(ctx, func(ss *session) error {
@@ -114,7 +117,8 @@ func (s *Server) SetSemiSyncReplica(ctx context.Context, on bool) error {
 	})
 }
 
-// setEnabled turns sourceSide or replicaSide on or off. Turning a side on fails if its plugin is not loaded.
+// setEnabled sets rpl_semi_sync_source_enabled or rpl_semi_sync_replica_enabled. The parameter side is the variable's
+// prefix, either sourceSide or replicaSide. Turning the variable on fails if its plugin is not loaded.
 func (v semiSyncVariables) setEnabled(ctx context.Context, ss *session, side string, on bool) error {
 	value := "OFF"
 	if on {
@@ -193,7 +197,8 @@ func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Contex
 			return err
 		}
 
-		// Behind a log rotation the statement hangs and cannot be killed, so a second one would only use up a connection.
+		// An earlier releaseStatement may still be waiting for a rotation of the binary log. It then cannot be killed,
+		// and a second one would only use up a connection.
 		earlier, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.syntax().processListTable+" WHERE INFO = ?", releaseStatement)
 		if err != nil || len(earlier) > 0 {
 			return cmp.Or(err, ErrCommitsWait)
@@ -206,8 +211,9 @@ func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Contex
 	})
 }
 
-// interruptAckWaits kills the MariaDB statements that are waiting for a semi-sync acknowledgement, provided that
-// confirm returns nil.
+// interruptAckWaits kills the MariaDB statements that are waiting for a semi-sync acknowledgement, which lets their
+// commits finish. It lists the statements, then calls confirm, and kills them only if that returns nil. confirm must
+// check that enough replicas have received those commits.
 func (ss *session) interruptAckWaits(ctx context.Context, confirm func(context.Context) error) error {
 	waiting, err := ss.query(ctx, "look for waiting commits",
 		"SELECT QUERY_ID AS id FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Waiting for semi-sync ACK%'")

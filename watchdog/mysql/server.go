@@ -86,6 +86,7 @@ type shared struct {
 }
 
 // Open prepares a Server without connecting. Each method connects when it is called, and returns an error if it cannot.
+// The Server includes a second one, s.reserve, whose connections stay free for probing and fencing.
 func Open(opts Options) (*Server, error) {
 	switch {
 	case opts.Socket == "":
@@ -103,7 +104,9 @@ func Open(opts Options) (*Server, error) {
 	return s, nil
 }
 
-// newServer creates a Server with its own connection pools.
+// newServer creates a Server with two connection pools of its own: one for ordinary sessions, and one for killing
+// statements that have timed out. The parameter common holds the state that all Servers for the same mysqld share, such
+// as its socket file.
 func newServer(opts Options, common *shared) *Server {
 	s := &Server{opts: opts, shared: common, identified: map[any]connIdentity{}}
 	s.life, s.endLife = context.WithCancel(context.Background())
@@ -155,8 +158,9 @@ func (s *Server) passwords() []secret.Secret {
 	return []secret.Secret{s.opts.Password}
 }
 
-// registerWork adds a statement or a connection attempt to inFlight. It fails after Disconnect, and if too many
-// connection attempts are hanging.
+// registerWork counts a starting statement or connection attempt in s.inFlight, the wait group that Disconnect waits
+// for. It fails after Disconnect. It also refuses a connection attempt while maxSessions earlier ones are still in
+// progress.
 func (s *Server) registerWork(isConnectionAttempt bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,7 +176,9 @@ func (s *Server) registerWork(isConnectionAttempt bool) error {
 	return nil
 }
 
-// Disconnect closes all sessions, which ends their statements and releases their locks.
+// Disconnect closes all sessions, which ends their statements and releases their locks. Running statements get
+// disconnectGrace to finish before their connections are closed. Disconnect also closes s.reserve, the spare connection
+// pool for probing and fencing.
 func (s *Server) Disconnect() error {
 	s.mu.Lock()
 	s.disconnected = true

@@ -27,10 +27,10 @@ type session struct {
 	hasSharedSavepoint bool
 }
 
-// session checks a connection out of the pool, and reads the server's version if the connection is new.
+// session takes a connection from the pool and returns it as a session. It gives up after Options.Timeout.
 //
-// An attempt that times out continues in the background, and its connection goes to the pool. While maxSessions attempts
-// are hanging, no further one is made.
+// A connection attempt that has timed out continues in the background, and its connection then goes to the pool. While
+// maxSessions attempts are still in progress, session fails at once.
 func (s *Server) session(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
 	defer cancel()
@@ -89,8 +89,9 @@ func (s *Server) connect() (*session, error) {
 	return &session{server: s, conn: conn, connIdentity: identity}, nil
 }
 
-// release returns the connection to the pool. If the server has denied one of the session's statements, it closes the
-// connection instead. It does nothing if the session was abandoned with a statement still running.
+// release returns the connection to the pool. If a statement has lacked a privilege (ss.denied), it closes the
+// connection instead, because only a new session would see a later GRANT. It does nothing if a statement has timed out
+// and may still be running (ss.abandoned).
 func (ss *session) release() {
 	switch {
 	case ss.denied:
@@ -100,7 +101,8 @@ func (ss *session) release() {
 	}
 }
 
-// disconnect closes the connection, which releases its locks.
+// disconnect closes the connection, which releases its locks. It does nothing if a statement has timed out
+// (ss.abandoned), because the goroutine that waits for that statement closes the connection.
 func (ss *session) disconnect() {
 	if !ss.abandoned {
 		discard(ss.conn)
@@ -208,8 +210,9 @@ func (ss *session) runWithDeadline(ctx context.Context, timeout, killWait time.D
 	}
 }
 
-// abandon marks the session as unusable, and kills its statement in the background. It waits up to killWait for the
-// statement to end. done receives the statement's result.
+// abandon gives up on a statement that has timed out or was cancelled. It marks the session as unusable, and kills the
+// statement in the background. It waits up to killWait for the statement to end, which is when its result arrives on
+// the channel done. Until then the statement is counted in the server's counter hung.
 func (ss *session) abandon(what string, done <-chan error, killWait time.Duration) {
 	ss.abandoned = true
 	ss.server.hung.Add(1)
@@ -231,8 +234,9 @@ func (ss *session) abandon(what string, done <-chan error, killWait time.Duratio
 	}
 }
 
-// killAndDiscard kills the session's statement, and closes the connection once the statement has ended. Until then the
-// session keeps its place in the pool.
+// killAndDiscard kills the session's statement, and closes the connection once the statement's result has arrived on
+// the channel done. Until then the connection still counts towards the pool's limit. The parameter what describes the
+// statement in log messages.
 func (ss *session) killAndDiscard(what string, done <-chan error) {
 	ctx, cancel := context.WithTimeout(ss.server.life, killGrace)
 	defer cancel()

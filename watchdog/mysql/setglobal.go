@@ -50,8 +50,9 @@ var (
 )
 
 // RestoreSettings sets global replication variables back to the given values. It skips variables that do not concern
-// replication, and those that make the applier ignore errors. The replication threads must be stopped. lost names the
-// variables that still differ from the given value, because they were skipped or the server rejected the value.
+// replication, and those that make the applier ignore errors. The replication threads must be stopped. It returns the
+// names of the variables that still differ from the given value, because they were skipped or the server rejected the
+// value.
 func (s *Server) RestoreSettings(ctx context.Context, settings []Setting) (lost []string, err error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		var lost []string

@@ -10,11 +10,12 @@ import (
 const shutdownFenceTimeout = 2 * time.Second
 
 // PrepareShutdown makes it safe to shut down a semi-sync source. A shutdown could otherwise send an OK to clients whose
-// commits no replica has acknowledged. It changes nothing on a server whose commits do not wait for replicas. After
-// [ErrCommitsWait] the caller must kill mysqld.
+// commits no replica has acknowledged. It changes nothing unless semi-sync is active. If it returns [ErrCommitsWait],
+// the caller must kill mysqld instead of shutting it down.
 //
-// MySQL turns semi-sync off as it shuts down, so its clients are disconnected first, and then onDrained is called.
-// MariaDB has no offline_mode, so it is only checked for stalled commits.
+// MySQL turns semi-sync off as it shuts down. So PrepareShutdown sets offline_mode, disconnects the clients, calls
+// onDrained, and then ends the commits that still wait. MariaDB has no offline_mode, so it is only checked for commits
+// that are stuck waiting.
 func (s *Server) PrepareShutdown(ctx context.Context, onDrained func() error) error {
 	drained, err := inSession(ctx, s, func(ss *session) (bool, error) { return ss.drain(ctx) })
 	if err != nil || !drained {
@@ -26,8 +27,9 @@ func (s *Server) PrepareShutdown(ctx context.Context, onDrained func() error) er
 	return s.endWaitingCommits(ctx)
 }
 
-// drain sets offline_mode and disconnects all clients, if the server is MySQL and its commits wait for replicas. It
-// reports whether it has done so. On MariaDB it only checks that commits are not stalled.
+// drain disconnects the clients of a MySQL primary before a shutdown, and sets offline_mode to keep them out. It
+// reports whether it has done so. It does nothing unless semi-sync is active. On MariaDB it changes nothing, and
+// returns ErrCommitsWait if commits are stuck waiting for an acknowledgement.
 func (ss *session) drain(ctx context.Context) (drained bool, err error) {
 	if acks, err := ss.ackState(ctx); err != nil || !acks.active {
 		return false, err

@@ -55,7 +55,8 @@ func (ss *session) rowEventSideEffects(ctx context.Context, table model.TableNam
 	return reason, err
 }
 
-// applyRowEvents applies row changes with BINLOG statements. It writes nothing if they could have side effects.
+// applyRowEvents applies row changes with BINLOG statements. It first checks each table, and fails without writing if
+// the events could change other rows too, for example by firing a trigger.
 func (ss *session) applyRowEvents(ctx context.Context, changes []rowlog.Change) error {
 	checked := map[model.TableName]bool{}
 	for _, change := range changes {

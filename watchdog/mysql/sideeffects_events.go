@@ -23,8 +23,10 @@ type upcomingEvent struct {
 	blocksForever bool
 }
 
-// nextWritingEvent finds the scheduled event that could write first if super_read_only were turned off now. If there is
-// none, and always on MariaDB, the result has no name and is due in 24 hours.
+// nextWritingEvent returns the scheduled event that could write first if super_read_only were turned off now. If there
+// is none, and always on MariaDB, the result has no name and is due in 24 hours. The result has blocksForever set if
+// waiting would never give a pause of minWriteWindow: the event repeats too often, or is a one-time event that is about
+// to run.
 //
 // MySQL runs no events while super_read_only is on (seen on 9.7). Turning it off restarts the scheduler: an overdue
 // one-time event then runs at once, and a recurring event runs at its next scheduled time.
@@ -85,8 +87,8 @@ const mysqlWritingEvents = `WITH RECURSIVE strong (name) AS (
 			OR EXISTS (SELECT 1 FROM strong WHERE LOCATE(CONCAT(name, '@'), DEFINER) = 1 OR LOCATE(name, @@GLOBAL.mandatory_roles) > 0)
 			OR EXISTS (SELECT 1 FROM information_schema.ROUTINES AS r JOIN strong ON LOCATE(CONCAT(name, '@'), r.DEFINER) = 1 WHERE SECURITY_TYPE = 'DEFINER'))) AS enabled`
 
-// refusal returns a message that the scheduled event prevents a row repair, and how to fix that. It returns "" if the
-// event leaves time for a repair now, or will later.
+// refusal returns a message for the operator if this scheduled event will never leave time for a row repair
+// (e.blocksForever). The message says how to fix that. For any other event it returns "".
 func (e upcomingEvent) refusal() string {
 	if !e.blocksForever {
 		return ""
@@ -94,8 +96,9 @@ func (e upcomingEvent) refusal() string {
 	return fmt.Sprintf("scheduled event %s would run while super_read_only is off for a row repair; run SET GLOBAL event_scheduler = OFF on the replica until it is repaired", e.name)
 }
 
-// waitForWriteWindow waits until no scheduled event can write for at least minWriteWindow, and returns the deadline for
-// writing rows. The deadline is halfway to the next event, because a rollback may take as long as the writes.
+// waitForWriteWindow waits until no scheduled event is due for at least minWriteWindow, and returns a deadline for
+// repairing rows. A repair turns super_read_only off, which would let an event write on the replica. The deadline is
+// halfway to the next event, because a rollback may take as long as the writes.
 func (ss *session) waitForWriteWindow(ctx context.Context) (deadline time.Time, err error) {
 	start := time.Now()
 	for {

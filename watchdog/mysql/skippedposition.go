@@ -7,9 +7,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// SkippedPosition detects a MariaDB replica whose gtid_slave_pos is ahead of its binary log, and so claims transactions
-// that it never applied. It returns the corrected position. The result is zero if gtid_slave_pos is not ahead, or if
-// the log is filtered.
+// SkippedPosition detects a MariaDB replica that has skipped transactions: its gtid_slave_pos includes them, but its
+// binary log does not. The result has the value that gtid_slave_pos should have. It is zero if nothing was skipped. It
+// is also zero if binlog_do_db or binlog_ignore_db is set, because the log is then incomplete anyway.
 //
 // The caller must rule out the other reasons why the binary log can lag behind gtid_slave_pos: a crash, replication
 // filters, and log_slave_updates=OFF.
@@ -46,9 +46,10 @@ func (s *Server) SkippedPosition(ctx context.Context) (model.SkippedPosition, er
 	})
 }
 
-// findSkippedPosition compares gtid_slave_pos with gtid_binlog_state. If gtid_slave_pos is ahead of the binary log, it
-// returns the corrected position, and otherwise the zero value. It trusts gtid_slave_pos for a domain and server_id
-// that the log lacks, because a replica that was restored from a backup begins that way. strict is gtid_strict_mode.
+// findSkippedPosition detects whether MariaDB's gtid_slave_pos includes transactions that its binary log
+// (gtid_binlog_state) lacks. If so, the result has gtid_slave_pos lowered to the last logged transactions. Otherwise it
+// is zero. An entry whose domain and server_id do not occur in the log is left as it is, because that is normal after
+// restoring a backup. The parameter strict is the value of gtid_strict_mode.
 func findSkippedPosition(binlogState, slavePos string, strict bool) (none model.SkippedPosition, err error) {
 	logged, err := parseMariaDBGTIDs(binlogState)
 	if err != nil {
@@ -77,8 +78,9 @@ func findSkippedPosition(binlogState, slavePos string, strict bool) (none model.
 	}, nil
 }
 
-// logIsAhead reports whether the binary log has a GTID past the position, or in a domain that the position lacks. With
-// gtid_strict_mode, setting such a position can fail with error 1947 or 1948.
+// logIsAhead reports whether MariaDB's binary log, whose GTIDs are in the set logged, is ahead of a GTID position in
+// any domain. A domain that the position lacks counts too. With gtid_strict_mode, setting gtid_slave_pos to such a
+// position can fail with error 1947 or 1948.
 func logIsAhead(logged, position gtidset.Set) bool {
 	for _, gtid := range logged.MariaDB() {
 		if reached, _ := position.LastInDomain(gtid.Domain); reached < gtid.Sequence {

@@ -40,9 +40,9 @@ func (ss *session) beginSnapshot(ctx context.Context) error {
 		statement{what: "begin a snapshot", text: "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"})
 }
 
-// snapshot begins a snapshot and returns the GTID set that it sees. MySQL does not report that set, so gtid_executed is
-// read before and after the snapshot begins. If the two differ, the result is errBusy. The snapshot may still contain a
-// transaction that is just being added to the set.
+// snapshot begins a consistent snapshot, and returns the GTID set that it sees. MySQL does not report that set, so
+// gtid_executed is read before and after the snapshot begins. If the two values differ, the error is errBusy. Even if
+// they are equal, the snapshot may see a commit whose GTID MySQL has not yet added to gtid_executed.
 func (d mySQL) snapshot(ctx context.Context, ss *session) (string, error) {
 	before, err := d.executedGTIDs(ctx, ss)
 	if err != nil {
@@ -97,8 +97,8 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	return r.gtids("answer"), r.err()
 }
 
-// positionCoveringSnapshot returns gtid_executed, as the position that includes the transactions that the session can
-// see.
+// positionCoveringSnapshot returns a GTID position that includes every transaction visible to the session. On MySQL
+// that is gtid_executed.
 func (d mySQL) positionCoveringSnapshot(ctx context.Context, ss *session) (string, error) {
 	return d.executedGTIDs(ctx, ss)
 }
@@ -139,16 +139,18 @@ func (ss *session) gtidsIfLogEndsAt(ctx context.Context, file, offset string) (s
 
 var setSavepoint = statement{what: "set a savepoint", text: "SAVEPOINT chunk"}
 
-// setSharedSavepoint sets one savepoint that all later calls of queryInSnapshot share, which saves each of them a round
-// trip. The session must be in a read-only snapshot, and must be disconnected afterwards, because queryInSnapshot would
-// roll back any write.
+// setSharedSavepoint sets one savepoint for all later calls of queryInSnapshot. That method rolls back to a savepoint
+// after each query, to release the table's metadata lock. Sharing the savepoint saves it a round trip per query. The
+// session must be in a read-only snapshot. It must be disconnected afterwards, because queryInSnapshot would roll back
+// any write.
 func (ss *session) setSharedSavepoint(ctx context.Context) error {
 	ss.hasSharedSavepoint = true
 	return ss.run(ctx, changeTimeout, setSavepoint)
 }
 
-// queryInSnapshot runs a query in the session's transaction, and then releases the table's metadata lock. The transaction
-// would otherwise keep it to its end, and block ALTER TABLE and every statement queued behind that.
+// queryInSnapshot runs a query in the session's transaction, and then releases the table's metadata lock by rolling
+// back to a savepoint. The transaction would otherwise hold that lock until it ends, and block ALTER TABLE and every
+// statement queued behind that.
 func (ss *session) queryInSnapshot(ctx context.Context, timeout time.Duration, what, text string) (resultSet, error) {
 	if !ss.hasSharedSavepoint {
 		if err := ss.run(ctx, changeTimeout, setSavepoint); err != nil {

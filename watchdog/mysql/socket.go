@@ -74,6 +74,7 @@ func (f *socketFile) release() {
 	f.releaseLocked()
 }
 
+// deleted reports whether the server's Unix socket file no longer exists.
 func (f *socketFile) deleted() bool {
 	_, err := os.Stat(f.path)
 	return errors.Is(err, fs.ErrNotExist)

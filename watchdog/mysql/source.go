@@ -65,8 +65,8 @@ func (c SourceConfig) Address() string {
 	return (&state.SourceStatus{Host: c.Host, Port: c.Port}).Address()
 }
 
-// WithLongRetry returns c with enough connection attempts for minRetryDuration, if the server is MySQL and the retry
-// count is still the default.
+// WithLongRetry returns a copy of c whose RetryCount is high enough for a replica to keep trying to connect for
+// minRetryDuration. It raises the count only on MySQL, and only if the count is still MySQL's default.
 func (c SourceConfig) WithLongRetry(flavor string) SourceConfig {
 	if flavor == flavorMySQL && c.RetryCount == defaultRetryCount {
 		c.RetryCount = max(defaultRetryCount, int(minRetryDuration/time.Second)/max(c.ConnectRetry, 1))
@@ -96,9 +96,9 @@ func (c SourceConfig) ChangesSince(old SourceConfig) []string {
 	return changes
 }
 
-// SourceConfig reads the configuration of the server's only channel, or returns ErrNotReplica if there is none. On
-// MySQL it includes the stored password. MariaDB keeps the password in a file and shows it to no account, so the caller
-// must fill it in before it calls Attach.
+// SourceConfig reads the configuration of the server's only replication channel, or returns ErrNotReplica if there is
+// none. On MySQL it includes the stored password. MariaDB keeps the password in a file and shows it to no account. The
+// caller must then fill it in before it configures a replica with the result.
 func (s *Server) SourceConfig(ctx context.Context) (SourceConfig, error) {
 	return inSession(ctx, s, func(ss *session) (SourceConfig, error) { return ss.version.sourceConfig(ctx, ss) })
 }
@@ -140,8 +140,8 @@ func (d mySQL) sourceConfig(ctx context.Context, ss *session) (SourceConfig, err
 	return source, err
 }
 
-// checkSourceNotInFile returns ErrSourceInFile if the server has a replication source, which must then be stored in a
-// file. The caller must have found mysql.slave_master_info empty.
+// checkSourceNotInFile returns ErrSourceInFile if MySQL stores its replication settings in a file instead of a table.
+// Call it only if mysql.slave_master_info is empty: any channel in SHOW REPLICA STATUS must then come from a file.
 func (ss *session) checkSourceNotInFile(ctx context.Context) error {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil || len(rows) == 0 {
@@ -155,8 +155,9 @@ func (ss *session) checkSourceNotInFile(ctx context.Context) error {
 }
 
 // SourceInFileError returns ErrSourceInFile, for a server that stores its replication settings in a file. The message
-// includes the statements that move those settings to a table. They turn super_read_only off if it is on, because it
-// forbids that write (error 1290, seen on MySQL 8.0.43).
+// includes the statements that move those settings to a table. If isReplica is true, the statements stop and restart
+// replication. If superReadOnly is true, they turn super_read_only off meanwhile, because it forbids the move (error
+// 1290, seen on MySQL 8.0.43).
 func SourceInFileError(isReplica, superReadOnly bool) error {
 	var before, after string
 	if superReadOnly {

@@ -52,8 +52,9 @@ func (ss *session) source(ctx context.Context) (state.SourceStatus, error) {
 // state of the threads. The exception is a thread that had stopped with an error: it is started, because the change
 // clears that error.
 //
-// MariaDB accepts a new password only while both threads are stopped, and both engines then discard their relay logs.
-// The change is therefore refused unless the relay logs have been applied, or the source still has their transactions.
+// MySQL and MariaDB discard the relay logs if the password changes while both threads are stopped, and MariaDB accepts
+// the change only then. In that case the change is refused unless the relay logs have been applied, or the source still
+// has their transactions.
 //
 // Cancelling callerCtx interrupts no statement, but leaves the threads stopped, as a failover needs them.
 func (s *Server) SetSourcePassword(callerCtx context.Context, source SourceConfig) error {
@@ -111,8 +112,9 @@ func wasStoppedManually(t state.ThreadStatus) bool {
 	return t.Running == state.ThreadStopped && t.Errno == 0 && t.Message == ""
 }
 
-// changePassword stops the threads that the engine requires to be stopped, and changes the replication password. It does
-// not start them again.
+// changePassword stops the I/O thread, and on MariaDB also the applier, and changes the replication password. It does
+// not start them again. With both threads stopped, the change discards the relay logs, so it first checks that no
+// transaction would be lost. On MariaDB the caller must make that check if applierRunning is false.
 func (ss *session) changePassword(ctx context.Context, source SourceConfig, applierRunning bool) error {
 	const what = "change the replication password"
 	if err := ss.stopReceiver(ctx, stopTimeout); err != nil {
@@ -174,9 +176,9 @@ func (ss *session) runUnlogged(ctx context.Context, list ...statement) error {
 	return ss.run(ctx, slowTimeout, list...)
 }
 
-// resumeLog runs the given statement, which turns the general or slow query log on again for this session. The log was
-// paused to keep a new replication password out of it. A failure is only logged, because the password has already been
-// changed, and the caller must still start replication.
+// resumeLog runs the SQL statement in text, which turns the general or slow query log on again for this session. The
+// caller has paused that log to change the replication password. A failure is only logged, because the caller must go
+// on to start replication.
 func (ss *session) resumeLog(ctx context.Context, text string) {
 	if err := ss.exec(context.WithoutCancel(ctx), changeTimeout, "resume a query log", text); err != nil {
 		ss.server.opts.Logger.Debug("cannot resume a query log", "error", err)
@@ -211,9 +213,10 @@ func (ss *session) checkRelayLogsDispensable(ctx context.Context, source SourceC
 	return wrapError("this would discard relay logs with unapplied transactions ("+unapplied+")", err)
 }
 
-// checkSourceCanResend returns an error unless the source could send this replica's unapplied transactions again. The
-// source must have them, and must have purged no transaction that the replica has yet to execute. applierLog is the
-// source's binary log that the applier has reached.
+// checkSourceCanResend returns an error unless the source could send this replica's relay log again. The parameters
+// executed and unapplied are the replica's GTID sets: what it has executed, and what it has only received. The source
+// must have every unapplied transaction. It must also have purged nothing that the replica still needs. applierLog
+// names the source's binary log that the replica's applier has reached.
 func (ss *session) checkSourceCanResend(ctx context.Context, source SourceConfig, applierLog, executed, unapplied string) error {
 	sourceExecuted, unavailable, err := querySourceGTIDs(ctx, source, ss.version.flavor, applierLog)
 	if err != nil {

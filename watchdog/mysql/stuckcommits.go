@@ -66,8 +66,10 @@ func (ss *session) ackState(ctx context.Context) (acks ackState, err error) {
 }
 
 // CommitCounters returns how many semi-sync commits MariaDB has completed with and without an acknowledgement. It is
-// quicker than a full [Server.Observe], and sets only the fields Acknowledged and Unacknowledged. On MySQL they are
-// zero: the counters are not needed there, because KILL does not end a commit's wait for an acknowledgement.
+// quicker than a full [Server.Observe], and sets only the fields Acknowledged and Unacknowledged.
+//
+// On MariaDB, killing a waiting commit completes it without an acknowledgement. That cannot happen on MySQL, so the
+// counters are not needed there, and the result is zero.
 func (s *Server) CommitCounters(ctx context.Context) (state.SemiSync, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (state.SemiSync, error) {
 		if ss.version.flavor != flavorMariaDB {
@@ -82,7 +84,8 @@ func (s *Server) CommitCounters(ctx context.Context) (state.SemiSync, error) {
 // stallLimit is how long commits may wait without any acknowledgement before they count as stalled.
 const stallLimit = 500 * time.Millisecond
 
-// checkCommitsNotStalled returns ErrCommitsWait if commits wait and none is acknowledged within stallLimit.
+// checkCommitsNotStalled returns ErrCommitsWait if commits are waiting for a semi-sync acknowledgement, and no
+// acknowledgement arrives within stallLimit.
 func (ss *session) checkCommitsNotStalled(ctx context.Context) error {
 	first, err := ss.ackState(ctx)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TrackTables records the InnoDB ids of tables, so that [Server.FindTrackedTables] can find their rows later, even
-// under another name.
+// TrackTables returns the given tables with their current InnoDB ids. With that result, [Server.FindTrackedTables] can
+// later find the tables' rows, even after a rename.
 func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
 	return inSession(ctx, s, func(ss *session) ([]model.TrackedTable, error) {
 		if tracked, err := ss.trackByTablespace(ctx, tables); tracked != nil || err != nil {
@@ -26,8 +26,9 @@ func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]m
 }
 
 // trackByID returns each table with its InnoDB ids, by which its rows can be found again after a rename. Each result
-// also has the highest id in use, so that tables created later can be recognised. ids lists the server's ids in
-// ascending order.
+// also has the highest id in use, so that tables created later can be recognised. The parameter ids must hold all of
+// the server's ids in ascending order. An entry is skipped if a running DDL statement is still building its table
+// (entry.building).
 func trackByID(tables []model.TableName, ids []tableID) []model.TrackedTable {
 	var maxID uint64
 	for _, entry := range ids {
@@ -100,12 +101,13 @@ func (ss *session) tablesByEncodedName(ctx context.Context) (map[string][]model.
 	return tables, nil
 }
 
-// locateTrackedTable returns the tables that now contain the rows of a table whose InnoDB ids were recorded earlier.
-// ids and tablesByName describe the server now.
+// locateTrackedTable returns the tables that now contain the rows of a table, which may have been renamed or rebuilt.
+// table.IDs holds the InnoDB ids that the table had earlier. The parameters ids and tablesByName list the server's
+// current InnoDB ids and tables.
 //
-// found lists the tables that have one of the recorded ids. If a recorded id is gone, the table was rebuilt or dropped.
-// In that case found also includes any table with the old name, and newer lists the tables created since the recording.
-// Those may contain the rows too.
+// The first result, found, has the tables with one of the earlier ids. If such an id is gone, the table was rebuilt or
+// dropped. Any table with the old name is then added to found. The second result, newer, then has the tables that were
+// created since, because they may contain the rows too.
 func locateTrackedTable(table model.TrackedTable, ids []tableID, tablesByName map[string][]model.TableName) (found, newer []model.TableName) {
 	missingIDs := len(table.IDs)
 	for _, entry := range ids {
@@ -169,7 +171,8 @@ type tableID struct {
 	building bool   // a running DDL statement is still building the table
 }
 
-// tableIDs lists InnoDB's tables and partitions whose id is at least minID, the oldest first.
+// tableIDs returns the ids and names of the InnoDB tables and partitions whose id is at least minID, the oldest first.
+// It sets the field building for a table that a running DDL statement is still building.
 func (ss *session) tableIDs(ctx context.Context, minID uint64) ([]tableID, error) {
 	query := fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID",
 		ss.version.syntax().innodbTablesView, minID)

@@ -17,6 +17,7 @@ import (
 // tablespaceFlag marks the ids in a [model.TrackedTable] as tablespace ids.
 const tablespaceFlag = 1 << 52
 
+// isTrackedByTablespace reports whether the ids recorded for a table are InnoDB tablespace ids rather than table ids.
 func isTrackedByTablespace(table model.TrackedTable) bool {
 	return table.MaxTableID&tablespaceFlag != 0
 }
@@ -43,7 +44,8 @@ func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableNa
 	return tracked, nil
 }
 
-// tablespaceIDs lists the tables and partitions that have a tablespace of their own, the oldest first.
+// tablespaceIDs returns the InnoDB tablespace id of each MySQL table or partition that has a tablespace of its own, the
+// oldest first. Each id has the bit tablespaceFlag set, which distinguishes it from a table id.
 func (ss *session) tablespaceIDs(ctx context.Context) ([]tableID, error) {
 	const query = `SELECT CAST(SPACE AS UNSIGNED) AS id, PATH AS path FROM information_schema.INNODB_TABLESPACES_BRIEF
 		WHERE SPACE_TYPE = 'Single' AND PATH LIKE '%.ibd' ORDER BY 1`
@@ -64,9 +66,10 @@ func (ss *session) tablespaceIDs(ctx context.Context) ([]tableID, error) {
 // firstReservedTablespace is below the ids of mysql.ibd, undo and temporary tablespaces, and above those of tables.
 const firstReservedTablespace = 0xF0000000
 
-// addSharedTables appends to ids the InnoDB tables that have no tablespace of their own. Their age is unknown, so they
-// get the highest possible id and count as the newest. The caller is searching for a table that may have been rebuilt,
-// and any of them may be that table.
+// addSharedTables appends the InnoDB tables that are stored in a shared tablespace to ids, which lists the tables with
+// a tablespace of their own. The appended tables have no tablespace id that shows their age. They get the highest
+// possible id, so that they count as newly created. A search for a table that has been rebuilt then includes all of
+// them.
 func (ss *session) addSharedTables(ctx context.Context, ids []tableID) ([]tableID, error) {
 	// Count the tablespaces under each encoded name. Tables share one if their names differ only beyond ASCII.
 	unmatched := make(map[string]int, len(ids))

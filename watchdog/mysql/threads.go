@@ -99,11 +99,11 @@ func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
 // errPromoted means that the server is writable. A promoted server has its replication stopped on purpose.
 var errPromoted = errors.New("mysqld was made writable in the meantime, so resilver leaves replication stopped")
 
-// restartThreads stops replication, calls whileStopped, and starts both threads. stopSuffix is appended to STOP REPLICA to
-// select a thread, and is empty to stop both.
+// restartThreads stops replication, calls whileStopped, and starts both threads. stopSuffix is appended to STOP REPLICA
+// to select a thread, and is empty to stop both.
 //
-// Cancelling callerCtx interrupts no statement. But after a cancellation or an error the threads are not started, because
-// a failover may need them stopped, or may need MariaDB's relay log.
+// Cancelling callerCtx interrupts no statement. But after a cancellation or an error the threads are not started. A
+// failover may need them stopped, or may need the relay log, which MariaDB can discard when they start.
 func (s *Server) restartThreads(callerCtx context.Context, stopSuffix string, whileStopped func(context.Context, *session) error) error {
 	ctx := context.WithoutCancel(callerCtx)
 	return s.withSession(ctx, func(ss *session) error {

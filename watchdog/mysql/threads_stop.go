@@ -29,9 +29,9 @@ func (ss *session) stopReceiver(ctx context.Context, timeout time.Duration) erro
 	return ss.execStop(ctx, timeout, "stop the I/O thread", ss.version.syntax().stopReceiver)
 }
 
-// execStop runs a statement that stops I/O threads. On MariaDB 11 and later, that statement would wait for an I/O
-// thread that is connecting to its source, so all connection attempts are interrupted meanwhile. An interrupted thread
-// that the statement does not stop simply connects again.
+// execStop runs a STOP REPLICA statement. On MariaDB 11 and later, that statement would wait for an I/O thread that is
+// connecting to its source. So execStop interrupts all such connection attempts while the statement runs. An
+// interrupted thread that the statement does not stop simply connects again.
 func (ss *session) execStop(ctx context.Context, timeout time.Duration, what, text string, args ...any) error {
 	if ss.version.flavor == flavorMariaDB && ss.version.number >= 110000 {
 		defer ss.server.keepUnblocking(ctx, ss.server.interruptConnectingReceivers)()
@@ -39,9 +39,9 @@ func (ss *session) execStop(ctx context.Context, timeout time.Duration, what, te
 	return ss.exec(ctx, timeout, what, text, args...)
 }
 
-// keepUnblocking calls unblock in the background at intervals, until done is called. unblock is meant to free a STOP
-// REPLICA that waits for a replication thread. A failure of unblock is only logged, because it merely makes that
-// statement take longer.
+// keepUnblocking calls the callback unblock at intervals in the background, until the caller calls the returned
+// function. The callback should interrupt a replication thread that keeps a STOP REPLICA waiting. Its failure is only
+// logged, because STOP REPLICA then merely takes longer.
 func (s *Server) keepUnblocking(ctx context.Context, unblock func(context.Context) error) (done func()) {
 	watching, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup

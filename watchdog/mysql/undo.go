@@ -20,8 +20,9 @@ type ChangedTable struct {
 	CascadesLogged bool  // the log also has the rows that foreign keys have changed
 }
 
-// Add updates t with what the binary log lacks of one row change: columns of its row images, and the changes that
-// foreign keys have cascaded from it. Add never sets CascadesLogged to true, so the caller must initialise that field.
+// Add notes in t how completely the binary log has recorded one row change. It adds the columns that the change's row
+// images lack to t.MissingColumns. It clears t.CascadesLogged unless the log also records the rows that cascading
+// foreign keys have changed. Add never sets that field to true, so the caller must initialise it.
 func (t *ChangedTable) Add(change rowlog.Change) {
 	t.CascadesLogged = t.CascadesLogged && change.Table().Cascades
 
@@ -48,8 +49,8 @@ func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string
 			return reason, err
 		}
 
-		// If MariaDB has crashed right after logging an XA transaction, that can be prepared even if it was committed in
-		// one phase.
+		// A prepared XA transaction holds row locks. A crash of MariaDB right after logging an XA transaction can leave
+		// it prepared, even if the client has used XA COMMIT ONE PHASE.
 		if ss.version.flavor == flavorMariaDB {
 			prepared, err := ss.query(ctx, "list prepared transactions", "XA RECOVER")
 			if err != nil || len(prepared) > 0 {
@@ -83,9 +84,9 @@ func (ss *session) whyCannotUndoTable(ctx context.Context, table ChangedTable) (
 	return ss.rowEventSideEffects(ctx, table.TableName)
 }
 
-// hasUnloggedCascades reports whether changing the table can cause changes that the binary log may not record. Those
-// are the changes that a cascading foreign key makes to child rows. Cascades into another schema always count, because
-// binlog_ignore_db or binlog_do_db may exclude that schema.
+// hasUnloggedCascades reports whether a foreign key cascades changes from this table to child rows that the binary log
+// may not record. If table.CascadesLogged is false, every cascading foreign key counts. Otherwise only those in another
+// schema count, because binlog_ignore_db or binlog_do_db may exclude that schema from the log.
 func (ss *session) hasUnloggedCascades(ctx context.Context, table ChangedTable) (bool, error) {
 	const what = "read the foreign keys that reference a table"
 	if ss.version.flavor != flavorMariaDB {
@@ -136,8 +137,8 @@ var errDryRun = errors.New("dry run")
 var ErrUndoStateUnknown = errors.New("cannot tell whether the changes were already rolled back")
 
 // Undo rolls back row changes that this server has made, in reverse order. It uses one transaction that is not written
-// to the binary log. binlogPath is one of the server's binary logs. The server must be read-only and have no
-// replication source. Its executed GTID set must equal expectedSet.
+// to the binary log. binlogPath is any of the server's binary logs, and supplies the format description for the row
+// events. The server must be read-only and have no replication source. Its executed GTID set must equal expectedSet.
 //
 // isRetry means that an earlier call may already have rolled the changes back. If it has, Undo changes nothing.
 func (s *Server) Undo(ctx context.Context, binlogPath, expectedSet string, changes []rowlog.Change, isRetry bool) error {
@@ -159,7 +160,8 @@ func (s *Server) Undo(ctx context.Context, binlogPath, expectedSet string, chang
 		return wrapError("roll back changes", undoErr)
 	}
 
-	// A row is not as the last change has left it. If all changes can be made again, they were already rolled back.
+	// The rollback has failed on a missing or duplicate row, so it may have been done before. Test that with a dry run:
+	// if the original changes all apply again, they were already rolled back.
 	redoErr := s.applyChanges(ctx, formatDescription, expectedSet, changes, errDryRun)
 	if errors.Is(redoErr, errDryRun) {
 		return nil
@@ -167,8 +169,9 @@ func (s *Server) Undo(ctx context.Context, binlogPath, expectedSet string, chang
 	return fmt.Errorf("roll back changes: %w", errors.Join(undoErr, redoErr))
 }
 
-// requirePrimaryKeys returns ErrUndoStateUnknown if a changed table has no primary key. In such a table, a second
-// rollback would change other rows that have the same values.
+// requirePrimaryKeys returns ErrUndoStateUnknown if one of the changed tables has no primary key. It is called before
+// retrying a rollback that may already have succeeded. Without a primary key, the retry could change other rows that
+// have the same values.
 func (s *Server) requirePrimaryKeys(ctx context.Context, changes []rowlog.Change) error {
 	checked := map[model.TableName]bool{}
 	return s.withSession(ctx, func(ss *session) error {
@@ -193,8 +196,10 @@ func (s *Server) requirePrimaryKeys(ctx context.Context, changes []rowlog.Change
 }
 
 // applyChanges applies row changes in one transaction that is not written to the binary log. It fails unless the server
-// is read-only, has no replication source, and its executed GTID set equals expectedSet. If rollBackWith is not nil, it
-// rolls a successful transaction back instead of committing it, and returns that error.
+// is read-only, has no replication source, and its executed GTID set equals expectedSet.
+//
+// A non-nil rollBackWith requests a dry run. If all changes apply, the transaction is then rolled back, and
+// rollBackWith is returned as the error.
 func (s *Server) applyChanges(ctx context.Context, formatDescription, expectedSet string, changes []rowlog.Change, rollBackWith error) error {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -213,9 +218,9 @@ func (s *Server) applyChanges(ctx context.Context, formatDescription, expectedSe
 	})
 }
 
-// requireDetachedAt returns an error unless the server is read-only, has no replication source, and has executed exactly
-// the given GTID set.
-func (ss *session) requireDetachedAt(ctx context.Context, executed string) error {
+// requireDetachedAt returns an error unless the server is read-only and has no replication source, and its executed
+// GTID set equals expectedSet.
+func (ss *session) requireDetachedAt(ctx context.Context, expectedSet string) error {
 	if err := ss.requireReadOnly(ctx); err != nil {
 		return err
 	}
@@ -228,14 +233,15 @@ func (ss *session) requireDetachedAt(ctx context.Context, executed string) error
 		return err
 	}
 
-	if len(channels) > 0 || current != executed {
+	if len(channels) > 0 || current != expectedSet {
 		return fmt.Errorf("%w: it has a replication source, or has executed more transactions", ErrWrongPosition)
 	}
 	return nil
 }
 
-// GTIDsBeforeErrant returns what the server had executed before its errant transactions. executed is its current GTID
-// set, and firstErrant is the position of the first errant transaction in its binary logs.
+// GTIDsBeforeErrant returns the GTID set that the server had before its errant transactions. The parameters executed
+// and errant hold its current GTID set and its errant GTIDs. firstErrant is where the first errant transaction begins
+// in its binary logs.
 func (s *Server) GTIDsBeforeErrant(ctx context.Context, executed, errant string, firstErrant rowlog.Position) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) {
 		return ss.version.gtidsBeforeErrant(ctx, ss, executed, errant, firstErrant)
@@ -247,9 +253,10 @@ func (mySQL) gtidsBeforeErrant(_ context.Context, _ *session, executed, errant s
 	return gtidset.Subtract(executed, errant)
 }
 
-// gtidsBeforeErrant returns what the server had executed before its errant transactions. The result has two parts. One
-// is the last GTID of each domain before the binary log position firstErrant. The other is taken from the server's
-// current GTID set (executed): the entries whose domain and server id have no errant transaction.
+// gtidsBeforeErrant returns the GTID set that the server had before its errant transactions. The parameter executed
+// holds its current set, and firstErrant is where the first errant transaction begins in the binary log. The result has
+// the last GTID of each domain before firstErrant. It also keeps each current entry whose domain and server id have no
+// errant transaction.
 func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, errant string, firstErrant rowlog.Position) (string, error) {
 	r, err := ss.queryRow(ctx, "read the position before the errant transactions",
 		"SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(firstErrant.File), firstErrant.Offset)

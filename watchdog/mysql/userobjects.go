@@ -37,9 +37,9 @@ func (s *Server) UserObjects(ctx context.Context, ignoredUsers []string) ([]Obje
 	})
 }
 
-// userTablesInSystemSchemas lists the tables in the mysql and sys schemas that are not known system tables. A table
-// that a later server version adds therefore counts as a user's. The server then does not count as empty, and
-// --provision refuses to make it a new replica.
+// userTablesInSystemSchemas lists the tables that users have created in the mysql and sys schemas. Those are all tables
+// that resilver does not know as system tables. A system table that a later server version adds is therefore listed
+// too. The flag --provision then refuses to make that server a new replica, because it seems to contain user data.
 func (ss *session) userTablesInSystemSchemas(ctx context.Context) ([]Object, error) {
 	const what = "list tables in the system schemas"
 	rows, err := ss.queryWithin(ctx, slowTimeout, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, COALESCE(ENGINE, '') AS engine FROM information_schema.TABLES

@@ -39,7 +39,8 @@ var supported = []seriesInfo{
 	{mariadb, 120000, 120399, false},
 }
 
-// Versions returns the first and the last version of each supported range of a flavour, in ascending order.
+// Versions returns the lowest and the highest version number of each supported range of MySQL or MariaDB versions, in
+// ascending order. The number of version 8.0.37 is 80037.
 func Versions(flavor string) []int {
 	var out []int
 	for _, s := range supported {

@@ -53,8 +53,9 @@ func WordsOfKind(flavor string, version int, kind string) []string {
 	return out
 }
 
-// Tables returns the sorted names of the system tables in words.txt, as SCHEMA.TABLE. Passing such a name as the kind
-// to [Has] or [WordsOfKind] looks up the table's columns.
+// Tables returns the sorted names of the system tables in words.txt, as SCHEMA.TABLE. That file groups the SQL words
+// that resilver uses by kind. Each system table is a kind of its own, whose words are its columns, so these names can
+// be passed to [Has] or [WordsOfKind].
 func Tables() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(words)), func(kind string) bool { return !strings.Contains(kind, ".") })
 }
@@ -75,6 +76,8 @@ type versionRange struct {
 	first, last int // 8.0 is 800
 }
 
+// contains reports whether a server version, such as 80037 for 8.0.37, belongs to one of the release series in this
+// range. A range whose field last is 0 has no upper limit.
 func (s versionRange) contains(flavor string, version int) bool {
 	of := version / 100
 	return s.flavor == flavor && of >= s.first && (s.last == 0 || of <= s.last)
