@@ -12,10 +12,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkAlternativeFix records advice for a replication fault that resembles missing data, but that a clone would not
-// fix or is not needed for. For example, files that mysqld cannot read appear to be missing, and a statement on a lost
-// temporary table would fail on a clone too. For a manual rebuild it records no advice, only the binary log of a
-// LOST_EVENTS incident.
+// checkAlternativeFix records advice in c.facts.AlternativeFix if a clone is the wrong fix for this replica's fault. It
+// knows two such faults. A table may seem missing only because mysqld cannot read its files. Or a statement may have
+// failed on a lost temporary table, which a clone would lack too. A manual rebuild gets no such advice. For any rebuild
+// after a LOST_EVENTS incident, it also sets c.facts.IncidentLog.
 func (c *factCollector) checkAlternativeFix() {
 	if !c.facts.Self.Reachable {
 		return
@@ -58,8 +58,9 @@ func (c *factCollector) checkFilePermissions() (string, error) {
 	return findInaccessibleFile(c.facts.Self.Datadir, process.UID)
 }
 
-// findInaccessibleFile describes the first directory or table file below dir that the user does not own with read and
-// write permission. It returns "" if there is none.
+// findInaccessibleFile searches dir for a directory or table file that mysqld, running as user uid, may be unable to
+// use. That is one with another owner, or without read and write permission for its owner. It returns a message about
+// the first one, or "" if there is none.
 func findInaccessibleFile(dir string, uid uint32) (problem string, err error) {
 	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {

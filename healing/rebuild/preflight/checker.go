@@ -84,8 +84,9 @@ type Checker struct {
 
 // GatherFacts collects what a rebuild's safety checks need to know about the local server, its disks, the donor
 // candidates and the primary. The primary is queried last, so that its GTID set is at least as recent as those of the
-// other nodes. GatherFacts writes only two things. It creates scratch files in and next to the staging area, to test
-// that the datadir can be swapped. On MariaDB it also records errant GTIDs in resilver's state directory.
+// other nodes. GatherFacts writes only two things. To test that the datadir can be swapped, it creates temporary files
+// in and next to the staging area, the directory in which a rebuild prepares the clone. On MariaDB it also records
+// errant GTIDs in resilver's state directory.
 func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.RebuildRequest) policy.Facts {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.ReadLogsTimeout)
 	defer cancel()
@@ -120,7 +121,7 @@ func (c *factCollector) collect(requestedDonor string) {
 	var localChecks sync.WaitGroup
 	localChecks.Go(c.checkLocalNode)
 	if c.wipeFirst {
-		requestedDonor = "" // the other nodes must be healthy too
+		requestedDonor = "" // before this node's data is deleted, all other nodes must be found healthy
 	}
 	c.queryPeers(requestedDonor)
 	executed := c.compareGTIDs()

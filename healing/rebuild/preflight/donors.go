@@ -163,7 +163,7 @@ func (c *factCollector) checkDonorGTIDs(donor *policy.DonorFacts, localExecuted 
 	donorExecuted := donor.State.Observation.Executed
 	donor.Purged = policy.CheckResultOf(c.facts.Primary.Observation.PurgedBeyond(donorExecuted))
 
-	if c.isWiped() { // a wiped node has no transactions to lose
+	if c.isWiped() { // an earlier rebuild has deleted this node's data, so it has no transactions to lose
 		donor.Missing = policy.CheckResultOf("", nil)
 		return
 	}

@@ -48,8 +48,9 @@ func (c *factCollector) checkDownServer() {
 	c.facts.Self = self
 }
 
-// confirmDown waits until no mysqld runs on the datadir. lastSeen is the state that was recorded while mysqld ran. It
-// must have everything that a rebuild needs and still describe the datadir, or confirmDown fails at once.
+// confirmDown waits until no mysqld runs on the datadir. The parameter lastSeen is the server's state as it was
+// recorded while mysqld ran. confirmDown fails at once if that record lacks something that a rebuild needs, or no
+// longer describes the datadir.
 func (c *factCollector) confirmDown(lastSeen *mysqld.LastSeen) error {
 	if err := lastSeen.CheckComplete(); err != nil {
 		return err

@@ -58,7 +58,7 @@ func (t cachedErrantTrace) isFresh() bool {
 // data and can be discarded, so that they do not block a rebuild.
 func (c *factCollector) analyzeErrant() {
 	set := c.facts.Errant.Problem
-	if c.facts.Errant.UnknownReason() != "" || set == "" || c.provision { // an empty server has nothing to analyze
+	if c.facts.Errant.UnknownReason() != "" || set == "" || c.provision { // c.provision is for a new, empty server
 		return
 	}
 
@@ -68,7 +68,8 @@ func (c *factCollector) analyzeErrant() {
 		trace.effect = binlog.Effect{Dataless: true, Descriptions: []string{"maintenance statements, checked earlier"}}
 	}
 
-	// Even if the logs suffice for a rollback, the server may prevent it. That can change, so it is asked every time.
+	// Even if the logs suffice to roll the transactions back, something on the server may prevent that. Such an
+	// obstacle can come and go, so the server is asked every time.
 	c.facts.Rejoin.Undo = trace.undo
 	if trace.undo == policy.CheckResultOf("", nil) {
 		c.facts.Rejoin.Undo = checkWithRetries(func() (string, error) {
@@ -101,14 +102,14 @@ func (c *factCollector) analyzeErrant() {
 	switch {
 	case errant.Discardable():
 		c.facts.Errant.Problem = ""
-	case c.mayArchive || errant.Unacknowledged || trace.err != nil: // after an error, c.facts.Archive determines the operator's advice
+	case c.mayArchive || errant.Unacknowledged || trace.err != nil: // after an error, the advice to the operator depends on c.facts.Archive
 		c.facts.Archive = checkArchivable(trace, reuseErr)
 	}
 }
 
-// checkArchivable returns whether the errant transactions in trace can be archived. A permanent obstacle becomes the
-// result's Problem, and any other error makes the result inconclusive. reuseErr is the result of
-// [archive.CheckGTIDReuse].
+// checkArchivable returns a check result that says whether this node's errant transactions can be archived. The
+// parameter trace has what was read about them from the logs. reuseErr is the result of [archive.CheckGTIDReuse]. A
+// permanent obstacle becomes the result's Problem, and any other error makes the result inconclusive.
 func checkArchivable(trace cachedErrantTrace, reuseErr error) policy.CheckResult {
 	var err error
 	switch {
@@ -126,8 +127,9 @@ func checkArchivable(trace cachedErrantTrace, reuseErr error) policy.CheckResult
 	return policy.CheckResultOf("", err)
 }
 
-// advanceSequenceHint tells the operator how to advance a MariaDB primary's sequence numbers past errantGTIDs, so that
-// those GTIDs are not assigned again. It returns "" if it cannot determine which GTIDs are at risk.
+// advanceSequenceHint returns advice for the operator on how to advance a MariaDB primary's sequence numbers past
+// errantGTIDs, so that those GTIDs are not assigned again. It returns "" if it cannot determine which GTIDs are at
+// risk.
 func (c *factCollector) advanceSequenceHint(errantGTIDs string) string {
 	primary := c.facts.Primary.Observation
 	reusable, err := mysql.ReusableGTIDs(errantGTIDs, primary.Executed, c.facts.Self)
@@ -142,16 +144,16 @@ func (c *factCollector) advanceSequenceHint(errantGTIDs string) string {
 	return hint
 }
 
-// checkMySQLGTIDReuse returns a problem and its fix if a rebuilt MySQL server would assign the GTIDs in set to new
-// transactions. set has errant transactions that change no data, which the rebuild discards. Reuse can happen only with
-// a rollback or --wipe-first, because other rebuilds change the server_uuid.
-func (c *factCollector) checkMySQLGTIDReuse(set string) (problem, hint string) {
+// checkMySQLGTIDReuse returns a problem and its fix if a rebuilt MySQL server would assign discardedGTIDs to new
+// transactions. These are errant GTIDs that change no data, so the rebuild discards them. Reuse can happen only with
+// --wipe-first or a rollback to the old datadir, because other rebuilds change the server_uuid.
+func (c *factCollector) checkMySQLGTIDReuse(discardedGTIDs string) (problem, hint string) {
 	keepsServerUUID := c.rollback || c.wipeFirst
 	if c.facts.Self.Flavor == "mariadb" || !keepsServerUUID {
 		return "", ""
 	}
 
-	reusable, err := mysql.ReusableGTIDs(set, "", c.facts.Self)
+	reusable, err := mysql.ReusableGTIDs(discardedGTIDs, "", c.facts.Self)
 	if err != nil {
 		return err.Error(), ""
 	}
@@ -162,9 +164,10 @@ func (c *factCollector) checkMySQLGTIDReuse(set string) (problem, hint string) {
 		"commit an empty transaction for each of these GTIDs on the primary: `SET gtid_next='GTID'; BEGIN; COMMIT; SET gtid_next='AUTOMATIC'`"
 }
 
-// traceErrant reads from the local logs what the transactions of errantGTIDs do, and caches the result. It returns the
-// cached result instead if that is for the same GTIDs, or for a subset that changes data. If the cached subset changes
-// no data, only the remaining transactions are read. A rejoin reads all of them even then.
+// traceErrant reads the transactions of errantGTIDs from the local logs, and returns and caches what they do. The cache
+// saves work in three cases. A cached result for the same GTIDs is returned as it is. So is one for a subset that
+// changes data. If a cached subset changes no data, only the other transactions are read, unless this node is to rejoin
+// as a replica (c.rejoin).
 func (c *factCollector) traceErrant(errantGTIDs string) cachedErrantTrace {
 	trace := cachedErrantTrace{set: errantGTIDs, serverUUID: c.facts.Self.ServerUUID, at: time.Now()}
 	paths, err := c.readPathVariables()
@@ -211,9 +214,10 @@ func (c *factCollector) traceErrant(errantGTIDs string) cachedErrantTrace {
 	return trace
 }
 
-// cachedTrace returns the cached result of reading errant transactions from the logs, and whether it is still valid. It
-// is valid if it is recent, comes from the same server, and the binary logs have not been reset since. If this node is
-// to rejoin as a replica, the result must also say whether the transactions can be rolled back.
+// cachedTrace returns the cached analysis of this node's errant transactions, which were read from its logs, and
+// whether that analysis is still valid. It is valid if it is recent, comes from the same server, and the binary logs
+// have not been reset since. If this node is to rejoin as a replica, the analysis must also say whether the
+// transactions can be rolled back.
 func (c *factCollector) cachedTrace(logs binlog.Logs, newestLog string) (cached cachedErrantTrace, isValid bool) {
 	c.checker.mu.Lock()
 	cached = c.checker.errantTrace
@@ -264,7 +268,9 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, errantGTIDs,
 	}
 
 	trace.span, err = transactions.Span(ctx)
-	if err != nil { // without the time span, the configuration key policy.errant decides
+	if err != nil {
+		// The times serve to recognize commits that no client saw succeed. Without them, the transactions are handled
+		// like any other errant ones, as the configuration key policy.errant says.
 		c.checker.Logger.Debug("cannot read when the errant transactions were written", "error", err)
 	}
 	trace.effect, err = transactions.Effects(ctx)
@@ -277,10 +283,10 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, errantGTIDs,
 	return nil
 }
 
-// FindErrant returns the transactions that this replica has and its primary lacks, and what they do. The caller passes
-// the result of its last call as previous. That value is returned unchanged after an error. It is also returned if the
-// errant GTIDs are still the same and were analyzed successfully.
-func (c *Checker) FindErrant(ctx context.Context, view state.View, previous model.ErrantTransactions) (model.ErrantTransactions, error) {
+// FindErrant returns the transactions that this replica has and its primary lacks, and what they do. lastResult is what
+// the previous call returned. FindErrant returns lastResult again after an error. It also does so if the errant GTIDs
+// are still the same, and were analyzed successfully then.
+func (c *Checker) FindErrant(ctx context.Context, view state.View, lastResult model.ErrantTransactions) (model.ErrantTransactions, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+c.Policy().ErrantConfirm+mysqld.ReadLogsTimeout)
 	defer cancel()
 
@@ -295,14 +301,14 @@ func (c *Checker) FindErrant(ctx context.Context, view state.View, previous mode
 		collector.rejoin = true
 	}
 
-	set, err := collector.findErrantGTIDs(previous.GTIDs)
+	set, err := collector.findErrantGTIDs(lastResult.GTIDs)
 	switch {
 	case err != nil:
-		return previous, err
+		return lastResult, err
 	case set == "":
 		return model.ErrantTransactions{}, nil
-	case set == previous.GTIDs && previous.Err == "":
-		return previous, nil
+	case set == lastResult.GTIDs && lastResult.Err == "":
+		return lastResult, nil
 	}
 
 	collector.facts.Errant = policy.CheckResultOf(set, nil)
@@ -356,15 +362,16 @@ func (c *factCollector) isKnownDataless(errantGTIDs string) bool {
 		return false
 	}
 
-	// On MariaDB, the earlier check did not cover the transactions up to Shared, so the primary must have those.
+	// On MariaDB, the earlier check skipped the transactions up to known.Shared, because the primary had them then.
+	// Its finding holds only if the current primary has them too.
 	unchecked, err = gtidset.Subtract(known.Shared, c.checker.PrimaryAtDetection(c.facts.Primary.Observation).Executed)
 	return err == nil && unchecked == ""
 }
 
-// purgedWithData returns the GTIDs that this node still needs, but that the primary has purged from its binary logs. On
-// MySQL, GTIDs that are known to change no data are not needed, because this node commits empty transactions in their
-// place.
-func (c *factCollector) purgedWithData() (string, error) {
+// neededButPurged returns the GTIDs that this node still needs, but that the primary has purged from its binary logs.
+// On MySQL, GTIDs that are known to change no data are not needed, because this node commits empty transactions in
+// their place.
+func (c *factCollector) neededButPurged() (string, error) {
 	primary := c.facts.Primary
 	missing, err := primary.Observation.PurgedBeyond(c.facts.Self.Executed)
 	if err != nil || missing == "" || primary.SkippableGTIDs() == "" {

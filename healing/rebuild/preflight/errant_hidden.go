@@ -175,7 +175,7 @@ func (o *Options) clearErrantIfOnPrimary(ctx context.Context, primary model.Peer
 	}
 
 	hidden, err := record.hiddenBy(primary.Observation)
-	if err != nil || hidden != record.GTIDs { // the primary visibly lacks the others
+	if err != nil || hidden != record.GTIDs { // the primary's GTID position shows that it lacks some of them
 		return err
 	}
 	for gtid := range strings.SplitSeq(hidden, ",") {
@@ -220,9 +220,10 @@ func (o *Options) mergeAndRecordErrant(visible string, primary state.Observation
 // refusedGTIDPattern extracts the GTID from the error with which a MariaDB source refuses a replica.
 var refusedGTIDPattern = regexp.MustCompile(`GTID (\d+-\d+-\d+)`)
 
-// checkUnrecordedErrant returns an error if a MariaDB primary refuses this replica because of a transaction that the
-// primary lacks, although no errant GTID is known. This happens if the primary's sequence numbers passed the errant
-// GTID before resilver first compared the two GTID sets.
+// checkUnrecordedErrant returns an error if this MariaDB replica has an errant transaction that resilver has not
+// detected. The sign is that the primary refuses the replica's connection, and names a GTID that the primary lacks.
+// Comparing GTID sets misses such a transaction if the primary's sequence numbers had already passed it at the first
+// comparison.
 func (c *factCollector) checkUnrecordedErrant() error {
 	hasKnownErrant := c.facts.Errant.Problem != "" || c.facts.ErrantTransactions.GTIDs != ""
 	if c.facts.Self.Flavor != "mariadb" || hasKnownErrant {

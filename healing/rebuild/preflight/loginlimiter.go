@@ -57,6 +57,7 @@ func (l *LoginLimiter) UnlimitedCheck(opts *Options) LoginCheck {
 	}
 }
 
+// forget discards the record of failed logins to a node's server, so that they may be tried again.
 func (l *LoginLimiter) forget(node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

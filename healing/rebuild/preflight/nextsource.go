@@ -101,9 +101,9 @@ type replicaAccounts struct {
 	promotedErr error
 }
 
-// fetchReplicaAccounts asks the primary and every other live replica for the account with which it logs in, or last
-// logged in, to its source. The primary's answer is returned in the field promoted, and the replicas' answers in the
-// field reported. A primary that still has a source and is not yet writable appears in both.
+// fetchReplicaAccounts asks the other nodes for their replication accounts. The live replicas' accounts are returned in
+// accounts.reported. accounts.promoted is the account that the primary last used as a replica. A primary that still has
+// a source and is not yet writable appears in both.
 func (o *Options) fetchReplicaAccounts(ctx context.Context, view state.View, primary string) replicaAccounts {
 	var accounts replicaAccounts
 	accounts.promoted, accounts.promotedErr = o.FetchAccount(ctx, primary)

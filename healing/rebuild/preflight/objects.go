@@ -54,8 +54,9 @@ func (c *factCollector) checkLocalObjects() {
 }
 
 // localObjects returns the database objects, such as tables and accounts, that exist only on this node. It uses the
-// cache if possible. Otherwise c.listings decides. ListingsCurrent waits for a new list. ListingsRecent waits briefly,
-// and then falls back to an older list or errStillListing. ListingsRecorded returns errStillListing at once.
+// cache if possible. Otherwise the objects must be listed, which can be slow, and c.listings says how long to wait for
+// that. With ListingsCurrent, it waits for a new list. With ListingsRecent, it waits briefly, and then returns an older
+// list or errStillListing. With ListingsRecorded, it returns errStillListing at once.
 func (c *factCollector) localObjects() ([]string, error) {
 	nodes := []string{c.role.Primary}
 	for _, donor := range c.facts.Donors {
@@ -104,7 +105,8 @@ func (c *Checker) listLocalObjects(ctx context.Context, nodes []string) ([]strin
 		return nil, err
 	}
 
-	// A rebuild keeps the maintenance account, unless its login cannot be read. It is then listed like any other.
+	// The maintenance account is the one in debian.cnf. A rebuild keeps it, so it is omitted here. If its login cannot
+	// be read, the rebuild cannot keep it, and it is listed like any other account.
 	login, _ := c.MaintenanceLogin()
 	objects = slices.DeleteFunc(withoutObjects(objects, onPrimary), login.Owns)
 	if len(objects) > 0 && len(nodes) > 1 {

@@ -26,7 +26,7 @@ func (c *factCollector) checkRejoin() {
 		return
 	}
 
-	c.facts.Rejoin.Purged = policy.CheckResultOf(c.purgedWithData())
+	c.facts.Rejoin.Purged = policy.CheckResultOf(c.neededButPurged())
 	c.facts.Rejoin.Crash = checkWithRetries(func() (string, error) {
 		return c.checkCrashRisk(c.facts.ErrantTransactions.GTIDs)
 	})
@@ -104,15 +104,16 @@ func (t *cachedErrantTrace) checkUndo(ctx context.Context, transactions *archive
 	}
 }
 
-// checkUnlogged records in c.facts.Unlogged the transactions that this node needs but cannot get by replication. This
-// node has neither executed nor received them, and the primary has purged them or never logged them.
+// checkUnlogged records in c.facts.Unlogged the transactions that this node needs, but that are not in the primary's
+// binary logs. The primary has purged them or never logged them, so replication cannot deliver them. Transactions that
+// are already in this node's relay logs do not count.
 func (c *factCollector) checkUnlogged() {
 	source := c.facts.Self.Source()
 	if !c.facts.Self.Reachable || source == nil || c.facts.Primary == nil || !c.facts.Primary.Observation.Reachable {
 		return
 	}
 
-	missing, err := c.purgedWithData()
+	missing, err := c.neededButPurged()
 	if err == nil && missing != "" {
 		missing, err = gtidset.Subtract(missing, source.Retrieved)
 	}

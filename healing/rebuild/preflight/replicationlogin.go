@@ -49,8 +49,8 @@ func (o *Options) loginCheck(
 	}
 }
 
-// withMemoizedAccounts returns a copy of the options that asks each server only once for its replication account,
-// because a sidecar has only a few sessions on its server.
+// withMemoizedAccounts returns a copy of the options that asks each server for its replication account only once, and
+// then reuses the answer. This saves queries, because a sidecar has only a few connections to its mysqld.
 func (o *Options) withMemoizedAccounts(ctx context.Context) *Options {
 	memoized := *o
 	memoized.Server = cachedSourceServer{

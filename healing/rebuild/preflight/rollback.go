@@ -59,7 +59,8 @@ func (c *factCollector) checkRollback() {
 	}
 }
 
-// rollbackResult reports an error that rules out a rollback as a problem, and any other as an inconclusive check.
+// rollbackResult converts an error from planning a return to the old datadir (a rollback) into a check result. An error
+// that rules the rollback out becomes the result's Problem. Any other error makes the result inconclusive.
 func rollbackResult(err error) policy.CheckResult {
 	if refusal, ok := errors.AsType[*rollbackError](err); ok {
 		return policy.CheckResultOf(refusal.reason, nil)

@@ -19,7 +19,7 @@ func (c *factCollector) checkNextServerID() {
 		return
 	}
 	if c.isWiped() && c.facts.Self.Flavor != "mariadb" {
-		// The files have been moved aside, and the id was checked before the wipe.
+		// An earlier rebuild with --wipe-first has moved this node's files aside. It checked the id before that.
 		c.facts.NextServerID = policy.NextServerID{ID: c.facts.Self.ServerID, Source: policy.ByOptionFiles}
 		return
 	}

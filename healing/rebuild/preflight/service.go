@@ -51,9 +51,9 @@ func (c *factCollector) serviceStartsReadOnly() bool {
 // recheckInOptionFiles returns "" if mysqld's option files and command line make it start read-only. Otherwise it
 // returns writableReason, which is the running server's own explanation of why it would start writable.
 //
-// The files are read because writableReason may be wrong. It reflects the options of the last start. The server no
-// longer knows even those after SET GLOBAL has changed the read-only variable, as a switchover or an external failover
-// tool does.
+// The files are read because writableReason may be wrong. It reflects the options of the last start, not the current
+// files. Also, the server forgets how the read-only variable was set at its start once SET GLOBAL has changed it. A
+// switchover or an external failover tool does that.
 func (c *factCollector) recheckInOptionFiles(writableReason string) (string, error) {
 	live := c.area.Live
 	if live.Path == "" { // the datadir cannot be swapped, but the server may still start read-only
@@ -134,7 +134,8 @@ type cachedBlockers struct {
 
 const blockersCacheTTL = 10 * time.Second
 
-// listBlockers returns what would block taking the server offline. A manual request bypasses the cache.
+// listBlockers returns the sessions that would block taking the server offline, or whose backup that step would abort.
+// The list is cached for blockersCacheTTL, but a manual rebuild always gets a new one.
 func (c *factCollector) listBlockers() ([]mysql.Blocker, error) {
 	c.checker.mu.Lock()
 	cached := c.checker.blockers

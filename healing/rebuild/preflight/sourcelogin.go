@@ -54,7 +54,7 @@ func (c *factCollector) checkReplicationAccount() {
 		problem := fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords",
 			maxReplicationPasswordLen)
 		c.facts.Account = policy.CheckResultOf(problem, nil)
-	case c.rollback: // the old datadir has its own stored password
+	case c.rollback: // a rollback returns to the old datadir, which has its own stored password
 		c.facts.Account = policy.CheckResultOf("", nil)
 	default:
 		problem := c.checker.LoginFailure(c.ctx, source, c.facts.Self, c.isDown(), c.manual)

@@ -36,7 +36,8 @@ func (c *factCollector) checkSpace() {
 		return
 	}
 
-	// Besides the tables, a clone needs space for undo logs, its redo log, and a scratch server with its template.
+	// Besides the tables, a rebuild needs space for undo logs (a tenth of the data), for the redo log, and for the
+	// datadirs of the temporary mysqld servers that it runs (scratchBytes).
 	overhead := dataBytes/10 + redoBytes(os.DirFS(c.datadirPath)) + scratchBytes
 	c.facts.DataBytes = dataBytes
 	c.facts.FreeBytes = int64(free)
@@ -64,13 +65,13 @@ func (c *factCollector) checkExternalSpace(requirements []layout.SpaceRequiremen
 
 		required := c.checker.MinFree(int64(total))
 		for _, other := range requirements {
-			if other.Dir.Dev == requirement.Dir.Dev && !c.wipeFirst { // a wipe frees as much as the clone needs
+			if other.Dir.Dev == requirement.Dir.Dev && !c.wipeFirst { // --wipe-first deletes as much as the clone needs
 				required += other.Bytes
 			}
 		}
 
 		leastSpare := c.facts.FreeBytes - c.facts.RequiredBytes
-		if c.wipeFirst && tightest == nil { // the wipe will free more on the datadir's file system
+		if c.wipeFirst && tightest == nil { // deleting the old data will free more on the datadir's file system
 			leastSpare = 0
 		}
 		if c.facts.SpaceErr == "" && int64(free)-required < leastSpare {
@@ -107,7 +108,8 @@ func (c *factCollector) listOldDatadirs(device uint64) {
 
 	for _, old := range quarantined {
 		for _, recorded := range append([]datadir.Ref{old.Ref}, old.ExternalQuarantines...) {
-			// A reboot may have changed the recorded device number of an external quarantine.
+			// ExternalQuarantines hold the old files from outside the datadir. A reboot may have changed their device
+			// numbers, so each directory is looked up again.
 			current, err := datadir.RefOf(recorded.Path)
 			if err != nil || current.Ino != recorded.Ino || current.Dev != device {
 				continue
@@ -153,11 +155,11 @@ func (c *Checker) cachedSizeOf(dir datadir.Ref) (cachedDiskUsage, bool) {
 	return c.diskUsage[dir], true
 }
 
-// redoBytes returns the size of the redo log in a datadir. A clone gets a redo log of this size when it starts,
-// whatever the donor's is. A redo log outside the datadir is accounted for separately.
+// redoBytes returns the total size of the redo log files in a datadir. When mysqld starts on a clone, it creates a redo
+// log of this size, regardless of the size on the donor. A redo log outside the datadir is accounted for separately.
 func redoBytes(dir fs.FS) (sum int64) {
 	for _, pattern := range []string{"ib_logfile*", "#innodb_redo/*"} {
-		names, _ := fs.Glob(dir, pattern) // an unreadable one has none to count
+		names, _ := fs.Glob(dir, pattern) // an unreadable directory counts as empty
 		for _, name := range names {
 			if info, err := fs.Stat(dir, name); err == nil && info.Mode().IsRegular() {
 				sum += info.Size()

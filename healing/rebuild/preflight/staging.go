@@ -154,7 +154,9 @@ func (c *factCollector) checkPreservedFiles(area datadir.StagingArea, paths map[
 	return datadir.CheckPreservedFiles(area.Live, files)
 }
 
-// stagingResult reports an error that shows an unsuitable layout as a problem, and any other as an inconclusive check.
+// stagingResult converts an error from checking the staging area, where a rebuild prepares the clone, into a check
+// result. An unsuitable directory layout or path, or a denied write, becomes the result's Problem. Any other error
+// makes the result inconclusive.
 func stagingResult(err error) policy.CheckResult {
 	var layoutErr *datadir.LayoutError
 	var pathErr *sandbox.PathError
@@ -257,7 +259,8 @@ func (c *factCollector) commandLine(uid, gid uint32) (sandbox.CommandLine, error
 }
 
 // listExternalTablespaces returns the paths of the local server's tablespace files outside the datadir. The query is
-// slow with many tables, so it may return an earlier result unless c.listings is ListingsCurrent.
+// slow with many tables, so the result may come from an earlier query. The caller can demand a new query by setting
+// c.listings to ListingsCurrent. If the server is down, the last recorded paths are returned in any case.
 func (c *factCollector) listExternalTablespaces() ([]string, error) {
 	if c.isDown() {
 		return c.lastSeen.KnownExternalTablespaces()

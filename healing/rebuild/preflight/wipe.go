@@ -36,7 +36,8 @@ func (c *factCollector) checkWipe() {
 	c.facts.Wipe.Layout = policy.CheckResultOf(problem, err)
 }
 
-// bytesFreedByWipe returns the space that a wipe frees on the datadir's file system.
+// bytesFreedByWipe returns the space that --wipe-first frees on the datadir's file system, by deleting this node's data
+// before the clone.
 func (c *factCollector) bytesFreedByWipe() (total int64, err error) {
 	dirs, err := layout.ExternalDirs(c.area, c.pathVariables, layout.ChannelOf(c.facts.Self))
 	if err != nil {

@@ -61,8 +61,8 @@ func (e *ErrantTransactions) Bytes() (total int64) {
 // Find locates all transactions of an errant GTID set in the server's logs, and fails if one is missing. handledGTIDs
 // lists errant transactions that the caller has already dealt with, so they need not be found again.
 //
-// Executed transactions come from the binary logs. These are searched backwards, until a file begins before all the
-// errant transactions. Transactions that were only received come from the relay logs. If the error is a
+// Executed transactions come from the binary logs. These are searched from the newest file back to the one with the
+// first errant transaction. Transactions that were only received come from the relay logs. If the error is a
 // *NotArchivableError, a retry will not help.
 func (f *Finder) Find(ctx context.Context, set, handledGTIDs string) (*ErrantTransactions, error) {
 	known, err := gtidset.Union(f.PrimaryAtDetection.Executed, handledGTIDs)
@@ -83,10 +83,10 @@ func (f *Finder) Find(ctx context.Context, set, handledGTIDs string) (*ErrantTra
 
 	found, err := f.search(ctx, query, set)
 	if err != nil {
-		return nil, markPermanent(err)
+		return nil, markEncryptedNotArchivable(err)
 	}
 	if err := f.checkComplete(set, known, found); err != nil {
-		return nil, markPermanent(err)
+		return nil, markEncryptedNotArchivable(err)
 	}
 	return &ErrantTransactions{f, set, found}, nil
 }
@@ -106,8 +106,9 @@ func (f *Finder) search(ctx context.Context, query binlog.Query, wantedGTIDs str
 	return f.addFromRelayLogs(ctx, query, found)
 }
 
-// markPermanent turns an error that a retry cannot fix into a *NotArchivableError.
-func markPermanent(err error) error {
+// markEncryptedNotArchivable turns the error for encrypted logs into a *NotArchivableError, because a retry cannot fix
+// it. It returns other errors unchanged.
+func markEncryptedNotArchivable(err error) error {
 	if errors.Is(err, rowlog.ErrEncrypted) {
 		return &NotArchivableError{err.Error()}
 	}
@@ -162,8 +163,8 @@ func (f *Finder) addFromRelayLogs(ctx context.Context, query binlog.Query, list 
 // knownGTIDs need not be in list, because the primary has them or they were dealt with earlier.
 //
 // A MariaDB GTID also stands for all earlier transactions of the same server, so finding that one GTID is not enough.
-// The transactions that other servers wrote must be in list without a gap. This server's own need no such check: they
-// are all in its binary logs, and the search began before the first of them.
+// The transactions that other servers wrote must be in list without a gap. Transactions that this server wrote need no
+// such check. They are all in its binary logs, and the search went back past the first of them.
 func (f *Finder) checkComplete(errantGTIDs, knownGTIDs string, list []binlog.Transaction) error {
 	missing, err := f.notInList(errantGTIDs, list)
 	if err != nil {

@@ -60,7 +60,8 @@ const dropGTIDLines = `\,^/[*]M?!100001 SET @@session[.](gtid_seq_no|server_id)=
 // first creates new transactions, for use on the primary. On MySQL, a second one preserves the GTIDs. MariaDB cannot
 // do that, because replaying CREATE TABLE ... SELECT takes two GTIDs.
 //
-// The tool runs once per file, because it resets the session's GTID only at the end of its input.
+// The commands run mysqlbinlog or mariadb-binlog once per file, because that tool resets the session's GTID only at the
+// end of its input.
 func replayCommands(m Manifest) []string {
 	var withNewGTIDs, withSameGTIDs []string
 	for _, file := range m.Files {

@@ -52,7 +52,8 @@ func (e *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, er
 	return m.Save(dir, e.finder.Self)
 }
 
-// Save completes the manifest with the server's identity and the replay commands, and replaces its file.
+// Save writes the manifest to the archive directory dir, in place of any earlier one. It first fills in the time, the
+// server's identity and the commands that replay the archive. It returns the completed manifest.
 func (m Manifest) Save(dir datadir.Archive, self state.Observation) (Manifest, error) {
 	m.Version = 1
 	m.Time = state.StampOf(time.Now())
@@ -100,8 +101,9 @@ func (e *ErrantTransactions) splitIntoSegments() ([]logSegment, error) {
 	return slices.DeleteFunc(segments, func(s logSegment) bool { return len(s.transactions) == 0 }), nil
 }
 
-// groupByFormat groups consecutive transactions that share a format description event. The replay tool does not end the
-// previous transaction at such an event in the middle of a file, so each group needs its own file.
+// groupByFormat groups consecutive transactions that share a format description event. Each group needs its own archive
+// file. If such an event is in the middle of a file, mysqlbinlog or mariadb-binlog does not end the transaction before
+// it.
 func groupByFormat(list []binlog.Transaction) [][]binlog.Transaction {
 	var groups [][]binlog.Transaction
 	for i, t := range list {

@@ -19,8 +19,9 @@ type Undo struct {
 // maxUndoBytes limits the row changes of one flashback.
 const maxUndoBytes = 256 << 20
 
-// Undo reads the row changes that a flashback must reverse. The transactions must be the last that this server has
-// executed, and consist only of row changes with full images. Otherwise it returns a *NotArchivableError.
+// Undo returns the row changes that must be reversed to roll the errant transactions back (flashback). It only reads
+// the binary logs, and changes nothing. The transactions must be the last that this server has executed, and consist
+// only of row changes with full row images. Otherwise it returns a *NotArchivableError.
 func (e *ErrantTransactions) Undo(ctx context.Context) (Undo, error) {
 	if len(e.transactions) == 0 {
 		return Undo{}, &NotArchivableError{"the errant transactions are not in the logs"}

@@ -144,9 +144,9 @@ func (c *Comparison) CompareRanges(ctx context.Context, ranges []model.TableRang
 	c.prefetched = nil
 	inTime := func() bool { return until.IsZero() || time.Now().Before(until) }
 	for len(ranges) > 0 && inTime() {
-		// A round collects several snapshots before OnDifference examines their differences. An examination after each
-		// snapshot would make the prefetched response stale. It would also let this replica fall behind other
-		// replicas, with which it shares the primary's responses.
+		// A round collects the results of several responses of the primary, and only then calls OnDifference. Calling
+		// it after each response would take so long that the next, prefetched response would be stale. This replica
+		// would also fall behind the other replicas, which reuse the same responses.
 		r := round{left: ranges, began: time.Now()}
 		err := c.compareNextBatch(ctx, &r)
 		for err == nil && len(r.left) > 0 && !r.full() && c.opts.AllowAhead && inTime() {
@@ -185,11 +185,13 @@ const (
 	roundDifferences = 200
 )
 
-// full reports whether the round has reached one of its limits, so that it should be passed to the callbacks.
+// full reports whether r has collected enough results to be reported now. The limits are on the primary's read time,
+// the elapsed time, and the number of differing chunks.
 func (r *round) full() bool {
 	return r.read.Seconds >= roundSeconds || time.Since(r.began) >= roundDuration || len(r.differ) >= roundDifferences
 }
 
+// add adds one response of the primary, and those of its chunks that differ locally, to the results collected in r.
 func (r *round) add(batch model.Checksums, differ []Difference) {
 	r.snapshots++
 	r.differ = append(r.differ, differ...)

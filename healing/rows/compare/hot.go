@@ -19,10 +19,10 @@ const (
 	hotAttempts    = 5
 )
 
-// dismissHot drops the ranges that differed only because they are hot, and returns the others. A hot range is written
-// so often that any two reads differ. It compares the ranges again up to hotAttempts times without a pause, while it
-// samples their checksums on the replica. It stops early once the checksums no longer change. The caller must confirm
-// that the returned ranges differ.
+// dismissHot removes false differences from found, and returns the rest. They arise in hot key ranges, which clients
+// write so often that any two reads differ. It compares the ranges again up to hotAttempts times without a pause. A
+// range is removed if any of its local checksums during an attempt matches the primary's. It stops early once the
+// checksums no longer change. The caller must still confirm that the returned ranges differ.
 func (c *Comparison) dismissHot(ctx context.Context, found []Difference) ([]Difference, error) {
 	if c.opts.Sample == nil {
 		return found, nil
@@ -46,6 +46,7 @@ type sampleKey struct {
 	signature string
 }
 
+// sampleKeyOf returns a map key that combines a key range's id with the row count and checksum that were read for it.
 func sampleKeyOf(rangeID string, c model.Chunk) sampleKey {
 	return sampleKey{rangeID, c.Rows, c.Sum, c.ColumnSignature}
 }

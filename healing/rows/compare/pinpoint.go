@@ -164,10 +164,11 @@ func (c *Comparison) CompareInChunks(ctx context.Context, ranges []model.TableRa
 
 // rangeID returns a map key for the difference's table and key range.
 func (d *Difference) rangeID() string {
-	return d.Primary.String() + "\x00" + keyText(d.Primary.After) + "\x00" + keyText(d.Primary.Upto)
+	return d.Primary.String() + "\x00" + encodeKey(d.Primary.After) + "\x00" + encodeKey(d.Primary.Upto)
 }
 
-func keyText(k model.Key) (out string) {
+// encodeKey joins the values of a primary key into one string, for use in a map key.
+func encodeKey(k model.Key) (out string) {
 	for _, v := range k {
 		out += v + "\x01"
 	}

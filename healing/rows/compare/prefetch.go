@@ -78,9 +78,9 @@ func (c *Comparison) prefetch(ctx context.Context, ranges []model.TableRange) (f
 	}
 }
 
-// remainingRanges returns the ranges that the primary's response has not finished. If the response covers a part of the
-// first of them, that range is shortened to begin after this part. A chunk counts as such a part only if it begins
-// where the range does, because other chunks of the same table may belong to finished ranges.
+// remainingRanges returns the key ranges that are left to compare after batch, the primary's response to a request for
+// ranges. The first of them may be partly done. Its start is then moved past each chunk that begins exactly at that
+// start. Other chunks of the same table are ignored, because they may belong to finished ranges.
 func remainingRanges(ranges []model.TableRange, batch *model.Checksums) []model.TableRange {
 	remaining := slices.Clone(ranges[batch.RangesDone:])
 	if len(remaining) == 0 || remaining[0].Random {

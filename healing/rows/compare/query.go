@@ -77,8 +77,8 @@ type BlockedError struct{ error }
 func (e *BlockedError) Unwrap() error { return e.error }
 
 // throttle waits while any replica lags by more than Options.MaxLag, and fails if that lasts longer than
-// Options.Timeout. A comparison of a clone, or any other without Options.AllowAhead, ignores a replica whose lag has
-// not grown since the comparison began.
+// Options.Timeout. If Options.AllowAhead is false, as it is when a clone is compared, a replica counts only if its lag
+// has grown since the comparison began.
 func (c *Comparison) throttle(ctx context.Context) error {
 	began := time.Now()
 	logged := false

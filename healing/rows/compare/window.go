@@ -46,8 +46,8 @@ const (
 // maxShrunk is the highest value of window.shrunk.
 const maxShrunk = 5
 
-// newWindow returns the initial duration of snapshots and size of chunks for a comparison. live means that the local
-// server keeps applying writes while it is compared.
+// newWindow returns a comparison's initial limits on how long the primary reads for one response, and on the rows per
+// chunk. The parameter live says whether the local server keeps applying writes while it is compared.
 func newWindow(live bool) window {
 	if live {
 		return window{live: true, step: firstLiveStep}
@@ -55,8 +55,10 @@ func newWindow(live bool) window {
 	return window{step: firstExactStep}
 }
 
+// snapshotDuration returns the current limit on how long the primary reads in one consistent snapshot.
 func (w *window) snapshotDuration() time.Duration { return windowSteps[w.step].span }
 
+// maxChunkRows returns the current limit on the number of rows that one checksum covers.
 func (w *window) maxChunkRows() int { return windowSteps[w.step].rows }
 
 // maxAge returns the age up to which checksums that the primary has computed for another replica are likely to match
@@ -68,11 +70,11 @@ func (w *window) maxAge() time.Duration {
 	return max(w.snapshotDuration(), 150*time.Millisecond)
 }
 
-// adaptTo adjusts the window, which is the duration of snapshots and the size of chunks, to the result of a batch.
-// differ is the number of the batch's chunks that did not match. The window shrinks if more than an eighth of the
-// chunks differ. It grows after enough chunks with few or no differences. It always grows if the local server does not
-// keep applying writes (w.live is false). step is the index into windowSteps with which the batch was requested. A
-// batch from an earlier step causes no adjustment.
+// adaptTo adjusts the window after batch, one response of the primary, has been compared. The window limits how long
+// the primary reads for a response, and the rows per chunk. It shrinks if more than an eighth of the chunks differ. It
+// grows after enough chunks with few or no differences. It always grows if the local server does not keep applying
+// writes (w.live is false). The parameter differ is the number of the batch's chunks that did not match. The parameter
+// step is the value of w.step when the batch was requested. If w.step has changed since, nothing is adjusted.
 func (w *window) adaptTo(step int, batch *model.Checksums, differ int) {
 	w.sawWrites = w.sawWrites || differ > 0
 	if step != w.step { // prefetched before the window last changed
@@ -94,8 +96,9 @@ func (w *window) adaptTo(step int, batch *model.Checksums, differ int) {
 	}
 }
 
-// shrinkBy makes snapshots shorter and chunks smaller by the given number of entries in windowSteps. A negative number
-// makes them longer and larger. It also resets the counts of compared and of differing chunks.
+// shrinkBy moves w.step forward in windowSteps by the given number of steps. Each step makes the primary read for a
+// shorter time per response, and in smaller chunks. A negative number does the opposite. It also resets the counts of
+// compared and of differing chunks.
 func (w *window) shrinkBy(steps int) {
 	w.step = min(max(w.step+steps, 0), len(windowSteps)-1)
 	w.chunks, w.differ = 0, 0

@@ -41,8 +41,8 @@ const (
 // the list as it is, and postpones the next attempt.
 func (t *Tracker) classify(ctx context.Context, obs state.Observation, view state.View) error {
 	own, _ := splitByWriter(obs.Executed, obs.ServerUUID)
-	now := comparison{own, view.Primary.ServerUUID}
-	if own == "" || now == t.compared || obs.ServerUUID == view.Primary.ServerUUID || t.tooEarlyToRetry(obs, view) {
+	current := comparison{own, view.Primary.ServerUUID}
+	if own == "" || current == t.compared || obs.ServerUUID == view.Primary.ServerUUID || t.tooEarlyToRetry(obs, view) {
 		return nil
 	}
 	primary, err := t.primaryState(ctx, view)
@@ -65,15 +65,15 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 		return err
 	}
 	if unchecked == "" {
-		t.compared = now
+		t.compared = current
 		return nil
 	}
 
 	began := time.Now()
-	next, what, err := t.inspect(ctx, obs, &primary, difference{unchecked: unchecked, shared: shared, checked: known.GTIDs})
+	next, statementKinds, err := t.inspect(ctx, obs, &primary, difference{unchecked: unchecked, shared: shared, checked: known.GTIDs})
 	if _, permanent := errors.AsType[*archive.NotArchivableError](err); permanent || errors.Is(err, errHasData) {
 		t.rejected = rejection{onPrimary, time.Now().Add(max(retryAfterData, retryFactor*time.Since(began)))}
-		return nil // the search for errant transactions reports it
+		return nil // the separate check for errant transactions reports these to the operator
 	}
 	if err != nil {
 		t.rejected = rejection{onPrimary, time.Now().Add(max(retryAfterError, retryFactor*time.Since(began)))}
@@ -81,7 +81,7 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 	}
 
 	if obs.Flavor == "mariadb" {
-		next.GTIDs, next.Shared = errant, sameDomains(shared, errant)
+		next.GTIDs, next.Shared = errant, filterByDomainsOf(shared, errant)
 	} else if next.GTIDs, err = gtidset.Union(known.GTIDs, unchecked); err != nil {
 		return err
 	}
@@ -89,8 +89,8 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 		return nil
 	}
 
-	t.opts.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", model.AbbreviateList(what))
-	t.compared = now
+	t.opts.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", model.AbbreviateList(statementKinds))
+	t.compared = current
 	return t.store(next)
 }
 
@@ -132,10 +132,10 @@ type difference struct {
 
 var errHasData = errors.New("errant transactions change data")
 
-// inspect reads the transactions of d.unchecked from the binary logs, and returns errHasData if any of them changes
-// data. It judges them in the same way as a rebuild does. On success, it returns a verdict that identifies the datadir,
-// the server and the logs that were read. The caller fills in the verdict's GTIDs. statementKinds describes the
-// statements that were found.
+// inspect checks whether some errant transactions of this server change data, and returns errHasData if any does.
+// d.unchecked is their GTID set. It reads them from the binary logs, and judges them in the same way as a rebuild does.
+// On success, v identifies the datadir, the server and the logs that were read, and the caller fills in v.GTIDs.
+// statementKinds describes the statements that were found.
 func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, statementKinds []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, mysqld.ReadLogsTimeout)
 	defer cancel()
@@ -212,10 +212,10 @@ func splitByWriter(set, server string) (own, foreign string) {
 	return strings.Join(owned, ","), strings.Join(others, ",")
 }
 
-// sameDomains filters a MariaDB GTID set down to the domains that occur in other.
-func sameDomains(set, other string) string {
+// filterByDomainsOf returns the GTIDs of the MariaDB GTID set whose replication domain also occurs in referenceSet.
+func filterByDomainsOf(set, referenceSet string) string {
 	domains := map[string]bool{}
-	for gtid := range gtidset.Intervals(other) {
+	for gtid := range gtidset.Intervals(referenceSet) {
 		domains[gtid.Source.Domain()] = true
 	}
 

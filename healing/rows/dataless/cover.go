@@ -30,8 +30,8 @@ func (t *Tracker) injectEmptyOnPrimary(ctx context.Context, obs state.Observatio
 
 	var errs []error
 	for _, node := range t.nodesToInjectFor(obs, view, view.Names()...) {
-		errs = append(errs, t.injectEmptyFor(ctx, node, func(_ context.Context, now, _ state.Observation) (bool, error) {
-			return t.isWritablePrimary(now), nil
+		errs = append(errs, t.injectEmptyFor(ctx, node, func(_ context.Context, here, _ state.Observation) (bool, error) {
+			return t.isWritablePrimary(here), nil
 		}))
 	}
 	return errors.Join(errs...)
@@ -49,20 +49,21 @@ func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 //
 // It does nothing if this server has no source, or has errant transactions. Such a server commits the empty
 // transactions later, when it rejoins as a replica. If it committed them now, they would follow its errant transactions
-// and prevent their rollback. After a crash, they would also hide that crash in the binary log.
+// and prevent their rollback. If the server has crashed, they would also hide that crash from the check that reads the
+// binary log.
 func (t *Tracker) injectEmptyOnReplica(ctx context.Context, obs state.Observation, view state.View) error {
 	if len(obs.Sources) == 0 || view.Primary.ChangeInProgress() || len(t.nodesToInjectFor(obs, view, view.Primary.Node)) == 0 {
 		return nil
 	}
-	return t.injectEmptyFor(ctx, view.Primary.Node, func(ctx context.Context, now, primary state.Observation) (bool, error) {
-		if len(now.Sources) == 0 || now.Writable() || !primary.Writable() {
+	return t.injectEmptyFor(ctx, view.Primary.Node, func(ctx context.Context, here, primary state.Observation) (bool, error) {
+		if len(here.Sources) == 0 || here.Writable() || !primary.Writable() {
 			return false, nil
 		}
-		held, err := now.ExecutedAndReceived()
+		executedOrReceived, err := here.ExecutedAndReceived()
 		if err != nil {
 			return false, err
 		}
-		_, foreign := splitByWriter(held, primary.ServerUUID) // the primary has written more since it answered
+		_, foreign := splitByWriter(executedOrReceived, primary.ServerUUID) // the primary's own GTIDs may be newer than its answer
 		errant, err := gtidset.Subtract(foreign, primary.Executed)
 		if err == nil {
 			errant, err = gtidset.Subtract(errant, t.Current().GTIDs)
@@ -92,10 +93,10 @@ func (t *Tracker) nodesToInjectFor(obs state.Observation, view state.View, nodes
 }
 
 // injectEmptyFor asks a node for its errant GTIDs that change no data, and commits empty transactions with those GTIDs
-// on this server. Right before the commit, it calls allowed with the state of this server (here) and of that node
-// (there). It commits nothing if allowed returns false. If nothing was committed, the next attempt is postponed by
+// on this server. Right before the commit, it calls mayCommit with the state of this server (here) and of that node
+// (there). It commits nothing if mayCommit returns false. If nothing was committed, the next attempt is postponed by
 // injectRetry.
-func (t *Tracker) injectEmptyFor(ctx context.Context, node string, allowed func(ctx context.Context, here, there state.Observation) (bool, error)) error {
+func (t *Tracker) injectEmptyFor(ctx context.Context, node string, mayCommit func(ctx context.Context, here, there state.Observation) (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, injectTimeout)
 	defer cancel()
 	injected := false
@@ -120,7 +121,7 @@ func (t *Tracker) injectEmptyFor(ctx context.Context, node string, allowed func(
 		if !here.Reachable || here.ServerUUID == there.ServerUUID || t.opts.Busy() {
 			return nil
 		}
-		if ok, err := allowed(ctx, here, there); err != nil || !ok {
+		if ok, err := mayCommit(ctx, here, there); err != nil || !ok {
 			return err
 		}
 		if err := t.opts.Server.InjectEmptyTransactions(ctx, set); err != nil {

@@ -110,9 +110,10 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
-// Step does the tracker's work for one observation of the local mysqld. It drops the stored list of errant GTIDs that
-// change no data, if the list is outdated. On a replica, it adds new such GTIDs to the list. On MySQL, it then commits
-// empty transactions for such GTIDs of other nodes. It must not be called concurrently with Run.
+// Step updates the stored list of errant GTIDs that change no data, given one observation of the local mysqld. It first
+// drops the list if it is outdated. On a replica, it then checks any new errant GTIDs, and lists them if they change no
+// data. On MySQL, it finally commits empty transactions for the GTIDs in other nodes' lists. It must not be called
+// concurrently with Run.
 func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
 	view := t.opts.View()
 	if !obs.Reachable || view.Primary == nil || t.opts.Busy() {

@@ -26,6 +26,8 @@ type verdict struct {
 
 func (t *Tracker) path() string { return filepath.Join(t.opts.StateDir, "dataless.json") }
 
+// load reads the stored list of errant GTIDs that change no data from disk. If the file is unreadable, the list starts
+// empty.
 func (t *Tracker) load() {
 	if _, err := statedir.Load(t.path(), &t.verdict); err != nil {
 		t.opts.Logger.Warn("could not read which errant GTIDs have no data; they will be checked again", "error", err)
@@ -85,9 +87,9 @@ func (t *Tracker) checkedRecently() bool {
 	return time.Since(t.checkedAt) < t.opts.MaxReportAge
 }
 
-// applies reports whether v.GTIDs still name the same transactions that were found to change no data. They do not if
-// the datadir or the server_uuid has changed, or if the binary logs were reset. checkedRecently means that they were
-// last confirmed only a few health probes ago.
+// applies reports whether v.GTIDs still name the same transactions that were found to change no data. That is no longer
+// so if the datadir or the server_uuid has changed, or if the binary logs were reset. The parameter checkedRecently
+// says that v was last found valid only a few health probes ago.
 func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, error) {
 	logs := logsOf(last)
 	if _, err := logs.Newest(); err != nil { // the files are not known, or not readable
@@ -101,13 +103,14 @@ func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, er
 	if !purged {
 		return matches, err
 	}
-	if !checkedRecently && !logs.ContinuesFrom(v.Log) { // they may have been reset, refilled and purged since
+	if !checkedRecently && !logs.ContinuesFrom(v.Log) { // the logs may have been reset, refilled and purged since
 		return false, nil
 	}
 
-	// A reset to a higher file number removes the file, too. Only a purge leaves its GTIDs in the head of the logs.
-	head, err := logs.Purged()
-	return err == nil && state.ContainsGTID(head, v.Last.GTID), err
+	// The file with the transaction v.Last is gone. Either it was purged, or the logs were reset to a higher file
+	// number. Only after a purge does the oldest log still list that transaction among its previous GTIDs.
+	purgedGTIDs, err := logs.Purged()
+	return err == nil && state.ContainsGTID(purgedGTIDs, v.Last.GTID), err
 }
 
 // revalidate clears the stored list of errant GTIDs that change no data, if the list is outdated. It is outdated once
@@ -153,8 +156,8 @@ func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view st
 // retireInterval is how often the members are asked whether a verdict is still needed.
 const retireInterval = 30 * time.Second
 
-// everyMemberHas reports whether all other cluster members have executed the GTIDs in gtidSet. It asks them at most
-// once per retireInterval, and returns false in between.
+// everyMemberHas reports whether all other cluster members have executed the GTIDs in gtidSet. To limit the requests to
+// their sidecars, it checks at most once per retireInterval. Calls in between return false.
 func (t *Tracker) everyMemberHas(ctx context.Context, gtidSet string, view state.View) bool {
 	if time.Now().Before(t.nextRetire) {
 		return false

@@ -57,7 +57,7 @@ func readMarker(dir string) (*marker, error) {
 		return nil, fmt.Errorf("the row repair record has version %d, but this release reads version %d", m.Version, markerVersion)
 	}
 
-	if m.Scan {
+	if m.Scan { // an older release set this to say that the tables need no comparison
 		m.Scan = false
 		m.Tables = nil
 	}
@@ -163,9 +163,10 @@ func (m *marker) add(tables []model.TrackedTable) {
 	m.At = state.StampOf(time.Now())
 }
 
-// DataCondition returns the health condition that row repairs have left in a datadir, or nil if there is none. It is
-// RowsUnverified until the repaired tables have been compared with the primary's. It is RepairUnfinished if an older
-// release skipped rows, or if the repair marker is unreadable, so that this cannot be ruled out.
+// DataCondition returns the health condition that results from row repairs in the datadir dir, or nil if there is none.
+// It reads the repair marker, the file in which repairs are recorded. The condition is RowsUnverified until the
+// repaired tables have been compared with the primary's. It is RepairUnfinished if a repair by an older release skipped
+// rows, or if the marker is unreadable.
 func DataCondition(dir string) *state.Condition {
 	m, err := readMarker(dir)
 	path := filepath.Join(dir, datadir.RepairMarkerName)
@@ -190,8 +191,9 @@ func namesOf[T fmt.Stringer](tables []T) (out []string) {
 	return out
 }
 
-// RestoreSuperReadOnly turns super_read_only back on if the repair marker in dir shows that it was on before a repair.
-// An error is only logged, because a mysqld that has stopped has lost the repair's change of that variable anyway.
+// RestoreSuperReadOnly turns super_read_only back on if it was on before a row repair. It learns that from the repair
+// marker, a file in the datadir dir. An error is only logged: if mysqld has stopped, the repair's change of that
+// variable is gone anyway.
 func RestoreSuperReadOnly(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()

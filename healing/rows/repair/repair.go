@@ -236,7 +236,7 @@ func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
 		return errors.Join(r.markUnverified(ctx, restored.Tables), r.saveOldRows(restored.RepairCounts, statements))
 	}
 	lookahead := min(initialLookahead<<min(4*r.stops, 20), maxLookahead)
-	if r.opts.MayFix != nil {
+	if r.opts.MayFix != nil { // MayFix must approve each failed transaction separately
 		lookahead = 0
 	}
 

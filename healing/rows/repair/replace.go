@@ -44,7 +44,8 @@ func (r *Repair) replace(ctx context.Context, ranges []model.TableRange) error {
 	return nil
 }
 
-// checkResponse counts a response's bytes, and verifies that it has rows for the requested ranges and no others.
+// checkResponse returns an error unless the primary's response has rows for the requested ranges, and for no others. It
+// also adds the size of the response to r.bytes.
 func (r *Repair) checkResponse(batch model.Checksums, requested []model.TableRange) error {
 	for _, chunk := range batch.Chunks {
 		r.bytes += int64(chunk.Size())
@@ -88,7 +89,8 @@ func (r *Repair) writeBatch(ctx context.Context, batch model.Checksums) error {
 	return nil
 }
 
-// splitIntoRows returns the single rows that differ within the ranges.
+// splitIntoRows compares the ranges with the primary's row by row, and returns one small key range for each row that
+// differs. It fails if there are more than Options.MaxRows.
 func (r *Repair) splitIntoRows(ctx context.Context, ranges []model.TableRange) ([]model.TableRange, error) {
 	found, _, err := r.comparison.CompareInChunks(ctx, ranges, 1)
 	if err == nil && len(found) > r.opts.MaxRows {

@@ -60,9 +60,10 @@ func (r *Repair) replaceAndResume(ctx context.Context, ranges []model.TableRange
 	return errors.Join(r.replaceAndHalt(ctx, ranges), r.opts.ResumeReplication(context.WithoutCancel(ctx)))
 }
 
-// replaceAndHalt overwrites ranges with the primary's rows, and leaves the applier stopped. It retries if the replica
-// was already past the position of the primary's response. If rows that only the replica has are to be removed, it also
-// repeats until nothing changes, because such a row may have blocked the insert of another by a unique key.
+// replaceAndHalt overwrites the rows in ranges with the primary's, and leaves the applier stopped. It retries if the
+// replica was already past the GTID position of the primary's response. Unless extra rows, which only the replica has,
+// are to be kept, it also repeats until nothing changes. The reason is that an extra row may have had the same unique
+// key value as a missing row, and so blocked its insert.
 func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) (err error) {
 	for range maxReplaceAttempts {
 		changedBefore := r.summary.Removed + r.summary.Added

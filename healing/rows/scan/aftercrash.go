@@ -24,10 +24,12 @@ const (
 	crashRepairRetry = 10 * time.Second
 )
 
-// requestAfterCrash queues a comparison of all tables that have not been compared since a crash of this server or of
-// the primary. It repeats the request for the same crash after crashRetry, once the previous request has finished. It
-// also makes postponed row repairs due. When a crashed primary's data is trusted again, all of them become due. After
-// this server's own crash, those with a transient obstacle become due after crashRepairRetry.
+// requestAfterCrash requests a scan of all tables that have not been compared since this server or the primary crashed.
+// For the same crash, it repeats the request after crashRetry, once the previous request has finished.
+//
+// It also clears CheckedAt in records of differing rows, so that their postponed repair is tried again:
+//   - in all records, once a crashed primary's data is trusted again;
+//   - after this server's own crash, in each Transient record that was last checked over crashRepairRetry ago.
 func (s *Scanner) requestAfterCrash() {
 	crash := s.opts.AfterCrash()
 	if s.disabledReason() != "" {
@@ -76,7 +78,8 @@ func (s *Scanner) EqualSince() time.Time {
 	return s.listedAt // the primary has no table that could differ
 }
 
-// Unrepairable reports whether a known difference cannot be fixed by row repair.
+// Unrepairable reports whether some table has differing rows that row repair cannot fix. Such rows have been examined
+// (CheckedAt), and were left unrepaired for a Reason that is not Transient.
 func (s *Scanner) Unrepairable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,7 +34,8 @@ type Clone struct {
 }
 
 // CompareClone compares a clone's rows with the primary's, and returns a *DiffersError at the first difference. It
-// records and repairs nothing, and does not apply the scan's additional throttling.
+// records and repairs nothing. It also omits the extra pauses with which the background scan limits its load on the
+// primary.
 func (s *Scanner) CompareClone(ctx context.Context, clone Clone) (model.ChecksumSummary, error) {
 	settings := s.opts.Settings()
 
@@ -107,10 +108,10 @@ const samplesPerRound = 200
 // smallTableBytes is the size up to which a table is compared in full instead of sampled.
 const smallTableBytes = 1 << 20
 
-// compareSample compares a sample of the clone's rows with the primary's. The tables for which clone.First is true are
-// compared in full. Then, until clone.Sample has passed, it visits the other tables in random order, and compares each
-// small table in full and one random chunk of each large one. Any time that is left goes to more random chunks of the
-// large tables.
+// compareSample compares a sample of the clone's rows with the primary's. First it compares in full the tables for
+// which clone.First returns true. The rest of the work is limited to the duration clone.Sample. It visits the other
+// tables in random order, and compares each small table in full and one random chunk of each large one. Any time that
+// is left goes to more random chunks of the large tables.
 func (clone *Clone) compareSample(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
 	var inFull, sampled []model.TableRange
 	var totalBytes int64
@@ -144,7 +145,9 @@ func (clone *Clone) compareSample(ctx context.Context, c *compare.Comparison, ta
 	return nil
 }
 
-// pickWeightedChunks returns random chunks of the large tables, in proportion to their sizes.
+// pickWeightedChunks returns up to samplesPerRound ranges, each of which stands for one randomly placed chunk of a
+// table's rows. A table's chance of being picked is proportional to its size. Tables of at most smallTableBytes are
+// left out. totalBytes is the size of all tables together.
 func pickWeightedChunks(tables []model.TableSize, totalBytes int64) []model.TableRange {
 	var ranges []model.TableRange
 	for range samplesPerRound {

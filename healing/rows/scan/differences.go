@@ -63,8 +63,9 @@ func (d *difference) trackedTables() []model.TrackedTable {
 // unresolved reports whether the rows still differ, or have not been examined yet.
 func (d *difference) unresolved() bool { return d.Any() || d.Reason != "" || d.CheckedAt.IsZero() }
 
-// postpone schedules an early recheck of these rows, after a check that was inconclusive. It stores reason if d is
-// unresolved and has no Reason yet. Without a Reason, d would look resolved if its rows were never counted.
+// postpone sets d.Transient, which makes the scanner recheck these differing rows soon. It is called after an
+// inconclusive check. It also stores reason if d is unresolved and has no Reason yet. Without a Reason, d would look
+// resolved if its rows were never counted.
 func (d *difference) postpone(reason string) {
 	if d.unresolved() && d.Reason == "" {
 		d.Reason, d.Hint = reason, hintCheckAgain
@@ -89,7 +90,8 @@ func (d *difference) severity() int {
 	return slices.Index(conditionsBySeverity, id)
 }
 
-// due reports whether it is time to examine the rows again.
+// due reports whether it is time to recheck the differing rows that d records. The interval depends on the outcome of
+// the last check.
 func (d *difference) due(now time.Time) bool {
 	interval := recheckUnrepaired
 	switch {
@@ -153,10 +155,11 @@ func definitionDiffers(d *compare.Difference) bool {
 	return d.Local.Rows == -1 || d.Local.ColumnSignature != d.Primary.ColumnSignature
 }
 
-// addDifference adds a differing key range to its table's record in s.Differences, and makes that record due for a
-// recheck. Ranges from an earlier comparison of the table are dropped first. If this replica lacks the table or has it
-// with other columns, it only sets the table's definitionDiffers. tracked supplies the table's InnoDB ids, by which it
-// can be found after a rename.
+// addDifference adds a key range that differs from the primary's to its table's record in s.Differences. It clears the
+// record's CheckedAt, which makes it due for a recheck. Ranges from an earlier comparison of the table are dropped
+// first. The record also gets the table's InnoDB ids from the list tracked, so that the table can be found after a
+// rename. If this replica lacks the table or has it with other columns, no range is added, and the table's
+// definitionDiffers is set instead.
 func (s *persistentState) addDifference(found *compare.Difference, tracked []model.TrackedTable) {
 	name := found.Primary.TableName
 	table := s.find(name)
@@ -222,8 +225,9 @@ func (s *Scanner) dueDifferences() (due []*difference) {
 	return due
 }
 
-// examineDifferences examines the differences that are due, and repairs those that it may. An error in one table does
-// not stop the others, but two errors in a row do.
+// examineDifferences rechecks the rows that are known to differ from the primary's, in each table whose recheck is due.
+// It repairs the rows if that is allowed. After an error in one table it goes on to the next, but it stops after two
+// consecutive errors.
 func (s *Scanner) examineDifferences(ctx context.Context, primary string) error {
 	var lastErr error
 	for _, d := range s.dueDifferences() {

@@ -39,8 +39,9 @@ type diffRange struct {
 // that only this replica has do not count.
 func hasMissingOrChanged(rows model.RowDiff) bool { return rows.Missing+rows.Changed > 0 }
 
-// countRows returns the numbers of missing, changed and extra rows. If shared is true, it counts the rows in the ranges
-// that also differ on other replicas. Otherwise it counts the rows in the remaining ranges.
+// countRows returns the numbers of missing, changed and extra rows in one of two groups of key ranges. countRows(true)
+// covers the ranges that differ from the primary's on other replicas too. countRows(false) covers those that differ
+// only on this replica.
 func (a *diffAnalysis) countRows(shared bool) (total model.RowDiff) {
 	for _, r := range a.ranges {
 		if r.shared == shared {
@@ -50,9 +51,9 @@ func (a *diffAnalysis) countRows(shared bool) (total model.RowDiff) {
 	return total
 }
 
-// examine compares a table's differing rows with the primary's again, and repairs them if that is safe. It returns d
-// updated with the outcome, or nil if d can be dropped. A range is busy if clients wrote to it during every read. Busy
-// ranges stay in the result for a later check.
+// examine rechecks the key ranges in d, the record of a table's rows that differ from the primary's. It repairs the
+// rows if that is safe. It returns the updated record, or nil if the record can be dropped. If clients wrote to a range
+// during every read, that range is called busy, and stays in the record for a later check.
 func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*difference, error) {
 	settings := s.opts.Settings()
 	if d.ExcludedBy(settings.Exclude) != "" {
@@ -95,9 +96,9 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 
 const reasonBusy = "the rows were being modified during every check"
 
-// examineConfirmed reads the rows of ranges that are known to differ, and checks whether they differ on other replicas
-// too. It then repairs the rows or records why not. It returns the updated difference, or nil if no rows differ any
-// more.
+// examineConfirmed handles d.Ranges, key ranges that have just been confirmed to differ from the primary's. It reads
+// their rows, and checks whether the same rows differ on other replicas too. It then repairs the rows, or records in d
+// why it does not. It returns the updated d, or nil if no rows differ any more.
 func (s *Scanner) examineConfirmed(ctx context.Context, primary string, c *compare.Comparison, d difference) (*difference, error) {
 	// Split the ranges into single rows, because another replica may differ in other rows of the same range.
 	if len(d.Ranges) <= maxRangesToSplit {
@@ -222,7 +223,8 @@ func (a *diffAnalysis) deleteAdvice() string {
 	return "keep them, or delete them manually on " + a.node + " after SET sql_log_bin = 0"
 }
 
-// add records the differing rows of each chunk.
+// add appends the key range of each chunk to a.ranges, and adds the chunk's differing rows to the total in a.rows.
+// rows[i] has the differing rows of chunks[i].
 func (a *diffAnalysis) add(chunks []model.Chunk, rows []model.RowDiff) {
 	for i, diff := range rows {
 		keys := append(a.rows.Keys, diff.Keys...)
@@ -271,8 +273,8 @@ func (a *diffAnalysis) otherReplicasDifferAdvice() (reason, fix string) {
 		"correct the rows on the primary or, if the primary is right, " + a.rebuildAdvice()
 }
 
-// repairObstacle returns why the rows must not be repaired now, and how to fix that. reason is empty if they may be.
-// transient means that the obstacle can clear soon.
+// repairObstacle returns why this replica's differing rows must not be repaired now, and what the operator can do about
+// it. reason is "" if the repair may go ahead. transient is true if the obstacle may clear soon.
 func (a *diffAnalysis) repairObstacle(d *difference) (reason, fix string, transient bool) {
 	unshared := a.countRows(false)
 	removeExtra := d.removeExtraBy != ""
@@ -315,7 +317,9 @@ func (a *diffAnalysis) repairObstacle(d *difference) (reason, fix string, transi
 	return "", "", false
 }
 
-// remainingAfterRepair returns the rows that a repair leaves as they are, with the reason and the advice.
+// remainingAfterRepair returns the numbers of rows that still differ after a successful repair, with the reason and
+// advice for the operator. A repair leaves rows alone if they also differ on other replicas. It also leaves the extra
+// rows that only this replica has, unless an operator has asked to delete them.
 func (a *diffAnalysis) remainingAfterRepair(d *difference) (rows model.RowDiff, reason, fix string) {
 	rows = a.countRows(true)
 	if rows.Any() {

@@ -202,7 +202,8 @@ func (w *extraRowsWriter) saveFromDiffFile(d *difference) error {
 // spaceCheckBytes is how much is written between two checks of the free space.
 const spaceCheckBytes = 16 << 20
 
-// write appends statements to the file, which it creates on the first call.
+// write appends statements to w's file, and adds rows, the number of rows in them, to w.result.Rows. The first call
+// creates the file. It checks the free disk space before the first write, and again every spaceCheckBytes.
 func (w *extraRowsWriter) write(rows int, statements string) (err error) {
 	if w.file == nil {
 		if w.file, err = w.area.CreateExtraRows(w.opts.Rebuild); err != nil {

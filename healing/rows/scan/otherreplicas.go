@@ -18,10 +18,10 @@ const otherReplicaAttempts = 8
 // rangesPerRequest is how many ranges are read on one node before the other node reads them.
 const rangesPerRequest = 200
 
-// compareOtherReplicas checks whether the rows that are missing or changed on this replica also differ from the
-// primary's on other replicas. alsoOn names the replicas on which they do. It sets the field shared in each element of
-// ranges that has such rows. inconclusiveReason is set if a replica could not be checked, or if its lag or its state
-// may explain the difference.
+// compareOtherReplicas checks whether the rows that are missing or changed on this replica differ from the primary's on
+// other replicas too. The result alsoOn names those replicas. For each key range with such rows, it sets
+// ranges[i].shared to true. inconclusiveReason is set if a replica could not be checked, or if its lag or its state may
+// explain the difference.
 func (s *Scanner) compareOtherReplicas(ctx context.Context, primary string, ranges []diffRange) (alsoOn []string, inconclusiveReason string, err error) {
 	var toRepair []model.TableRange
 	for _, r := range ranges {
@@ -97,10 +97,11 @@ func (s *Scanner) rangesDifferingOn(ctx context.Context, primary, node string, r
 	return ranges, nil
 }
 
-// markSharedDifferences checks whether node, another replica, also lacks the primary's version of a row that is missing
-// or changed on this replica. It sets the field shared in each element of localRanges that has such a row, and reports
-// whether it set any. It looks only at the ranges in differing, whose checksums differ between node and the primary. If
-// their rows cannot be fetched, all of those ranges count as shared.
+// markSharedDifferences finds the key ranges in which another replica, node, has the same problem as this one. That
+// means that both replicas lack the primary's version of the same row. For each such range it sets
+// localRanges[i].shared to true, and it reports whether there were any. It checks only the ranges in the parameter
+// differing, whose checksums differ between node and the primary. If their rows cannot be fetched, it marks all of
+// those ranges.
 func (s *Scanner) markSharedDifferences(ctx context.Context, primary, node string, differing []model.TableRange, localRanges []diffRange) (bool, error) {
 	rowsOn := map[string]map[string]bool{}
 	rowsUnavailable := false

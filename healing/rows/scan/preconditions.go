@@ -74,7 +74,9 @@ func (s *Scanner) currentPrimary() (string, error) {
 	return role.Primary, s.checkConflicts()
 }
 
-// checkConflicts returns an error if a scan would interfere with a rebuild, or if an earlier repair is unfinished.
+// checkConflicts returns an error if the scan must wait for a rebuild or a row repair. It must wait while this node is
+// being rebuilt, or has an unfinished repair. It must also wait while any node holds the cluster's rebuild lease, with
+// two exceptions: urgent comparisons after a crash or a repair, and row repairs that are allowed during a rebuild.
 func (s *Scanner) checkConflicts() error {
 	if !s.opts.Idle() {
 		return compare.ErrRebuilding
@@ -88,9 +90,10 @@ func (s *Scanner) checkConflicts() error {
 	return nil
 }
 
-// mayRepairDuringRebuild reports whether the rebuild lease is held, this node may repair rows regardless, and a known
-// difference is due to be examined. Such repairs go ahead during another node's rebuild, whereas routine comparisons
-// wait.
+// mayRepairDuringRebuild reports whether this node should examine and repair differing rows although another node is
+// being rebuilt. Routine comparisons wait for such a rebuild, but repairs need not. Three things must be true. The
+// cluster's rebuild lease is held. Nothing prevents this node from getting a lease for a row repair. Some known
+// differing rows are due for a recheck.
 func (s *Scanner) mayRepairDuringRebuild() bool {
 	cluster := s.opts.Leases.State()
 	if cluster.ActiveLease() == nil || cluster.RepairLeaseBlocker(s.opts.Node) != "" {

@@ -46,13 +46,13 @@ func (s *Scanner) nextTables() []*tableState {
 	return nil
 }
 
-// requestedTablesLocked returns the tables that scan requests still wait for, without those in the list omitted. The
-// first result has the tables that a request lists by name. The second has those that only a request for all tables
-// covers.
-func (s *Scanner) requestedTablesLocked(omitted []*tableState) (named, unnamed []*tableState) {
+// requestedTablesLocked returns the tables that scan requests still wait for. It leaves out the tables in
+// alreadyChosen. The first result has the tables that a request lists by name. The second has those that only a request
+// for all tables covers.
+func (s *Scanner) requestedTablesLocked(alreadyChosen []*tableState) (named, unnamed []*tableState) {
 	for _, t := range s.stored.Tables {
 		wantedBy := func(r *request) bool { return r.remaining[t.TableName] }
-		if !slices.ContainsFunc(s.requests, wantedBy) || slices.Contains(omitted, t) {
+		if !slices.ContainsFunc(s.requests, wantedBy) || slices.Contains(alreadyChosen, t) {
 			continue
 		}
 

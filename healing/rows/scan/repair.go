@@ -25,9 +25,10 @@ const unlimitedBudget = 1 << 30
 // repairTimeout limits a repair, because the applier is stopped meanwhile.
 const repairTimeout = time.Minute
 
-// repairOrExplain repairs the differing rows that analysis lists. If a repair is not allowed or fails, it records the
-// reason and advice in d. It then also writes the local and the primary's version of the rows to a file for the
-// operator. It returns d.
+// repairOrExplain repairs the differing rows that analysis lists, and returns d with the outcome. If the repair is not
+// allowed or fails, it stores the reason and advice in d. It writes both versions of the rows, the local and the
+// primary's, to a file for the operator. That file is omitted if a repair succeeds and there were no extra rows, which
+// only this replica has.
 func (s *Scanner) repairOrExplain(ctx context.Context, primary string, d *difference, analysis *diffAnalysis) (*difference, error) {
 	previousReason, previousHint := d.Reason, d.Hint
 	d.RowDiff = analysis.rows
@@ -84,8 +85,8 @@ func (s *Scanner) recordRepair(d *difference, a *diffAnalysis, file string) {
 	}
 }
 
-// recordRepairError sets the reason and the advice for a failed repair. Errors that are known to be transient do not
-// count as a try.
+// recordRepairError sets d.Reason and d.Hint after a row repair has failed with err. For an error that is known to be
+// transient, it sets d.Transient. Any other error counts in d.Tries, the number of failed repairs.
 func (d *difference) recordRepairError(a *diffAnalysis, err error) {
 	const waitForRetry = "wait for resilver to retry"
 
@@ -153,9 +154,10 @@ func (s *Scanner) writeDiffFile(d *difference, statements string) error {
 	return err
 }
 
-// repairUnderLease acquires the cluster's rebuild lease, replaces the differing rows with the primary's, and releases
-// the lease with a record for the history. It refuses a repair that would block the primary's commits. A MariaDB
-// replica leaves managed semi-sync for the duration.
+// repairUnderLease replaces this replica's differing rows with the primary's while it holds the rebuild lease, the
+// cluster's permission to rebuild or repair a node. When it releases the lease, it adds the outcome to the cluster's
+// history. It refuses a repair that would block the primary's commits. If resilver manages semi-sync, a MariaDB replica
+// is taken out of semi-sync during the repair.
 func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *difference, a *diffAnalysis) (summary model.RepairSummary, err error) {
 	area, err := s.stagingArea()
 	if err != nil {
@@ -206,9 +208,9 @@ func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *diffe
 	return summary, err
 }
 
-// replaceRows overwrites differing rows with the primary's, except for rows that also differ on other replicas. It
-// first takes a hold on the replication threads, which is the exclusive permission to stop and start them. A failover
-// ends that hold, and so cancels the repair.
+// replaceRows overwrites this replica's differing rows with the primary's, except for rows that also differ on other
+// replicas. It first takes the exclusive permission to stop and start the replication threads, called a hold. A
+// failover revokes that permission, which cancels the repair.
 func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area datadir.StagingArea, lease model.Lease, d *difference, a *diffAnalysis) (model.RepairSummary, error) {
 	hold, err := s.opts.Threads.Take(threads.Scan)
 	if err != nil {
@@ -333,7 +335,8 @@ func (s *Scanner) saveRepairing(repairing bool) error {
 	return s.save()
 }
 
-// releaseOrphanedLease releases the lease of a row repair during which an earlier sidecar process died.
+// releaseOrphanedLease releases the cluster's rebuild lease if this node still holds it for a scan's row repair. That
+// happens if an earlier sidecar process died in the middle of the repair.
 func (s *Scanner) releaseOrphanedLease(ctx context.Context) error {
 	lease := s.opts.Leases.State().LeaseOf(s.opts.Node)
 	if lease == nil || lease.Trigger != state.TriggerScan {
@@ -348,7 +351,9 @@ func (s *Scanner) releaseOrphanedLease(ctx context.Context) error {
 	})
 }
 
-// finishInterruptedRepair cleans up after a row repair during which an earlier process died.
+// finishInterruptedRepair cleans up if an earlier sidecar process died in the middle of a row repair. The cleanup
+// restores super_read_only. If the saved state says that the repair had stopped the applier, it also records that the
+// scan stopped the replication threads.
 func (s *Scanner) finishInterruptedRepair(ctx context.Context) error {
 	s.mu.Lock()
 	repairing, applierStopped := s.stored.Repairing, s.stored.ApplierStopped

@@ -49,6 +49,7 @@ func (r *request) resolveTables(stored *persistentState) {
 	}
 }
 
+// covers reports whether the scan request includes table t. A request that names no tables includes all of them.
 func (r *request) covers(t model.TableName) bool {
 	return len(r.tables) == 0 || slices.Contains(r.tables, t)
 }
@@ -96,8 +97,8 @@ func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removeExt
 	return nil
 }
 
-// normalizeCase converts table names to lower case if the server has lower_case_table_names=1. On other servers, a name
-// in another case is a different table.
+// normalizeCase converts table names to lower case if the server has lower_case_table_names=1. Otherwise it returns
+// them unchanged, because "Orders" and "orders" may then be different tables.
 func (s *Scanner) normalizeCase(ctx context.Context, tables []model.TableName) (normalized []model.TableName) {
 	const variable = "lower_case_table_names"
 	if len(tables) == 0 {
@@ -113,7 +114,7 @@ func (s *Scanner) normalizeCase(ctx context.Context, tables []model.TableName) (
 	return normalized
 }
 
-// Stop cancels all requested scans, if there are any.
+// Stop cancels all requested scans. It also sets s.stopped, which interrupts the comparison that is running.
 func (s *Scanner) Stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -153,9 +154,9 @@ func (s *Scanner) checkScannable(tables []model.TableName) error {
 	return nil
 }
 
-// awaitsExaminationLocked reports whether scan request r must stay open because differing rows in one of its tables
-// await their recheck. The recheck waits if a row repair has changed the table, until the table has been compared
-// again. A table whose comparison has failed does not keep the request open.
+// awaitsExaminationLocked reports whether scan request r must stay open, because one of its tables has differing rows
+// that cannot be examined yet. That is so if a row repair has changed the table, and the table has yet to be compared
+// with the primary's again. A table whose comparison has failed does not keep the request open.
 func (s *Scanner) awaitsExaminationLocked(r *request) bool {
 	unverified, _ := s.unverifiedTablesLocked()
 	return slices.ContainsFunc(s.stored.Differences, func(d *difference) bool {
@@ -205,11 +206,15 @@ func (s *Scanner) inHurry(interval time.Duration) bool {
 	return s.inHurryLocked(interval)
 }
 
+// inHurryLocked reports whether the scan should run with less throttling. That is so if a scan was requested, repaired
+// tables await their comparison, or a table was last compared more than interval ago.
 func (s *Scanner) inHurryLocked(interval time.Duration) bool {
 	return len(s.requests) > 0 || s.unverified != nil || s.anyOverdueLocked(interval)
 }
 
-// anyOverdueLocked reports whether a comparable table was last verified more than interval ago.
+// anyOverdueLocked reports whether a table was last compared with the primary's more than interval ago. It ignores
+// tables that have never been compared, were skipped, or whose comparison has failed. It returns false if interval is
+// 0.
 func (s *Scanner) anyOverdueLocked(interval time.Duration) bool {
 	limit := time.Now().Add(-interval)
 	return interval > 0 && slices.ContainsFunc(s.stored.Tables, func(t *tableState) bool {

@@ -179,8 +179,9 @@ func (s *Scanner) stagingArea() (datadir.StagingArea, error) {
 	return datadir.StagingAreaFor(dir, s.opts.StagingDir)
 }
 
-// wait sleeps for about pause between two passes of the scanner. It returns early after wakeUp, or when a comparison
-// after a crash or a row repair becomes necessary or possible. It returns false if ctx has ended.
+// wait sleeps between two passes of the scanner, for roughly the given duration. It returns false if ctx has ended. It
+// returns early after a call of wakeUp. It also returns early for urgent work, which is comparing tables after a crash
+// or a row repair: when such work arrives, or is no longer blocked.
 func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
 	wasBlocked := pause > passInterval && s.urgentWorkBlocked()
 	for left := pause; left > 0; left -= passInterval {
@@ -261,7 +262,7 @@ func (s *Scanner) scanDueTables(ctx context.Context, primary string) error {
 			return err
 		}
 
-		if s.unverified != nil { // the next pass reads the repair marker again
+		if s.unverified != nil { // repaired tables remain, and the next pass reloads their list
 			return nil
 		}
 		if s.urgentWorkArrived() {
@@ -305,7 +306,9 @@ func (s *Scanner) applyExcludeLocked(settings Settings) bool {
 	return true
 }
 
-// refreshTableList fetches the primary's table list if the stored one is out of date, or if there is a new request.
+// refreshTableList fetches the primary's list of tables if the stored one is out of date, or if a scan has been
+// requested since the last fetch. It then works out which tables each new scan request has to compare, and saves the
+// scanner's state.
 func (s *Scanner) refreshTableList(ctx context.Context, primary string) error {
 	s.listMu.Lock()
 	defer s.listMu.Unlock()
@@ -338,9 +341,11 @@ func (s *Scanner) refreshTableList(ctx context.Context, primary string) error {
 }
 
 // tableListIsCurrentLocked reports whether the stored list of the primary's tables can be used without fetching it
-// again. Normally the list only has to be recent. Other rules apply while repaired tables await their comparison. A
-// list of any age will do if it has all repaired tables and one of them is due. Any other list must be recent and newer
-// than the repair. A list that lacks a repaired table expires after missingTableRetry.
+// again. Normally the list only has to be recent. While repaired tables await their comparison (s.unverified), these
+// rules apply instead:
+//   - A list of any age will do if it has all repaired tables, and one of them can be compared now.
+//   - Otherwise the list must be recent, and fetched after the repair.
+//   - A list that lacks a repaired table expires after missingTableRetry.
 func (s *Scanner) tableListIsCurrentLocked() bool {
 	recent := time.Since(s.listedAt) < listInterval(s.opts.Settings().Interval)
 	if s.unverified == nil {

@@ -83,7 +83,9 @@ func loadState(stateDir string) (*persistentState, error) {
 	return s, err
 }
 
-// setTables replaces the table list, and keeps the progress of known tables. New tables will be compared first.
+// setTables replaces s.Tables with the tables that the primary has listed, and keeps the progress of those it already
+// knows. Tables that match s.Exclude go to s.Excluded instead. A new table has a zero VerifiedAt, so it is the first to
+// be due for a comparison.
 func (s *persistentState) setTables(listed []model.TableSize, skipped []model.SkippedTable) {
 	s.Tables, s.Excluded = nil, nil
 	for _, table := range listed {
@@ -163,6 +165,8 @@ func (t *tableState) due(cutoff time.Time) bool {
 // was taken, which makes the timestamp meaningless.
 func inFuture(s state.Stamp) bool { return s.After(time.Now().Add(time.Minute)) }
 
+// anyDue reports whether any table should be compared with the primary's now. A table is due if it was last compared
+// before cutoff, unless a recent failure has postponed it.
 func (s *persistentState) anyDue(cutoff time.Time) bool {
 	return slices.ContainsFunc(s.Tables, func(t *tableState) bool { return t.due(cutoff) })
 }

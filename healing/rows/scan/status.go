@@ -72,7 +72,8 @@ func (s *persistentState) reportTables(status *model.ScanStatus) (oldest *tableS
 	return oldest
 }
 
-// reportDifferences adds the repaired and the unresolved differences to a status.
+// reportDifferences adds the tables with repaired rows to status.Repaired, and those whose rows still differ to
+// status.Diffs. A table whose differing rows have yet to be examined also counts in status.Requested, as pending work.
 func (s *persistentState) reportDifferences(status *model.ScanStatus) {
 	for _, d := range s.Differences {
 		if d.CheckedAt.IsZero() {
@@ -90,8 +91,9 @@ func (s *persistentState) reportDifferences(status *model.ScanStatus) {
 	}
 }
 
-// VerifiedSince returns the start of the oldest among the tables' last complete comparisons with the primary. Every
-// table has been found equal since then. The result is zero if a table has never been compared, or if rows differ.
+// VerifiedSince returns the time since which every table has been found equal to the primary's. Each table has a start
+// time of its last complete comparison, and the result is the earliest of these. It is zero if a table has never been
+// compared, or if rows differ.
 func (s *Scanner) VerifiedSince() state.Stamp {
 	status := s.status("")
 	if len(status.Diffs) > 0 {

@@ -193,8 +193,10 @@ const (
 	reasonDefinitionDiffers = "the table is missing on the replica, or its columns differ from the primary's"
 )
 
-// finishTableLocked records that a table's comparison has ended with lastBatch. The table does not count as equal
-// unless the primary has read its last chunk. That chunk is missing if the table was dropped or skipped.
+// finishTableLocked records that the comparison of table t has ended, and removes t from the scan requests that this
+// satisfies. lastBatch is the primary's last response. If that response lacks the table's last chunk, for example
+// because the table was dropped or skipped, t.SkipReason is set. The table then does not count as equal to the
+// primary's.
 func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 	for _, d := range s.stored.Differences {
 		if d.TableName == t.TableName && !d.Pass.Equal(t.Began.Time) { // this comparison has not found it again
@@ -235,8 +237,9 @@ func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 	}
 }
 
-// skipReasonAfter returns why the table's comparison, which ended with lastBatch, did not cover all rows. The reason is
-// "" if it did. unexpected is true for any reason that the primary did not report itself.
+// skipReasonAfter returns why the table's comparison did not cover all rows, or "" if it did. lastBatch is the
+// primary's last response in that comparison. unexpected is false if the primary itself reported that it skipped the
+// table. It is true if the table's definition differs on this replica, or the table's last chunk is missing.
 func (t *tableState) skipReasonAfter(lastBatch *model.Checksums) (reason string, unexpected bool) {
 	for _, skipped := range slices.Backward(lastBatch.Skipped) {
 		if skipped.Table == t.String() {

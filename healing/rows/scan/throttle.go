@@ -35,9 +35,9 @@ type readRate struct {
 }
 
 // pauseAfter returns how long the scan should pause after a batch of chunks, and whether the primary is overloaded. The
-// pause is proportional to the time that the primary took to read the batch. It is shorter if hurry is set. It is
-// longer if the primary reads much more slowly than at its best, or if the scan would exceed maxRate bytes per second.
-// Half of the read time is subtracted, because package compare already pauses for that long.
+// pause is proportional to the time that the primary took to read the batch. It is shorter if the parameter hurry is
+// true. It is longer if the primary reads much more slowly than at its best, or if the scan would exceed maxRate bytes
+// per second. The comparison itself already pauses for half of the read time, so that much is subtracted.
 func (r *readRate) pauseAfter(batch model.Checksums, maxRate int64, hurry bool) (pause time.Duration, overloaded bool) {
 	pausePerSecondRead := float64(dutyCycleDivisor - 1)
 	if hurry {
@@ -61,7 +61,8 @@ func (r *readRate) pauseAfter(batch model.Checksums, maxRate int64, hurry bool) 
 	return time.Duration((seconds - batch.Seconds/2) * float64(time.Second)), false
 }
 
-// update adds a measurement, and returns how many times slower than at its best the primary now reads.
+// update adds the primary's latest read speed to the running average r.current. It returns how many times slower that
+// average is than the best one so far.
 func (r *readRate) update(bytesPerSecond float64) (slowdown float64) {
 	if r.current == 0 {
 		r.current = bytesPerSecond

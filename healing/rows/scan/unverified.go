@@ -62,10 +62,10 @@ func (s *Scanner) loadUnverified(ctx context.Context) error {
 	return nil
 }
 
-// unverifiedTablesLocked returns the tables that a row repair has changed and that have not been compared since. The
-// second result omits those that cannot be compared now. A comparison that began before the repair is reset to the
-// first row. A table that the primary does not list stays in the first result, because the primary may already have
-// renamed it.
+// unverifiedTablesLocked returns the tables that a row repair has changed, and that have not been compared with the
+// primary's since. The first result is the full list. It includes tables that the primary does not list, because the
+// primary may already have renamed them. The second result has only the tables that can be compared now. As a side
+// effect, a comparison that began before the repair is reset to the table's first row.
 func (s *Scanner) unverifiedTablesLocked() (all, due []*tableState) {
 	if s.unverified == nil {
 		return nil, nil
@@ -191,10 +191,11 @@ func (s *Scanner) finishVerification(ctx context.Context) error {
 	return nil
 }
 
-// closeDifference prepares to drop d, the record of a table's differing rows, after its ranges have matched the
-// primary's or have become invalid. If the table was renamed or rebuilt, the differing rows may be in other tables now,
-// so it marks those for a full comparison. keyChanged means that the table's primary key has changed, and marks the
-// table itself too. It returns nil if d can be dropped, and d after an error.
+// closeDifference is the last step before the caller drops d, the record of a table's differing rows. It returns nil if
+// d can be dropped, and d after an error. The caller has found that d's key ranges now match the primary's, or are no
+// longer valid. But if the table was renamed or rebuilt, the differing rows may have moved to other tables. So
+// closeDifference marks those tables for a full comparison. If the table's primary key has changed (keyChanged), it
+// also marks the table itself.
 func (s *Scanner) closeDifference(ctx context.Context, d *difference, keyChanged bool) (*difference, error) {
 	names, newer, err := s.opts.Server.FindTrackedTables(ctx, d.trackedTables())
 	if err != nil {

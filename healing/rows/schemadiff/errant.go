@@ -66,10 +66,10 @@ func (d *ErrantDetector) Run(ctx context.Context) error {
 	return nil
 }
 
-// check looks for errant transactions and stores the result, but only if there is a reason to look. One reason is a
-// change of the datadir, the source or the primary. Another is that the periodic check is due. The third is that this
-// server has written a new GTID of its own, while no errant transactions are known. On the primary, it clears the
-// result.
+// check searches for this replica's errant transactions if a search is needed, and stores the result. A search is
+// needed when the datadir, the source or the primary has changed, or the periodic check is due. It is also needed when
+// this server has written a new GTID of its own, and no errant transactions are known yet. On the primary, check only
+// clears the stored result.
 func (d *ErrantDetector) check(ctx context.Context) error {
 	view := d.opts.Cluster.View()
 	obs := d.opts.LastObservation()
@@ -141,8 +141,8 @@ func (d *ErrantDetector) record(topology topologyKey, found model.ErrantTransact
 // data.
 func (d *ErrantDetector) Reset() { d.record(topologyKey{}, model.ErrantTransactions{}) }
 
-// DataCondition returns the condition for the errant transactions that the last check found. It is nil if there are
-// none, or if they change no data.
+// DataCondition returns a health condition that reports the errant transactions found by the last check. It is nil if
+// there are none, if they change no data, or if the datadir has been replaced since.
 func (d *ErrantDetector) DataCondition() *state.Condition {
 	d.mu.Lock()
 	defer d.mu.Unlock()

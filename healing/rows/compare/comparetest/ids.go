@@ -24,8 +24,10 @@ func (ids IDs) TrackTables(_ context.Context, tables []model.TableName) ([]model
 	return tracked, nil
 }
 
-// FindTrackedTables returns in found the tables that now have the tracked ids, like mysql.Server.FindTrackedTables. If
-// an id is gone, found has the table of the same name, if any, and newer has the tables that were created since.
+// FindTrackedTables looks up the current names of tables by the table ids that were recorded for them, like
+// mysql.Server.FindTrackedTables. The first result has those names. If a table's id no longer exists, the first result
+// has the table of the same name instead, if there is one. The second result then has the tables that were created
+// after the id was recorded.
 func (ids IDs) FindTrackedTables(_ context.Context, tracked []model.TrackedTable) (found, newer []model.TableName, _ error) {
 	for _, t := range tracked {
 		if len(t.IDs) == 0 {
