@@ -41,6 +41,7 @@ type Position struct {
 	Filters      string      `json:"filters,omitempty"`
 }
 
+// exists reports whether c describes a channel, rather than being the zero Channel.
 func (c Channel) exists() bool { return c.Host != "" }
 
 // finished reports whether resilver has stopped the channel on a former primary, and saved its final position.

@@ -79,6 +79,7 @@ func (t *Tracker) Init(opts Options) {
 
 func (t *Tracker) path() string { return filepath.Join(t.opts.StateDir, FileName) }
 
+// current returns the tracked replication channel from outside the cluster, or the zero Channel if there is none.
 func (t *Tracker) current() Channel {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -88,15 +89,16 @@ func (t *Tracker) current() Channel {
 // FeedsPrimary reports whether src is the tracked channel from outside the cluster, and no other node has replaced this
 // one as the primary.
 func (t *Tracker) FeedsPrimary(src *state.SourceStatus) bool {
-	return t.current().matches(src) && !t.replacedIn(t.opts.Consensus.Primary())
+	return t.current().matches(src) && !t.otherNodeIsPrimary(t.opts.Consensus.Primary())
 }
 
-// replacedIn reports whether the primary record names a node other than this one.
-func (t *Tracker) replacedIn(record *state.PrimaryRecord) bool {
+// otherNodeIsPrimary reports whether the primary record in Raft names a node other than this one.
+func (t *Tracker) otherNodeIsPrimary(record *state.PrimaryRecord) bool {
 	return record != nil && record.Node != t.opts.Node
 }
 
-// Conditions returns what the node's status says about an external source.
+// Conditions returns the stored condition that describes the replication channel from outside the cluster, for the
+// node's status. It returns nil if there is nothing to report.
 func (t *Tracker) Conditions() []state.Condition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,10 +138,10 @@ func (t *Tracker) Run(ctx context.Context) error {
 
 // handle acts on one probe of the local server. On the primary it saves the state of a replication channel from outside
 // the cluster. On a former primary it stops and removes that channel. It forgets a saved channel that no longer needs
-// attention. It also updates what the node's status says about the channel.
+// attention. Finally it updates the status condition that describes the channel.
 func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 	record := t.opts.Consensus.Primary()
-	if record == nil || !obs.Reachable || len(obs.Sources) > 1 { // several channels have their own condition
+	if record == nil || !obs.Reachable || len(obs.Sources) > 1 { // a server with several channels is reported elsewhere
 		return nil
 	}
 
@@ -148,7 +150,7 @@ func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 
 	channel := t.current()
 	src := cmp.Or(obs.External, obs.Source())
-	replaced := t.replacedIn(record)
+	replaced := t.otherNodeIsPrimary(record)
 	serving := !replaced && obs.Writable() && !record.ChangeInProgress()
 
 	var err error
@@ -186,9 +188,10 @@ func (t *Tracker) belongsToCluster(src *state.SourceStatus) bool {
 	return t.opts.View().IsClusterNode(src) || slices.Contains(t.opts.Consensus.State().FormerPrimaries, src.UUID)
 }
 
-// trackChannel saves the settings of the primary's external channel, and whether the channel is started. If mysqld has
-// restarted since the last save, it first starts or stops the channel so that it is as before, whatever
-// skip_replica_start says. It does not do that in observe mode.
+// trackChannel saves the settings of the primary's replication channel from outside the cluster, and whether the
+// channel is started. If mysqld has restarted since the last save, it first starts or stops the channel as it was
+// before, whatever skip_replica_start says. It leaves the channel alone if resilver is in observe mode, in which it
+// only reports.
 func (t *Tracker) trackChannel(ctx context.Context, obs *state.Observation, src *state.SourceStatus) error {
 	before := t.current()
 	now := Channel{
@@ -221,8 +224,8 @@ func (t *Tracker) trackChannel(ctx context.Context, obs *state.Observation, src 
 	return t.save(now)
 }
 
-// detach stops the external channel of a former primary, saves the channel's final position on disk, and then removes
-// the channel from mysqld. It does nothing unless mayDetach allows it.
+// detach removes a former primary's replication channel from a source outside the cluster. It stops the channel, saves
+// its final position on disk, and then removes it from mysqld. It does nothing unless mayDetach allows it.
 func (t *Tracker) detach(ctx context.Context) error {
 	if err := t.opts.Consensus.ReadBarrier(ctx); err != nil {
 		return fmt.Errorf("confirm the primary: %w", err)
@@ -268,14 +271,15 @@ func (t *Tracker) detach(ctx context.Context) error {
 func (t *Tracker) mayDetach() bool {
 	consensus := t.opts.Consensus.State()
 	handsOff := t.opts.ObserveOnly() || consensus.PausedOn(t.opts.Node)
-	return t.replacedIn(consensus.Primary) && (consensus.Primary.PromotedByResilver() || !handsOff)
+	return t.otherNodeIsPrimary(consensus.Primary) && (consensus.Primary.PromotedByResilver() || !handsOff)
 }
 
-// removalHandled reports whether the status message about a removed channel is no longer needed. That is so once the
-// operator has set up an external source on the new primary, or has deleted the file with the saved channel.
+// removalHandled reports whether the operator has dealt with a replication channel from outside the cluster that
+// resilver removed from this former primary. That is so once the new primary has such a channel, or the operator has
+// deleted the file with the saved channel. The node's status then need not mention the removal any longer.
 func (t *Tracker) removalHandled(record *state.PrimaryRecord) bool {
 	primary := t.opts.View().Nodes[record.Node]
-	if t.replacedIn(record) && primary.ReportedState().Has(state.ExternalSource) {
+	if t.otherNodeIsPrimary(record) && primary.ReportedState().Has(state.ExternalSource) {
 		return true
 	}
 	_, err := os.Stat(t.path())
@@ -303,9 +307,9 @@ func (t *Tracker) save(channel Channel) error {
 	return err
 }
 
-// updateCondition sets the status condition that describes the external channel: running, stopped, left on a former
-// primary, or removed. err is the failure of the last attempt to manage the channel, or nil, and is quoted in the
-// condition.
+// updateCondition stores the condition that [Tracker.Conditions] returns for the node's status. The condition describes
+// the replication channel from outside the cluster: running, stopped, left on a former primary, or removed. err is the
+// failure of the last attempt to manage the channel, or nil. It is quoted in the condition.
 func (t *Tracker) updateCondition(record *state.PrimaryRecord, obs *state.Observation, err error) {
 	channel := t.current()
 	src := cmp.Or(obs.External, obs.Source())
@@ -317,7 +321,7 @@ func (t *Tracker) updateCondition(record *state.PrimaryRecord, obs *state.Observ
 		c.ID = state.ExternalSourceRemoved
 		c.Object = channel.Final.coordinates()
 		c.Path = t.path()
-	case t.replacedIn(record):
+	case t.otherNodeIsPrimary(record):
 		c.ID = state.ExternalSourceLeft
 		c.Node = record.Node
 	case src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning:

@@ -81,8 +81,9 @@ func (b *BoundedStore) SaveLeaseConfig(lease *LeaseConfig) error {
 	return err
 }
 
-// Read returns the state that the standby fence process, or the sidecar if standby is false, has published. If the disk
-// does not respond in time, it returns the last state that it has read.
+// Read returns the state that one of the two fencing processes has published. The parameter standby selects the standby
+// fence process instead of the sidecar. If the disk does not respond in time, Read returns the last state that it has
+// read.
 func (b *BoundedStore) Read(standby bool) HolderState {
 	slot := &b.sidecarSlot
 	if standby {
@@ -91,8 +92,9 @@ func (b *BoundedStore) Read(standby bool) HolderState {
 	return slot.Latest(func() HolderState { return b.disk.Read(standby) })
 }
 
-// Write publishes the state of the standby fence process, or of the sidecar if standby is false. If the disk does not
-// respond in time, it returns an error, and the newest state is written once the disk responds.
+// Write publishes the state of one of the two fencing processes. The parameter standby selects the standby fence
+// process instead of the sidecar. If the disk does not respond in time, Write returns an error, and the newest state is
+// written once the disk responds.
 func (b *BoundedStore) Write(standby bool, s HolderState) error {
 	return b.slotWrites.Write(statedir.ShortTimeout, func() error { return b.disk.Write(standby, s) })
 }

@@ -431,7 +431,8 @@ func (g *taskGroup) Go(do func()) {
 	}
 }
 
-// Wait waits for the goroutines that were started before this call.
+// Wait waits for the goroutines that Go has started so far. It also sets g.awaited, so that goroutines started later
+// are not waited for.
 func (g *taskGroup) Wait() {
 	g.mu.Lock()
 	g.awaited = true

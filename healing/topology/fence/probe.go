@@ -65,7 +65,8 @@ func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probe
 		result.alive = err == nil
 		result.shuttingDown = errors.Is(err, syscall.ECONNREFUSED)
 	case h.opts.Standby && result.notWritable && (!obs.MadeReadOnly || h.Fenced()):
-		// The server was restarted or fenced, and no sidecar is there to make it writable. Let it be failed over.
+		// The server was restarted or fenced. This is the standby fence process, which probes only while the sidecar is
+		// absent, so nothing will make the server writable. Report it as dead, so that a failover replaces it.
 		result.alive = false
 	}
 
@@ -94,8 +95,8 @@ func (h *LeaseHolder) stillDrained(lease *LeaseConfig, obs *state.Observation) b
 	return false
 }
 
-// recordProbe updates the holder's state from a probe: whether mysqld is alive, writable or shutting down, its GTIDs,
-// and whether it could commit without a semi-sync acknowledgement.
+// recordProbe stores what a probe of the local mysqld has found: whether it is alive, writable or shutting down, and
+// its GTIDs. It also notes the time if the server could commit without a semi-sync acknowledgement.
 func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
 	mayBeWritable := h.MayBeWritable()
 	before := h.combinedState()

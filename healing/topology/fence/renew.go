@@ -48,8 +48,8 @@ func (h *LeaseHolder) renewalRequest(lease *LeaseConfig, extend bool) (req model
 	}, attached
 }
 
-// renew asks all members to renew the primary lease, and returns as soon as a quorum has granted that. Unless extend is
-// set, the request only reports the server's state.
+// renew asks all members to renew the primary lease, and returns as soon as a quorum has granted that. If the parameter
+// extend is false, the request only reports the server's state, and the lease's expiry stays as it is.
 //
 // It also succeeds without a quorum if every sidecar that did not grant it is known not to be running. That is safe
 // because a stopped sidecar takes no part in a failover, and waits a whole TTL after it starts. A sidecar is known
@@ -88,8 +88,9 @@ func (h *LeaseHolder) renew(ctx context.Context, lease *LeaseConfig, extend bool
 		return fmt.Errorf("renew the primary lease: %w: %w", model.ErrNoQuorum, errors.Join(failures...))
 	}
 	if extend {
-		// The lease counts from before the request, so it expires before any voter's promise. If this write fails,
-		// the other process (sidecar or standby fence process) only sees an earlier expiry.
+		// Each member that granted the renewal has promised not to agree to another primary for one TTL. The lease
+		// counts from before the request, so it expires before any of those promises. If this write fails, the other
+		// process (sidecar or standby fence process) only sees an earlier expiry.
 		_ = h.publish(func(s *HolderState) { s.ExpiresAt = max(s.ExpiresAt, sentAt+lease.TTL) })
 	}
 	return nil

@@ -16,11 +16,11 @@ type shutdownTracker struct {
 	urgent  bool          // it must be killed now, not only when the lease ends
 }
 
-// observe records a probe that found mysqld shutting down. It reports whether the server counts as fenced, which means
-// that it can no longer confirm a commit that no replica has. A server that does not count as fenced by the end of the
-// lease is killed. If commits are stuck waiting for semi-sync, observe sets s.urgent to have the server fenced at once.
-// The parameter at is the time of the probe, renewed is when the last successful lease renewal was sent, and interval
-// is the time between renewals.
+// observe records a probe that found mysqld shutting down, and reports whether the server counts as fenced. Fenced
+// means that it can no longer give a client an OK for a commit that no replica has. A server that is not fenced by the
+// end of the primary lease is killed. If commits are stuck waiting for semi-sync, observe sets s.urgent, which has the
+// server fenced at once. The parameter at is the time of the probe. The parameter renewed is when the last successful
+// lease renewal was sent, and interval is the time between renewals. The parameter seen holds the earlier probes.
 func (s *shutdownTracker) observe(at, renewed, interval time.Duration, seen *observationHistory) (fenced bool) {
 	if s.since == 0 {
 		s.since = at

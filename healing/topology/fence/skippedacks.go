@@ -34,9 +34,10 @@ type ackRecord struct {
 // ackRecordOffset is the record's place in the slots file, which can be written on a full disk.
 const ackRecordOffset = drainedOffset + slotSize
 
-// next returns the record updated with the server's current semi-sync counters. Outstanding is set when more commits
-// have completed without an acknowledgement, and cleared when a later commit has been acknowledged.
-func (r ackRecord) next(counters state.SemiSync) ackRecord {
+// withCounters returns r, the saved semi-sync counters, updated from the server's current ones. It sets Outstanding,
+// which means that a commit may be on no replica, if more commits have succeeded without an acknowledgement. It clears
+// Outstanding once a later commit has been acknowledged.
+func (r ackRecord) withCounters(counters state.SemiSync) ackRecord {
 	now := ackRecord{Acknowledged: int64(counters.Acknowledged), Unacknowledged: int64(counters.Unacknowledged)}
 	if now.Unacknowledged != r.Unacknowledged {
 		// A restart or FLUSH STATUS resets the counters. That does not show that a replica has the commits.
@@ -51,9 +52,9 @@ func (r ackRecord) next(counters state.SemiSync) ackRecord {
 	return r
 }
 
-// afterReplicasCaughtUp returns the record with Outstanding cleared. Call it once the replicas have received every
-// commit that was made before the given counters were read. It returns r unchanged if a later probe has counted more
-// unacknowledged commits.
+// afterReplicasCaughtUp returns r, the saved semi-sync counters, with Outstanding cleared. That flag means that a
+// commit may be on no replica. Call this once the replicas have received every commit that was made before the given
+// counters were read. It returns r unchanged if a later probe has counted more unacknowledged commits.
 func (r ackRecord) afterReplicasCaughtUp(counters state.SemiSync) ackRecord {
 	covered := int64(counters.Unacknowledged)
 	if r.Unacknowledged > covered || r.Unacknowledged == covered && !r.Outstanding {
@@ -69,6 +70,8 @@ func (s *SkippedAcks) Outstanding() (bool, error) {
 	return record.Outstanding, err
 }
 
+// load reads the saved record of whether commits have succeeded without a semi-sync acknowledgement. It returns the
+// zero record if none has been saved.
 func (s *SkippedAcks) load() (record ackRecord, err error) {
 	file, err := s.Store.openSlots(os.O_RDONLY)
 	if errors.Is(err, os.ErrNotExist) {
@@ -86,8 +89,8 @@ func (s *SkippedAcks) load() (record ackRecord, err error) {
 	return record, err
 }
 
-// update applies change to the semi-sync counters that are saved on disk. It writes and syncs the file only if they
-// have changed.
+// update applies change to the record on disk that says whether commits have succeeded without a semi-sync
+// acknowledgement. It writes and syncs the file only if the record has changed.
 func (s *SkippedAcks) update(change func(ackRecord) ackRecord) error {
 	record, err := s.load()
 	next := change(record)
@@ -146,13 +149,15 @@ func (h *LeaseHolder) noteFinalCounters(ctx context.Context, lease *LeaseConfig)
 	<-ctx.Done()
 }
 
-// saveCounters saves on disk whether the server's semi-sync counters show commits that succeeded without an
+// saveCounters saves the server's semi-sync counters on disk. They show whether commits have succeeded without an
 // acknowledgement. It only logs a failure.
 func (h *LeaseHolder) saveCounters(counters state.SemiSync) {
-	h.saveAckRecord(func(r ackRecord) ackRecord { return r.next(counters) })
+	h.updateSkippedAcks(func(r ackRecord) ackRecord { return r.withCounters(counters) })
 }
 
-func (h *LeaseHolder) saveAckRecord(change func(ackRecord) ackRecord) {
+// updateSkippedAcks applies change to the record on disk that says whether commits have succeeded without a semi-sync
+// acknowledgement. It only logs a failure.
+func (h *LeaseHolder) updateSkippedAcks(change func(ackRecord) ackRecord) {
 	if err := h.opts.SkippedAcks.update(change); err != nil {
 		h.opts.Logger.Warn("cannot record whether commits have skipped their semi-sync acknowledgement", "error", err)
 	}

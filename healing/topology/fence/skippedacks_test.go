@@ -24,7 +24,7 @@ func TestSkippedAcksAreOutstandingUntilALaterCommitIsAcknowledged(t *testing.T) 
 		// Each step may run in another process.
 		writer, reader := SkippedAcks{Store: store}, SkippedAcks{Store: store}
 		counters := state.SemiSync{Acknowledged: step.acknowledged, Unacknowledged: step.unacknowledged}
-		if err := writer.update(func(r ackRecord) ackRecord { return r.next(counters) }); err != nil {
+		if err := writer.update(func(r ackRecord) ackRecord { return r.withCounters(counters) }); err != nil {
 			t.Fatal(err)
 		}
 

@@ -124,8 +124,8 @@ func (f FileStore) openSlots(flag int) (*os.File, error) {
 	return os.OpenFile(filepath.Join(f.Dir, slotsFile), flag|unix.O_NOFOLLOW, 0o600)
 }
 
-// slotOffset returns where in the shared file the standby fence process stores its state, or the sidecar if standby is
-// false.
+// slotOffset returns the offset of one process's state in the file that the sidecar and the standby fence process
+// share. The parameter standby selects the process.
 func slotOffset(standby bool) int64 {
 	if standby {
 		return slotSize
@@ -139,8 +139,9 @@ func checksum(slot []byte) uint32 {
 	return crc32.ChecksumIEEE(append([]byte(proc.BootID()), slot...))
 }
 
-// Read returns the state that the standby fence process, or the sidecar if standby is false, has published. It returns
-// the zero state if that is unreadable or was written before the last reboot.
+// Read returns the state that one of the two fencing processes has published. The parameter standby selects the standby
+// fence process instead of the sidecar. Read returns the zero state if the state is unreadable, or was written before
+// the last reboot.
 func (f FileStore) Read(standby bool) (s HolderState) {
 	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {
@@ -157,8 +158,8 @@ func (f FileStore) Read(standby bool) (s HolderState) {
 	return s
 }
 
-// Write publishes the state of the standby fence process, or of the sidecar if standby is false, by overwriting that
-// process's slot in the shared file.
+// Write publishes the state of one of the two fencing processes, by overwriting that process's slot in the file that
+// they share. The parameter standby selects the standby fence process instead of the sidecar.
 func (f FileStore) Write(standby bool, s HolderState) error {
 	file, err := f.openSlots(os.O_WRONLY | os.O_CREATE)
 	if err != nil {

@@ -103,9 +103,10 @@ func (v *LeaseVoter) trackPrimary(node string) {
 	}
 }
 
-// Liveness returns what this voter knows about the primary: when it last responded and renewed, and how long its lease
-// may still last. It also returns the epoch of the primary record. Both are zero if the primary has no lease. Once the
-// record is at [state.StageLeaseExpiring], renewals are refused, so LeaseRemaining can only decrease.
+// Liveness returns what this node knows about the primary: when its mysqld last responded, when it last renewed its
+// lease, and how long that lease may still last. The second result is the epoch of the primary record in Raft. Both
+// results are zero if the primary has no lease. Once a failover has reached [state.StageLeaseExpiring], renewals are
+// refused, so LeaseRemaining can only decrease.
 func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -63,10 +63,11 @@ func (d *Detector) newComparison(primary state.NodeView, local state.Observation
 	return c
 }
 
-// compare compares the primary's GTID set with the one saved earlier. If the primary has lost transactions that this
-// node has, it returns a description of that loss. Otherwise it saves the current set for the next comparison.
-// conclusive is false if there is no result yet, usually because comparisons are rate-limited.
-func (d *Detector) compare(
+// compareWithBaseline compares the primary's current GTID set with the baseline, the set that was saved earlier. If the
+// primary has lost transactions that this node has, it returns a description of that loss. Otherwise it saves the
+// current set as the new baseline. The result conclusive is false if there is no answer yet, usually because
+// comparisons are rate-limited.
+func (d *Detector) compareWithBaseline(
 	ctx context.Context, primary state.NodeView, local state.Observation, localBinlog string,
 ) (loss *model.HistoryLoss, conclusive bool, err error) {
 	c := d.newComparison(primary, local, localBinlog)
@@ -82,7 +83,7 @@ func (d *Detector) compare(
 	if c.current.Executed == "" {
 		interval = queryInterval
 	}
-	urgent := c.binlogReset || d.localOutdated(local, localBinlog)
+	urgent := c.binlogReset || d.localBaselineOutdated(local, localBinlog)
 	if !urgent && time.Since(d.comparedAt) < interval {
 		return nil, false, nil
 	}
@@ -104,10 +105,11 @@ func (d *Detector) compare(
 	return d.confirmWithPrimary(ctx, c)
 }
 
-// localOutdated reports whether this node's saved GTID set is missing, or may describe the data from
-// before a rebuild. Until it is refreshed, holdsLostTransactions cannot recognize a reset of the
-// primary's binary logs, so the refresh does not wait for the next regular comparison.
-func (d *Detector) localOutdated(local state.Observation, localBinlog string) bool {
+// localBaselineOutdated reports whether the saved copy of this node's own GTID set must be refreshed at once. That is
+// so if none is saved, if mysqld has restarted, or if it has begun a new binary log. The saved set may then describe
+// the data from before a rebuild. With such a set, holdsLostTransactions could not recognize a reset of the primary's
+// binary logs.
+func (d *Detector) localBaselineOutdated(local state.Observation, localBinlog string) bool {
 	if local.Executed == "" {
 		return false
 	}
@@ -177,8 +179,8 @@ func (d *Detector) lostByPrimary(c comparison, primary state.Observation) (strin
 	}
 
 	if !c.binlogReset {
-		// Some of these GTIDs may come from a server whose last write is older than the primary's whole GTID history.
-		// ErrantGTIDs leaves those out.
+		// The primary's GTID history may begin after some server's last write. That server's GTIDs then only seem
+		// lost, and ErrantGTIDs leaves them out.
 		return state.ErrantGTIDs(lost, 0, primary)
 	}
 	if lost == "" {
@@ -204,8 +206,9 @@ func (d *Detector) saveBaseline(c comparison) error {
 	})
 }
 
-// holdsLostTransactions reports whether this node has any of the transactions that the primary lost.
-// After a binary log reset, every transaction from before the reset counts.
+// holdsLostTransactions reports whether this node has any of the transactions that the primary has lost, whose GTID set
+// is the parameter lost. If the primary's binary logs were reset, all earlier transactions count as lost. This node
+// then has some, unless it has no GTIDs or was reset too.
 func (d *Detector) holdsLostTransactions(
 	ctx context.Context, c comparison, lost string, primary state.Observation,
 ) (bool, error) {

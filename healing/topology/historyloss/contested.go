@@ -12,10 +12,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// trackContested detects a primary that has lost transactions in a restart, and that an operator makes writable anyway.
-// New writes can reuse the lost GTIDs between two checks, after which the GTID sets show no difference. So while the
-// primary is still read-only, this node saves the first lost GTID as Contested. Once the primary is writable, it checks
-// whether that GTID names the same transaction on both nodes, and records a loss if not.
+// trackContested detects that an operator has made the primary writable although it had lost transactions in a restart.
+// New writes can then reuse the lost GTIDs between two checks, after which the GTID sets show no difference. So while
+// the primary is still read-only, this node saves the first lost GTID in d.state.Contested. Once the primary is
+// writable, this node checks whether that GTID names the same transaction on both nodes. If not, it records that the
+// primary has lost transactions.
 func (d *Detector) trackContested(ctx context.Context, view state.View, local mysqld.LastSeen) error {
 	record := d.opts.Leases.State().Primary
 	if record == nil || record.Node == d.opts.Node && d.state.Contested == "" {
@@ -48,9 +49,9 @@ func (d *Detector) trackContested(ctx context.Context, view state.View, local my
 	return d.update(func(s *persistentState) { s.Contested = "" })
 }
 
-// compareContested checks whether the primary has reused a GTID that it had lost, the one saved in d.state.Contested.
-// It records that the primary has lost transactions, unless the primary has that GTID again with the same commit time
-// as this node.
+// compareContested checks whether the primary has got back a transaction that it had lost. d.state.Contested holds the
+// GTID of that transaction. The primary must have that GTID, with the same commit time as this node. Otherwise
+// compareContested records that the primary has lost transactions.
 func (d *Detector) compareContested(ctx context.Context, primary string, local mysqld.LastSeen, localBinlog string) error {
 	if err := d.requireServer(ctx); err != nil {
 		return err
@@ -90,9 +91,10 @@ func loggedCommitTime(ctx context.Context, local mysqld.LastSeen, gtid string) (
 	return origin.At, nil
 }
 
-// compareWithPrimary checks whether the primary has one of this node's transactions, by its GTID and commit time. The
-// verdict is shared if both match. It is diverged if the primary lacks the GTID, or has it with another commit time. It
-// is inconclusive if either commit time is unknown. The second result is the probe of the primary that was used.
+// compareWithPrimary checks whether the primary has one of this node's transactions, by its GTID and commit time. It
+// returns the constant shared if both match. It returns diverged if the primary lacks the GTID, or has it with another
+// commit time. It returns inconclusive if either commit time is unknown. The second result is the probe of the primary
+// that was used.
 func (d *Detector) compareWithPrimary(ctx context.Context, ours model.TransactionOrigin) (verdict, state.Observation, error) {
 	name, primary, err := d.observePrimary(ctx)
 	if err != nil {

@@ -119,8 +119,8 @@ func (d *Detector) Run(ctx context.Context) error {
 	return nil
 }
 
-// DataCondition returns the status condition of this node if a loss of transactions on a primary is recorded for its
-// current data, or nil.
+// DataCondition returns a condition for this node's status if the node may have transactions that a primary has lost.
+// It returns nil if no such loss is recorded for the current datadir.
 func (d *Detector) DataCondition() *state.Condition {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -138,9 +138,9 @@ func (d *Detector) DataID() string {
 	return d.state.DataID
 }
 
-// check looks once for transactions that the primary has lost, and applies the operator's decisions about them. It does
-// nothing if it cannot tell which data is in this node's datadir (see trackDataID). Only the step checkPrimary needs
-// this node to replicate from a writable primary.
+// check looks once for transactions that the primary has lost, and applies the operator's decisions about them
+// (`resilver accept`). It does nothing if the ID of the data in this node's datadir is unknown. Its last step,
+// checkPrimary, needs this node to replicate from a writable primary. The other steps do not.
 func (d *Detector) check(ctx context.Context) error {
 	local, err := d.opts.LastSeen.LastSeen()
 	if err != nil || local.Datadir == "" {
@@ -191,7 +191,7 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 	loss := d.detectReusedGTIDs(ctx, primary, local)
 	if loss == nil {
 		var conclusive bool
-		loss, conclusive, err = d.compare(ctx, primary, local.Observation, localBinlog)
+		loss, conclusive, err = d.compareWithBaseline(ctx, primary, local.Observation, localBinlog)
 		if err != nil || !conclusive {
 			return err
 		}
@@ -228,12 +228,12 @@ func (d *Detector) recordLoss(ctx context.Context, loss *model.HistoryLoss, loca
 	})
 }
 
-// trackReportedLoss runs on the primary, and records that it has lost transactions if other nodes report so. The
-// primary cannot detect that itself, because its own record of the transactions was lost with them. The loss matters
-// once another node becomes the primary. It is cleared when all other nodes have been reachable for unrecoverableAfter
-// without reporting it.
+// trackReportedLoss runs on the primary, and records that the primary has lost transactions if other nodes report so.
+// The primary cannot detect that itself, because its saved GTID history was lost with the transactions. The recorded
+// loss matters once another node becomes the primary. It is deleted once all other nodes have been reachable, and none
+// has reported it, for the duration unrecoverableAfter.
 func (d *Detector) trackReportedLoss(view state.View) error {
-	holders, allReachable := d.lossHolders(view)
+	holders, allReachable := d.nodesWithLostTransactions(view)
 	loss := d.state.loss()
 
 	lostHere := loss != nil && loss.Primary == d.opts.Node
@@ -259,9 +259,9 @@ func (d *Detector) trackReportedLoss(view state.View) error {
 	return nil
 }
 
-// lossHolders returns the nodes that report having transactions which this primary lost, and whether
-// all other nodes are reachable.
-func (d *Detector) lossHolders(view state.View) (holders []string, allReachable bool) {
+// nodesWithLostTransactions returns the nodes that report having transactions which this primary has lost. It also
+// reports whether all other nodes are reachable.
+func (d *Detector) nodesWithLostTransactions(view state.View) (holders []string, allReachable bool) {
 	var acceptedAt state.Stamp
 	if accepted := d.opts.Leases.State().Accepted; accepted != nil {
 		acceptedAt = accepted.At
@@ -325,9 +325,10 @@ func (d *Detector) trackDataID(local mysqld.LastSeen) bool {
 	return err == nil
 }
 
-// applyAcceptance applies a new `resilver accept`, by which an operator has declared one node the source of truth, to a
-// loss of transactions that is recorded on this node. On the accepted node it clears the loss. Any other node keeps the
-// loss, and adds the operator's decision to it. A loss that the decision does not cover stays as it is.
+// applyAcceptance updates this node's record of transactions that the primary has lost, after a new `resilver accept`.
+// With that command an operator declares one node the source of truth. On that node, applyAcceptance deletes the
+// record. On any other node, it notes in the record that the transactions may be discarded. The record stays as it is
+// if the loss happened after the command, or if this node may have joined after it.
 func (d *Detector) applyAcceptance(ctx context.Context, local mysqld.LastSeen) (err error) {
 	accepted := d.opts.Leases.State().Accepted
 	if accepted == nil || accepted.At == d.state.Accepted {
@@ -342,7 +343,7 @@ func (d *Detector) applyAcceptance(ctx context.Context, local mysqld.LastSeen) (
 		}
 	}
 	if covered && accepted.Node != d.opts.Node && loss.Resolution == "" {
-		if err := d.resolve(ctx, loss, accepted, local); err != nil {
+		if err := d.markDiscardable(ctx, loss, accepted, local); err != nil {
 			return err
 		}
 	}

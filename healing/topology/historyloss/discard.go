@@ -51,7 +51,7 @@ func (d *Detector) applyDiscards(ctx context.Context, local mysqld.LastSeen, loc
 
 	return d.update(func(s *persistentState) {
 		s.DiscardsApplied = accepted.At
-		if loss != nil { // nothing is left for applyAcceptance
+		if loss != nil { // the loss already reflects this decision, so applyAcceptance must skip it
 			s.Accepted = accepted.At
 			s.Primary = primaryObservation{}
 		}
@@ -75,13 +75,14 @@ func (d *Detector) noteCompareError(err error) {
 	d.compareError = cause
 }
 
-// findDiscarded returns the transactions of this node that an operator has discarded by declaring another node, which
-// lacks them, the source of truth (`resilver accept`). It returns nil if there are none. An empty Resolution in the
-// result means that it is unclear whether the decision covers them, and the operator must decide again.
-func (d *Detector) findDiscarded(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (none *model.HistoryLoss, err error) {
+// findDiscarded returns the transactions of this node that an operator has discarded with `resilver accept`. That
+// command declares another node the source of truth, and so discards what that node lacks. The result is nil if this
+// node has no such transactions. If the result's Resolution is empty, it is unclear whether the command covers them,
+// and the operator must decide again.
+func (d *Detector) findDiscarded(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (noLoss *model.HistoryLoss, err error) {
 	listed := accepted.DivergenceOf(d.opts.Node)
 	if listed == nil || !listed.Covers(d.state.DataID) {
-		return none, nil
+		return noLoss, nil
 	}
 
 	loss := &model.HistoryLoss{Primary: accepted.Node, Description: accepted.Node + " has a different GTID history", Since: accepted.At}
@@ -92,29 +93,30 @@ func (d *Detector) findDiscarded(ctx context.Context, accepted *model.Acceptance
 		return loss, nil
 	}
 
-	// This node was down, or ran an older release and may have been rebuilt since.
+	// The command's comparison is missing or unusable, so compare now. This node was down, or it ran an older release
+	// and may have been rebuilt since.
 	if local.Observation.Executed, err = d.opts.Server.ExecutedGTIDs(ctx); err != nil {
 		return nil, err
 	}
-	gtid, found, err := d.divergedBefore(ctx, accepted, local)
+	gtid, found, err := d.findDivergedTransaction(ctx, accepted, local)
 	switch {
 	case err != nil, found == shared:
-		return none, err
+		return noLoss, err
 	case found == inconclusive && d.state.loss() != nil: // applyAcceptance decides about that loss
-		return none, nil
+		return noLoss, nil
 	case found == inconclusive:
 		loss.Description = "the binary logs do not show whether " + gtid + " was discarded when " + accepted.String()
 		return loss, nil
 	}
 
 	loss.GTIDs = gtid
-	return loss, d.resolve(ctx, loss, accepted, local)
+	return loss, d.markDiscardable(ctx, loss, accepted, local)
 }
 
-// resolve notes in loss that `resilver accept` allows this node's extra transactions to be discarded. It is for extra
-// transactions that the command did not list. If someone may have written on this node since the command, resolve
-// leaves loss.Resolution empty, and says why in loss.Description.
-func (d *Detector) resolve(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance, local mysqld.LastSeen) error {
+// markDiscardable sets loss.Resolution, which allows this node's extra transactions to be discarded because an operator
+// has run `resilver accept`. It is for extra transactions that the command did not list. If someone may have written on
+// this node since the command, it leaves loss.Resolution empty, and says why in loss.Description.
+func (d *Detector) markDiscardable(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance, local mysqld.LastSeen) error {
 	own := state.WrittenOn(local.Observation.Executed, local.Observation.ServerUUID)
 	written, err := d.writtenSince(ctx, own, accepted.Position, local)
 	if err != nil {
@@ -162,8 +164,9 @@ func (d *Detector) observePrimary(ctx context.Context) (name string, primary sta
 	return record.Node, peer.Observation, err
 }
 
-// withdrawDiscardIfWritten reopens a loss that `resilver accept` has settled, if someone has written on this node
-// since. The operator must then decide again, because the rebuild of this node would discard the new transactions too.
+// withdrawDiscardIfWritten withdraws the operator's permission to discard this node's extra transactions, if someone
+// has written on this node since. The permission came from `resilver accept`, and is saved in loss.Resolution. The
+// operator must then decide again, because a rebuild of this node would discard the new transactions too.
 func (d *Detector) withdrawDiscardIfWritten(local state.Observation) error {
 	loss := d.state.loss()
 	if loss == nil || loss.OwnGTIDs == nil {
@@ -180,18 +183,20 @@ func (d *Detector) withdrawDiscardIfWritten(local state.Observation) error {
 	return d.update(func(s *persistentState) { s.Losses[s.DataID] = *loss })
 }
 
-// mayHaveJoinedAfter reports whether this node may have joined the cluster after the operator ran `resilver accept`:
-// the decision does not name the node, and this sidecar started later. A node that was already a member would be named
-// even if its sidecar was down.
+// mayHaveJoinedAfter reports whether this node may have joined the cluster after the operator ran `resilver accept`.
+// That is so if the command's result does not name this node, and this sidecar started after the command. A node that
+// was already a member would be named even if its sidecar was down. The result is false if an older release ran the
+// command, because that lists no nodes.
 func (d *Detector) mayHaveJoinedAfter(accepted *model.Acceptance) bool {
-	hasList := !accepted.Position.At.IsZero()
+	listsNodes := !accepted.Position.At.IsZero()
 	named := accepted.Node == d.opts.Node || accepted.DivergenceOf(d.opts.Node) != nil
-	return hasList && !named && d.startedAt.After(accepted.At.Time)
+	return listsNodes && !named && d.startedAt.After(accepted.At.Time)
 }
 
-// lossPredatesAccept reports whether the primary lost the transactions before the operator declared a node the source
-// of truth with `resilver accept`. A loss that was detected only afterwards counts too, provided that mysqld on that
-// node has not restarted since. Without a restart it cannot have lost anything meanwhile.
+// lossPredatesAccept reports whether the primary had already lost the transactions when the operator ran `resilver
+// accept`, which declares a node the source of truth. That is so if the loss was detected before the command. It is
+// also so if mysqld on the accepted node has not restarted since the command, because it cannot lose transactions
+// without a restart.
 func (d *Detector) lossPredatesAccept(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance) (bool, error) {
 	if accepted.Position.StartedAt.IsZero() || !loss.Since.After(accepted.At.Time) {
 		return true, nil

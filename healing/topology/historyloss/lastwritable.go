@@ -32,6 +32,8 @@ func (d *Detector) trackLastWritable(view state.View, local state.Observation) e
 	return d.saveLastWritable()
 }
 
+// saveLastWritable saves on disk when the primary was last seen writable, and its GTID set at that time. It does
+// nothing if that is already saved.
 func (d *Detector) saveLastWritable() error {
 	if d.lastWritable == d.state.LastWritable {
 		return nil
@@ -39,6 +41,8 @@ func (d *Detector) saveLastWritable() error {
 	return d.update(func(s *persistentState) { s.LastWritable = d.lastWritable })
 }
 
+// lastWritableOf returns the server's UUID, GTID set and probe time from obs, as a note of when it was last seen
+// writable.
 func lastWritableOf(obs state.Observation) model.LastWritable {
 	return model.LastWritable{ServerUUID: obs.ServerUUID, At: state.StampOf(obs.At), Executed: obs.Executed}
 }

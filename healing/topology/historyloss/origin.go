@@ -30,10 +30,10 @@ type historyScope struct {
 	binlog     string // the primary's newest binary log
 }
 
-// covers reports whether an earlier check for reused GTIDs is still valid. s describes the nodes at that check, and
-// current describes them now. The check is invalid if this node's data or the primary has changed. It is also invalid
-// if the primary's binary logs were reset, or are known for the first time.
-func (s historyScope) covers(current historyScope) bool {
+// stillValidFor reports whether an earlier check for reused GTIDs is still valid. s describes the nodes at that check,
+// and the parameter current describes them now. The check is invalid if this node's data or the primary has changed. It
+// is also invalid if the primary's binary logs were reset, or are known for the first time.
+func (s historyScope) stillValidFor(current historyScope) bool {
 	if s.dataID != current.dataID || s.serverUUID != current.serverUUID {
 		return false
 	}
@@ -51,7 +51,7 @@ func (d *Detector) detectReusedGTIDs(ctx context.Context, primary state.NodeView
 	}
 
 	scope := historyScope{dataID: d.state.DataID, serverUUID: primary.ServerUUID, binlog: primary.Log}
-	if !d.originScope.covers(scope) {
+	if !d.originScope.stillValidFor(scope) {
 		d.originVerified = false
 		d.originBackoff = compareInterval
 		d.originRetryAt = time.Time{}

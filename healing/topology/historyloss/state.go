@@ -82,14 +82,14 @@ func loadState(stateDir string) (persistentState, error) {
 	return saved, nil
 }
 
-// update applies change to the state. The change is written to disk before it takes effect, except that
-// changes to the GTID sets alone are written at most every saveInterval.
+// update applies change to the Detector's persistent state, d.state. It writes the result to disk before the result
+// takes effect. If only GTID sets have changed, it writes at most every saveInterval.
 func (d *Detector) update(change func(*persistentState)) error {
 	next := d.state
 	next.Losses = maps.Clone(d.state.Losses)
 	change(&next)
 
-	for id := range next.Losses {
+	for id := range next.Losses { // beyond maxLosses, forget the losses recorded for earlier datadirs
 		if len(next.Losses) > maxLosses && id != next.DataID {
 			delete(next.Losses, id)
 		}

@@ -25,12 +25,13 @@ type Survey struct {
 	Previous *model.Acceptance
 }
 
-// Run compares each of the other nodes with node, which the operator declares the source of truth. It returns that
-// decision, with node's position and the nodes that have extra transactions or could not be compared.
+// Run prepares `resilver accept`, with which the operator declares node the source of truth. It compares each of the
+// other nodes with that node. The result holds that node's GTID position, and lists the nodes that have extra
+// transactions or could not be compared.
 func (s Survey) Run(ctx context.Context, node string, others []string) (model.Acceptance, error) {
 	answers, errs := s.askAll(ctx, others)
 
-	// The primary is observed last, so it has everything that it has sent to the others.
+	// The source of truth, called primary here, is observed last. So it has everything that it has sent to the others.
 	peer, err := s.Observe(ctx)
 	if err != nil {
 		return model.Acceptance{}, fmt.Errorf("read the GTIDs of %s: %w", node, err)
@@ -66,10 +67,11 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 	return accepted, nil
 }
 
-// mustList reports whether `resilver accept` must list a node, because the node has transactions to discard or could
-// not be compared. The parameter found is the node's entry for that list, and mustList completes it. If the node has
-// not applied the previous `resilver accept` yet, the entry includes that earlier decision. A new comparison could miss
-// the transactions discarded then, because the primary may have reused their GTIDs.
+// mustList reports whether `resilver accept` must list a node in its result. It must if the node has transactions to
+// discard, or could not be compared with the source of truth. mustList also fills in the remaining fields of the
+// parameter found, which is the node's entry in that list. If the node has not applied the previous `resilver accept`
+// yet, mustList adds that earlier decision to the entry. A new comparison could miss the transactions discarded then,
+// because the primary may have reused their GTIDs.
 func (s Survey) mustList(found *model.Divergence, node *model.FailoverStatus) bool {
 	reported := node.Report.ReportedState()
 	found.ReportsLoss = reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory)
@@ -102,8 +104,8 @@ func (s Survey) askAll(ctx context.Context, nodes []string) ([]model.FailoverSta
 	return answers, errs
 }
 
-// compare returns the transactions that node has, counting its relay log, and that the primary lacks. It ignores
-// transactions that change no data.
+// compare returns the transactions that a node has and the primary lacks. It includes those in the node's relay log. It
+// ignores transactions that change no data (Dataless).
 func (s Survey) compare(node *model.FailoverStatus, primary state.Observation) (model.Divergence, error) {
 	obs := node.Observation
 	found := model.Divergence{OwnGTIDs: state.WrittenOn(obs.Executed, obs.ServerUUID)}
@@ -119,6 +121,7 @@ func (s Survey) compare(node *model.FailoverStatus, primary state.Observation) (
 	if err != nil {
 		return found, err
 	}
+	// On MariaDB, the subtraction has also removed earlier GTIDs that the primary has too. Put those back.
 	received, err = gtidset.Union(received, node.Dataless.Shared)
 	if err != nil {
 		return found, err

@@ -24,11 +24,11 @@ const (
 	diverged                    // the primary lacks it
 )
 
-// divergedBefore looks for a transaction that this node had before an operator ran `resilver accept`, and that the
-// primary lacks. It checks the latest run of that command, and earlier runs that this node has not applied yet. It
-// returns the first GTID whose verdict is diverged, or else one whose verdict is inconclusive. If it finds neither, it
-// returns no GTID and the verdict shared.
-func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (gtid string, worst verdict, err error) {
+// findDivergedTransaction looks for a transaction that this node had before an operator ran `resilver accept`, and that
+// the primary lacks. It checks the latest run of that command, and earlier runs that this node has not applied yet. If
+// it finds such a transaction, it returns its GTID and the constant diverged. Otherwise, if a transaction cannot be
+// judged, it returns that GTID and inconclusive. Otherwise it returns "" and shared.
+func (d *Detector) findDivergedTransaction(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (gtid string, worst verdict, err error) {
 	if record := d.opts.Leases.State().Primary; record != nil && record.Node == d.opts.Node {
 		return "", shared, nil // an operator has promoted it since
 	}
@@ -67,8 +67,9 @@ func (d *Detector) originsBeyond(ctx context.Context, local mysqld.LastSeen, pos
 		return nil, err
 	}
 
-	// MariaDB servers share a domain's sequence, so firstMissingOnPrimary names the same number for each server that wrote
-	// there. Usually only one of those GTIDs exists.
+	// MariaDB servers share a domain's sequence numbers, so beyond has the same number once for each server that wrote
+	// in the domain. Usually only one of those GTIDs exists. If the binary logs have one that another server wrote,
+	// those without a commit time are dropped.
 	dated := map[string]bool{}
 	for _, gtid := range beyond {
 		at, err := d.committedAt(ctx, local, gtid)
@@ -92,11 +93,12 @@ func placeInSequence(gtid string) string {
 	return fmt.Sprintf("%s-%d", source.Domain(), number)
 }
 
-// judgeTransaction decides whether `resilver accept` discards one transaction of this node, which the source of truth
-// lacked when the operator ran that command. The verdict is diverged if the transaction is discarded, and inconclusive
-// if that cannot be told. It is shared if the primary has the transaction, or if the operator's decision does not cover
-// it. The decision does not cover later transactions, writes on a replica, or writes that a failover left on a former
-// primary. The operator was not shown those, so the configuration key policy.errant applies to them.
+// judgeTransaction decides whether `resilver accept` discards one transaction of this node. The source of truth lacked
+// that transaction when the operator ran the command. The result is the constant diverged if the transaction is
+// discarded, and inconclusive if that cannot be told. It is shared if the primary has the transaction now. It is also
+// shared if the command does not cover the transaction. The command does not cover later transactions, writes on a
+// replica, or writes that a failover left on a former primary. The operator was not shown those, so the configuration
+// key policy.errant applies to them.
 func (d *Detector) judgeTransaction(ctx context.Context, ours model.TransactionOrigin, decision model.EarlierAcceptance, local state.Observation) (verdict, error) {
 	position := decision.Position
 	dated := ours.At != 0
@@ -108,25 +110,26 @@ func (d *Detector) judgeTransaction(ctx context.Context, ours model.TransactionO
 		return shared, nil
 	}
 
-	// The primary is asked first, because a long or replayed statement is dated before its commit.
+	// Ask the primary before relying on the commit time. For a long or replayed statement, that time is too early.
 	found, primary, err := d.compareWithPrimary(ctx, ours)
 	switch {
 	case dated && found == inconclusive && byPrimary && clearlyBefore(ours.At, position.StartedAt):
 		return diverged, nil
 	case dated || err != nil:
 		return found, err
-	case found == diverged && position.StillRuns(&primary): // otherwise it may have lost it later
+	case found == diverged && position.StillRuns(&primary): // after a restart, the primary may have lost it later
 		return diverged, nil
 	}
 	return inconclusive, d.requireApplied(ours.GTID, local)
 }
 
-// leftByFailover reports whether a failover left a transaction behind on the former primary, whose UUID is given as
+// leftByFailover reports whether a failover away from the given former primary left a transaction behind on that
 // server. That is so if the transaction is older than the failover, and the promoted replica lacked it.
-func (d *Detector) leftByFailover(ours model.TransactionOrigin, server string) bool {
+func (d *Detector) leftByFailover(transaction model.TransactionOrigin, formerPrimaryUUID string) bool {
 	return slices.ContainsFunc(d.opts.Leases.State().Failovers, func(change state.RoleChange) bool {
 		failover := change.Failover
-		return change.FromServer == server && ours.At < failover.WritableAt.UnixMicro() && state.CountBeyond(ours.GTID, failover.PromotedGTIDs) > 0
+		return change.FromServer == formerPrimaryUUID && transaction.At < failover.WritableAt.UnixMicro() &&
+			state.CountBeyond(transaction.GTID, failover.PromotedGTIDs) > 0
 	})
 }
 
@@ -140,12 +143,12 @@ func (d *Detector) requireApplied(gtid string, local state.Observation) error {
 	return err
 }
 
-// clonedSince reports whether a rebuild that started after at has replaced this node's data with a clone.
-func (d *Detector) clonedSince(at state.Stamp) bool {
+// clonedSince reports whether a rebuild that started after time t has replaced this node's data with a clone.
+func (d *Detector) clonedSince(t state.Stamp) bool {
 	return slices.ContainsFunc(d.opts.Leases.State().History, func(r model.Record) bool {
 		cloned := r.ReplacesData() && !r.IsRollback() && r.Method != model.MethodRepair && r.Method != model.MethodFlashback
 		replaced := r.Outcome == model.Healed || r.Outcome == "" && d.dataChangedAt.After(r.Started.Time)
-		return r.Node == d.opts.Node && cloned && replaced && r.Started.After(at.Time)
+		return r.Node == d.opts.Node && cloned && replaced && r.Started.After(t.Time)
 	})
 }
 

@@ -66,7 +66,7 @@ func (m *CommitMonitor) Run(ctx context.Context) error {
 	m.progressAt = time.Now()
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		obs := m.LastObservation()
-		m.check(ctx, &obs)
+		m.checkProgress(ctx, &obs)
 		conditions := m.assess(&obs)
 
 		m.mu.Lock()
@@ -76,9 +76,10 @@ func (m *CommitMonitor) Run(ctx context.Context) error {
 	return nil
 }
 
-// check notes whether the server has committed anything since the last call. If not, it starts a test write to the
-// disks and looks for stuck commits, at most every checkInterval.
-func (m *CommitMonitor) check(ctx context.Context, obs *state.Observation) {
+// checkProgress notes whether the server has committed anything since the last call. If not, it starts a test write to
+// find out whether a disk hangs, and looks for sessions that are stuck in a commit. It does those two things at most
+// every checkInterval.
+func (m *CommitMonitor) checkProgress(ctx context.Context, obs *state.Observation) {
 	now := time.Now()
 	if obs.Reachable && obs.Executed != m.executed {
 		m.executed = obs.Executed
@@ -133,7 +134,7 @@ func (m *CommitMonitor) assess(obs *state.Observation) (found []state.Condition)
 		}
 	}
 
-	// A wait for a replica has its own condition, which is reported sooner.
+	// Commits that wait for a semi-sync acknowledgement have their own status condition, which is reported sooner.
 	waitsForReplica := obs.SemiSync.Waiting > 0
 	if !m.waitingSince.IsZero() && m.checkedAt.Sub(m.waitingSince) >= reportAfter && !waitsForReplica {
 		found = append(found, state.Condition{ID: state.CommitsStalled, Since: state.StampOf(m.waitingSince)})

@@ -48,7 +48,7 @@ func startDiskWrite(disk Disk, dirs []string) *diskWrite {
 func (w *diskWrite) run(dirs []string) {
 	tested := map[uint64]bool{}
 	for _, dir := range dirs {
-		w.begin(dir, 0)
+		w.begin(dir, 0) // looking up the device may hang too
 		device, ok := w.disk.Device(dir)
 		if !ok || tested[device] {
 			continue

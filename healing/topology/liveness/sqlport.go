@@ -94,8 +94,8 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 	p.noteConnection(src.Receiver.Running == state.ThreadRunning)
 
 	// If the primary's lease renewals do not arrive either, the whole link to it has failed, not just its SQL port.
-	// Gossip may still show the primary as alive, through a third node. That case is not reported: this node could not
-	// replace the primary, and a report would keep the primary's commits waiting for a replacement.
+	// Gossip may still show the primary as alive, through a third node. That case is not reported as Unreachable.
+	// Such a report keeps the primary's commits waiting for a new primary, and this node could not take over.
 	primary := view.Nodes[view.Primary.Node]
 	testable := primary.Alive && primary.Reachable && !p.LeaseOverdue()
 	if !testable || p.Unreachable() != primary.Node {
@@ -122,7 +122,8 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 		err = p.Connect(ctx, primary.SQLAddress)
 	}
 
-	// An address that has never worked may just be the wrong one for this sidecar.
+	// Report a failure only if the address has worked before, or the I/O thread cannot connect either. Otherwise the
+	// address may just be the wrong one for this sidecar.
 	switch {
 	case errors.Is(err, errNoLogin):
 	case !connectFailed(err):
@@ -220,10 +221,10 @@ func (p *PrimaryProbe) Probe(ctx context.Context, node string) model.ProbeReply 
 	return model.NoReply
 }
 
-// loginAtSource reads read_only on node at the address from which this replica replicates. It is the fallback if the
-// password may not be sent to node's address from gossip: without any login, a fenced primary would count as alive. It
-// returns errNoLogin if node is not this replica's source, and also if the login fails. Such a failure proves nothing,
-// because the address may be reachable for mysqld but not for the sidecar.
+// loginAtSource logs in to node's mysqld at the address from which this replica replicates, and reads read_only. It is
+// the fallback if the address from gossip is not trusted with the password. Without any login, a fenced (read-only)
+// primary would count as alive. It returns errNoLogin if node is not this replica's source, or if the login fails. A
+// failed login proves nothing, because the address may be reachable for mysqld but not for the sidecar.
 func (p *PrimaryProbe) loginAtSource(ctx context.Context, node string) (readOnly bool, err error) {
 	obs := p.LastObservation()
 	src := obs.Source()

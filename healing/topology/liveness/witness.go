@@ -23,7 +23,8 @@ type PortWitness struct {
 	reached  atomic.Pointer[string]
 }
 
-// Reached returns the name of the primary if this node can connect to it although a replica cannot, or else "".
+// Reached returns the primary's name if a replica reports that it cannot connect to the primary's SQL port, but this
+// node could connect at its last test. Otherwise it returns "".
 func (w *PortWitness) Reached() string {
 	if name := w.reached.Load(); name != nil {
 		return *name

@@ -46,7 +46,7 @@ func (p *planner) checkReplication(c *Candidate) Finding {
 			Reason: c.Name + " is not connected to its source",
 			Fix:    "run `resilver plan` on " + c.Name + " to see why",
 		}
-	case c.Abandoned:
+	case c.Abandoned: // stalled, and given up with --lose
 		return c.NotApplying
 	}
 	return Finding{}
@@ -81,6 +81,8 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 	return stopped
 }
 
+// startReplica returns the START REPLICA statement for the observed server, with the connection name if MariaDB
+// needs one.
 func startReplica(obs *state.Observation) string { return forConnection("START REPLICA", obs) }
 
 // forConnection returns a replication statement with the name of the replica's connection appended, if the server is
@@ -92,8 +94,8 @@ func forConnection(statement string, obs *state.Observation) string {
 	return statement
 }
 
-// checkConditions fails if one of the replica's conditions forbids promotion. Crashes and errant transactions are
-// left to their own rules.
+// checkConditions fails if the replica's status shows a problem (a condition) that forbids its promotion. It ignores
+// crashes and errant transactions, which checkCrash and checkErrant handle.
 func (p *planner) checkConditions(c *Candidate) Finding {
 	s := c.state
 	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(found state.Condition) bool {
@@ -103,10 +105,12 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	var blockers []state.Condition
 	switch p.Purpose {
 	case Switchover:
-		// Ignore Recovering: the replica is about to catch up with the primary, which is a stronger test.
+		// Ignore the condition Recovering. A switchover makes the replica catch up with the primary, which is a stronger
+		// test.
 		required := state.Read | state.Donate | state.HoldOnlyCopy | state.Promote | state.PromoteFirst
 		if p.Request.ForShutdown {
-			// The alternative is a failover, which would not wait for a test rebuild or a backup either.
+			// Do not require Donate, which would mean waiting for a test rebuild or a backup. The primary is shutting
+			// down, and a failover would not wait for those either.
 			required &^= state.Donate
 		}
 		blockers = slices.DeleteFunc(s.Blockers(required), func(found state.Condition) bool {
@@ -121,7 +125,7 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 		return Finding{}
 	}
 	if blockers[0].ID == state.HistoryLost && c.Uncompared {
-		return p.uncompared(c)
+		return p.discardCheckPending(c)
 	}
 
 	finding := Finding{Value: string(blockers[0].ID), Reason: c.Name + ": " + s.MessageFor(blockers[0])}
@@ -131,9 +135,9 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	return finding
 }
 
-// uncompared returns the finding for a replica whose sidecar has yet to check whether it has transactions that an
-// operator has discarded with `resilver accept`.
-func (p *planner) uncompared(c *Candidate) Finding {
+// discardCheckPending returns the reason not to promote a replica that may have transactions which an operator has
+// discarded with `resilver accept`. The replica's sidecar has not finished checking whether it has any.
+func (p *planner) discardCheckPending(c *Candidate) Finding {
 	finding := Finding{
 		Value:  string(state.HistoryLost),
 		Reason: c.Name + " may have transactions that an operator has discarded, and its sidecar has not finished checking that",
@@ -165,9 +169,9 @@ func (*planner) checkBinlogSettings(c *Candidate) Finding {
 	return Finding{}
 }
 
-// checkClone fails if the replica holds the rebuild lease, as it does while it receives a clone, or if a backup tool is
-// copying it to another node. The tool holds a backup lock, which checkLock cannot see on MariaDB, and which blocks DDL
-// and commits near the end of the copy.
+// checkClone fails if the replica is receiving a clone or otherwise holds the cluster-wide rebuild lease
+// (c.LeaseTrigger is set). It also fails if a backup tool is cloning the replica to another node. That tool holds a
+// backup lock, which blocks DDL and commits near the end of the clone. checkLock cannot see this lock on MariaDB.
 func (p *planner) checkClone(c *Candidate) Finding {
 	switch recipient := c.BackupRecipient; {
 	case c.LeaseTrigger != "":
@@ -262,7 +266,7 @@ func (*planner) checkProgress(c *Candidate) Finding {
 // from the sidecar's last report, if that has one.
 func (p *planner) checkLag(c *Candidate) Finding {
 	lag := c.state.Lag.Behind
-	if p.Purpose == Failover && c.Report.LagSeconds != nil { // the server reports none without its source
+	if p.Purpose == Failover && c.Report.LagSeconds != nil { // mysqld reports no lag while its source is down
 		lag = c.Report.ReportedState().Lag.Behind
 	}
 	if lag <= p.MaxLag {
@@ -311,8 +315,8 @@ func (*planner) checkPosition(c *Candidate) Finding {
 	return Finding{}
 }
 
-// correctPosition returns the SQL statements with which an operator corrects gtid_slave_pos, so that it matches what
-// the replica has really applied.
+// correctPosition returns the SQL statements with which an operator corrects gtid_slave_pos, so that it matches what the
+// replica has really applied.
 func correctPosition(c *Candidate) string {
 	set := "SET GLOBAL gtid_slave_pos = " + quote.Literal(c.Skipped.Correct)
 	if c.Skipped.StrictConflict {
@@ -373,7 +377,7 @@ func (p *planner) mustBeRepointed(n *Node) bool {
 	if n == p.Primary.Node {
 		return true
 	}
-	if n.LeaseTrigger != "" && !state.IsDrill(n.LeaseTrigger) { // its rebuild attaches it to the new primary
+	if n.LeaseTrigger != "" && !state.IsDrill(n.LeaseTrigger) { // a real rebuild, not a test, attaches it to the new primary
 		return false
 	}
 	src := n.Observation.Source()

@@ -64,8 +64,8 @@ func (n *Node) addGTIDTexts(texts gtidset.Texts) {
 	}
 }
 
-// Missing returns the transactions in wanted that this replica lacks. present is the GTID set that the replica is taken
-// to have: c.Executed, or c.Expected to include its relay log.
+// Missing returns those GTIDs of the first set that this replica lacks. The second set is what the replica is taken to
+// have: c.Executed, or c.Expected to include its relay log.
 func (c *Candidate) Missing(wanted, present gtidset.Set) gtidset.Set {
 	return wanted.Errant(0, gtidset.History{Logged: present, Replicated: c.gtids.replicated, ServerID: c.Observation.ServerID})
 }
@@ -90,7 +90,7 @@ func (p *planner) computeGTIDSets(c *Candidate) {
 		c.NotApplying = p.checkPosition(c)
 	} else if obs.Source() != nil {
 		c.Received = c.Executed.Union(p.withoutDataless(c.gtids.retrieved).Subtract(c.Errant))
-		c.NotApplying = p.notApplying(c)
+		c.NotApplying = p.whyNotApplying(c)
 		if c.NotApplying.Reason == "" {
 			c.Expected = c.Received
 		}
@@ -99,8 +99,8 @@ func (p *planner) computeGTIDSets(c *Candidate) {
 	c.CannotServeReason = p.cannotServeReason(c)
 }
 
-// withoutDataless returns set without the errant GTIDs that change no data, such as that of a FLUSH SLOW LOGS,
-// whichever replica wrote them.
+// withoutDataless returns the given GTID set minus the replicas' errant transactions that change no data, such as a
+// FLUSH SLOW LOGS.
 func (p *planner) withoutDataless(set gtidset.Set) gtidset.Set {
 	for _, n := range p.Replicas {
 		if n.gtids.dataless.IsEmpty() {
@@ -119,7 +119,8 @@ func (p *planner) withoutDataless(set gtidset.Set) gtidset.Set {
 	return set
 }
 
-// errant returns the transactions with data that a replica has and the primary lacks.
+// errant returns a replica's errant transactions: those that it has and the primary lacks. Transactions that change no
+// data are left out. The result is empty if the primary's GTIDs are unknown.
 func (p *planner) errant(c *Candidate) gtidset.Set {
 	switch {
 	case p.Primary.LastSeen == nil:
@@ -135,12 +136,13 @@ func (p *planner) errant(c *Candidate) gtidset.Set {
 	}
 
 	newer = state.NotWrittenOn(newer, p.Primary.ServerUUID)
-	return newer.Subtract(p.fromPrimary(c))
+	return newer.Subtract(p.receivedFromPrimary(c))
 }
 
-// fromPrimary returns GTIDs that a replica has received from the primary, directly or not. A primary can
-// commit under another server's GTID, as when a binary log is replayed on it.
-func (p *planner) fromPrimary(c *Candidate) gtidset.Set {
+// receivedFromPrimary returns the GTIDs that a replica has received from the primary, directly or through another
+// replica. They need not carry the primary's UUID: a binary log that is replayed on the primary keeps another server's
+// GTIDs.
+func (p *planner) receivedFromPrimary(c *Candidate) gtidset.Set {
 	obs := &c.Observation
 	src := obs.Source()
 	if src == nil {
@@ -198,9 +200,9 @@ func (p *planner) isComplete(c *Candidate) bool {
 	})
 }
 
-// notApplying returns why a replica will not apply its relay log unless an operator intervenes, or the zero Finding if
-// it will.
-func (p *planner) notApplying(c *Candidate) Finding {
+// whyNotApplying returns why a replica will not apply its relay log unless an operator intervenes. It returns the zero
+// Finding if nothing is in the way.
+func (p *planner) whyNotApplying(c *Candidate) Finding {
 	src := c.Observation.Source()
 	switch {
 	case src == nil:

@@ -8,8 +8,8 @@ import (
 )
 
 // checkLogins fails if a node that would have to replicate from c has failed its last test of the replication login to
-// c. That test may be out of date, so this failure does not rule c out, but only ranks it lower. The node also still
-// counts among c's future semi-sync replicas.
+// c. It also stores the outcomes of those tests in c. A test may be out of date, so this failure does not rule c out,
+// but only ranks it lower. The node also still counts among c's future semi-sync replicas.
 func (p *planner) checkLogins(c *Candidate) Finding {
 	for _, n := range p.futureReplicas(c) {
 		if p.mustBeRepointed(n) {
@@ -19,8 +19,8 @@ func (p *planner) checkLogins(c *Candidate) Finding {
 	return c.LoginFailed
 }
 
-// NoteLogin records the outcome of a node's test of its replication login to c. The first failure is kept in
-// c.LoginFailed. An empty outcome means that no test was made, and the first of those is kept in c.LoginUntested.
+// NoteLogin records whether node could log in to c with its replication account. c.LoginFailed keeps the first failed
+// login. An empty outcome means that the login was not tested, and c.LoginUntested keeps the first such case.
 func (c *Candidate) NoteLogin(node string, outcome model.LoginOutcome) {
 	switch outcome {
 	case model.LoginOK:

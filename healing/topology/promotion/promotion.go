@@ -192,8 +192,9 @@ type planner struct {
 	candidates Ranking
 }
 
-// assumesLivePrimary reports whether the suggested fixes may assume a running primary, which repairs and rejoins need.
-// They may in a switchover, and when a failover is only ranked in advance.
+// assumesLivePrimary reports whether the fixes suggested to the operator may assume a running primary. Row repairs and
+// `resilver rejoin` need one. The primary runs in a switchover. It also runs in a forecast, which ranks the replicas
+// for a failover that has not happened.
 func (p *planner) assumesLivePrimary() bool { return p.Purpose == Switchover || p.Forecast }
 
 // preferences returns the sort key that orders replicas which pass the same rules; lower is better. It prefers a higher

@@ -154,8 +154,9 @@ func OverridableGuards() (ids []string) {
 	return ids
 }
 
-// evaluate applies the rules to one replica. It fills in c.Guards with the results of the checks that can refuse the
-// replica, c.Drawbacks with the failed checks that only rank it lower, and the sort key c.rank.
+// evaluate runs every promotion rule on one replica, and stores the results in c. Rules that can forbid the promotion
+// are grouped into safety checks, whose results go into c.Guards. Failed rules that only rank the replica lower go into
+// c.Drawbacks. It also sets the sort key c.rank.
 func (p *planner) evaluate(c *Candidate) {
 	if c.UnreachableReason != "" {
 		absent := Finding{
@@ -168,7 +169,7 @@ func (p *planner) evaluate(c *Candidate) {
 		return
 	}
 
-	found := map[string]Finding{} // by guard: the first finding that refuses, or else the last
+	found := map[string]Finding{} // by safety check (guard): the finding of its first failed rule, or of its last rule
 	for _, r := range rules {
 		level := r.severity[p.Purpose]
 		if level == ignored {
@@ -214,7 +215,8 @@ func (p *planner) verdict(g model.Guard, c *Candidate, f Finding) model.Guard {
 		g.Reason = "overridden: " + f.Reason
 		g.Hint = ""
 	case p.Forecast:
-		// Suggest no override: with a live primary, that command would start a switchover.
+		// The failover is only being ranked in advance. Suggest no override: with a live primary, that command would
+		// start a switchover.
 	case g.Overridable && f.Fix == "":
 		g.Hint = "run " + OverrideCommand(c.Name, g.ID)
 	case g.Overridable:
@@ -229,9 +231,10 @@ func OverrideCommand(node, guard string) string {
 	return "`resilver switch " + quote.Shell(node) + " --override " + quote.Shell(guard) + "`"
 }
 
-// preferIntactData refuses a replica with a known data defect if there is a better choice: an intact replica, or the
-// primary while it still has the correct data. A defective replica is never refused in favour of another defective
-// one, which would leave the cluster without a primary.
+// preferIntactData marks a replica with a known data defect as ineligible for promotion if a better choice exists. A
+// better choice is an intact replica, or the primary while it still has the correct data. It does so by failing the
+// replica's first safety check, c.Guards[0]. Another defective replica is never a better choice, because the cluster
+// would be left without a primary.
 func (p *planner) preferIntactData() {
 	intact := p.candidates.Filter(func(c *Candidate) bool {
 		return c.Eligible() && c.state.May(state.PromoteFirst) == state.Yes

@@ -41,10 +41,11 @@ func CrashedPrimary(view state.View) state.Condition {
 	return primary.ReportedState().Get(state.CrashUnverified)
 }
 
-// UpdateCrash returns this node's crash record with two fields updated from the current state of the cluster. Verified
-// means that the node's rows are no longer in doubt. PossibleLoss means that this node is the primary, and may have
-// lost writes. A replica is verified once its rows have been found equal to those of a primary that is not itself in
-// doubt. A primary is verified by `resilver accept`, by an intact replica with equal rows, or when no replica is left
+// UpdateCrash returns the record of this node's crash, with Verified and PossibleLoss updated from the current state of
+// the cluster. After a crash, a server may lack rows of transactions in its GTID set. Verified means that this is no
+// longer suspected. PossibleLoss means that this node is the primary, and may have lost writes. A replica is verified
+// once its rows are found equal to the primary's, unless the primary has an unverified crash too. A primary is verified
+// by `resilver accept`, or by an intact replica with equal rows. It also counts as verified when no replica is left
 // that could confirm its rows.
 func UpdateCrash(crash mysqld.Crash, f Facts) mysqld.Crash {
 	if !f.isPrimary() {
@@ -112,7 +113,8 @@ func (f Facts) replicasConfirm(crash mysqld.Crash) (confirmed, possible bool) {
 	return confirmed, possible
 }
 
-// Conditions returns this node's crash-related conditions. crash is zero if the node has not crashed.
+// Conditions returns the conditions for this node's status that result from a crash of this node or of the primary.
+// crash is zero if this node has not crashed.
 func Conditions(crash mysqld.Crash, f Facts) (conditions []state.Condition) {
 	crashCondition := func(id state.ID) state.Condition {
 		return state.Condition{ID: id, Since: crash.DetectedAt, Object: crash.Setting, Node: f.View.Self}
@@ -129,7 +131,8 @@ func Conditions(crash mysqld.Crash, f Facts) (conditions []state.Condition) {
 		return conditions
 	}
 
-	// If only one of the two servers crashed, a difference is attributed to that one (invariant 19).
+	// If either this replica or the primary has crashed, but not both, different rows are blamed on the crashed one
+	// (invariant 19).
 	local := state.FromObservation(f.Local)
 	primaryCrashed := CrashedPrimary(f.View).ID != ""
 	switch {

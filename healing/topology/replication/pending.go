@@ -91,8 +91,8 @@ func replicatesAgain(change threads.SourceChange, src *state.SourceStatus) bool 
 }
 
 // completePending finishes an interrupted change of the replication source, on a server that already replicates from
-// src. It removes the saved record of that change, if there is one. If src is the intended source, it first lets
-// clients connect to the server again.
+// src. If src is the intended source, it calls admitClients, which lets clients connect again and deletes the saved
+// record of the change. Otherwise it only deletes that record, if there is one.
 func (r *Remediator) completePending(ctx context.Context, src *state.SourceStatus) error {
 	record, pending := r.Threads.Record(threads.Repoint)
 	change := record.SourceChange

@@ -65,7 +65,7 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 	if connected && now.Sub(r.lastAttempt) > maxBackoff {
 		r.backoff = 0
 	}
-	if !waitsToRetry(obs) {
+	if !canReconnectEarly(obs) {
 		return nil
 	}
 
@@ -106,7 +106,7 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 // because a failover may have changed either.
 func (r *Reconnector) reconnectIfSafe(ctx context.Context, record *state.PrimaryRecord, primary state.Observation) error {
 	obs := r.Remediator.Server.Observe(ctx)
-	if !waitsToRetry(obs) || !isSource(obs.Source(), primary) {
+	if !canReconnectEarly(obs) || !isSource(obs.Source(), primary) {
 		return nil
 	}
 	if err := r.checkPrimaryHasAll(obs, primary); err != nil {
@@ -121,10 +121,10 @@ func (r *Reconnector) reconnectIfSafe(ctx context.Context, record *state.Primary
 	return err
 }
 
-// waitsToRetry reports whether the I/O thread is waiting to reconnect and can safely be restarted.
-// MariaDB would discard the relay logs if the SQL thread is stopped too. A refused login is not
-// retried early, because that may lock the account.
-func waitsToRetry(obs state.Observation) bool {
+// canReconnectEarly reports whether the I/O thread is waiting to reconnect, and can safely be restarted to cut that
+// wait short. It cannot if the source has refused the login, because early retries may lock the account. It also cannot
+// on MariaDB while the SQL thread is stopped (MustKeepReceiving), because a restart would discard the relay logs.
+func canReconnectEarly(obs state.Observation) bool {
 	src := obs.Source()
 	if src == nil || !obs.Reachable || obs.Writable() || !src.AutoPosition {
 		return false

@@ -115,12 +115,12 @@ func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, sour
 		}
 		return r.Server.StartReplica(ctx)
 	})
-	return retryableIfHeld(err)
+	return retryableIfThreadsBusy(err)
 }
 
-// retryableIfHeld wraps err in [model.ErrCausePersists] if it says that another operation controls the replication
-// threads. The refusal then does not count as a failed attempt. Other errors are returned unchanged.
-func retryableIfHeld(err error) error {
+// retryableIfThreadsBusy wraps err in [model.ErrCausePersists] if err says that another operation controls the
+// replication threads. A wrapped error does not count as a failed attempt. Other errors are returned unchanged.
+func retryableIfThreadsBusy(err error) error {
 	if errors.Is(err, threads.ErrHeld) {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
@@ -171,8 +171,9 @@ func (r *Remediator) checkSourceLogin(ctx context.Context) error {
 	return nil
 }
 
-// startDiscardsRelayLogs reports whether starting or restarting replication would discard the relay
-// logs. MariaDB does so if the replica uses GTIDs and neither thread is running.
+// startDiscardsRelayLogs reports whether starting replication, or restarting it if the parameter restart is true, would
+// discard the relay logs. MariaDB discards them if the replica uses GTIDs and a thread is started while both are
+// stopped. MustKeepReceiving tests for MariaDB with a stopped SQL thread.
 func startDiscardsRelayLogs(obs state.Observation, restart bool) bool {
 	src := obs.Source()
 	return threads.MustKeepReceiving(&obs) && src.AutoPosition && (restart || src.BothStopped())

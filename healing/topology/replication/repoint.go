@@ -134,7 +134,7 @@ func (r *Remediator) changeSource(
 
 	hold, err := take(threads.Repoint)
 	if err != nil {
-		return retryableIfHeld(err)
+		return retryableIfThreadsBusy(err)
 	}
 	defer hold.Close(ctx)
 
@@ -164,7 +164,7 @@ func (r *Remediator) changeSource(
 		return r.Server.Repoint(ctx, source, opts)
 	})
 	if err != nil {
-		return retryableIfHeld(cmp.Or(hold.Err(), err))
+		return retryableIfThreadsBusy(cmp.Or(hold.Err(), err))
 	}
 	return r.admitClients(ctx)
 }
@@ -191,10 +191,11 @@ func (r *Remediator) alreadyRefused(start startPosition, obs state.Observation) 
 }
 
 // checkNoDataLoss returns an error if this server has transactions that the primary lacks, or needs some that the
-// primary has purged. It queries the primary again, so that the primary's GTID set is newer than obs. The options in
-// allowed can permit two kinds of extra transactions, which are then returned without an error. The result errant holds
-// the GTIDs that were written on this server. The result discard holds a failed primary's GTIDs that are only in the
-// relay log, and for which no client received an OK.
+// primary has purged. It queries the primary again, so that the primary's GTID set is newer than obs. The parameter
+// allowed can permit two kinds of extra transactions, which are then returned without an error. allowed.KeepErrant
+// permits those written on this server, which are returned in errant. allowed.UnacknowledgedFrom permits a failed
+// primary's transactions that are only in the relay log, and for which no client received an OK. Those are returned in
+// discard.
 func (r *Remediator) checkNoDataLoss(
 	ctx context.Context, primary string, obs state.Observation, allowed model.RepointOptions,
 ) (errant, discard string, err error) {
@@ -229,9 +230,9 @@ func (r *Remediator) checkNoDataLoss(
 }
 
 // missingOnSource returns the transactions that the observed server has and that its new source lacks. That includes
-// transactions in the relay log, which a change of the source discards. Normally all of them are returned in errant.
-// The exception is if all the unapplied ones were written by the failed primary whose UUID is unacknowledgedFrom. Those
-// are then returned in unacknowledged, and errant holds only the applied ones.
+// transactions in the relay log, which a change of the source discards. Normally the first result holds all of them.
+// The parameter unacknowledgedFrom may give the UUID of a failed primary. If that server wrote all the unapplied ones,
+// those go into the second result, and the first holds only the applied ones.
 func missingOnSource(obs, source state.Observation, unacknowledgedFrom string) (errant, unacknowledged string, err error) {
 	received, err := obs.ExecutedAndReceived()
 	if err != nil {

@@ -32,8 +32,9 @@ const (
 	semiSyncTimeout = time.Minute
 )
 
-// pollServer waits until mysqld answers. It gives up if the restart is cancelled, if the service manager has given up
-// on mysqld or has seen it crash repeatedly, or if no mysqld process has run for grace.
+// pollServer waits until mysqld answers. It gives up if the restart is cancelled, or if the service manager has given
+// up on mysqld or has seen it crash repeatedly. It also gives up if no mysqld process has been running for longer than
+// the grace period.
 func (m *Manager) pollServer(ctx context.Context, grace time.Duration) error {
 	lastRunning := time.Now()
 	return retry.Until(ctx, noDeadline, pollInterval, func() (bool, error) {
@@ -158,15 +159,16 @@ func (m *Manager) startReplication(ctx context.Context) error {
 			}
 		}
 
-		if m.hold.Err() != nil { // a role change came and went, perhaps before mysqld stopped
+		if m.hold.Err() != nil { // a role change took control of the threads and has ended, perhaps before mysqld stopped
 			m.hold = m.opts.Threads.Adopt(threads.Restart, j.threads())
 		}
-		return m.hold.Release(ctx)
+		return m.hold.Release(ctx) // this starts the threads
 	})
 }
 
 // awaitThreads waits until the I/O and SQL threads both run, and returns the last probe. It fails after threadsTimeout,
-// if a thread has stopped with an error, or if the restart must end.
+// or if a thread has stopped with an error. It also fails if the restart is cancelled, or a switchover or failover
+// intervenes.
 func (m *Manager) awaitThreads(ctx context.Context) (obs state.Observation, err error) {
 	err = retry.Until(ctx, threadsTimeout, pollInterval, func() (bool, error) {
 		if err := m.checkMayWait(); err != nil {

@@ -115,6 +115,7 @@ func New(opts Options) *Manager {
 
 func (m *Manager) path() string { return filepath.Join(m.opts.Instance.StateDir, StateFile) }
 
+// current returns a copy of the state of the running restart, or of the last one.
 func (m *Manager) current() job {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -157,13 +158,13 @@ func (m *Manager) Conditions() []state.Condition {
 	return nil
 }
 
-// RestartStatus describes the running or last restart, including whether the restarted server is still warming up. It
-// is zero if there has been no restart.
+// RestartStatus describes the running or last restart, including whether the restarted server is still warming up
+// (loading its buffer pool). The result is zero if there has been no restart.
 func (m *Manager) RestartStatus(ctx context.Context) (model.RestartStatus, error) {
 	status := m.current().RestartStatus
 
-	// Warming up is not a phase of the restart. As a phase, it would keep the rebuild lease and leave the node out of
-	// service.
+	// Warming up is not a phase of the restart. A running restart keeps the node out of service, and holds the
+	// cluster-wide rebuild lease.
 	if status.Phase == model.RestartDone {
 		obs := m.opts.Server.Observe(ctx)
 		status.WarmingUp = obs.IsWarmingUp(m.opts.Config().Policy.WarmUpTimeout)
@@ -224,8 +225,9 @@ func (m *Manager) lockChecks(ctx context.Context) (unlock func(), err error) {
 	}
 }
 
-// BeginRestart runs the safety checks. If they pass, it acquires the rebuild lease and hands the restart to
-// [Manager.Run], without waiting for it. A failed check or a refused lease is reported in the result, not as an error.
+// BeginRestart runs the safety checks for a restart of this node's mysqld. If they pass, it acquires the rebuild lease,
+// the cluster-wide lock that allows one rebuild or restart at a time. It then hands the restart to [Manager.Run],
+// without waiting for it. A failed check or a refused lease is reported in the result, not as an error.
 func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
 	unlock, err := m.lockChecks(ctx)
 	if err != nil {
@@ -303,9 +305,9 @@ func (m *Manager) releaseReadOnlyStart() {
 	}
 }
 
-// carryOut performs the current restart of mysqld, releases the rebuild lease, and saves the outcome. A nil lease means
-// that an earlier sidecar process began the restart, and carryOut resumes it. If ctx ends first, the restart is left
-// for the next sidecar process.
+// carryOut performs the current restart of mysqld, and saves the outcome. Afterwards it releases the lease, the
+// cluster-wide lock that allows one rebuild or restart at a time. A nil lease means that an earlier sidecar process
+// began the restart, and carryOut resumes it. If ctx ends first, the restart is left for the next sidecar process.
 func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 	var err error
 	if lease != nil {
@@ -325,7 +327,7 @@ func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 	if leftDown {
 		m.opts.Threads.Forget(threads.Restart) // the operator decides how mysqld starts
 	}
-	m.release(ctx, lease)
+	m.releaseLease(ctx, lease)
 	m.updateOrWarn(func(j *job) {
 		j.Phase, j.Ended, j.LeftDown = model.RestartDone, state.StampOf(time.Now()), leftDown
 		if err != nil {
@@ -341,9 +343,9 @@ func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 	m.opts.Logger.Info("restart finished", "restart", m.current().ID)
 }
 
-// release releases the rebuild lease, by its saved token if lease is nil. It only logs a failure, because the lease
-// expires anyway.
-func (m *Manager) release(ctx context.Context, lease model.Lease) {
+// releaseLease releases the rebuild lease, the cluster-wide lock that allows one rebuild or restart at a time. If lease
+// is nil, it uses the token that was saved with the restart. It only logs a failure, because the lease expires anyway.
+func (m *Manager) releaseLease(ctx context.Context, lease model.Lease) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 

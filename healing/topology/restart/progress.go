@@ -46,7 +46,7 @@ func (m *Manager) awaitPosition(ctx context.Context, position string, probe func
 			return err
 		}
 		if obs.Reachable {
-			work, _ := m.opts.Server.ApplierWork(ctx) // without it, only commits count
+			work, _ := m.opts.Server.ApplierWork(ctx) // if this fails, only new GTIDs count as progress
 			progress.Update(obs.Executed, work, working.Err() == nil, time.Now())
 		}
 

@@ -126,8 +126,9 @@ func (m *Manager) prepare(ctx context.Context, lease model.Lease) (*service.Proc
 }
 
 // applyRelayLog stops the I/O thread of a semi-sync replica, and waits until the SQL thread has applied the relay log.
-// A restart may discard that log, and with it commits that the replica has acknowledged. It does nothing if resilver
-// manages semi-sync, because resilver has then already made sure that another replica has those commits.
+// A restart may discard that log, and with it commits that the replica has acknowledged. It does nothing unless
+// mustApplyRelayLog says so. In particular, it does nothing if resilver manages semi-sync, because resilver has then
+// made sure that another replica has those commits.
 func (m *Manager) applyRelayLog(ctx context.Context) error {
 	if !m.mustApplyRelayLog() {
 		return nil
@@ -226,9 +227,9 @@ func (m *Manager) replaceProcess(ctx context.Context, process *service.Process) 
 	return m.start(ctx)
 }
 
-// start asks the service manager to start mysqld after a stop request, and clears the job's NeedsStart. It is also
-// called if the old mysqld still runs, because an older release of resilver's supervisor keeps mysqld from starting
-// again until it gets a start request.
+// start asks the service manager to start mysqld after a stop request, and records that no start is pending any longer
+// (NeedsStart). It must be called even if the old mysqld still runs. After a stop request, an older release of
+// resilver's supervisor does not start mysqld again until it gets a start request.
 func (m *Manager) start(ctx context.Context) error {
 	if m.current().Process.Exited() {
 		m.awaitStopNoticed(ctx)
@@ -281,6 +282,7 @@ func (m *Manager) resume(ctx context.Context) error {
 		return interrupted
 	}
 
+	// The earlier process may have asked for mysqld to be stopped. Wait to see whether it does stop.
 	grace := stopRequestDelay
 	if j.NeedsStart {
 		grace = slowStopDelay

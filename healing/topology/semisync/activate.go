@@ -10,9 +10,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// activate starts managing semi-sync, by adding the semi-sync record to the primary record in Raft. It reports whether
-// it has tried that write. It does nothing while the server is not writable. It fails if any node reports a reason why
-// resilver cannot manage semi-sync there. Semi-sync that an operator has set up stays on throughout.
+// activate makes resilver start managing semi-sync. It saves the first semi-sync record in Raft, which says which
+// replicas acknowledge commits and how many a commit waits for. The boolean result says whether it has tried to save
+// that record. It does nothing while the server is not writable. It fails if any node reports a reason why resilver
+// cannot manage semi-sync there. Semi-sync that an operator has set up stays on throughout.
 func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, mode state.SemiSyncMode) (bool, error) {
 	server := c.opts.Server.Observe(ctx)
 	if !server.Writable() {
@@ -87,8 +88,8 @@ func (c *Controller) nextMode(ctx context.Context, current state.SemiSyncMode, p
 	return current
 }
 
-// allNodesAccept reports whether all other data nodes agree to the given semi-sync mode. Each must answer, and none may
-// be configured with a different mode.
+// allNodesAccept reports whether all other data nodes agree to the given semi-sync mode. Each must answer, and report
+// no obstacle. A node reports an obstacle if it is configured with a different mode.
 func (c *Controller) allNodesAccept(ctx context.Context, mode state.SemiSyncMode) bool {
 	statuses, _ := c.ask(ctx, c.liveReplicas(), model.SemiSyncRequest{Mode: mode}, statusTimeout)
 	accepting := count(slices.Collect(maps.Keys(statuses)), func(node string) bool { return len(statuses[node].Obstacles) == 0 })

@@ -236,16 +236,20 @@ func (c *Controller) inCharge(record *state.PrimaryRecord) bool {
 	return !record.ChangeInProgress() || record.Stage() == state.StagePromoting
 }
 
+// resetTimers restarts three measurements: how long commits have been blocked, how long a semi-sync client from outside
+// the cluster has been connected, and how long stuck commits have had to be released.
 func (c *Controller) resetTimers() {
 	c.commits.timer = timer{}
 	c.foreign = timer{}
 	c.releases = releaseSeries{}
 }
 
-// maintain makes the next change that managed semi-sync needs, and reports whether another step should follow at once.
-// It tries four things in order. First it saves the changes to the semi-sync record in Raft that are safe immediately.
-// Next it configures the server to match that record. Then it releases commits that wait needlessly. Last it saves the
-// changes for which the replicas must have received the primary's current position.
+// maintain makes the next change that semi-sync needs while resilver manages it, and reports whether another step
+// should follow at once. The semi-sync record in Raft says which replicas acknowledge commits, and how many a commit
+// waits for. maintain tries four things in order. First it saves the changes to that record that are safe immediately.
+// Next it configures the server to match the record. Then it lets commits complete that still wait although the
+// replicas have received them. Last it saves the changes for which the replicas must have received the primary's
+// current position.
 func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, policy Policy) (bool, error) {
 	current := record.SemiSync
 	c.unsettled = true
@@ -274,7 +278,7 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 		return false, c.releaseCommits(ctx, record, s)
 	}
 
-	c.disconnectLeavers(ctx, current, s)
+	c.disconnectLeavingReplicas(ctx, current, s)
 	if next := s.withConfirmedChanges(current); !reflect.DeepEqual(next, current) {
 		if err := c.requireReceived(ctx, record, s, next.Guaranteed); err != nil {
 			return false, err
@@ -286,7 +290,8 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 	return false, nil
 }
 
-// gather collects the semi-sync status of the replicas and of the primary, and updates the controller's timers. It
+// gather collects the semi-sync status of the replicas and of the primary. It also updates the timers that measure how
+// long commits have been blocked, and how long a semi-sync client from outside the cluster has been connected. It
 // returns nil on an error, or if the cluster's members are unknown. It also returns nil unless the local server is the
 // recorded primary, writable and not fenced.
 func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, policy Policy) (*situation, error) {
@@ -317,8 +322,8 @@ func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, po
 	s.foreignClient = c.foreign.elapsed >= foreignAfter
 	s.mayRaise = now.After(c.raiseAfter)
 
-	// Once commits have been blocked for a third of DegradeAfter, unhealthy replicas may acknowledge as a last resort.
-	// They have the rest of that time to connect before WaitFor is lowered.
+	// After commits have been blocked for DegradeAfter, they are made to wait for fewer acknowledgements. Unhealthy
+	// replicas may acknowledge as a last resort after a third of that time, which leaves them the rest to connect.
 	if c.commits.elapsed >= policy.DegradeAfter/3 {
 		c.blockedAt = now
 	}
@@ -326,9 +331,9 @@ func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, po
 	return s, nil
 }
 
-// disconnectLeavers kills the dump threads of the replicas that have to stop acknowledging, but cannot restart their
-// own I/O thread to do so. It makes at most one attempt per disconnectBackoff.
-func (c *Controller) disconnectLeavers(ctx context.Context, record *state.ManagedSemiSync, s *situation) {
+// disconnectLeavingReplicas kills the dump threads of replicas that were told to stop acknowledging commits (Leaving),
+// but cannot restart their own I/O thread to do so. It makes at most one attempt per disconnectBackoff.
+func (c *Controller) disconnectLeavingReplicas(ctx context.Context, record *state.ManagedSemiSync, s *situation) {
 	if time.Now().Before(c.disconnectAfter) {
 		return
 	}
@@ -384,11 +389,11 @@ func (c *Controller) requireReceived(ctx context.Context, record *state.PrimaryR
 	return nil
 }
 
-// releaseCommits completes the commits that still wait for an acknowledgement although enough replicas have received
-// them. That does not always help, for example if they wait behind a FLUSH BINARY LOGS. In auto mode the controller
-// then lowers the number of acknowledgements that commits wait for. Strict mode can only end the commits with an error.
-// So if releases have been needed again and again for Policy.DegradeAfter, releaseCommits fences the server instead.
-// Package role then makes the server writable again.
+// releaseCommits lets commits complete that still wait for an acknowledgement although enough replicas have received
+// them. That does not always help, for example if they wait behind a FLUSH BINARY LOGS. If the configuration key
+// policy.semi_sync is auto, maintain then makes commits wait for fewer acknowledgements. If it is strict, the commits
+// can only be ended with an error. So if releases have been needed again and again for Policy.DegradeAfter,
+// releaseCommits fences the server instead. Package role then makes the server writable again.
 func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRecord, s *situation) error {
 	return c.opts.WhileCurrent(ctx, record, func(ctx context.Context) error {
 		if c.releases.duration(time.Now()) >= c.opts.Policy().DegradeAfter {
@@ -412,7 +417,7 @@ func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRe
 // for, it then sets the new number on the server. If next is nil, resilver stops managing semi-sync.
 func (c *Controller) saveRecord(ctx context.Context, record *state.PrimaryRecord, next *state.ManagedSemiSync) error {
 	current := record.SemiSync
-	if err := c.opts.Propose(ctx, record, withSince(current, next)); err != nil {
+	if err := c.opts.Propose(ctx, record, stampIfProtectionChanged(current, next)); err != nil {
 		return fmt.Errorf("record the semi-sync replicas: %w", err)
 	}
 	c.logChange(current, next)
@@ -424,8 +429,9 @@ func (c *Controller) saveRecord(ctx context.Context, record *state.PrimaryRecord
 	return c.configureServer(ctx, c.opts.Record())
 }
 
-// configureServer makes the local server wait for as many acknowledgements as the record says. It returns
-// [model.ErrStateChanged] if the record is outdated, or does not have this node manage semi-sync.
+// configureServer makes each commit on the local server wait for record.SemiSync.WaitFor acknowledgements. The
+// parameter record is the primary record from Raft. It returns [model.ErrStateChanged] if that record is outdated, or
+// if this node is not to manage semi-sync.
 func (c *Controller) configureServer(ctx context.Context, record *state.PrimaryRecord) error {
 	if !c.inCharge(record) || record.SemiSync == nil {
 		return model.ErrStateChanged
@@ -435,6 +441,8 @@ func (c *Controller) configureServer(ctx context.Context, record *state.PrimaryR
 	})
 }
 
+// logChange logs that the semi-sync record in Raft has changed from current to next. It warns if semi-sync was turned
+// off, or no longer protects writes.
 func (c *Controller) logChange(current, next *state.ManagedSemiSync) {
 	switch {
 	case next == nil:
@@ -447,8 +455,8 @@ func (c *Controller) logChange(current, next *state.ManagedSemiSync) {
 	}
 }
 
-// logIneligible logs each replica that starts or stops acknowledging commits in next, and that has reported a reason
-// why it should not acknowledge.
+// logIneligible logs which unhealthy replicas start or stop acknowledging commits when the semi-sync record changes
+// from current to next. A replica counts as unhealthy if it has reported an IneligibleReason.
 func (c *Controller) logIneligible(current, next *state.ManagedSemiSync, s *situation) {
 	for node, status := range s.statuses {
 		reason := node + " " + status.IneligibleReason

@@ -40,12 +40,13 @@ func maxWaitFor(flavor string, nodes int) int {
 	return max(1, (nodes-1)/2)
 }
 
+// maxWaitFor returns how many semi-sync acknowledgements a commit should wait for while this cluster is healthy.
 func (s *situation) maxWaitFor() int { return maxWaitFor(s.server.Flavor, len(s.members)) }
 
-// withImmediateChanges returns a copy of the semi-sync record with all changes that are safe to save at once. Those are
-// which replicas start or stop acknowledging, and how many a commit waits for. It may also lower Guaranteed, the number
-// of replicas that are known to have every acknowledged commit. The changes that the replicas must confirm are left to
-// withConfirmedChanges.
+// withImmediateChanges returns a copy of the semi-sync record with all changes that are safe to save at once. It
+// updates which replicas should acknowledge commits, and how many acknowledgements a commit waits for. It may also
+// lower Guaranteed, the number of replicas that are known to have every acknowledged commit. Raising Guaranteed and
+// removing replicas need the replicas' confirmation, and are left to withConfirmedChanges.
 func (s *situation) withImmediateChanges(current *state.ManagedSemiSync) *state.ManagedSemiSync {
 	next := current.Clone()
 	next.Mode = s.mode
@@ -66,10 +67,10 @@ func (s *situation) withImmediateChanges(current *state.ManagedSemiSync) *state.
 	return next
 }
 
-// considerLeaving tells a node to stop acknowledging commits if it cannot or should not do so any longer, by setting
-// Leaving in the planned record next. If the node leaves for a rebuild or repair, it also lowers next.WaitFor to fit
-// the remaining replicas. A node that has lost its relay log in a restart can stay. Its ServerStart is then cleared,
-// which tells a failover not to rely on that log.
+// considerLeaving decides whether node should stop acknowledging commits. If so, it sets the node's Leaving flag in
+// next, the planned semi-sync record. If the node stops for a rebuild or repair (Healing), it also lowers next.WaitFor
+// to fit the remaining replicas. A node that has lost its relay log in a restart can go on acknowledging.
+// considerLeaving then clears its ServerStart, which tells a failover not to rely on that log.
 func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 	entry := next.Find(node)
 	status, answered := s.statuses[node]
@@ -100,10 +101,11 @@ func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 	}
 }
 
-// considerJoining adds a node to the acknowledging replicas in the planned record next, if the node is connected, has
-// caught up and is needed. It also lists a node on which semi-sync was enabled outside resilver. It does nothing for a
-// node that is already recorded as acknowledging. A node that was told to stop acknowledging (Leaving) may be about to
-// discard its relay log. Its ServerStart is then cleared, which tells a failover not to rely on that log.
+// considerJoining decides whether node should start acknowledging commits, and updates next, the planned semi-sync
+// record. The node starts if it is connected, has caught up and is needed. A node on which semi-sync was enabled
+// outside resilver is added to next in any case. A node that next already requires to acknowledge is left alone. A node
+// that was told to stop (Leaving) may be about to discard its relay log. considerJoining then clears its ServerStart,
+// which tells a failover not to rely on that log.
 func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 	if next.MustAcknowledge(node) {
 		return
@@ -125,15 +127,16 @@ func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 	case entry == nil:
 	case joins && !mustKeepRelayLog:
 		entry.Leaving = false
-	case status.Discarding, status.MustRefetch && !status.Connected: // an operator's START REPLICA would discard it too
+	case status.Discarding, status.MustRefetch && !status.Connected: // an operator's START REPLICA would discard the relay log too
 		entry.ServerStart = state.Stamp{}
 	}
 }
 
-// neededAsLastResort reports whether a replica that cannot apply its relay log should acknowledge commits anyway. It
-// should if commits were recently blocked, or if the semi-sync record has too few healthy replicas that acknowledge. A
-// failover may then have to wait for this replica, but commits would otherwise block or be unprotected. A brief outage
-// of another replica is not enough, because it may be the first sign of the primary's failure.
+// neededAsLastResort reports whether a replica that cannot apply its relay log should acknowledge commits anyway. Such
+// a replica reports LastResort. It is needed if commits were recently blocked, or if record lists too few healthy
+// replicas that acknowledge. A failover may then have to wait for this replica, but without it commits would block or
+// be unprotected. A healthy replica that is briefly down still counts, because its outage may be the first sign of the
+// primary's failure.
 func (s *situation) neededAsLastResort(record *state.ManagedSemiSync, node string) bool {
 	others := count(record.Active(), func(other string) bool {
 		status := s.statuses[other]
@@ -142,9 +145,9 @@ func (s *situation) neededAsLastResort(record *state.ManagedSemiSync, node strin
 	return s.statuses[node].LastResort && (s.recentlyBlocked || others < max(1, record.WaitFor))
 }
 
-// shouldAcknowledge reports whether a replica should acknowledge commits. It should not if it reports that it is
-// ineligible. A replica in the primary's zone also should not if more replicas acknowledge in other zones than a commit
-// waits for. A failover can then do without the primary's whole zone.
+// shouldAcknowledge reports whether a replica should acknowledge commits. A replica that reports an IneligibleReason
+// should not. One in the primary's zone should not either, if the other zones have enough acknowledging replicas.
+// Enough means more than a commit waits for. A failover can then do without the primary's whole zone.
 func (s *situation) shouldAcknowledge(record *state.ManagedSemiSync, node string) bool {
 	eligible := func(node string) bool { return s.statuses[node].IneligibleReason == "" }
 	primaryZone := s.view.Nodes[s.primary].Zone
@@ -178,11 +181,11 @@ func (s *situation) waitFor(next *state.ManagedSemiSync) int {
 	return min(waitFor, s.maxWaitFor(), max(1, len(active)))
 }
 
-// withConfirmedChanges returns a copy of the semi-sync record with the changes that the replicas must confirm. It
-// removes the replicas that have stopped acknowledging as they were told to, and notes the new start time of restarted
-// ones. It also raises Guaranteed, the number of replicas that are known to have every acknowledged commit. Before
-// saving the result, the caller must check that this many replicas have received the primary's current position; see
-// Controller.requireReceived.
+// withConfirmedChanges returns a copy of the semi-sync record, updated with what the replicas have confirmed. It
+// removes the replicas that were told to stop acknowledging commits and have done so. It notes the new start time of
+// replicas that have restarted. It also raises Guaranteed, the number of replicas that are known to have every
+// acknowledged commit. Before saving the result, the caller must check that this many replicas have received the
+// primary's current position; see Controller.requireReceived.
 func (s *situation) withConfirmedChanges(current *state.ManagedSemiSync) *state.ManagedSemiSync {
 	next := current.Clone()
 
@@ -225,9 +228,9 @@ func (s *situation) ready(node string) bool {
 	return status.Acknowledging && status.HasPosition
 }
 
-// probablyAcknowledges reports whether a replica acknowledges commits and keeps up. If its sidecar has not answered, it
-// assumes so if the replica is connected, and the primary has more semi-sync clients than the other replicas account
-// for.
+// probablyAcknowledges reports whether a replica acknowledges commits and keeps up. If the replica's sidecar has not
+// answered, the result is a guess. The guess is true if the replica is connected, and the primary has more semi-sync
+// clients than the other replicas account for.
 func (s *situation) probablyAcknowledges(node string) bool {
 	if _, answered := s.statuses[node]; answered {
 		return s.ready(node)
@@ -242,15 +245,17 @@ func (s *situation) attached(node string) bool {
 	return slices.Contains(s.server.Attached, s.view.Nodes[node].ServerUUID)
 }
 
-// hasUnexplainedClient reports whether the primary counts more semi-sync clients than there are cluster nodes that may
-// be connected as such. The extra client is then presumably a replica from outside the cluster.
+// hasUnexplainedClient reports whether a replica from outside the cluster seems to be connected with semi-sync. That is
+// so if the primary counts more semi-sync clients than the cluster's nodes account for. A node accounts for one if it
+// reports that it acknowledges commits. If the node does not report a connection, a dump thread for it on the primary
+// may still account for one.
 func (s *situation) hasUnexplainedClient(record *state.ManagedSemiSync) bool {
 	explained := count(s.members, func(node string) bool {
 		if status := s.statuses[node]; status.Connected {
 			return status.Acknowledging
 		}
-		_, leftover := s.disconnectedAt[node]
-		return s.attached(node) && (leftover || record.Find(node) != nil)
+		_, leftoverDumpThread := s.disconnectedAt[node]
+		return s.attached(node) && (leftoverDumpThread || record.Find(node) != nil)
 	})
 	return s.server.SemiSync.Clients > explained
 }

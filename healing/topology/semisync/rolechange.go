@@ -17,9 +17,10 @@ type Promotion struct {
 	Demoted *state.Acknowledger
 }
 
-// AfterPromotion returns the semi-sync record with which a replica becomes the primary. It returns current unchanged if
-// managed semi-sync is not in use. Guaranteed is set at once, without waiting for the replicas, because the server is
-// configured to wait for that many acknowledgements before it becomes writable.
+// AfterPromotion returns the semi-sync record that applies once the replica p.Candidate is the primary. It returns
+// current unchanged if resilver does not manage semi-sync. Guaranteed, the number of replicas that have every
+// acknowledged commit, is set without asking the replicas. That is safe because the server is configured to wait for
+// that many acknowledgements before it becomes writable.
 func AfterPromotion(current *state.ManagedSemiSync, p Promotion) *state.ManagedSemiSync {
 	if !current.InUse() {
 		return current
@@ -37,21 +38,22 @@ func AfterPromotion(current *state.ManagedSemiSync, p Promotion) *state.ManagedS
 	expected := count(p.Replicas, next.MustAcknowledge)
 	next.WaitFor = max(next.Mode.MinWaitFor(), min(expected, maxWaitFor(p.Flavor, p.Nodes)))
 	next.Guaranteed = next.WaitFor
-	return withSince(current, next)
+	return stampIfProtectionChanged(current, next)
 }
 
-// Lowered returns a copy of the semi-sync record in which commits wait for no more replicas than have connected to the
-// new primary, but for at least the minimum of the mode.
+// Lowered returns a copy of the semi-sync record in which commits wait for fewer acknowledgements if too few replicas
+// have connected to a new primary. The parameter connected is the number of those replicas. In strict mode, commits
+// still wait for one acknowledgement.
 func Lowered(current *state.ManagedSemiSync, connected int) *state.ManagedSemiSync {
 	next := current.Clone()
 	next.WaitFor = min(next.WaitFor, max(connected, next.Mode.MinWaitFor()))
 	next.Guaranteed = min(next.Guaranteed, next.WaitFor)
-	return withSince(current, next)
+	return stampIfProtectionChanged(current, next)
 }
 
-// withSince sets next.Since to now if commits become protected by semi-sync with next, or cease to be. It also does so
-// if current is nil. It returns next, which may be nil.
-func withSince(current, next *state.ManagedSemiSync) *state.ManagedSemiSync {
+// stampIfProtectionChanged sets next.Since to now if the two semi-sync records differ in whether every commit is
+// guaranteed to be on a replica (Protected). It also does so if current is nil. It returns next, which may be nil.
+func stampIfProtectionChanged(current, next *state.ManagedSemiSync) *state.ManagedSemiSync {
 	if next != nil && (current == nil || current.Protected() != next.Protected()) {
 		next.Since = state.StampOf(time.Now())
 	}

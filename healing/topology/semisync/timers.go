@@ -44,8 +44,8 @@ func (w *commitWatch) observe(record *state.ManagedSemiSync, server state.SemiSy
 		*w = commitWatch{acknowledged: server.Acknowledged}
 	}
 
-	// The timer also runs while strict mode has yet to take effect. The replicas thus get time to connect before that
-	// mode first blocks commits.
+	// In strict mode, commits wait for an acknowledgement even if no replica is available. The timer also runs while
+	// that mode has yet to take effect. The replicas thus get time to connect before it first blocks commits.
 	notStrictYet := record.WaitFor < record.Mode.MinWaitFor()
 	w.update(server.Waiting > 0 || server.Clients < record.WaitFor || notStrictYet, now)
 }
@@ -68,8 +68,9 @@ func (r *releaseSeries) add(now time.Time) {
 	r.last = now
 }
 
-// duration returns for how long the controller has had to release stuck commits again and again. That is the time from
-// the first release of the series to the last. It returns 0 if the last one was more than releaseGap ago.
+// duration returns the time from the first release of the series to the last. In a release, the controller lets commits
+// complete that are stuck waiting for a semi-sync acknowledgement. It returns 0 if the last release was more than
+// releaseGap ago.
 func (r *releaseSeries) duration(now time.Time) time.Duration {
 	if now.Sub(r.last) > releaseGap {
 		return 0

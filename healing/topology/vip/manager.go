@@ -190,8 +190,8 @@ func (m *Manager) remove() error {
 	return nil
 }
 
-// recordOutcome stores the outcome of the last attempt to add, renew or remove the virtual IP. It logs an error unless
-// it is the same as the previous one.
+// recordOutcome stores err, the outcome of the last attempt to add, renew or remove the virtual IP. It also logs a
+// non-nil err, unless the previous attempt failed in the same way.
 func (m *Manager) recordOutcome(err error) {
 	if last := m.Failure(); err != nil && (last == nil || last.Error() != err.Error()) {
 		m.opts.Logger.Error("cannot manage the virtual IP", "error", err)
