@@ -50,8 +50,9 @@ func Filename(variables map[string]string) (string, error) {
 	return name, nil
 }
 
-// Open makes a running server dump its buffer pool, and opens the dump file. If the dump fails, or the server is
-// configured not to dump or is still loading its pool, Open opens the previous dump, which fits the same data files.
+// Open makes a running server dump its buffer pool, and opens the dump file. It opens the previous dump instead in
+// three cases: the server is configured not to dump, it is still loading its pool, or the new dump fails. The previous
+// dump is still valid for the server's data files.
 func Open(ctx context.Context, server *mysql.Server, log *slog.Logger) (*os.File, error) {
 	variables, err := server.Variables(ctx, "datadir", "innodb_data_home_dir", mysql.BufferPoolFilename, mysql.BufferPoolDumpAtShutdown)
 	if err != nil {

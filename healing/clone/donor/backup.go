@@ -40,10 +40,10 @@ type backup struct {
 // rebuild lease, and that the named backup tool is compatible with the server. parallel can lower the donor's
 // configured thread count; 0 keeps it.
 //
-// The caller must call the returned function, which runs the tool and streams its output. The stream gets its trailer
-// only if the tool exits with status 0 and prints its success message. The function aborts when the token becomes
-// invalid, the recipient disconnects or stops reading, or ctx is cancelled. When it returns, the connection is closed,
-// the tool has exited, and the backup has given up any control that it took of the SQL thread.
+// The caller must call the returned function, which runs the tool and streams its output. The stream is marked as
+// complete only if the tool exits with status 0 and prints its success message. The function aborts when the token
+// becomes invalid, the recipient disconnects or stops reading, or ctx is cancelled. When it returns, the connection is
+// closed and the tool has exited. If the backup had exclusive control of the SQL thread, it has released that too.
 func (d *Donor) Backup(
 	ctx context.Context, lease Lease, name tool.Name, parallel int,
 ) (func(context.Context, net.Conn) error, error) {
@@ -133,8 +133,8 @@ func endStream(conn net.Conn, recipientClosed <-chan struct{}) error {
 }
 
 // stream runs the backup tool and sends its output to conn. Some options let the tool stop a running SQL thread. In
-// that case stream first takes a threads.Hold, which gives it exclusive control of the replication threads and starts
-// the SQL thread again afterwards. A failover revokes that control, which cancels the backup.
+// that case stream first takes exclusive control of the replication threads (a threads.Hold). Releasing that control
+// starts the SQL thread again. A failover revokes the control, which cancels the backup.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 	if !b.mayStopApplier || !b.server.ApplierRunning {
 		return b.runTool(ctx, conn)

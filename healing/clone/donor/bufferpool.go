@@ -9,10 +9,11 @@ import (
 	"resilver/healing/clone/bufferpool"
 )
 
-// BufferPoolDump accepts a request for the buffer pool dump, after checking the token of the rebuild lease. The
-// returned function sends the file that open provides over a connection, and aborts if the token becomes invalid.
+// BufferPoolDump accepts a recipient's request for the buffer pool dump, after checking that the recipient holds the
+// rebuild lease. The returned function calls openDump, and sends that file over the given connection. It aborts if the
+// recipient loses the lease.
 func (d *Donor) BufferPoolDump(
-	ctx context.Context, lease Lease, open func(context.Context) (*os.File, error),
+	ctx context.Context, lease Lease, openDump func(context.Context) (*os.File, error),
 ) (func(context.Context, net.Conn) error, error) {
 	gate, err := d.admit(ctx, lease)
 	if err != nil {
@@ -28,7 +29,7 @@ func (d *Donor) BufferPoolDump(
 		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 		defer stop()
 
-		file, err := open(ctx)
+		file, err := openDump(ctx)
 		if err != nil {
 			return err
 		}
@@ -52,6 +53,8 @@ type pacedWriter struct {
 	conn net.Conn
 }
 
+// Write sends p to the recipient once the rate limit allows it. It fails if the recipient no longer holds the rebuild
+// lease.
 func (w pacedWriter) Write(p []byte) (int, error) {
 	if err := w.gate.pace(w.ctx, len(p)); err != nil {
 		return 0, err

@@ -28,8 +28,9 @@ var backupCommands = map[tool.Name]backupCommand{
 	tool.Xtrabackup: {streamFormat: "xbstream", fixedArgs: []string{"--loose-no-version-check"}, needsTargetDir: true},
 }
 
-// backupArgv returns the tool's command line, on which later options override earlier ones. The recipient can only
-// influence the thread count, and can only lower it.
+// backupArgv returns the backup tool's command line. The configured settings.Args come last, so they override earlier
+// options. parallel is the thread count that the recipient has asked for, and can only lower the configured count. The
+// recipient influences nothing else.
 func backupArgv(name tool.Name, program string, settings Settings, server ServerInfo, parallel int) []string {
 	command := backupCommands[name]
 	argv := append([]string{program}, optionFileArgs(server.Args)...)

@@ -84,8 +84,8 @@ func connectAs(ctx context.Context, uid, gid uint32, socket string) (net.Conn, e
 	return connect(ctx, socket)
 }
 
-// setThreadIDs sets the effective ids of the calling thread only, and drops its supplementary groups. The real and
-// saved uid stay root's, because otherwise that user could send signals to this process.
+// setThreadIDs sets the effective uid and gid of the calling thread only, and drops its supplementary groups. The real
+// and saved uid remain 0, because otherwise the user with the given uid could send signals to this process.
 func setThreadIDs(uid, gid uint32) error {
 	// These are raw system calls, because the wrappers in package syscall would change all threads.
 	const unchanged = ^uintptr(0)

@@ -101,7 +101,8 @@ func (m *Mysqld) checkPrivilegesAndLocks(ctx context.Context, obs state.Observat
 	return nil
 }
 
-// serverInfo combines an observation with the owner and command line of the mysqld process.
+// serverInfo returns what a backup needs to know about the local server. That comes from obs, the result of a probe,
+// and from the owner and command line of the mysqld process.
 func (m *Mysqld) serverInfo(ctx context.Context, obs state.Observation) (ServerInfo, error) {
 	paths, err := m.SQL.PathVariables(ctx)
 	if err != nil {

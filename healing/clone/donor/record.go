@@ -32,6 +32,8 @@ type backupRecord struct {
 // RecordPath returns the path of the file that identifies the process of a running backup tool.
 func RecordPath(stateDir string) string { return filepath.Join(stateDir, "backup.json") }
 
+// writeRecord saves r, which identifies the running backup tool, in the state directory. If the sidecar crashes, the
+// next sidecar process uses that file to kill the tool.
 func (d *Donor) writeRecord(r backupRecord) error {
 	text, err := json.Marshal(r)
 	if err == nil {
@@ -43,8 +45,8 @@ func (d *Donor) writeRecord(r backupRecord) error {
 	return nil
 }
 
-// beginRecord writes to disk the record of a new backup, with which the next sidecar can clean up after a crash. It
-// first cleans up after an earlier backup that was interrupted, if there was one.
+// beginRecord saves r, the record of a new backup, to disk. If the sidecar crashes, the next sidecar process uses that
+// record to clean up. beginRecord first cleans up after an earlier backup that was interrupted, if there was one.
 func (d *Donor) beginRecord(r backupRecord) error {
 	if err := d.cleanUpInterrupted(); err != nil {
 		return err
@@ -52,6 +54,7 @@ func (d *Donor) beginRecord(r backupRecord) error {
 	return d.writeRecord(r)
 }
 
+// removeRecord deletes the file that identifies the running backup tool, if that file exists.
 func (d *Donor) removeRecord() error {
 	if err := os.Remove(RecordPath(d.opts.StateDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the record of the backup: %w", err)
@@ -59,8 +62,8 @@ func (d *Donor) removeRecord() error {
 	return nil
 }
 
-// CleanUp kills a backup tool that has outlived the previous sidecar process. It retries until that succeeds or ctx is
-// cancelled.
+// CleanUp kills the backup tool's process, if a crash of the sidecar has left one running. It retries until that
+// succeeds or ctx is cancelled.
 func (d *Donor) CleanUp(ctx context.Context) error {
 	for {
 		err := d.cleanUpIfIdle()

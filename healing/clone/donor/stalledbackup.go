@@ -52,6 +52,8 @@ func newToolOutput(pipe *os.File) *toolOutput {
 	return &toolOutput{File: pipe, lastData: time.Now()}
 }
 
+// Read reads from the backup tool's pipe. It notes whether a read is in progress, and when one last began or ended.
+// That shows whether a stall is caused by the tool or by the stream to the recipient.
 func (o *toolOutput) Read(b []byte) (int, error) {
 	o.mu.Lock()
 	o.reading, o.lastData = true, time.Now()
@@ -65,8 +67,8 @@ func (o *toolOutput) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// stallState returns when the backup tool's output last moved. It also reports whether the tool is blocked because the
-// stream to the recipient is not accepting data.
+// stallState returns when a read of the backup tool's output last began or ended. blocked is true if no read is in
+// progress, which means that the stream to the recipient is not accepting data.
 func (o *toolOutput) stallState() (lastData time.Time, blocked bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -79,8 +81,9 @@ type stallChecker struct {
 	lockedChecks int // consecutive checks that found DDL blocked; a single one may be another session's short lock
 }
 
-// check returns an error if a stalled backup must be aborted. One reason is that it has blocked DDL for too long. The
-// other is that the server has overwritten redo log that the backup tool has not copied yet.
+// check returns an error if a stalled backup must be aborted. One reason is that the backup has blocked DDL for too
+// long. The other is that the server has overwritten redo log that the backup tool has not copied yet. Call it
+// repeatedly during one stall, because it compares the server's state with that of earlier calls.
 func (c *stallChecker) check(stalledFor time.Duration, server mysql.BackupState) error {
 	c.firstLSN = cmp.Or(c.firstLSN, server.LSN)
 	if server.BlocksDDL {
@@ -100,8 +103,8 @@ func (c *stallChecker) check(stalledFor time.Duration, server mysql.BackupState)
 	return nil
 }
 
-// awaitHarmfulStall blocks until a stall requires the backup to be aborted, and returns the reason. It returns nil when
-// ctx is cancelled.
+// awaitHarmfulStall watches the output of the backup tool, whose process is pid. It returns an error once the output
+// has stalled in a way that harms the donor or spoils the backup. It returns nil when ctx is cancelled.
 func (b *backup) awaitHarmfulStall(ctx context.Context, output *toolOutput, pid int) error {
 	for retry.Wait(ctx, stallPollInterval) == nil {
 		if since, _ := output.stallState(); time.Since(since) >= stallPollInterval {
@@ -113,10 +116,10 @@ func (b *backup) awaitHarmfulStall(ctx context.Context, output *toolOutput, pid 
 	return nil
 }
 
-// watchStall follows one stall of the backup, a period without output that started at the time began. It returns an
-// error once the stall harms the donor or spoils the backup, which must then be aborted. It returns nil if data moves
-// again or ctx is cancelled.
-func (b *backup) watchStall(ctx context.Context, output *toolOutput, began time.Time, pid int) error {
+// watchStall monitors a backup whose output has not moved since stalledAt. pid is the backup tool's process. It returns
+// an error once the stall harms the donor or spoils the backup, which must then be aborted. It returns nil if data
+// moves again or ctx is cancelled.
+func (b *backup) watchStall(ctx context.Context, output *toolOutput, stalledAt time.Time, pid int) error {
 	// toolActive is cancelled once the tool has neither computed nor read for frozenAfter.
 	toolActive, stop := stall.Watch(ctx, stall.Options{Activity: string(b.tool), PID: stall.Process(pid), Timeout: frozenAfter})
 	defer stop()
@@ -125,12 +128,12 @@ func (b *backup) watchStall(ctx context.Context, output *toolOutput, began time.
 	for retry.Wait(ctx, stallPollInterval) == nil {
 		since, streamBlocked := output.stallState()
 		switch {
-		case !since.Equal(began):
+		case !since.Equal(stalledAt):
 			return nil
 		case !streamBlocked && toolActive.Err() == nil:
 			continue // the tool is working, although it writes nothing
 		case b.tool == tool.Xtrabackup:
-			if b.server.Writable && time.Since(began) >= maxBlockedOnPrimary {
+			if b.server.Writable && time.Since(stalledAt) >= maxBlockedOnPrimary {
 				return fmt.Errorf("%w (no progress for %s)", errStalledWithLock, maxBlockedOnPrimary)
 			}
 			continue
@@ -142,7 +145,7 @@ func (b *backup) watchStall(ctx context.Context, output *toolOutput, began time.
 			backupState = mysql.BackupState{BlocksDDL: true}
 		}
 
-		err := checker.check(time.Since(began), backupState)
+		err := checker.check(time.Since(stalledAt), backupState)
 		switch {
 		case ctx.Err() != nil:
 			return nil

@@ -82,14 +82,15 @@ func (g *streamGate) pace(ctx context.Context, n int) error {
 	return g.awaitValid(ctx, g.checkInterval)
 }
 
-// awaitValid returns nil if the recipient's token for the rebuild lease is valid, or was found valid within maxAge. It
-// retries for up to maxPause while this node's Raft state cannot tell whether the token is valid.
+// awaitValid returns nil if the recipient's token shows that it holds the rebuild lease. It skips the check if the last
+// successful one is younger than maxAge. It retries for up to maxPause while this node's Raft state has not caught up
+// with the token.
 func (g *streamGate) awaitValid(ctx context.Context, maxAge time.Duration) error {
 	return awaitKnownToken(ctx, g.maxPause, func() error { return g.verify(maxAge) })
 }
 
-// verify checks that the recipient's token still belongs to the current rebuild lease. It skips the check if the token
-// was found valid within maxAge.
+// verify checks that the recipient's token still belongs to the current rebuild lease. It skips the check if the last
+// successful one is younger than maxAge.
 func (g *streamGate) verify(maxAge time.Duration) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

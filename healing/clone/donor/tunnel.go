@@ -11,10 +11,10 @@ import (
 	"resilver/healing/clone/transfer"
 )
 
-// Tunnel accepts a request for a tunnel to the local mysqld: it checks the token of the rebuild lease, and connects to
-// mysqld. The caller must call the returned function with the recipient's connection. That function copies data between
-// the two connections until both are done, and then closes them. It aborts with the error from CheckToken if the token
-// becomes invalid.
+// Tunnel accepts a recipient's request for a tunnel to the local mysqld. It checks that the recipient holds the rebuild
+// lease, and connects to mysqld. The caller must call the returned function with the recipient's connection. That
+// function copies data between the two connections until both are done, and then closes them. If the recipient loses
+// the lease, the function aborts with the error from opts.CheckToken.
 func (d *Donor) Tunnel(ctx context.Context, lease Lease) (func(context.Context, net.Conn) error, error) {
 	gate, err := d.admit(ctx, lease)
 	if err != nil {

@@ -58,7 +58,7 @@ func NewClone(opts CloneOptions) (*Clone, error) {
 func (c *Clone) Name() string { return "clone" }
 
 // Eligible reports whether the clone plugin can be used on this node, and if not, why. The server must be a supported
-// version of MySQL, and it must be possible to keep the scratch server (the temporary mysqld that runs CLONE) away from
+// version of MySQL. CLONE runs on a temporary mysqld, so the sidecar must also be able to keep that mysqld away from
 // the live server's files.
 func (c *Clone) Eligible(_ context.Context, facts Facts) (bool, string) {
 	if facts.Flavor != "mysql" {
@@ -80,7 +80,8 @@ func (c *Clone) Eligible(_ context.Context, facts Facts) (bool, string) {
 	return true, ""
 }
 
-// Stage clones the donor into job.CloneDir.
+// Stage copies the donor's data into job.CloneDir with MySQL's CLONE statement. It passes the progress, in bytes, to
+// report.
 func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error) {
 	if job.Tunnel == nil {
 		return Copy{}, errors.New("clone from the donor: no tunnel is available")
@@ -245,8 +246,9 @@ func (r *cloneRun) runClone(ctx context.Context, scratch *sandbox.Server) error 
 	return nil
 }
 
-// watchProgress reports the clone's progress until ctx is cancelled. It calls abort if the clone stalls, or if scratch,
-// the temporary mysqld that runs CLONE, dies.
+// watchProgress reports the clone's progress until ctx is cancelled. scratch is the temporary mysqld that runs CLONE,
+// and db is a connection to it. watchProgress calls abort if that mysqld dies, or if the clone stalls. Time during a
+// network partition does not count as a stall.
 func (r *cloneRun) watchProgress(ctx context.Context, db *mysql.Server, scratch *sandbox.Server, abort context.CancelCauseFunc) {
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()

@@ -141,8 +141,9 @@ var configErrorPattern = regexp.MustCompile(`Clone Configuration ([a-z_]+): Dono
 // cloned data. "Cloning Remote Data" in the MySQL manual lists those that must match.
 var adoptableSettings = []string{"character_set_server", "collation_server", "character_set_filesystem", "innodb_page_size"}
 
-// adoptDonorSetting reports whether err says that a setting differs from the donor's, and a retry with the donor's
-// value can help. If so, it stores that value for the temporary mysqld of the next attempt.
+// adoptDonorSetting handles a CLONE that has failed with err because a setting differs from the donor's. It stores the
+// donor's value in r.settings, for the temporary mysqld of the next attempt, and returns true. It returns false for any
+// other error, or if a retry with the donor's value cannot help.
 func (r *cloneRun) adoptDonorSetting(err error) bool {
 	_, text := parseCloneError(err)
 	match := configErrorPattern.FindStringSubmatch(text)
@@ -201,7 +202,7 @@ func (r *cloneRun) hintFor(number int) string {
 		return fmt.Sprintf("%s lacks BACKUP_ADMIN on the donor (see resilver grants)", account)
 	case erPluginMissing:
 		return "the donor lacks a plugin: add plugin_load_add=mysql_clone.so and auth_socket.so to its option file"
-	case erWrongValue: // the value is a path; the scratch server accepts only the bind-mounted directories
+	case erWrongValue: // the value is a tablespace's path outside the directories that the temporary mysqld accepts
 		return unknownTablespaceHint + unknownTablespaceFix
 	case erClonePlugin:
 		return "the donor has a plugin that is missing from the recipient's plugin_dir"

@@ -25,7 +25,7 @@ var (
 const maxInfoFileSize = 4 << 20
 
 // readPosition returns the GTID set at which the backup in dir is consistent. If the donor is a MariaDB replica, that is
-// the donor's replication position, and the result replicated is true. Otherwise it is the position of the donor's
+// the donor's replication position, and the boolean result is true. Otherwise it is the position of the donor's
 // binary log.
 //
 // The table mysql.gtid_slave_pos inside the backup is not a fallback, because it is empty or outdated on a primary.
@@ -63,7 +63,7 @@ func readPosition(dir *asuser.Dir, toolName tool.Name) (gtids string, replicated
 // '0-1-2363', and Percona's writes SET GLOBAL gtid_purged='...'.
 var slaveInfoSet = regexp.MustCompile(`(?i)\bSET\s+GLOBAL\s+(gtid_slave_pos|gtid_purged)\s*=\s*'([^']*)'`)
 
-// parseSlaveInfo returns the GTID set in xtrabackup_slave_info.
+// parseSlaveInfo returns the GTID set in text, the content of xtrabackup_slave_info, and checks the set with validate.
 func parseSlaveInfo(text string, validate func(string) error) (string, error) {
 	matches := slaveInfoSet.FindAllStringSubmatch(text, -1)
 	switch len(matches) {
@@ -76,8 +76,8 @@ func parseSlaveInfo(text string, validate func(string) error) (string, error) {
 	return "", fmt.Errorf("found %d positions: the donor has several sources", len(matches))
 }
 
-// parseBinlogInfo returns the GTID set in xtrabackup_binlog_info, whose format is "file TAB position TAB GTIDs".
-// MySQL's set may span several lines.
+// parseBinlogInfo returns the GTID set in text, the content of xtrabackup_binlog_info, and checks the set with
+// validate. The format is "file TAB position TAB GTIDs". MySQL's set may span several lines.
 func parseBinlogInfo(text string, validate func(string) error) (string, error) {
 	fields := strings.SplitN(strings.TrimSpace(text), "\t", 3)
 	if len(fields) < 2 || strings.TrimSpace(fields[0]) == "" {
@@ -190,8 +190,8 @@ func parseCheckpoints(text string) (checkpoints, error) {
 	return c, nil
 }
 
-// readInfoFile reads the first of the named files that exists. The files are untrusted, because the clone's owner can
-// replace them with anything.
+// readInfoFile returns the name and content of the first of the named metadata files that exists in dir, a backup's
+// directory. The content is untrusted, because the system user that owns dir can replace the files with anything.
 func readInfoFile(dir *asuser.Dir, names []string) (name, text string, err error) {
 	for _, name := range names {
 		b, err := dir.Read(name, maxInfoFileSize)

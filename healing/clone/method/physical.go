@@ -50,9 +50,9 @@ func NewMariabackup(opts PhysicalOptions) (*Physical, error) {
 	return newPhysical(tool.Mariabackup, opts)
 }
 
-// NewXtrabackup returns the xtrabackup method, for MySQL and Percona Server.
-// It was checked against Percona's source and manual, but has run only with the stand-in of package xtrabackuptest.
-// How the real tool treats a staging area inside the datadir, as on a mount point, is unknown.
+// NewXtrabackup returns the rebuild method that uses xtrabackup, for MySQL and Percona Server. The method was checked
+// against Percona's source and manual, but has run only with the fake tool in package xtrabackuptest. If the datadir is
+// a mount point, clones are stored in a directory inside it. How the real tool treats that directory is unknown.
 func NewXtrabackup(opts PhysicalOptions) (*Physical, error) {
 	return newPhysical(tool.Xtrabackup, opts)
 }
@@ -80,7 +80,8 @@ func (p *Physical) Eligible(ctx context.Context, facts Facts) (bool, string) {
 	return true, ""
 }
 
-// Stage has the donor make a backup and unpacks it into job.CloneDir.
+// Stage has the donor make a backup, and unpacks that backup into job.CloneDir. It passes the progress, in bytes, to
+// report.
 func (p *Physical) Stage(ctx context.Context, job Job, report func(done, total int64)) (Copy, error) {
 	out, err := p.stage(ctx, job, report)
 	if err != nil {

@@ -24,7 +24,8 @@ func (p *Physical) Prepare(ctx context.Context, job Job) error {
 	return nil
 }
 
-// prepare runs the backup tool with --prepare on the staged clone, and checks the result. It aborts if the tool stalls.
+// prepare runs the backup tool with --prepare on the unpacked backup in job.CloneDir, and checks the result. It aborts
+// if the tool stalls. After xtrabackup, it also deletes the donor's binary log from that directory.
 func (p *Physical) prepare(ctx context.Context, job Job) error {
 	binaries, err := p.tools.Find(p.name)
 	if err != nil {
@@ -69,7 +70,7 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	return nil
 }
 
-// prepareArgv returns the command line that runs --prepare on the staged clone.
+// prepareArgv returns the command line that runs the backup tool with --prepare on the unpacked backup in job.CloneDir.
 func (p *Physical) prepareArgv(program string, job Job, pluginArgs []string) []string {
 	argv := []string{program, "--no-defaults", "--prepare", "--target-dir=" + job.CloneDir, tool.OpenFilesOption()}
 	argv = append(argv, pluginArgs...)
@@ -82,7 +83,8 @@ func (p *Physical) prepareArgv(program string, job Job, pluginArgs []string) []s
 	return append(argv, p.opts.Args...)
 }
 
-// checkPrepared checks that --prepare has marked the clone as prepared, at an unchanged LSN, and that ibdata1 exists.
+// checkPrepared checks the clone in dir after the backup tool's --prepare step. xtrabackup_checkpoints must mark the
+// clone as prepared, and ibdata1 must exist. The final LSN must still be before.toLSN, its value ahead of that step.
 func (p *Physical) checkPrepared(dir *asuser.Dir, before checkpoints) error {
 	after, err := readCheckpoints(dir)
 	switch {

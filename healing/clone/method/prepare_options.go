@@ -36,31 +36,31 @@ var (
 	dataFile = regexp.MustCompile(`^(?:.*/)?(\w[\w.-]*:\d+[KMGkmg]?(?::autoextend|:autoshrink|:max:\d+[KMGkmg]?)*)$`)
 )
 
-// restrictOptions rewrites the option file that came with the backup, so that the donor cannot make --prepare open
-// paths or load libraries. It removes all paths, and all libraries except known compression plugins. Those plugins are
-// loaded from pluginDir, this node's plugin directory, which is "" if unknown. restrictOptions returns the extra
-// arguments that --prepare needs to find them.
+// restrictOptions rewrites the option file that came with the backup, so that the donor cannot make the backup tool's
+// --prepare step open paths or load libraries. It removes all paths, and all libraries except known compression
+// plugins. It returns the extra arguments that make the tool load those plugins from pluginDir. pluginDir is this
+// node's plugin directory, or "" if that is unknown.
 func restrictOptions(dir *asuser.Dir, pluginDir string) (args []string, err error) {
 	received, err := dir.Read(backupOptionFile, maxInfoFileSize)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 
-	kept, providers, err := allowedOptions(string(received))
+	filteredFile, providers, err := allowedOptions(string(received))
 	if err != nil {
 		return nil, fmt.Errorf("read the donor's %s: %w", backupOptionFile, err)
 	}
 	if len(providers) > 0 && pluginDir != "" {
-		kept += "plugin_load=" + strings.Join(providers, ";") + "\n"
+		filteredFile += "plugin_load=" + strings.Join(providers, ";") + "\n"
 		args = []string{"--plugin-dir=" + pluginDir}
 	}
-	return args, dir.Write(backupOptionFile, []byte(kept), 0o640)
+	return args, dir.Write(backupOptionFile, []byte(filteredFile), 0o640)
 }
 
-// allowedOptions filters the donor's option file, whose content is in text. The result kept is an option file with only
-// the options that describe the format of the data files. The result providers lists the known compression plugins that
-// the donor's file loads, as entries for plugin_load.
-func allowedOptions(text string) (kept string, providers []string, err error) {
+// allowedOptions filters text, the content of the donor's option file. filteredFile is an option file with only the
+// options that describe the format of the data files. The second result, providers, lists the known compression plugins
+// that the donor's file loads, as entries for plugin_load.
+func allowedOptions(text string) (filteredFile string, providers []string, err error) {
 	values := map[string]string{}
 	for line := range strings.Lines(text) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")

@@ -18,7 +18,8 @@ const extractorExitGrace = 2 * time.Second
 
 var errExtractorExited = errors.New("exited before the end of its input")
 
-// unpack extracts the stream into job.CloneDir with program (mbstream or xbstream), and returns the stream's size.
+// unpack extracts the backup that arrives on conn into job.CloneDir, and returns the backup's size. program is the
+// extractor, mbstream or xbstream.
 //
 // The extractor takes any EOF for the end of a complete backup, so its input is closed only after the stream's trailer
 // has been verified.
@@ -68,7 +69,9 @@ func (p *Physical) unpack(
 	return received, nil
 }
 
-// feedExtractor receives the stream into opts.To. It aborts with errExtractorExited if the extractor exits first.
+// feedExtractor receives the backup from conn and writes it to opts.To, the input of extractor, the process that
+// unpacks it. It returns the backup's size. It aborts with errExtractorExited if the extractor exits before the backup
+// has ended.
 func (p *Physical) feedExtractor(
 	ctx context.Context, conn net.Conn, extractor *tool.Process, opts transfer.ReceiveOptions,
 ) (int64, error) {
@@ -89,8 +92,9 @@ func (p *Physical) feedExtractor(
 	return received, err
 }
 
-// abortExtractor kills the extractor after the stream has failed, and returns the error to report. If the extractor
-// failed first, that is the extractor's error, because streamErr is only a consequence.
+// abortExtractor kills extractor, the process that unpacks the backup, after receiving the backup has failed with
+// streamErr. It returns the error to report. That is normally streamErr. If the extractor failed first, streamErr is
+// only a consequence, and the extractor's error is returned instead.
 func (p *Physical) abortExtractor(extractor *tool.Process, streamErr error) error {
 	extractorFailedFirst := errors.Is(streamErr, errExtractorExited) || errors.Is(streamErr, syscall.EPIPE)
 	if !extractorFailedFirst {

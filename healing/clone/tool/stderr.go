@@ -42,6 +42,8 @@ var linePrefix = regexp.MustCompile(`^\[\d+\] \d{4}-\d\d-\d\d \d\d:\d\d:\d\d |^\
 // diskFullPattern matches InnoDB's messages that report a full disk only by its errno.
 var diskFullPattern = regexp.MustCompile(`(?i)\b(?:error|errno):? 28\b`)
 
+// Write splits a program's output into lines, and stores each complete one with addLine. It truncates a line to
+// maxLineBytes.
 func (b *stderrBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -60,7 +62,8 @@ func (b *stderrBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// addLine stores a complete line without its timestamp. The caller holds b.mu.
+// addLine adds a complete line of the tool's output, without its timestamp, to b.tail, the most recent lines. It also
+// adds an error message to b.errorLines. The caller holds b.mu.
 func (b *stderrBuffer) addLine(text string) {
 	text = strings.TrimSpace(linePrefix.ReplaceAllString(strings.ToValidUTF8(text, "?"), ""))
 	if text == "" {

@@ -157,7 +157,8 @@ const versionTimeout = 20 * time.Second
 // "version 8.4.0-3 based on MySQL server 8.4.0".
 var versionPattern = regexp.MustCompile(`based on (?:MariaDB|MySQL) server (\d{1,2})\.(\d{1,2})(?:\.(\d{1,2}))?\b`)
 
-// queryVersion runs a program with --version, and returns the version of the server that it is based on.
+// queryVersion runs a backup tool with --version. It returns the MySQL or MariaDB version that the tool is based on as
+// one number, such as 101118 for 10.11.18.
 func queryVersion(ctx context.Context, program string) (int, error) {
 	// Both tools print it to standard error, but a wrapper script may redirect that.
 	stdout := &stderrBuffer{}

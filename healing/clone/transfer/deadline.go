@@ -32,6 +32,8 @@ type deadlineWriter struct {
 	deadlineFixed bool // the stream is ending, so Write no longer extends the deadline
 }
 
+// Write writes b to the underlying writer, with a deadline of d.timeout from now. It leaves the deadline unchanged if
+// there is no timeout, or if the stream is ending and has its final deadline.
 func (d *deadlineWriter) Write(b []byte) (int, error) {
 	d.mu.Lock()
 	if !d.deadlineFixed && d.timeout > 0 {
@@ -41,7 +43,8 @@ func (d *deadlineWriter) Write(b []byte) (int, error) {
 	return d.w.Write(b)
 }
 
-// interrupt makes the current write and all later ones fail.
+// interrupt makes the current write and all later ones fail, by setting a deadline in the past. It does nothing if a
+// final deadline is already set.
 func (d *deadlineWriter) interrupt() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -51,7 +54,8 @@ func (d *deadlineWriter) interrupt() {
 	}
 }
 
-// allowErrorFrame sets a final deadline that leaves time to write an error frame, even after interrupt.
+// allowErrorFrame sets a final write deadline, which leaves time to send the receiver an error message. It does so even
+// if [deadlineWriter.interrupt] has made writes fail.
 func (d *deadlineWriter) allowErrorFrame() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -59,6 +63,7 @@ func (d *deadlineWriter) allowErrorFrame() {
 	d.setDeadline(time.Now().Add(errorFrameTimeout))
 }
 
+// setDeadline sets the write deadline of the underlying writer, if that writer supports deadlines.
 func (d *deadlineWriter) setDeadline(t time.Time) {
 	if w, ok := d.w.(interface{ SetWriteDeadline(time.Time) error }); ok {
 		_ = w.SetWriteDeadline(t)

@@ -69,14 +69,15 @@ var legacyBlamelessTexts = []string{
 	"no quorum: no raft leader answered",
 }
 
-// parseDonorError decodes the payload of an error frame from the donor. The result is Blameless if the payload says
-// that the donor is not at fault. Earlier releases send no mark for that, so their errors are recognised by their text.
-func parseDonorError(line string) *DonorError {
-	blameless := line != "" && line[0] == blamelessMark
+// parseDonorError decodes the payload of an error frame from the donor. It sets Blameless if the payload starts with
+// blamelessMark, which says that the donor is not at fault. Earlier releases of resilver do not send that mark, so such
+// errors are also recognised by their text.
+func parseDonorError(payload string) *DonorError {
+	blameless := payload != "" && payload[0] == blamelessMark
 	for _, text := range legacyBlamelessTexts {
-		blameless = blameless || strings.Contains(line, text)
+		blameless = blameless || strings.Contains(payload, text)
 	}
-	return &DonorError{Text: oneLine(line), Blameless: blameless}
+	return &DonorError{Text: oneLine(payload), Blameless: blameless}
 }
 
 func (e *DonorError) Error() string { return "the donor reported: " + e.Text }
@@ -92,8 +93,10 @@ type checksumChain struct {
 	digest     hash.Hash // covers the checksums of the data frames
 }
 
-func newChecksumChain(random []byte) *checksumChain {
-	return &checksumChain{crc: crc32.Checksum(random, castagnoli), digest: sha256.New()}
+// newChecksumChain returns the running checksum for the frames of a new stream. It starts from seed, the random bytes
+// in the stream's header.
+func newChecksumChain(seed []byte) *checksumChain {
+	return &checksumChain{crc: crc32.Checksum(seed, castagnoli), digest: sha256.New()}
 }
 
 // advance updates the stream's running checksum with one frame, and increments the frame number. It returns the new

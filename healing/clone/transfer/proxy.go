@@ -25,13 +25,13 @@ type Flow struct {
 	dst, src net.Conn
 }
 
-// Proxy copies data between two connections in both directions, and then closes both. The throttle and the byte counter
-// in forward apply only to the direction from src to dst. An EOF in one direction is passed on as a half-close, while
-// the other direction continues. Proxy returns when both directions have reached EOF, one has failed, or ctx is
-// cancelled.
-func Proxy(ctx context.Context, src, dst net.Conn, forward Flow) error {
-	forward.src, forward.dst = src, dst
-	backward := Flow{src: dst, dst: src}
+// Proxy copies data between two connections in both directions, and then closes both. forwardFlow supplies a throttle
+// and a byte counter, which apply only to the direction from src to dst. An EOF in one direction is passed on as a
+// half-close, while the other direction continues. Proxy returns when both directions have reached EOF, one has failed,
+// or ctx is cancelled.
+func Proxy(ctx context.Context, src, dst net.Conn, forwardFlow Flow) error {
+	forwardFlow.src, forwardFlow.dst = src, dst
+	backwardFlow := Flow{src: dst, dst: src}
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -44,7 +44,7 @@ func Proxy(ctx context.Context, src, dst net.Conn, forward Flow) error {
 	defer stop()
 
 	var wg sync.WaitGroup
-	for _, flow := range []Flow{forward, backward} {
+	for _, flow := range []Flow{forwardFlow, backwardFlow} {
 		wg.Go(func() {
 			if err := flow.copyUntilEOF(ctx); err != nil {
 				cancel(err)

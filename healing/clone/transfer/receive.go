@@ -38,8 +38,8 @@ func (e *StallError) Error() string {
 // intact and in order, the trailer matches, and nothing follows the trailer.
 //
 // An error that the donor sent is a *DonorError, and a stall is a *StallError. Any other error wraps ErrIncomplete,
-// unless ctx was cancelled or a write to opts.To failed. Receive closes nothing. It interrupts r and opts.To if they
-// support deadlines.
+// unless ctx was cancelled or a write to opts.To failed. Receive closes nothing. On cancellation or a stall, it
+// interrupts a blocked read from r or write to opts.To, if they support deadlines.
 func Receive(ctx context.Context, r io.Reader, opts ReceiveOptions) (int64, error) {
 	if opts.To == nil {
 		return 0, errors.New("receive a stream: To is required")
@@ -72,7 +72,8 @@ type receiver struct {
 	activity atomic.Int64 // incremented when a data frame arrives, and again when it has been written
 }
 
-// watchForStall starts a goroutine that calls abort if no data moves for StallTimeout. The returned function stops it.
+// watchForStall starts a goroutine that calls abort if no data moves for opts.StallTimeout. Time during a network
+// partition does not count. The returned function stops the goroutine.
 func (r *receiver) watchForStall(abort context.CancelCauseFunc) (stop func()) {
 	if r.opts.StallTimeout <= 0 {
 		return func() {}

@@ -79,7 +79,8 @@ func (r *Relay) Close() {
 	r.wg.Wait()
 }
 
-// acceptLoop serves up to maxConns connections of the allowed user at a time, until the relay is closed.
+// acceptLoop accepts local connections and forwards them to the donor, until the relay is closed. It serves up to
+// maxConns at a time, and only those of the system user r.opts.UID.
 func (r *Relay) acceptLoop(ctx context.Context) {
 	slots := make(chan struct{}, maxConns)
 	log := connlimit.Logger(r.opts.Logger)
@@ -157,7 +158,7 @@ func (r *Relay) checkOwner(conn *net.TCPConn) error {
 }
 
 // recordResult stores the outcome of a connection to the donor, so that [Relay.Err] can return it. It logs err unless
-// it is nil. It does nothing once the relay is closed.
+// it is nil. It does nothing if ctx is cancelled, which means that the relay is closed.
 func (r *Relay) recordResult(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return

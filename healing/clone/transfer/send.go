@@ -104,7 +104,8 @@ func (o *SendOptions) sendBody(ctx context.Context, frames *frameWriter) error {
 	}
 }
 
-// sendData throttles, writes and counts one data frame. buf starts with room for the header.
+// sendData waits for o.Throttle, writes one data frame, and reports the size of its data to o.OnBytes. buf holds
+// headerSize bytes of room for the header, followed by the data.
 func (o *SendOptions) sendData(ctx context.Context, frames *frameWriter, buf []byte) error {
 	n := len(buf) - headerSize
 	if o.Throttle != nil {

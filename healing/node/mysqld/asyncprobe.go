@@ -19,8 +19,8 @@ type asyncProbe[T any] struct {
 }
 
 // poll returns the latest result of check, which runs in the background. It starts a new check if none is running and
-// the last one is stale: it started before notBefore, or at least interval ago. poll waits for at most asyncProbeWait
-// for a running check.
+// the last one is stale. A check is stale if it started before the time notBefore, or if its age has reached interval.
+// poll waits for a running check for at most asyncProbeWait.
 //
 // The result is the zero value unless it comes from a check that started at or after notBefore. If a check is still
 // running, pendingFor is how long it has been running.

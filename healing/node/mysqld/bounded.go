@@ -28,10 +28,10 @@ type BoundedInstance struct {
 	process        statedir.Reader[checkResult[proc.Identity]]
 }
 
-// HoldForRole makes mysqld start read-only from now on, because it is or was the primary. It saves that reason,
-// [ForRole], in a file that the service manager reads, and recreates the file if it was deleted. If the reason was
-// saved before, HoldForRole succeeds even while the disk hangs. Otherwise it may return [statedir.ErrTimeout], and the
-// change is made once the disk responds again.
+// HoldForRole makes mysqld start read-only from now on, because this server is or was the primary. It saves that
+// reason, [ForRole], in a file that the service manager reads. It recreates the file if it was deleted. If the reason
+// was saved before, HoldForRole succeeds even while the disk hangs. Otherwise it may return [statedir.ErrTimeout], and
+// the change is made once the disk responds again.
 func (b *BoundedInstance) HoldForRole() error {
 	if b.ReadOnlyStart.isSaved(ForRole, true) {
 		deleted, err := b.holdDeleted.Read(statedir.ShortTimeout, func() bool {
@@ -44,9 +44,9 @@ func (b *BoundedInstance) HoldForRole() error {
 	return b.setReadOnlyHold(ForRole, true, statedir.SyncTimeout)
 }
 
-// ReleaseForRole stops making mysqld start read-only on the grounds that it is or was the primary ([ForRole]). Other
-// reasons for a read-only start still apply. If the disk hangs, it may return [statedir.ErrTimeout], and the change is
-// made once the disk responds again.
+// ReleaseForRole removes one of the saved reasons for starting mysqld read-only: [ForRole], which means that the server
+// is or was the primary. Other reasons still apply. If the disk hangs, ReleaseForRole may return [statedir.ErrTimeout],
+// and the change is made once the disk responds again.
 func (b *BoundedInstance) ReleaseForRole() error {
 	if b.ReadOnlyStart.isSaved(ForRole, false) {
 		return nil
@@ -89,8 +89,8 @@ type checkResult[T any] struct {
 	err   error
 }
 
-// runWithTimeout returns the result of check, which may hang. reader runs check in the background, and runWithTimeout
-// waits for at most inspectTimeout. After a timeout it returns an error, never the result of an earlier check.
+// runWithTimeout calls check, which may hang, and returns its result. It uses reader to run check in the background,
+// and waits for at most inspectTimeout. After a timeout it returns an error, never the result of an earlier call.
 func runWithTimeout[T any](reader *statedir.Reader[checkResult[T]], check func() (T, error)) (T, error) {
 	result, err := reader.Read(inspectTimeout, func() checkResult[T] {
 		value, err := check()

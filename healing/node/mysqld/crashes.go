@@ -66,7 +66,8 @@ type CrashDetector struct {
 	record   crashRecord
 }
 
-// NewCrashDetector returns a CrashDetector that starts from the findings stored in stateDir, if they are readable.
+// NewCrashDetector returns a CrashDetector. It loads the record of mysqld's earlier crashes from stateDir, and ignores
+// that record if it is unreadable.
 func NewCrashDetector(stateDir string, server Server, lastSeen LastSeenReader, log *slog.Logger) *CrashDetector {
 	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, lastSeen: lastSeen, log: log}
 	if _, err := statedir.Load(d.path, &d.record); err != nil {
@@ -129,7 +130,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 				DetectedAt:  state.StampOf(time.Now()),
 				Setting:     setting,
 				HostCrashed: previous.BootID != run.BootID,
-				// An unacknowledged loss from an earlier crash of the same data carries over.
+				// A possible loss of rows in an earlier crash of the same data stays until an operator acknowledges it.
 				PossibleLoss: r.Crash.DataID == run.DataID && r.Crash.PossibleLoss,
 			}
 		}
@@ -142,8 +143,9 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 }
 
 // unsafeSetting returns the durability setting, as name=value, through which a crash between two runs of mysqld could
-// have lost rows. It returns "" if there is none, or if the two runs were not on the same data. mysqld may also have
-// run and crashed unobserved in between, with the settings of the later run. So the settings of both runs are checked.
+// have lost rows. A run lasts from one start to the next. It returns "" if there is no such setting, or if the data was
+// replaced between the runs. The settings of both runs are checked, because mysqld may also have started with the later
+// settings and crashed unobserved in between.
 func unsafeSetting(previous, run checkedRun, logBin bool) string {
 	if previous.DataID == "" || previous.DataID != run.DataID {
 		return ""
@@ -161,8 +163,8 @@ func unsafeSetting(previous, run checkedRun, logBin bool) string {
 	return ""
 }
 
-// crashedSince reports whether the server has crashed since the previous run was checked. It assumes a crash unless
-// the binary logs show a clean shutdown.
+// crashedSince reports whether mysqld has crashed since an earlier check. The parameter previous describes the mysqld
+// process that was running at that check. crashedSince assumes a crash unless the binary logs show a clean shutdown.
 func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, previous checkedRun, obs state.Observation) bool {
 	if !obs.LogBin {
 		return true
@@ -174,8 +176,9 @@ func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, prev
 	return crashed || err != nil
 }
 
-// refreshDurability updates the recorded durability settings of the current run, which SET GLOBAL may have changed. It
-// takes them from the Recorder, which reads them periodically.
+// refreshDurability updates the recorded values of sync_binlog and innodb_flush_log_at_trx_commit for the running
+// mysqld, because SET GLOBAL may have changed them. It takes them from mysqld's last known state, which is refreshed
+// periodically.
 func (d *CrashDetector) refreshDurability(obs state.Observation) {
 	last, err := d.lastSeen.LastSeen()
 	if err == nil && last.Durability != nil && state.SameStart(last.Observation.StartedAt, obs.StartedAt) {
@@ -183,7 +186,8 @@ func (d *CrashDetector) refreshDurability(obs state.Observation) {
 	}
 }
 
-// Crash returns the last crash in which the live data may have lost rows, and whether there was one.
+// Crash returns the last crash of mysqld that may have lost rows, and whether there was one. A crash does not count if
+// the datadir's contents have been replaced since.
 func (d *CrashDetector) Crash() (Crash, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -223,8 +227,8 @@ func (d *CrashDetector) UpdateCrash(crash Crash) {
 	})
 }
 
-// update applies change to the record, and saves the record if it differs. The change takes effect in memory even if
-// the disk is full or hangs.
+// update calls change to modify d.record, which holds what is known about mysqld's crashes. If that alters d.record,
+// update saves it to disk. The change takes effect in memory even if the disk is full or hangs.
 func (d *CrashDetector) update(change func(*crashRecord)) {
 	d.mu.Lock()
 	before := d.record

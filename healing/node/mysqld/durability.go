@@ -63,7 +63,8 @@ func (l *LastSeen) CrashRisk(restartedAt time.Time) string {
 			durability = previous.Durability
 			hostCrashed = previous.LastSeen.Before(hostBootTime())
 		} else if durability != nil && previous.Durability.lossySetting(true) != "" {
-			// An earlier run crashed. It may have had the settings of either known run, so assume the unsafe ones.
+			// The crash was not directly before the last start. mysqld may then have had its current settings or
+			// those from before that start, so assume the unsafe ones.
 			durability = previous.Durability
 		}
 	}
@@ -77,8 +78,8 @@ func (l *LastSeen) CrashRisk(restartedAt time.Time) string {
 	return ""
 }
 
-// MayHaveLostRows reports whether the server that started at startedAt may lack rows, assuming that a crash preceded
-// that start.
+// MayHaveLostRows reports whether a crash of mysqld may have lost committed rows, judging by the server's durability
+// settings. startedAt is when mysqld was started again after that crash. It returns true if the settings are unknown.
 func (m *Instance) MayHaveLostRows(startedAt time.Time) bool {
 	last, err := m.LastSeenReader.LastSeen()
 	return err != nil || last.CrashRisk(startedAt) != ""

@@ -91,8 +91,9 @@ func LoadLastSeen(stateDir string) (LastSeen, error) {
 // in whole seconds.
 const startPrecision = 3 * time.Second
 
-// update records the result of a successful probe. If more than maxProbeGap has passed since the previous one, the
-// server does not count as having been continuously read-only.
+// update stores obs, the result of a successful probe, in l, mysqld's last known state. It also maintains
+// l.ReadOnlySince, the time since which the server has been continuously read-only. That period starts again if more
+// than maxProbeGap has passed since the previous probe.
 func (l *LastSeen) update(obs state.Observation, role state.Role, datadirInode uint64, maxProbeGap time.Duration) {
 	switch {
 	case !obs.ReadOnly:
@@ -185,8 +186,8 @@ func (l *LastSeen) sourceIsCurrent() bool {
 		time.Duration(stored.Delay)*time.Second == observed.Delay
 }
 
-// CheckComplete returns an error unless l has everything that is needed to rebuild a server that is down, and still
-// describes the datadir on disk.
+// CheckComplete checks that l, mysqld's last known state, has everything that is needed to rebuild the server while it
+// is down. It also checks that the datadir on disk is still the one that l describes.
 func (l *LastSeen) CheckComplete() error {
 	switch {
 	case l.Datadir == "":
@@ -259,8 +260,8 @@ func (l *LastSeen) KnownExternalTablespaces() ([]string, error) {
 	return l.ExternalTablespaces, nil
 }
 
-// KnownExtensions returns the server's plugins, components, loadable functions and similar entries of the mysql schema
-// that are not replicated. It returns an error if they were never read.
+// KnownExtensions returns the server's plugins, components, loadable functions and similar entries of the mysql schema,
+// as they were last read. Replication does not carry these entries. It returns an error if they were never read.
 func (l *LastSeen) KnownExtensions() (mysql.Extensions, error) {
 	if l.Extensions == nil {
 		return nil, errors.New("mysqld is down, and resilver did not read its tables while it was running")

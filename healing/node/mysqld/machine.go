@@ -34,8 +34,8 @@ func (h Host) Find(ctx context.Context, locator service.ProcessLocator) (*servic
 	return service.FindProcess(ctx, locator)
 }
 
-// FindBooting opens process pid as a mysqld that is still starting, after checking that it runs on datadir; see
-// [service.FindBooting].
+// FindBooting returns a handle for process pid, a mysqld that is still starting. It first checks that the process runs
+// on datadir. dataHome is the directory of the system tablespace. See [service.FindBooting].
 func (Host) FindBooting(pid int, datadir, dataHome string) (*service.Process, error) {
 	return service.FindBooting(pid, datadir, dataHome)
 }

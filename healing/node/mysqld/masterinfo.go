@@ -55,8 +55,8 @@ func withMasterInfoPassword(datadir string, source mysql.SourceConfig) mysql.Sou
 	return source
 }
 
-// ReplicaStart determines from MariaDB's options and master.info whether replication should have started automatically
-// when the server started.
+// ReplicaStart returns two facts that help explain why MariaDB is not replicating after a start. One is whether its
+// options let replication start automatically. The other is whether master.info is damaged.
 func (m *Instance) ReplicaStart(ctx context.Context, obs state.Observation) (mysql.ReplicaStart, error) {
 	skippedBy, err := m.startOptionOrigins(ctx, obs, skipsReplicaStart)
 	if err != nil {

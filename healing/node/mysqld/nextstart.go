@@ -16,9 +16,9 @@ func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) (
 	return m.startOptionOrigins(ctx, obs, sandbox.SetsReadOnly)
 }
 
-// CanStartReadOnly reports whether resilver can make mysqld's next start read-only, which HoldReadOnlyStart requests.
-// That is possible if the service manager can add read_only to the command line, or if mysqld's own options already set
-// it. A persisted variable can override both.
+// CanStartReadOnly reports whether resilver can make mysqld's next start read-only. That is possible if the service
+// manager can add read_only to the command line, or if mysqld's own options already set it. In both cases, a value from
+// SET PERSIST can override that, and the result is then false.
 func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
 	var extraArgs []string
 	status, err := m.Service.Status(ctx)
@@ -44,36 +44,36 @@ func enablesSemiSync(options []string) bool {
 	})
 }
 
-// startOptionOrigins tests with matches whether the options of mysqld's next start contain a setting. If so, it returns
-// the places that the setting comes from, such as lines of option files, and otherwise nil. extraArgs are treated as if
-// they were appended to mysqld's command line.
+// startOptionOrigins returns the places, such as lines of option files, that turn a setting on at mysqld's next start.
+// It returns nil if the setting will be off. hasSetting must report whether a list of options turns the setting on.
+// extraArgs are treated as if they were appended to mysqld's command line.
 func (m *Instance) startOptionOrigins(
-	ctx context.Context, obs state.Observation, matches func(options []string) bool, extraArgs ...string,
+	ctx context.Context, obs state.Observation, hasSetting func(options []string) bool, extraArgs ...string,
 ) ([]string, error) {
 	options, err := m.startOptions(ctx, obs)
 	if err != nil {
 		return nil, err
 	}
 	options.Args = slices.Concat(options.Args, extraArgs)
-	return options.Origins(matches), nil
+	return options.Origins(hasSetting), nil
 }
 
-// Origins returns where a setting comes from: mysqld-auto.cnf, the command line, or lines of option files. The function
-// matches identifies the setting: it must report whether a list of options turns the setting on. Origins returns nil if
-// the setting is not in effect once all options are combined.
-func (o StartOptions) Origins(matches func(options []string) bool) (origins []string) {
-	if !matches(o.All()) {
+// Origins returns where a setting comes from: mysqld-auto.cnf, the command line, or lines of option files. hasSetting
+// must report whether a list of options turns that setting on. Origins returns nil if the setting is not in effect once
+// all options are combined.
+func (o StartOptions) Origins(hasSetting func(options []string) bool) (origins []string) {
+	if !hasSetting(o.All()) {
 		return nil
 	}
 
-	if matches(o.Persisted) {
+	if hasSetting(o.Persisted) {
 		origins = append(origins, "mysqld-auto.cnf (SET PERSIST)")
 	}
-	if matches(o.Args) {
+	if hasSetting(o.Args) {
 		origins = append(origins, "mysqld's command line")
 	}
-	if matches(o.Files) {
-		origins = append(origins, sandbox.MatchingLines(o.Args, matches)...)
+	if hasSetting(o.Files) {
+		origins = append(origins, sandbox.MatchingLines(o.Args, hasSetting)...)
 	}
 
 	if len(origins) == 0 {

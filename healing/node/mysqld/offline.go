@@ -42,7 +42,8 @@ func ReadOfflineMarker(stateDir string, liveDatadir datadir.Ref) (*OfflineMarker
 	return marker, nil
 }
 
-// resolveDatadir returns the Ref for a value of @@datadir, which may contain symbolic links.
+// resolveDatadir resolves the symbolic links in path, a value of @@datadir. It returns the directory's real path,
+// device and inode.
 func resolveDatadir(path string) (datadir.Ref, error) {
 	resolved, err := filepath.EvalSymlinks(filepath.Clean(path))
 	if err != nil {
@@ -51,9 +52,10 @@ func resolveDatadir(path string) (datadir.Ref, error) {
 	return datadir.RefOf(resolved)
 }
 
-// RestoreClientAccess lets clients use a server again that a failed rebuild has left in offline_mode. It restores the
-// original settings from the [OfflineMarker], the file in which the rebuild has saved them, and removes that file. It
-// does nothing if there is no such file.
+// RestoreClientAccess lets clients use the server again after a failed rebuild has left it in offline_mode. The rebuild
+// has saved the server's original settings in a file, the [OfflineMarker]. RestoreClientAccess restores those settings,
+// withdraws the rebuild's request to start mysqld read-only, and removes the file. It does nothing if there is no such
+// file.
 func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil {

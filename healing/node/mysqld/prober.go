@@ -57,7 +57,7 @@ func (p *Prober) Observe(ctx context.Context) state.Observation {
 	obs.Host = &state.HostStatus{Disks: p.disks.unhealthyDisks(writtenDirs(&last))}
 	if obs.Failure == state.FailureDown {
 		// The probe's deadline may have passed already. The query runs in the background, so that a hung service
-		// manager does not delay the watchdog loop.
+		// manager does not delay the next probe.
 		ctx := context.WithoutCancel(ctx)
 		obs.Host.Service, _ = p.serviceProbe.poll(lastReachable, serviceStatusInterval, func() *state.ServiceStatus {
 			return p.serviceStatus(ctx, &last)
@@ -66,8 +66,8 @@ func (p *Prober) Observe(ctx context.Context) state.Observation {
 	return obs
 }
 
-// primaryHostStatus returns the state of a primary's disks, and checks them at most every primaryDiskInterval. On a
-// primary, nothing else reveals a full disk.
+// primaryHostStatus returns the disks of a primary that are full, read-only or unresponsive. It caches the result for
+// primaryDiskInterval. The disks are polled because nothing else reveals a full disk on a primary.
 func (p *Prober) primaryHostStatus() *state.HostStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,8 +80,8 @@ func (p *Prober) primaryHostStatus() *state.HostStatus {
 	return p.primaryHost
 }
 
-// serviceStatus finds out from the service manager and the error log why mysqld is down. It returns nil if the service
-// manager does not answer.
+// serviceStatus returns what the service manager and the error log say about why mysqld is down. It returns nil if the
+// service manager does not answer.
 func (p *Prober) serviceStatus(ctx context.Context, last *LastSeen) *state.ServiceStatus {
 	ctx, cancel := context.WithTimeout(ctx, serviceStatusTimeout)
 	defer cancel()

@@ -47,33 +47,34 @@ type ReadOnlyStart struct {
 // out.
 func (r *ReadOnlyStart) Wait() { r.writes.Wait() }
 
-// HoldReadOnlyStart makes the service manager start mysqld read-only, if the service manager supports that. The
-// parameter hold names the reason. The reason is saved in a file, and survives crashes, reboots and rebuilds. It
-// applies until ReleaseReadOnlyStart is called with the same reason.
-func (m *Instance) HoldReadOnlyStart(hold ReadOnlyHold) error {
-	return m.setReadOnlyHold(hold, true, statedir.NoTimeout)
+// HoldReadOnlyStart makes the service manager start mysqld read-only, if the service manager supports that. It saves
+// the given reason in a file, which survives crashes, reboots and rebuilds. The reason applies until it is passed to
+// ReleaseReadOnlyStart.
+func (m *Instance) HoldReadOnlyStart(reason ReadOnlyHold) error {
+	return m.setReadOnlyHold(reason, true, statedir.NoTimeout)
 }
 
-// ReleaseReadOnlyStart removes hold, if it is present, from the reasons for which mysqld must start read-only. Once no
-// reason is left, mysqld starts as its option files say.
-func (m *Instance) ReleaseReadOnlyStart(hold ReadOnlyHold) error {
-	return m.setReadOnlyHold(hold, false, statedir.NoTimeout)
+// ReleaseReadOnlyStart removes reason from the saved list of reasons for which mysqld must start read-only. Once the
+// list is empty, mysqld starts as its option files say.
+func (m *Instance) ReleaseReadOnlyStart(reason ReadOnlyHold) error {
+	return m.setReadOnlyHold(reason, false, statedir.NoTimeout)
 }
 
-// HoldsReadOnlyStart reports whether hold is among the saved reasons for which mysqld must start read-only.
-func (m *Instance) HoldsReadOnlyStart(hold ReadOnlyHold) bool {
+// HoldsReadOnlyStart reports whether the given reason is in the saved list of reasons for which mysqld must start
+// read-only.
+func (m *Instance) HoldsReadOnlyStart(reason ReadOnlyHold) bool {
 	holds, _ := readHolds(service.ReadOnlyEnvPath(m.StateDir))
-	return holds[hold]
+	return holds[reason]
 }
 
-// setReadOnlyHold changes the saved reasons for which mysqld must start read-only. It adds the reason hold if held is
-// true, and removes it otherwise. It waits for at most timeout until the change is on disk. A failed write is no error
-// if mysqld starts read-only both before and after the change.
-func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Duration) error {
+// setReadOnlyHold changes the saved list of reasons for which mysqld must start read-only. It adds reason to the list
+// if shouldApply is true, and otherwise removes it. It waits until the change is on disk, for at most timeout. A failed
+// write is no error if mysqld starts read-only both before and after the change.
+func (m *Instance) setReadOnlyHold(reason ReadOnlyHold, shouldApply bool, timeout time.Duration) error {
 	owner := cmp.Or(m.ReadOnlyStart, &ReadOnlyStart{})
 	path := service.ReadOnlyEnvPath(m.StateDir)
 
-	owner.request(hold, held)
+	owner.request(reason, shouldApply)
 	err := owner.writes.Write(timeout, func() error { return owner.save(path) })
 	if errors.Is(err, errListNotSaved) {
 		return nil // a full disk must not block the caller, and the next change corrects the list
@@ -81,36 +82,36 @@ func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Du
 	return err
 }
 
-// request notes in memory a change to the reasons for starting mysqld read-only. The reason hold is to be added if held
-// is true, and removed otherwise. The next call of save writes the change to disk.
-func (r *ReadOnlyStart) request(hold ReadOnlyHold, held bool) {
+// request notes in memory a change to the list of reasons for starting mysqld read-only. If shouldApply is true, reason
+// is to be added to the list, and otherwise removed. The next call of save writes the change to disk.
+func (r *ReadOnlyStart) request(reason ReadOnlyHold, shouldApply bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	if r.requested == nil {
 		r.requested = map[ReadOnlyHold]bool{}
 	}
-	r.requested[hold] = held
-	delete(r.saved, hold)
+	r.requested[reason] = shouldApply
+	delete(r.saved, reason)
 }
 
-// isSaved reports whether a change to the reasons for starting mysqld read-only is already on disk. The change adds the
-// reason hold if held is true, and removes it otherwise. Only the last change that was requested for that reason
-// counts.
-func (r *ReadOnlyStart) isSaved(hold ReadOnlyHold, held bool) bool {
+// isSaved reports whether a change to the list of reasons for starting mysqld read-only is already on disk. If
+// shouldApply is true, the change is to add reason to the list, and otherwise to remove it. Only the last change that
+// was requested for that reason counts.
+func (r *ReadOnlyStart) isSaved(reason ReadOnlyHold, shouldApply bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	last, saved := r.saved[hold]
-	return saved && last == held
+	last, saved := r.saved[reason]
+	return saved && last == shouldApply
 }
 
 // errListNotSaved means that mysqld starts read-only as required, but that the file lists the wrong holds.
 var errListNotSaved = errors.New("cannot update the list of holds")
 
-// save writes the requested changes to the file at path, which makes mysqld start read-only and lists the reasons
-// (holds) for that. A failed write matters less if the file lists a reason both before and after the change: mysqld
-// still starts read-only, and only the list is wrong. The error then wraps errListNotSaved.
+// save applies the changes in r.requested to the file at path. That file makes mysqld start read-only, and lists the
+// reasons for doing so. If the write fails but the list is non-empty both before and after the change, the error wraps
+// errListNotSaved. mysqld then still starts read-only, and only the list is wrong.
 func (r *ReadOnlyStart) save(path string) error {
 	before, err := readHolds(path)
 	if err != nil {
@@ -123,7 +124,7 @@ func (r *ReadOnlyStart) save(path string) error {
 
 	after := maps.Clone(before)
 	maps.Copy(after, requested)
-	maps.DeleteFunc(after, func(_ ReadOnlyHold, held bool) bool { return !held })
+	maps.DeleteFunc(after, func(_ ReadOnlyHold, shouldApply bool) bool { return !shouldApply })
 	if !maps.Equal(before, after) {
 		err = writeHolds(path, after)
 	}
@@ -137,7 +138,7 @@ func (r *ReadOnlyStart) save(path string) error {
 	// A request that has changed during the write is not saved yet.
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(requested, func(hold ReadOnlyHold, held bool) bool { return r.requested[hold] != held })
+	maps.DeleteFunc(requested, func(reason ReadOnlyHold, shouldApply bool) bool { return r.requested[reason] != shouldApply })
 	r.saved = requested
 	return nil
 }
@@ -161,7 +162,8 @@ func readHolds(path string) (map[ReadOnlyHold]bool, error) {
 		}
 	}
 	if len(holds) == 0 {
-		// Earlier releases gave no reason. The server may be a former primary, which is the hold that lasts longest.
+		// Earlier releases of resilver wrote no reason. The server may be a former primary, so assume ForRole, the
+		// reason that lasts longest.
 		holds[ForRole] = true
 	}
 	return holds, nil

@@ -93,8 +93,8 @@ func (r *Recorder) Notify(obs state.Observation, role state.Role) {
 	}
 }
 
-// inodeOf returns the inode of the datadir dir, or 0 if that cannot be determined. If the disk hangs, it returns the
-// inode that it last found for dir.
+// inodeOf returns the inode of dir, which is mysqld's datadir, or 0 if that cannot be determined. If the disk hangs, it
+// returns the inode that it last found for dir.
 func (r *Recorder) inodeOf(dir string) uint64 {
 	found := r.datadir.Latest(func() datadirInode {
 		ref, err := resolveDatadir(dir)
@@ -149,9 +149,10 @@ func (r *Recorder) Run(ctx context.Context) error {
 	}
 }
 
-// refreshDetails reads what a probe does not return, such as paths, the command line and the source configuration. It
-// does so every detailsInterval, and after the server was restarted or repointed. If reading fails, the earlier
-// values stay, because the server may just have gone down.
+// refreshDetails updates the parts of mysqld's last known state that a probe does not return, such as paths, the
+// command line and the replication settings. It reads them only if they are older than detailsInterval, or if the
+// server was restarted or repointed. If reading fails, the earlier values stay, because the server may just have gone
+// down.
 func (r *Recorder) refreshDetails(ctx context.Context) {
 	before, _ := r.LastSeen()
 	if time.Since(before.ReadAt.Time) < detailsInterval && before.sourceIsCurrent() {

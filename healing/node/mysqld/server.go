@@ -89,8 +89,9 @@ type WriteBlock interface {
 // LiveServer implements Server for a running mysqld.
 type LiveServer struct{ *mysql.Server }
 
-// TakeOffline stops the I/O thread, sets the server read-only and offline, and takes the global read lock. It returns
-// that lock as a WriteBlock. After a failure it restores the original settings. See [mysql.Server.TakeOffline].
+// TakeOffline stops the I/O thread, sets the server read-only and in offline_mode, and takes the global read lock. It
+// returns that lock. After a failure it restores the server's earlier settings, which the caller passes as original.
+// See [mysql.Server.TakeOffline].
 func (l LiveServer) TakeOffline(ctx context.Context, original mysql.AccessState) (WriteBlock, error) {
 	lock, err := l.Server.TakeOffline(ctx, original)
 	if err != nil {

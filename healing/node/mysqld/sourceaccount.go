@@ -14,8 +14,8 @@ import (
 )
 
 // PasswordPath returns the path of the file in which a rebuild saves the replication password, once it has validated
-// the clone. A restarted sidecar needs the password to resume the rebuild. The file is separate from the rebuild's
-// journal, only the sidecar can read it, and it is deleted when the rebuild ends.
+// the clone. A restarted sidecar needs the password to resume the rebuild. The file is separate from the record of the
+// rebuild's progress (its journal). Only the sidecar can read it, and it is deleted when the rebuild ends.
 func PasswordPath(stateDir string) string { return filepath.Join(stateDir, "attach.secret") }
 
 // sourceAccount is the replication account, as stored in the file at sourceAccountPath. A promotion removes the

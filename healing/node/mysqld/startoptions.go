@@ -51,8 +51,9 @@ func (o StartOptions) Values() map[string]string { return sandbox.ParseOptions(o
 // gtidsByDefault is the first MySQL version that is known to have GTIDs on by default.
 const gtidsByDefault = 90700
 
-// ServerDefaults returns the observed server's built-in defaults for the settings that resilver needs. Names and values
-// are in the form that [sandbox.ParseOptions] returns, in which 1 is ON and 0 is OFF.
+// ServerDefaults returns the observed server's built-in defaults for the binary log and GTID settings that resilver
+// needs. Names and values are in the form that [sandbox.ParseOptions] returns. So sync_binlog=1 appears as ON, and 0 as
+// OFF.
 func ServerDefaults(obs state.Observation) map[string]string {
 	if obs.Flavor == "mariadb" {
 		return map[string]string{"log_bin": "OFF", "log_slave_updates": "OFF", "binlog_format": "MIXED", "sync_binlog": "OFF"}
@@ -93,8 +94,9 @@ func (m *Instance) LostSettings(ctx context.Context, obs state.Observation) ([]m
 	return options.LostSettings(obs, running), nil
 }
 
-// LostSettings returns the settings that resilver needs and that a running server has, but would lose by restarting
-// with the options o. obs and variables describe the running server.
+// LostSettings returns the settings that a running server would lose by restarting with the options o. It considers
+// only the settings that resilver needs, such as gtid_mode=ON. obs is a probe of the running server, and variables
+// holds its current global variables.
 func (o StartOptions) LostSettings(obs state.Observation, variables map[string]string) (lost []model.LostSetting) {
 	running := map[string]bool{"log_bin": obs.LogBin, "log_slave_updates": obs.LogBin && obs.LogUpdates}
 	values := o.Values()

@@ -13,11 +13,11 @@ import (
 // StartupErrors returns the errors that mysqld has logged since its last start, to explain why it did not come up. It
 // returns "" if the log cannot be read. logError is the value of log_error, and since is a time before that start.
 //
-// If mysqld has exited without logging an error, the result is the last line of its log. If it is still starting,
-// that line only shows its progress, and is not returned.
-func (m *Instance) StartupErrors(ctx context.Context, datadir, logError string, since time.Time, exited bool) string {
+// If hasExited is true and mysqld has logged no error, the result is the last line of its log. If mysqld is still
+// starting, that line only shows its progress, and is not returned.
+func (m *Instance) StartupErrors(ctx context.Context, datadir, logError string, since time.Time, hasExited bool) string {
 	log := m.logSinceLastStart(ctx, datadir, logError, since)
-	if exited {
+	if hasExited {
 		return sandbox.FailureSummary(log)
 	}
 	return sandbox.FirstErrors(log)
@@ -28,8 +28,9 @@ type logTailer interface {
 	LogTail(ctx context.Context, since time.Time) string
 }
 
-// logSinceLastStart returns the end of what mysqld has logged since its last start, or "" if that is not available.
-// It reads the file in logError, or asks the service manager if mysqld logs to standard error.
+// logSinceLastStart returns the last lines that mysqld has logged since its last start, or "" if they are not
+// available. logError is the value of log_error, and since is a time before that start. If mysqld logs to standard
+// error instead of a file, the lines come from the service manager.
 func (m *Instance) logSinceLastStart(ctx context.Context, datadir, logError string, since time.Time) string {
 	// Opening /dev/stderr here would yield the sidecar's standard error, not mysqld's.
 	logsToFile := logError != "" && logError != "stderr" && logError != "/dev/stderr"

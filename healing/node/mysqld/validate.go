@@ -11,8 +11,8 @@ import (
 )
 
 // ValidateOptions has the mysqld binary check the options of the live server's next start, without starting a server.
-// The check can stop early at a valid option that it does not recognise. stoppedAt then names that option, and later
-// options are unchecked.
+// The binary may reject a valid option because the option's plugin or component is not loaded during the check. That is
+// no error. The result stoppedAt then names that option, and later options are unchecked.
 func (m *Instance) ValidateOptions(ctx context.Context, obs state.Observation) (stoppedAt string, err error) {
 	command, _, err := m.commandLine(ctx, obs)
 	if err != nil {
@@ -28,8 +28,8 @@ type OptionSource interface {
 }
 
 // ValidateOptions has the mysqld binary check the options of a command line, with the plugins of the running server.
-// The check can stop early at a valid option that it does not recognise. stoppedAt then names that option, and later
-// options are unchecked.
+// The binary may reject a valid option because the option's plugin or component is not loaded during the check. That is
+// no error. The result stoppedAt then names that option, and later options are unchecked.
 func ValidateOptions(ctx context.Context, server OptionSource, command sandbox.CommandLine, flavor string) (stoppedAt string, err error) {
 	extensions, pluginsErr := server.Extensions(ctx)
 	err = sandbox.ValidateOptions(ctx, command, flavor, extensions.PluginLoadOptions())

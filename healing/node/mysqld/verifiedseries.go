@@ -10,8 +10,8 @@ import (
 
 func verifiedSeriesPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
 
-// VerifiedSeries returns the release series of mysqld, such as 8.4, with which this node has validated a clone by
-// starting a temporary mysqld on it.
+// VerifiedSeries returns all release series of mysqld, such as 8.4, for which cloning is known to work on this node. A
+// series is listed once this node has validated a clone by starting a temporary mysqld of that series on it.
 func (m *Instance) VerifiedSeries() model.VerifiedSeries {
 	var verified model.VerifiedSeries
 	if _, err := statedir.Load(verifiedSeriesPath(m.StateDir), &verified); err != nil {

@@ -47,7 +47,7 @@ func ReadWipeMarker(stateDir string) (*WipeMarker, error) {
 	}
 
 	isPlaceholder, err := swap.IsPlaceholder(service.DataHomeDir(live.Path, marker.LastSeen.Paths))
-	if errors.Is(err, fs.ErrNotExist) { // a swap is in progress
+	if errors.Is(err, fs.ErrNotExist) { // the datadir is being replaced with a clone
 		return nil, nil
 	}
 	if err != nil || !isPlaceholder {
@@ -114,7 +114,8 @@ func (m *Instance) LastSeen() (LastSeen, error) {
 	return last, nil
 }
 
-// lastSeenWithPassword returns the last known state. For MariaDB, it adds the replication password from master.info.
+// lastSeenWithPassword returns mysqld's last known state. For a MariaDB replica, it adds the replication password from
+// master.info.
 func (m *Instance) lastSeenWithPassword() (LastSeen, error) {
 	last, err := m.LastSeenReader.LastSeen()
 	if err != nil || last.Source == nil || last.Observation.Flavor != "mariadb" {

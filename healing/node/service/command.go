@@ -82,8 +82,8 @@ func (c *Command) Status(ctx context.Context) (Status, error) {
 	return Status{}, fmt.Errorf("query the service manager: %w", err)
 }
 
-// InhibitStart runs the stop command if mysqld is down, so that the manager stops trying to restart it. It does nothing if
-// mysqld is running.
+// InhibitStart runs the configured stop command if mysqld is down, so that the service manager stops trying to restart
+// mysqld. It does nothing if mysqld is running.
 func (c *Command) InhibitStart(ctx context.Context) error {
 	status, err := c.Status(ctx)
 	if err != nil || status.Running {
@@ -170,8 +170,9 @@ func (c *Command) runStartCommand(ctx context.Context) error {
 	return stall.Run(ctx, watch, func(ctx context.Context) error { return c.run(ctx, "start", c.opts.Start, maxWaitTimeout) })
 }
 
-// run runs the start, stop or status command. A background process that a successful command leaves behind is not killed,
-// because that is mysqld.
+// run runs argv, which is the configured start, stop or status command; name says which. If the command succeeds and
+// leaves a process in the background, that process is mysqld, and is not killed. The start command does not inherit the
+// sidecar's raised OOM score.
 func (c *Command) run(ctx context.Context, name string, argv []string, timeout time.Duration) error {
 	start := func(cmd *exec.Cmd) error { return cmd.Start() }
 	if name == "start" {
@@ -225,6 +226,7 @@ func runWithTimeout(ctx context.Context, argv, env []string, timeout time.Durati
 // tailBuffer keeps the end of a command's output.
 type tailBuffer struct{ buf []byte }
 
+// Write appends p to the buffer, and keeps only the last maxOutput bytes.
 func (t *tailBuffer) Write(p []byte) (int, error) {
 	t.buf = append(t.buf, p...)
 	if excess := len(t.buf) - maxOutput; excess > 0 {

@@ -52,9 +52,9 @@ type pidEvidence struct {
 	err    error // set if the source cannot be read
 }
 
-// FindProcess identifies the running mysqld. At least two of the pid file, the socket and the datadir lock must name the
-// same process, and none may name another. It fails with [ErrNotRunning] if all show that there is no server, and with
-// [ErrAmbiguousProcess] in any other case.
+// FindProcess identifies the running mysqld from three sources: the pid file, the socket and the datadir lock. At least
+// two must name the same process, and none may name another. It fails with [ErrNotRunning] if all show that there is no
+// server. It fails with [ErrAmbiguousProcess] if they leave any doubt.
 func FindProcess(ctx context.Context, locator ProcessLocator) (*Process, error) {
 	if locator.Datadir == "" || locator.Socket == "" && locator.PIDFile == "" {
 		return nil, errors.New("find mysqld: the datadir and either the socket or the pid file are required")
@@ -99,8 +99,8 @@ func identifyPID(ctx context.Context, locator ProcessLocator) (int, error) {
 
 // agreedPID returns mysqld's pid from the evidence of up to three sources: the datadir lock, the socket and the pid
 // file. At least two must name the same pid, and none may name another. It fails with [ErrNotRunning] if no source
-// shows a server, and otherwise with [ErrAmbiguousProcess]. A stale pid file may name an unrelated process. So a pid
-// that only the pid file names is ignored, unless that process runs in the datadir.
+// shows a server, and with [ErrAmbiguousProcess] if the evidence leaves any doubt. A stale pid file may name an
+// unrelated process. So a pid that appears only in the pid file is ignored, unless runsInDatadir returns true for it.
 func agreedPID(evidence []pidEvidence, runsInDatadir func(pid int) bool) (int, error) {
 	var found, unreadable []pidEvidence
 	for _, item := range evidence {
@@ -196,8 +196,9 @@ func socketPeerPID(ctx context.Context, socket string) (int, error) {
 	return int(server.Pid), nil
 }
 
-// checkListenerPID returns pid, the process that listens on mysqld's socket, if that is usable to identify mysqld. It
-// fails if the process is in another pid namespace, or is the service manager, which has opened the socket for mysqld.
+// checkListenerPID checks that pid, the process that listens on mysqld's socket, can be mysqld, and returns pid if so.
+// It fails if the process is in another pid namespace. It also fails if the process is the service manager, which may
+// open the socket on mysqld's behalf.
 func checkListenerPID(pid int) (int, error) {
 	switch {
 	case pid <= 0:
@@ -208,7 +209,8 @@ func checkListenerPID(pid int) (int, error) {
 	return pid, nil
 }
 
-// isMysqld reports whether the command line of a process names mysqld or mariadbd. In a container, that may be process 1.
+// isMysqld reports whether the command line of a process names mysqld or mariadbd. In a container, even process 1 may
+// be mysqld.
 func isMysqld(pid int) bool {
 	args, err := proc.Args(pid)
 	if err != nil {
@@ -228,18 +230,18 @@ func dialSocket(ctx context.Context, path string) (*net.UnixConn, error) {
 	return conn.(*net.UnixConn), nil
 }
 
-// LockHolder returns the pid of the process that has locked the system tablespace in the directory home, or 0 if there
-// is none or it is unknown. This also finds a mysqld that is still recovering. The lock alone is not enough evidence to
-// send that process a signal.
-func LockHolder(home string) int {
-	pid, _ := findTablespaceLockHolder(home)
+// LockHolder returns the pid of the process that has locked the system tablespace in dataHomeDir. It returns 0 if there
+// is no such process, or if its pid is unknown. The lock also reveals a mysqld that is still in crash recovery. The
+// lock alone is not enough evidence to send that process a signal.
+func LockHolder(dataHomeDir string) int {
+	pid, _ := findTablespaceLockHolder(dataHomeDir)
 	return pid
 }
 
-// findTablespaceLockHolder returns the process that holds InnoDB's lock on the system tablespace in home, or 0 if it is
-// not locked.
-func findTablespaceLockHolder(home string) (int, error) {
-	path := filepath.Join(home, "ibdata1")
+// findTablespaceLockHolder returns the pid of the process that holds InnoDB's lock on the system tablespace in
+// dataHomeDir. It returns 0 if the file is not locked.
+func findTablespaceLockHolder(dataHomeDir string) (int, error) {
+	path := filepath.Join(dataHomeDir, "ibdata1")
 	pid, held, err := readFileLock(path)
 	if held && pid <= 0 {
 		err = fmt.Errorf("the process that locks %s is not visible to the sidecar", path)
@@ -266,8 +268,8 @@ func readFileLock(path string) (pid int, held bool, err error) {
 	return max(0, int(lock.Pid)), lock.Type != unix.F_UNLCK, nil
 }
 
-// mayHaveWorkingDir reports whether datadir is the working directory of a process, as it is for mysqld. It also returns
-// true if the process exists but that cannot be determined.
+// mayHaveWorkingDir reports whether datadir is the working directory of process pid, as it is for mysqld. It also
+// returns true if the process exists but the two directories cannot be compared.
 func mayHaveWorkingDir(pid int, datadir string) bool {
 	cwd, err := os.Stat(proc.Path(pid, "cwd"))
 	if err != nil {
@@ -277,11 +279,11 @@ func mayHaveWorkingDir(pid int, datadir string) bool {
 	return err != nil || os.SameFile(cwd, dir)
 }
 
-// FindBooting opens the process that the service manager reports as mysqld, for a server that has no socket or pid file
-// yet. That process must hold the datadir lock. If no process holds the lock, its working directory must be the datadir.
-// home is the directory of the system tablespace.
-func FindBooting(pid int, datadir, home string) (*Process, error) {
-	holder, err := findTablespaceLockHolder(home)
+// FindBooting opens process pid, which the service manager reports as mysqld. It is for a server that is still
+// starting, and has no socket or pid file yet. It fails if another process has locked the system tablespace in
+// dataHomeDir. If no process has, it fails unless the working directory of pid is datadir.
+func FindBooting(pid int, datadir, dataHomeDir string) (*Process, error) {
+	holder, err := findTablespaceLockHolder(dataHomeDir)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("find mysqld: %w: cannot get a process id from the lock on the datadir: %w",

@@ -13,16 +13,17 @@ import (
 const maxOOMScoreAdj = 1000
 
 // RaiseOOMScore makes the OOM killer choose this process and its children before the live mysqld. Among them, the
-// largest is killed first. Raising the score needs no privilege. A [Supervisor] must not call RaiseOOMScore, because
-// mysqld dies when its supervisor is killed.
+// largest is killed first. Raising the score needs no privilege. The process that runs mysqld as its child (a
+// [Supervisor]) must not call RaiseOOMScore, because mysqld dies when that process is killed.
 func RaiseOOMScore() error { return setOOMScoreAdj(maxOOMScoreAdj) }
 
 func setOOMScoreAdj(value int) error {
 	return os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(value)), 0)
 }
 
-// withNormalOOMScore calls start while this process's OOM score adjustment is as close to 0 as the kernel allows, so that
-// mysqld does not inherit the effect of [RaiseOOMScore]. Changing the child's value afterwards would miss its forks.
+// withNormalOOMScore calls start, which starts mysqld, while this process's OOM score adjustment is as close to 0 as
+// the kernel allows. mysqld would otherwise inherit the sidecar's raised value, and be the OOM killer's first choice.
+// Changing the child's value after the start would miss the processes that it has already forked.
 func (c *Command) withNormalOOMScore(start func() error) error {
 	c.oomMu.Lock()
 	defer c.oomMu.Unlock()

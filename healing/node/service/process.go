@@ -52,6 +52,8 @@ func openProcess(pid int) (*Process, error) {
 	return p, nil
 }
 
+// readProcInfo fills in p's start time, arguments and owner from /proc. It then checks that the process still exists,
+// because its pid could otherwise have been reused meanwhile.
 func (p *Process) readProcInfo() error {
 	stat, err := proc.ReadStat(p.PID)
 	if err != nil {
@@ -73,8 +75,9 @@ func (p *Process) Close() error { return p.handle.Close() }
 // CommandLine returns the process's command line, split into the server binary and its options; see [SplitCommandLine].
 func (p *Process) CommandLine() (CommandLine, error) { return SplitCommandLine(p.Args) }
 
-// SplitCommandLine splits a command line after the first word whose base name is mysqld or mariadbd. It leaves out
-// readOnlyOption, which resilver appends for one start at a time to make mysqld read-only.
+// SplitCommandLine splits a command line into a prefix and mysqld's options. The prefix ends with the first word whose
+// base name is mysqld or mariadbd. The result omits readOnlyOption, because resilver adds that option only temporarily,
+// to make mysqld start read-only.
 func SplitCommandLine(args []string) (CommandLine, error) {
 	binary := slices.IndexFunc(args, func(word string) bool {
 		base := filepath.Base(word)

@@ -25,8 +25,8 @@ const (
 // ReadOnlyEnvPath returns the path of the file whose existence makes the service manager start mysqld read-only.
 func ReadOnlyEnvPath(stateDir string) string { return filepath.Join(stateDir, "starts-closed.env") }
 
-// ReadOnlyStartEnabled reports whether mysqld must start read-only, which is the case while the file at path, from
-// [ReadOnlyEnvPath], exists. It also returns true if that cannot be determined, and false if path is empty.
+// ReadOnlyStartEnabled reports whether mysqld must start read-only. That is the case while the file at path exists; see
+// [ReadOnlyEnvPath]. It returns true if it cannot tell whether the file exists. It returns false if path is empty.
 func ReadOnlyStartEnabled(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
@@ -46,9 +46,9 @@ func passesOptionsToServer(command []string) bool {
 	return !isShellScript
 }
 
-// supportsReadOnlyStart reports whether resilver can make the unit start mysqld read-only by writing envFile. That
-// requires envFile to be the unit's last EnvironmentFile, and ExecStart to pass the variable that envFile sets to
-// mysqld.
+// supportsReadOnlyStart reports whether resilver can make the unit start mysqld read-only by writing envFile. That has
+// two requirements. envFile must be the unit's last EnvironmentFile. ExecStart must use the environment variable that
+// envFile sets, readOnlyVariable.
 func (u unit) supportsReadOnlyStart(envFile string) bool {
 	usesVariable := func(word string) bool { return strings.Contains(word, "$"+readOnlyVariable) }
 	return u.lastEnvFile == envFile && slices.ContainsFunc(slices.Concat(u.execStarts...), usesVariable)

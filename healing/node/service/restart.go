@@ -56,8 +56,8 @@ func (s *Supervisor) restart(target stopRequest) error {
 }
 
 // handleExit reacts to the exit of mysqld. If the exit is part of a requested restart, it starts mysqld again at once
-// and answers the waiting requests. It passes any other exit to [Supervisor.recordExit]. A restart no longer counts as
-// requested if a later request has blocked starts.
+// and answers the waiting requests. It passes any other exit to [Supervisor.recordExit]. It does that too if starts
+// have been blocked since the restart was requested.
 func (s *Supervisor) handleExit(ctx context.Context, exit childExit) {
 	restarting := s.restarting && s.desired == wantRun
 	s.restarting = false

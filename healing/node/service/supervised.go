@@ -19,7 +19,8 @@ func (s Supervised) Status(ctx context.Context) (Status, error) {
 	return s.call(ctx, requestTimeout, "query the supervisor", http.MethodGet, "status", nil)
 }
 
-// OperatorActive reports whether an operator has shut mysqld down, with a reason to show.
+// OperatorActive reports whether an operator has shut mysqld down and not started it again. If so, reason says that in
+// words for the user.
 func (s Supervised) OperatorActive(ctx context.Context) (active bool, reason string, err error) {
 	status, err := s.Status(ctx)
 	switch {
@@ -61,9 +62,9 @@ func (s Supervised) stop(ctx context.Context, p *Process, mode StopMode) error {
 	return nil
 }
 
-// Start asks the supervisor to allow restarts again, and to start mysqld unless it is running. It fails with
-// [ErrRefused] if the start guard, the check before each start, finds a start unsafe. The supervisor then keeps
-// repeating that check, and starts mysqld once it passes.
+// Start asks the supervisor to allow restarts again, and to start mysqld unless it is running. The supervisor first
+// checks that a start is safe. If it is not, Start fails with [ErrRefused]. The supervisor then keeps repeating that
+// check, and starts mysqld once the check passes.
 func (s Supervised) Start(ctx context.Context) error {
 	_, err := s.call(ctx, requestTimeout, "start mysqld", http.MethodPost, "start", nil)
 	return err

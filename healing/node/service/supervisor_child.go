@@ -35,8 +35,8 @@ type childExit struct {
 }
 
 // spawn starts mysqld with a parent-death signal, so that it dies with the supervisor. mysqld is started directly as
-// its user, because the kernel would clear that signal if mysqld changed the user itself for --user. The start is
-// read-only if opts.ReadOnlyEnvFile exists.
+// its system user, because the kernel would clear that signal if mysqld switched users itself (--user). mysqld starts
+// read-only if the file opts.ReadOnlyEnvFile exists.
 func spawn(opts *SupervisorOptions) (*child, error) {
 	cmd := exec.Command(opts.Command[0], opts.Command[1:]...)
 	if ReadOnlyStartEnabled(opts.ReadOnlyEnvFile) {

@@ -11,8 +11,8 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-// start starts mysqld if the start guard, the check that a start is safe, allows it. If the guard refuses or the start
-// fails, it returns the error and schedules another attempt.
+// start starts mysqld. It first calls opts.Guard, which checks that a start is safe. If that check or the start fails,
+// it schedules another attempt and returns the error.
 func (s *Supervisor) start(ctx context.Context) error {
 	guardCtx, cancel := context.WithTimeout(ctx, guardTimeout)
 	err := s.opts.Guard(guardCtx)
@@ -81,6 +81,7 @@ func (s *Supervisor) countCrash(uptime time.Duration) time.Duration {
 	return min(s.backoffMin<<min(s.crashes-1, 16), s.backoffMax)
 }
 
+// status returns the state of mysqld and the features that this supervisor supports, for a response of the API.
 func (s *Supervisor) status() Status {
 	stoppedByOperator := s.desired == wantDown
 	status := Status{

@@ -164,8 +164,9 @@ func (s *Systemd) Stop(ctx context.Context, p *Process, mode StopMode) error {
 	return watchShutdown(ctx, p, ShutdownStallTimeout, func(ctx context.Context) error { return s.stop(ctx, p, mode) })
 }
 
-// stop blocks starts of mysqld, stops its unit, verifies that the unit is down, and removes the sockets that process p
-// has left. It fails with [ErrOtherProcess] unless p belongs to the unit.
+// stop stops mysqld's process p, by a shutdown or a kill as mode says. It blocks starts of mysqld, stops mysqld's unit,
+// and verifies that the unit is down. It then removes p's socket files. It fails with [ErrOtherProcess] unless p
+// belongs to the unit.
 func (s *Systemd) stop(ctx context.Context, p *Process, mode StopMode) error {
 	return withSystemd(ctx, maxWaitTimeout, "stop mysqld", func(ctx context.Context, conn *dbus.Conn) error {
 		if err := s.checkOwnsProcess(ctx, conn, p); err != nil {

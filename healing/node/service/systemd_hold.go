@@ -27,8 +27,8 @@ type holdFile struct {
 }
 
 // StartInhibited reports whether resilver is blocking starts of mysqld, according to the file at path (see [HoldPath]).
-// A file from before the last reboot is ignored: the sidecar that wrote it is gone, and the rebuild journal records
-// what remains to be done.
+// A file from before the last reboot is ignored, because the sidecar that wrote it is gone. What an interrupted rebuild
+// still has to do is recorded elsewhere, in the rebuild's journal.
 func StartInhibited(path string) (bool, error) {
 	hold, err := readHoldFile(path)
 	return hold != nil && hold.Held, err
@@ -56,8 +56,9 @@ func readHoldFile(path string) (*holdFile, error) {
 	return hold, nil
 }
 
-// writeHoldFile writes the file that keeps mysqld from starting, with the units to start again later. If the file was
-// already written since the last reboot, the units that it lists are kept too.
+// writeHoldFile writes the file that keeps systemd from starting mysqld. The file also lists the systemd units that
+// must be started again with mysqld: its socket units and the units that depend on it. If the file was already written
+// since the last reboot, the units that it lists stay in it.
 func writeHoldFile(path string, sockets, dependents []string) error {
 	boot, err := bootID()
 	if err != nil {
@@ -81,6 +82,7 @@ func sortedUnique(names []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
+// save atomically writes h to path. That file records whether systemd may start mysqld.
 func (h holdFile) save(path string) error {
 	data, err := json.Marshal(h)
 	if err != nil {
@@ -92,16 +94,16 @@ func (h holdFile) save(path string) error {
 	return nil
 }
 
-// AllowStart lets systemd start mysqld again, by marking the file at path, which blocks starts, as released. It does
-// nothing if there is no such file. Call it after completing a datadir swap that a sidecar began and did not finish.
+// AllowStart lets systemd start mysqld again. It marks the file at path, which blocks starts, as released. It does
+// nothing if there is no such file. Call it after completing a datadir swap that a sidecar left unfinished.
 func AllowStart(path string) error {
 	_, err := releaseHoldFile(path)
 	return err
 }
 
-// releaseHoldFile allows mysqld to start again, by marking the hold file at path, which blocks starts, as released. It
-// returns the file's content, which lists the units that were stopped with mysqld and remain to be started. They stay
-// in the file until [removeHoldFile] is called.
+// releaseHoldFile allows mysqld to start again. The file at path blocks starts while its field Held is true, and
+// releaseHoldFile clears that field. It returns the file's content, which lists the units that were stopped with mysqld
+// and remain to be started. They stay in the file until [removeHoldFile] is called.
 func releaseHoldFile(path string) (holdFile, error) {
 	hold, err := readHoldFile(path)
 	if err != nil || hold == nil {

@@ -16,8 +16,8 @@ var packageLocks = []string{
 	"/usr/lib/sysimage/rpm/.rpm.lock",
 }
 
-// OperatorActive reports whether an operator or a package manager is working on mysqld, with a reason to show. resilver
-// then leaves the server alone. A unit that resilver itself keeps stopped does not count.
+// OperatorActive reports whether an operator or a package manager is working on mysqld. If so, reason describes that
+// work for the user, and resilver leaves the server alone. A unit that resilver itself keeps stopped does not count.
 func (s *Systemd) OperatorActive(ctx context.Context) (active bool, reason string, err error) {
 	err = withSystemd(ctx, requestTimeout, "check for operator activity", func(ctx context.Context, conn *dbus.Conn) error {
 		unit, err := queryUnit(ctx, conn, s.opts.Unit)
@@ -38,9 +38,10 @@ func (s *Systemd) OperatorActive(ctx context.Context) (active bool, reason strin
 	return reason != "", reason, err
 }
 
-// operatorActivity describes the sign of an operator's work in the unit's state, or returns "" if there is none. held is
-// true if resilver itself keeps the unit stopped.
-func (u unit) operatorActivity(held bool) string {
+// operatorActivity describes how the unit's state shows that an operator is working on it, for example that it is
+// masked or was stopped. It returns "" if nothing shows that. startInhibited is true if resilver itself keeps the unit
+// stopped.
+func (u unit) operatorActivity(startInhibited bool) string {
 	// If the unit is queried by an alias, only the file state shows that it is masked.
 	masked := u.loadState == loadMasked || strings.HasPrefix(u.fileState, loadMasked)
 	stoppedCleanly := u.activeState == stateInactive && u.result == resultSuccess
@@ -48,7 +49,7 @@ func (u unit) operatorActivity(held bool) string {
 	switch {
 	case masked:
 		return u.id + " is masked"
-	case held || u.isRunningAndNotStopping() || u.activeState == stateActivating:
+	case startInhibited || u.isRunningAndNotStopping() || u.activeState == stateActivating:
 		return ""
 	case u.needsReload:
 		return u.id + " has changed on disk since systemd loaded it, possibly in an upgrade"
@@ -64,7 +65,8 @@ func (u unit) operatorActivity(held bool) string {
 	return ""
 }
 
-// packageManagerActivity describes the first of the lock files that a process holds, or returns "" if all are free.
+// packageManagerActivity returns a message if a package manager is running, and otherwise "". It tests whether a
+// process holds one of locks, which are the paths of the package managers' lock files.
 func packageManagerActivity(locks []string) (string, error) {
 	for _, path := range locks {
 		pid, held, err := readFileLock(path)

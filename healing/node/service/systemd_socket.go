@@ -13,8 +13,9 @@ import (
 // ErrWouldSocketActivate means that mysqld is down, and that a connection to its socket would make systemd start it.
 var ErrWouldSocketActivate = errors.New("mysqld is stopped, and connecting to its socket would start it (socket activation)")
 
-// MayConnect returns [ErrWouldSocketActivate] if a connection to mysqld's socket would start a server that an operator has
-// stopped. Only systemd has socket activation.
+// MayConnect returns nil if it is safe to connect to mysqld's socket. It returns [ErrWouldSocketActivate] if the
+// connection would make systemd start a server that an operator has stopped (socket activation). Other service managers
+// never do that.
 func MayConnect(ctx context.Context, manager Service) error {
 	if systemd, ok := manager.(*Systemd); ok {
 		return systemd.mayConnect(ctx)
@@ -25,9 +26,10 @@ func MayConnect(ctx context.Context, manager Service) error {
 // mayConnectTimeout is short, so that a hung systemd does not make a healthy mysqld appear hung.
 const mayConnectTimeout = 300 * time.Millisecond
 
-// mayConnect returns [ErrWouldSocketActivate] if mysqld is down or stopping and has an active socket unit, such as Debian's
-// mariadb.socket. A stopping server no longer accepts connections, so systemd would find one waiting and start mysqld
-// again. If systemd does not answer, as during a daemon-reload, the unit's last known state decides.
+// mayConnect returns [ErrWouldSocketActivate] if a connection to mysqld's socket would make systemd start mysqld. That
+// is the case if mysqld is down or stopping and has an active socket unit, such as Debian's mariadb.socket. A stopping
+// server no longer accepts connections, so systemd would find one waiting and start mysqld again. If systemd does not
+// answer, as during a daemon-reload, mayConnect uses the unit's last known state.
 func (s *Systemd) mayConnect(ctx context.Context) error {
 	wouldActivate := false
 	err := withSystemd(ctx, mayConnectTimeout, "list socket units", func(ctx context.Context, conn *dbus.Conn) error {
@@ -66,7 +68,8 @@ func (s *Systemd) AllowConnectionsDuringStop() (done func()) {
 }
 
 // stopIsDelayed reports whether mysqld still runs although its unit u is stopping, because the unit's ExecStop command
-// is waiting for the sidecar. The pid is checked because systemd also runs ExecStop after mysqld has exited.
+// is waiting for the sidecar. s.stopDelays counts such waits. u.pid is checked because systemd also runs ExecStop after
+// mysqld has exited.
 func (s *Systemd) stopIsDelayed(u *unit) bool {
 	return s.stopDelays.Load() > 0 && u.subState == subStop && u.pid != 0
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// Start lifts resilver's block on starting mysqld. It then starts the socket units that were stopped with mysqld,
-// mysqld itself, and its dependent units. If mysqld is already running, only the dependent units are started. Start
-// fails with [ErrRefused] if the start guard, the unit's ExecCondition, refuses. The start job succeeds even then, so
-// the outcome is read from the unit's state.
+// Start lifts resilver's block on starting mysqld. It then starts, in this order, the socket units that were stopped
+// with mysqld, mysqld itself, and the units that depend on mysqld. If mysqld is already running, only the last group is
+// started. Start fails with [ErrRefused] if the unit's ExecCondition finds the start unsafe. systemd's start job
+// succeeds even then, so the outcome is read from the unit's state.
 func (s *Systemd) Start(ctx context.Context) error {
 	return withSystemd(ctx, startTimeout, "start mysqld", func(ctx context.Context, conn *dbus.Conn) error {
 		unit, err := queryUnit(ctx, conn, s.opts.Unit)
@@ -42,9 +42,9 @@ func (s *Systemd) Start(ctx context.Context) error {
 	})
 }
 
-// startSockets starts mysqld's socket units again. stoppedSockets names those that resilver has stopped. It must run
-// before mysqld starts, because systemd does not start a socket whose service is running. Failures are only logged,
-// because mysqld works without these units.
+// startSockets starts mysqld's socket units again. stoppedSockets names those that resilver has stopped. Call
+// startSockets before mysqld starts, because systemd does not start a socket unit whose service is running. Failures
+// are only logged, because mysqld works without these units.
 func (s *Systemd) startSockets(ctx context.Context, conn *dbus.Conn, server unit, stoppedSockets []string) {
 	// systemd no longer lists a stopped socket among the triggers unless it is enabled.
 	for _, name := range sortedUnique(slices.Concat(server.triggers, stoppedSockets)) {

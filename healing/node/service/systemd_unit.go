@@ -76,7 +76,7 @@ func queryUnit(ctx context.Context, conn *dbus.Conn, name string) (unit, error) 
 	return parseUnit(properties), nil
 }
 
-// parseUnit converts the D-Bus properties of a unit.
+// parseUnit returns the state of a systemd unit, given its D-Bus properties.
 func parseUnit(properties map[string]any) unit {
 	return unit{
 		id:             property[string](properties, "Id"),
@@ -110,7 +110,8 @@ func property[T any](properties map[string]any, name string) T {
 	return value
 }
 
-// hasPendingJob reports whether a unit has a job. The property Job is a pair of the job's id and object path.
+// hasPendingJob reports whether systemd has a job, such as a start or a stop, queued or running for a unit. The
+// property Job is a pair of the job's id and object path.
 func hasPendingJob(properties map[string]any) bool {
 	job, _ := properties["Job"].([]any)
 	if len(job) == 0 {
@@ -145,7 +146,8 @@ func (u unit) String() string {
 	return text
 }
 
-// isRunning reports whether mysqld's process exists. A unit that waits for mysqld to daemonize has no main pid yet.
+// isRunning reports whether mysqld's process exists. That includes a starting unit that waits for mysqld to daemonize,
+// although such a unit has no main pid yet.
 func (u unit) isRunning() bool {
 	return u.pid != 0 || u.activeState == stateActivating && u.subState == subStart
 }
@@ -154,7 +156,8 @@ func (u unit) isRunningAndNotStopping() bool {
 	return u.isRunning() && u.activeState != stateDeactivating
 }
 
-// hasStartedSince reports whether the unit has started a new process since its earlier state was read.
+// hasStartedSince compares two states of one systemd unit. It reports whether the unit has started a new process
+// between the older state, earlier, and the newer state, u.
 func (u unit) hasStartedSince(earlier unit) bool {
 	return u.lastPID != 0 && u.lastStart > earlier.lastStart
 }
@@ -164,8 +167,8 @@ func (u unit) isDown() bool {
 	return (u.activeState == stateInactive || u.activeState == stateFailed) && u.pid == 0
 }
 
-// startRefusal returns a message if an ExecCondition, such as the start guard, has blocked the last start. Otherwise it
-// returns "".
+// startRefusal returns a message if an ExecCondition has blocked the unit's last start, and otherwise "". resilver
+// installs such a condition, `resilver start-guard`, which checks that starting mysqld is safe.
 func (u unit) startRefusal() string {
 	if u.activeState == stateInactive && u.result == resultExecCondition {
 		return "an ExecCondition of " + u.id + " prevents it from starting: see `resilver start-guard`"
@@ -232,7 +235,8 @@ func (u unit) startError(jobResult string) error {
 	return fmt.Errorf("the start job of %s finished with result %s, and the unit is %s", u.id, jobResult, u)
 }
 
-// filterActiveUnits returns the primary names of those units that are active or starting.
+// filterActiveUnits returns those of the named systemd units that are active or starting. An alias is replaced by the
+// unit's real name.
 func filterActiveUnits(ctx context.Context, conn *dbus.Conn, names []string) ([]string, error) {
 	var active []string
 	for _, name := range names {
