@@ -86,7 +86,8 @@ func validateOptions(opts *rebuild.Options) error {
 	return nil
 }
 
-// currentOptions returns a refreshed copy of the options for a rebuild that starts now.
+// currentOptions returns a copy of the options for a rebuild that starts now. The Refresh hook, if set, applies the
+// current configuration to the copy.
 func (h *Healer) currentOptions() *rebuild.Options {
 	opts := h.opts
 	if opts.Refresh != nil {
@@ -107,7 +108,8 @@ func (h *Healer) Begin(ctx context.Context, plan watchdog.RebuildPlan) (model.Re
 		return model.Record{}, err
 	}
 	return h.start(r, func(r *rebuild.Rebuild) error {
-		if err := ctx.Err(); err != nil { // a retry was cancelled before r was registered, so r missed that
+		// An automatic retry may have been cancelled before r was registered. Only ctx shows that.
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 		if err := r.AcquireLease(ctx); err != nil {
@@ -214,7 +216,8 @@ func (h *Healer) runInBackground(r *rebuild.Rebuild) {
 	})
 }
 
-// unclaim removes r's registration as the running rebuild, and wakes Housekeep to prune old datadirs.
+// unclaim removes r's registration as the running rebuild, and wakes Housekeep to prune old datadirs. Unless r was a
+// drill (test rebuild), it also resets the time for which the node counts as healthy.
 func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -223,7 +226,7 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 		h.running = nil
 	}
 	if !state.IsDrill(r.CurrentRecord().Trigger) {
-		h.healthy = healthyPeriod{} // restart the day of health that PruneNewest waits for
+		h.healthy = healthyPeriod{} // PruneNewest must wait for another full day of good health
 	}
 
 	select {
@@ -237,15 +240,16 @@ func (h *Healer) GatherFacts(ctx context.Context, view state.View, request polic
 	return h.checker.GatherFacts(ctx, view, request)
 }
 
-// FindErrant returns the transactions that this replica has and its primary lacks.
-// See [preflight.Checker.FindErrant].
+// FindErrant returns the transactions that this replica has and its primary lacks. lastResult is what the previous call
+// returned. See [preflight.Checker.FindErrant].
 func (h *Healer) FindErrant(
-	ctx context.Context, view state.View, known model.ErrantTransactions,
+	ctx context.Context, view state.View, lastResult model.ErrantTransactions,
 ) (model.ErrantTransactions, error) {
-	return h.checker.FindErrant(ctx, view, known)
+	return h.checker.FindErrant(ctx, view, lastResult)
 }
 
-// Wiped returns who wiped this node's datadir, or nil if the node has data.
+// Wiped returns when, and by which rebuild and operator, this node's data was deleted (--wipe-first). It returns nil if
+// the node has data.
 func (h *Healer) Wiped() *model.Wiped { return h.opts.Wiped() }
 
 // LeftOfflineBy returns the id of the failed rebuild that left the server on datadir dir offline to

@@ -16,8 +16,8 @@ import (
 // unnecessary. Even a broken replica replicates for a while after a restart.
 const replicationStableAfter = time.Minute
 
-// PendingCopyID returns the id of the rebuild whose finished clone is waiting to be swapped in, or ""
-// if there is none.
+// PendingCopyID returns the id of the rebuild whose finished clone is waiting to be swapped in. It returns "" if there
+// is no such clone, and while any rebuild is running.
 func (h *Healer) PendingCopyID() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -78,9 +78,9 @@ func (h *Healer) EvaluatePendingCopy(
 	return r.EvaluatePending(ctx, request, current)
 }
 
-// MaintainPendingCopy keeps or discards a finished clone that cannot be swapped in now, because a safety check in
-// decision fails. It discards the clone if that is invalid or no longer needed. Otherwise it makes sure that the
-// cluster knows that the clone is waiting.
+// MaintainPendingCopy keeps or discards a finished clone whose swap a failed safety check prevents. The parameter
+// decision holds the results of the safety checks. The clone is discarded if it is invalid or no longer needed.
+// Otherwise MaintainPendingCopy makes sure that the cluster knows that the clone is waiting.
 func (h *Healer) MaintainPendingCopy(ctx context.Context, decision model.Decision) error {
 	discardReason := h.checkStableWithoutClone(decision.Guards)
 	if decision.CopyInvalidatedBy != nil {
@@ -102,9 +102,9 @@ func (h *Healer) MaintainPendingCopy(ctx context.Context, decision model.Decisio
 	return err
 }
 
-// checkStableWithoutClone detects that a clone that is waiting to be swapped in is no longer needed, because
-// replication is running again. The safety check "still-broken" in guards fails while replication runs. Once it has
-// been failing for replicationStableAfter, that safety check is returned. Until then the result is nil.
+// checkStableWithoutClone returns a reason to discard the clone that is waiting to be swapped in, once replication has
+// been running again for replicationStableAfter. Until then it returns nil. The reason is the safety check
+// "still-broken" from guards, which fails while replication runs. Each call updates h.replicatingSince.
 func (h *Healer) checkStableWithoutClone(guards []model.Guard) *model.Guard {
 	i := slices.IndexFunc(guards, func(g model.Guard) bool { return g.ID == "still-broken" && g.Verdict == model.Fail })
 

@@ -101,9 +101,9 @@ func (h *Healer) pruneNewest(ctx context.Context) error {
 	return prune(area, &h.opts)
 }
 
-// markForDeletion marks the old datadir dir, so that prune removes it. It refuses while a rebuild or rollback is
-// running or unfinished, because either could be about to restore dir. It holds h.mu so that neither can start
-// meanwhile. It also refuses if the node has not been healthy for a day since the last rebuild.
+// markForDeletion marks the old datadir dir, so that the function prune removes it. It refuses while a rebuild or
+// rollback is running or unfinished, because either could be about to restore dir. It also refuses until the node has
+// been healthy for a day since the last rebuild. It holds h.mu, so that no rebuild or rollback can start meanwhile.
 func (h *Healer) markForDeletion(area datadir.StagingArea, dir datadir.Quarantined) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

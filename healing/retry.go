@@ -131,9 +131,10 @@ func (h *Healer) repeatRequest(ctx context.Context, original watchdog.RebuildPla
 	return nil
 }
 
-// updateRetryAfterStart updates h.retry, the automatic retry of an operator's interrupted clone, after rebuild id has
-// started. If the retry is waiting and the new rebuild serves the same purpose, the new rebuild counts as that retry.
-// Any other rebuild that an operator requested cancels a waiting retry. A retry that is no longer waiting is forgotten.
+// updateRetryAfterStart updates h.retry after a new rebuild, with the given plan and id, has started. h.retry is the
+// automatic retry of an interrupted clone that an operator had requested. If the retry is still waiting and has the
+// same purpose, the new rebuild counts as that retry. If its purpose differs, it is cancelled only if an operator
+// requested the new rebuild. A retry that is no longer waiting is forgotten.
 func (h *Healer) updateRetryAfterStart(started watchdog.RebuildPlan, id string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -31,7 +31,7 @@ func (r *Rebuild) backupExclusions() []string {
 }
 
 // prepareStagingForBackup checks that the backup could be saved, and then creates the staging directories for the
-// clone. A backup runs it as its "quarantine" step, so that it fails before anything is cloned.
+// clone. It runs before the transfer, so that an impossible backup fails before anything is cloned.
 func (r *Rebuild) prepareStagingForBackup(ctx context.Context) error {
 	if err := r.checkBackupPossible(); err != nil {
 		return err
@@ -39,8 +39,9 @@ func (r *Rebuild) prepareStagingForBackup(ctx context.Context) error {
 	return r.prepareStaging(ctx)
 }
 
-// checkBackupPossible refuses a backup that has no usable destination, or would be incomplete because of external
-// tablespaces. It runs before cloning, with the donor's tablespaces, and before saving, with the clone's.
+// checkBackupPossible returns an error that cancels the backup if its directory is unusable. It also does so if there
+// are tablespaces outside the datadir, which the backup would lack. It is called twice. Before cloning, the journal
+// lists the donor's tablespaces. Before saving, it lists the clone's.
 func (r *Rebuild) checkBackupPossible() error {
 	if external := r.journal.ExternalTablespaces; len(external) > 0 {
 		return outcomef(errCancelled, "the backup would lack %s, stored outside the donor's datadir: use the server's own backup tool instead",

@@ -95,7 +95,8 @@ func (r *Rebuild) wasInterrupted(err error, donorErr *transfer.DonorError) bool 
 		return false
 	}
 
-	// Without this limit, a firewall that resets long connections would never open the circuit breaker.
+	// Interrupted clones do not count as failures. Without this limit, a firewall that resets long connections would
+	// therefore never open the circuit breaker, which stops further rebuilds.
 	earlier := 0
 	for _, rec := range r.opts.Leases.State().History {
 		if rec.Node != r.journal.Record.Node || rec.Ended.IsZero() {
@@ -110,10 +111,10 @@ func (r *Rebuild) wasInterrupted(err error, donorErr *transfer.DonorError) bool 
 }
 
 // cancelOnDonorRepair returns a child of ctx that is cancelled when the donor turns out to have wrong rows that need a
-// repair. The clone is then discarded, and the attempt does not count against this node's budget of rebuilds.
+// repair. The clone is then discarded. The attempt does not count towards the limit on this node's rebuild attempts.
 func (r *Rebuild) cancelOnDonorRepair(ctx context.Context) (_ context.Context, stop func()) {
 	if r.journal.Record.IsDrill() {
-		return ctx, func() {} // cancelOnDrillBlocker covers its donor too
+		return ctx, func() {} // for a drill (test rebuild), cancelOnDrillBlocker watches the donor
 	}
 
 	donor, primary := r.journal.Record.Donor, r.journal.Primary

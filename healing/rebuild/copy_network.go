@@ -30,9 +30,9 @@ type donorLink struct {
 	excusedUntil time.Time // until then, a lack of data is not a stall; zero if the link was never down
 }
 
-// markUnreachable records that the donor is unreachable, and returns for how long it has been. It also sets
-// l.excusedUntil, the time until which a silent stream does not count as stalled. After an outage the stream may
-// deliver nothing for as long as the outage lasted, because TCP doubles the interval between retransmissions.
+// markUnreachable records that the donor is unreachable, and returns the length of the outage so far. It also sets
+// l.excusedUntil. Until that time, a transfer that delivers no data does not count as stalled. After an outage, a
+// transfer may stay idle for as long again, because TCP doubles the interval between retransmissions.
 func (l *donorLink) markUnreachable(now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -31,7 +31,7 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 		return err
 	}
 	facts := r.facts
-	onlyIfBroken := !r.journal.Record.IsDrill() && !r.forced()
+	onlyIfBroken := !r.journal.Record.IsDrill() && !r.continuesIfReplicating()
 	if onlyIfBroken && facts.Down == nil && facts.Self.BothThreadsRunning() {
 		return outcomef(errCancelled, policy.ReasonReplicationResumed)
 	}
@@ -67,9 +67,9 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 	return r.preflightClone(ctx)
 }
 
-// preflightClone is the part of the preflight step that only cloning needs. It transfers Raft leadership away from this
-// node, and records how mysqld is configured and what the clone must preserve. It also checks that the clone can be
-// validated against the primary.
+// preflightClone makes the preparations that only a rebuild by cloning needs. If this node is the Raft leader, it hands
+// that role to another node. It records mysqld's configuration and its directories outside the datadir. It also checks
+// that the clone can later be compared with the primary, and saves the primary's list of schema objects.
 func (r *Rebuild) preflightClone(ctx context.Context) error {
 	if err := r.opts.Leases.YieldLeadership(ctx); err != nil {
 		return outcomef(errCancelled, "safety check raft-leader: %w", err)
@@ -156,11 +156,11 @@ func (r *Rebuild) recordServerConfig(ctx context.Context) error {
 }
 
 // recordNextSource journals the replication source that the rebuilt server will use, and keeps its password in
-// r.password. Normally that is the live server's source, which the caller passes as current. A node that rejoins the
-// cluster, or an empty server that gets its first clone (--provision), gets the primary and the primary's replication
-// account instead.
-func (r *Rebuild) recordNextSource(ctx context.Context, current mysql.SourceConfig) error {
-	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(current))
+// r.password. Normally that is liveSource, the source of the live server. Two kinds of node get the primary and its
+// replication account instead: a node that rejoins the cluster, and an empty server that gets its first clone
+// (--provision).
+func (r *Rebuild) recordNextSource(ctx context.Context, liveSource mysql.SourceConfig) error {
+	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(liveSource))
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (r *Rebuild) recordNextSource(ctx context.Context, current mysql.SourceConf
 	r.password = next.Password
 	return r.updateJournal(func(j *journal.Journal) {
 		j.Source = next
-		j.SamePassword = !current.Password.IsZero() && current.Password.Reveal() == next.Password.Reveal()
+		j.SamePassword = !liveSource.Password.IsZero() && liveSource.Password.Reveal() == next.Password.Reveal()
 	})
 }
 
@@ -207,10 +207,11 @@ func (r *Rebuild) readServerConfig(ctx context.Context) (paths map[string]string
 	return paths, source, err
 }
 
-// readExtensions reads this node's own entries in the mysql schema, such as plugins, into r.extensions, so that they
-// can be applied to the clone. For a dead server it uses the entries that were last saved. On failure the clone keeps
-// the donor's entries, and the log and history say so. The first clone of an empty server (--provision) always keeps
-// the donor's entries, because the cloned accounts may need the donor's authentication plugins.
+// readExtensions reads into r.extensions the node-specific rows of the mysql schema, such as installed plugins, so that
+// they can be applied to the clone. If the parameter dead is true, mysqld is down, and the rows that were last saved
+// are used. If reading fails, the clone keeps the donor's rows, and the log and history say so. The first clone of an
+// empty server (--provision) always keeps the donor's rows, because the cloned accounts may need the donor's
+// authentication plugins.
 func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 	if r.journal.Provision {
 		return nil

@@ -37,7 +37,9 @@ func (r *Rebuild) prepareStagingAndSave(ctx context.Context) error {
 	return nil
 }
 
-// prepareStaging creates the staging directories for the datadir and for each external directory.
+// prepareStaging creates the staging directories, in which the clone is stored until the swap. There is one for the
+// datadir, and one for each directory outside it that holds server files, such as binary logs or tablespaces. It then
+// clears away what an earlier rebuild left in the datadir's staging directory.
 func (r *Rebuild) prepareStaging(ctx context.Context) error {
 	if err := r.staging.Prepare(); err != nil {
 		return err

@@ -42,8 +42,9 @@ func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
 }
 
 // checkCloneSchema returns an error if the clone lacks schema objects, such as tables, that the primary has. db is the
-// temporary mysqld that runs on the clone. An object is ignored if it has changed on the primary since r.primarySchema
-// was taken, before cloning. The error is a [donorError] if the donor lacks objects too.
+// temporary mysqld that runs on the clone. The clone is compared with r.primarySchema, the primary's list of objects
+// from before cloning. Objects that have changed on the primary since then are ignored. The error is a [donorError] if
+// the donor lacks objects too.
 func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error {
 	if r.primarySchema == nil {
 		return nil // the primary's sidecar is too old to provide a snapshot
@@ -57,8 +58,8 @@ func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error 
 
 	latestPrimarySchema := *r.primarySchema
 	if len(latestPrimarySchema.Missing(cloneSchema)) > 0 { // contact the primary only if necessary: it may be down
-		if r.survivesRoleChange() { // otherwise a change of primary cancels the step
-			if err := r.awaitRoleChange(ctx); err != nil {
+		if r.survivesRoleChange() { // the primary may have changed without cancelling this step
+			if err := r.awaitAndAdoptPrimary(ctx); err != nil {
 				return err
 			}
 			primary = r.journal.Primary
@@ -82,8 +83,8 @@ func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error 
 		model.AbbreviateList(missing))
 }
 
-// checkDonorSchema returns a [donorError] if the donor lacks schema objects, such as tables, that the primary has.
-// snapshot is the primary's list of those objects.
+// checkDonorSchema returns a [donorError] if the donor lacks schema objects, such as tables, that the primary has. The
+// parameter primary is the primary's node name, and snapshot is that node's list of schema objects.
 func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot model.SchemaSnapshot) error {
 	donor := r.journal.Record.Donor
 	if donor == primary {

@@ -132,7 +132,8 @@ func (r *Rebuild) dropPartialClone() error {
 	return r.staging.Discard(leftover)
 }
 
-// methodsFrom returns the named method and those after it, or all methods if the name is unknown.
+// methodsFrom returns the tail of the list of clone methods, starting at the method with the given name. It returns the
+// whole list if no method has that name.
 func methodsFrom(all []method.Method, name string) []method.Method {
 	i := slices.IndexFunc(all, func(m method.Method) bool { return m.Name() == name })
 	return all[max(i, 0):]

@@ -77,7 +77,7 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 		return err
 	}
 	if r.journal.Record.IsDrill() {
-		return nil // without FinishedAt, the clone cannot be swapped in
+		return nil // a drill or backup; without FinishedAt, its clone cannot be swapped in
 	}
 
 	if err := r.savePassword(); err != nil {
@@ -86,10 +86,10 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) { j.FinishedAt = state.StampOf(time.Now()) })
 }
 
-// serveIfSlow lets load balancers use the live server again if validating the clone in a temporary mysqld takes longer
-// than shortTestStart. Load balancers stop using the node when that validation begins, but recovering or checksumming a
-// large clone takes hours. Call the returned function when the validation ends. If the node was put back into service,
-// the function takes it out again. For a finished clone, it then waits drainTime for the load balancers to notice.
+// serveIfSlow starts a timer that sets r.stillServing after shortTestStart, which lets load balancers use the live
+// server again. They stop using it when a temporary mysqld begins to validate the clone, but validating a large clone
+// takes hours. Call the returned function when the validation ends. If the timer has fired, that function clears
+// r.stillServing. If the clone is finished, it then waits drainTime for the load balancers to notice.
 func (r *Rebuild) serveIfSlow() (drain func(context.Context)) {
 	setServing := func(serving bool) {
 		r.mu.Lock()
@@ -176,8 +176,9 @@ func (r *Rebuild) testStartAndCompare(ctx context.Context, opts sandbox.TestStar
 	return result, restoreIdentity()
 }
 
-// extensionsSummary returns, for the history, which of this node's own entries in the mysql schema, such as plugins,
-// the clone received. It also names, and logs, the tables in which the clone keeps the donor's entries.
+// extensionsSummary returns the history's note on the node-specific rows of the mysql schema, such as installed
+// plugins. The note lists which of this node's rows were applied to the clone. It also names the tables in which the
+// clone keeps the donor's rows instead. Those tables are logged too.
 func (r *Rebuild) extensionsSummary(result sandbox.TestStartResult) *model.Extensions {
 	if len(result.KeptExtensions) == 0 && len(result.DifferingTables) == 0 {
 		return r.journal.Record.Extensions
@@ -190,8 +191,9 @@ func (r *Rebuild) extensionsSummary(result sandbox.TestStartResult) *model.Exten
 	return summary
 }
 
-// stageExternalFiles moves the files that belong outside the datadir, such as binary logs, from the clone's directory
-// into the staging area of the directory in which they belong.
+// stageExternalFiles moves the files that belong outside the datadir, such as binary logs, out of the clone's
+// directory. Each file goes to a staging directory inside its destination directory, where it waits for the swap. If
+// the binary logs are among them, it first rewrites the paths in their index file.
 func (r *Rebuild) stageExternalFiles() error {
 	if dir, index := layout.ExternalBinlogDir(r.staging, r.journal.Paths); dir != "" {
 		if err := rewriteBinlogIndex(r.journal.Staged, index, dir); err != nil {
@@ -207,15 +209,15 @@ func (r *Rebuild) stageExternalFiles() error {
 	return nil
 }
 
-// rewriteBinlogIndex rewrites the clone's binary log index file so that it lists every log in dir. The index holds
-// paths, either absolute or relative to the datadir. They need rewriting because the temporary mysqld that validates a
-// MariaDB clone writes its logs into the clone's directory.
-func rewriteBinlogIndex(clone datadir.Ref, index, dir string) error {
-	return datadir.EditFile(clone, index, func(data []byte) []byte {
+// rewriteBinlogIndex rewrites each path in the clone's binary log index file, so that it points into logDir. The file
+// names stay the same. This is needed because the temporary mysqld that validates a MariaDB clone writes its logs into
+// the clone's directory.
+func rewriteBinlogIndex(clone datadir.Ref, indexFile, logDir string) error {
+	return datadir.EditFile(clone, indexFile, func(data []byte) []byte {
 		var out bytes.Buffer
 		for line := range bytes.Lines(data) {
 			if name := strings.TrimSpace(string(line)); name != "" {
-				out.WriteString(filepath.Join(dir, filepath.Base(name)) + "\n")
+				out.WriteString(filepath.Join(logDir, filepath.Base(name)) + "\n")
 			}
 		}
 		return out.Bytes()

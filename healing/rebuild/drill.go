@@ -18,7 +18,7 @@ const (
 )
 
 // cancelOnDrillBlocker returns a child of ctx that is cancelled when a drill (test rebuild) must not continue, for
-// example because a real rebuild needs the lease.
+// example because a real rebuild is waiting for the drill to end.
 func (r *Rebuild) cancelOnDrillBlocker(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
@@ -29,9 +29,9 @@ func (r *Rebuild) cancelOnDrillBlocker(ctx context.Context) (_ context.Context, 
 	}
 }
 
-// watchDrillBlockers calls cancel once there has been a reason to end the drill (test rebuild) for drillBlockerGrace:
-// this node is the primary or is not replicating, or a node needs the lease for a real rebuild. It runs until then, or
-// until ctx ends.
+// watchDrillBlockers polls for a reason to end the drill (test rebuild), and calls cancel once a reason has lasted for
+// drillBlockerGrace. The reasons are that this node is the primary, that it is not replicating, or that some node is
+// waiting for a real rebuild. It returns after calling cancel, or when ctx ends.
 func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelCauseFunc) {
 	ticker := time.NewTicker(drillPollInterval)
 	defer ticker.Stop()
@@ -45,7 +45,7 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 
 		view := r.opts.Cluster.View()
 		blocker := policy.DrillBlocker(view, r.opts.Policy().MaxReportAge)
-		// A partition that the clone survives also disconnects replication, which needs no remedy.
+		// A short network partition also disconnects replication. That is no reason to cancel while it reconnects.
 		partition := r.lastPartition.Load()
 		reconnecting := partition != nil && time.Since(*partition) < reconnectTime && view.Nodes[view.Self].Class == state.ClassTransient
 

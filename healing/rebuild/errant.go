@@ -26,8 +26,8 @@ func (r *Rebuild) discardsErrant() bool {
 	return r.journal.Record.Cause.State().Has(state.DiscardedHistory)
 }
 
-// withoutDiscarded returns those of lostGTIDs that an operator's decision to discard this node's errant transactions
-// does not cover. These are the transactions that were written on this node after the decision.
+// withoutDiscarded removes from lostGTIDs the errant transactions that an operator chose to discard. Only the
+// transactions that were written on this node after that decision remain.
 func (r *Rebuild) withoutDiscarded(lostGTIDs string) (string, error) {
 	discarded := r.journal.OwnGTIDs
 	if listed := r.opts.Leases.State().Accepted.DivergenceOf(r.opts.Node); listed.Compared() {
@@ -45,8 +45,9 @@ func (r *Rebuild) archivesErrant() bool {
 }
 
 // isOrdinaryRebuild reports whether the rebuild swaps in a clone and keeps the old datadir. It is false for a rollback,
-// a flashback, the first clone of an empty server (--provision), and a --wipe-first rebuild that has not wiped yet.
-// Only an ordinary rebuild can archive errant transactions as late as the stop step.
+// a flashback (undoing errant transactions in place) and the first clone of an empty server (--provision). It is also
+// false for a --wipe-first rebuild that has not deleted the data yet. Only an ordinary rebuild can still archive errant
+// transactions that it finds when it stops mysqld.
 func (r *Rebuild) isOrdinaryRebuild() bool {
 	return !r.journal.Record.IsRollback() && !r.journal.Wiping() && !r.journal.Provision && r.journal.Flashback == nil
 }
@@ -79,10 +80,10 @@ func (r *Rebuild) findErrant(
 	return finder.Find(ctx, errantGTIDs, handled)
 }
 
-// archiveErrant archives the errant transactions that preflight found, if the policy or an operator allows that.
-// Transactions for which no client received an OK need no such permission. It does not archive transactions that change
-// no data or that an operator chose to discard. If archiving fails, the rebuild is cancelled with the live server
-// untouched.
+// archiveErrant saves to an archive the errant transactions that the preflight step found. The policy or an operator
+// must allow that, unless no client ever received an OK for them (Unacknowledged). Transactions are not archived if
+// they change no data, or if an operator chose to discard them. If archiving fails, the rebuild is cancelled with the
+// live server untouched.
 func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	if r.journal.Provision {
 		return nil
@@ -116,7 +117,7 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 // appeared since they were first archived, it archives those too if allowed, or records that they change no data. It
 // then repeats the checks.
 func (r *Rebuild) requireNothingLost(ctx context.Context) error {
-	gatherAll := r.journal.Wiping() || r.journal.Provision // their guards need all facts
+	gatherAll := r.journal.Wiping() || r.journal.Provision // their safety checks need fresh information
 
 	if err := r.revalidateDataless(); err != nil {
 		return err
@@ -174,7 +175,7 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 	manifest.Rebuild = r.journal.Record.ID
 	manifest.Node = r.opts.Node
 	manifest.Unacknowledged = r.facts.ErrantTransactions.Unacknowledged && errantGTIDs == r.facts.ErrantTransactions.GTIDs
-	if manifest.Unacknowledged { // no operator asked for this archive, so it may go unnoticed
+	if manifest.Unacknowledged { // no client got an OK for them; no operator asked for this archive or may notice it
 		if err := dir.KeepForever(); err != nil {
 			return err
 		}
@@ -194,7 +195,8 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 	return r.recordArchive(manifest, dir.Ref.Path)
 }
 
-// recordArchive adds the archive to the clone's metadata and to the history entry.
+// recordArchive records an archive of errant transactions or local schema objects, which is stored at path. The journal
+// gets the whole manifest, and the rebuild's history entry gets a summary.
 func (r *Rebuild) recordArchive(manifest archive.Manifest, path string) error {
 	return r.updateJournal(func(j *journal.Journal) {
 		j.Archived = manifest
@@ -245,8 +247,8 @@ func (r *Rebuild) dropArchive() error {
 	})
 }
 
-// skipKnownDataless journals that the rebuilt server may lack this node's errant transactions, if they are already
-// known to change no data. Otherwise it does nothing. facts is what the safety checks found out about the node.
+// skipKnownDataless journals that this node's errant transactions need not be kept, if they are already known to change
+// no data. Otherwise it does nothing. The parameter facts holds what the safety checks found out about the node.
 func (r *Rebuild) skipKnownDataless(facts policy.Facts) error {
 	errant := facts.ErrantTransactions
 	if !errant.Discardable() || errant.GTIDs == r.journal.Dataless.GTIDs {
@@ -312,6 +314,7 @@ func (r *Rebuild) newestBinlog(finder archive.Finder) (string, error) {
 	return r.binaryLogs().Newest()
 }
 
+// binaryLogs returns a handle on the live server's binary log files.
 func (r *Rebuild) binaryLogs() binlog.Logs {
 	return binlog.LogsOf(r.staging.Live.Path, r.journal.Paths, "log_bin", false)
 }

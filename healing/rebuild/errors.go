@@ -47,7 +47,8 @@ type outcomeError struct {
 	cause   error
 }
 
-// outcomef formats an error that also matches outcome in [errors.Is].
+// outcomef formats an error like [fmt.Errorf]. The error also matches the sentinel error outcome, such as errCancelled,
+// in [errors.Is]. The sentinel's text is not part of the message.
 func outcomef(outcome error, format string, args ...any) error {
 	return outcomeError{outcome: outcome, cause: fmt.Errorf(format, args...)}
 }

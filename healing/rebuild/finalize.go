@@ -35,9 +35,9 @@ func (r *Rebuild) finish(err error) (ended bool) {
 	return r.settle()
 }
 
-// settle is the last step of every rebuild. It cleans up, releases the lease and publishes the history entry, and only
-// then removes the journal. It returns false if the sidecar exits first; the next process then finds the outcome in the
-// journal.
+// settle is the last step of every rebuild. It cleans up, releases the cluster's rebuild lease and publishes the
+// history entry. Only then does it remove the journal. It returns false if the sidecar exits first. The next sidecar
+// process then finds the outcome in the journal.
 func (r *Rebuild) settle() (done bool) {
 	started := time.Now()
 	err := r.updateJournal(func(j *journal.Journal) {
@@ -93,8 +93,9 @@ func (r *Rebuild) runUntilDone(tasks ...func(context.Context) error) bool {
 	return true
 }
 
-// markSeriesVerified records, after a successful clone, that cloning works on this node with the server's release
-// series (major version).
+// markSeriesVerified records that cloning is known to work on this node with the server's current major version
+// (release series). It does so only if the rebuild succeeded and validated a clone in a temporary mysqld
+// (StepTestStart).
 func (r *Rebuild) markSeriesVerified() {
 	rec := r.journal.Record
 	succeeded := (rec.Outcome == model.Passed || rec.Outcome == model.Healed) && !rec.IsRollback()
@@ -104,7 +105,8 @@ func (r *Rebuild) markSeriesVerified() {
 	}
 }
 
-// tryCleanUp calls cleanUp and only logs a failure.
+// tryCleanUp makes one attempt to remove the rebuild's temporary files and leftover data. It logs a failure, and always
+// returns nil.
 func (r *Rebuild) tryCleanUp(ctx context.Context) error {
 	if err := r.cleanUp(ctx); err != nil {
 		r.log.Warn("cannot clean up after the rebuild; will retry", "error", err)
@@ -120,11 +122,12 @@ func (r *Rebuild) tryReleaseResources(context.Context) error {
 	return nil
 }
 
-// releaseLease releases the lease and publishes the history entry. It is not an error if the lease has already
-// expired or was ended by `resilver ack`.
+// releaseLease releases the cluster's rebuild lease, which also publishes the history entry. It is not an error if the
+// lease has already expired or was ended by `resilver ack`. If the clone is waiting for a later swap, any other failure
+// is only logged.
 func (r *Rebuild) releaseLease(ctx context.Context) (err error) {
 	pending := r.journal.Record.CopyPending
-	if pending { // do not wait long for the cluster: [Rebuild.ReportPending] tries again later
+	if pending { // the clone waits for a later swap; ReportPending will try again, so do not wait long
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, reportPendingTimeout)
 		defer cancel()
@@ -146,9 +149,10 @@ func (r *Rebuild) releaseLease(ctx context.Context) (err error) {
 	return nil
 }
 
-// retireJournal removes the journal of a rebuild that has ended. If the node has data, it also removes the saved
-// replication password and the marker file that says that the node was wiped. If the finished clone is waiting to be
-// swapped in, it removes nothing, and renames the journal to keep it for that swap.
+// retireJournal removes the journal of a rebuild that has ended. Unless the node is still wiped (without data), it also
+// removes the saved replication password and the marker file of the wipe. There is one exception: if the rebuild's
+// clone is waiting to be swapped in later, retireJournal removes nothing, and only renames the journal to keep it for
+// that swap.
 func (r *Rebuild) retireJournal(context.Context) error {
 	if r.journal.Record.CopyPending {
 		// Write the journal again, in case that failed when the job ended.
@@ -190,8 +194,9 @@ func (r *Rebuild) releaseResources() error {
 }
 
 // cleanUp removes temporary files and disposes of the data that is no longer live. After a swap it moves the old
-// datadir into quarantine, or deletes it for a wipe. Without a swap it removes the clone, unless that waits for a later
-// swap. The journal must remain until cleanUp succeeds, because nothing else says which directory is which.
+// datadir into quarantine, where old datadirs are kept. With --wipe-first it deletes the old datadir instead. If there
+// was no swap, it removes the clone, unless the clone is waiting for a later swap. The journal must remain until
+// cleanUp succeeds, because only the journal tells the old datadir from the clone.
 func (r *Rebuild) cleanUp(context.Context) error {
 	releaseErr := r.releaseResources()
 	if r.staging.Root == "" {
@@ -225,7 +230,8 @@ func (r *Rebuild) cleanUp(context.Context) error {
 	return errors.Join(errs...)
 }
 
-// dropClone removes a complete or partial clone that was not swapped in, and the archive that was made for it.
+// dropClone removes a complete or partial clone that was not swapped in. It also removes this rebuild's archive of
+// errant transactions. It removes nothing once a flashback has begun to undo those transactions in place.
 func (r *Rebuild) dropClone() (err error) {
 	j := &r.journal
 	switch {
@@ -246,9 +252,9 @@ func (r *Rebuild) dropClone() (err error) {
 	return errors.Join(err, r.dropArchive(), j.Swap().Abandon())
 }
 
-// quarantineOldDatadir moves the replaced data into quarantine, where old datadirs are kept. After a rollback that
-// moved the datadir's files one by one, it first updates the offline marker. That file names, by inode, the directory
-// whose data a failed rebuild left offline. Such a rollback has moved the data to a directory with another inode.
+// quarantineOldDatadir moves the replaced data into quarantine, where old datadirs are kept. One case needs more work
+// first: a rollback that moved the datadir's files one by one, and so into a directory with another inode. The offline
+// marker file identifies by inode the datadir that a failed rebuild left offline, so that file is updated.
 func (r *Rebuild) quarantineOldDatadir() error {
 	if byEntry := swap.ManagedDatadir(r.journal.ManagedDirs); byEntry != nil && r.journal.RollbackID != "" {
 		quarantined, err := datadir.RefOf(byEntry.QuarantineDir(r.ID()))
@@ -265,9 +271,9 @@ func (r *Rebuild) quarantineOldDatadir() error {
 	return r.journal.Swap().Quarantine(r.staging, r.journal.FinalState)
 }
 
-// datadirAfterSwap returns the directory that is the datadir once the swap is done. That is the clone's directory at
-// the live path, unless the live directory stays in place: its entries are swapped one by one, or a flashback swaps
-// nothing.
+// datadirAfterSwap returns the directory that is the datadir once the swap is done. Normally that is the clone's
+// directory, moved to the live datadir's path. In two cases it is the live directory itself: if its files are swapped
+// one by one, and in a flashback, which undoes transactions in place and swaps nothing.
 func (r *Rebuild) datadirAfterSwap() datadir.Ref {
 	if swap.ManagedDatadir(r.journal.ManagedDirs) != nil || r.journal.Flashback != nil {
 		return r.journal.Live

@@ -79,7 +79,8 @@ func (r *Rebuild) archiveBeforeFlashback(ctx context.Context) error {
 	})
 }
 
-// readUndo reads from the logs the row changes that reverse all errant transactions, including archived ones.
+// readUndo finds the given errant GTIDs in this node's logs, and returns the row changes that reverse their
+// transactions. Unlike findErrant, it does not omit transactions that have already been archived.
 func (r *Rebuild) readUndo(ctx context.Context, finder archive.Finder, errant string) (archive.Undo, error) {
 	found, err := finder.Find(ctx, errant, "")
 	if err != nil {
@@ -108,7 +109,9 @@ func (r *Rebuild) flashback(ctx context.Context) error {
 	return r.retryAndStartServer(ctx, retryable, r.resetGTIDsAndUUID)
 }
 
-// beginFlashback runs the final checks and journals that the flashback has begun.
+// beginFlashback prepares a flashback, which rolls back errant transactions in place. It takes the rebuild past its
+// point of no return, and saves the replication password and the variables set at runtime. It then checks that no new
+// transaction has arrived, and journals that the flashback has begun.
 func (r *Rebuild) beginFlashback(ctx context.Context) error {
 	if err := r.enterCritical(ctx); err != nil {
 		return err
@@ -320,14 +323,14 @@ func isTransient(err error) bool {
 	return mysql.IsTransient(err) && !errors.Is(err, mysql.ErrWrongPosition)
 }
 
-// retryAndStartServer repeats try while its error is retryable, until ctx ends. Before each retry it starts mysqld,
-// in case that is down.
+// retryAndStartServer calls attemptFunc until it succeeds, the function retryable rejects its error, or ctx ends.
+// Before each retry it starts mysqld, in case mysqld is down.
 func (r *Rebuild) retryAndStartServer(
-	ctx context.Context, retryable func(error) bool, try func(context.Context) error,
+	ctx context.Context, retryable func(error) bool, attemptFunc func(context.Context) error,
 ) error {
 	defer r.setWaiting("", "")
 	for {
-		err := try(ctx)
+		err := attemptFunc(ctx)
 		if err == nil || !retryable(err) {
 			return err
 		}

@@ -80,8 +80,10 @@ func (r *Rebuild) requireGuards(ctx context.Context, stage policy.GuardStage, ga
 	}
 }
 
-// recordGuards stores the results of the guards (safety checks) in the history entry, and returns a [refusedError] if
-// any of them fails. The entry lists the latest result of each preflight guard, and any later guard that did not pass.
+// recordGuards stores the results of the guards (safety checks) in the rebuild's history entry, and returns a
+// [refusedError] if any of them fails. At the preflight stage, the results replace the whole stored list. At a later
+// stage, they update the guards that are already listed, and other guards are added only if they did not pass. Earlier
+// failures are dropped.
 func (r *Rebuild) recordGuards(stage policy.GuardStage, guards []model.Guard) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,10 +108,11 @@ func (r *Rebuild) recordGuards(stage policy.GuardStage, guards []model.Guard) er
 	return nil
 }
 
-// evaluateGuards evaluates the guards (safety checks) of stage once, and returns their results. With gatherAll, it
-// first refreshes r.facts, the information about the node and the cluster, and checks that the planned fix still
-// applies. If a planned row repair is no longer possible, it switches to cloning. It returns an error if a planned
-// flashback is no longer possible, or if the node can now rejoin without a rebuild.
+// evaluateGuards evaluates the guards (safety checks) of the given stage once, and returns their results. If gatherAll
+// is true, it first refreshes r.facts, the information about the node and the cluster. It then also checks that the
+// planned fix still applies. If a planned row repair is no longer possible, the rebuild switches to cloning. It returns
+// an error if a planned flashback (undoing errant transactions in place) is no longer possible, or if the node can now
+// rejoin without a rebuild.
 func (r *Rebuild) evaluateGuards(ctx context.Context, stage policy.GuardStage, gatherAll bool) ([]model.Guard, error) {
 	if stage != policy.AtPreflight {
 		if err := r.adoptNewPrimaryForGuards(ctx); err != nil {
@@ -165,8 +168,9 @@ func (r *Rebuild) evaluateGuards(ctx context.Context, stage policy.GuardStage, g
 	return policy.EvaluateGuards(stage, input, time.Now()), nil
 }
 
-// policyInput builds the input of the safety checks for a rebuild that already holds the lease. Only the reserved donor
-// is considered, and the node's state is the one that the lease was granted for. It modifies facts, which may be nil.
+// policyInput builds the input of the safety checks for a running rebuild. The checks consider only the donor that was
+// already chosen. They see the node in the state that caused the rebuild, not in its current state. The parameter facts
+// is the information gathered about the node and the cluster. It may be nil, and policyInput modifies it.
 func (r *Rebuild) policyInput(facts *policy.Facts) policy.Input {
 	input := policy.Input{
 		View:           r.opts.Cluster.View(),
@@ -184,7 +188,8 @@ func (r *Rebuild) policyInput(facts *policy.Facts) policy.Input {
 		input.State.Escalation.Remedy = state.RemedyRepoint
 	}
 
-	// Once cloning is chosen, rule out flashback and row repair, so that guards such as disk space apply.
+	// Once cloning is chosen, rule out the in-place fixes (flashback and row repair). The safety checks that only a
+	// clone needs, such as disk space, then apply.
 	if facts != nil && r.journal.Rejoin && r.journal.Flashback == nil {
 		facts.Rejoin.Undo = policy.CheckResultOf("a rebuild has already been chosen", nil)
 	}
@@ -199,8 +204,8 @@ func (r *Rebuild) policyInput(facts *policy.Facts) policy.Input {
 	return input
 }
 
-// request reconstructs the request that started this rebuild from the journal. The result allows only the donor that
-// the rebuild's lease has reserved.
+// request reconstructs, from the journal, the request that started this rebuild. Its field From always names the donor
+// that was chosen, because no other donor is reserved for this rebuild.
 func (r *Rebuild) request() policy.RebuildRequest {
 	return policy.RebuildRequest{
 		Manual:    r.journal.Manual,
@@ -218,19 +223,19 @@ func (r *Rebuild) request() policy.RebuildRequest {
 	}
 }
 
-// forced reports whether the rebuild must continue even if replication is running again. That is so if an operator
-// requested it, unless the request was for a dead server. It is also so if the node's data is known to differ from the
-// primary's, or if the node is rejoining the cluster.
-func (r *Rebuild) forced() bool {
+// continuesIfReplicating reports whether the rebuild must continue even if replication is running again. That is so in
+// three cases: an operator requested it for a server that was not dead, the node's data is known to differ from the
+// primary's, or the node is rejoining the cluster.
+func (r *Rebuild) continuesIfReplicating() bool {
 	cause := r.journal.Record.Cause.State()
 	requested := r.journal.Manual && !cause.Is(state.Dead)
 	dataDiffers := cause.DataDamage().ID != "" || r.journal.Rejoin
 	return requested || dataDiffers
 }
 
-// checkSourceLogin tests the exact replication login that the rebuilt server will use. The result is therefore valid
-// even if the account was changed, or the live server has died. For a rollback it attempts no login. To spare the
-// source, it also attempts none during the periodic checks of a clone that is waiting to be swapped in.
+// checkSourceLogin tests the replication login that the rebuilt server will use. The result is valid even if the
+// account was changed, or the live server has died. No login is attempted for a rollback. To spare the source, none is
+// attempted at stage [policy.AtResume] either, which is the periodic check of a clone that is waiting to be swapped in.
 func (r *Rebuild) checkSourceLogin(ctx context.Context, stage policy.GuardStage) policy.CheckResult {
 	dead := r.facts.Down != nil
 	pending := stage&policy.AtResume != 0
@@ -246,7 +251,8 @@ func (r *Rebuild) checkSourceLogin(ctx context.Context, stage policy.GuardStage)
 	}
 
 	if r.resumedPending && (r.journal.Rejoin || !r.journal.SamePassword) {
-		// The account may have changed while the clone waited, and fallback accounts are not stored.
+		// Choose the replication account again. It may have changed while the clone waited, and the accounts to fall
+		// back on are not stored.
 		if err := r.recordNextSource(ctx, r.journal.OldSource); err != nil {
 			return policy.CheckResultOf("", err)
 		}

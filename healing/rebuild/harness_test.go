@@ -142,7 +142,7 @@ func newRebuildWithLease(t *testing.T, cluster *fakeCluster) *Rebuild {
 	r.journal.Primary = "db1"
 
 	r.BindContext(t.Context())
-	must(t, r.acquire(t.Context()))
+	must(t, r.requestLease(t.Context()))
 	return r
 }
 

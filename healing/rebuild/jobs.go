@@ -55,8 +55,9 @@ var (
 	)
 )
 
-// jobs returns the two sequences of steps for the requested operation. The cancellable one runs first, and normally
-// makes the clone. The critical one changes the live server, and is nil for drills (test rebuilds) and backups.
+// jobs returns the two sequences of steps that make up the requested operation. The sequence cancellable runs first,
+// and normally makes the clone. The sequence critical then changes the live server, and cannot be cancelled. It is nil
+// for drills (test rebuilds) and backups.
 func (r *Rebuild) jobs() (cancellable, critical job) {
 	rec := &r.journal.Record
 	switch {
@@ -94,16 +95,16 @@ func (j job) from(name state.Step) job { return j[j.index(name):] }
 // before returns the steps that precede the named step.
 func (j job) before(name state.Step) job { return j[:j.index(name)] }
 
-// with returns a copy of the job in which run implements the named step.
-func (j job) with(name state.Step, run func(*Rebuild, context.Context) error) job {
+// with returns a copy of the job in which the named step calls runFunc instead of its usual function.
+func (j job) with(name state.Step, runFunc func(*Rebuild, context.Context) error) job {
 	j = slices.Clone(j)
-	j[j.index(name)].run = run
+	j[j.index(name)].run = runFunc
 	return j
 }
 
-// insert returns a copy of the job with s inserted ahead of the step named before.
-func (j job) insert(before state.Step, s step) job {
-	return slices.Insert(slices.Clone(j), j.index(before), s)
+// insert returns a copy of the job with step s inserted directly before nextStep.
+func (j job) insert(nextStep state.Step, s step) job {
+	return slices.Insert(slices.Clone(j), j.index(nextStep), s)
 }
 
 // Run runs the rebuild's steps, or continues an interrupted rebuild, and records the outcome. It returns false if the
@@ -122,7 +123,7 @@ func (r *Rebuild) Run() (ended bool) {
 	if !r.resumedPending {
 		err = r.runCancellableJob()
 		if err == nil && r.journal.Finished() {
-			// Drop the in-memory state, so that the swap relies on the journal alone, as a postponed swap must.
+			// Drop the in-memory state. The swap then relies on the journal alone, exactly as a postponed swap does.
 			err = r.releaseResources()
 			r.jobState = jobState{}
 		}
@@ -213,9 +214,9 @@ func (r *Rebuild) runSteps(ctx context.Context, steps job) error {
 	return nil
 }
 
-// runWatchedStep runs a step, and cancels it if something that it depends on goes wrong: the lease is lost, the primary
-// changes, or the donor turns out to need a row repair. The steps that follow the transfer (stage) and precede stop
-// need no lease.
+// runWatchedStep runs step s, and cancels it if something that this step depends on goes wrong. The steps up to and
+// including the transfer of the clone (stage) depend on the cluster's rebuild lease. The later steps before the swap do
+// not. Some steps are also cancelled if the primary changes, or if the donor turns out to have wrong rows.
 func (r *Rebuild) runWatchedStep(ctx context.Context, s step) error {
 	switch s.name {
 	case state.StepPreflight, state.StepRepair, state.StepQuarantine, state.StepWipe, state.StepStage:

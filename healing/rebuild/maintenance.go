@@ -12,15 +12,16 @@ import (
 // needs no recovery, because an unfinished clone is discarded. For drills (test rebuilds) and backups it returns the
 // zero value: their clones never go into service on this host, and keep the donor's accounts.
 func (r *Rebuild) maintenanceLogin() (mysql.MaintenanceLogin, error) {
-	if r.journal.Record.IsDrill() {
+	if r.journal.Record.IsDrill() { // also true for a backup
 		return mysql.MaintenanceLogin{}, nil
 	}
 	return r.opts.MaintenanceLogin()
 }
 
-// reportMaintenanceLogin logs whether the host's maintenance login (from debian.cnf) was set in the clone. summary is
-// the history's note on the clone's entries in the mysql schema. If loginErr is nil, it returns summary unchanged.
-// Otherwise it returns a copy that also reports loginErr. The rebuild continues either way.
+// reportMaintenanceLogin logs whether the host's maintenance login (from debian.cnf) could be set in the clone.
+// loginErr is the failure to set it, or nil. The parameter summary is the history's note on which node-specific rows of
+// the mysql schema the clone received. After a failure, the result is a copy of summary that also reports loginErr.
+// Otherwise it is summary itself.
 func (r *Rebuild) reportMaintenanceLogin(summary *model.Extensions, login mysql.MaintenanceLogin, loginErr error) *model.Extensions {
 	if loginErr == nil {
 		if !login.IsZero() {

@@ -48,8 +48,8 @@ func (r *Rebuild) moveOfflineMarker(newInodes map[uint64]uint64) error {
 }
 
 // restoreNormalStart removes the setting that forces mysqld to start read-only. It keeps the setting if a failed
-// rebuild has left mysqld offline on an unverified clone. It does nothing if this rebuild ended before it had located
-// the datadir.
+// rebuild has left mysqld offline, because that server's data has not been verified. It does nothing if the journal
+// records no datadir, because this rebuild ended too early.
 func (r *Rebuild) restoreNormalStart(context.Context) error {
 	if r.journal.Live.Path == "" || r.opts.LeftOfflineBy(r.journal.Live.Path) != "" {
 		return nil
@@ -58,8 +58,9 @@ func (r *Rebuild) restoreNormalStart(context.Context) error {
 }
 
 // originalAccess returns the client access settings that the server had before resilver took it offline: the values in
-// mysqld-auto.cnf, and offline_mode. If an earlier, failed rebuild left the server offline, it returns the settings
-// from before that rebuild. A restriction that an operator has lifted since then stays lifted.
+// mysqld-auto.cnf, and whether offline_mode was on. An earlier, failed rebuild may already have left the server
+// offline. In that case the settings from before that rebuild are read from its marker file. Settings that an operator
+// has turned off since then stay off.
 func (r *Rebuild) originalAccess() (mysql.Persisted, bool, error) {
 	persisted := r.journal.Persisted
 	offline := r.journal.PreviousAccess != nil && r.journal.PreviousAccess.OfflineMode
@@ -73,8 +74,8 @@ func (r *Rebuild) originalAccess() (mysql.Persisted, bool, error) {
 	return persisted, offline && marker.OfflineMode, nil
 }
 
-// allOn reports whether every variable in persisted is ON. That is how taking the server offline leaves them in
-// mysqld-auto.cnf.
+// allOn reports whether all the given persisted variables (from mysqld-auto.cnf) are ON. resilver sets them all to ON
+// when it takes a server offline.
 func allOn(persisted mysql.Persisted) bool {
 	for _, value := range persisted {
 		if value == nil || *value != "ON" {

@@ -79,16 +79,17 @@ func LastingOverrides(ids []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id == "breaker" || id == "no-replicas-attached" })
 }
 
-// Interrupted reports whether the rebuild's clone was cut short by the network, a lost lease or a donor that had to
-// end its backup. It returns the plan with which the rebuild began.
+// Interrupted returns the plan with which the rebuild began, and whether the transfer of its clone was interrupted. The
+// possible causes are a network failure, the loss of the rebuild lease, and a donor that had to stop sending. A rebuild
+// that an operator cancelled does not count as interrupted.
 func (r *Rebuild) Interrupted() (watchdog.RebuildPlan, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.plan, r.interrupted && r.journal.EndedIn == state.StepStage && r.journal.CancelledBy == ""
 }
 
-// outcomeOf classifies a job's error. A rebuild that was ended by a guard, an operator, or the sidecar's exit or
-// crash is cancelled, not failed.
+// outcomeOf returns the outcome to show in the history for a rebuild that ended with err. A rebuild counts as
+// cancelled, not failed, if it was ended by a safety check, an operator, or the sidecar's exit or crash.
 func outcomeOf(err error) model.Result {
 	switch {
 	case err == nil:
@@ -103,7 +104,8 @@ func outcomeOf(err error) model.Result {
 	return model.Failed
 }
 
-// outcomeMessage returns the text of the history entry. The caller must hold r.mu.
+// outcomeMessage returns the text of the history entry for a rebuild that ended with err, including advice for the
+// operator. The parameter partitioned says that a network partition caused err. The caller must hold r.mu.
 func (r *Rebuild) outcomeMessage(err error, partitioned bool) string {
 	rec := &r.journal.Record
 	message := rec.Error
@@ -147,8 +149,9 @@ func failureAdvice(j *journal.Journal, err error) string {
 	return ""
 }
 
-// offlineDescription names the state of a server that was taken offline. MariaDB has no offline_mode, so its clients
-// can still read. It is recognised by having a server_id in place of a server_uuid.
+// offlineDescription returns the words that messages use for a server that was taken offline. MariaDB has no
+// offline_mode, so a MariaDB server is only "read-only". For MariaDB, j.UUID holds a server_id in place of a
+// server_uuid.
 func offlineDescription(j *journal.Journal) string {
 	if strings.HasPrefix(j.UUID, "server-id:") {
 		return "read-only"
@@ -156,10 +159,10 @@ func offlineDescription(j *journal.Journal) string {
 	return "in offline_mode"
 }
 
-// exemptFromBudget reports whether the rebuild does not count against the node's budget of rebuild attempts. Only a
-// cancelled rebuild can be exempt: one that had not begun to clone, or that an external cause cancelled. A sidecar
-// crash is never exempt, or a sidecar that crashes every time would never exhaust its budget. The caller must hold
-// r.mu.
+// exemptFromBudget reports whether this rebuild does not count towards the limit on the node's rebuild attempts. Only a
+// cancelled rebuild can be exempt. It is exempt if the cause was external, or if it had not begun to clone or to undo
+// transactions. A rebuild that ended in a sidecar crash always counts. Otherwise a sidecar that crashes every time
+// would never reach the limit. The caller must hold r.mu.
 func (r *Rebuild) exemptFromBudget(err error) bool {
 	j := &r.journal
 	if j.Record.Outcome != model.Cancelled || errors.Is(err, errSidecarDied) {
@@ -178,9 +181,9 @@ func precedesCloning(name state.Step) bool {
 	return slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, name)
 }
 
-// keepsClone reports whether the clone is kept for a later swap after a job that ended with err. That requires that the
-// clone is finished, the old server is in service, no operator has cancelled, and a later swap may succeed. The caller
-// must hold r.mu.
+// keepsClone reports whether the clone is kept for a later swap, after a rebuild that ended with err. The clone must be
+// finished, and the swap must not have begun. The rebuild must have been cancelled, but not by an operator. The limits
+// on swap attempts must not be reached, and err must not rule out a later swap. The caller must hold r.mu.
 func (r *Rebuild) keepsClone(err error) bool {
 	j := &r.journal
 	beforeSwap := j.At(state.StepTestStart) || (j.At(state.StepStop) && !j.Done)

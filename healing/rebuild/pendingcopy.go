@@ -137,8 +137,10 @@ func (r *Rebuild) evaluatePendingGuards(ctx context.Context) ([]model.Guard, err
 	return r.evaluateGuards(ctx, stage, allFacts)
 }
 
-// ReportPending tells the cluster that the finished clone is waiting to be swapped in, unless the cluster knows that
-// already. Without that report, the rebuild would keep its old lease, or would not be granted a new one for the swap.
+// ReportPending tells the cluster that the finished clone is waiting to be swapped in. It does so by releasing the
+// rebuild lease with the current history entry. It does nothing without a quorum, or if the published entry shows
+// (NotAttempted) that the cluster knows already. Without the report, the rebuild would keep its old lease, or would not
+// be granted a new one for the swap.
 //
 // A Raft leader from an earlier release does not know that a clone can wait. It counts the later swap against the
 // node's budget of rebuild attempts, which may block the swap. Its history also omits why a clone was discarded.
@@ -162,8 +164,8 @@ func (r *Rebuild) historyRecord() (model.Record, bool) {
 	return model.Record{}, false
 }
 
-// resumePending renames the metadata file of the clone that is waiting to be swapped in, so that it is the active
-// journal again, and loads it into r.
+// resumePending makes the journal of the clone that is waiting to be swapped in the active journal again, by renaming
+// its file. It then loads that journal into r.
 func (r *Rebuild) resumePending() error {
 	j, err := journal.Resume(r.opts.StateDir)
 	if err != nil {
@@ -178,9 +180,8 @@ func (r *Rebuild) resumePending() error {
 	return nil
 }
 
-// suspendPending undoes resumePending, so that the finished clone goes back to waiting for its swap. It renames the
-// journal file to the name under which a waiting clone's journal is kept. It does nothing if the journal on disk no
-// longer says that the clone is waiting.
+// suspendPending sets the journal aside again after resumePending, so that the finished clone goes back to waiting for
+// its swap. It does nothing unless the journal on disk still says that the clone is waiting (CopyPending).
 func (r *Rebuild) suspendPending() error {
 	if j, err := journal.Load(r.opts.StateDir); err != nil || j == nil || !j.Record.CopyPending {
 		return err
@@ -201,7 +202,7 @@ func (r *Rebuild) BeginSwap(ctx context.Context, req policy.RebuildRequest) erro
 	r.mergeRequest(req)
 	r.mu.Unlock()
 
-	if err := r.acquire(ctx); err != nil {
+	if err := r.requestLease(ctx); err != nil {
 		return errors.Join(err, r.suspendPending())
 	}
 	r.opts.Failpoint("waited.leased")
@@ -214,7 +215,8 @@ func (r *Rebuild) BeginSwap(ctx context.Context, req policy.RebuildRequest) erro
 }
 
 // resetForSwap prepares the in-memory journal for another attempt to swap in the clone. It clears the previous
-// attempt's outcome, and makes stop the current step. That step then writes the journal to disk.
+// attempt's outcome, and sets the current step to StepStop, the first step of the swap. That step then writes the
+// journal to disk.
 func (r *Rebuild) resetForSwap() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -235,8 +237,9 @@ func (r *Rebuild) resetForSwap() {
 	r.resumedPending = true
 }
 
-// Abandon ends the rebuild of a clone that is waiting to be swapped in. The reason is the failed safety check
-// invalidatedBy or, if that is nil, a cancellation by the named operator. [Rebuild.Run] then removes the clone.
+// Abandon gives up a finished clone that is waiting to be swapped in, and journals that its rebuild has ended.
+// [Rebuild.Run] then removes the clone. invalidatedBy is the failed safety check that makes the clone unusable. If it
+// is nil, the journal says that the named operator cancelled the rebuild.
 func (r *Rebuild) Abandon(invalidatedBy *model.Guard, operator string) error {
 	cause := fmt.Errorf("%w by %s", errCancelled, operator)
 	if invalidatedBy != nil {
@@ -272,14 +275,14 @@ func (r *Rebuild) Abandon(invalidatedBy *model.Guard, operator string) error {
 }
 
 // forgetReplacedDirs drops from j the directories that someone removed or replaced while the clone waited to be swapped
-// in, so that cleanup does not touch them. If the live datadir is among them, j is marked as wiped instead.
+// in, so that cleanup does not touch them. If that happened to the live datadir, it is not dropped, but j.Wiped is set.
 func forgetReplacedDirs(j *journal.Journal) {
 	j.ManagedDirs = slices.DeleteFunc(j.ManagedDirs, func(dir swap.ManagedDir) bool { return isGone(dir.Dir.Verify()) })
 	if isGone(j.Staged.Verify()) {
 		j.Staged = datadir.Ref{}
 	}
 	if isGone(j.Live.Verify()) {
-		j.Wiped = true // keeps the archive, which is all that remains of that datadir
+		j.Wiped = true // cleanup then keeps the archive of errant transactions, all that remains of that datadir
 	}
 }
 

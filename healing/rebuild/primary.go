@@ -18,8 +18,9 @@ import (
 // clusterPollInterval is how often a rebuild checks the primary, the donor and the quorum.
 const clusterPollInterval = time.Second
 
-// localRole returns this node's replication role and the name of its primary. The result is of no use from the stop
-// step to the verify step, when the node has no role. Those steps find the primary with awaitPrimary instead.
+// localRole returns this node's replication role and the name of its primary. Do not use it during the swap, from
+// stopping mysqld until the new server is verified: the node has no role then. Use awaitPrimary to find the primary
+// instead.
 func (r *Rebuild) localRole() state.RoleVerdict {
 	return policy.LocalRoleOf(r.opts.Cluster.View(), r.request(), r.opts.Policy())
 }
@@ -36,14 +37,15 @@ func (r *Rebuild) writablePrimaries(view state.View) []string {
 // no such node. A primary that is merely down has not been replaced.
 func (r *Rebuild) newPrimary() string { return r.successorOf(r.journal.Primary) }
 
-// successorOf returns the node that has replaced former as the primary, or "".
-func (r *Rebuild) successorOf(former string) string {
+// successorOf returns the node that has replaced formerPrimary as the primary. It returns "" if formerPrimary still has
+// that role, or if no node has it.
+func (r *Rebuild) successorOf(formerPrimary string) string {
 	view := r.opts.Cluster.View()
 	primaries := r.writablePrimaries(view)
 	if view.Primary != nil {
 		primaries = []string{view.Primary.Node}
 	}
-	if former == "" || len(primaries) == 0 || slices.Contains(primaries, former) {
+	if formerPrimary == "" || len(primaries) == 0 || slices.Contains(primaries, formerPrimary) {
 		return ""
 	}
 	return primaries[0]
@@ -140,7 +142,7 @@ func (r *Rebuild) checkSamePrimary(ctx context.Context) (model.PeerState, policy
 	}
 	if successor := r.newPrimary(); successor != "" {
 		err := primaryChangedError(successor, r.journal.Primary)
-		if r.canContinueWith(successor) { // inconclusive until adoptNewPrimary has reached it
+		if r.canContinueWith(successor) { // inconclusive until adoptNewPrimary has recorded the new primary
 			return model.PeerState{}, policy.CheckResultOf("", err)
 		}
 		return model.PeerState{}, policy.CheckResultOf(err.Error(), nil)

@@ -20,7 +20,7 @@ func (r *Rebuild) CurrentRecord() model.Record {
 	rec.Steps = slices.Clone(rec.Steps)
 	rec.Guards = slices.Clone(rec.Guards)
 
-	// The outcome becomes public only when the lease is released.
+	// Hide the outcome: it is published only when the cluster's rebuild lease is released.
 	rec.Outcome = ""
 	rec.Ended = state.Stamp{}
 	return rec
@@ -79,7 +79,8 @@ func (r *Rebuild) setActivity(status stall.Status) {
 	r.activity = status
 }
 
-// reportProgress is the clone method's progress callback. It takes byte counts.
+// reportProgress records how many bytes of the clone have been transferred (done) and are expected (total), and updates
+// the transfer rate. Clone methods call it while they run.
 func (r *Rebuild) reportProgress(done, total int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -108,13 +109,14 @@ type rateSample struct {
 	done int64
 }
 
-// add records that done bytes had been transferred at now, and drops samples that are older than meterWindow.
-func (m *rateMeter) add(now time.Time, done int64) {
-	if m.lastProgress.IsZero() || done != m.done {
+// add records a sample: doneBytes is the total that had been transferred at the given time. It drops the samples that
+// are older than meterWindow, but keeps at least two.
+func (m *rateMeter) add(now time.Time, doneBytes int64) {
+	if m.lastProgress.IsZero() || doneBytes != m.done {
 		m.lastProgress = now
-		m.done = done
+		m.done = doneBytes
 	}
-	m.samples = append(m.samples, rateSample{at: now, done: done})
+	m.samples = append(m.samples, rateSample{at: now, done: doneBytes})
 	for len(m.samples) > 2 && now.Sub(m.samples[0].at) > meterWindow {
 		m.samples = m.samples[1:]
 	}

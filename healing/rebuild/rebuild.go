@@ -166,11 +166,11 @@ func (r *Rebuild) AcquireLease(ctx context.Context) error {
 			Reason: "an earlier rebuild of " + r.opts.Node + " has not finished: see its journal in state_dir",
 		})
 	}
-	return r.acquire(ctx)
+	return r.requestLease(ctx)
 }
 
-// acquire requests the cluster's rebuild lease for this rebuild, and stores it in r.
-func (r *Rebuild) acquire(ctx context.Context) error {
+// requestLease acquires the cluster's rebuild lease for this rebuild, and stores it in r.
+func (r *Rebuild) requestLease(ctx context.Context) error {
 	rec := r.journal.Record
 	lease, err := r.opts.Leases.Acquire(ctx, model.LeaseRequest{
 		ID:           rec.ID,
@@ -184,7 +184,7 @@ func (r *Rebuild) acquire(ctx context.Context) error {
 		Override:     r.journal.Override,
 		Flashback:    r.journal.Flashback != nil,
 		Repair:       r.repairFirst,
-		CopyOnly:     r.leavesServerAlone(),
+		CopyOnly:     r.keepsDataUntilSwap(),
 	})
 	if err != nil {
 		return fmt.Errorf("acquire the rebuild lease: %w", err)
@@ -194,7 +194,8 @@ func (r *Rebuild) acquire(ctx context.Context) error {
 	return nil
 }
 
-// setLease stores a granted lease in memory. The next journal write persists its token.
+// setLease stores the cluster's rebuild lease in r, and its token and cluster id in the in-memory journal. It also sets
+// the rebuild's start time, if that is unset. The next journal write saves these values.
 func (r *Rebuild) setLease(lease model.Lease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -263,10 +264,10 @@ func (r *Rebuild) commit() error {
 	return r.journal.Save(r.opts.StateDir, time.Now())
 }
 
-// overridden reports whether an operator has overridden the safety check with the id guard.
-func (r *Rebuild) overridden(guard string) bool {
-	if r.journal.Provision && guard == "no-replicas-attached" {
-		return false // the provision guard includes this check and cannot be overridden
+// overridden reports whether an operator has overridden the safety check guardID.
+func (r *Rebuild) overridden(guardID string) bool {
+	if r.journal.Provision && guardID == "no-replicas-attached" {
+		return false // the safety check "provision" includes this one, and cannot be overridden
 	}
-	return slices.Contains(r.journal.Override, guard)
+	return slices.Contains(r.journal.Override, guardID)
 }

@@ -17,14 +17,15 @@ import (
 	"resilver/watchdog/state"
 )
 
-// recheck collects the input for the safety checks that follow preflight. It compares the live server, and then the
-// primary, with what the journal recorded, and checks that the clone is still usable. At [policy.AfterOffline] it also
-// finds the transactions that the swap would lose, and updates r.errantFinder and r.finalState.
+// recheck finds out what has changed since the preflight step, as input for the later safety checks. It compares the
+// live server and the primary with what the journal recorded, and checks that the clone is still usable. At stage
+// [policy.AfterOffline] it also finds the transactions that the swap would lose, and updates r.errantFinder and
+// r.finalState. gatherAll allows a slow search of a new primary's binary logs.
 func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage, gatherAll bool) *policy.Recheck {
 	result := &policy.Recheck{
 		UUID:        r.journal.UUID,
 		Primary:     r.journal.Primary,
-		Forced:      r.forced() || r.facts.Down != nil,
+		Forced:      r.continuesIfReplicating() || r.facts.Down != nil,
 		Unnecessary: r.unnecessary,
 		Copy:        r.checkCloneUsable(),
 	}
@@ -82,7 +83,7 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage, gatherAl
 func (r *Rebuild) liveServerState(
 	ctx context.Context, stage policy.GuardStage,
 ) (self state.Observation, localGTIDs string, err error) {
-	self = r.observe(ctx, observeTimeout)
+	self = r.observeUntilReachable(ctx, observeTimeout)
 	if !self.Reachable {
 		return self, "", fmt.Errorf("mysqld on %s is unreachable: %s", r.opts.Node, self.Err)
 	}
@@ -92,8 +93,9 @@ func (r *Rebuild) liveServerState(
 	return self, localGTIDs, err
 }
 
-// deadServerState returns the last saved observation of a dead server. At stage [policy.AfterOffline], when mysqld is
-// prevented from starting, it also reads the server's GTIDs from the log files. Otherwise localGTIDs is empty.
+// deadServerState returns, as self, the last saved observation of a server whose mysqld is down. At stage
+// [policy.AfterOffline], mysqld is prevented from starting. At that stage it also reads self.Executed and localGTIDs
+// from the log files. localGTIDs is everything that the server has executed or received, and is empty at other stages.
 func (r *Rebuild) deadServerState(
 	ctx context.Context, stage policy.GuardStage,
 ) (self state.Observation, localGTIDs string, err error) {
@@ -105,9 +107,10 @@ func (r *Rebuild) deadServerState(
 	return self, localGTIDs, err
 }
 
-// checkCloneUsable checks that the finished clone can still be swapped in. The journal must be complete, the clone and
-// the live datadir must be the directories that it records, and the archive of errant transactions must be valid. If
-// the swap was postponed, the disk must also have enough free space to keep the clone.
+// checkCloneUsable checks that the finished clone can still be swapped in. The journal must have every field that the
+// swap needs. Neither the clone's directory nor the live datadir may have been removed or replaced. The archive of
+// errant transactions must still be valid. If the swap was postponed (CopyPending), the disk must also have enough free
+// space to keep the clone. An operation that has no clone passes.
 func (r *Rebuild) checkCloneUsable() policy.CheckResult {
 	noClone := r.journal.RollbackID != "" || r.journal.Wiping() || r.journal.Flashback != nil
 	if noClone {
@@ -142,10 +145,10 @@ func (r *Rebuild) checkCloneUsable() policy.CheckResult {
 	return policy.CheckResultOf("", err)
 }
 
-// configChange describes how the server's configuration has changed since preflight, or returns "". The swap must
-// neither combine old log files with the new data nor undo an operator's changes. Pass repointed as true if a
-// switchover or failover gave the server its current replication source. That source is then recorded, and does not
-// count as a change.
+// configChange describes how the server's configuration has changed since the preflight step, or returns "" if it has
+// not. A change forbids the swap, which could combine old log files with the new data or undo an operator's work. The
+// parameter repointed says that a switchover or failover gave the server its current replication source. That source is
+// then recorded, and does not count as a change.
 func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage, repointed bool) (string, error) {
 	paths, current, err := r.readServerConfig(ctx)
 	if err != nil {
@@ -221,7 +224,7 @@ func (r *Rebuild) lostGTIDs(
 	if err == nil {
 		lost, err = gtidset.Subtract(lost, r.journal.Executed)
 	}
-	if err == nil { // the sequence numbers of the clone and the primary may hide errant transactions
+	if err == nil { // on MariaDB, a higher sequence number on the clone or the primary hides an errant GTID
 		lost, err = r.opts.AddHiddenErrant(lost, primary)
 	}
 

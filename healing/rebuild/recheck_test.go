@@ -48,7 +48,7 @@ func TestRunningThreadsCancelOnlyARebuildForStoppedOnes(t *testing.T) {
 	} {
 		r := &Rebuild{}
 		r.journal.Record.Cause = state.State{}.With(state.Condition{ID: reason}).Cause()
-		if r.forced() != continues {
+		if r.continuesIfReplicating() != continues {
 			t.Errorf("a rebuild for %s continues: %t", reason, !continues)
 		}
 	}

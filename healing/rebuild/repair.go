@@ -79,6 +79,8 @@ func (r *Rebuild) repair(ctx context.Context) error {
 	return errors.Join(err, journalErr)
 }
 
+// repairOptions returns the options for a row repair, which fixes replication by correcting single rows on the live
+// server.
 func (r *Rebuild) repairOptions() repair.Options {
 	return repair.Options{
 		Rebuild:           r.ID(),
@@ -94,7 +96,7 @@ func (r *Rebuild) repairOptions() repair.Options {
 		Failpoint:         r.opts.Failpoint,
 		Logger:            r.log,
 		BeforePause:       r.prepareRepairPause,
-		MayFix:            r.repairRestriction(),
+		MayFix:            r.repairPrecondition(),
 	}
 }
 
@@ -109,8 +111,8 @@ func (r *Rebuild) prepareRepairPause(ctx context.Context) error {
 
 // awaitBacklog waits, after a row repair, until the replica has executed every transaction that the primary has now. It
 // fails if the SQL thread stops. It also fails after half of the time that ctx has left, so that the repair does not
-// time out and fall back to a clone. A replica with a long backlog is replicating again by then, and the row scan (the
-// background comparison with the primary) checks its rows later.
+// time out and fall back to a clone. Giving up is harmless, because a replica that is merely behind is replicating
+// again. The background comparison with the primary (the row scan) checks its rows later.
 func (r *Rebuild) awaitBacklog(ctx context.Context) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel func()
@@ -138,9 +140,9 @@ func (r *Rebuild) awaitBacklog(ctx context.Context) error {
 	}
 }
 
-// repairFailureCause returns why a row repair ended early, given its context's cause and its own error. If this node
-// has become writable or the primary has changed, the result matches errCancelled, so that no clone follows. The caller
-// falls back to a clone after a timeout or a repair error, but not after a cancellation or a lost lease.
+// repairFailureCause returns why a row repair ended early. The parameter cause is why the repair's context ended, or
+// nil, and err is the repair's own error. If this node has become writable or the primary has changed, the result
+// matches errCancelled. The caller then does not fall back to a clone, as it does after a timeout or a repair error.
 func (r *Rebuild) repairFailureCause(cause, err error) error {
 	switch {
 	case cause != nil:
@@ -153,8 +155,9 @@ func (r *Rebuild) repairFailureCause(cause, err error) error {
 	return err
 }
 
-// restartApplier restores super_read_only and starts the SQL thread, which an interrupted repair may have left
-// stopped at a position. It does not start replication on a writable server.
+// restartApplier cleans up after an interrupted row repair, which may have left super_read_only off and the SQL thread
+// (applier) stopped. It restores super_read_only, and starts the replication threads unless the server is writable.
+// Failures are only logged.
 func (r *Rebuild) restartApplier(ctx context.Context) {
 	repair.RestoreSuperReadOnly(ctx, r.opts.Server, r.staging.Live.Path, r.log)
 	if r.writable(ctx) {
@@ -165,8 +168,9 @@ func (r *Rebuild) restartApplier(ctx context.Context) {
 	}
 }
 
-// abandonRepair gives up the row repair, so that the rebuild continues by cloning. If another node holds the rebuild
-// lease, it returns an error that cancels the rebuild instead.
+// abandonRepair gives up the row repair, so that the rebuild continues by cloning. The cluster must agree, and refuses
+// while another node holds the rebuild lease. If it does not agree, abandonRepair returns an error that cancels the
+// rebuild.
 func (r *Rebuild) abandonRepair(ctx context.Context) error {
 	if err := r.lease.EndRepair(ctx); err != nil {
 		return outcomef(errCancelled, "cannot fall back to a clone: %w", err)
@@ -210,11 +214,12 @@ func (r *Rebuild) writable(ctx context.Context) bool {
 	return obs.Writable()
 }
 
-// repairRestriction returns the check that a row repair must pass before each fix, or nil if it needs none. A check is
-// needed if other replicas have stopped in the same way. The check passes only if this replica already has the rows
-// that the failed transaction would write. Any other difference that several replicas share has its cause upstream, and
-// must not be repaired here.
-func (r *Rebuild) repairRestriction() func(context.Context) error {
+// repairPrecondition returns the check that a row repair must pass before each fix, or nil if it needs none. A check is
+// needed if r.alreadyHasRows is set. That means that other replicas have stopped in the same way, and the repair was
+// allowed only because this replica already has the rows that the failed transaction would write. The check confirms
+// that for each further failed transaction. Any other difference that several replicas share has its cause upstream,
+// and must not be repaired here.
+func (r *Rebuild) repairPrecondition() func(context.Context) error {
 	if !r.alreadyHasRows {
 		return nil
 	}
@@ -231,7 +236,8 @@ func (r *Rebuild) repairRestriction() func(context.Context) error {
 	}
 }
 
-// newComparison returns a row comparison with the primary, authorised by the lease token.
+// newComparison returns a comparison of rows with the primary, and fills in the options that come from the rebuild.
+// Each checksum request carries the token of the rebuild lease, which authorises it on the primary.
 func (r *Rebuild) newComparison(opts compare.Options) *compare.Comparison {
 	opts.Primary = r.journal.Primary
 	opts.Exclude = r.opts.Exclude

@@ -57,8 +57,8 @@ func (r *Rebuild) resume() (ended bool) {
 		return r.settle()
 	}
 
-	// Retrying is safe: only another user of the replication threads that cannot be pre-empted makes holdThreads
-	// fail, and such users finish quickly.
+	// holdThreads fails only while an operation that cannot be pre-empted controls the replication threads. Such
+	// operations finish quickly, so retrying is safe.
 	changesServer := r.committed || r.journal.At(state.StepWipe)
 	if changesServer && !r.runUntilDone(r.holdThreads) {
 		return false
@@ -66,9 +66,9 @@ func (r *Rebuild) resume() (ended bool) {
 	return r.finish(r.recoverJob())
 }
 
-// awaitStagingArea sets r.staging to the staging area that the journal names, if preflight got as far as recording the
-// datadir. It retries after every error, because the replica may stay down until the rebuild is resumed. It returns
-// false only if the sidecar exits first.
+// awaitStagingArea sets r.staging to the staging area (the directory that holds the clone) of the journal's datadir. It
+// does nothing if the journal has not recorded a datadir yet. It retries after every error, because the replica may
+// stay down until the rebuild is resumed. It returns false only if the sidecar exits first.
 func (r *Rebuild) awaitStagingArea() bool {
 	for r.journal.Live.Path != "" {
 		staging, err := r.journal.StagingArea()
@@ -103,7 +103,7 @@ func (r *Rebuild) recoverJob() error {
 		return r.revert(errSidecarDied)
 	case r.recovery == journal.FinishSwap && !swapDone:
 		if err := r.lockDatadirs(); err != nil {
-			// A mysqld has bypassed the start guard and is running on the old or the new datadir.
+			// A mysqld was started in spite of `resilver start-guard`, and is running on the old or the new datadir.
 			return r.revert(fmt.Errorf("%w: %w", errSidecarDied, err))
 		}
 	}

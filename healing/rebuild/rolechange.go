@@ -22,18 +22,19 @@ import (
 // against the new primary. A clone that is not part of that primary's history is discarded, and the attempt does
 // not count against the budget.
 
-// leavesServerAlone reports whether the live server keeps its data until a clone is swapped in. It is false for a
-// rollback, a --wipe-first rebuild and a node whose data has already been wiped. A row repair or flashback that the
-// rebuild tries first does not affect the result.
-func (r *Rebuild) leavesServerAlone() bool {
+// keepsDataUntilSwap reports whether the live server keeps its data until a clone is swapped in. It is false for a
+// rollback, a --wipe-first rebuild and a node whose data has already been wiped. It stays true if the rebuild first
+// tries to fix the data in place (a row repair or flashback).
+func (r *Rebuild) keepsDataUntilSwap() bool {
 	j := &r.journal
 	return !j.Record.IsRollback() && !j.WipeFirst && !j.Wiped && r.opts.Wiped() == nil
 }
 
-// survivesRoleChange reports whether the operation can continue after a switchover or failover to another node. A
-// rebuild that only clones beside the live server can. A rollback, wipe, flashback or row repair cannot.
+// survivesRoleChange reports whether the operation can continue after a switchover or failover to another node. It can
+// if it makes a clone and leaves the live server's data alone until the swap. A rollback, a --wipe-first rebuild, a row
+// repair and a flashback (undoing errant transactions in place) cannot.
 func (r *Rebuild) survivesRoleChange() bool {
-	return r.leavesServerAlone() && r.journal.Flashback == nil && !r.repairFirst
+	return r.keepsDataUntilSwap() && r.journal.Flashback == nil && !r.repairFirst
 }
 
 // cancelOnFatalRoleChange returns a child of ctx that is cancelled by a change of primary that the operation cannot
@@ -101,14 +102,14 @@ func (r *Rebuild) adoptNewPrimary(ctx context.Context) error {
 	r.journal.Primary = successor
 	r.journal.NewPrimaryAddress = primary.Observation.Address
 	r.journal.Source = source
-	r.journal.Dataless = journal.DatalessGTIDs{} // it was judged by the former primary's schema
+	r.journal.Dataless = journal.DatalessGTIDs{} // "changes no data" was judged by the former primary's schema
 	return nil
 }
 
-// adoptNewPrimaryForGuards makes the rebuild use the new primary, if a switchover or failover has happened. It runs
-// before the safety checks are evaluated. If the rebuild is already past its point of no return, it returns an error
-// that ends this attempt to swap instead. The live server then returns to service, and the finished clone is kept until
-// all checks have been repeated.
+// adoptNewPrimaryForGuards makes the rebuild use the new primary after a switchover or failover. It runs before the
+// guards (safety checks) are evaluated. Past the rebuild's point of no return it is too late for that, so it returns an
+// error that ends this attempt to swap. The live server then returns to service, and the finished clone is kept for a
+// later attempt.
 func (r *Rebuild) adoptNewPrimaryForGuards(ctx context.Context) error {
 	if successor := r.newPrimary(); r.committed && successor != "" && r.canContinueWith(successor) {
 		return outcomef(errCancelled, "%s became the primary just before the swap", successor)
@@ -123,9 +124,10 @@ func (r *Rebuild) canContinueWith(successor string) bool {
 	return successor != r.opts.Node && r.survivesRoleChange()
 }
 
-// awaitRoleChange waits until no switchover or failover is in progress, and then switches the rebuild to the new
-// primary, if there is one. If that takes longer than peerRetryTimeout, it returns an error that cancels the rebuild.
-func (r *Rebuild) awaitRoleChange(ctx context.Context) error {
+// awaitAndAdoptPrimary waits until no switchover or failover is in progress. If the primary has changed, it then makes
+// the rebuild use the new one. If that takes longer than peerRetryTimeout, it returns an error that cancels the
+// rebuild.
+func (r *Rebuild) awaitAndAdoptPrimary(ctx context.Context) error {
 	err := retry.Until(ctx, r.peerRetryTimeout(), clusterPollInterval/4, func() (bool, error) {
 		err := r.roleChangeInProgress()
 		if err == nil {
@@ -192,15 +194,16 @@ func (r *Rebuild) mayHaveBeenRepointed() bool {
 	return r.roleChanged() || successor != "" && r.canContinueWith(successor)
 }
 
-// wasRepointed reports whether the live server's current source can be attributed to a switchover or failover during
-// the rebuild: the primary has changed, and the source is a node of the cluster.
+// wasRepointed reports whether a switchover or failover during the rebuild explains the live server's current
+// replication source. That is assumed if the primary has changed and the source is a node of the cluster. self is an
+// observation of the live server.
 func (r *Rebuild) wasRepointed(self state.Observation) bool {
 	source := self.Source()
 	return source != nil && !r.journal.NoSource && r.mayHaveBeenRepointed() && r.opts.Cluster.View().IsClusterNode(source)
 }
 
-// checkNotRepointing returns an error if the live server may be in the middle of a repoint, which removes its source
-// for a moment.
+// checkNotRepointing returns an error if a switchover or failover may be changing the live server's replication source
+// right now. During such a change the server briefly has no source. self is an observation of the live server.
 func (r *Rebuild) checkNotRepointing(self state.Observation) error {
 	if r.mayHaveBeenRepointed() && !r.journal.NoSource && len(self.Sources) == 0 && !self.Writable() {
 		return fmt.Errorf("%s has no replication source and may be being repointed; if that lasts, run `resilver cancel` on %[1]s",
@@ -209,26 +212,26 @@ func (r *Rebuild) checkNotRepointing(self state.Observation) error {
 	return nil
 }
 
-// adoptSource makes the rebuilt server use the replication settings in current, which a switchover or failover gave to
-// the live server. They may name another replication account. At stage [policy.AtResume], the periodic check of a clone
-// that is waiting to be swapped in, it writes nothing to disk.
-func (r *Rebuild) adoptSource(current mysql.SourceConfig, stage policy.GuardStage) error {
+// adoptSource records liveSource as the replication settings for the rebuilt server. liveSource is what a switchover or
+// failover configured on the live server, and may name another replication account. Nothing is written to disk at stage
+// [policy.AtResume], which is the periodic check of a clone that is waiting to be swapped in.
+func (r *Rebuild) adoptSource(liveSource mysql.SourceConfig, stage policy.GuardStage) error {
 	recorded := r.journal.OldSource
-	recorded.Password = current.Password
-	if len(current.ChangesSince(recorded)) == 0 {
+	recorded.Password = liveSource.Password
+	if len(liveSource.ChangesSince(recorded)) == 0 {
 		return nil
 	}
 
-	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(current))
+	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(liveSource))
 	if err != nil {
 		return err
 	}
 
 	r.password = next.Password
 	r.mu.Lock()
-	r.journal.OldSource = current
+	r.journal.OldSource = liveSource
 	r.journal.Source = next
-	r.journal.SamePassword = !current.Password.IsZero()
+	r.journal.SamePassword = !liveSource.Password.IsZero()
 	r.mu.Unlock()
 
 	if stage&policy.AtResume != 0 {
@@ -259,10 +262,10 @@ func (r *Rebuild) checkCloneCanReplicate(
 	return policy.CheckResultOf("the primary is now "+r.journal.Primary+", and "+problem, nil)
 }
 
-// gtidReuseProblem describes why MariaDB GTIDs can no longer be compared, or returns "" if they can. They cannot if a
-// failover replaced a primary during this rebuild, and that server has written again since. Its new transactions may
-// have the same GTIDs as transactions that the failover lost. Neither the clone nor the live server can then be
-// compared with the current primary.
+// gtidReuseProblem describes why MariaDB GTIDs can no longer be compared, or returns "" if they can. The problem arises
+// if a primary was replaced by a failover during this rebuild, and the former primary has written again since. Its new
+// transactions may have the same GTIDs as transactions that the failover lost. Neither the clone nor the live server
+// can then be compared with the current primary.
 func (r *Rebuild) gtidReuseProblem(primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
 		return "", nil
@@ -284,13 +287,13 @@ func (r *Rebuild) gtidReuseProblem(primary state.Observation) (string, error) {
 	return "", nil
 }
 
-// missingFromPrimaryBinlogs looks for the clone's last transactions in the binary logs of a MariaDB primary. It
-// describes the first one that is missing, or returns "". Comparing GTID sets is not enough: a failover may lose
-// transactions, and the server that wrote them may later write again. Its higher sequence numbers then appear to
-// include the lost transactions.
-func (r *Rebuild) missingFromPrimaryBinlogs(ctx context.Context, executed string, primary state.Observation) (string, error) {
+// missingFromPrimaryBinlogs checks that the binary logs of a MariaDB primary contain the clone's last transactions
+// (cloneGTIDs). It describes the first one that is missing, or returns "". Comparing GTID sets is not enough: a
+// failover may lose transactions, and the server that wrote them may later write again. Its higher sequence numbers
+// then appear to include the lost transactions.
+func (r *Rebuild) missingFromPrimaryBinlogs(ctx context.Context, cloneGTIDs string, primary state.Observation) (string, error) {
 	var clone, logged, purged gtidset.Set
-	err := gtidset.ParseAll(gtidset.Texts{&clone: executed, &logged: primary.Logged(), &purged: primary.Purged})
+	err := gtidset.ParseAll(gtidset.Texts{&clone: cloneGTIDs, &logged: primary.Logged(), &purged: primary.Purged})
 	if err != nil {
 		return "", err
 	}
@@ -313,15 +316,16 @@ func (r *Rebuild) missingFromPrimaryBinlogs(ctx context.Context, executed string
 	return "", nil
 }
 
-// checksumWithCurrentPrimary compares the rows of the clone, which runs as the temporary mysqld db, with the primary's.
-// If a switchover or failover to another node interrupts the comparison, it starts again with the new primary.
+// checksumWithCurrentPrimary compares the clone's rows with the primary's. db is the temporary mysqld that runs on the
+// clone. If another node becomes the primary meanwhile, the comparison starts again with that node, provided that the
+// rebuild can continue after such a change.
 func (r *Rebuild) checksumWithCurrentPrimary(ctx context.Context, db *mysql.Server) error {
 	if !r.survivesRoleChange() {
 		return r.checksumClone(ctx, db)
 	}
 
 	for {
-		if err := r.awaitRoleChange(ctx); err != nil {
+		if err := r.awaitAndAdoptPrimary(ctx); err != nil {
 			return err
 		}
 		if err := r.requireCloneCanReplicate(ctx, db); err != nil {

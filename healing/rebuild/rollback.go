@@ -124,7 +124,7 @@ func (r *Rebuild) accessAfterRollback() (mysql.AccessState, error) {
 
 // verifyRolledBack checks that the restored server has its former server_uuid and every GTID that it had executed.
 func (r *Rebuild) verifyRolledBack(ctx context.Context) error {
-	obs := r.observe(ctx, observeTimeout)
+	obs := r.observeUntilReachable(ctx, observeTimeout)
 	switch {
 	case !obs.Reachable:
 		return fmt.Errorf("the old server is unreachable: %s", obs.Err)

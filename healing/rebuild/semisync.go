@@ -16,8 +16,9 @@ func (r *Rebuild) leaveSemiSync(ctx context.Context) (err error) {
 	return nil
 }
 
-// leaveSemiSyncForRepair takes a MariaDB replica out of semi-sync before a row repair. The repair replicates up to a
-// given position, and MariaDB then stops the I/O thread as well as the SQL thread. On MySQL it does nothing.
+// leaveSemiSyncForRepair takes a MariaDB replica out of semi-sync before a row repair. The repair replicates only up to
+// a given position. At that position MariaDB stops the I/O thread too, so the replica could no longer acknowledge the
+// primary's commits. On MySQL it does nothing.
 func (r *Rebuild) leaveSemiSyncForRepair(ctx context.Context) error {
 	if r.facts.Self.Flavor != "mariadb" {
 		return nil

@@ -74,6 +74,7 @@ func (r *Rebuild) writeUUID() error {
 // autoCnf is the file in which MySQL stores its server_uuid.
 const autoCnf = "auto.cnf"
 
+// autoCnfContents returns the contents of an auto.cnf file that sets MySQL's server_uuid to uuid.
 func autoCnfContents(uuid string) []byte { return []byte("[auto]\nserver-uuid=" + uuid + "\n") }
 
 // newUUID returns a random UUID (RFC 9562, version 4).

@@ -37,6 +37,8 @@ type spaceMonitor struct {
 	cancel  context.CancelCauseFunc
 }
 
+// newSpaceMonitor returns a monitor for the free disk space in the directories that the clone is written to. Once
+// started, the monitor calls cancel if too little is left.
 func (r *Rebuild) newSpaceMonitor(cancel context.CancelCauseFunc) *spaceMonitor {
 	dirs := []string{r.staging.Root}
 	for _, mount := range r.tablespaceMounts() {
@@ -61,7 +63,8 @@ func (s *spaceMonitor) watch(ctx context.Context) {
 	}
 }
 
-// watchFreeSpace runs a spaceMonitor in the background until stop is called.
+// watchFreeSpace polls, in the background, the free space on the file systems that hold the clone. It calls cancel if
+// too little is left or the free space cannot be read. Call stop to end the polling.
 func (r *Rebuild) watchFreeSpace(ctx context.Context, cancel context.CancelCauseFunc) (stop func()) {
 	ctx, cancelWatch := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
@@ -72,7 +75,9 @@ func (r *Rebuild) watchFreeSpace(ctx context.Context, cancel context.CancelCause
 	}
 }
 
-// spaceInterval returns the time until the next check, short enough that headroom cannot be used up before then.
+// spaceInterval returns how long to wait before checking free disk space again. headroom is the number of bytes that
+// may still be written. The result is the time that writing them takes at maxWriteRate, kept between minSpaceInterval
+// and maxSpaceInterval.
 func spaceInterval(headroom int64) time.Duration {
 	timeToFill := time.Duration(float64(headroom) / maxWriteRate * float64(time.Second))
 	return min(maxSpaceInterval, max(minSpaceInterval, timeToFill))
@@ -95,9 +100,9 @@ func (s *spaceMonitor) wrapProgress(report func(done, total int64)) func(done, t
 	}
 }
 
-// headroom returns how many bytes may still be written before any of the file systems reaches its minimum of free
-// space, or errNoSpace if one has reached it. The result is capped at what could be written in maxSpaceInterval. A file
-// system without a minimum may fill up completely.
+// headroom returns how many bytes may still be written before one of the monitored file systems reaches its minimum of
+// free space. It returns errNoSpace if one has reached it. File systems without a minimum are ignored. The result is at
+// most the number of bytes that can be written within maxSpaceInterval.
 func (s *spaceMonitor) headroom() (int64, error) {
 	least := int64(maxWriteRate * maxSpaceInterval / time.Second)
 	for _, dir := range s.dirs {
@@ -119,17 +124,17 @@ func (s *spaceMonitor) headroom() (int64, error) {
 	return least, nil
 }
 
-// requireFreeSpace returns an error if writing need bytes to dir would leave less free space than the configuration key
-// rebuild.min_free requires.
-func (r *Rebuild) requireFreeSpace(dir string, need int64) error {
+// requireFreeSpace returns an error if writing neededBytes to dir would leave less free space than the configuration
+// key rebuild.min_free requires.
+func (r *Rebuild) requireFreeSpace(dir string, neededBytes int64) error {
 	free, total, err := datadir.FreeSpace(dir)
 	if err != nil {
 		return err
 	}
 	minFree := r.opts.MinFree(int64(total))
-	if int64(free)-need >= minFree {
+	if int64(free)-neededBytes >= minFree {
 		return nil
 	}
 	return fmt.Errorf("the file system of %s has %s free, %s must stay free (rebuild.min_free), and %s is needed",
-		dir, size.Text(int64(free)), size.Text(minFree), size.Text(need))
+		dir, size.Text(int64(free)), size.Text(minFree), size.Text(neededBytes))
 }

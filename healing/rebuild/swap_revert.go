@@ -59,7 +59,9 @@ func (r *Rebuild) revert(cause error) error {
 	}
 }
 
-// revertOutcome returns the sentinel error that the rebuild ends with if the current step is reverted successfully.
+// revertOutcome returns the sentinel error that classifies a reverted rebuild. A revert before the datadirs were
+// swapped counts as a cancellation. After that, the error says what the node is left with: no data, the datadir that a
+// rollback was to replace, or its old datadir.
 func (r *Rebuild) revertOutcome() error {
 	switch {
 	case r.journal.At(state.StepStop, state.StepWipe):
@@ -72,8 +74,9 @@ func (r *Rebuild) revertOutcome() error {
 	return errRolledBack
 }
 
-// revertedError returns an error that matches both the sentinel outcome and cause. Its message leaves out errCancelled
-// and errRolledBack, because the history shows those outcomes anyway.
+// revertedError returns the error for a reverted rebuild. In [errors.Is] it matches both parameters: outcome, a
+// sentinel error, and cause. If outcome is errCancelled or errRolledBack, the message omits its text, because the
+// history shows those outcomes anyway.
 func revertedError(outcome, cause error) error {
 	switch {
 	case errors.Is(cause, outcome):
@@ -118,8 +121,9 @@ func (r *Rebuild) revertOnce(ctx context.Context) error {
 	return r.restoreOldServer(ctx, swapBegun)
 }
 
-// restoreOldServer removes the marker file that prevents mysqld from starting on the old datadir, starts mysqld if
-// needed and restores client access.
+// restoreOldServer returns mysqld to service on the old datadir. It removes the marker file that prevents mysqld from
+// starting, starts mysqld if needed and restores client access. swapBegun says whether the datadir swap had started
+// before it was reverted.
 func (r *Rebuild) restoreOldServer(ctx context.Context, swapBegun bool) error {
 	marked, _, err := datadir.ReadNoStartMarker(r.journal.Live.Path)
 	if err != nil {
@@ -188,11 +192,11 @@ func (r *Rebuild) restoreReadOnly(ctx context.Context) {
 	}
 }
 
-// startIfRestartWasBlocked starts mysqld if it is down, unless an operator is working on it. mysqld or its host may
-// have crashed during the stop step, while resilver was blocking restarts. It tries once, and only logs a failure. An
-// operator may have stopped the server on purpose, and a frozen server or a locked account is not the rebuild's fault.
-// wasRunning says that mysqld was running when resilver began to block restarts. If the service manager cannot detect
-// operator actions, mysqld is started only in that case.
+// startIfRestartWasBlocked starts mysqld if it is down. mysqld or its host may have crashed while the rebuild was
+// blocking restarts. It does not start a server that an operator is working on, because the operator may have stopped
+// it on purpose. Some service managers cannot detect operator actions. With those, mysqld is started only if it was
+// running when the block began (wasRunning). It tries once and only logs a failure, because a frozen server or a locked
+// account is not the rebuild's fault.
 func (r *Rebuild) startIfRestartWasBlocked(ctx context.Context, wasRunning bool) {
 	if !r.opts.DetectsOperator() && !wasRunning {
 		return

@@ -71,8 +71,8 @@ func (r *Rebuild) start(ctx context.Context) error {
 	}
 }
 
-// withStartupErrors adds mysqld's own error log messages to a start failure. After a timeout without any, it
-// explains how to extend the deadline.
+// withStartupErrors adds the messages from mysqld's error log to err, a failure to start mysqld. If the start timed out
+// or stalled and mysqld logged no error, it instead adds which configuration key to increase.
 func (r *Rebuild) withStartupErrors(err error, started time.Time) error {
 	if err == nil || r.processCtx.Err() != nil {
 		return err
@@ -149,8 +149,8 @@ func (r *Rebuild) checkNotInUse(obs state.Observation) error {
 	return nil
 }
 
-// checkSourceUser returns errInUse if the server replicates as a user that this rebuild did not configure. A
-// rollback is exempt, because the old datadir starts with its own source.
+// checkSourceUser returns errInUse if the server replicates as a user that this rebuild did not configure. It checks
+// nothing during a rollback, because the restored datadir brings its own replication configuration.
 func (r *Rebuild) checkSourceUser(obs state.Observation) error {
 	if r.journal.RollbackID != "" {
 		return nil
@@ -200,13 +200,14 @@ func (r *Rebuild) attach(ctx context.Context) error {
 	}
 }
 
-// startReplication restores the variables that were set at runtime on the old server, configures source on the new
-// server and starts replication.
+// startReplication makes the new server replicate from the given source. Before that, it restores the variables that
+// had been set on the old server with SET GLOBAL.
 func (r *Rebuild) startReplication(ctx context.Context, primary *model.PeerState, source mysql.SourceConfig) error {
 	if err := r.restoreRuntimeSettings(ctx); err != nil {
 		return err
 	}
-	// These transactions must not be replicated, and the primary may have purged them.
+	// Skip the primary's errant transactions that change no data. They must not be replicated, and the primary may
+	// have purged them.
 	if err := r.opts.Server.InjectEmptyTransactions(ctx, primary.SkippableGTIDs()); err != nil {
 		return err
 	}
@@ -220,8 +221,9 @@ func (r *Rebuild) startReplication(ctx context.Context, primary *model.PeerState
 	return nil
 }
 
-// currentSource returns the replication source, with its password, to configure on the new server. It keeps the address
-// that this node used before, unless another node has become the primary since preflight.
+// currentSource returns the replication source, with its password, to configure on the new server. That is the source
+// in the journal. If another node has become the primary since the journal recorded one, the result has that node's
+// address instead.
 func (r *Rebuild) currentSource(primary *model.PeerState) (mysql.SourceConfig, error) {
 	source, err := r.sourceWithPassword()
 	if err != nil || primary.Report.Node == r.journal.Primary {

@@ -47,8 +47,9 @@ func (r *Rebuild) stop(ctx context.Context) error {
 }
 
 // enterCritical takes the rebuild past its point of no return, after which an operator can no longer cancel it. It
-// first runs all checks that are possible while the server is online, leaves semi-sync and takes control of the
-// replication threads. It then moves the lease to its critical phase, in which no other node can be rebuilt.
+// first runs all checks that are possible while the server is online. It then takes the node out of semi-sync
+// replication, and takes control of the replication threads. Finally it moves the cluster's rebuild lease to its
+// critical phase, in which no other node can be rebuilt.
 func (r *Rebuild) enterCritical(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -143,7 +144,8 @@ func (r *Rebuild) takeOfflineAndRecheck(ctx context.Context) error {
 	}
 	r.opts.Failpoint(string(r.journal.Step) + ".closed")
 
-	// A tablespace that a wipe missed would collide with the clone's.
+	// List the tablespace files outside the datadir again. If --wipe-first left one behind, it would collide with the
+	// clone's file.
 	hasTablespaces := func(dir swap.ManagedDir) bool { return dir.HasTablespaces }
 	if r.journal.Wiping() || slices.ContainsFunc(r.journal.ManagedDirs, hasTablespaces) {
 		if err := r.refreshTablespaces(ctx); err != nil {
@@ -184,7 +186,7 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 		return err
 	}
 
-	// This applies to the new server, and to the old one if the swap is reverted.
+	// Force mysqld to start read-only: on the clone, or on the old datadir if the swap is reverted.
 	if err := r.opts.HoldReadOnlyStart(mysqld.ForRebuild); err != nil {
 		return err
 	}
@@ -216,13 +218,17 @@ func (r *Rebuild) stopOldServer(ctx context.Context) error {
 	return r.lockDatadirs()
 }
 
+// lockDatadirs keeps any mysqld from opening the old or the new datadir, by locking the ibdata1 of each. It stores the
+// locks in r.locks.
 func (r *Rebuild) lockDatadirs() (err error) {
 	r.locks, err = r.journal.Swap().Lock()
 	return err
 }
 
-// stopDead is the stop step for a dead server. It prevents mysqld from starting, locks the datadirs and reads the
-// GTIDs from the log files. It fails, causing a revert, if the server responds again or anything has changed.
+// stopDead replaces the stop step if mysqld is already down. It prevents mysqld from starting, waits for any mysqld
+// process to exit, and locks the old and the new datadir. It then repeats the safety checks (requireNothingLost), which
+// read the server's GTIDs from its log files. If the server responds again or anything has changed, stopDead fails, and
+// the caller reverts the step.
 func (r *Rebuild) stopDead(ctx context.Context) error {
 	if err := r.updateJournal(func(j *journal.Journal) {
 		j.Dead = true

@@ -97,7 +97,7 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 			if err == nil && (caughtUp || advancing && r.pastFailedTransaction(obs)) {
 				return nil
 			}
-			// Threads that start just before the stall timeout still get their full watch time.
+			// A replica with nothing to apply is watched for the whole idleWatchPeriod, even past the stall timeout.
 			watchingIdle = err == nil && missing == ""
 		}
 
@@ -122,14 +122,14 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 	}
 }
 
-// watchLongTransaction returns a function that reports whether the SQL thread has made progress since the previous
-// sample. Pass the server's executed GTIDs to that function. Work within one transaction counts too, such as an ALTER
-// TABLE that takes longer than r.opts.VerifyStall. The function samples the server at most once a second, and returns
-// false in between.
+// watchLongTransaction returns a function, advanced, that reports whether the SQL thread has made progress since the
+// previous sample. Its argument is the server's executed GTID set. Work within one transaction counts as progress too,
+// such as an ALTER TABLE that takes longer than r.opts.VerifyStall. The function samples the server at most once a
+// second, and returns false in between. Call stop when it is no longer needed.
 func (r *Rebuild) watchLongTransaction(ctx context.Context) (advanced func(executed string) bool, stop func()) {
 	home := service.DataHomeDir(r.journal.Live.Path, r.journal.Paths)
 	pid := func(context.Context) int { return service.LockHolder(home) }
-	unreported := stall.WithObserver(ctx, func(stall.Status) {}) // a running server's I/O is no progress of the step
+	unreported := stall.WithObserver(ctx, func(stall.Status) {}) // this I/O must not extend the step's deadline
 	watch := stall.Options{Activity: "replication", PID: pid, Timeout: r.opts.VerifyStall}
 	working, stopWatch := stall.Watch(unreported, watch)
 
@@ -142,7 +142,7 @@ func (r *Rebuild) watchLongTransaction(ctx context.Context) (advanced func(execu
 		sampledAt = time.Now()
 
 		first := progress.AdvancedAt.IsZero()
-		work, _ := r.opts.Server.ApplierWork(ctx)        // without it, only commits count
+		work, _ := r.opts.Server.ApplierWork(ctx)        // after an error, only commits count as progress
 		if working.Err() != nil && !work.RunsStatement { // the server was merely idle
 			stopWatch()
 			working, stopWatch = stall.Watch(unreported, watch)
@@ -153,9 +153,9 @@ func (r *Rebuild) watchLongTransaction(ctx context.Context) (advanced func(execu
 	}, func() { stopWatch() }
 }
 
-// idleWatchPeriod returns how long both replication threads must run before a replica with nothing to apply counts as
-// working. That is 0 if the replica was healthy before the rebuild: it has no fault that could return, and the wait
-// would double its downtime.
+// idleWatchPeriod returns how long both replication threads must keep running before a replica with nothing to apply
+// counts as working. It returns 0 if the replica was healthy before the rebuild. Such a replica has no fault that could
+// recur, and waiting would double its downtime.
 func (r *Rebuild) idleWatchPeriod() time.Duration {
 	if r.journal.Record.Cause.Class == state.ClassHealthy {
 		return 0
@@ -163,9 +163,9 @@ func (r *Rebuild) idleWatchPeriod() time.Duration {
 	return idleWatchTime
 }
 
-// hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back, that is,
-// whether it has GTIDs beyond r.journal.Executed. After a row repair this is always true once the server has caught up,
-// because it has then applied the transaction that had failed.
+// hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back.
+// r.journal.Executed is the GTID set that it started with. After a row repair the result is always true once the server
+// has caught up, because it has then applied the transaction that had failed.
 func (r *Rebuild) hasApplied(obs state.Observation) bool {
 	applied, err := gtidset.Subtract(obs.Executed, r.journal.Executed)
 	return err == nil && applied != ""
@@ -220,7 +220,7 @@ func restartMayHelp(obs state.Observation) bool {
 // verifyIdentity checks that the new server has the expected server_uuid and file ownership, is read-only, and has
 // no errant transactions.
 func (r *Rebuild) verifyIdentity(ctx context.Context) error {
-	obs := r.observe(ctx, r.opts.VerifyStall)
+	obs := r.observeUntilReachable(ctx, r.opts.VerifyStall)
 	switch {
 	case !obs.Reachable:
 		return fmt.Errorf("the new server is unreachable: %s", obs.Err)
@@ -280,8 +280,10 @@ type catchUpProgress struct {
 	lastProgress time.Time // when the replica last applied or fetched something
 }
 
-// update records whether the replica has applied or fetched transactions since the previous observation. Fetching alone
-// counts as progress for a limited time, because the executed set does not change while a long transaction is applied.
+// update records whether the replica has applied or fetched transactions since the previous observation. Fetching
+// counts as progress too, because the executed GTID set does not change while a long transaction is applied. It counts
+// only for a limited time after the last applied transaction. If a replication thread is not running, the count of
+// advances starts again.
 func (p *catchUpProgress) update(obs state.Observation, now time.Time) {
 	if running, _ := threadStatus(obs); !running {
 		p.executed = ""
@@ -305,8 +307,8 @@ func (p *catchUpProgress) update(obs state.Observation, now time.Time) {
 	p.fetched = fetched
 }
 
-// resetTimers restarts the stall timeout at now. Callers use it while the source is unreachable, when no progress is
-// expected, and while the SQL thread works on a long transaction.
+// resetTimers records the given time as the replica's latest progress, which restarts the stall timeout. Callers use it
+// in two cases: while the source is unreachable, and while the SQL thread works on a long transaction.
 func (p *catchUpProgress) resetTimers(now time.Time) {
 	p.lastApplied = now
 	p.lastProgress = now
@@ -319,6 +321,7 @@ func (p *catchUpProgress) extendStallTimeout(d time.Duration) {
 	p.lastProgress = p.lastProgress.Add(d)
 }
 
+// stalled reports whether the replica has made no progress in catching up for longer than p.stallTimeout.
 func (p *catchUpProgress) stalled(now time.Time) bool {
 	return now.Sub(p.lastProgress) > p.stallTimeout
 }
@@ -338,6 +341,9 @@ const (
 	maxRestartInterval = 80 * time.Second
 )
 
+// newSourceConnection returns the state for tracking a replica's connection to its source. Set the parameter
+// partitioned after a recent network partition. The primary then starts out as unavailable, so that the I/O thread is
+// restarted once the primary responds.
 func newSourceConnection(partitioned bool) *sourceConnection {
 	return &sourceConnection{
 		lastPoll:           time.Now(),

@@ -85,13 +85,13 @@ func (r *Rebuild) tablespaceMounts() (mounts []sandbox.BindMount) {
 	return mounts
 }
 
-// stageTablespaces makes the clone's tablespaces that belong outside the datadir ready for the swap, and journals where
-// they belong. The clone's temporary mysqld has reported the tablespaces in paths. The tablespaces in links are still
-// stored inside the clone's directory, and are moved out of it.
-func (r *Rebuild) stageTablespaces(paths []string, links []swap.TablespaceLink) error {
+// stageTablespaces prepares for the swap those of the clone's tablespaces that belong outside the datadir, and journals
+// their final paths. tablespacePaths lists the ones that the clone's temporary mysqld has reported. The parameter links
+// lists the ones that are still stored inside the clone's directory. stageTablespaces moves these out of it.
+func (r *Rebuild) stageTablespaces(tablespacePaths []string, links []swap.TablespaceLink) error {
 	for _, dir := range r.journal.ManagedDirs {
 		if dir.HasTablespaces && r.journal.Flavor == "mysql" {
-			if err := dir.AcceptStagedTablespaces(paths); err != nil {
+			if err := dir.AcceptStagedTablespaces(tablespacePaths); err != nil {
 				return err
 			}
 		}
@@ -101,7 +101,7 @@ func (r *Rebuild) stageTablespaces(paths []string, links []swap.TablespaceLink) 
 		if err := link.StageTarget(r.journal.ManagedDirs, r.opts.MinFree); err != nil {
 			return err
 		}
-		paths = append(paths, link.Target)
+		tablespacePaths = append(tablespacePaths, link.Target)
 	}
-	return r.updateJournal(func(j *journal.Journal) { j.ExternalTablespaces = paths })
+	return r.updateJournal(func(j *journal.Journal) { j.ExternalTablespaces = tablespacePaths })
 }

@@ -27,9 +27,9 @@ const (
 // errTimedOut means that a step exceeded its deadline.
 var errTimedOut = errors.New("timed out after")
 
-// limitStep returns the context for step s, which is cancelled when the step times out. A limit from the configuration
-// key rebuild.deadlines counts from the step's start. Without one, s.deadline applies, and counts from the step's last
-// progress. If that is 0 too, the step has no limit.
+// limitStep returns a context that is cancelled when step s times out. If the configuration key rebuild.deadlines sets
+// a limit for the step, that limit counts from the step's start. Otherwise the limit is s.deadline, and counts from the
+// step's last progress. If neither is set, the step has no limit.
 func (r *Rebuild) limitStep(ctx context.Context, s step) (_ context.Context, stop func()) {
 	if limit := r.opts.Deadlines[s.name]; limit > 0 {
 		cause := fmt.Errorf("%w %s (rebuild.deadlines.%s)", errTimedOut, limit, s.name)
@@ -63,7 +63,8 @@ type pausableDeadline struct {
 	pauses       int           // calls to pause without a matching resume
 }
 
-// start returns a context that is cancelled with cause after limit, not counting pauses.
+// start begins a countdown of the given limit, and returns a context that is cancelled when the countdown ends. Paused
+// time does not count. The parameter cause becomes the context's cause.
 func (d *pausableDeadline) start(ctx context.Context, limit time.Duration, cause error) (_ context.Context, stop func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -83,13 +84,13 @@ func (d *pausableDeadline) start(ctx context.Context, limit time.Duration, cause
 	}
 }
 
-// reset makes limit the remaining time.
+// reset restarts the countdown from the given duration. A paused countdown stays paused.
 func (d *pausableDeadline) reset(limit time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	d.remaining = limit
-	d.run()
+	d.restartTimer()
 }
 
 // pause stops the countdown until the matching call to resume. Pauses may be nested.
@@ -111,11 +112,11 @@ func (d *pausableDeadline) resume() {
 	defer d.mu.Unlock()
 
 	d.pauses--
-	d.run()
+	d.restartTimer()
 }
 
-// run restarts the timer with the remaining time, unless it is paused. The caller holds the mutex.
-func (d *pausableDeadline) run() {
+// restartTimer restarts the timer with the remaining time, unless it is paused. The caller holds the mutex.
+func (d *pausableDeadline) restartTimer() {
 	if d.pauses > 0 || d.timer == nil {
 		return
 	}
@@ -129,8 +130,9 @@ type startupWatch struct {
 	answered   atomic.Bool
 }
 
-// update records mysqld's process id according to the service manager, and whether mysqld has answered the probe obs. A
-// refused connection, such as a denied login, also counts as an answer, because it shows that the startup is over.
+// update stores mysqld's process id from the service manager's status. It also stores whether mysqld has answered,
+// according to the probe result obs. A refusal by mysqld, such as a denied login, counts as an answer, because it shows
+// that the startup is over.
 func (w *startupWatch) update(status service.Status, obs state.Observation) {
 	refusals := []state.ProbeFailure{state.FailureDenied, state.FailureFull, state.FailureUnsupported}
 	w.managerPID.Store(int64(status.PID))
@@ -155,12 +157,13 @@ func (r *Rebuild) watchStartup(ctx context.Context) (_ context.Context, _ *start
 	return ctx, w, stop
 }
 
-// retryWhileUnavailable calls try, and repeats it for up to timeout while it fails because mysqld is slow or down. A
-// single statement timeout must neither waste the clone nor leave the new server offline.
-func (r *Rebuild) retryWhileUnavailable(ctx context.Context, timeout time.Duration, try func() error) error {
+// retryWhileUnavailable calls attemptFunc, and calls it again for as long as it fails because mysqld is slow or down.
+// It gives up after the timeout. One statement that times out must neither waste the clone nor leave the new server
+// offline.
+func (r *Rebuild) retryWhileUnavailable(ctx context.Context, timeout time.Duration, attemptFunc func() error) error {
 	deadline := time.Now().Add(timeout)
 	for {
-		err := try()
+		err := attemptFunc()
 		if !isUnavailable(err) || time.Now().After(deadline) {
 			return err
 		}
@@ -170,12 +173,14 @@ func (r *Rebuild) retryWhileUnavailable(ctx context.Context, timeout time.Durati
 	}
 }
 
+// isUnavailable reports whether err means that mysqld is down, or that a statement timed out.
 func isUnavailable(err error) bool {
 	return errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown)
 }
 
-// observe probes mysqld until it responds or timeout passes, so that one failed probe is not taken for a change.
-func (r *Rebuild) observe(ctx context.Context, timeout time.Duration) (obs state.Observation) {
+// observeUntilReachable probes mysqld until it responds or the timeout passes, and returns the last observation. A
+// single failed probe thus does not make the server count as down.
+func (r *Rebuild) observeUntilReachable(ctx context.Context, timeout time.Duration) (obs state.Observation) {
 	_ = retry.Until(ctx, timeout, serverPollInterval, func() (bool, error) {
 		obs = r.opts.Server.Observe(ctx)
 		return obs.Reachable, nil

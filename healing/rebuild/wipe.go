@@ -50,9 +50,9 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 	return r.removeData()
 }
 
-// commitWipe records that the deletion of the node's data begins, or returns the cause if ctx has ended. This is the
-// last point at which a lost lease or an operator's cancellation saves the data. It holds the mutex, so that
-// [Rebuild.Cancel] knows whether the cancellation came in time.
+// commitWipe sets r.wipeBegun, which says that the deletion of the node's data has begun. If ctx has ended, it returns
+// the cause instead. This is the last point at which a cancellation of ctx prevents the deletion. It holds r.mu, so
+// that [Rebuild.Cancel] can tell whether a cancellation came in time.
 func (r *Rebuild) commitWipe(ctx context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,8 +71,8 @@ func (r *Rebuild) lateCancelError() error {
 	return CancelledAfterWipe(r.journal.Record.Node)
 }
 
-// CancelledAfterWipe returns the error that tells the operator that the clone is cancelled, but node's data has already
-// been deleted.
+// CancelledAfterWipe returns the error that tells an operator that a cancellation came too late. The clone is
+// cancelled, but --wipe-first has already deleted the data of the named node.
 func CancelledAfterWipe(node string) error {
 	return fmt.Errorf("the clone is cancelled, but it is too late to keep the data: --wipe-first has deleted it, "+
 		"and %[1]s stays down until it is rebuilt; run `resilver rebuild` on %[1]s", node)
@@ -81,7 +81,8 @@ func CancelledAfterWipe(node string) error {
 // prepareWipe runs every check that can refuse the deletion of the node's data (--wipe-first). On success the server is
 // offline, and the empty placeholder directory that will replace the datadir is ready.
 func (r *Rebuild) prepareWipe(ctx context.Context) error {
-	// There is no clone yet, so the guards use the donor's GTIDs in its place. The preflight guards must pass too.
+	// There is no clone yet, so the safety checks use the donor's GTIDs in place of the clone's. The checks of the
+	// preflight step are repeated too.
 	donorGTIDs, err := r.donorExecuted(ctx)
 	if err != nil {
 		return err
@@ -141,9 +142,9 @@ func (r *Rebuild) probeDonor(ctx context.Context) error {
 	return nil
 }
 
-// requireSourceLogin checks that the replication login that the rebuilt server will use works now. If the sidecar
-// cannot test that login itself, and mysqld has the same account stored, it restarts the I/O thread and waits for that
-// thread to log in.
+// requireSourceLogin tests the replication login that the rebuilt server will use, and returns an error that cancels
+// the rebuild if the login fails. The sidecar cannot test every login itself (ErrLoginUntested). If the live server
+// uses the same account, it then restarts that server's I/O thread and waits for the thread to log in.
 func (r *Rebuild) requireSourceLogin(ctx context.Context) error {
 	source := r.journal.Source
 	source.Password = r.password
@@ -191,28 +192,28 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	return r.writeWipeMarker(last)
 }
 
-// writeWipeMarker writes the marker file that says that this node was wiped. The file holds last, the server's last
-// known state, adjusted to a datadir without data.
-func (r *Rebuild) writeWipeMarker(last mysqld.LastSeen) error {
+// writeWipeMarker writes the marker file that says that --wipe-first deleted this node's data. The file also stores
+// lastSeen, the server's last known state, without its GTIDs and external tablespaces.
+func (r *Rebuild) writeWipeMarker(lastSeen mysqld.LastSeen) error {
 	_, offline, err := r.originalAccess()
 	if err != nil {
 		return err
 	}
 
 	// The GTIDs disappear with the data. Save offline_mode as it was before resilver took the server offline.
-	last.Observation.Executed = ""
-	last.Observation.OfflineMode = offline
-	last.Observation.Sources = slices.Clone(last.Observation.Sources) // shared with other readers
-	for i := range last.Observation.Sources {
-		src := &last.Observation.Sources[i]
+	lastSeen.Observation.Executed = ""
+	lastSeen.Observation.OfflineMode = offline
+	lastSeen.Observation.Sources = slices.Clone(lastSeen.Observation.Sources) // shared with other readers
+	for i := range lastSeen.Observation.Sources {
+		src := &lastSeen.Observation.Sources[i]
 		src.Retrieved = ""
 		src.Applier.GTID = ""
 	}
 
-	last.Datadir = r.journal.Live.Path
-	last.Inode = r.datadirAfterSwap().Ino
-	last.ExternalTablespaces = []string{}
-	marker := mysqld.WipeMarker{Wiped: *r.wipeInfo(), Placeholder: r.datadirAfterSwap(), LastSeen: last}
+	lastSeen.Datadir = r.journal.Live.Path
+	lastSeen.Inode = r.datadirAfterSwap().Ino
+	lastSeen.ExternalTablespaces = []string{}
+	marker := mysqld.WipeMarker{Wiped: *r.wipeInfo(), Placeholder: r.datadirAfterSwap(), LastSeen: lastSeen}
 	return statedir.Store(mysqld.WipeMarkerPath(r.opts.StateDir), marker)
 }
 
@@ -246,7 +247,8 @@ func (r *Rebuild) removeData() error {
 
 	live := r.datadirAfterSwap()
 	reason := func([]byte) []byte { return []byte(r.wipeInfo().Condition().Message() + "\n") }
-	if err := datadir.EditFile(live, datadir.NoStartMarkerName, reason); err != nil { // a mount point still has its old marker
+	// A datadir that is a mount point stays in place, so its no-start marker file still gives the old reason.
+	if err := datadir.EditFile(live, datadir.NoStartMarkerName, reason); err != nil {
 		r.log.Warn("cannot record the wipe in the marker file", "error", err)
 	}
 
@@ -271,8 +273,9 @@ func (r *Rebuild) removeData() error {
 	})
 }
 
-// recoverWipe handles a --wipe-first rebuild that was interrupted in the step that deletes the node's data. It restores
-// the old data if the deletion cannot have begun, and otherwise completes the deletion.
+// recoverWipe handles a --wipe-first rebuild that was interrupted in the step that deletes the node's data. If the
+// journal shows that the deletion may have begun (AwaitCopy), it completes the deletion. Otherwise it restores the old
+// data. The parameter cause is the error that interrupted the step.
 func (r *Rebuild) recoverWipe(cause error) error {
 	r.mu.Lock()
 	r.committed = true // if the sidecar exits now, the next process continues from the journal
@@ -284,10 +287,10 @@ func (r *Rebuild) recoverWipe(cause error) error {
 	return r.revert(cause)
 }
 
-// limitLeaseForRevert puts a time limit on the rebuild lease before an offline server is restored. It does so by moving
-// the lease to its critical phase, which the configuration key lease.critical_max limits. Otherwise, if the server
-// hung, the lease would be renewed forever and block all rebuilds without alerting an operator. The revert proceeds
-// even if the lease is lost.
+// limitLeaseForRevert puts a time limit on the cluster's rebuild lease before an offline server is returned to service.
+// Without a limit, a hung server would make the sidecar renew the lease forever. That would block all rebuilds without
+// alerting an operator. The limit is the configuration key lease.critical_max, which applies once the lease enters its
+// critical phase. A failure is only logged.
 func (r *Rebuild) limitLeaseForRevert() {
 	if r.lease == nil || r.journal.PreviousAccess == nil {
 		return

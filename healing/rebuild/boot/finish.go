@@ -61,7 +61,7 @@ func needsRecovery(j *journal.Journal) (bool, error) {
 		return false, nil
 	}
 
-	// Work on a copy, so that finish also detects a changed device number and saves it.
+	// Leave j unchanged, so that finisher.finish later detects the changed device number too, and saves it.
 	refreshed := *j
 	refreshed.ManagedDirs = slices.Clone(j.ManagedDirs)
 	deviceChanged := refreshed.RefreshDeviceNumbers()
@@ -93,9 +93,10 @@ func (f *finisher) update(change func(*journal.Journal)) error {
 	return f.save()
 }
 
+// save writes the rebuild's journal to disk.
 func (f *finisher) save() error { return f.journal.Save(f.stateDir, time.Now()) }
 
-// beginStep records that step has started.
+// beginStep makes the given step the journal's current, unfinished step, and saves the journal.
 func (f *finisher) beginStep(step state.Step) error {
 	f.journal.Step = step
 	f.journal.Done = false
@@ -184,8 +185,8 @@ func (f *finisher) finishSwap() error {
 	return f.beginStep(state.StepStart)
 }
 
-// revertSwap moves the old data back. At this point mysqld was either never started on the new data,
-// or the sidecar has stopped it.
+// revertSwap undoes the datadir swap, and so moves the old data back. If the swap had begun, it locks both datadirs
+// meanwhile. No mysqld is running on the new data: either none was started, or the sidecar has stopped it.
 func (f *finisher) revertSwap() error {
 	exchange := f.journal.JournaledSwap(f.update, noFailpoint)
 
@@ -200,4 +201,5 @@ func (f *finisher) revertSwap() error {
 	return errors.Join(exchange.Revert(), locks.Release())
 }
 
+// noFailpoint does nothing. It stands in for the hook with which tests simulate a crash at a named point.
 func noFailpoint(string) {}

@@ -30,8 +30,8 @@ const (
 // IsFirstPrimary reports whether a container's server in this phase is to become the cluster's first primary.
 func (p Phase) IsFirstPrimary() bool { return p == PhaseBootstrapped || p == PhaseAdopting }
 
-// Undecided reports whether a new node in phase p has not run mysqld since the phase was saved. The phase may then be
-// out of date, because someone may have put data into the datadir meanwhile.
+// Undecided reports whether p is a phase of a new node's first start in which mysqld has not run since the phase was
+// saved. Such a phase may be out of date, because someone may have put data into the datadir meanwhile.
 func (p Phase) Undecided() bool {
 	return p == PhaseWaiting || p == PhaseBootstrapping || p == PhaseDataArrived || p == PhaseExistingData
 }

@@ -12,10 +12,10 @@ import (
 	"resilver/healing/rebuild/journal"
 )
 
-// StartGuard returns nil if mysqld may start now. `resilver start-guard` and the supervisor call it
-// before every start, because a rebuild swaps datadirs between its stop and start steps. A marker file
-// in the datadir blocks the start even if the state directory is lost. For that case, datadirArg is the
-// datadir on mysqld's command line, or empty if there is none.
+// StartGuard returns nil if mysqld may start now. A rebuild forbids the start while it swaps datadirs, so `resilver
+// start-guard` and the supervisor call StartGuard before every start. It checks the rebuild's journal in stateDir, and
+// then looks for a no-start marker file in the datadir. That file blocks the start even if stateDir is lost. datadirArg
+// is the datadir on mysqld's command line, or "". It is used only if stateDir records no datadir.
 func StartGuard(stateDir, datadirArg string) error {
 	j, err := journal.Load(stateDir)
 	if err != nil {

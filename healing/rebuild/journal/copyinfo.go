@@ -152,9 +152,9 @@ func (c *CopyInfo) MissingFields() string {
 	return ""
 }
 
-// PendingPath returns the path of the metadata file of a finished clone that is waiting to be swapped in. The file
-// determines what root executes and when mysqld may be stopped, so it is not stored beside the clone, where mysqld's
-// user could edit it.
+// PendingPath returns the path at which the journal is kept while a finished clone waits to be swapped in. The journal
+// determines which commands the sidecar runs as root, and when mysqld may be stopped. It is therefore not stored beside
+// the clone, where mysqld's user could edit it.
 func PendingPath(stateDir string) string { return filepath.Join(stateDir, "copy.json") }
 
 // LoadPending returns the saved journal of the finished clone that is waiting to be swapped in, or nil if there is no

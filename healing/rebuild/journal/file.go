@@ -34,7 +34,7 @@ func (j *Journal) Save(stateDir string, now time.Time) error {
 	path := Path(stateDir)
 	err = statedir.Save(path, padded(data, sizeOf(path)))
 	if statedir.IsDiskFull(err) {
-		// The clone may have filled the disk that the journal is on.
+		// The clone may have filled the disk that the journal is on. Use the file that was preallocated for that case.
 		return saveInReserve(stateDir, padded(data, 0))
 	}
 	return err

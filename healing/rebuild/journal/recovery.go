@@ -61,7 +61,7 @@ func (j *Journal) MayStart() bool {
 	case DropCopy:
 		return !j.Wiped
 	case Revert:
-		return j.Reverting && !j.Wiped // until the revert has begun, the marker may be missing
+		return j.Reverting && !j.Wiped // before the revert begins, the no-start marker may be missing
 	}
 	return false
 }

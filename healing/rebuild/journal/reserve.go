@@ -30,6 +30,7 @@ func padded(data []byte, minSize int) []byte {
 	return append(data, '\n')
 }
 
+// reservePath returns the path of the preallocated spare file into which the journal is saved if the disk is full.
 func reservePath(stateDir string) string { return filepath.Join(stateDir, "journal.reserve") }
 
 // ReserveSpace allocates the reserve file, which [Journal.Save] writes to if the disk is full.
