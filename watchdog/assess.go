@@ -10,9 +10,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// assess updates the node's state from the result of a probe. If a rebuild has ended since the last call, it also
-// updates the fault history and the backoff. primary is the Raft record of the primary as it was before the probe, so
-// that a report never claims a newer epoch (version of that record) than the probe reflects.
+// assess updates the node's state from the result of a probe. If a rebuild has ended since the last call, it first
+// records that rebuild's outcome. The parameter primary is the Raft record of the primary as it was before the probe.
+// Its epoch (version number) goes into this node's reports, which must never claim a newer epoch than the probe
+// reflects.
 func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now time.Time) {
 	// Only this goroutine writes lastRebuildEnd, so it may read it without the lock.
 	lastRebuild := l.opts.Healer.Last()

@@ -31,9 +31,9 @@ type RebuildPlan struct {
 }
 
 // decideWithoutQueries chooses a remedy from gossip and Raft state alone, without querying any server. That is enough
-// for restarting replication or refetching the relay log. For a rebuild or a repoint, it only shows whether
-// [Loop.Evaluate] is worth running. It also stores the decision for display to operators, unless Evaluate provides a
-// more detailed one.
+// to decide on restarting replication or refetching the relay log. For a rebuild or a repoint, the decision only shows
+// whether the full check, [Loop.Evaluate], is worth running. The decision is also stored in l.decision for display to
+// operators, unless a more detailed one from Evaluate is there.
 func (l *Loop) decideWithoutQueries(now time.Time) model.Decision {
 	input := l.policyInput()
 	decision := policy.Decide(input, now)
@@ -63,7 +63,7 @@ func (l *Loop) decideWithoutQueries(now time.Time) model.Decision {
 	}
 
 	if input.UpstreamFault {
-		decision.Unlogged = l.decision.Unlogged // only a full evaluation finds this
+		decision.Unlogged = l.decision.Unlogged // keep this warning, which only Evaluate can find
 	}
 	l.decision = decision
 	return decision
@@ -83,7 +83,8 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 		req.Rejoin = true
 	}
 
-	// Most rejoins need no clone, so try first without the queries that only a clone needs. RowsOnly skips them.
+	// A rejoin makes this node a replica of the current primary. Most rejoins need no clone, so try first without the
+	// queries that only a clone needs. RowsOnly skips them.
 	if req.AvoidsClone() && !req.RowsOnly {
 		withoutClone := req
 		withoutClone.RowsOnly = true
@@ -93,8 +94,8 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 		}
 	}
 
-	// A row repair must not wait until every table has been listed for a clone. ListingsRecorded uses only the lists
-	// that the sidecar already has.
+	// Deciding on a clone needs current lists of all tables, which can be slow to get. A repair of single rows must not
+	// wait for them. So try first with ListingsRecorded, which uses only the lists that the sidecar already has.
 	mayRepairRows := !req.Manual && !req.Rejoin && l.State().MainCondition().Is(state.RowFault)
 	if mayRepairRows && req.Listings == policy.ListingsCurrent {
 		withoutNewListings := req
@@ -128,9 +129,10 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 
 // needsFreshCause reports whether mysqld must be probed again before the rebuild lease is requested. The request
 // names the fault that the last probe found, and that does harm in two cases if the fault has been fixed since:
-//   - An operator's rebuild that names a dead server as its cause is cancelled once replication runs.
-//   - A failed transaction that a row repair has just got past looks like the same fault again, which opens the
-//     circuit breaker that stops repeated rebuilds.
+//   - If an operator requests a rebuild and the named fault is a dead mysqld, the rebuild is cancelled as soon as
+//     replication runs.
+//   - If a row repair has just fixed a failed transaction, naming that transaction makes the fault seem to have
+//     returned. That opens the circuit breaker that stops repeated rebuilds.
 //
 // The caller must read the lease before the new probe, so that the probe cannot predate the end of the row repair.
 func needsFreshCause(last state.State, req policy.RebuildRequest) bool {

@@ -46,7 +46,8 @@ type Loop struct {
 	cancelReason   string      // of the last of those
 }
 
-// NewLoop validates the options and restores what the previous sidecar process saved.
+// NewLoop returns the loop that probes and heals this node's mysqld. It validates the options. The loop starts with the
+// last probe and the history of remedies that the previous sidecar process saved.
 func NewLoop(opts LoopOptions) (*Loop, error) {
 	if err := opts.validate(); err != nil {
 		return nil, err
@@ -154,7 +155,7 @@ func (l *Loop) claimAttempt(decision model.Decision, now time.Time) bool {
 	lightweight := decision.Remedy.Lightweight()
 	needed := decision.Remedy.NeedsPreflight() || lightweight && decision.WouldAct
 	if !needed && l.state.Role == state.RolePrimary {
-		l.notBefore = time.Time{} // a backoff from its time as a replica must not delay its rejoin
+		l.notBefore = time.Time{} // a backoff from before this node became the primary must not delay a later rejoin
 	}
 	backingOff := !lightweight && now.Before(l.notBefore)
 
@@ -180,8 +181,9 @@ func (l *Loop) TriggerProbe() {
 	}
 }
 
-// IgnoresProbes reports whether this sidecar is briefly changing mysqld, for a row repair or a role change. The loop ignores its
-// probes meanwhile, because replication threads that the sidecar has stopped would look like a fault.
+// IgnoresProbes reports whether the loop currently discards the results of its probes. It does so while this sidecar is
+// busy changing mysqld, for a row repair or a role change. Replication threads that the sidecar has stopped would
+// otherwise look like a fault.
 func (l *Loop) IgnoresProbes() bool {
 	return callOptional(l.opts.Busy)
 }

@@ -49,7 +49,8 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 		return state.Condition{ID: state.RetryScheduled, At: state.StampOf(l.notBefore), Quoted: state.OneLine(l.cancelReason)}
 
 	case next.ID == state.RepointScheduled && !l.decision.FullyEvaluated && errantWillBlock:
-		// The guard that will refuse runs only after policy.broken_for. Do not promise a rejoin until then.
+		// The safety check for errant transactions will refuse the rejoin. It runs only after the delay in the
+		// configuration key policy.broken_for, so report the refusal now instead of promising a rejoin.
 		hint := policy.RejoinHint(l.opts.Node, next.Node)
 		return state.Condition{ID: state.RejoinBlocked, Node: next.Node, Object: "errant", CustomHint: hint}
 
@@ -60,7 +61,7 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 		return l.opts.Enforcer.FormerPrimaryCondition()
 
 	case current.Has(state.NotListening):
-		return state.Condition{} // it may be in crash recovery, and its own hint says to wait
+		return state.Condition{} // mysqld may be in crash recovery; the hint of NotListening says to wait
 
 	case current.MainCondition().Is(state.Dead) && !current.HasHostFault() && hadNoSource:
 		return state.Condition{ID: state.DownWithoutSource}
@@ -78,7 +79,7 @@ func remedyOutlook(current state.State, decision model.Decision, brokenFor time.
 	failing := model.Failing(decision.Guards)
 
 	switch {
-	case current.Has(state.Starting): // an emptied former primary needs a first clone, which that condition says
+	case current.Has(state.Starting): // a container's first start; that condition already says what comes next
 		return state.Condition{}
 
 	case escalation.Remedy == state.RemedyRepoint && decision.Remedy.NeedsPreflight():
@@ -117,10 +118,9 @@ func remedyOutlook(current state.State, decision model.Decision, brokenFor time.
 	return state.Condition{}
 }
 
-// primaryOutlook returns the condition that tells operators that resilver will not rebuild an unhealthy primary. The
-// three results differ only in their hint. state.NeverRebuilt has none, so the hint of the primary's fault is shown.
-// state.PrimaryReadOnly and state.PrimaryUnhealthy have their own, which replaces a fault's hint that may suggest a
-// rebuild.
+// primaryOutlook returns the ID of a condition that tells operators that resilver will not rebuild an unhealthy
+// primary. The three possible conditions differ only in their hint. state.NeverRebuilt has no hint, so operators see
+// the hint of the primary's fault. The other two replace that hint, because it may suggest a rebuild.
 func primaryOutlook(current state.State) state.ID {
 	probeInconclusive := current.MainCondition().Is(state.Unresponsive) && !current.Is(state.Dead)
 

@@ -40,6 +40,8 @@ func (l *Loop) evaluateAndHeal(ctx context.Context) {
 	l.finishAttempt(decision, rebuildStarted)
 }
 
+// startRebuild asks the healer to begin the planned rebuild, logs the result, and reports whether the rebuild has
+// started.
 func (l *Loop) startRebuild(ctx context.Context, plan RebuildPlan) (started bool) {
 	record, err := l.opts.Healer.Begin(ctx, plan)
 	if err != nil {
@@ -52,8 +54,9 @@ func (l *Loop) startRebuild(ctx context.Context, plan RebuildPlan) (started bool
 }
 
 // finishAttempt ends an attempt to repoint or rebuild this node. It stores the decision, and delays the next attempt by
-// a few seconds. If the safety check "not-systemic" has failed, it notes that the fault's cause lies outside this node
-// (upstreamFault). It also notes since when the rebuild has waited for a donor that is only temporarily ineligible.
+// a few seconds. The safety check "not-systemic" fails if other replicas have diverged too. The cause then lies outside
+// this node, so the fault is stored as upstreamFault. If the rebuild waits for a donor that is only temporarily
+// ineligible, donorWaitSince records when that wait began.
 func (l *Loop) finishAttempt(decision model.Decision, rebuildStarted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,7 +87,9 @@ func (l *Loop) finishAttempt(decision model.Decision, rebuildStarted bool) {
 	}
 }
 
-// recordRebuildEndLocked updates the fault history and the backoff after a rebuild has ended.
+// recordRebuildEndLocked updates the loop after a rebuild has ended. After a success, it forgets the faults of the old
+// data. It delays the next attempt if the rebuild was cancelled, left the datadir wiped, or left a clone waiting to be
+// swapped in. A drill (test rebuild) changes only lastRebuildEnd.
 func (l *Loop) recordRebuildEndLocked(rebuild model.Record, now time.Time) {
 	l.lastRebuildEnd = rebuild.Ended
 	if rebuild.IsDrill() {
@@ -118,9 +123,11 @@ func (l *Loop) recordRebuildEndLocked(rebuild model.Record, now time.Time) {
 	l.cancellations = min(l.cancellations+1, maxDoublings)
 }
 
-// backoffAfter returns how long to wait after a cancelled rebuild before the next one. Each of the consecutive
-// earlierCancellations doubles the delay. From the second cancellation on, the delay is longer if the rebuild wasted
-// real work. It is then at least cooldown, the configured pause between rebuilds, which also doubles each time.
+// backoffAfter returns how long to wait after a cancelled rebuild before the next one. The delay doubles with each
+// earlier cancellation in a row. From the second cancellation on, the delay is longer if the rebuild was expensive. It
+// is then at least cooldown, the configured pause between rebuilds, which also doubles each time. A rebuild is
+// expensive unless it was abandoned early (NotAttempted). Even then it is expensive if it had cloned data and the donor
+// was not at fault.
 func backoffAfter(rebuild model.Record, earlierCancellations int, cooldown time.Duration) time.Duration {
 	backoff := min(minBackoff<<earlierCancellations, maxBackoff)
 

@@ -126,8 +126,8 @@ func (l *Loop) confirmRepoint(ctx context.Context, primary string) error {
 	}
 }
 
-// stoppedWithError reports whether a replication thread is stopped and has an error. The error tells a failure from a
-// thread that resilver is restarting, as it does to negotiate semi-sync.
+// stoppedWithError reports whether a replication thread is stopped and has an error. A stopped thread without an error
+// has not failed: resilver may be restarting it, as it does to negotiate semi-sync.
 func stoppedWithError(thread state.ThreadStatus) bool {
 	return thread.Running == state.ThreadStopped && thread.Errno != 0
 }
@@ -141,6 +141,7 @@ func (l *Loop) recordRemedyOutcomeLocked(now time.Time) {
 	}
 }
 
+// saveRemediesLocked passes a copy of the history of attempted remedies to the SaveRemedies callback, if there is one.
 func (l *Loop) saveRemediesLocked() {
 	if l.opts.SaveRemedies != nil {
 		l.opts.SaveRemedies(slices.Clone(l.remedies))

@@ -79,8 +79,8 @@ func (l *Loop) Serving() state.Serving {
 		View:        view,
 	}
 
-	// A probe that timed out under load, or whose login was refused, says nothing about what clients
-	// experience. Unless the server is down, go by the last successful one, as long as that still applies.
+	// A probe that timed out under load, or whose login was refused, says nothing about what clients experience. So use
+	// the last successful probe instead, unless mysqld is down, or has restarted or been set read-only since.
 	inconclusive := l.state.Is(state.Unresponsive) && !l.state.Is(state.Dead)
 	if inconclusive && l.memory.LastProbeOutdated() {
 		serving.State = serving.State.With(state.Condition{ID: state.ChangedUnobserved})
@@ -98,8 +98,8 @@ func (l *Loop) Serving() state.Serving {
 	return serving.Refreshed(l.obs.Failure, rebuild)
 }
 
-// confirmPrimary has a quorum of sidecars confirm which node is the primary. That is needed after each start of mysqld,
-// because the local copy of the Raft record may be out of date by then.
+// confirmPrimary asks the other sidecars which node is the primary, so that a quorum confirms it. That is needed after
+// each start of mysqld, because the local copy of the Raft record may be out of date by then.
 func (l *Loop) confirmPrimary(ctx context.Context, tasks *sync.WaitGroup) {
 	l.mu.Lock()
 	startedAt := l.serverStartLocked()

@@ -53,7 +53,8 @@ type Coordinator struct {
 	prunedAt time.Time
 }
 
-// Announce tells load balancers that this node is about to give up the primary role.
+// Announce sets the flag that says that this node is about to give up the primary role. Load balancers see it in the
+// response to their next health check.
 func (c *Coordinator) Announce() { c.announced.Store(true) }
 
 // Withdraw undoes [Coordinator.Announce], so that load balancers are no longer told of a coming switchover. Call it

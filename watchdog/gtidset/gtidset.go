@@ -59,7 +59,7 @@ func (i Interval) Contains(source Source, number uint64) bool {
 	return i.First <= number && number <= i.Last && i.Source.Equal(source)
 }
 
-// GTID formats the transaction of the interval's source that has this number.
+// GTID returns the GTID with the interval's "uuid" or "domain-server_id" part and the given transaction number.
 func (i Interval) GTID(number uint64) string {
 	separator := ":"
 	if i.MariaDB {
@@ -73,7 +73,8 @@ func IsMySQL(text string) bool {
 	return strings.Contains(text, ":")
 }
 
-// Cut splits a single GTID of either engine into its source and its number.
+// Cut splits a single MySQL or MariaDB GTID into its transaction number and the part before it, such as "uuid" or
+// "domain-server_id".
 func Cut(gtid string) (Source, uint64, error) {
 	separator := "-"
 	if IsMySQL(gtid) {
@@ -100,8 +101,8 @@ func Elements(set string) iter.Seq[string] {
 	}
 }
 
-// ParseIntervals returns the intervals of a set of either engine, in the order of the text. It does not check the
-// form of the sources; ValidMySQL and ParseMariaDB do.
+// ParseIntervals returns the intervals of a MySQL or MariaDB GTID set, in the order of the text. It does not check the
+// form of UUIDs, domains or server IDs; ValidMySQL and ParseMariaDB do.
 func ParseIntervals(set string) ([]Interval, error) {
 	var all []Interval
 	for element := range Elements(set) {
@@ -216,7 +217,7 @@ type MariaDBGTID struct {
 	Sequence uint64
 }
 
-// ParseMariaDB parses a complete MariaDB list without whitespace. The empty text is the empty list. A
+// ParseMariaDB parses a comma-separated list of MariaDB GTIDs without whitespace. The empty text is the empty list. A
 // text that it accepts is safe inside an SQL string.
 func ParseMariaDB(text string) (list []MariaDBGTID, ok bool) {
 	if text == "" {

@@ -10,15 +10,16 @@ type History struct {
 }
 
 // Errant returns the transactions of s that the primary lacks. holderID is the server_id of the server from which s was
-// read, or 0. On MySQL this is a subtraction. A MariaDB primary can have transactions without listing them; see
-// predatesClone and withoutDeletedDomains.
+// read, or 0. On MySQL this is a subtraction. A MariaDB primary can have transactions without listing them, and those
+// are not errant. They may be older than the clone from which it was set up, or be in a domain that it has deleted.
 func (s Set) Errant(holderID uint32, primary History) Set {
 	errant := s.Subtract(primary.Logged)
 	if len(primary.Logged.mysql) > 0 {
 		return errant
 	}
 
-	// A stray write has the server_id holderID, so those GTIDs are never taken for older history.
+	// Drop the GTIDs that are older than the primary's clone. Never drop those with the server_id holderID, because an
+	// accidental write on that server has that ID.
 	maps.DeleteFunc(errant.mariadb, func(w writer, last uint64) bool {
 		return w.serverID != holderID && primary.predatesClone(w, last)
 	})
@@ -39,10 +40,10 @@ func (h History) predatesClone(w writer, sequence uint64) bool {
 	return !known && replicated && sequence <= reached
 }
 
-// withoutDeletedDomains removes from errantSet the GTIDs that only look errant because the MariaDB server h has deleted
-// their domain. Those are the GTIDs that h wrote itself in domains that it no longer lists. It is assumed to have run
-// FLUSH BINARY LOGS DELETE_DOMAIN_ID, which does not replicate. What other servers wrote in those domains stays errant.
-// Nothing is removed if h also lacks its own GTIDs in a domain that it still lists.
+// withoutDeletedDomains returns errantSet without the GTIDs that only look errant because the MariaDB server h has
+// deleted their domain. Those are the GTIDs that h wrote itself in domains that it no longer lists. The server has
+// presumably run FLUSH BINARY LOGS DELETE_DOMAIN_ID, which does not replicate. What other servers wrote in those
+// domains stays errant. Nothing is removed if h also lacks its own GTIDs in a domain that it still lists.
 func (h History) withoutDeletedDomains(errantSet Set) Set {
 	rest := errantSet.clone()
 	for w := range errantSet.mariadb {

@@ -14,6 +14,7 @@ import (
 // unique within a domain only while a single server writes there, which a comparison cannot assume.
 type writer struct{ domain, serverID uint32 }
 
+// source returns the "domain-server_id" part of this writer's MariaDB GTIDs.
 func (w writer) source() Source {
 	return Source(fmt.Sprintf("%d-%d", w.domain, w.serverID))
 }
@@ -31,6 +32,8 @@ func formatMariaDB(list []MariaDBGTID) string {
 	return strings.Join(texts, ",")
 }
 
+// parseMariaDBSet parses a non-empty, comma-separated list of MariaDB GTIDs as a set, and reports whether the text is
+// valid.
 func parseMariaDBSet(text string) (Set, bool) {
 	var all []MariaDBGTID
 	for element := range strings.SplitSeq(text, ",") {

@@ -22,10 +22,10 @@ type Set struct {
 // maxMySQLNumber is the largest transaction number that MySQL accepts.
 const maxMySQLNumber = math.MaxInt64 - 1
 
-// Parse reads a set of either engine. Its elements may repeat, overlap and come in any order.
+// Parse reads a MySQL or MariaDB GTID set. Its elements may repeat, overlap and come in any order.
 //
-// Parse is stricter than MySQL, which reads the truncated texts "uuid" and "uuid:100-2" as empty, and so
-// as part of every set. No parser can detect a cut that leaves a valid set.
+// Parse is stricter than MySQL, which reads the truncated texts "uuid" and "uuid:100-2" as empty, and so as part of
+// every set. A truncated text that is still a valid set cannot be detected.
 func Parse(text string) (Set, error) {
 	if strings.TrimSpace(text) == "" {
 		return Set{}, nil
@@ -71,6 +71,7 @@ func ParseAll(texts Texts) error {
 	return nil
 }
 
+// parseMySQLSet parses a non-empty MySQL GTID set, and reports whether the text is valid.
 func parseMySQLSet(text string) (Set, bool) {
 	sources := map[Source][]span{}
 	for element := range strings.SplitSeq(text, ",") {
@@ -94,7 +95,8 @@ func parseMySQLSet(text string) (Set, bool) {
 	return Set{mysql: sources}, true
 }
 
-// canonical spells a valid MySQL source as the server does: in lower case, and with hyphens.
+// canonical returns the "uuid" or "uuid:tag" part of a MySQL GTID as the server spells it: in lower case, and with
+// hyphens. The argument must be valid.
 func canonical(source Source) Source {
 	text := strings.ToLower(string(source))
 	if !strings.Contains(text, "-") {

@@ -54,6 +54,7 @@ func apply(operation func(Set, Set) Set, first string, others ...string) (string
 	return result.String(), nil
 }
 
+// compare parses two GTID sets, and reports whether the relation, such as Set.Subset, holds between them.
 func compare(relation func(Set, Set) bool, a, b string) (bool, error) {
 	var left, right Set
 	if err := ParseAll(Texts{&left: a, &right: b}); err != nil {

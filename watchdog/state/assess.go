@@ -99,8 +99,9 @@ func (m *Memory) RecordRebuild() {
 	m.catchingUp = true
 }
 
-// RecordDataReplaced notes that a clone has replaced the node's data, and so forgets that replication had skipped
-// transactions. Only a clone restores those; a row repair or a flashback does not.
+// RecordDataReplaced notes that a clone has replaced the node's data: it forgets that replication had skipped
+// transactions. Only a clone makes up for skipped transactions. Repairing single rows or rolling back errant
+// transactions does not.
 func (m *Memory) RecordDataReplaced() { m.skips = skipDetector{} }
 
 // RecordReadOnly notes that resilver has set the server read-only. obs is the last probe before the change. Someone may
@@ -143,7 +144,8 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 	}
 	m.previous = s.Conditions
 
-	// A failed probe must not restart the delay before repointing.
+	// A failed probe cannot show that the node needs repointing. Remember that condition anyway, so that the delay
+	// before repointing does not start again.
 	misplaced := State{Conditions: before.previous}.Find(betweenRoles)
 	if !in.Current.Reachable && misplaced.ID != "" {
 		m.previous = append(slices.Clip(m.previous), misplaced)
@@ -176,8 +178,9 @@ func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
 }
 
 // sidecarConditions returns the conditions that other parts of the sidecar have found, as far as they apply to the
-// server in its present state. Most of in.DataConditions mean that the data differs from the primary's. So on the
-// primary itself, only those are kept that would stop replication on a replica.
+// server in its present state. in.DataConditions come from checks of the schema, the rows and the GTID history. Most of
+// them mean that the data differs from the primary's, so the primary itself keeps only those that count as faults.
+// in.RoleConditions come from package role, which handles switchover and failover.
 func (in *Inputs) sidecarConditions(role Role) []Condition {
 	var found []Condition
 	for _, c := range in.DataConditions {
@@ -208,8 +211,8 @@ func (in *Inputs) sidecarConditions(role Role) []Condition {
 }
 
 // conditionSince returns when the node entered the condition c. It returns the current time if the previous assessment
-// did not find c. All conditions that call for repointing to the same primary count as one, whatever happens to the old
-// source meanwhile.
+// did not find c. A node can need repointing to the same primary for changing reasons, as the state of its old source
+// changes. Such a change of condition keeps the start time.
 func (m *Memory) conditionSince(c Condition, now time.Time) Stamp {
 	needsRepoint := func(c Condition) bool { return c.Is(betweenRoles) && c.ID.Remedies() != nil }
 	for _, previous := range m.previous {

@@ -147,7 +147,8 @@ var unknownSpec = conditionSpec{
 // Is reports whether the condition has any of the traits in t.
 func (id ID) Is(t Trait) bool { return id.spec().traits&t != 0 }
 
-// isFault reports whether a node with this condition lags, or is not known to replicate.
+// isFault reports whether the condition counts as a fault: the node lags, or is not known to replicate. The faults are
+// the conditions that have a class, and [NotProbedYet].
 func (id ID) isFault() bool { return id.spec().class != noClass || id == NotProbedYet }
 
 // Remedies returns the condition's automatic recovery actions, least invasive first.

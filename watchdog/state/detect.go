@@ -158,6 +158,7 @@ func threadFault(flavor string, kind threadKind, t *ThreadStatus) Condition {
 	return c
 }
 
+// thread returns the status of the SQL thread (applier) or the I/O thread (receiver).
 func (s *SourceStatus) thread(kind threadKind) *ThreadStatus {
 	if kind == applier {
 		return &s.Applier
@@ -165,6 +166,7 @@ func (s *SourceStatus) thread(kind threadKind) *ThreadStatus {
 	return &s.Receiver
 }
 
+// failed reports whether the replication thread has an error number or an error message.
 func (t *ThreadStatus) failed() bool { return t.Errno != 0 || t.Message != "" }
 
 // WaitsForDiskSpace reports whether the thread is blocked by a full disk. STOP REPLICA then waits too.

@@ -55,6 +55,8 @@ const (
 	HealthUnknown     Health = "unknown"
 )
 
+// health returns the overall health of a node whose fault has this class. Four classes have a Health of the same name.
+// All others count as broken.
 func (c Class) health() Health {
 	switch c {
 	case ClassHealthy, ClassLagging, ClassUnreachable, ClassUnknown:
@@ -63,7 +65,8 @@ func (c Class) health() Health {
 	return HealthBroken
 }
 
-// class returns the class of the node's fault, or ClassHealthy if it has none. It is empty before the first probe.
+// class returns the class of the node's fault, or ClassHealthy if it has none. Before the first probe the result is
+// empty, because the fault is then [NotProbedYet], which has no class.
 func (s State) class() Class {
 	if fault := s.Fault(); fault.ID != "" {
 		return fault.ID.spec().class
@@ -95,7 +98,9 @@ func (s State) Health() Health {
 	return HealthHealthy
 }
 
-// Cause returns the summary of the state that a history record stores.
+// Cause returns the summary of the node's fault that is stored in the history of remedies and rebuilds. It includes the
+// GTID at which a replication thread failed, unless a data fault or a wrong place in the topology determines the
+// remedy.
 func (s State) Cause() Cause {
 	c := Cause{Class: s.class(), Reason: s.MainCondition().ID.reason(), Since: s.Since}
 	if !s.decidingCondition().Is(DataFault | betweenRoles) {
@@ -142,9 +147,9 @@ type Diagnosis struct {
 	} `json:"evidence" api:"-"`
 }
 
-// Diagnose summarises a node's state for `resilver plan`. The argument outlook says what resilver will do next on the
-// node, or why it will not act. If it reports a failed safety check, [Undecided] replaces it, because `resilver plan`
-// lists the safety checks separately.
+// Diagnose summarises a node's state for `resilver plan`. The conditions in outlook say what resilver will do next on
+// the node, or why it will not act. If one of them is about a failed safety check, the whole outlook is replaced by
+// [Undecided]. `resilver plan` lists the safety checks separately.
 func Diagnose(node string, s State, outlook []Condition) Diagnosis {
 	if (State{Conditions: outlook}).Is(blockedByGuard) {
 		outlook = []Condition{{ID: Undecided}}

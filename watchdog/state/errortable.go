@@ -107,8 +107,8 @@ func TableInError(message string) string {
 // or DDL.
 var dmlErrorText = regexp.MustCompile(`(?is) on query\. Default database: '.*?'\. Query: '\s*(?:/\*.*?\*/\s*)*(?:insert|replace|update|delete|load)\b`)
 
-// IsDMLStatementError reports whether the SQL thread failed at a DML statement. Only such statements refer to
-// temporary tables.
+// IsDMLStatementError reports whether an error message of the SQL thread quotes a failed INSERT, REPLACE, UPDATE,
+// DELETE or LOAD statement. Only such an error can be due to a missing temporary table.
 func IsDMLStatementError(message string) bool { return dmlErrorText.MatchString(message) }
 
 // ErrorDoc is the manual's entry for a replication error.

@@ -169,7 +169,8 @@ func (m *faultMemory) withEscalation(s State, in *Inputs) State {
 	return s
 }
 
-// RecordAttempt records an attempt of a remedy.
+// RecordAttempt counts a restart of replication or a refetch of the relay log, and stores the time of the attempt. The
+// counts and the time determine which remedy comes next, and when.
 func (m *Memory) RecordAttempt(r Remedy, now time.Time) {
 	switch r {
 	case RemedyRestart:
@@ -225,7 +226,9 @@ var (
 	mariadbRetriesText = regexp.MustCompile(` retry-time: (\d+) +maximum-retries: (\d+) `)
 )
 
-// attemptsLeft reports whether the I/O thread had connection attempts left after retrying for faultAge.
+// attemptsLeft reports whether the I/O thread had connection attempts left, judging by its error message. MySQL's
+// message has the number of the attempt and the limit. MariaDB's has only the retry interval and the limit, so the time
+// that they allow is compared with faultAge, the time spent retrying.
 func attemptsLeft(message string, faultAge time.Duration) bool {
 	if match := mysqlAttemptText.FindStringSubmatch(message); match != nil {
 		attempt, _ := strconv.Atoi(match[1])
@@ -262,7 +265,8 @@ const (
 	msgRefetch = "resilver refetches the relay logs"
 )
 
-// Message describes a restart, refetch or repoint. It returns "" for other remedies.
+// Message returns the text that tells operators that resilver restarts replication, refetches the relay log or repoints
+// the node. It returns "" for other remedies.
 func (r Remedy) Message() string {
 	switch r {
 	case RemedyRestart:

@@ -12,9 +12,9 @@ type evidence struct {
 	committedAt       time.Time // when the GTID set was last seen to have grown
 }
 
-// next returns e updated with the probe obs. The argument last is the previous successful probe. If obs succeeded, it
-// notes whether transactions were committed in between. If obs failed, it notes whether mysqld has exited, restarted or
-// been set read-only in between.
+// next returns e updated with what has happened to mysqld between two probes: the previous successful one (last) and
+// the current one (obs). If obs succeeded, it sets committedAt if transactions were committed in between. If obs
+// failed, it sets lastProbeOutdated if mysqld has exited, restarted or been set read-only in between.
 func (e evidence) next(last, obs *Observation) evidence {
 	if obs.Reachable {
 		e.lastProbeOutdated = false

@@ -30,16 +30,17 @@ type PrimaryLease struct {
 	DegradedSince Stamp `json:"unwhole,omitzero"`
 }
 
-// TTL returns how long the primary may stay writable after a renewal of its lease. It is shorter than
-// [PrimaryLease.FailoverAfter], which leaves time to compare the replicas before one is promoted.
+// TTL returns how long the primary may stay writable after a renewal of its lease. That is 70% of FailoverAfter, the
+// delay before a failover. The rest of that delay leaves time to compare the replicas before one is promoted.
 func (l *PrimaryLease) TTL() time.Duration { return l.FailoverAfter * 7 / 10 }
 
 // RequiredAcks returns how many replicas must acknowledge a commit if semi-sync is on.
 func (l *PrimaryLease) RequiredAcks() int { return requiredAcks(l.SemiSync) }
 
-// SemiSyncOutlasts reports whether the semi-sync timeout is long enough that commits on a network-partitioned primary
-// keep waiting until its lease expires. Otherwise the primary may fall back to asynchronous replication, and confirm
-// commits that no replica has. The argument waited is how much of the timeout a commit has already used up.
+// SemiSyncOutlasts reports whether commits on a network-partitioned primary keep waiting for semi-sync until its lease
+// expires. For that, the semi-sync timeout must be long enough, and the primary must wait even if no replica is
+// connected. Otherwise it may fall back to asynchronous replication, and confirm commits that no replica has. The
+// parameter waited is how much of the timeout a commit has already used up.
 func (l *PrimaryLease) SemiSyncOutlasts(waited time.Duration) bool {
 	timeoutMillis, _ := strconv.ParseFloat(l.SemiSync["timeout"], 64)
 	outlastsLease := timeoutMillis > float64((l.TTL() + waited).Milliseconds())
@@ -129,8 +130,9 @@ func (f *Failover) CauseMessage(node string) string {
 }
 
 // FailoverBlocker returns the most severe condition that disqualifies the node from replacing a failed primary, or the
-// zero Condition. Lag and a lost source do not disqualify it, because they are expected once the primary has failed.
-// Errant transactions are not considered here, because the failover queries the servers for them.
+// zero Condition. Lag, a lost source and a need for repointing do not disqualify it, because they are expected once the
+// primary has failed. A host fault, such as a full disk, always does. Errant transactions are not considered here,
+// because the failover queries the servers for them.
 func (s State) FailoverBlocker() Condition {
 	for _, c := range s.Blockers(Promote | PromoteFirst) {
 		notReceiving := c.Thread == receiver || c.ID == ReceiverStopped || c.Is(sourceLost)

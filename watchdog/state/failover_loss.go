@@ -26,9 +26,10 @@ type Missing struct {
 	RevisedAt Stamp `json:"revised,omitzero" api:"-"`
 }
 
-// Supersedes reports whether m should replace the recorded count of transactions that a failover left behind. The first
-// count made on the returned former primary replaces the estimate (Compared is false there). After that, m replaces the
-// count only to add SemiSyncSkipped, which a Raft leader of an older release drops.
+// Supersedes reports whether m should replace the count in the Raft record. Both count the transactions that a failover
+// left behind on the former primary. The recorded count is only an estimate until that server has returned (Compared),
+// and m always replaces an estimate. Otherwise m replaces it only to add the flag SemiSyncSkipped. The flag can be
+// missing because a Raft leader of an older release does not store it.
 func (m Missing) Supersedes(recorded Missing) bool {
 	return !recorded.Compared || m.SemiSyncSkipped && !recorded.SemiSyncSkipped
 }
@@ -61,10 +62,10 @@ func (f *Failover) DataLoss() DataLoss {
 // NeedsAck reports whether data was or may have been lost, and no operator has acknowledged that.
 func (f *Failover) NeedsAck() bool { return f.DataLoss() != LossNone && f.AckedBy == "" }
 
-// CountMissing counts the transactions that a failover left behind on the former primary, once that server has
-// returned. They are those that it has, and that the new primary lacked when it was promoted. crashSafe is true if the
-// former primary cannot have lost transactions in a crash. ok is false if the GTID sets are unknown. It is also false
-// if the former primary's data is not what it had when it failed, as after a restore.
+// CountMissing counts the transactions that a failover left behind on the former primary. Those are the ones that the
+// new primary lacked when it was promoted. The parameter former is a probe of the former primary after its return.
+// crashSafe is true if that server cannot have lost transactions in a crash. ok is false if the GTID sets are unknown.
+// It is also false if the server's data has changed since it failed, as after a restore.
 func (s *RoleChange) CountMissing(former Observation, crashSafe bool) (missing Missing, ok bool) {
 	f := s.Failover
 	if f.PromotedGTIDs == "" || former.Executed == "" || former.ServerUUID != s.FromServer {

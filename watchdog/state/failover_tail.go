@@ -39,7 +39,7 @@ func (e TailEvidence) Refutes(f *Failover, missing Missing) bool {
 	switch {
 	case !f.Lossless:
 		return false
-	case missing.Transactions == 0: // crash recovery may have dropped them
+	case missing.Transactions == 0: // crash recovery may have dropped commits that skipped semi-sync
 		return e.SkippedAcks && !missing.Exact
 	}
 	return e.mayHaveSkippedSemiSync(f)
@@ -61,7 +61,7 @@ func (e TailEvidence) NeverAcknowledged(span WriteSpan) bool {
 		return false
 	}
 
-	// A MariaDB server keeps its identity, and may have failed more than once.
+	// Search all failovers, oldest first: a MariaDB server keeps its server_id, so several may match the same server.
 	for _, change := range slices.Backward(e.Failovers) {
 		end := e.semiSyncEnd(change)
 		if AllWrittenBy(span.GTIDs, change.FromServer) && !span.First.After(end) {
@@ -83,19 +83,22 @@ func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, sem
 		return true
 	}
 
-	// Fencing kills MariaDB if any commit is waiting. This mysqld has run since before these transactions, so they
-	// were not waiting: a privileged account wrote them afterwards.
+	// When resilver fences a MariaDB primary (stops its writes), it kills mysqld if any commit is waiting for
+	// semi-sync. This mysqld has run since before these transactions, so they were not waiting. An account that
+	// bypasses read_only wrote them after the fencing.
 	if e.Self.Flavor == mariadb && e.Self.StartedAt.Before(span.First.Add(-time.Second)) {
 		return true
 	}
 
-	// A shutdown answers waiting clients, unless it is known to have disconnected them first.
+	// A shutdown of mysqld sends an OK to clients that wait for semi-sync. If the failover has the cause ShutDown,
+	// those clients are known to have been disconnected first.
 	shutDownUnfenced := !span.ShutdownAt.IsZero() && !span.ShutdownAt.After(semiSyncEnd.Add(time.Second))
 	return shutDownUnfenced && change.Failover.Cause != ShutDown
 }
 
 // semiSyncEnd returns the latest time at which the primary that failed in this failover may have begun a commit with
-// semi-sync on. That is at first the expiry of its lease, and is corrected by what else is known.
+// semi-sync on. By default that is when its lease expired, or when the new primary became writable if that was earlier.
+// On the failed primary's own node, the times of its fencing and of its restart are known too, and refine the result.
 func (e TailEvidence) semiSyncEnd(change RoleChange) time.Time {
 	failed := change.Failover.LastAliveAt.Time
 	end := failed.Add((&PrimaryLease{FailoverAfter: e.FailoverAfter}).TTL())

@@ -33,7 +33,8 @@ type faultMemory struct {
 	stalled  bool
 }
 
-// assess returns the state of mysqld and its replication, given this observation and the earlier ones.
+// assess updates m with the probe obs, and returns the state of mysqld and its replication. m remembers what earlier
+// probes found, such as when a fault began.
 func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limits, now time.Time) State {
 	advanced := m.trackProgress(obs, primary, now)
 	s := FromObservation(*obs)
@@ -46,9 +47,9 @@ func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limi
 	case fault.ID != "":
 		m.recordFault(fault, obs, now)
 		s = s.With(m.operatorOverrides(s, fault, obs, limits.ErrorRemedies, now)...)
-	case !s.Replicates(): // the threads were not observed, so any fault continues
+	case !s.Replicates(): // the probe shows no running threads, so an earlier fault continues
 		m.resetRecovery()
-	case obs.Writable() && len(obs.Sources) == 0: // promoted in place of its lost source
+	case obs.Writable() && len(obs.Sources) == 0: // this server has been promoted, which ends any replication fault
 		m.clearFault()
 	case m.stillRecovering(advanced, now, limits.StableAfter):
 		s = s.With(Condition{ID: Recovering})
@@ -100,7 +101,7 @@ func (m *faultMemory) withStartTimes(s State, now time.Time) State {
 // whether this server's executed GTID set has changed since the last successful probe.
 func (m *faultMemory) trackProgress(obs *Observation, primary PrimaryFacts, now time.Time) bool {
 	if !obs.Reachable {
-		if m.backlog.server != "" && primary.Server != "" { // the replica falls behind meanwhile
+		if m.backlog.server != "" && primary.Server != "" { // keep sampling the primary: lag grows while mysqld is down
 			m.backlog = m.backlog.withSample(primary, true, now)
 		}
 		return false
@@ -165,6 +166,8 @@ func (m *faultMemory) stillRecovering(advanced bool, now time.Time, stableAfter 
 	return false
 }
 
+// clearFault forgets the current replication fault: when it began, where the SQL thread stopped, and which remedies
+// were tried.
 func (m *faultMemory) clearFault() {
 	m.faultSince = Stamp{}
 	m.needsRebuildSince = Stamp{}
@@ -174,7 +177,8 @@ func (m *faultMemory) clearFault() {
 	m.resetRecovery()
 }
 
-// resetRecovery discards the evidence of recovery collected so far.
+// resetRecovery restarts the check of whether replication has recovered from a fault. It forgets since when both
+// threads have run, and how often the executed GTID set has advanced.
 func (m *faultMemory) resetRecovery() {
 	m.runningSince = Stamp{}
 	m.advances = 0

@@ -166,10 +166,10 @@ func (o *Observation) hasAll(gtids string) bool {
 	return !slices.ContainsFunc(missingFrom(o.Executed, gtids), func(wanted gtidset.Interval) bool { return !o.isPast(wanted) })
 }
 
-// isPast reports whether a MariaDB replica no longer needs the last transaction of the interval wanted. That is so if
-// its position in that domain is at or beyond the transaction, or if a replication filter skips it. Positions are
-// compared per domain, because a replica without a binary log knows only the last GTID of each domain, whichever server
-// wrote it. The result is also true for a domain that the replica does not know, which may have been deleted.
+// isPast reports whether a MariaDB replica no longer needs the transaction wanted.Last. That is so if its position in
+// that domain is at or beyond the transaction, or if a replication filter skips it. Positions are compared per domain,
+// because a replica without a binary log knows only the last GTID of each domain, whichever server wrote it. The result
+// is also true for a domain that the replica does not know, which may have been deleted.
 func (o *Observation) isPast(wanted gtidset.Interval) bool {
 	if o.Flavor != mariadb || o.Replicated == "" {
 		return false

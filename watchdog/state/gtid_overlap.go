@@ -45,8 +45,8 @@ func NextSequence(position, domain string) uint64 {
 
 // WrittenSince returns the part of a GTID set that the given server can have written after it had reached the given
 // GTID position. On MySQL the position is ignored. On MariaDB, the server's GTIDs from before the position are left
-// out. A MariaDB server keeps its server_id, so the set may include transactions that a failover discarded when that
-// server was the primary earlier.
+// out. They may be transactions that an earlier failover discarded, because a MariaDB server uses the same server_id
+// each time it is the primary.
 func WrittenSince(set, server, position string) string {
 	var parts []string
 	for part := range gtidset.Elements(WrittenOn(set, server)) {

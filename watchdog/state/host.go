@@ -35,6 +35,8 @@ type ServiceStatus struct {
 	LoggedErrors   string `json:"Said"` // errors logged since the last start
 }
 
+// condition returns the condition that describes this faulty file system. One without any other fault is reported as
+// full.
 func (d *Disk) condition() Condition {
 	c := Condition{ID: DiskFull, Path: d.Path, Object: strings.Join(d.Contents, ", ")}
 	switch {

@@ -67,10 +67,10 @@ func (v View) impairedWrites(maxAge time.Duration) Writes {
 }
 
 // SQLPortCondition returns [SQLPortUnreachable] if most other data nodes report that they cannot connect to this node's
-// SQL port, and otherwise the zero Condition. If fewer report it, the fault may be on their side. A single report may
-// be wrong for the same reason, even from the only replica, so it is ignored if an arbiter can connect. But the check
-// does not wait for an arbiter to confirm the report. During that wait, commits would continue without semi-sync, which
-// rules out a failover.
+// SQL port. Otherwise it returns the zero Condition, because the fault may be on the reporters' side. That doubt
+// remains if there is only one reporter, even if it is the only replica. So its report is ignored if an arbiter (a node
+// without mysqld) can connect. If no arbiter has reported yet, the single report counts. Waiting for an arbiter would
+// let commits continue without semi-sync, which rules out a failover.
 func (v View) SQLPortCondition(maxAge time.Duration) Condition {
 	reporters := v.NamesWhere(func(name string, n NodeView) bool {
 		return name != v.Self && n.Fresh(maxAge) && n.CannotConnectTo == v.Self

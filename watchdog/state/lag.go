@@ -51,7 +51,9 @@ func primaryFacts(v View, verdict RoleVerdict, maxAge time.Duration) PrimaryFact
 	}
 	reported := primary.ReportedState()
 	hasExternalSource := reported.Has(ExternalSource) || reported.Has(ExternalSourceStopped)
-	if primary.Executed != "" && hasExternalSource { // it may write nothing itself
+	if primary.Executed != "" && hasExternalSource {
+		// The primary replicates from a server outside the cluster, and may write nothing itself. So use the GTIDs of
+		// all servers.
 		facts.LastGTIDs = LastGTIDs(primary.Executed)
 	}
 	if source := SourceName(v, v.Self); source != primary.Node {
@@ -106,7 +108,7 @@ func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) bac
 		return backlog{}
 	}
 
-	if primary.Server != "" { // even if it has written nothing yet
+	if primary.Server != "" { // the primary is known, although it may have written nothing yet
 		b = b.withSample(primary, src.AutoPosition, now)
 	}
 	for len(b.samples) > 0 && primary.reachedBy(obs, b.samples[0].newest) {
@@ -123,9 +125,10 @@ func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) bac
 	return b
 }
 
-// withSample returns b with the primary's current position added as a sample, if the position is new and a sample is
-// due. It discards the earlier samples if another server has become the primary, or if the primary's GTIDs went
-// backwards.
+// withSample returns b with the primary's current GTID position added as a sample, if the position is new and a sample
+// is due. The replica's lag is measured from these timed samples. It discards the earlier samples if another server has
+// become the primary, or if the primary's GTIDs went backwards. autoPosition is true if the replica uses GTID
+// auto-positioning.
 func (b backlog) withSample(primary PrimaryFacts, autoPosition bool, now time.Time) backlog {
 	sampledAt := cmp.Or(b.linkLostAt, now) // the primary may have been at this position ever since
 	b.linkLostAt = time.Time{}
@@ -228,9 +231,10 @@ func (m *faultMemory) detectStall(obs *Observation, primary PrimaryFacts, now ti
 	return m.stalled
 }
 
-// lag returns the replica's lag: the largest of the server's own estimate, the age of the oldest position of the
-// primary that it has not reached, and the lag of an intermediate source. While the primary is unreachable, the lag is
-// at least the time since the last contact. It is unknown if the server has no estimate.
+// lag returns the replica's lag, which is the largest of three values. The first is the server's own estimate. The
+// second is the age of the oldest GTID position of the primary that the replica has not reached. The third is the lag
+// of its source, if that is another replica. While the primary is unreachable, the lag is at least the time since the
+// last contact. The lag is unknown if the server has no estimate.
 func (m *faultMemory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
 	src := obs.Source()
 	if src == nil || !src.Lag.Known {

@@ -9,10 +9,10 @@ import (
 // A manual failover often leaves the old source configured on the new primary. The topology then looks
 // circular, or seems to start at a server that no longer exists.
 
-// isLeftoverSource reports whether n's replication channel to the node source is only left over from before n's
-// promotion. That is so if n is writable with both threads stopped, and that node is now a read-only replica of n. If
-// that node's threads are stopped too, either of the two could be the primary. The result is then false, unless a
-// rebuild stopped them.
+// isLeftoverSource reports whether n was promoted, and merely still has a replication channel to its old source. The
+// parameter source is that old source. n must be writable with both threads stopped, and the old source must now be a
+// read-only replica of n. If the old source's threads are stopped too, either node could be the primary. The result is
+// then false, unless a rebuild stopped those threads.
 func isLeftoverSource(n, source NodeView) bool {
 	looksPromoted := n.Writable && n.BothStopped && n.Channels == 1
 	sourceRebuilding := source.Progress != nil && !source.Progress.IsDrill()
@@ -58,8 +58,8 @@ func detachSQL(n NodeView) string {
 	return "STOP REPLICA" + name + "; RESET REPLICA" + name + " ALL"
 }
 
-// withoutLeftoverSource removes the stopped replication channel that a writable primary still has from before its
-// promotion, so that its stopped threads do not count as a fault. It returns the changed observation and the removed
+// withoutLeftoverSource returns the observation without the stopped replication channel that a writable primary still
+// has from before its promotion. The stopped threads then do not count as a fault. The second result is the removed
 // channel. For any other server, it returns the observation unchanged and nil.
 func (o Observation) withoutLeftoverSource(role Role) (_ Observation, leftover *SourceStatus) {
 	src := o.Source()

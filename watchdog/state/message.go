@@ -15,7 +15,8 @@ import (
 
 // This file renders the templates of the condition table. All output about a node's state uses it.
 
-// Message returns the condition's message. It never quotes a server, so unauthenticated clients may see it.
+// Message returns the condition's message. It never includes error text from mysqld, so unauthenticated clients may see
+// it.
 func (c Condition) Message() string {
 	message := c.render(c.ID.spec().message, c.argument, messageDefaults)
 	if c.Errno != 0 && c.Thread != "" {
@@ -182,8 +183,8 @@ func (s State) Displayed() []Condition {
 	return displayed
 }
 
-// Explained reports whether the node has a condition, such as [Fenced] or [SwitchingOver], that explains its state and
-// that status therefore shows in place of the fault.
+// Explained reports whether the node has a condition that explains its fault, such as [Fenced] or [SwitchingOver]. The
+// status line shows such a condition in place of the fault.
 func (s State) Explained() bool { return s.Is(replacesReason) }
 
 // Description is the status line of an unhealthy node, with the fix.
@@ -225,14 +226,17 @@ func (s State) DescribeNode(node string, outlook ...Condition) Description {
 }
 
 // alwaysShowsHint reports whether operators should see the condition's hint even while resilver recovers automatically.
-// That is so if a manual fix can avoid a rebuild, or if the sidecar merely retries until someone fixes the cause.
+// That is so for a data fault, where a manual fix can avoid a rebuild. It is also so if resilver only retries until
+// someone fixes the cause. The exception is a condition with the trait autoRestarted, whose hint only repeats what
+// resilver does.
 func (c Condition) alwaysShowsHint() bool {
 	remedies := c.ID.Remedies()
 	onlyRetries := len(remedies) > 0 && remedies[len(remedies)-1].Lightweight()
 	return c.Is(DataFault) || onlyRetries && !c.Is(autoRestarted)
 }
 
-// HostFaultHint returns the fix for a host fault that a rebuild would not solve, or "".
+// HostFaultHint returns the fix for a problem of the node's host that a rebuild would not solve, such as a full disk.
+// It returns "" if there is none. A crash of mysqld does not count.
 func (s State) HostFaultHint(node string) string {
 	if c := s.Find(HostFault); c.ID != ServerCrashed {
 		return c.HintOn(node)
@@ -244,8 +248,8 @@ func (s State) HostFaultHint(node string) string {
 // or too little memory.
 func (s State) HasHostFault() bool { return s.HostFaultHint("") != "" }
 
-// Hint returns the fix to show if a probe of node failed in this way and its mysqld is not known to be dead. (A dead
-// one can be rebuilt instead.)
+// Hint returns the advice on how to fix this kind of probe failure on the named node. It is meant for a mysqld that is
+// not known to be dead. A dead one can be rebuilt instead.
 func (t ProbeFailure) Hint(node string) string {
 	if t == FailureDown || t == FailureNone {
 		return Condition{ID: MaybeAlive}.HintOn(node)
@@ -297,6 +301,7 @@ func SecondsOf(d time.Duration) Seconds {
 	return Seconds(max(1, d.Round(time.Second)/time.Second))
 }
 
+// String formats the duration for display. It returns "" for zero.
 func (s Seconds) String() string {
 	if s == 0 {
 		return ""

@@ -244,16 +244,18 @@ const (
 	FailureOther       ProbeFailure = "other"
 )
 
-// NeverStarted reports whether the threads failed to start with mysqld, for example because of corrupt relay
-// logs, as opposed to being stopped by an operator.
+// NeverStarted reports whether both replication threads are stopped although they should have started with mysqld
+// (StartsReplica). They have then failed to start, for example because of corrupt relay logs. No operator has stopped
+// them.
 func (o *Observation) NeverStarted() bool {
 	return o.StartsReplica && o.Source() != nil && o.Source().BothStopped()
 }
 
 // WithLostSettings returns a copy of the observation in which SettingsLost is set if the replica is stopped and has
-// lost its replication delay or filters. It compares with the previous successful probe, passed as last. In that case
-// it also clears the fields that make resilver start or repoint replication. Replication would apply what those
-// settings were meant to hold back, so an operator must act instead.
+// lost its replication delay or filters. The parameter last is the previous successful probe, which shows the earlier
+// settings. Whenever it sets SettingsLost, it clears StartsReplica and SourceLost, which would make resilver start or
+// repoint replication. An operator must act instead, because replication would apply what the lost settings were meant
+// to hold back.
 func (o *Observation) WithLostSettings(last *Observation) Observation {
 	obs := *o
 	before, now := cmp.Or(last.Source(), &SourceStatus{}), cmp.Or(obs.Source(), &SourceStatus{})

@@ -55,8 +55,8 @@ func (r *Report) ReportedState() State {
 	return s.WithProgress(r.Progress)
 }
 
-// withoutWarnings returns a copy of the report without the conditions that are mere warnings. An older release does not
-// know them, and would treat the node as unusable for anything.
+// withoutWarnings returns a copy of the report without the conditions that are mere warnings. The copy is for sidecars
+// of an older release. They do not know these conditions, and would treat the node as unusable for anything.
 func (r Report) withoutWarnings() Report {
 	return r.withoutConditions(housekeepingIDs...).withoutConditions(
 		WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute,
@@ -131,8 +131,9 @@ func FromClassAndReason(class Class, reason ID, since Stamp) State {
 	return s
 }
 
-// conditionForReason returns the condition that a reason code, as shown in status and metrics, stands for. Usually the
-// two have the same ID. If two conditions share the code, the fault's class tells them apart.
+// conditionForReason returns the ID of the condition that a reason code stands for. Reason codes are what status and
+// metrics show. Usually the code is the condition's ID. Two codes are each shared by two conditions, and the fault's
+// class then tells which is meant.
 func conditionForReason(class Class, reason ID) ID {
 	switch {
 	case reason == StoppedByErrant && class != ClassErrant:
@@ -184,12 +185,14 @@ func FromPeer(r Report, d Diagnosis, obs *Observation, name, primary string) Sta
 		s.Conditions[i].Since = reported.conditionSince(c, StampOf(obs.At))
 	}
 
-	// If a fault has cleared since the node made its report, its lag has not been assessed yet.
+	// The report may show a fault that the newer probe no longer finds. The node's lag has then not been assessed yet,
+	// so it counts as recovering.
 	if reported.Is(ThreadFault|Unresponsive) && !s.Is(ThreadFault|Unresponsive) {
 		s = s.With(Condition{ID: Recovering, Since: reported.Since})
 	}
 	for _, c := range reported.Conditions {
-		// Threads that run briefly do not clear a fault that needs a rebuild.
+		// Keep the reported conditions that a single probe cannot show. Also keep a fault that needs a clone, because
+		// the probe may have caught the threads running briefly.
 		if !c.Is(observable) || c.Is(NeedsCopy) && !s.Has(c.ID) {
 			s = s.With(c)
 		}

@@ -38,10 +38,10 @@ func (p *PrimaryRecord) Matches(n NodeView) bool {
 // NextPrimary returns the record that should replace the current one, or nil to keep it. members lists all
 // data nodes of the Raft cluster.
 //
-// The first primary is derived from the topology. After that, only a server that an operator or tool has
-// promoted can replace it. A returning former primary does not qualify, because it has been writable since it
-// started. A primary that never stopped keeps its role while it has a replica, or while the promoted server
-// has none.
+// The first primary is derived from the topology. After that, only a server that an operator or tool has promoted can
+// replace it. A returning former primary does not qualify, because it has been writable since it started. If the
+// recorded primary has been running throughout, it is replaced only once the promoted server has a replica and the
+// recorded one has none. With automatic failover on (the primary has a lease), such promotions are ignored.
 func NextPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord {
 	if v.Primary == nil {
 		return firstPrimary(v, members, maxAge)
@@ -159,8 +159,9 @@ func (v View) PrimaryAvailable(maxAge time.Duration) bool {
 	return v.Primary.Matches(n) && (v.isWritableRoot(n, maxAge) || n.ProbeInconclusive(maxAge))
 }
 
-// ProbeInconclusive reports whether the probe fails in a way that need not affect clients: mysqld has no free
-// connection, rejects the sidecar's account, or is briefly slow.
+// ProbeInconclusive reports whether the node's probes of mysqld fail in a way that need not affect clients. For
+// example, mysqld may have no free connection, or reject the sidecar's account. A timeout or a host fault counts only
+// until it has lasted for maxAge. A dead mysqld never counts.
 func (n *NodeView) ProbeInconclusive(maxAge time.Duration) bool {
 	if !n.Fresh(maxAge) || n.Reachable {
 		return false
@@ -170,7 +171,8 @@ func (n *NodeView) ProbeInconclusive(maxAge time.Duration) bool {
 	return !s.Is(Dead) && (!hangs || n.Time.Sub(n.Since.Time) < maxAge)
 }
 
-// liveReplicas returns the reachable nodes whose fresh reports name n as their source.
+// liveReplicas returns the reachable nodes whose fresh reports name n as their source. It leaves out a node that looks
+// promoted: one that is writable and has both threads stopped.
 func (v View) liveReplicas(n NodeView, maxAge time.Duration) []string {
 	return v.NamesWhere(func(_ string, other NodeView) bool {
 		live := other.Fresh(maxAge) && other.Reachable
@@ -192,8 +194,8 @@ func (v View) hasWorkingReplica(n NodeView, maxAge time.Duration) bool {
 // failure does not count as promoted.
 const takeoverDelay = 20 * time.Second
 
-// downtime returns how long n's mysqld or host has been down, or 0 if unknown. Clocks differ, so both ends of
-// the interval come from the same node.
+// downtime returns how long n's mysqld or host has been down, or 0 if unknown. The nodes' clocks differ, so it
+// subtracts two times from the same clock. That is n's clock if n reports a dead mysqld, and otherwise this node's.
 func (v View) downtime(n NodeView, maxAge time.Duration) time.Duration {
 	since := n.GoneSince
 	now := v.Member(v.Self).Time

@@ -62,9 +62,9 @@ type Progress struct {
 	Hint string `json:"cure,omitempty" api:"public"`
 }
 
-// OutOfService reports whether clients must be kept away from the node at this step of its rebuild. That is so from
-// shortly before its mysqld is stopped until the new data has been verified. It begins at StepTestStart, which
-// validates the clone in a temporary mysqld, so that load balancers have time to drain the node.
+// OutOfService reports whether clients must be kept away from the node at this step of its rebuild. That is normally so
+// from StepTestStart on, until the new data has been verified. That step validates the clone in a temporary mysqld,
+// shortly before the live mysqld is stopped. Beginning there gives load balancers time to drain the node.
 func (p *Progress) OutOfService() bool {
 	switch {
 	case p.IsDrill(), p.StillServing:

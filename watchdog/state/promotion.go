@@ -23,8 +23,8 @@ func (p *promotion) update(v View, former []string, obs *Observation, maxAge tim
 }
 
 // detect updates p with the probe obs, and reports whether this node's server is being promoted from outside resilver.
-// For that, an SQL statement must have made it writable. A former primary must also have been seen read-only or
-// replicating since it lost the role. former lists the server UUIDs of former primaries.
+// For that, an SQL statement must have made it writable. If the server is a former primary, it must also have been seen
+// read-only or replicating since it lost that role. The parameter former lists the server UUIDs of former primaries.
 func (p *promotion) detect(v View, former []string, obs *Observation, maxAge time.Duration) bool {
 	if !obs.Reachable {
 		return false
@@ -55,9 +55,9 @@ func (p *promotion) detect(v View, former []string, obs *Observation, maxAge tim
 	return obs.MadeWritable && (p.seenAsReplica || !isFormer)
 }
 
-// isSuperseded reports whether another server has become the primary since this node's server was made writable. Either
-// this server has stayed writable while it lost the primary role, or an operator chose the current primary and this
-// server has not been seen as a replica.
+// isSuperseded reports whether another server has become the primary since this node's server was made writable. That
+// is so if this server has stayed writable while it lost the primary role (p.superseded). It is also so if an operator
+// chose the current primary (Primary.By), and this server has not been seen as a replica.
 func (p *promotion) isSuperseded(cluster ClusterRecord) bool {
 	chosenByOperator := cluster.Primary != nil && cluster.Primary.By != ""
 	return p.superseded || !p.seenAsReplica && chosenByOperator
@@ -82,9 +82,9 @@ type uptime struct {
 // uptime is counted in whole seconds.
 func SameStart(a, b time.Time) bool { return a.Sub(b).Abs() <= 2*time.Second }
 
-// next returns u, which tracks when mysqld stopped, started and was made writable, updated with the probe obs. The
-// argument last is the previous successful probe. A period without probes counts as downtime only if the host booted
-// during it, since mysqld can run without its sidecar.
+// next returns u updated with the probe obs. u tracks when mysqld stopped, started and was made writable. The parameter
+// last is the previous successful probe. A period without probes counts as downtime only if the host booted during it,
+// since mysqld can run without its sidecar.
 func (u uptime) next(last, obs *Observation, bootedAt time.Time) uptime {
 	if !obs.Reachable {
 		if obs.Failure == FailureDown && u.downSince.IsZero() {

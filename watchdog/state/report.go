@@ -153,9 +153,9 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 	return r
 }
 
-// Describe returns the node's status line and the hint on how to fix its problem. It builds them from the report's
-// conditions, unless the report has finished text or comes from a release with different conditions. During a rebuild
-// it builds nothing either, because r.Progress describes the node then.
+// Describe returns the node's status line and the hint on how to fix its problem. It normally builds them from the
+// report's conditions. It returns r.Description instead in three cases: the sender has filled that field, the sender's
+// release defines different conditions, or a rebuild is running. During a rebuild, r.Progress describes the node.
 func (r *Report) Describe() Description {
 	if !r.SameConditionTable() || r.Description != (Description{}) || r.Progress != nil {
 		return r.Description
@@ -163,7 +163,8 @@ func (r *Report) Describe() Description {
 	return State{Conditions: r.Conditions}.DescribeNode(r.Node, r.Outlook...)
 }
 
-// SameConditionTable reports whether the sender has the same condition table as this sidecar.
+// SameConditionTable reports whether the report's sender runs a release that defines the same conditions as this one.
+// If not, this sidecar cannot turn the report's conditions into text.
 func (r *Report) SameConditionTable() bool { return r.TableChecksum == tableChecksum }
 
 // Abbreviated returns a copy of the report with each quoted message cut to about maxBytes.
@@ -173,6 +174,8 @@ func (r Report) Abbreviated(maxBytes int) Report {
 	return r
 }
 
+// abbreviateQuotes returns a copy of the conditions in which each quoted message, such as an error from mysqld, is cut
+// to about maxBytes.
 func abbreviateQuotes(conditions []Condition, maxBytes int) []Condition {
 	conditions = slices.Clone(conditions)
 	for i, c := range conditions {
@@ -246,7 +249,8 @@ func (r Report) yieldMinimal(variant Report, yield func(Report) bool) {
 	summary := mainOnly.Describe()
 
 	variant.Outlook = nil
-	keptConditions := variant.Conditions // not those of r: a prerendered variant omits warnings that other releases lack
+	// Do not start from r.Conditions: the variant may omit warnings that sidecars of other releases do not know.
+	keptConditions := variant.Conditions
 	variant.Conditions = nil
 	for _, c := range keptConditions {
 		variant.Conditions = append(variant.Conditions, Condition{ID: c.ID, Since: c.Since})

@@ -15,12 +15,15 @@ type RoleVerdict struct {
 	Why     string // one line with the evidence for the role, or what is missing
 }
 
+// unknownRole returns the verdict that a node's role cannot be determined, with the explanation for operators.
 func unknownRole(why string) RoleVerdict { return RoleVerdict{Role: RoleUnknown, Why: why} }
 
+// primaryRole returns the verdict that the node is the primary, with the explanation for operators.
 func primaryRole(node, why string) RoleVerdict {
 	return RoleVerdict{Role: RolePrimary, Primary: node, Why: why}
 }
 
+// replicaRole returns the verdict that a node is a replica of the named primary, with the explanation for operators.
 func replicaRole(primary, why string) RoleVerdict {
 	return RoleVerdict{Role: RoleReplica, Primary: primary, Why: why}
 }
@@ -205,9 +208,9 @@ func ConnectedReplicas(v View, obs Observation, maxAge time.Duration) (out []str
 	return out
 }
 
-// RoleForRejoin returns this node's role for deciding whether it may be repointed to the recorded primary. verdict is
-// its role according to [RoleOf]. In contrast to RoleOf, it counts a read-only node as a replica of the available
-// primary even before the node replicates from it.
+// RoleForRejoin returns this node's role for deciding whether it may be repointed to the recorded primary. The
+// parameter verdict is its role according to [RoleOf]. Unlike RoleOf, it treats a read-only node as a replica even
+// before the node replicates from the primary. The primary must be available for that.
 func (v View) RoleForRejoin(verdict RoleVerdict, maxAge time.Duration) RoleVerdict {
 	n := v.Nodes[v.Self]
 	switch {

@@ -72,8 +72,9 @@ func (p *PrimaryRecord) Stage() Stage {
 // can record a different primary.
 func (p *PrimaryRecord) ChangeInProgress() bool { return p.Stage() != "" && p.Stage() != StageDone }
 
-// PromotedByResilver reports whether a switchover or failover made the recorded server the primary. After an aborted
-// role change, FromWasPromoted says whether an earlier one did.
+// PromotedByResilver reports whether a switchover or failover made the recorded server the primary. If the last role
+// change was aborted, the old primary stayed. The field FromWasPromoted then says whether an earlier role change had
+// promoted it.
 func (p *PrimaryRecord) PromotedByResilver() bool {
 	return p.Stage() != "" && (p.RoleChange.To == p.Node || p.RoleChange.FromWasPromoted)
 }

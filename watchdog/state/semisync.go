@@ -73,8 +73,8 @@ type SemiSyncReport struct {
 	OldNames bool `json:"old_names,omitempty"`
 }
 
-// semiSyncReport returns what this node tells the others about its semi-sync. It is zero unless commits are blocked, or
-// semi-sync is off or unavailable here.
+// semiSyncReport returns the semi-sync problems that this node tells the other nodes about in its gossip report. The
+// result is zero unless commits are blocked, or semi-sync is off or unavailable on this server.
 func semiSyncReport(s State, obs *Observation) SemiSyncReport {
 	sync := obs.SemiSync
 	src := obs.Source()
@@ -116,27 +116,25 @@ func (v View) WhyUnprotected(maxAge time.Duration) string {
 	return ""
 }
 
-// setSourceSide returns the text of the SQL statement that turns semi-sync ON or OFF on a source, for use in a hint. It
-// runs nothing.
-func (r SemiSyncReport) setSourceSide(value string) string {
+// setSourceSideSQL returns the SQL statement that turns semi-sync ON or OFF on a source, for use in a hint.
+func (r SemiSyncReport) setSourceSideSQL(value string) string {
 	if r.OldNames {
 		return "SET GLOBAL rpl_semi_sync_master_enabled=" + value
 	}
 	return "SET GLOBAL rpl_semi_sync_source_enabled=" + value
 }
 
-// enableReplicaSide returns the text of the SQL statement that enables semi-sync on a replica, for use in a hint. It
-// runs nothing.
-func (r SemiSyncReport) enableReplicaSide() string {
+// enableReplicaSideSQL returns the SQL statement that enables semi-sync on a replica, for use in a hint.
+func (r SemiSyncReport) enableReplicaSideSQL() string {
 	if r.OldNames {
 		return "SET GLOBAL rpl_semi_sync_slave_enabled=ON"
 	}
 	return "SET GLOBAL rpl_semi_sync_replica_enabled=ON"
 }
 
-// withBlockedCommits returns w unchanged unless commits on the primary, w.Node, are waiting for a semi-sync
-// acknowledgement. In that case the result reports that first, with a fix for each replica, followed by any problem in
-// w.
+// withBlockedCommits adds to w that commits on the primary, w.Node, are waiting for a semi-sync acknowledgement, with a
+// fix for each replica. Any problem that w already describes comes after that. If no commits are blocked, it returns w
+// unchanged.
 func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 	primary := v.Nodes[w.Node]
 	if !primary.SemiSync.Blocked {
@@ -172,12 +170,12 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 // lastResortHint returns the advice on how commits that wait for semi-sync can continue if no replica can acknowledge
 // them. managed is nil unless resilver manages semi-sync.
 func lastResortHint(managed *ManagedSemiSync, primary NodeView) string {
-	noQuorum := fmt.Sprintf(". That needs a quorum of sidecars; without one, run `%s` on %s", primary.SemiSync.setSourceSide("OFF"), primary.Node)
+	noQuorum := fmt.Sprintf(". That needs a quorum of sidecars; without one, run `%s` on %s", primary.SemiSync.setSourceSideSQL("OFF"), primary.Node)
 
 	switch {
 	case managed == nil:
 		return fmt.Sprintf("As a last resort, run `%s` on %s; a failover can then lose writes until you turn semi-sync on again",
-			primary.SemiSync.setSourceSide("OFF"), primary.Node)
+			primary.SemiSync.setSourceSideSQL("OFF"), primary.Node)
 	case managed.Mode == SemiSyncStrict:
 		return "As a last resort, run `resilver config set policy.semi_sync=auto` on " + primary.Node + "; writes then continue unprotected, and automatic failover is suspended" + noQuorum
 	}
@@ -223,7 +221,7 @@ func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
 	case receiverFault.ID == ReceiverStopped || receiverFault.ID == ThreadsStopped:
 		start := sql("START REPLICA[ {channel}]")
 		if n.SemiSync.Off && !managed {
-			start = n.SemiSync.enableReplicaSide() + "; " + start
+			start = n.SemiSync.enableReplicaSideSQL() + "; " + start
 		}
 		return "has a stopped I/O thread: " + run(start)
 	case receiverFault.ID != "":
@@ -231,13 +229,14 @@ func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
 	case managed && (n.SemiSync.Off || n.SemiSync.NoPlugin):
 		return "does not acknowledge yet: it starts once it has caught up, unless `resilver doctor` names an obstacle"
 	case n.SemiSync.Off:
-		return "has semi-sync off: " + run(n.SemiSync.enableReplicaSide()+sql("; STOP REPLICA[ {channel}] IO_THREAD; START REPLICA[ {channel}] IO_THREAD"))
+		return "has semi-sync off: " + run(n.SemiSync.enableReplicaSideSQL()+sql("; STOP REPLICA[ {channel}] IO_THREAD; START REPLICA[ {channel}] IO_THREAD"))
 	}
 	return ""
 }
 
-// gtidsAhead returns by how many sequence numbers a MariaDB node's errant transactions exceed the primary's in the same
-// domain, or 0. Such a node cannot rejoin yet, because the primary would reuse those numbers: see mysql.ReusableGTIDs.
+// gtidsAhead returns how far the GTIDs that the MariaDB node n wrote itself are ahead of the primary's sequence number
+// in the same domain. It returns the largest such difference, or 0. A node that is ahead cannot rejoin yet, because the
+// primary would reuse those numbers: see mysql.ReusableGTIDs.
 func gtidsAhead(n, primary NodeView) (most int64) {
 	if n.Flavor != mariadb || primary.Executed == "" {
 		return 0
@@ -274,7 +273,7 @@ func releaseCommitsHint(n, primary NodeView) string {
 			n.Node, why, primary.Node)
 	case ContainsGTID(n.Executed, newest):
 		return fmt.Sprintf("%s has the waiting commits, but %s: run `%s; %s` on %s to release them",
-			n.Node, why, primary.SemiSync.setSourceSide("OFF"), primary.SemiSync.setSourceSide("ON"), primary.Node)
+			n.Node, why, primary.SemiSync.setSourceSideSQL("OFF"), primary.SemiSync.setSourceSideSQL("ON"), primary.Node)
 	}
 	return ""
 }

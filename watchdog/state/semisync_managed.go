@@ -55,8 +55,8 @@ func (p *PrimaryRecord) ManagedSemiSync() *ManagedSemiSync {
 // InUse reports whether semi-sync is managed, and is not being turned off. m may be nil.
 func (m *ManagedSemiSync) InUse() bool { return m != nil && m.Mode != SemiSyncManual }
 
-// Protected reports whether every commit that a client saw succeed is also on one of the replicas that m lists. m may
-// be nil.
+// Protected reports whether semi-sync guarantees that at least one replica has every commit that a client saw succeed.
+// m.Guaranteed is the number of replicas that have each such commit. m may be nil.
 func (m *ManagedSemiSync) Protected() bool { return m != nil && m.Guaranteed > 0 }
 
 // UnprotectedReason says why semi-sync does not guarantee that a replica has every commit, which suspends automatic
@@ -99,9 +99,10 @@ func (m *ManagedSemiSync) MustAcknowledge(node string) bool {
 }
 
 // ReliesOnRelayLog reports whether the node's relay log must be kept, because it may have the only copy of an
-// acknowledged commit outside the primary. That applies to a replica that is being told to stop acknowledging
-// (Leaving). It also applies to one whose mysqld process is recorded as holding its acknowledged commits (ServerStart).
-// m may be nil.
+// acknowledged commit outside the primary. The node must be listed as a replica that acknowledges semi-sync commits,
+// and one of two fields must be set in its entry. Leaving means that it has been told to stop acknowledging commits,
+// but a failover still needs it. ServerStart identifies the mysqld process whose relay log holds the acknowledged
+// commits. m may be nil.
 func (m *ManagedSemiSync) ReliesOnRelayLog(node string) bool {
 	if m == nil {
 		return false

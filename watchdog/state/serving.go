@@ -35,7 +35,8 @@ func (s Serving) Refreshed(failure ProbeFailure, progress *Progress) Serving {
 		s.State = s.State.With(Condition{ID: ConnectionsExhausted})
 	}
 
-	// With any other failure the probe did get a response, if only an error.
+	// The old probe is stale only if later probes hang or have not finished. Any other failure is a response, if only
+	// an error.
 	noResponse := failure == FailureNone || failure == FailureHung
 	if s.Observation.Reachable && s.age() > s.MaxAge && noResponse {
 		s.State = s.State.With(Condition{ID: ObservationStale, Span: SecondsOf(s.age())})
@@ -145,7 +146,8 @@ func (s *Serving) Lag() Lag {
 	for _, src := range s.Observation.Sources {
 		lag := src.Lag
 		if src.Receiver.Running != ThreadRunning {
-			if !lag.Known { // a known lag covers unapplied relay logs, but MariaDB reports none in this state
+			// Keep the server's own estimate, which covers unapplied relay logs. MariaDB gives no estimate here.
+			if !lag.Known {
 				lag = Lag{Behind: src.Delay, Known: true}
 			}
 			if since := cmp.Or(s.receiverFault().Since, s.State.Since); !since.IsZero() {

@@ -34,9 +34,10 @@ type replicaGTIDs struct {
 	primary   gtidset.Set // empty if unknown
 }
 
-// next returns d, which detects transactions that a MySQL replica has skipped, updated with the probe obs. Skipped
-// transactions stay reported until a clone replaces the data, or an operator replaces or promotes the server. They stay
-// reported even if they arrive later: a reconnect can fetch them, and their old rows then overwrite newer ones.
+// next returns the detector updated with the probe obs. The detector finds transactions that a MySQL replica has
+// skipped without an error. Once found, they stay in d.skipped until a clone replaces the data, or an operator replaces
+// or promotes the server. They stay there even if a reconnect fetches them later, because their old rows then overwrite
+// newer ones.
 func (d skipDetector) next(obs *Observation, primary PrimaryFacts, now time.Time) skipDetector {
 	src := obs.Source()
 	promoted := src == nil && obs.Writable()
@@ -68,13 +69,14 @@ func (d skipDetector) next(obs *Observation, primary PrimaryFacts, now time.Time
 }
 
 // search looks for transactions that the replica has skipped without an error, and returns the updated detector. It
-// notes which transactions are missing at one probe (awaited), and watches them in later probes. Once none of them is
-// missing, it takes a new sample. If the SQL thread has been past them for skippedAfter, they count as skipped.
+// first takes a sample: the transactions that are missing (awaited), and all that are known at that moment (sampled).
+// Later probes watch the awaited ones. Once none of them is missing, it takes a new sample. If the SQL thread has been
+// past them for skippedAfter, they count as skipped.
 func (d skipDetector) search(sets replicaGTIDs, src *SourceStatus, primary PrimaryFacts, now time.Time) skipDetector {
 	missing := sets.retrieved.Subtract(sets.executed)
 	if src.UUID == primary.Server {
-		// Gaps in the executed set count as missing too, but only among the transactions that the primary wrote. Gaps in
-		// those of other servers may come from a dump, which has its own diagnosis.
+		// Gaps in the executed set count as missing too, but only among the transactions that the primary wrote. Gaps
+		// in those of other servers may be left by loading an SQL dump, which is diagnosed separately.
 		written := sets.primary.Subtract(NotWrittenOn(sets.primary, primary.Server))
 		missing = missing.Union(sets.executed.Gaps().Intersect(written))
 	}

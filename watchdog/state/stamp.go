@@ -21,6 +21,7 @@ func StampOf(t time.Time) Stamp {
 	return Stamp{t.UTC().Truncate(time.Millisecond)}
 }
 
+// String formats the time in UTC. It returns "" for the zero time.
 func (s Stamp) String() string {
 	if s.IsZero() {
 		return ""

@@ -63,7 +63,8 @@ type Condition struct {
 	Quoted string `json:"quoted,omitempty"`
 }
 
-// withDialect returns c with the flavour and channel that SQL in its hint needs on this server.
+// withDialect returns c with the fields set that select the SQL syntax in its hint. They say whether the observed
+// server is MariaDB and, if so, name its replication channel.
 func (c Condition) withDialect(obs *Observation) Condition {
 	c.MariaDB = obs.Flavor == mariadb
 	if c.MariaDB && obs.Source() != nil {
@@ -75,7 +76,8 @@ func (c Condition) withDialect(obs *Observation) Condition {
 // Is reports whether the condition has any of the traits in t.
 func (c Condition) Is(t Trait) bool { return c.ID.Is(t) }
 
-// Same reports whether two conditions are the same occurrence of a fault.
+// Same reports whether two conditions are the same occurrence of a fault: they have the same ID, error number, GTID and
+// start time.
 func (c Condition) Same(o Condition) bool {
 	return c.ID == o.ID && c.Errno == o.Errno && c.GTID == o.GTID && c.Since.Equal(o.Since.Time)
 }
@@ -89,8 +91,8 @@ func (s State) With(more ...Condition) State {
 	return s
 }
 
-// WithProgress returns s with the conditions that a running rebuild or drill (test rebuild) implies. They are added
-// apart from [Assess], because a rebuild advances between probes. p may be nil.
+// WithProgress returns s with the conditions that a running rebuild or drill (test rebuild) implies. [Assess] does not
+// add them, because it runs only after a probe, and a rebuild advances between probes. p may be nil.
 func (s State) WithProgress(p *Progress) State {
 	if p == nil || p.IsDrill() && p.Step == StepSettle { // the drill has released the lease and only deletes its clone
 		return s
@@ -128,8 +130,8 @@ func (s State) Get(id ID) Condition { return s.first(func(c Condition) bool { re
 func (s State) Has(id ID) bool { return s.Get(id).ID != "" }
 
 // MainCondition returns the most severe condition that has a reason (the code that status and metrics show), or the
-// zero Condition if the node is healthy. A rebuild lease is granted for this condition, and rules that relax a safety
-// check consider no other.
+// zero Condition if the node is healthy. The permission to rebuild (the rebuild lease) is granted for this condition.
+// If a safety check makes an exception for certain conditions, it looks only at this one.
 func (s State) MainCondition() Condition {
 	return s.first(func(c Condition) bool { return c.ID.reason() != noReason })
 }
@@ -140,8 +142,9 @@ func (s State) Fault() Condition {
 }
 
 // ignoresAsFault reports whether the condition c is ignored when the node's fault and its remedy are determined. A data
-// fault on the primary is ignored, because the primary keeps serving and is never rebuilt. A disk fault on a writable
-// server without a source is ignored too, because there is no replication for it to block.
+// fault on the primary is ignored, because the primary keeps serving and is never rebuilt. A host fault, such as a full
+// disk, is ignored if the node has [CommitsWaitForDisk]. Only a writable server without a source gets that condition,
+// so there is no replication for the disk to block.
 func (s State) ignoresAsFault(c Condition) bool {
 	if s.Role == RolePrimary && c.Is(DataFault) {
 		return true
@@ -153,8 +156,8 @@ func (s State) ignoresAsFault(c Condition) bool {
 // primary, which needs no threads.
 func (s State) Replicates() bool { return s.CaughtUp() || s.Fault().Is(lagOnly) }
 
-// CaughtUp reports whether the node has no fault: it replicates within the lag limit that its own sidecar applies, or
-// is a healthy primary.
+// CaughtUp reports whether the node has no fault, where too much lag also counts as a fault. So it is true for a
+// replica that replicates within its own sidecar's lag limit, and for a healthy primary.
 func (s State) CaughtUp() bool { return s.Fault().ID == "" }
 
 // DataDefect returns a known data problem that promoting the node would spread to the cluster, or the zero
@@ -166,14 +169,15 @@ func (s State) DataDefect() Condition {
 	})
 }
 
-// DataDamage returns a data problem that only a clone fixes, even if replication runs, or the zero Condition.
+// DataDamage returns a problem with the node's data that only a clone can fix. Replication may be running despite it.
+// The result is the zero Condition if there is no such problem.
 func (s State) DataDamage() Condition {
 	return s.first(func(c Condition) bool { return c.Is(DataFault) && c.Is(NeedsCopy) })
 }
 
-// Divergence returns the condition that says that the node's data differs from its source's. The cause may lie with the
-// source rather than with this node. It returns the zero Condition if there is none, or if an operator has discarded
-// the node's history.
+// Divergence returns the condition that says that the node's data differs from its source's, or the zero Condition. The
+// cause may lie with the source rather than with this node. The result is also zero if an operator has decided to
+// discard the node's GTID history.
 func (s State) Divergence() Condition {
 	if s.Has(DiscardedHistory) {
 		return Condition{}
@@ -187,7 +191,8 @@ func (s State) OnlyMissingData() bool {
 	return s.first(func(c Condition) bool { return c.ID.reason() != noReason && !c.Is(noExtraData) }).ID == ""
 }
 
-// Purged reports whether the source can no longer send the binary logs that the node needs.
+// Purged reports whether the source can no longer send the binary logs that the node needs, because they are purged or
+// corrupt.
 func (s State) Purged() bool { return s.Has(Purged) || s.Has(SourceBinlogCorrupt) }
 
 // WasPrimary reports whether the node is a former primary that has not rejoined as a read-only replica.
@@ -203,9 +208,9 @@ const (
 	Yes
 )
 
-// Blockers returns the conditions that rule out using the node as u says, for example for reads or as a donor. The most
-// severe comes first. If s comes from gossip rather than a direct query, and that is not enough for u, [SecondHand] is
-// added.
+// Blockers returns the conditions that rule out using the node for the given purpose, such as serving reads or being
+// the donor of a clone. The most severe comes first. Some purposes require a state from a direct query of the node. For
+// those, [SecondHand] is added if s comes from gossip.
 func (s State) Blockers(u Use) (blockers []Condition) {
 	for _, c := range s.Conditions {
 		if s.forbiddenUses(c)&u != 0 {
@@ -219,8 +224,9 @@ func (s State) Blockers(u Use) (blockers []Condition) {
 }
 
 // forbiddenUses returns the uses of this node, such as serving reads or being promoted, that the condition c rules out.
-// Fewer are ruled out on the primary. It is the source of truth, so it remains a valid donor as long as its mysqld can
-// serve a clone.
+// A condition rules out fewer uses on the primary than on a replica. The primary is the source of truth, so it remains
+// a valid donor as long as its mysqld can serve a clone. HoldOnlyCopy is the use of holding data that is about to be
+// deleted from another node.
 func (s State) forbiddenUses(c Condition) Use {
 	forbids := c.ID.spec().forbids
 	switch {
@@ -236,8 +242,9 @@ func (s State) forbiddenUses(c Condition) Use {
 	return forbids &^ Donate
 }
 
-// May says whether the node may be used in all the ways in u, for example for reads or as a donor. It returns NotKnown
-// if the only obstacle is that the node's state is uncertain.
+// May reports whether the node may be used for the given purpose, such as serving reads or being the donor of a clone.
+// If u combines several purposes, all must be allowed. It returns NotKnown if the only obstacle is that the node's
+// state is uncertain.
 func (s State) May(u Use) Eligibility {
 	blockers := s.Blockers(u)
 	switch {
@@ -249,8 +256,8 @@ func (s State) May(u Use) Eligibility {
 	return NotKnown
 }
 
-// WhyNot explains why the node may not be used as u says, for example for reads or as a donor. It returns "" if
-// [State.May] is Yes. The text never includes output from mysqld.
+// WhyNot explains why the node may not be used for the given purpose, such as serving reads or being the donor of a
+// clone. It returns "" if [State.May] is Yes. The text never includes output from mysqld.
 func (s State) WhyNot(u Use) string {
 	if blockers := s.Blockers(u); len(blockers) > 0 {
 		return s.MessageFor(blockers[0])

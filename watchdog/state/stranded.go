@@ -12,10 +12,10 @@ type stranded struct {
 	source string // the former primary's node; empty: the replica is not stranded
 }
 
-// next returns s updated with the current gossip reports. s names this replica's source if that is a former primary
-// from which the replica was never repointed. The name is noted while the former primary has not rejoined, and is kept
-// until the replica has another source or none. That also works while this node's mysqld is down, because the node's
-// report keeps the last known source.
+// next returns s updated with the current gossip reports. s.source is set if this replica was left behind on a former
+// primary when the primary changed, and names that node. It is set while the former primary is read-only and has no
+// source. It is kept until the replica has another source or none, even if the former primary rejoins. That also works
+// while this node's mysqld is down, because the node's report keeps the last known source.
 func (s stranded) next(in *Inputs) stranded {
 	v := in.View
 	self := v.Nodes[v.Self]
@@ -37,6 +37,8 @@ func (s stranded) next(in *Inputs) stranded {
 	return s
 }
 
+// readOnlyWithoutSource reports whether a fresh report shows the node's mysqld as reachable, read-only and without a
+// replication channel.
 func (n *NodeView) readOnlyWithoutSource(maxAge time.Duration) bool {
 	return n.Fresh(maxAge) && n.Reachable && n.Channels == 0 && !n.Writable
 }

@@ -57,8 +57,9 @@ func (in *Inputs) writableReplica(s State) []Condition {
 	return []Condition{Condition{ID: WritableReplica, Node: primary.Node}.withDialect(obs)}
 }
 
-// outsideTopology returns [Unattached] or [OtherSource] if this server does not replicate from the available primary,
-// which may be on purpose. Otherwise the result's ID is empty.
+// outsideTopology returns a condition if the primary is available, but this server does not replicate from it. That may
+// be on purpose. The condition is [Unattached] if the server has no source, and [OtherSource] if its replication chain
+// ends at another node. Otherwise the result's ID is empty.
 func (v View) outsideTopology(obs *Observation, maxAge time.Duration) Condition {
 	if !v.PrimaryAvailable(maxAge) || v.Primary.Node == v.Self {
 		return Condition{}
@@ -101,9 +102,9 @@ func (v View) chainRoot(n NodeView) (NodeView, bool) {
 // read-only, and otherwise the zero Condition. That applies to a former primary, and to a server that was writable
 // when an operator accepted another node as the primary.
 //
-// The recorded primary must be up and writable. It need not have replicas, which may be down or still point
-// here. A server that a statement made writable counts as being promoted and is left alone. The exception is
-// isSuperseded, which means that another server has become the primary since that statement.
+// The recorded primary must be up and writable. It need not have replicas, which may be down or still point here. A
+// server that an SQL statement made writable counts as being promoted, and is left alone. That no longer applies if
+// another server has become the primary since that statement. The parameter isSuperseded says so.
 func (v View) writableFormerPrimary(cluster ClusterRecord, obs *Observation, isSuperseded bool, maxAge time.Duration) Condition {
 	beingPromoted := obs.MadeWritable && !isSuperseded
 	if beingPromoted || !wasReplaced(v, cluster, obs) || len(obs.Sources) > 1 {
@@ -144,8 +145,8 @@ func wasReplaced(v View, cluster ClusterRecord, obs *Observation) bool {
 
 // repointCondition returns the condition that says why this read-only server should be repointed to the primary. The ID
 // is empty if it should not be repointed. A working replication chain is presumably intended, so it is left alone. So
-// is replication that an operator has stopped. strandedAt names the former primary, if any, from which this replica was
-// never repointed.
+// is replication that an operator has stopped. strandedAt.source is set if the replica was left behind on a former
+// primary when the primary changed. It is the name of that node.
 func (v View) repointCondition(cluster ClusterRecord, obs *Observation, strandedAt stranded, faultAge, maxAge time.Duration) Condition {
 	if len(obs.Sources) > 1 || !v.PrimaryAvailable(maxAge) {
 		return Condition{}
@@ -172,9 +173,9 @@ func (v View) repointCondition(cluster ClusterRecord, obs *Observation, stranded
 	return c
 }
 
-// sourceCondition returns the condition that says why this replica can expect nothing more from its source, and needs
-// repointing. The ID is empty if the source is usable, or may merely be unreachable from here. strandedAt names the
-// former primary, if any, from which this replica was never repointed.
+// sourceCondition returns the condition that says why this replica must be repointed: its source src will send it
+// nothing more. The ID is empty if the source is usable, or may merely be unreachable from here. strandedAt.source is
+// set if the replica was left behind on a former primary when the primary changed. It is the name of that node.
 func (v View) sourceCondition(cluster ClusterRecord, src *SourceStatus, strandedAt stranded, maxAge time.Duration) Condition {
 	source, isMember := sourceOf(v, v.Nodes[v.Self])
 	receiving := src.Receiver.Running == ThreadRunning
@@ -224,10 +225,13 @@ func (v View) classifyPromotion(n NodeView, maxAge time.Duration) ID {
 }
 
 // replacesPrimary reports whether the node n, which was promoted from outside resilver, should become the recorded
-// primary. While the recorded primary is available, n replaces it only if all replicas have moved to n, or if n was
-// promoted during a restart of the primary. Otherwise it is enough that n has a replica. Without one, n must not have
-// been made writable long before the primary failed. It must also be the only reachable server, or the primary must
-// have been down for takeoverDelay without a working replica.
+// primary. The rule depends on the situation:
+//   - The recorded primary is available: all replicas must have moved to n, or n must have been promoted while the
+//     primary was restarting.
+//   - The primary is unavailable, and n has a replica: n replaces it.
+//   - The primary is unavailable, and n has no replica: n must not have been made writable long before the primary
+//     failed. In addition, either n is the only reachable server, or the primary has been down for takeoverDelay and
+//     has no working replica.
 func (v View) replacesPrimary(n NodeView, maxAge time.Duration) bool {
 	primary := v.Nodes[v.Primary.Node]
 	hasReplicas := len(v.liveReplicas(n, maxAge)) > 0

@@ -44,7 +44,8 @@ func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
 	})
 	self := v.Nodes[v.Self]
 
-	// If state_dir is on the hung disk, this node has left Raft, but has not lost the quorum.
+	// If the sidecar's state directory is on the hung disk, this node drops out of Raft. That looks like a lost quorum,
+	// but the disk is the problem to report.
 	ownDiskHangs := impaired.Node == v.Self && self.ReportedState().Has(DiskHung)
 	if impaired.Node != "" && (len(writers) == 0 || ownDiskHangs) {
 		return impaired
@@ -105,12 +106,11 @@ func (v View) isolatedPrimary(cluster ClusterRecord, maxAge time.Duration) bool 
 }
 
 // SecondWriterHint returns the fix for a node that is writable in addition to the primary: set it read-only. If the
-// node was promoted or has replicas, the hint also offers to accept it as the primary. Setting the condition's Object
-// adds that offer.
+// node was promoted or has replicas, the hint also offers to accept it as the primary.
 func (v View) SecondWriterHint(n NodeView, maxAge time.Duration) string {
 	c := Condition{ID: SecondWriter}
 	if n.Promoted || len(v.liveReplicas(n, maxAge)) > 0 {
-		c.Object = n.Node
+		c.Object = n.Node // makes the hint include the offer
 	}
 	return c.HintOn(n.Node)
 }
@@ -173,7 +173,7 @@ func (v View) explainFailedPrimary(writableNodes, readOnlySources []string, clus
 	})
 
 	switch {
-	case len(readOnlySources) == 1 && v.Primary.Lease == nil: // with a lease, promotion by SQL is not recorded
+	case len(readOnlySources) == 1 && v.Primary.Lease == nil: // automatic failover would ignore this promotion
 		w.Reason += fmt.Sprintf("; %s has replicas, but is read-only", readOnlySources[0])
 		w.Hint = "run `SET GLOBAL read_only=OFF` on " + readOnlySources[0]
 		return w

@@ -81,7 +81,8 @@ func (v View) mayTakeWrites(cluster ClusterRecord, maxAge time.Duration) bool {
 	if !cluster.Quorum && v.Primary.Node != v.Self { // the others may have a primary
 		return true
 	}
-	if v.Primary.Stage() == StageLeaseExpiring || v.whyNoFailover(maxAge).ID != "" { // a failover has begun or is blocked, so the sidecars have probed the primary
+	if v.Primary.Stage() == StageLeaseExpiring || v.whyNoFailover(maxAge).ID != "" {
+		// A failover has begun or is blocked. Either way, the sidecars have already found that the primary has failed.
 		return false
 	}
 
@@ -140,7 +141,7 @@ func (v View) restorePrimaryHint(cluster ClusterRecord, maxAge time.Duration) st
 }
 
 // replacePrimaryHint returns the advice on how to make another server the primary. It advises waiting only if an
-// automatic failover will start, and none starts while the primary's mysqld responds.
+// automatic failover will start. No failover starts while the primary's mysqld responds.
 func (v View) replacePrimaryHint(cluster ClusterRecord, maxAge time.Duration) string {
 	name := v.Primary.Node
 	switch {
