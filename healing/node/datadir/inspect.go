@@ -22,9 +22,10 @@ type Dir struct {
 	ParentWritable bool     // this process may write to the parent directory
 }
 
-// Inspect reads the attributes of a datadir. It refuses a path that is empty, relative, the root directory or not a
-// directory, and a directory without the mysql schema (mysql.ibd or mysql/). It does not require the system
-// tablespace, which may be stored elsewhere.
+// Inspect returns a datadir's identity, owner and mode, and the mounts and symbolic links that could prevent replacing
+// it. It refuses a path that is empty, relative, the root directory or not a directory. It also refuses a directory
+// without the mysql schema (mysql.ibd or mysql/). It does not require the system tablespace, which may be stored
+// elsewhere.
 func Inspect(datadir string) (info Dir, err error) {
 	defer wrapError(&err, "inspect datadir")
 

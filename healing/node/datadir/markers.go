@@ -106,8 +106,8 @@ func RemoveRepairMarker(datadir string) (err error) {
 }
 
 // RemoveRepairMarkerBefore removes the file that marks an unfinished row repair, if it was last written before
-// decidedAt. That is the time of an operator's decision about the data. The result reports whether the file was
-// removed.
+// decidedAt. That is the time at which an operator declared this node the source of truth. The result reports whether
+// the file was removed.
 func RemoveRepairMarkerBefore(datadir string, decidedAt time.Time) (removed bool, err error) {
 	defer wrapError(&err, "clear the row repair record")
 

@@ -15,8 +15,8 @@ import (
 )
 
 // ApplyOwnership gives every file and directory of a staged clone the owner, group and SELinux label of the live
-// datadir, and gives its top directory the datadir's mode. It then copies the files that match preserve from the live
-// datadir into the clone. These keep their own owner and mode.
+// datadir, and gives its top directory the datadir's mode. It then copies some files from the live datadir into the
+// clone. The parameter preserve selects them. They keep their own owner and mode.
 //
 // Each element of preserve is one of the following, and need not match anything:
 //   - the name or pattern (see path.Match) of small files at the top of the datadir, such as auto.cnf or *.pem
@@ -32,7 +32,8 @@ func ApplyOwnership(ctx context.Context, staged Ref, live Dir, preserve []string
 		return errors.New("it is the live datadir")
 	}
 	if live.MountPoint {
-		// Only the clone's entries go live, and this process may not be allowed to set the special bits.
+		// The clone's entries will be moved into the mount point, so the mode of its top directory does not matter.
+		// Drop the special bits, which this process may not be allowed to set.
 		live.Mode &= 0o777
 	}
 

@@ -25,9 +25,9 @@ type PruneLimits struct {
 }
 
 // Prune deletes old datadirs from the quarantine, where rebuilds keep the datadirs that they have replaced. It first
-// completes the deletions that have already begun. Then, oldest first, it deletes the datadirs that exceed the
-// retention, and as many more as it takes to free MinFree bytes. The newest datadir is kept, unless MarkForDeletion was
-// called for it. Prune returns what it has deleted, even with an error.
+// completes the deletions that have already begun. It then goes through the others, oldest first. It deletes one if it
+// is older than limits.Retention, or if its file system has less free space than limits.MinFree requires. The newest
+// datadir is kept, unless MarkForDeletion was called for it. Prune returns what it has deleted, even with an error.
 func (s StagingArea) Prune(limits PruneLimits) ([]Quarantined, error) {
 	all, unfinished, err := s.listQuarantine()
 	if err != nil {
@@ -98,9 +98,10 @@ func (s StagingArea) isLowOnSpace(old Quarantined, minFree func(total int64) int
 	return false, nil
 }
 
-// deleteQuarantined deletes an old datadir and everything that belongs to it, in this order: its files that were stored
-// outside it (the external quarantines), the datadir, its archive unless KeepForever was called, and its metadata file.
-// The metadata goes last, so that after a crash it still describes whatever is left.
+// deleteQuarantined deletes a datadir that a rebuild has replaced and kept, and everything that belongs to it. First go
+// its files that were stored outside the datadir (ExternalQuarantines), and then the datadir itself. Next is its
+// archive of data that only this node had, unless KeepForever protects that. The metadata file goes last, so that after
+// a crash it still describes whatever is left.
 func (s StagingArea) deleteQuarantined(old Quarantined) (err error) {
 	defer wrapError(&err, "prune old datadirs")
 
@@ -136,11 +137,11 @@ func (s StagingArea) markDeleting(old Quarantined) error {
 	return asuser.With(s.Path(NameOld), func(quarantine *asuser.Dir) error { return writeMetadata(quarantine, old) })
 }
 
-// FindExternalQuarantine validates an external quarantine, and returns its current Ref. An external quarantine is a
-// directory for the files that a replaced server stored outside its datadir, such as binary logs. id identifies the
-// rebuild that replaced them. recorded is the Ref in the old datadir's metadata file. The device number may have
-// changed since, but the inode must be the same. The directory must also belong to ownerUID, the datadir's owner,
-// because that user can write any path into the metadata.
+// FindExternalQuarantine validates an external quarantine, and returns its current Ref. That is a directory in which a
+// rebuild keeps the old files that it has replaced outside the datadir, such as binary logs. id identifies the rebuild.
+// The parameter recorded is the directory's Ref in the old datadir's metadata file. The device number may have changed
+// since, but the inode must be the same. The directory must also belong to ownerUID, the datadir's owner, because that
+// user can write any path into the metadata.
 func FindExternalQuarantine(recorded Ref, id string, ownerUID uint32) (current Ref, err error) {
 	wantSuffix := filepath.Join("/", NameInnerStagingArea, NameOld, id)
 	if CheckID(id) != nil || CheckPath(recorded.Path) != nil || !strings.HasSuffix(recorded.Path, wantSuffix) {
@@ -160,9 +161,9 @@ func FindExternalQuarantine(recorded Ref, id string, ownerUID uint32) (current R
 	return current, err
 }
 
-// DiscardExternalQuarantine deletes a directory with the files that a replaced server stored outside its datadir, such
-// as binary logs. It first validates the directory with FindExternalQuarantine, which takes the same arguments. A
-// missing directory is not an error.
+// DiscardExternalQuarantine deletes a directory in which a rebuild has kept the old files that it replaced outside the
+// datadir, such as binary logs. It first validates the directory with FindExternalQuarantine, which takes the same
+// arguments. A missing directory is not an error.
 func DiscardExternalQuarantine(recorded Ref, id string, ownerUID uint32) (err error) {
 	defer wrapError(&err, "discard %s", recorded.Path)
 
@@ -192,9 +193,9 @@ func (q Quarantined) UniqueDataReason() string {
 	return q.ServerState.UniqueData
 }
 
-// MarkForDeletion marks the newest old datadir so that the next Prune deletes it and no rollback restores it. It
-// refuses a datadir that is not the newest, has been in quarantine for less than minAge, or may hold the only copy of
-// some data.
+// MarkForDeletion marks a datadir that a rebuild has replaced and kept (old), so that the next Prune deletes it and no
+// rollback restores it. It is for the newest such datadir, which Prune would otherwise keep, and refuses any other. It
+// also refuses a datadir that has been kept for less than minAge, or may hold the only copy of some data.
 func (s StagingArea) MarkForDeletion(old Quarantined, now time.Time, minAge time.Duration) (err error) {
 	defer wrapError(&err, "remove the newest old datadir")
 

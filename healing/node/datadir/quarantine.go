@@ -148,10 +148,10 @@ func (s StagingArea) ListQuarantined() ([]Quarantined, error) {
 	return present, err
 }
 
-// listQuarantine lists the old datadirs that rebuilds have replaced and kept, by reading their metadata files. present
-// are the datadirs that still exist, newest first. orphans are those that resilver has deleted, but whose metadata file
-// a crash has left behind. A datadir that the operator has removed is in neither list, so resilver deletes none of the
-// files that were saved with it.
+// listQuarantine lists the old datadirs that rebuilds have replaced and kept, by reading their metadata files. The
+// result present holds the datadirs that still exist, newest first. The result orphans holds those that resilver has
+// deleted, but whose metadata file was left behind by a crash. A datadir that the operator has removed is in neither
+// list, so resilver deletes none of the files that were saved with it.
 func (s StagingArea) listQuarantine() (present, orphans []Quarantined, err error) {
 	defer wrapError(&err, "list old datadirs")
 

@@ -84,8 +84,9 @@ func SyncFiles(datadir, pattern string) (err error) {
 // readOnlyVariables are the server variables that block writes.
 var readOnlyVariables = []string{"read_only", "super_read_only"}
 
-// FindPersistedWritable returns the name of a variable in mysqld-auto.cnf that would make the server start writable. It
-// returns "" if there is none, or if the datadir has no such file.
+// FindPersistedWritable returns "read_only" or "super_read_only" if the datadir's mysqld-auto.cnf sets that variable to
+// anything but ON. Such a setting would make the server start writable. It returns "" if there is none, or if the
+// datadir has no such file.
 func FindPersistedWritable(datadir Ref) (string, error) {
 	values, err := ReadPersistedVariables(datadir, readOnlyVariables...)
 	for _, name := range slices.Sorted(maps.Keys(values)) {

@@ -24,7 +24,8 @@ func FreeSpace(path string) (free, total uint64, err error) {
 	return stat.Bavail * blockSize, stat.Blocks * blockSize, nil
 }
 
-// DiskUsage returns how many bytes deleting the directory would free; see ReclaimableSize.
+// DiskUsage returns how many bytes deleting the directory would free. Files with another hard link do not count. It
+// stops counting after an hour.
 func DiskUsage(ref Ref) (int64, error) {
 	sum, _, err := EstimateDiskUsage(ref, time.Now().Add(time.Hour))
 	return sum, err
@@ -61,8 +62,8 @@ func ReclaimableSize(file asuser.Info) int64 {
 // CopySize returns how many bytes a copy of the file needs.
 func CopySize(file asuser.Info) int64 { return file.Size }
 
-// TotalSize returns the total size of the named entries of dir, including the contents of directories. sizeOf is
-// ReclaimableSize or CopySize.
+// TotalSize returns the total size of the named entries of dir, including the contents of directories. The function
+// sizeOf returns the size to count for one file, such as the space that deleting it would free.
 func TotalSize(dir *asuser.Dir, names []string, sizeOf func(asuser.Info) int64) (sum int64, err error) {
 	err = walkFiles(dir, names, func(file asuser.Info) error {
 		sum += sizeOf(file)

@@ -159,8 +159,9 @@ func CheckStagingDir(parent *asuser.Dir, name string, liveDir Ref, ownerUID uint
 	return nil
 }
 
-// Prepare creates the staging area and its subdirectories NameTestStart and NameOld if they are missing, with the
-// datadir's owner. Any error is a *LayoutError.
+// Prepare creates the staging area and two subdirectories if they are missing, with the datadir's owner. One
+// subdirectory is for the logs and sockets of temporary mysqld processes, and the other for replaced datadirs. Any
+// error is a *LayoutError.
 func (s StagingArea) Prepare() error {
 	if err := s.ensureBaseDirs(); err != nil {
 		return &LayoutError{Reason: "prepare the staging area: " + err.Error()}
@@ -330,7 +331,8 @@ func VerifyMove(dir, stagingDir string) error {
 // before it clones anything. The test uses an empty directory next to the datadir. Any error is a *LayoutError.
 func (s StagingArea) VerifyMode() error {
 	mode := s.Live.Mode
-	if mode&^0o777 == 0 || s.IsInsideDatadir() { // a mount point is never replaced, so it keeps its mode
+	// A datadir that contains its staging area is a mount point. It is never replaced, so it keeps its mode.
+	if mode&^0o777 == 0 || s.IsInsideDatadir() {
 		return nil
 	}
 

@@ -14,9 +14,9 @@ import (
 
 // ConfiguredEntries returns the entries in the datadir that the server's configuration refers to and that a clone
 // would lack, such as certificates, keys, and directories for logs and temporary files. The result is a list of
-// preserve patterns for datadir.ApplyOwnership.
+// file name patterns, with which datadir.ApplyOwnership copies those entries into the clone.
 //
-// paths holds the running server's variables, and options the current content of its option files, which applies at
+// paths holds the running server's variables. options holds the current content of its option files, which applies at
 // the next start. isOutputPath reports whether the server only writes to the path in a variable.
 func ConfiguredEntries(liveDatadir string, paths map[string]string, options []string, isOutputPath func(variable string) bool) []string {
 	patterns := map[string]bool{}
@@ -53,10 +53,10 @@ func splitOption(option string) (variable, value string) {
 	return strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_"), value
 }
 
-// relativeToDatadir returns path relative to the datadir, or "" if it is not below the datadir. The datadir may have
-// two paths, and both are tried: liveDatadir has its symbolic links resolved, and reportedDatadir is @@datadir. path is
-// the value of a server variable. If that value is relative, the result is "" unless the variable is known to hold a
-// path (isPathVariable). Names that begin with # also yield "", because the server creates those itself.
+// relativeToDatadir converts path, the value of a server variable, to a path relative to the datadir. It returns "" if
+// path is not below the datadir. It tries two spellings of the datadir: liveDatadir, which has its symbolic links
+// resolved, and reportedDatadir, which is @@datadir. A relative value counts as a path only if the parameter
+// isPathVariable is true. The result is also "" for a name that begins with #, because the server creates those itself.
 func relativeToDatadir(liveDatadir, reportedDatadir, path string, isPathVariable bool) string {
 	if !filepath.IsAbs(path) {
 		if !isPathVariable {
@@ -102,9 +102,9 @@ var uncheckableDirs = []string{"/tmp/", "/var/tmp/", "/home/", "/root/", "/run/"
 
 // CheckConfiguredDirs returns a *datadir.LayoutError if mysqld's next start would fail because a directory outside the
 // datadir is missing. It checks the output paths that have been changed in the option files since the server started.
-// The temporary mysqld that validates a clone does not detect this problem, because it writes elsewhere. paths holds
-// the running server's variables, and options the current content of its option files. isOutputPath reports whether a
-// variable names a path for the server's output.
+// The temporary mysqld that validates a clone does not detect this problem, because it writes elsewhere. The parameter
+// paths holds the running server's variables. The parameter options holds the current content of its option files.
+// isOutputPath reports whether a variable names a path that the server writes to.
 func CheckConfiguredDirs(liveDatadir string, paths map[string]string, options []string, isOutputPath func(variable string) bool) error {
 	for _, option := range options {
 		variable, value := splitOption(option)

@@ -29,7 +29,7 @@ const logNumberPattern = `\.\d{6,}`
 // the kinds that a clone does not contain, because the old files of every kind are moved aside with the old datadir.
 func fileKinds(paths map[string]string, channel string) []fileKind {
 	dataHome := paths["innodb_data_home_dir"]
-	// The manual gives this default, although 9.7.4 leaves the doublewrite files in the datadir.
+	// The manual gives this default, although MySQL 9.7.4 leaves the doublewrite files in the datadir.
 	doublewriteDir := cmp.Or(paths["innodb_doublewrite_dir"], dataHome)
 
 	kinds := []fileKind{
@@ -191,10 +191,10 @@ func CheckTablespaceDirs(flavor string, paths map[string]string, tablespaces []s
 // plainChannelName matches the channel names that the server puts into file names unchanged.
 var plainChannelName = regexp.MustCompile(`^[a-z0-9_]*$`)
 
-// ExternalDirs returns the directories outside the datadir that hold some of the server's data or logs. A rebuild
-// replaces the files in such directories one by one. A datadir that is a mount point needs the same treatment, and is
-// then returned as the first element. The error is a *datadir.LayoutError if the server's files cannot be identified or
-// moved.
+// ExternalDirs returns the directories in which a rebuild must replace the server's files one by one. These are the
+// directories outside the datadir that hold some of its data or logs. If the datadir is a mount point, it is included
+// too, as the first element. paths holds the server's path variables, and channel is the name of its replication
+// channel. The error is a *datadir.LayoutError if the server's files cannot be identified or moved.
 func ExternalDirs(staging datadir.StagingArea, paths map[string]string, channel string) ([]swap.ManagedDir, error) {
 	if err := CheckSupported(staging.Live.Path, paths); err != nil {
 		return nil, err
@@ -297,9 +297,10 @@ type SpaceRequirement struct {
 	Bytes int64
 }
 
-// SpaceRequirements estimates the space that a clone needs on other file systems than the datadir's, where old and
-// new files will exist side by side. The donor does not report the size of its files, so the estimate is the size of
-// the local ones. The space is checked again before any file is copied there.
+// SpaceRequirements estimates the space that a clone needs on file systems other than the datadir's. Old and new files
+// will exist there side by side. The donor does not report the size of its files, so the estimate is the size of the
+// local ones. The space is checked again before any file is copied there. paths holds the server's path variables, and
+// channel is the name of its replication channel.
 func SpaceRequirements(staging datadir.StagingArea, paths map[string]string, channel string) ([]SpaceRequirement, error) {
 	var requirements []SpaceRequirement
 	for _, kind := range fileKinds(paths, channel) {

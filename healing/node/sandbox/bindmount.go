@@ -56,7 +56,7 @@ func enterMountNamespace(bindMounts []BindMount, writableDirs []string) error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make the namespace's mounts private: %w", err)
 	}
-	if err := setReadOnly("/", true); err != nil {
+	if err := setMountReadOnly("/", true); err != nil {
 		return err
 	}
 
@@ -97,7 +97,7 @@ func mountWritable(mount BindMount, source *os.File) error {
 	if err := unix.Mount(proc.FDPath(source.Fd()), proc.FDPath(target.Fd()), "", unix.MS_BIND, ""); err != nil {
 		return err
 	}
-	return setReadOnly(mount.Target, false)
+	return setMountReadOnly(mount.Target, false)
 }
 
 // openOrCreateDir opens a directory like [openDirNoFollow]. It creates the directory and its parents if they are
@@ -150,9 +150,9 @@ func openDirNoFollow(path string) (*os.File, error) {
 // mountSetattr is replaced in tests, to imitate an old kernel.
 var mountSetattr = unix.MountSetattr
 
-// setReadOnly makes all mounts at and below path read-only. If readOnly is false, it makes only the mount at path
-// writable.
-func setReadOnly(path string, readOnly bool) error {
+// setMountReadOnly makes all mounts at and below path read-only if the parameter readOnly is true. Otherwise it makes
+// the mount at path writable, but not those below it.
+func setMountReadOnly(path string, readOnly bool) error {
 	attr := unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}
 	flags := uint(0)
 	if readOnly {
@@ -175,7 +175,7 @@ func setReadOnly(path string, readOnly bool) error {
 var keptMountFlags = map[string]uintptr{"nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV, "noexec": unix.MS_NOEXEC}
 
 // remount makes all mounts at and below path read-only, or, if readOnly is false, makes only the mount at path
-// writable. It changes one mount at a time, and is the fallback of [setReadOnly] for kernels before Linux 5.12.
+// writable. It changes one mount at a time, and is the fallback of [setMountReadOnly] for kernels before Linux 5.12.
 func remount(path string, readOnly bool) error {
 	mountinfo, err := os.ReadFile("/proc/thread-self/mountinfo") // only this thread is in the namespace
 	if err != nil {

@@ -37,7 +37,8 @@ func (c CommandLine) validate() error {
 	return nil
 }
 
-// binary returns the path of mysqld itself, without any loader.
+// binary returns the path of the mysqld binary. That is the last word of c.Prefix; any words before it are a program
+// that runs mysqld.
 func (c CommandLine) binary() string { return c.Prefix[len(c.Prefix)-1] }
 
 // argv returns c.Prefix followed by the given options, without c.Args. mysqld lets later options override earlier ones.

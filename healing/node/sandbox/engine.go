@@ -54,8 +54,9 @@ func detectEngine(paths map[string]string) *engine {
 	return &mySQL
 }
 
-// knowsVariable reports whether the variable is listed as a path that the server writes to or only reads.
-func (e *engine) knowsVariable(name string) bool {
+// knowsPathVariable reports whether e, the description of MySQL or MariaDB, lists the server variable as a path. It may
+// be a path that the server writes to (an output) or one that it only reads (an input).
+func (e *engine) knowsPathVariable(name string) bool {
 	if e.writesTo(name) || e.inputPaths[name] {
 		return true
 	}
@@ -185,7 +186,8 @@ var mariaDB = engine{
 // mariaDBBinlogOptions returns the binary log options for the temporary MariaDB that validates a clone. That server
 // must write a binary log, because the log stores gtid_binlog_state. Without that state, the rebuilt server would
 // refuse its own replicas. The options put the log inside the clone, under the file name of the live server's log. It
-// thus becomes the rebuilt server's first binary log, in whichever directory that server keeps its logs.
+// later becomes the rebuilt server's first binary log, even if that server keeps its logs in another directory. If the
+// live server writes no binary log, neither does the temporary one.
 func mariaDBBinlogOptions(paths map[string]string, _ WritablePaths) []string {
 	basename := paths["log_bin_basename"]
 	if basename == "" {

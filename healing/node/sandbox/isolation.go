@@ -34,8 +34,8 @@ var pathWords = []string{
 	"paths", "socket", "tmpdir",
 }
 
-// isPathVariable reports whether a variable's name suggests that it is a file system path.
-func isPathVariable(variable string) bool {
+// hasPathLikeName reports whether the name of a server variable suggests that its value is a file system path.
+func hasPathLikeName(variable string) bool {
 	words := strings.FieldsFunc(variable, func(r rune) bool { return r == '_' || r == '.' })
 	return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(pathWords, w) })
 }
@@ -43,8 +43,9 @@ func isPathVariable(variable string) bool {
 // requiredVariables exist in every server. A list of path variables that lacks one is incomplete.
 var requiredVariables = []string{"datadir", "socket", "tmpdir", "log_error", "innodb_log_group_home_dir", "innodb_undo_directory"}
 
-// IsolationArgs returns the options that redirect every path to which mysqld writes into writable. paths are the live
-// server's path variables (mysql.Paths).
+// IsolationArgs returns the options that keep a temporary mysqld from writing to the live server's files. They redirect
+// each of mysqld's output paths to a location that the parameter writable names. paths holds the live server's path
+// variables (mysql.Paths).
 func IsolationArgs(paths map[string]string, writable WritablePaths) ([]string, error) {
 	engine := detectEngine(paths)
 	for _, name := range requiredVariables {
@@ -65,9 +66,9 @@ func IsolationArgs(paths map[string]string, writable WritablePaths) ([]string, e
 	return append(args, engine.binlogOptions(paths, writable)...), nil
 }
 
-// CheckIsolation returns nil if a temporary mysqld can be kept from writing to the live server's paths. Landlock does
-// that for any path. Without Landlock, every absolute path must be one that [IsolationArgs] redirects or that the server
-// only reads.
+// CheckIsolation returns nil if a temporary mysqld can be kept from writing to the live server's files. paths holds the
+// live server's path variables. Landlock, the Linux file system sandbox, protects any path. If it is unavailable, every
+// absolute path in those variables must be either redirected by [IsolationArgs] or known to be only read.
 func CheckIsolation(paths map[string]string) error {
 	example := WritablePaths{Datadir: "/datadir", Work: "/rehearse", Socket: "/rehearse/mysqld.sock"}
 	if _, err := IsolationArgs(paths, example); err != nil {
@@ -79,20 +80,22 @@ func CheckIsolation(paths map[string]string) error {
 	return checkUnknownPaths(paths)
 }
 
-// checkUnknownPaths returns a [PathError] for the first path variable that holds an absolute path and that this package
-// does not know.
+// checkUnknownPaths returns a [PathError] if one of the live server's variables (paths) holds an absolute path that a
+// temporary mysqld might write to. That is assumed of every variable that is named like a path, but is in none of this
+// package's lists of path variables.
 func checkUnknownPaths(paths map[string]string) error {
 	engine := detectEngine(paths)
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
 		value := paths[name]
-		if isPathVariable(name) && containsAbsolutePath(value) && !engine.knowsVariable(name) {
+		if hasPathLikeName(name) && containsAbsolutePath(value) && !engine.knowsPathVariable(name) {
 			return fmt.Errorf("isolate the temporary mysqld: %w", &PathError{name, value})
 		}
 	}
 	return nil
 }
 
-// resolve expands the placeholder at the start of a value of engine.outputPaths. It returns other values unchanged.
+// resolve replaces a leading $DATADIR, $SOCKET, $TMPDIR or $WORK in value with the corresponding path of the temporary
+// mysqld. Only $WORK may be followed by a file name. Any other value is returned unchanged.
 func (p WritablePaths) resolve(value string) string {
 	placeholder, rest, _ := strings.Cut(value, "/")
 	switch placeholder {

@@ -178,7 +178,7 @@ func RecoveryMemory(dir string, spare func() int64) int64 {
 	return max(min(wanted, spare())/poolChunk, 1) * poolChunk
 }
 
-// redoBytes returns the total size of the redo log files in a clone.
+// redoBytes returns the total size of the redo log files in a clone. Each file counts as at most maxRecoveryPool bytes.
 func redoBytes(dir fs.FS) (total int64) {
 	for _, pattern := range redoFiles {
 		names, _ := fs.Glob(dir, pattern)
@@ -197,8 +197,9 @@ type LiveMemory struct {
 	PID        int   // 0 if unknown
 }
 
-// SpareMemory returns how large a temporary mysqld's buffer pool may be, given the free memory of the host and of this
-// process's control groups. It leaves room for the live mysqld to fill its own buffer pool.
+// SpareMemory returns how many bytes a temporary mysqld may use for its buffer pool. It starts from the host's
+// available memory, or from what the limits of this process's control groups leave, if that is less. It leaves room for
+// the live mysqld to fill its own buffer pool.
 func SpareMemory(live LiveMemory) (int64, error) {
 	available, err := hostMemoryAvailable()
 	if err != nil {

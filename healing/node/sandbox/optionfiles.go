@@ -145,9 +145,9 @@ func MatchingLines(args []string, matches func(options []string) bool) (location
 	return locations
 }
 
-// matchingLinesInFile returns the location, as FILE:LINE, of each line in mysqld's option groups for which matches
-// returns true. It searches one option file and the files that it includes. depth counts the includes that led to this
-// file.
+// matchingLinesInFile searches an option file, and the files that it includes, for options that the function matches
+// accepts. It returns their locations as FILE:LINE. It searches only the groups that mysqld reads, such as [mysqld],
+// with or without groupSuffix. depth counts the includes that led to this file.
 func matchingLinesInFile(file, groupSuffix string, matches func([]string) bool, depth int) (locations []string) {
 	text, err := safefile.ReadConfigFile(file)
 	if err != nil || depth > maxIncludeDepth {

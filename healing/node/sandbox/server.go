@@ -96,8 +96,8 @@ func (s *Server) cleanUp() {
 func (s *Server) isolateThread() error {
 	writableDirs := s.work.writableDirs()
 
-	// The donor decides where CLONE writes, so options cannot restrict the server that receives a CLONE (roleScratch).
-	// Without Landlock, that server gets a mount namespace instead.
+	// The donor decides where CLONE writes, so mysqld options cannot restrict the server that receives a CLONE
+	// (roleScratch). If Landlock is unavailable (CheckLandlock fails), that server gets a mount namespace instead.
 	needsNamespace := len(s.bindMounts) > 0 || s.role == roleScratch && CheckLandlock() != nil && CheckBindMount() == nil
 	if needsNamespace {
 		if err := enterMountNamespace(s.bindMounts, writableDirs); err != nil {
@@ -106,7 +106,7 @@ func (s *Server) isolateThread() error {
 	}
 
 	if CheckLandlock() != nil {
-		return nil // CheckIsolation and CheckScratchIsolation have refused any server that options alone cannot isolate
+		return nil // safe, because the start has passed CheckIsolation or CheckScratchIsolation
 	}
 	for _, mount := range s.bindMounts {
 		writableDirs = append(writableDirs, mount.Target)

@@ -87,8 +87,9 @@ func TestStart(ctx context.Context, opts TestStartOptions) (TestStartResult, err
 	return result, nil
 }
 
-// prepareClone removes the donor's settings from the running clone, corrects its GTID state, and configures it to start
-// read-only.
+// prepareClone prepares a clone to become the live datadir. db is the temporary mysqld that runs on it. prepareClone
+// removes the donor's replication settings, checks the clone's plugins and tables, disables its events, and corrects
+// its GTID state. It also makes sure that the next start is read-only. It fails if these steps have created GTIDs.
 func (o *TestStartOptions) prepareClone(ctx context.Context, db *mysql.Server) (TestStartResult, error) {
 	executed, err := db.ExecutedGTIDs(ctx)
 	if errors.Is(err, mysql.ErrDenied) {
@@ -106,7 +107,7 @@ func (o *TestStartOptions) prepareClone(ctx context.Context, db *mysql.Server) (
 	}
 
 	var result TestStartResult
-	result.KeptExtensions, result.DifferingTables = o.checkExtensions(ctx, db)
+	result.KeptExtensions, result.DifferingTables = o.compareExtensions(ctx, db)
 	if result.ExternalTablespaces, err = o.checkTables(ctx, db); err != nil {
 		return TestStartResult{}, err
 	}
@@ -126,8 +127,9 @@ func (o *TestStartOptions) prepareClone(ctx context.Context, db *mysql.Server) (
 }
 
 // prepareAndVerify connects to the temporary mysqld that runs on a clone, and prepares the clone to become the live
-// datadir. It then runs the checks that o asks for: of the schema, of the data against the primary's, and of the host's
-// maintenance login.
+// datadir. It then runs up to three checks, if o has them. CheckSchema checks the schema. Compare compares the data
+// with the primary's. The last check tests the host's maintenance login, such as Debian's debian-sys-maint. A failure
+// of that login is only noted in the result.
 func (o *TestStartOptions) prepareAndVerify(ctx context.Context, server *Server) (TestStartResult, error) {
 	db, err := o.Connect(server.Socket())
 	if err != nil {
@@ -158,8 +160,9 @@ func (o *TestStartOptions) prepareAndVerify(ctx context.Context, server *Server)
 }
 
 // compareWithPrimary compares the clone's data with the primary's, by calling o.Compare. The clone may replicate during
-// the comparison, which can undo parts of its preparation. So compareWithPrimary then resets replication, disables
-// events and checks the tables again, and updates result. It fails if the clone has lost GTIDs.
+// the comparison. That can leave it with replication settings, enabled events and new tables. So compareWithPrimary
+// then resets replication, disables events and checks the tables again, and updates result. It fails if the clone has
+// lost GTIDs.
 func (o *TestStartOptions) compareWithPrimary(ctx context.Context, server *Server, db *mysql.Server, result *TestStartResult) error {
 	if err := server.whileRunning(ctx, func(ctx context.Context) error { return o.Compare(ctx, db) }); err != nil {
 		return err

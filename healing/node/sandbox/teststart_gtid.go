@@ -21,8 +21,9 @@ type GTIDSets struct {
 	Donor string
 }
 
-// NeedsGTIDRestore reports whether the GTID state of a MySQL clone must be set to the set that the backup reported. An error
-// means that the clone cannot be shown to be a past state of the donor.
+// NeedsGTIDRestore reports whether a MySQL clone lacks some of the GTIDs that the backup reported (sets.Reported). Its
+// GTID state must then be overwritten with the reported GTIDs. An error means that the clone cannot be shown to be a
+// past state of the donor.
 func NeedsGTIDRestore(sets GTIDSets) (bool, error) {
 	if sets.Executed == "" && sets.Reported == "" {
 		return false, errors.New("GTID check: the clone's GTID set is empty")
@@ -138,8 +139,9 @@ func lastSequenceByDomain(set string) (map[uint32]uint64, error) {
 	return last, nil
 }
 
-// restoreGTIDs validates executed, the clone's executed GTID set, and overwrites the clone's GTID state if necessary.
-// On MariaDB, it always overwrites the state. It returns the resulting set, and whether it has overwritten the state.
+// restoreGTIDs validates the clone's executed GTID set (the parameter executed), and corrects the clone's GTID state if
+// necessary. On MySQL, a clone that lacks some of the GTIDs that the backup reported gets the reported set. On MariaDB,
+// the state is always overwritten. restoreGTIDs returns the resulting set, and whether it has overwritten the state.
 func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
 	wanted := o.ReportedGTIDs
 	needsRestore := true

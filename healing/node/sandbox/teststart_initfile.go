@@ -13,11 +13,11 @@ import (
 // clone.
 const initFileName = "own.sql"
 
-// writeInitFile writes the SQL script that gives the clone this node's plugins and similar entries
-// ([Options.Extensions]) and the host's maintenance login. It returns the mysqld options that run the script, or nil if
-// there is nothing to write. The server runs an init file itself during startup, so no account needs privileges for
-// these changes. The options also load the plugins first, because mysqld exits if an option file sets a variable of a
-// plugin that is not loaded.
+// writeInitFile writes the SQL script that a temporary mysqld runs when it starts on a clone (--init-file). The script
+// gives the clone this node's plugins, components and the like (o.Extensions). It also sets up the host's maintenance
+// login, such as Debian's debian-sys-maint. mysqld runs the script itself, so no account needs privileges for these
+// changes. writeInitFile returns the options that run the script, or nil if there is nothing to write. The options also
+// load the plugins first, because mysqld exits if an option file sets a variable of a plugin that is not loaded.
 func (o *Options) writeInitFile(work *workDir) ([]string, error) {
 	if len(o.Extensions) == 0 && o.Maintenance.IsZero() {
 		return nil, nil
@@ -36,11 +36,11 @@ func (o *Options) writeInitFile(work *workDir) ([]string, error) {
 	return append(o.Extensions.PluginLoadOptions(), "--init-file="+work.paths.Work+"/"+initFileName), nil
 }
 
-// checkExtensions compares the extensions of this node ([Options.Extensions]) with those of the clone. Extensions are
-// the plugins and similar entries in the mysql schema. kept are this node's extensions that the clone has too.
-// differingTables are the tables of the mysql schema in which the two differ. If the clone's extensions cannot be read,
-// it logs a warning and treats the clone as having none.
-func (o *Options) checkExtensions(ctx context.Context, db *mysql.Server) (kept, differingTables []string) {
+// compareExtensions compares this node's extensions (o.Extensions) with those of the clone. Extensions are the plugins,
+// components and similar rows in the mysql schema. The result kept lists this node's extensions that the clone has too.
+// The result differingTables lists the tables of the mysql schema in which the two differ. If the clone's extensions
+// cannot be read, it logs a warning and treats the clone as having none.
+func (o *Options) compareExtensions(ctx context.Context, db *mysql.Server) (kept, differingTables []string) {
 	if len(o.Extensions) == 0 {
 		return nil, nil
 	}

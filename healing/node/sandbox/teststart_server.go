@@ -16,8 +16,8 @@ import (
 // work directory. The caller must stop the server; cancelling ctx afterwards does not stop it.
 //
 // The first attempt uses this node's plugins (opts.Extensions). If mysqld fails to start, a second attempt uses the
-// donor's. If prepared transactions keep MariaDB from starting, they are rolled back first; replication will deliver
-// them again.
+// plugins that the clone has inherited from its donor. If prepared, uncommitted transactions keep MariaDB from
+// starting, they are rolled back first. Replication will deliver them again.
 func StartOnClone(ctx context.Context, opts Options, datadir string) (*Server, error) {
 	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
@@ -121,9 +121,9 @@ func (o *Options) testStartArgv(engine *engine, work *workDir, extraOptions []st
 }
 
 // replicaOptions returns the options that let the temporary mysqld on a clone act as a replica. It returns nil if
-// o.ReplicaServerID is 0, which means that this server does not replicate. The server reports no host name to its
-// source, and limits its relay logs to 1 GiB. It does not sync commits, because the clone is used only after a clean
-// shutdown.
+// o.ReplicaServerID is 0, which means that the temporary mysqld will not replicate. With these options, it reports no
+// host name to its source, and limits its relay logs to 1 GiB. It does not sync commits, because the clone is used only
+// after a clean shutdown.
 func (o *Options) replicaOptions(engine *engine) []string {
 	if o.ReplicaServerID == 0 {
 		return nil

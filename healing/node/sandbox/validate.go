@@ -37,12 +37,13 @@ var (
 	fileError     = regexp.MustCompile(`(?im)(?:\[ERROR\]|^error:) (?:\[MY-\d+\] \[\w+\] )?(.*)`)
 )
 
-// ValidateOptions has the mysqld binary parse its option files and command line, without starting a server. plugins
-// are the options that load what mysql.plugin lists, because their variables are unknown otherwise.
+// ValidateOptions has the mysqld binary parse its option files and command line, without starting a server.
+// pluginOptions must load the plugins that the table mysql.plugin lists. mysqld would otherwise reject the variables of
+// those plugins as unknown.
 //
 // This finds syntax errors, unknown options and malformed values. It does not find what fails only in a real start,
 // such as a missing directory, a port that is in use or a lack of memory.
-func ValidateOptions(ctx context.Context, commandLine CommandLine, flavor string, plugins []string) error {
+func ValidateOptions(ctx context.Context, commandLine CommandLine, flavor string, pluginOptions []string) error {
 	if err := commandLine.validate(); err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func ValidateOptions(ctx context.Context, commandLine CommandLine, flavor string
 	if flavor == "mariadb" {
 		mode = []string{"--help", "--verbose"}
 	}
-	cmd := commandLine.command(ctx, withoutDroppedOptions(commandLine.Args), plugins, mode,
+	cmd := commandLine.command(ctx, withoutDroppedOptions(commandLine.Args), pluginOptions, mode,
 		[]string{"--skip-log-error", "--datadir=" + noDatadir})
 	log := &tailBuffer{}
 	cmd.Stderr = log

@@ -145,9 +145,9 @@ func forEachWorkDir(stagingArea string, fn func(role string, dir *asuser.Dir) er
 	return errs
 }
 
-// CleanWorkDirs removes the files, above all relay logs, that temporary servers have left in their work directories. It
-// keeps the error logs for the operator. Call [KillOrphans] first: a directory that still records a mysqld process is
-// not cleaned, and yields an error.
+// CleanWorkDirs removes the relay logs and other files that temporary mysqld processes have left in their work
+// directories. It keeps the error logs for the operator. Call [KillOrphans] first. A directory that still has the
+// record of a mysqld process is not cleaned, and causes an error.
 func CleanWorkDirs(stagingArea string) error {
 	return forEachWorkDir(stagingArea, func(_ string, dir *asuser.Dir) error {
 		if _, err := dir.Stat(processRecordName); !errors.Is(err, fs.ErrNotExist) {
@@ -167,7 +167,8 @@ func (w *workDir) close() {
 	}
 }
 
-// writableDirs returns the directories to which the server may write.
+// writableDirs returns the directories to which the temporary mysqld may write: the staging area, and the socket's
+// directory if it has a separate one.
 func (w *workDir) writableDirs() []string {
 	if w.socketDir == "" {
 		return []string{w.area}

@@ -41,7 +41,8 @@ type ManagedDir struct {
 	Files []string `json:"files,omitempty"`
 }
 
-// DatadirAsManagedDir returns the live datadir as a ManagedDir. The staging area must be inside the datadir.
+// DatadirAsManagedDir describes the live datadir as a ManagedDir, a directory whose entries a swap moves one by one. It
+// is for a datadir that is a mount point, and so cannot be renamed. The staging area must be inside the datadir.
 func DatadirAsManagedDir(staging datadir.StagingArea) ManagedDir {
 	return ManagedDir{
 		Dir:          staging.Live.Ref,
@@ -238,7 +239,8 @@ func (m ManagedDir) planIncomingMoves(incomingDir string) ([]Rename, error) {
 		return m.planMoves(StageData, incomingDir, m.Dir.Path)
 	}
 
-	// In a rollback, the quarantined data may have had no files in a directory that holds only tablespaces.
+	// A rollback restores the files that an earlier rebuild replaced. There may be none, and so no incomingDir, if m's
+	// directory holds only tablespaces (it has no Patterns).
 	if _, err := os.Lstat(incomingDir); errors.Is(err, fs.ErrNotExist) && len(m.Patterns) == 0 {
 		return nil, nil
 	}
@@ -264,8 +266,9 @@ func (m ManagedDir) IncomingDir(restoredID string) string {
 	return filepath.Join(m.Dir.Path, datadir.NameInnerStagingArea, datadir.NameNew)
 }
 
-// ensureStagingDir creates the directory with these path components in the staging area, including any missing
-// parents. Only the server's user can access them.
+// ensureStagingDir returns a subdirectory of m's staging area, and creates it and its parents if they are missing.
+// components holds the elements of its relative path, such as "old" and a rebuild id. Only the server's user can access
+// these directories.
 func (m ManagedDir) ensureStagingDir(components ...string) (datadir.Ref, error) {
 	current := m.Dir
 	for _, name := range append([]string{datadir.NameInnerStagingArea}, components...) {
@@ -351,8 +354,8 @@ func (m ManagedDir) prepareStagingArea(id string) error {
 
 // StageFrom moves the files that belong in m's directory out of a clone, into the subdirectory new/ of m's staging
 // area. That is needed because a clone arrives with all its files in one directory. Whatever remains in the clone
-// belongs in the datadir. If the files must be copied to another file system, minFree returns how many bytes must
-// remain free there.
+// belongs in the datadir. Files are copied if m's directory is on another file system. The function minFree gets the
+// size of that file system, and returns how many bytes must remain free on it.
 func (m ManagedDir) StageFrom(clone datadir.Ref, minFree func(total int64) int64) error {
 	if m.IsDatadir {
 		return nil
@@ -362,8 +365,9 @@ func (m ManagedDir) StageFrom(clone datadir.Ref, minFree func(total int64) int64
 }
 
 // stageEntries moves the files and subdirectories that belong in m's directory from source, a directory of a clone, to
-// new/ in m's staging area. It gives them the owner of the server's files. If they must be copied to another file
-// system, minFree returns how many bytes must remain free there.
+// new/ in m's staging area. It gives them the owner of the server's files. They are copied if m's directory is on
+// another file system. The function minFree gets the size of that file system, and returns how many bytes must remain
+// free on it.
 func (m ManagedDir) stageEntries(source datadir.Ref, minFree func(total int64) int64) error {
 	err := source.With(func(from *asuser.Dir) error {
 		names, err := m.listServerEntries(from)
@@ -432,8 +436,8 @@ func (m ManagedDir) cleanStagingArea(hasClone bool, quarantineID string) error {
 	return err
 }
 
-// TotalSize returns the total size of the files and subdirectories in m's directory that belong to mysqld. sizeOf is
-// datadir.ReclaimableSize or datadir.CopySize.
+// TotalSize returns the total size of the files and subdirectories in m's directory that belong to mysqld. The function
+// sizeOf returns the size to count for one file, such as the space that deleting it would free.
 func (m ManagedDir) TotalSize(sizeOf func(asuser.Info) int64) (sum int64, err error) {
 	err = m.Dir.With(func(dir *asuser.Dir) error {
 		names, err := m.listServerEntries(dir)

@@ -84,8 +84,9 @@ func IsPlaceholder(dataHome string) (isPlaceholder bool, err error) {
 }
 
 // DropPlaceholder deletes the datadir that a swap has replaced, if that is a placeholder. A placeholder is a datadir
-// without data, which stands in for one that was deleted to free space (a wipe). If the replaced datadir turns out not
-// to be a placeholder, it is kept in quarantine like any old datadir, whatever the rebuild's journal says.
+// without data, which stands in for one that was deleted to free space. DropPlaceholder checks the files rather than
+// trusting the rebuild's journal. If the replaced datadir is not a placeholder, it is kept for a rollback (Quarantine)
+// like any other.
 func (s *Swap) DropPlaceholder(staging datadir.StagingArea) error {
 	tablespaceDirs := s.systemTablespaceDirs()
 	replacedDir := tablespaceDirs[len(tablespaceDirs)-1]

@@ -39,10 +39,12 @@ type Rename struct {
 	ExchangeIno uint64 `json:"for,omitempty"`
 }
 
-// displacesOldData reports whether the rename moves old data away from its live path.
+// displacesOldData reports whether the rename moves a file or directory that the swap replaces away from the path at
+// which mysqld uses it. That includes the atomic exchange of the old and the new datadir (ExchangeIno).
 func (r Rename) displacesOldData() bool { return r.Stage == StageOut || r.ExchangeIno != 0 }
 
-// installsNewData reports whether the rename moves new data to its live path.
+// installsNewData reports whether the rename moves a new file or directory to the path at which mysqld will use it.
+// Every rename does, except those that move the old files out (StageOut).
 func (r Rename) installsNewData() bool { return r.Stage != StageOut }
 
 // reversed returns the rename that undoes r.
@@ -51,7 +53,7 @@ func (r Rename) reversed() Rename {
 	return r
 }
 
-// Begun reports whether any of the old data has been moved away from its live path.
+// Begun reports whether any rename has been applied that moves one of the server's old files or directories away.
 func (p RenamePlan) Begun() (bool, error) { return p.anyApplied(Rename.displacesOldData) }
 
 // anyApplied reports whether any rename that matches filter has been applied, judging by the inode at its target.

@@ -34,8 +34,8 @@ func (s *Swap) Revert() error {
 	return s.setPlan(RenamePlan{})
 }
 
-// reverseRenames moves the old files back to their live paths. It first moves all new files away, so that the two
-// sets are never mixed.
+// reverseRenames undoes the swap: it moves the files that the swap has replaced back to their original paths. It first
+// moves all the new files away, so that old and new files are never mixed.
 func (s *Swap) reverseRenames() error {
 	failpoint := func() { s.Failpoint("moving-back") }
 	if err := s.markNoStart(s.Live); err != nil {
@@ -71,8 +71,8 @@ func (s *Swap) reverseRenames() error {
 	return nil
 }
 
-// planEvictions returns the renames that make room for the old files when a swap is reverted. The renames move all of
-// mysqld's files out of s.Dirs, except old files that are still in place.
+// planEvictions returns the renames that make room for the old files when a swap is reverted. The old files are
+// those that the swap has replaced. The renames move all other files of mysqld out of the directories s.Dirs.
 //
 // The files that the swap has moved in go back to the directory that they came from. The files that mysqld has created
 // while running on the new data go there too. Any other file of mysqld belongs to neither the old nor the new data, and
@@ -133,10 +133,10 @@ func (m ManagedDir) withNewTablespaces(newEntries map[liveEntry]bool) ManagedDir
 	return m
 }
 
-// ForRollback returns the Swap that makes old, a datadir that an earlier rebuild has replaced and kept, live again.
-// liveDirs and liveTablespaces are the directories and external tablespaces of the current server. ForRollback changes
-// nothing on disk. It returns a *datadir.LayoutError if some of the old files are missing, or do not fit the server's
-// current configuration.
+// ForRollback returns the Swap that undoes an earlier rebuild. The parameter old is the datadir that the rebuild
+// replaced and kept; the Swap makes it the live datadir again. liveDirs and liveTablespaces are the directories and
+// external tablespaces of the current server. ForRollback changes nothing on disk. It returns a *datadir.LayoutError if
+// some of the old files are missing, or do not fit the server's current configuration.
 func ForRollback(
 	staging datadir.StagingArea, old datadir.Quarantined, liveDirs []ManagedDir, liveTablespaces []string,
 ) (s Swap, err error) {

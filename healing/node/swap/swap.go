@@ -159,7 +159,9 @@ func (s *Swap) PlanBytes() (sum int, err error) {
 
 	for _, dir := range s.Dirs {
 		outgoing, listErr := dir.planMoves(StageOut, dir.Dir.Path, dir.QuarantineDir(s.ID))
-		incoming, _ := dir.planIncomingMoves(dir.IncomingDir(s.RestoredID)) // the empty datadir of a wipe does not exist yet
+		// The error is ignored, because the new files may not exist yet. That is so if a rebuild is about to swap in an
+		// empty datadir to free space.
+		incoming, _ := dir.planIncomingMoves(dir.IncomingDir(s.RestoredID))
 		for _, r := range slices.Concat(outgoing, incoming) {
 			sum += len(r.From) + len(r.To) + overheadPerRename
 		}
@@ -231,9 +233,9 @@ func (s *Swap) checkOnlyNewEntries() error {
 	return nil
 }
 
-// Begun reports whether any of the old data has been moved away from its live path. It returns an error if one of
-// s.Dirs has been replaced by another directory, for example because its file system is not mounted. The answer is then
-// unknown.
+// Begun reports whether the swap has moved any of the server's old files away. If one of s.Dirs has been replaced by
+// another directory, the answer is unknown, and Begun returns an error. That happens, for example, if the directory's
+// file system is not mounted.
 func (s *Swap) Begun() (bool, error) {
 	for _, dir := range s.Dirs {
 		if err := dir.Dir.Verify(); err != nil && s.Renames != nil {
@@ -243,8 +245,8 @@ func (s *Swap) Begun() (bool, error) {
 	return s.RenamePlan.Begun()
 }
 
-// IsApplied reports whether the new data has replaced the old. It also returns true if only some of the new files are
-// in place, because an operator may have started mysqld on them and let clients use it.
+// IsApplied reports whether the swap has moved any of the new files into place. A partly applied swap counts, because
+// an operator may have started mysqld on those files and let clients use it.
 func (s *Swap) IsApplied() (bool, error) {
 	if s.Completed {
 		return true, nil
@@ -313,7 +315,7 @@ func systemTablespaceInode(dir string) (uint64, error) {
 	return dirs.inode(filepath.Join(dir, datadir.SystemTablespace))
 }
 
-// Release releases all locks.
+// Release unlocks all the system tablespaces (ibdata1) that were locked to keep mysqld from starting during a swap.
 func (l Locks) Release() (err error) {
 	for ino, unlock := range l {
 		err = errors.Join(err, unlock())
@@ -322,10 +324,10 @@ func (l Locks) Release() (err error) {
 	return err
 }
 
-// ReleaseIn releases the lock on the system tablespace (ibdata1) in dataHome, so that mysqld can start on that data. A
-// swap locks the ibdata1 of both the old and the new data, and the other of the two must stay locked. The reason is
-// that a mysqld may have been started during the swap, despite all safeguards. It may have the other ibdata1 open, and
-// be waiting for its lock. If it got the lock, it would combine that file with the rest of the live data.
+// ReleaseIn releases the lock on the system tablespace (ibdata1) in the directory dataHome, so that mysqld can start on
+// that data. A swap locks the ibdata1 of both the old and the new data. The one that is not in dataHome must stay
+// locked. A mysqld may have been started during the swap, despite all safeguards, and be waiting for the lock on that
+// file. If it got the lock, it would combine that ibdata1 with data files that do not belong to it.
 func (l Locks) ReleaseIn(dataHome string) error {
 	ino, err := systemTablespaceInode(dataHome)
 	if unlock := l[ino]; unlock != nil {
@@ -348,8 +350,9 @@ func (s *Swap) ensureQuarantineDirs() (quarantines []datadir.Ref, err error) {
 	return quarantines, nil
 }
 
-// Quarantine keeps the files that the swap has replaced, so that the rebuild can be rolled back. It records
-// serverState, the final state of the server that ran on them, and then cleans up the staging areas.
+// Quarantine keeps the files that the swap has replaced in the quarantine, the directory old/ of the staging area, so
+// that the rebuild can be rolled back. With them it saves serverState, the final state of the server that ran on them.
+// It then cleans up the staging areas.
 func (s *Swap) Quarantine(staging datadir.StagingArea, serverState *datadir.ServerState) error {
 	quarantines, err := s.ensureQuarantineDirs()
 	if err != nil {
@@ -358,13 +361,13 @@ func (s *Swap) Quarantine(staging datadir.StagingArea, serverState *datadir.Serv
 
 	req := datadir.QuarantineRequest{
 		ID:                  s.ID,
-		Old:                 s.Live.At(s.Incoming.Path), // where the exchange has put it
+		Old:                 s.Live.At(s.Incoming.Path), // the old and the new datadir have traded paths
 		ExternalQuarantines: quarantines,
 		ServerState:         serverState,
 		RestoredID:          s.RestoredID,
 	}
 	if ManagedDatadir(s.Dirs) != nil {
-		// There was no exchange. The datadir's entries were moved to the first quarantine directory.
+		// The datadir itself has stayed in place. Its entries were moved one by one to quarantines[0].
 		req.Old = quarantines[0]
 		req.ExternalQuarantines = quarantines[1:]
 	}
@@ -380,8 +383,9 @@ func (s *Swap) Quarantine(staging datadir.StagingArea, serverState *datadir.Serv
 	return s.cleanUp(staging, s.RestoredID)
 }
 
-// Discard deletes the files that the swap has replaced, instead of quarantining them. It then cleans up the staging
-// areas.
+// Discard deletes the files that the swap has replaced, instead of keeping them for a rollback. The swap has moved them
+// to the quarantine directory of each of s.Dirs. A datadir that was exchanged as a whole is at s.Incoming.Path instead.
+// Discard then cleans up the staging areas.
 func (s *Swap) Discard(staging datadir.StagingArea) error {
 	for _, dir := range s.Dirs {
 		quarantine, err := datadir.RefOf(dir.QuarantineDir(s.ID))
@@ -413,12 +417,13 @@ func (s *Swap) cleanUp(staging datadir.StagingArea, quarantineID string) error {
 	return s.cleanStagingAreas(quarantineID)
 }
 
-// Abandon deletes the files that were staged in external directories for a clone that will not go live. If the swap is
-// a rollback, the old files that it would have restored are kept.
+// Abandon cleans up after a swap that will not be applied. It deletes the clone's files from the staging areas of the
+// directories outside the datadir. If the swap is a rollback, the old files that it would have restored are kept.
 func (s *Swap) Abandon() error { return s.cleanStagingAreas(s.ID) }
 
-// cleanStagingAreas deletes the files of a clone that are still staged in the server's directories outside the datadir.
-// In the staging area of each of s.Dirs, it also removes the subdirectory old/<quarantineID> if that is empty.
+// cleanStagingAreas removes what a swap has left in the staging area of each of the server's directories (s.Dirs).
+// Outside the datadir, it deletes the clone's files that were not moved in; a rollback has no clone. It also removes
+// old/<quarantineID>, the subdirectory for the replaced files of that rebuild, if it is empty.
 func (s *Swap) cleanStagingAreas(quarantineID string) (err error) {
 	hasClone := s.RestoredID == ""
 	for _, dir := range s.Dirs {

@@ -36,7 +36,8 @@ func AddTablespaceDirs(staging datadir.StagingArea, dirs []ManagedDir, live, inc
 		if err != nil {
 			return nil, err
 		}
-		// A temporary mysqld must be kept out of this directory, which is impossible if it needs a path below it.
+		// The temporary mysqld that runs on a clone must be kept out of file.dir. That is impossible if the datadir or
+		// the staging area is below file.dir.
 		if datadir.IsWithin(filepath.Dir(staging.Live.Path), file.dir) || datadir.IsWithin(staging.Root, file.dir) {
 			return nil, fmt.Errorf("%s contains both external tablespaces and the datadir %s", file.dir, staging.Live.Path)
 		}
@@ -175,8 +176,9 @@ type tablespaceFile struct {
 // isIn reports whether the tablespace file is directly in dir, and dir is marked as holding tablespaces.
 func (f tablespaceFile) isIn(dir ManagedDir) bool { return dir.HasTablespaces && dir.Dir.Path == f.dir }
 
-// locateTablespace resolves the path of an external tablespace. It accepts only absolute paths of .ibd files. Undo
-// tablespaces have other names, and a relative path would mean another location in the clone.
+// locateTablespace splits the path of a tablespace outside the datadir into its directory and file name, and resolves
+// the symbolic links in the directory. A missing directory is not an error. The path must end in .ibd, which excludes
+// undo tablespaces. It must also be absolute, because a relative path would mean another location in the clone.
 func locateTablespace(path string) (tablespaceFile, error) {
 	if datadir.CheckPath(path) != nil || !strings.HasSuffix(path, tablespaceSuffix) {
 		return tablespaceFile{}, fmt.Errorf("cannot swap the external tablespace or table %s: only InnoDB .ibd files at absolute paths are supported", path)
@@ -190,9 +192,9 @@ func locateTablespace(path string) (tablespaceFile, error) {
 }
 
 // AcceptStagedTablespaces checks the files that a temporary mysqld has written to the subdirectory new/ of m's staging
-// area, and gives them the server's owner. Each file must be one of the clone's external tablespaces, whose paths are
-// in tablespaces. Empty directories are allowed too, and are removed. They are left over from the bind mounts for
-// tablespace directories below m's directory.
+// area, and gives them the server's owner. Each file must be one of the clone's external tablespaces; the parameter
+// tablespaces lists their paths. Empty directories in new/ are allowed, and are removed. They were mount points, which
+// the temporary mysqld needed for other tablespace directories below m's directory.
 func (m ManagedDir) AcceptStagedTablespaces(tablespaces []string) error {
 	var expected []string
 	for _, path := range tablespaces {
@@ -283,9 +285,11 @@ func hideSchemaLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
 	return err
 }
 
-// StageTarget stages the clone's copy of the external tablespace that a MariaDB link file (.isl) points to. It moves
-// that copy into the staging area of the tablespace's directory, which must be one of dirs. It then gives the link file
-// its original name again, which undoes HideLinks. minFree is as in [ManagedDir.StageFrom].
+// StageTarget moves a tablespace file out of a clone, so that a swap can install it outside the datadir. l is the
+// MariaDB link file (.isl) that holds the tablespace's final path. The directory of that path must be one of dirs, and
+// the file goes to that directory's staging area. StageTarget then gives the link file its original name again, which
+// undoes HideLinks. If the tablespace must be copied to another file system, the function minFree says how many bytes
+// must remain free there.
 func (l TablespaceLink) StageTarget(dirs []ManagedDir, minFree func(total int64) int64) error {
 	file, err := locateTablespace(l.Target)
 	i := slices.IndexFunc(dirs, file.isIn)

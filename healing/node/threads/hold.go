@@ -24,7 +24,8 @@ type Hold struct {
 	cancel context.CancelCauseFunc
 }
 
-// isPreemptible reports whether a failover or [Owner.Seize] may end this hold and take the replication threads over.
+// isPreemptible reports whether a failover or [Owner.Seize] may take control of the replication threads away from h.
+// They may not if h is itself from Seize, or if h's operation changes the server's data (protected).
 func (h *Hold) isPreemptible() bool { return !h.seized && !holderRules[h.holder].protected }
 
 // Err returns why the hold, the permission to stop and start the replication threads, has ended, or nil if it has not.
@@ -53,9 +54,9 @@ func (h *Hold) WillChangeSource(change SourceChange) error {
 }
 
 // saveRecord merges addition into the record of what h's operation has done to the replication threads, and writes that
-// record to disk. It fails if h no longer controls the threads. After a failed write, the record normally stays in
-// memory and is saved later. But some operations must not proceed without a record on disk (needsRecord). For those a
-// failed write is an error, unless h is from [Owner.Seize].
+// record to disk. It fails if h no longer controls the threads. A failed write is normally no error: the record stays
+// in memory and is saved later. It is an error only for an operation that must not proceed without a record on disk
+// (needsRecord). Even that exception does not apply if h is from [Owner.Seize].
 func (h *Hold) saveRecord(addition Record) error {
 	if err := h.Err(); err != nil {
 		return err
@@ -78,12 +79,12 @@ func (h *Hold) saveRecord(addition Record) error {
 	return nil
 }
 
-// Do calls statements, which may stop and start the replication threads, while no other goroutine changes them. It
-// fails if h no longer controls the threads. Do also keeps the receiver (I/O thread) from reconnecting to an outgoing
-// or former primary, in two ways. It fails with [ErrHeld] if the primary is being replaced, or has changed. And a
-// failover that begins during the call cancels the context of statements. Neither protection applies if h is from
-// [Owner.Seize].
-func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) error {
+// Do calls changeThreads, a function that may stop and start the replication threads. No other goroutine changes the
+// threads meanwhile. Do fails if h no longer controls them. Do also keeps the receiver (I/O thread) from reconnecting
+// to an outgoing or former primary, in two ways. It fails with [ErrHeld] if the primary is being replaced, or has
+// changed. And a failover that begins during the call cancels the context of changeThreads. Neither protection applies
+// if h is from [Owner.Seize].
+func (h *Hold) Do(ctx context.Context, changeThreads func(context.Context) error) error {
 	o := h.owner
 	ctx, cancel := h.Bind(ctx)
 	defer cancel(nil)
@@ -93,10 +94,10 @@ func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) e
 			return err
 		}
 		if h.seized {
-			return statements(ctx)
+			return changeThreads(ctx)
 		}
 
-		// The cancel function is registered before the check, so that a failover either cancels the statements or is
+		// The cancel function is registered before the check, so that a failover either cancels changeThreads or is
 		// seen by the check.
 		o.mu.Lock()
 		o.interrupt = cancel
@@ -104,7 +105,7 @@ func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) e
 		if o.isReceiverReserved(h.primary) {
 			return heldError(RoleChange)
 		}
-		return statements(ctx)
+		return changeThreads(ctx)
 	})
 }
 
@@ -183,10 +184,10 @@ func (h *Hold) Release(ctx context.Context) error {
 // is [Hold.Release] without the error. If the threads cannot be started, [Owner.Run] keeps trying.
 func (h *Hold) Close(ctx context.Context) { _ = h.Release(ctx) }
 
-// StopAndRestart calls statements, which must stop the replication threads and start them again. It takes exclusive
-// control of the threads for that time, on behalf of holder. If statements fails or the sidecar dies, the Owner starts
-// the threads again, except those that an operator had stopped.
-func (o *Owner) StopAndRestart(ctx context.Context, holder Holder, statements func(context.Context) error) error {
+// StopAndRestart calls changeThreads, a function that must stop the replication threads and start them again. The given
+// operation (holder) has exclusive control of the threads during the call. If changeThreads fails or the sidecar dies,
+// the Owner starts the threads again, except those that an operator had stopped.
+func (o *Owner) StopAndRestart(ctx context.Context, holder Holder, changeThreads func(context.Context) error) error {
 	h, err := o.Take(holder)
 	if err != nil {
 		return err
@@ -200,7 +201,7 @@ func (o *Owner) StopAndRestart(ctx context.Context, holder Holder, statements fu
 	if err := h.WillStop(startedThreads(obs)); err != nil {
 		return err
 	}
-	if err := h.Do(ctx, statements); err != nil {
+	if err := h.Do(ctx, changeThreads); err != nil {
 		return err
 	}
 
@@ -259,8 +260,9 @@ func (o *Owner) FinishRestart(ctx context.Context, holder Holder) error {
 	return o.resume(ctx, holder, nil)
 }
 
-// ignoreRelayLogStillNeeded returns err, or nil if err only means that a thread must stay stopped until other replicas
-// have caught up.
+// ignoreRelayLogStillNeeded returns err, or nil if err is errRelayLogStillNeeded. That error is no failure. It means
+// that a thread stays stopped for now, because starting it would discard a relay log with commits that other replicas
+// may still lack.
 func ignoreRelayLogStillNeeded(err error) error {
 	if errors.Is(err, errRelayLogStillNeeded) {
 		return nil
@@ -268,6 +270,8 @@ func ignoreRelayLogStillNeeded(err error) error {
 	return err
 }
 
+// setReconnecting notes whether RestartReceiver is stopping and starting the receiver (I/O thread), so that health
+// checks can ignore the stopped thread.
 func (o *Owner) setReconnecting(reconnecting bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

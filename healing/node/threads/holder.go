@@ -78,6 +78,8 @@ func startedThreads(obs *state.Observation) Set {
 	return runningThreads(src).union(Set{Receiver: src.Receiver.Errno != 0, Applier: src.Applier.Errno != 0})
 }
 
+// runningThreads returns the replication threads that are not stopped. A receiver (I/O thread) that is still connecting
+// counts as running.
 func runningThreads(src *state.SourceStatus) Set {
 	return Set{
 		Receiver: src.Receiver.Running != state.ThreadStopped,
@@ -85,8 +87,8 @@ func runningThreads(src *state.SourceStatus) Set {
 	}
 }
 
-// MustKeepReceiving reports whether stopping and starting the receiver (I/O thread) would discard the relay log.
-// MariaDB does that unless the applier (SQL thread) is running.
+// MustKeepReceiving reports whether the receiver (I/O thread) must not be stopped, because starting it again would
+// discard the relay log. That is so on MariaDB while the applier (SQL thread) is not running.
 func MustKeepReceiving(obs *state.Observation) bool {
 	src := obs.Source()
 	return obs.Flavor == "mariadb" && src != nil && src.Applier.Running != state.ThreadRunning

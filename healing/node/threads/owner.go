@@ -78,7 +78,8 @@ func New(opts Options) *Owner {
 	}
 }
 
-// Wait returns once all writes of the Owner's records to disk have completed, including those that timed out.
+// Wait blocks until the Owner has finished writing to disk which replication threads are stopped. It also waits for
+// writes whose callers have timed out.
 func (o *Owner) Wait() { o.writes.Wait() }
 
 // Take gives an operation (holder) the exclusive permission to stop and start the replication threads, and returns that
@@ -95,10 +96,10 @@ func (o *Owner) Take(holder Holder) (*Hold, error) {
 	return h, nil
 }
 
-// Seize takes control of the replication threads away from the operation that has it, and gives it to holder. It is for
-// callers that replace or remove the replication source. Nothing can take control away from the returned Hold. That
-// Hold may start the receiver (I/O thread) even during a switchover or failover. Seize fails with [ErrHeld] if a
-// rebuild, a row repair or an earlier caller of Seize has control.
+// Seize gives an operation (holder) exclusive control of the replication threads, even if another operation has it. The
+// returned Hold represents that control, and cannot be taken away. Its owner may start the receiver (I/O thread) even
+// during a switchover or failover. Seize is for callers that replace or remove the replication source. It fails with
+// [ErrHeld] if a rebuild, a row repair or an earlier caller of Seize has control.
 func (o *Owner) Seize(ctx context.Context, holder Holder) (*Hold, error) {
 	o.preempt(ctx, o.activeHold(), holder)
 
@@ -110,10 +111,10 @@ func (o *Owner) Seize(ctx context.Context, holder Holder) (*Hold, error) {
 	return h, nil
 }
 
-// Adopt gives an operation (holder) control of replication threads that an earlier sidecar process may have left
-// stopped. That process may have been of an earlier release. Releasing the returned Hold starts the threads. If another
-// operation has control, the returned Hold has already ended (see [Hold.Err]). In either case, Adopt records that the
-// threads must be started.
+// Adopt gives an operation (holder) control of the replication threads that an earlier sidecar process may have left
+// stopped. That process may have run an older resilver version. Adopt always records that the threads must be started,
+// and [Hold.Release] on the result starts them. If another operation has control, the returned Hold is already
+// cancelled; see [Hold.Err].
 func (o *Owner) Adopt(holder Holder, stopped Set) *Hold {
 	h := o.newHold(holder)
 	if err := o.activate(h); err != nil {
@@ -123,8 +124,9 @@ func (o *Owner) Adopt(holder Holder, stopped Set) *Hold {
 	return h
 }
 
-// RecordStopped records that holder has stopped these replication threads and that they must be started again, without taking
-// control of them. An example is threads that an earlier release has left stopped.
+// RecordStopped records that an operation (holder) has stopped the given replication threads, and that they must be
+// started again. It does not give the operation control of the threads. One use is for threads that an earlier resilver
+// release has left stopped.
 func (o *Owner) RecordStopped(holder Holder, stopped Set) {
 	record := Record{Stopped: stopped, Primary: o.primaryNode()}
 	o.update(func(r Records) { r.add(holder, record) })
@@ -186,9 +188,9 @@ func (o *Owner) activeHold() *Hold {
 }
 
 // preempt takes control of the replication threads away from h, to make way for another operation (newHolder). It skips
-// that if h is nil or not preemptible. If h's operation pauses the applier (SQL thread), it first gets up to
-// yieldTimeout to give up control itself. In any case, preempt then tries to start the threads that finished operations
-// have left stopped.
+// that if h is nil or its control must not be taken away. If h's operation pauses the applier (SQL thread), preempt
+// first waits up to yieldTimeout for that operation to give up control. In any case, preempt then tries to start the
+// threads that finished operations have left stopped.
 func (o *Owner) preempt(ctx context.Context, h *Hold, newHolder Holder) {
 	if h != nil && h.isPreemptible() {
 		o.opts.Logger.Warn("pre-empting a hold on the replication threads", "holder", h.holder, "for", newHolder)
@@ -199,7 +201,7 @@ func (o *Owner) preempt(ctx context.Context, h *Hold, newHolder Holder) {
 		o.deactivate(h)
 	}
 
-	_ = o.resumeEndedHolds(ctx) // Run tries again, and logs the error
+	_ = o.resumeAfterFinishedOperations(ctx) // Run tries again, and logs the error
 }
 
 // exclusively waits until no other goroutine is changing the replication threads, and calls fn while keeping the others
@@ -214,6 +216,7 @@ func (o *Owner) exclusively(ctx context.Context, fn func() error) error {
 	return fn()
 }
 
+// observe returns mysqld's current state, or an error if mysqld is unreachable.
 func (o *Owner) observe(ctx context.Context) (*state.Observation, error) {
 	obs := o.opts.Server.Observe(ctx)
 	if !obs.Reachable {
@@ -242,8 +245,8 @@ func (o *Owner) Forget(holder Holder) {
 
 // ForgetReplacedData discards the records of stopped replication threads and of unfinished changes of the replication
 // source. Call it once a rebuild has replaced or rewound the data, because the records apply only to the earlier data.
-// In particular, completing a recorded change of the source would admit clients to data that was never verified. The
-// record of a switchover or failover is kept, because that operation removes it itself.
+// In particular, completing a recorded change of the source would let clients use the new data before it is verified.
+// The record of a switchover or failover is kept; that operation removes its own record.
 func (o *Owner) ForgetReplacedData() { o.forgetAllButRoleChange() }
 
 // forgetAllButRoleChange discards the records in which operations have noted the replication threads that they stopped,
@@ -277,8 +280,9 @@ func (o *Owner) IsBrieflyStoppingThreads() bool {
 	return o.reconnecting || o.active != nil && holderRules[o.active.holder].brief
 }
 
-// Holders returns, for `resilver status`, which of resilver's operations controls each replication thread. An operation
-// that has recorded no stopped thread counts as controlling both.
+// Holders returns the name of the resilver operation that controls each replication thread, for `resilver status`. An
+// operation controls the threads that it has recorded as stopped. If its record names no thread, it counts as
+// controlling both. If several operations qualify, the one that now has exclusive control wins.
 func (o *Owner) Holders() (holders state.ThreadHolders) {
 	records := o.copyRecords()
 	order := slices.Sorted(maps.Keys(records))

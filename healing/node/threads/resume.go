@@ -35,7 +35,7 @@ func (o *Owner) Run(ctx context.Context) error {
 	lastLogged := ""
 	saved := true
 	for retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) == nil {
-		err := errors.Join(o.resumeEndedHolds(ctx), o.resumeAfterAbort(ctx))
+		err := errors.Join(o.resumeAfterFinishedOperations(ctx), o.resumeAfterAbort(ctx))
 		if err == nil || errors.Is(err, errRelayLogStillNeeded) {
 			lastLogged = ""
 		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
@@ -51,9 +51,9 @@ func (o *Owner) Run(ctx context.Context) error {
 	return nil
 }
 
-// resumeEndedHolds starts the replication threads that finished operations have left stopped. It skips role changes and
-// source changes, which start the threads themselves.
-func (o *Owner) resumeEndedHolds(ctx context.Context) (err error) {
+// resumeAfterFinishedOperations starts the replication threads that finished operations have left stopped. It skips
+// switchovers, failovers and changes of the replication source, which start the threads themselves (finishesItself).
+func (o *Owner) resumeAfterFinishedOperations(ctx context.Context) (err error) {
 	for _, holder := range slices.Sorted(maps.Keys(o.copyRecords())) {
 		if !holderRules[holder].finishesItself {
 			err = errors.Join(err, o.resume(ctx, holder, nil))
@@ -62,9 +62,9 @@ func (o *Owner) resumeEndedHolds(ctx context.Context) (err error) {
 	return err
 }
 
-// resume starts the replication threads that an operation (holder) has recorded as stopped. It does nothing if another
-// operation controls the threads and needs them left alone; see canResume. callerHold is the caller's own permission to
-// stop and start the threads, or nil.
+// resume starts the replication threads that an operation (holder) has recorded as stopped. It does nothing if that
+// would interfere with an operation that now controls the threads; canResume decides that. If the caller itself
+// controls the threads, it passes its Hold as callerHold, and otherwise nil.
 func (o *Owner) resume(ctx context.Context, holder Holder, callerHold *Hold) error {
 	if !o.canResume(holder, callerHold) {
 		return nil
@@ -81,9 +81,10 @@ func (o *Owner) resume(ctx context.Context, holder Holder, callerHold *Hold) err
 }
 
 // canResume reports whether the replication threads that an operation (holder) has recorded as stopped may be started
-// now. It returns false if there is no such record. callerHold is the caller's own permission to stop and start the
-// threads, or nil. If a different Hold controls the threads (o.active), it prevents the start in three cases: it has
-// stopped one of the same threads, it is not preemptible, or it belongs to the same operation.
+// now. It returns false if there is no such record. If the caller itself controls the threads, it passes its Hold as
+// callerHold, and otherwise nil. If someone else controls them (o.active), three more conditions apply. That controller
+// must have stopped none of the same threads. Its control must be of the kind that can be taken away (isPreemptible).
+// And it must be another operation than holder.
 func (o *Owner) canResume(holder Holder, callerHold *Hold) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -124,10 +125,10 @@ func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
 	return nil
 }
 
-// threadsToStart returns the replication threads in record that are still stopped, and may be started. It returns none
-// for a server that has been promoted. It leaves out the applier (SQL thread) on a writable server. It also leaves out
-// an applier that has an error, with two exceptions. Either the operation that stopped it removes the cause of such
-// errors (rules.retriesApplier), or the applier had an UNTIL condition.
+// threadsToStart returns the replication threads in record.Stopped that are still stopped, and may be started. It
+// returns none for a server that has been promoted. It leaves out the applier (SQL thread) on a writable server. An
+// applier that has an error is normally left out too. It is included if the operation that stopped it fixes such errors
+// (rules.retriesApplier), or if it ran with an UNTIL condition.
 func threadsToStart(record Record, rules rules, obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil || obs.Writable() && src.BothStopped() { // it has been promoted
@@ -139,9 +140,10 @@ func threadsToStart(record Record, rules rules, obs *state.Observation) Set {
 	return record.Stopped.without(runningThreads(src)).without(Set{Applier: applierFailed || obs.Writable()})
 }
 
-// start starts the given replication threads. The applier (SQL thread) starts first, which keeps MariaDB's relay log if
-// the receiver (I/O thread) is running. If both of MariaDB's threads are stopped, any start discards the relay log.
-// start then fails with [ErrRelayLog], unless that log is applied or may be discarded.
+// start starts the given replication threads for an operation (holder). The applier (SQL thread) starts before the
+// receiver (I/O thread). MariaDB needs care if both its threads are stopped, because starting either then discards the
+// relay log. If that log has unapplied transactions, start therefore fails with [ErrRelayLog], unless checkMayDiscard
+// allows discarding them. If only the applier is stopped, starting it keeps the relay log.
 func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *state.Observation) error {
 	if threads.isEmpty() {
 		return nil
@@ -163,9 +165,9 @@ func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *stat
 	return nil
 }
 
-// removeUntilCondition stops the replication threads that may still be running with an UNTIL condition from the given
-// operation (holder). They must be stopped because START REPLICA does not remove the condition from a running thread.
-// It returns the server's state afterwards.
+// removeUntilCondition stops the replication threads if an operation (holder) may have left them running with START
+// REPLICA UNTIL. Stopping is the only way to remove the UNTIL condition, because START REPLICA does not remove it from
+// a running thread. removeUntilCondition returns the server's state afterwards.
 func (o *Owner) removeUntilCondition(ctx context.Context, holder Holder) (*state.Observation, error) {
 	record, _ := o.Record(holder)
 	obs, err := o.observe(ctx)
@@ -177,12 +179,12 @@ func (o *Owner) removeUntilCondition(ctx context.Context, holder Holder) (*state
 	running := runningThreads(src)
 	mariadb := obs.Flavor == "mariadb"
 	switch {
-	case mariadb && running == Set{Receiver: true} && isRelayLogApplied(obs): // its receiver has the condition too
+	case mariadb && running == Set{Receiver: true} && isRelayLogApplied(obs): // MariaDB's receiver has the UNTIL too
 		err = o.opts.Server.StopReceiver(ctx)
 	case !running.Applier:
 		return obs, nil
 	case !mariadb && src.Receiver.Running == state.ThreadRunning && !o.isReceiverReserved(record.Primary):
-		err = o.opts.Server.StopApplier(ctx) // commits may be waiting for the receiver
+		err = o.opts.Server.StopApplier(ctx) // the receiver stays up: semi-sync commits may be waiting for it
 	default:
 		err = o.stopBoth(ctx, holder, obs)
 	}
@@ -238,14 +240,15 @@ func (o *Owner) prepareStopOfBoth(ctx context.Context, holder Holder, timeout ti
 
 // isRelayLogApplied reports whether the replica has executed every transaction that it has received.
 func isRelayLogApplied(obs *state.Observation) bool {
+	// ErrantGTIDs only subtracts here: it returns the retrieved GTIDs that this server has not executed.
 	unapplied, err := state.ErrantGTIDs(obs.Source().Retrieved, 0, *obs)
 	return err == nil && unapplied == ""
 }
 
-// checkMayDiscard returns nil if an operation (holder) may let MariaDB discard a relay log with unapplied transactions,
-// and [ErrRelayLog] otherwise. A switchover or failover may never do that (keepsRelayLog). Nor may any other operation
-// while a switchover or failover keeps the receiver (I/O thread) stopped. In all other cases, the source must be able
-// to send the transactions again, and semi-sync must not rely on this relay log.
+// checkMayDiscard returns nil if an operation (holder) may let MariaDB discard a relay log with unapplied transactions.
+// It returns [ErrRelayLog] in four cases. The operation is a switchover or failover, which must keep that log
+// (keepsRelayLog). A switchover or failover keeps the receiver (I/O thread) stopped. The source cannot send the
+// transactions again (CheckRefetch). Or semi-sync still relies on this relay log.
 func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
 	if holderRules[holder].keepsRelayLog || o.isReceiverReserved("") {
 		return ErrRelayLog
@@ -260,9 +263,10 @@ func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
 }
 
 // CheckNotLeavingSemiSync fails with [ErrRelayLog] if this replica is turning semi-sync off and must still keep its
-// relay log. That is the case if both of these are true. First, the receiver (I/O thread) was stopped for a semi-sync
-// change. Second, other replicas may still lack commits that this replica has acknowledged. While the check fails, no
-// operation may start a thread if that would discard the relay log.
+// relay log. That is the case if both of these are true. First, a semi-sync change has recorded that it stopped the
+// receiver (I/O thread). Second, CheckReleased fails, which means that other replicas may still lack commits that this
+// replica has acknowledged. Until this check passes, no operation may start a thread if that would discard the relay
+// log.
 func (o *Owner) CheckNotLeavingSemiSync(ctx context.Context) error {
 	if _, stopped := o.Record(SemiSync); stopped && o.opts.CheckReleased(ctx) != nil {
 		return errRelayLogStillNeeded

@@ -7,9 +7,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// isReceiverReserved reports whether only a switchover or failover may start the receiver (I/O thread). That is the
-// case while the thread would connect to an outgoing or former primary. primaryAtHold is the node that was the primary
-// when the caller took control of the threads, or "".
+// isReceiverReserved reports whether only a switchover or failover may start the receiver (I/O thread), because the
+// thread could connect to an outgoing or former primary. That is so in three cases. A failover has just begun
+// (StageLeaseExpiring). Or the primary is no longer primaryAtHold, the node that was the primary when the caller took
+// control of the threads; pass "" to skip this test. Or a switchover or failover has recorded that it controls the
+// receiver, and is still in progress or has changed the primary.
 func (o *Owner) isReceiverReserved(primaryAtHold string) bool {
 	record := o.opts.Primary()
 	if record == nil {
@@ -49,9 +51,9 @@ func (o *Owner) ApplierStoppedByOperator(obs *state.Observation) bool {
 	return obs.Source() != nil && !o.WantedRunning(obs).Applier
 }
 
-// PrepareFailover takes the replication threads away from a checksum scan or a donor's backup, and reports whether one
-// of those had them. Both pause the applier (SQL thread), which PrepareFailover starts again. That is necessary because
-// no failover begins while every replica's applier is stopped.
+// PrepareFailover takes control of the replication threads away from a checksum scan or a donor's backup, and reports
+// whether either had control. Those operations pause the applier (SQL thread), and no failover begins while every
+// replica's applier is stopped. Taking control away (preempt) also starts the applier again.
 func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
 	h := o.activeHold()
 	if h == nil || !holderRules[h.holder].pausesApplier {
@@ -61,10 +63,10 @@ func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
 	return true
 }
 
-// StopForFailover stops the receiver (I/O thread), so that the replica acknowledges no more commits. It records that
-// the failover controls the receiver. It first takes control of the replication threads away from any other operation,
-// except a rebuild or a row repair. The receiver is stopped even during those two. If [CanStopReceiver] is false, the
-// receiver keeps running, and the result is still nil.
+// StopForFailover stops the receiver (I/O thread), so that the replica sends no more semi-sync acknowledgements. It
+// records that the failover controls the receiver. It first takes control of the replication threads away from any
+// other operation. A rebuild or a row repair keeps its control, but the receiver is stopped all the same. If
+// [CanStopReceiver] is false, the receiver keeps running, and the result is still nil.
 func (o *Owner) StopForFailover(ctx context.Context) error {
 	o.mu.Lock()
 	o.interrupt(heldError(RoleChange))
@@ -87,7 +89,8 @@ func (o *Owner) StopForFailover(ctx context.Context) error {
 
 // StopForPromotion stops both replication threads of a server that is about to become writable. It records that the
 // switchover or failover has stopped them, because they must be started again if another node becomes the primary after
-// all. It fails with [ErrHeld] during a row repair or a rebuild.
+// all. It discards the records of all other operations, so that nothing else starts the threads. It fails with
+// [ErrHeld] during a row repair or a rebuild.
 func (o *Owner) StopForPromotion(ctx context.Context) error {
 	return o.RunWithSeizedHold(ctx, RoleChange, func(ctx context.Context) error {
 		obs, err := o.observe(ctx)
@@ -101,16 +104,16 @@ func (o *Owner) StopForPromotion(ctx context.Context) error {
 	})
 }
 
-// RunWithSeizedHold takes the replication threads over from any other operation, calls statements, and gives the
-// threads up again. It fails with [ErrHeld] if they cannot be taken over; see [Owner.Seize]. It does not record or
-// restart the threads that statements stops.
-func (o *Owner) RunWithSeizedHold(ctx context.Context, holder Holder, statements func(context.Context) error) error {
+// RunWithSeizedHold gives an operation (holder) control of the replication threads, calls the function changeThreads,
+// and gives up control again. It takes control away from any other operation, and fails with [ErrHeld] if that is not
+// allowed; see [Owner.Seize]. It does not record or restart the threads that changeThreads stops.
+func (o *Owner) RunWithSeizedHold(ctx context.Context, holder Holder, changeThreads func(context.Context) error) error {
 	h, err := o.Seize(ctx, holder)
 	if err != nil {
 		return err
 	}
 	defer h.Close(ctx)
-	return h.Do(ctx, statements)
+	return h.Do(ctx, changeThreads)
 }
 
 // AbandonRoleChange starts the replication threads that a switchover or failover has stopped, and ends its control of
@@ -129,9 +132,10 @@ func (o *Owner) AbandonRoleChange(ctx context.Context) error {
 	return err
 }
 
-// resumeAfterAbort starts the replication threads that an aborted failover has left stopped, if this server still
-// replicates from the surviving primary. Commits on the primary may be waiting for this replica's acknowledgement. The
-// failover code in package role cannot start the threads during a row repair or a clone, so this function does.
+// resumeAfterAbort starts the replication threads that an aborted failover has left stopped. It does so only if this
+// server's source is still the primary that the failover was to replace. Commits on that primary may be waiting for
+// this replica's semi-sync acknowledgement. The failover code in package role cannot start the threads during a row
+// repair or a clone, so this function does.
 func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 	if o.survivingPrimaryUUID() == "" {
 		return nil

@@ -87,8 +87,9 @@ func (d StateDir) Load() (Records, error) {
 	return records, errors.Join(repointErr, passwordErr, err)
 }
 
-// Save writes the records of what operations have changed in replication to [StateFile], or removes that file if there
-// are none. It then removes the files that earlier releases used instead.
+// Save writes records to [StateFile]. They say which operations have stopped replication threads or begun to change the
+// replication source. If there are none, Save removes the file. It then removes the files in which earlier resilver
+// releases kept such records.
 func (d StateDir) Save(records Records) (err error) {
 	if len(records) == 0 {
 		err = statedir.Remove(d.path(StateFile))
