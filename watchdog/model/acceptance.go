@@ -98,8 +98,9 @@ func (p AcceptedPosition) StillRuns(server *state.Observation) bool {
 	return p.ServerUUID == server.ServerUUID && state.SameStart(p.StartedAt.Time, server.StartedAt)
 }
 
-// DivergenceOf returns the entry that lists which of a node's transactions are discarded because an operator declared
-// another node the source of truth. It returns nil if the node has no entry, or if the receiver is nil.
+// DivergenceOf returns which of the node's transactions are to be discarded. They are discarded because an operator has
+// declared another node the source of truth, which the receiver records. The result is nil if the node is not listed,
+// or if the receiver is nil.
 func (a *Acceptance) DivergenceOf(node string) *Divergence {
 	if a == nil {
 		return nil
@@ -112,20 +113,22 @@ func (a *Acceptance) DivergenceOf(node string) *Divergence {
 	return nil
 }
 
-// Compared reports whether d says exactly which of a node's transactions are discarded. That requires that the node was
-// compared with the source of truth, and that d has the id of the data that the node had then. d may be nil.
+// Compared reports whether a node was successfully compared with the node that an operator declared the source of
+// truth. Only then does d say exactly which of its transactions are discarded. d.DataID must be set too, to identify
+// the data that was compared. d may be nil.
 func (d *Divergence) Compared() bool { return d != nil && d.UnknownReason == "" && d.DataID != "" }
 
-// Covers reports whether the transactions that d lists as discarded concern the data that the node has now. dataID
-// identifies that data, and changes when a rebuild replaces it. If either id is unknown, Covers returns true.
+// Covers reports whether d, a list of a node's discarded transactions, still applies to that node. It no longer does
+// once a rebuild has replaced the node's data. dataID identifies the node's current data, and d.DataID the data for
+// which d was made. If either is empty, Covers returns true.
 func (d *Divergence) Covers(dataID string) bool {
 	return d.DataID == "" || dataID == "" || d.DataID == dataID
 }
 
-// ConditionOf returns the condition of a node after an operator has declared a source of truth. The result is
-// [state.DiscardedHistory] if the declaration discards some of the node's transactions. It is [state.HistoryLost] if it
-// may do so, but the node could not be compared yet. Otherwise, and for a nil receiver, it is "". status is the node's
-// own report, and nil if it runs an older release. serverStart is when its mysqld started.
+// ConditionOf returns what it means for a node that an operator has declared another node the source of truth. The
+// result is [state.DiscardedHistory] if some of the node's transactions are to be discarded. It is [state.HistoryLost]
+// if that is unknown, because the two nodes could not be compared yet. Otherwise, and for a nil receiver, it is "".
+// status is the node's own report, or nil if it runs an older release. serverStart is when its mysqld started.
 func (a *Acceptance) ConditionOf(node string, status *HistoryStatus, serverStart time.Time) state.ID {
 	if a == nil {
 		return ""

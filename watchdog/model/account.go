@@ -26,8 +26,8 @@ type SourceTLS struct {
 	TLSCiphersuites *string `json:"tls_ciphersuites"` // nil for the server's default
 }
 
-// Strength ranks settings by what they require of the source: 0 for nothing, 1 for encryption, and one more each
-// for a CA-signed certificate and for verifying the source's identity.
+// Strength rates a replica's TLS settings for connecting to its source, from 0 to 3. No TLS is 0, and encryption alone
+// is 1. Requiring a CA-signed certificate adds 1. Verifying the source's identity adds 1.
 func (t SourceTLS) Strength() int {
 	if !t.TLS {
 		return 0

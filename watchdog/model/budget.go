@@ -79,19 +79,20 @@ func (a *Attempts) allCharges() []*[]BudgetCharge {
 	return []*[]BudgetCharge{&a.Charges, &a.Flashbacks, &a.Repairs}
 }
 
-// Charge counts an operation against the rate limits of the given kind, by storing its entry c. If isAttempt is false,
-// the operation is no attempt to heal a node, and is not counted. Either way, the entries of that kind that are a day
-// or more older than c are dropped.
+// Charge counts the operation c against the rate limits of the given kind, but only if isAttempt is true. isAttempt
+// says that c is an attempt to heal a node. In either case, Charge forgets the attempts of that kind that are a day or
+// more older than c.
 func (a *Attempts) Charge(kind AttemptKind, c BudgetCharge, isAttempt bool) {
 	charges := a.chargesOf(kind)
-	*charges = updateCharges(*charges, c, isAttempt)
+	*charges = pruneAndAppend(*charges, c, isAttempt)
 }
 
-// updateCharges drops the entries that are a day or more older than c, appends c if add is set, and returns the list.
-// It keeps only the newest maxCharges entries, and modifies the slice in place.
-func updateCharges(charges []BudgetCharge, c BudgetCharge, add bool) []BudgetCharge {
+// pruneAndAppend updates a list of attempts that count against the rate limits, and returns it. It drops those that are
+// a day or more older than the attempt c. It appends c if shouldAppend is true. It keeps only the newest maxCharges
+// attempts, and modifies the slice in place.
+func pruneAndAppend(charges []BudgetCharge, c BudgetCharge, shouldAppend bool) []BudgetCharge {
 	charges = slices.DeleteFunc(charges, func(old BudgetCharge) bool { return !old.within(day, c.At) })
-	if add {
+	if shouldAppend {
 		charges = append(charges, c)
 	}
 	if excess := len(charges) - maxCharges; excess > 0 {
@@ -100,9 +101,9 @@ func updateCharges(charges []BudgetCharge, c BudgetCharge, add bool) []BudgetCha
 	return charges
 }
 
-// ChargeFallback counts an attempt against the rate limits of clones if it began without a clone and then fell back to
-// one. Such an attempt is a row repair or a flashback (undoing errant transactions), and rec is its history record. The
-// same attempt may be recorded twice. If rec shows no clone, any clone that was counted for the attempt is removed.
+// ChargeFallback counts a row repair or a flashback (undoing errant transactions) as a clone too, if it fell back to
+// cloning. rec is the attempt's history record. Any clone already counted for the attempt is removed first, so calling
+// it twice for one attempt counts at most one clone. It does nothing for other kinds of attempt.
 func (a *Attempts) ChargeFallback(rec Record) {
 	withoutClone := slices.Concat(a.Flashbacks, a.Repairs)
 	i := slices.IndexFunc(withoutClone, hasToken(rec.Token))
@@ -116,10 +117,10 @@ func (a *Attempts) ChargeFallback(rec Record) {
 	}
 }
 
-// Refund stops counting a rebuild against the rate limits if it was abandoned early (rec.NotAttempted). The rebuild
-// still counts if its finished clone waits to be swapped in (rec.CopyPending). Only a running sidecar on the rebuilt
-// node can report an abandoned rebuild. So a sidecar that crashes during every clone gets no refund, and still reaches
-// its limit.
+// Refund stops counting a rebuild against the rate limits if rec.NotAttempted is set. That means that it was abandoned
+// early because of the donor, the network or a sidecar shutdown. The rebuild still counts if its finished clone waits
+// to be swapped in (rec.CopyPending). A sidecar crash never sets NotAttempted. So a sidecar that crashes during every
+// clone still reaches its limit.
 func (a *Attempts) Refund(rec Record) {
 	if rec.NotAttempted && !rec.CopyPending {
 		*a = a.Without(rec.Token)
@@ -182,10 +183,10 @@ func (a Attempts) Retimed(convert func(at int64) int64) Attempts {
 	return a
 }
 
-// RecordOutcome updates a node's consecutive failures, cooldown and last healed fault after its rebuild has ended. rec
-// is the rebuild's record, and the argument at is its end in Unix milliseconds. Drills (test rebuilds) and cancelled
+// RecordOutcome updates a node's count of consecutive failures, its cooldown and its last healed fault after a rebuild.
+// rec is the rebuild's record, and endedMillis is the Unix time of its end. Drills (test rebuilds) and cancelled
 // rebuilds change nothing. An operator's successful rollback to the old datadir only clears the last healed fault.
-func (a *Attempts) RecordOutcome(rec Record, at int64) {
+func (a *Attempts) RecordOutcome(rec Record, endedMillis int64) {
 	node := a.Nodes[rec.Node]
 	cause := rec.Cause
 	if rec.IsRollback() && rec.Outcome == RolledBack {
@@ -196,11 +197,11 @@ func (a *Attempts) RecordOutcome(rec Record, at int64) {
 		switch rec.Outcome {
 		case Healed:
 			node.ConsecutiveFailures = 0
-			*node.lastSuccess(a.chargedAs(rec.Token)) = at
+			*node.cooldownStart(a.chargedAs(rec.Token)) = endedMillis
 			node.HealedCause = &cause
 		case Failed, RolledBack:
 			node.ConsecutiveFailures++
-			node.LastEnded = at
+			node.LastEnded = endedMillis
 		}
 	}
 
@@ -209,9 +210,9 @@ func (a *Attempts) RecordOutcome(rec Record, at int64) {
 	}
 }
 
-// chargedAs returns the kind of attempt under which the rate limits count the given lease token. A row repair or
-// flashback that fell back to a clone is counted under two kinds, and the result is then AttemptClone. The result is
-// also AttemptClone if the token is no longer counted.
+// chargedAs returns whether an attempt counts against the rate limits as a clone, a flashback (undoing errant
+// transactions) or a row repair. token is the attempt's lease token. An attempt that fell back to a clone counts as two
+// kinds, and the result is then AttemptClone. The result is also AttemptClone if the attempt is no longer counted.
 func (a *Attempts) chargedAs(token uint64) AttemptKind {
 	for _, kind := range []AttemptKind{AttemptClone, AttemptFlashback, AttemptRepair} {
 		if slices.ContainsFunc(*a.chargesOf(kind), hasToken(token)) {
@@ -221,9 +222,10 @@ func (a *Attempts) chargedAs(token uint64) AttemptKind {
 	return AttemptClone // entries expire after a day, and only a clone can run that long
 }
 
-// lastSuccess returns a pointer to the field that holds when the node's last successful attempt of the given kind
-// ended. The field for clones is LastEnded. A failed attempt of any kind sets that field too.
-func (n *NodeAttempts) lastSuccess(kind AttemptKind) *int64 {
+// cooldownStart returns a pointer to the field with the time at which the node's cooldown for this kind of attempt
+// began. A successful attempt stores its end there. The field for clones, LastEnded, also stores the end of a failed
+// attempt of any kind.
+func (n *NodeAttempts) cooldownStart(kind AttemptKind) *int64 {
 	switch kind {
 	case AttemptRepair:
 		return &n.LastRepair
@@ -260,7 +262,7 @@ func (l RateLimit) Message(node string) string {
 // node's attempts per day, the cluster's attempts per hour, and the node's cooldown after its last attempt.
 func (a Attempts) RateLimits(kind AttemptKind, b Budget, node string, now time.Time) []RateLimit {
 	past := a.Nodes[node]
-	ended := *past.lastSuccess(kind)
+	ended := *past.cooldownStart(kind)
 	if past.ConsecutiveFailures > 0 {
 		ended = past.LastEnded
 	}
@@ -308,7 +310,7 @@ func (a Attempts) limitUsage(kind AttemptKind, guard, node string, window time.D
 	return limit
 }
 
-// within reports whether the attempt is more recent than window before nowMillis, a Unix time.
+// within reports whether the attempt was made less than window ago. nowMillis is the current Unix time.
 func (c BudgetCharge) within(window time.Duration, nowMillis int64) bool {
 	return c.At > nowMillis-window.Milliseconds()
 }

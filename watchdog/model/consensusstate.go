@@ -57,8 +57,8 @@ func (s ConsensusState) DataNodes() []string {
 	return slices.DeleteFunc(slices.Clone(s.Members), func(name string) bool { return slices.Contains(s.Arbiters, name) })
 }
 
-// ActiveLease returns the rebuild lease, or nil if there is none. It also returns nil if the lease has expired by the
-// local clock, and no Raft leader is known that could confirm that.
+// ActiveLease returns the rebuild lease, or nil if there is none or s.ExpiredAt is set. ExpiredAt is set if the lease
+// has expired by the local clock while no Raft leader is known to confirm the expiry.
 func (s ConsensusState) ActiveLease() *LeaseInfo {
 	if !s.ExpiredAt.IsZero() {
 		return nil
@@ -131,8 +131,8 @@ type Pause struct {
 	Node   string      `json:"node" api:"always,public"` // empty for the whole cluster
 }
 
-// Same reports whether two pauses have the same node, user and reason, whenever they end. Comparing only the user (By)
-// would not tell pauses apart, because most operators are root.
+// Same reports whether two pauses of rebuilds have the same node, user and reason. Their end times may differ.
+// Comparing only the user (By) would not tell pauses apart, because most operators are root.
 func (p *Pause) Same(other Pause) bool {
 	return p.Node == other.Node && p.By == other.By && p.Reason == other.Reason
 }

@@ -20,10 +20,10 @@ type HistoryLoss struct {
 	OwnGTIDs *string `json:"own,omitempty"`
 }
 
-// DataCondition returns the condition to report for a node that may have transactions that the primary has lost. Its ID
-// is HistoryLost until an operator declares another node the source of truth. Until then the node is not rebuilt,
-// because it may have the only copy of those transactions. Afterwards the ID is DiscardedHistory. currentPrimary is
-// empty if unknown.
+// DataCondition returns the condition to report for a node when the primary has lost transactions that this node may
+// still have. The condition is HistoryLost at first. The node is then not rebuilt, because it may have the only copy.
+// Once an operator has declared another node the source of truth (l.Resolution is set), it is DiscardedHistory.
+// currentPrimary is empty if unknown.
 func (l *HistoryLoss) DataCondition(currentPrimary string) *state.Condition {
 	detail := l.Description
 	if l.GTIDs != "" {

@@ -110,7 +110,8 @@ type LeaseRequest struct {
 	CopyOnly  bool `json:"copy_only,omitempty"` // see [LeaseInfo.CopyOnly]
 }
 
-// Kind returns which rate limits apply to the request.
+// Kind returns what the lease is requested for: a flashback (undoing errant transactions), a row repair or a clone. The
+// rate limits count each kind separately.
 func (r *LeaseRequest) Kind() AttemptKind {
 	switch {
 	case r.Flashback:
@@ -141,9 +142,10 @@ type LeaseInfo struct {
 	CopyOnly bool `json:"copy_only,omitempty" api:"-"`
 }
 
-// ReplacesData reports whether the operation under this lease may change the data of the node that holds it. A drill (a
-// test rebuild), a backup and a restart do not. Only a lease that replaces data can enter the critical phase, in which
-// it does not expire. And only such a lease can open the circuit breaker, or keep a failover from promoting its holder.
+// ReplacesData reports whether the operation under this lease may change the data of the node that holds it. It is
+// false for a restart and for a drill (a test rebuild). A backup counts as a drill. If it is true, the lease can enter
+// the critical phase, in which it does not expire. Only then can it open the circuit breaker, or keep a failover from
+// promoting its holder.
 func (l *LeaseInfo) ReplacesData() bool {
 	return !state.IsDrill(l.Trigger) && l.Trigger != state.TriggerRestart
 }

@@ -2,14 +2,14 @@ package model
 
 import "resilver/watchdog/state"
 
-// YieldsToShutdown reports whether a switchover may start although this rebuild lease is held. forShutdown says that
-// the switchover is needed because the primary is being stopped. Such a switchover cannot wait, so it ignores the lease
-// of a drill (a test rebuild), a backup or a restart.
+// YieldsToShutdown reports whether a switchover may ignore this rebuild lease because the primary is being stopped
+// (forShutdown). Such a switchover cannot wait. It ignores the lease of any operation that replaces no data: a drill (a
+// test rebuild), a backup or a restart.
 func (l *LeaseInfo) YieldsToShutdown(forShutdown bool) bool { return forShutdown && !l.ReplacesData() }
 
-// SwitchoverBlocker returns why this rebuild lease keeps a switchover from starting, or "" if it does not. Even then,
-// the node that holds the lease must not become the new primary. forShutdown says that the primary is being stopped.
-// The Raft leader and the switchover's own safety check both use this method.
+// SwitchoverBlocker returns why this rebuild lease keeps a switchover from starting, or "" if it does not. A result of
+// "" does not allow the lease's holder to become the new primary. forShutdown says that the switchover is needed
+// because the primary is being stopped. The Raft leader and the switchover's own safety check both use this method.
 func (l *LeaseInfo) SwitchoverBlocker(forShutdown bool) string {
 	switch {
 	case l.YieldsToShutdown(forShutdown):

@@ -28,6 +28,7 @@ type NotificationMark struct {
 	Repeats int `json:"repeats,omitempty"`
 }
 
-// Firing reports whether the webhook message announced a problem, as opposed to its resolution. The two alternate, and
-// problems have the odd sequence numbers. The result has no meaning for a message about a one-time event.
+// Firing reports whether the webhook message announced a problem. It is false for a message that announced the
+// problem's resolution. Problems have odd sequence numbers, and resolutions have even ones. The result has no meaning
+// for a message about a one-time event.
 func (m NotificationMark) Firing() bool { return m.Sequence%2 == 1 }

@@ -39,8 +39,8 @@ type PeerState struct {
 	History *HistoryStatus `json:"history,omitempty"`
 }
 
-// State returns the state of the responding node, given its name and the node that the caller regards as the
-// primary.
+// State converts a node's answer to a direct query into a [state.State], which has its role and faults. name is that
+// node's name, and primary is the node that the caller regards as the primary.
 func (p *PeerState) State(name, primary string) state.State {
 	return state.FromPeer(p.Report, p.Diagnosis, &p.Observation, name, primary)
 }

@@ -120,7 +120,8 @@ func (r *Record) IsDrill() bool { return state.IsDrill(r.Trigger) }
 // IsRollback reports whether the record describes a rollback: a return to the old datadir that a rebuild set aside.
 func (r *Record) IsRollback() bool { return r.Trigger == state.TriggerRollback }
 
-// IsHealAttempt reports whether the record describes an attempt to heal a node.
+// IsHealAttempt reports whether the record describes a rebuild that was meant to fix a node. It is false for a drill (a
+// test rebuild), for a rollback to the old datadir, and for the first clone into an empty server (provisioning).
 func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
 
 // ClonesNothing reports whether the rebuild cloned no data, because it only repaired rows or undid errant transactions

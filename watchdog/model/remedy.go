@@ -31,9 +31,10 @@ type RemedyHistory []Record
 // maxRemedyRecords limits the length of a [RemedyHistory].
 const maxRemedyRecords = 20
 
-// WithAttempt returns the history updated for an attempt at a remedy, such as restarting replication. err is the
-// attempt's result. If the newest record is unfinished and of the same remedy, only its error is updated. Otherwise the
-// attempt gets a new record, and an unfinished earlier record is marked as failed.
+// WithAttempt returns h updated with an attempt at a remedy, such as restarting replication. h lists the remedies tried
+// on a node, newest first. err is the attempt's result. If the newest record is unfinished and has the same remedy,
+// only its error is updated. Otherwise the attempt gets a new record, and an unfinished earlier record is marked as
+// failed.
 func (h RemedyHistory) WithAttempt(
 	node string, remedy state.Remedy, cause state.Cause, err error, now time.Time,
 ) RemedyHistory {
@@ -76,10 +77,10 @@ func (h RemedyHistory) finishLatest(outcome Result, reason string, now time.Time
 	return h
 }
 
-// WithOutcome returns the history with the outcome of its newest remedy filled in, if that remedy is unfinished. It
-// judges by s, the node's current state. The remedy has healed the node if replication works. It stays unfinished while
-// the node is recovering or down, while the same remedy is still due, and shortly after the node was pointed at a new
-// source. Otherwise it has failed.
+// WithOutcome returns h with the outcome of its newest record filled in, if that record is unfinished. h lists the
+// remedies tried on a node, such as restarting replication, newest first. s is the node's current state. The outcome is
+// Healed if replication works. The record stays unfinished while the node is recovering or down, while the same remedy
+// is still due, and shortly after the node was pointed at a new source. Otherwise the outcome is Failed.
 func (h RemedyHistory) WithOutcome(s state.State, now time.Time) RemedyHistory {
 	switch {
 	case len(h) == 0 || h[0].Outcome != "":

@@ -20,8 +20,8 @@ type BinlogNeed struct {
 // PurgeDeadline estimates from two observations when the primary will purge a binary log that the replica still
 // needs. It returns zero if that is too far off for a warning: more than a day, or more than half the retention period.
 //
-// The margin is the time until the next log that the replica needs is purged. For a stopped replica, it shrinks by one
-// second per second. For a slow replica, it shrinks as fast as the lag grows.
+// The estimate is when margin reaches zero. margin is the time left until the purge of the next log that the replica
+// needs. For a stopped replica, it shrinks by one second per second. For a slow one, it shrinks as fast as the lag grows.
 func PurgeDeadline(first, last BinlogNeed) time.Time {
 	margin := last.PurgeAt.Sub(last.At)
 	if last.PurgeAt.IsZero() || margin <= 0 {

@@ -128,10 +128,10 @@ func (s SchemaSnapshot) isUnnamedKey(object SchemaObject) bool {
 	return s.Flavor == "mariadb" && object.Kind == "constraint" && generatedKeyName.MatchString(object.Name)
 }
 
-// matchUnnamedKeys returns the unnamed foreign keys of s that have a counterpart in the same table on the other server.
-// The closest matches are paired first, so that the key left over is the one that is really missing. sameSeries says
-// that both servers run the same release series. Otherwise definitions cannot be compared, and any two keys of a table
-// may be paired.
+// matchUnnamedKeys returns the unnamed foreign keys of s that have a counterpart in the same table in other. An unnamed
+// key is one whose name MariaDB has generated. The closest matches are paired first, so that the key left over is the
+// one that is really missing. sameSeries says that both servers run the same release series. If they do not,
+// definitions cannot be compared, and any two keys of a table may be paired.
 func (s SchemaSnapshot) matchUnnamedKeys(other SchemaSnapshot, sameSeries bool) map[SchemaObject]bool {
 	rules := []func(ours, theirs SchemaObject) bool{
 		func(ours, theirs SchemaObject) bool { return s.Hashes[ours] == other.Hashes[theirs] && ours == theirs },
@@ -156,7 +156,8 @@ func (s SchemaSnapshot) matchUnnamedKeys(other SchemaSnapshot, sameSeries bool) 
 	return matched
 }
 
-// unnamedKeys returns the unnamed foreign keys by schema and table, in a stable order.
+// unnamedKeys returns the foreign keys whose names MariaDB has generated. They are grouped by schema and table, and
+// sorted by name.
 func (s SchemaSnapshot) unnamedKeys() map[[2]string][]SchemaObject {
 	byTable := map[[2]string][]SchemaObject{}
 	for object := range s.Hashes {

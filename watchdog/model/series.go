@@ -11,8 +11,9 @@ import (
 // the id of that drill or rebuild.
 type VerifiedSeries map[string]string
 
-// UnverifiedReason returns a message if the server's release series is neither covered by resilver's tests nor
-// verified on this node, and "" otherwise. It is a warning, and blocks nothing.
+// UnverifiedReason returns a warning if rebuilds are untested on the server's release series, such as MySQL 8.0. It
+// returns "" if resilver's automated tests cover the series. It also returns "" if the series is in v, which means that
+// this node has already started a temporary mysqld on a clone of that series. The warning blocks nothing.
 func (v VerifiedSeries) UnverifiedReason(obs *state.Observation) string {
 	name := series.Name(obs.Flavor, obs.VersionNumber)
 	tested, treatedAs := series.SupportOf(obs.Flavor, obs.VersionNumber)

@@ -33,7 +33,8 @@ type Settings struct {
 	Checking bool `json:"examining,omitempty"`
 }
 
-// Key returns the setting with the given path, or the zero value if the node's release does not know it.
+// Key returns the node's setting for the configuration key path, such as "policy.mode". It returns the zero value if
+// the node's resilver release does not know that key.
 func (s *Settings) Key(path string) Setting {
 	for _, setting := range s.Keys {
 		if setting.Path == path {

@@ -11,9 +11,9 @@ type Transaction struct {
 	HasWritten bool
 }
 
-// ContinuesAs reports whether later, a transaction that was seen after t, may be the same transaction. The answer is
-// certain only if t has written, because only then is its ID unique. Otherwise t cannot be told from the next
-// transaction that its session starts within the same second.
-func (t Transaction) ContinuesAs(later Transaction) bool {
-	return t.Session == later.Session && t.Started == later.Started && (!t.HasWritten || t.ID == later.ID)
+// ContinuesAs reports whether t and other may be the same transaction. other must have been observed after t. The
+// answer is certain only if t has written data, because only then is its ID unique. Otherwise t looks the same as the
+// next transaction that its session starts within the same second.
+func (t Transaction) ContinuesAs(other Transaction) bool {
+	return t.Session == other.Session && t.Started == other.Started && (!t.HasWritten || t.ID == other.ID)
 }

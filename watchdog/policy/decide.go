@@ -11,8 +11,8 @@ import (
 // Decide returns the remedy that the local node needs, such as a rebuild, and whether every guard (safety check) allows
 // it. The same input always gives the same decision.
 func Decide(in Input, now time.Time) model.Decision {
-	// Ignore an expired rebuild lease, so that its donor does not count as busy. checkLease still refuses a rebuild,
-	// because a lease is treated as expired here only while no Raft leader is known.
+	// Ignore an expired rebuild lease, so that its donor does not count as busy. This cannot let a second rebuild
+	// start: ActiveLease drops a lease only while no Raft leader is known, and checkLease then refuses anyway.
 	in.Lease.Lease = in.Lease.ActiveLease()
 	if in.Rollback {
 		return decideRollback(in, now)
@@ -47,15 +47,16 @@ func Decide(in Input, now time.Time) model.Decision {
 	default:
 		e.checkRebuild(d.Donors)
 		d.Guards = applyOverrides(e.results, in.Overrides())
-		relaxGuardsIfNoClone(&d, in, localRole.Primary)
+		adjustIfNoClone(&d, in, localRole.Primary)
 		in.explainRejoinByClone(d.Guards)
 		d.WouldAct = d.Remedy == state.RemedyRebuild && len(model.Failing(d.Guards)) == 0 && in.Facts != nil
 	}
 	return d
 }
 
-// chooseRemedy returns the remedy for the local node. A rejoin, a manual request, a drill (a test rebuild) or a wiped
-// datadir determines the remedy. Otherwise it is the recovery step that automatic healing has reached for the node's
+// chooseRemedy returns how to fix the local node. A node that is to rejoin as a replica with its own data is repointed
+// if possible, and otherwise rebuilt. Any other manual request, a drill (a test rebuild) and a wiped datadir always get
+// a rebuild. In all other cases, the result is the recovery step that automatic healing has reached for the node's
 // fault.
 func chooseRemedy(in Input) state.Remedy {
 	switch {
@@ -130,9 +131,10 @@ func applyOverrides(guards []model.Guard, ids []string) []model.Guard {
 	return guards
 }
 
-// relaxGuardsIfNoClone waives the safety checks that only a clone needs, if the decision is for a row repair or a
-// flashback (undoing errant transactions). Neither of those clones anything.
-func relaxGuardsIfNoClone(d *model.Decision, in Input, primary string) {
+// adjustIfNoClone adjusts the decision d if it is for a row repair or a flashback (undoing errant transactions), which
+// clone nothing. It waives the safety checks that only a clone needs. If d has no donor, it names the primary as the
+// donor.
+func adjustIfNoClone(d *model.Decision, in Input, primary string) {
 	switch {
 	case d.RepairRows:
 		d.Guards = waiveCloneGuards(d.Guards, "for row repair")

@@ -126,13 +126,15 @@ func (d *donorEvaluation) checkConditions(current state.State) {
 			continue
 		}
 
-		// `resilver status` shows the details of thread and host faults, so the history need not store them.
+		// The message ends up in the rebuild history. Omit the details (c.Quoted) of thread and host faults, because
+		// `resilver status` shows them.
 		message := current.MessageFor(c)
 		if c.Quoted != "" && !c.Is(state.ThreadFault|state.HostFault) {
 			message += ": " + c.Quoted
 		}
 
-		// A restarting server returns quickly or not at all.
+		// The server may only be restarting, so the rejection is temporary during restartGracePeriod. A server that
+		// has not returned by then is not expected to.
 		transient := c.Is(state.Unresponsive|state.Temporary) && !c.Is(state.DataFault)
 		if transient && d.now.Sub(c.Since.Time) <= restartGracePeriod {
 			d.rejectForNow("%s", message)
@@ -149,7 +151,8 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 
 	obs := facts.State.Observation
 	if !obs.Reachable {
-		// A former primary is not worth waiting for: it will still be ineligible when it returns.
+		// A node that is not the primary and has no source is a former primary. It is not worth waiting for, because it
+		// will still be ineligible when its mysqld returns.
 		if current.Role != state.RolePrimary && node.Channels == 0 {
 			d.persistent = true
 		}
@@ -169,7 +172,8 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 	method := d.in.cloneMethod()
 	switch {
 	case current.Is(state.DataFault) && current.May(state.Donate) == state.No:
-		// Already rejected. The candidate repeats the fault in contents.Err for older releases.
+		// checkConditions has rejected the node for this data fault. Ignore contents.Err, in which the node repeats the
+		// fault for sidecars of older releases.
 	case contents.Err != "":
 		d.rejectForNow("its tables could not be inspected: %s", contents.Err)
 	case method == "clone" || method == "mariabackup":

@@ -144,7 +144,7 @@ func donorBackoff(history []model.Record, donor string) (until time.Time, reason
 			reason = ""
 			failures = 0
 		case rec.DonorFaultTransient && rec.Bytes >= cloneStartedBytes:
-			// The clone itself may be what crashes the donor, so keep the long limit.
+			// The clone itself may be what crashes the donor, so let the backoff grow to 24 hours.
 			base = time.Minute
 		case rec.DonorFaultTransient:
 			base, limit = time.Minute, 10*time.Minute

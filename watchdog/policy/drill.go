@@ -25,8 +25,9 @@ func DrillBlocker(view state.View, maxAge time.Duration) string {
 	return leaseNeededReason(view)
 }
 
-// leaseNeededReason names a node that needs a clone, and so may need the lease that allows one rebuild at a time. It
-// returns "" if there is none. The local node is ignored while its own job is running.
+// leaseNeededReason returns a message that names a node in need of a clone, or "" if there is none. Such a node may
+// need the cluster's rebuild lease, which allows one rebuild at a time. The local node is ignored while it is itself
+// running a rebuild or a drill (a test rebuild).
 func leaseNeededReason(view state.View) string {
 	for _, name := range view.Names() {
 		node := view.Nodes[name]

@@ -88,8 +88,8 @@ func FirstStartOf(view state.View, raft model.ConsensusState, notJoined []string
 // moved that data in. Or Docker may have copied it from the image, as it does into every node's new volume.
 //
 // The node becomes the first primary only if no other node may have such data, because only a person can choose between
-// two datadirs. A node with such data waits for this decision before it starts mysqld, so a node whose mysqld is
-// running has none.
+// two datadirs. Another node may have such data if its datadir is not empty and its mysqld is not running. A running
+// mysqld rules that out, because a node with such data does not start mysqld before this decision.
 func AdoptionOf(view state.View, raft model.ConsensusState, notJoined []string, maxAge time.Duration) FirstStart {
 	writable := slices.DeleteFunc(view.WritablePrimaries(maxAge), func(name string) bool { return name == view.Self })
 	unreachable := unreachableNodes(view, raft, maxAge)

@@ -24,8 +24,8 @@ type evaluator struct {
 // node returns the name of the node being checked.
 func (e *evaluator) node() string { return e.in.View.Self }
 
-// request returns the rebuild request, for hints that show it as a command. It omits the overrides that a node gets
-// automatically once --wipe-first has removed its data.
+// request returns the rebuild request as an operator would type it, for use in hints. After --wipe-first has removed a
+// node's data, some safety checks are overridden automatically. The result omits those from its Override list.
 func (e *evaluator) request() RebuildRequest {
 	req := e.in.RebuildRequest
 	if e.in.Wiped != nil {
@@ -119,4 +119,5 @@ func abbreviateObjects(objects []string) string {
 	return value
 }
 
-func formatSeconds(d time.Duration) string { return d.Round(time.Second).String() }
+// formatDuration rounds d to whole seconds and formats it, as in "1m30s".
+func formatDuration(d time.Duration) string { return d.Round(time.Second).String() }

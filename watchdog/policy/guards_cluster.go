@@ -151,7 +151,7 @@ func (e *evaluator) checkRateLimits() {
 		now = raft.Clock // the Raft leader counts by this clock
 	}
 
-	// A rebuild's own charge must not block it.
+	// A running rebuild is already counted as an attempt. Leave that attempt out, so that it does not block itself.
 	attempts := raft.Attempts
 	if i := slices.IndexFunc(raft.History, func(r model.Record) bool { return r.ID == e.in.OwnRebuildID }); i >= 0 {
 		attempts = attempts.Without(raft.History[i].Token)

@@ -20,7 +20,7 @@ func (e *evaluator) checkFacts() {
 	}
 
 	e.checkPrimaryAlive()
-	if !e.in.Provision { // for an empty server, checkProvision covers both
+	if !e.in.Provision { // checkProvision checks an empty server for errant transactions and objects
 		e.checkErrant()
 		e.listLocalObjects()
 	}
@@ -42,8 +42,8 @@ func (e *evaluator) checkFacts() {
 	e.checkVersions()
 }
 
-// checkEncryption refuses to clone encrypted data. A node may need the clone only because a crash has made its tables
-// suspect. The hint then explains how to make it a replica manually, without a clone.
+// checkEncryption refuses to clone encrypted data. If the node needs a clone only because a crash may have damaged its
+// tables, the hint explains how to make it a replica manually, without a clone.
 func (e *evaluator) checkEncryption() {
 	facts := e.in.Facts
 	guard := e.fromResult("encryption", facts.Encrypted)
@@ -54,8 +54,9 @@ func (e *evaluator) checkEncryption() {
 	}
 }
 
-// checkDonors requires an eligible donor among the ranked candidates, and that the primary still has the binary logs
-// that a clone would need. If there is no donor, it also reports whether one is only temporarily ineligible.
+// checkDonors evaluates three safety checks on the donor candidates, which are ordered best first. "retention" requires
+// that the primary still has the binary logs that a clone would need. "donor" requires an eligible candidate.
+// "donor-not-backuping" fails if none is eligible but one is expected to become so soon.
 func (e *evaluator) checkDonors(candidates []model.Candidate) {
 	e.checkRetention(candidates)
 	var reasons, temporary []string
@@ -182,7 +183,8 @@ func (e *evaluator) checkSemiSync() {
 	case !e.in.Facts.Self.SemiSync.Replica:
 		value = e.node() + " is not an active semi-sync replica"
 	case managed != nil && !managed.MustAcknowledge(e.node()):
-		// The node may have reconnected between the probes of the two servers, and is then not among Clients.
+		// The primary no longer waits for this node. Do not go by semiSync.Clients, the primary's count of semi-sync
+		// replicas: it omits the node if the node reconnected after the primary was probed.
 		value = "the primary has released " + e.node()
 	case remaining >= semiSync.RequiredAcks:
 		value = fmt.Sprintf("%d other semi-sync replicas", remaining)

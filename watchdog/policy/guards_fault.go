@@ -20,7 +20,7 @@ func (e *evaluator) checkLightweightRemedy() {
 	due := e.in.State.Escalation.Due
 	brokenFor := e.now.Sub(e.in.State.Since.Time)
 	ok := !e.now.Before(due.Time) || e.in.Manual
-	guard := e.require("broken-long-enough", ok, formatSeconds(brokenFor), "the fault may be transient")
+	guard := e.require("broken-long-enough", ok, formatDuration(brokenFor), "the fault may be transient")
 	guard.Want = "until " + due.String()
 	if guard.Verdict != model.Pass {
 		guard.Hint = model.WaitHint(due)
@@ -82,19 +82,20 @@ func (e *evaluator) checkFixableByRebuild() {
 	}
 }
 
-// refuseForIncident refuses a rebuild because log, the primary's current binary log, has a LOST_EVENTS incident. That
-// applies even to a manual request, because the cloned replica would stop with the same error.
-func (e *evaluator) refuseForIncident(log string) {
+// refuseForIncident refuses a rebuild because the primary's current binary log, binlogName, contains a LOST_EVENTS
+// incident. It refuses even a manual request, because the cloned replica would stop with the same error.
+func (e *evaluator) refuseForIncident(binlogName string) {
 	primary := e.localRole.Primary
-	reason := primary + " is still writing " + log + ", which contains a LOST_EVENTS incident; a clone would stop with the same error"
+	reason := primary + " is still writing " + binlogName + ", which contains a LOST_EVENTS incident; a clone would stop with the same error"
 	guard := e.require("fixable-by-rebuild", false, string(state.LostEvents), reason)
 	guard.Hint = "run `FLUSH BINARY LOGS` on " + primary + ", then `resilver rebuild --override not-systemic` on " + e.node()
 }
 
 // fixableByRebuild reports whether a clone fixes the node's fault. It is always true for a node that is to rejoin as a
-// replica. If the applier has stopped on a conflict with a local transaction, errant transactions must have been found.
-// Without them, the conflict means that something unknown is wrong. Whether the errant transactions block the rebuild
-// is left to checkErrant.
+// replica. Otherwise it is normally true if a rebuild is the recovery step that is due. The exception is an applier
+// that seems to have stopped on a conflict with an errant transaction. Once resilver has searched for errant
+// transactions, the result is whether it found any. If it found none, something unknown is wrong. checkErrant decides
+// separately whether they block the rebuild.
 func (e *evaluator) fixableByRebuild() bool {
 	current := e.in.State
 	facts := e.in.Facts
@@ -109,17 +110,17 @@ func (e *evaluator) fixableByRebuild() bool {
 	return facts.describeErrant() != ""
 }
 
-// failIfCloneIsPointless changes a passed safety check to failed if a clone is pointless, because another fix exists or
-// a clone would not help. The argument alternative is the result of looking for such a reason. If that result is
-// inconclusive, the safety check becomes inconclusive too.
-func (e *evaluator) failIfCloneIsPointless(guard *model.Guard, alternative CheckResult) {
+// failIfCloneIsPointless changes guard, a safety check that has passed, to failed if pointless.Problem is set. That
+// field says why a clone is pointless: another fix exists, or a clone would not help. If that could not be determined,
+// the safety check becomes inconclusive instead.
+func (e *evaluator) failIfCloneIsPointless(guard *model.Guard, pointless CheckResult) {
 	switch {
-	case alternative.UnknownReason() != "":
+	case pointless.UnknownReason() != "":
 		guard.Verdict = model.Unknown
-		guard.Reason = alternative.UnknownReason()
-	case alternative.Problem != "":
+		guard.Reason = pointless.UnknownReason()
+	case pointless.Problem != "":
 		guard.Verdict = model.Fail
-		guard.Reason = alternative.Problem
+		guard.Reason = pointless.Problem
 	default:
 		return
 	}
@@ -137,8 +138,8 @@ func (e *evaluator) checkBrokenLongEnough() {
 
 	required := e.in.Policy.BrokenFor
 	ok := brokenFor >= required || e.in.Manual || e.in.Wiped != nil
-	guard := e.require("broken-long-enough", ok, formatSeconds(brokenFor), "the fault may be transient")
-	guard.Want = formatSeconds(required)
+	guard := e.require("broken-long-enough", ok, formatDuration(brokenFor), "the fault may be transient")
+	guard.Want = formatDuration(required)
 	if guard.Verdict != model.Pass {
 		guard.Hint = model.WaitHint(state.StampOf(e.now.Add(required - brokenFor)))
 	}

@@ -33,7 +33,8 @@ type Recheck struct {
 }
 
 // EvaluateGuards evaluates the safety checks that apply at the given stages of a rebuild. in.Facts holds the results of
-// querying the servers. If it is nil, only the checks that in.Recheck, gossip and Raft can answer are returned.
+// querying the servers. in.Recheck holds a last, quick probe from just before the data is replaced. If in.Facts is nil,
+// the result has only the checks that in.Recheck, gossip and Raft can answer.
 func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 	e := evaluator{in: in, now: now, localRole: in.LocalRole()}
 	if in.Recheck != nil {
@@ -58,9 +59,9 @@ func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 	return slices.DeleteFunc(guards, func(guard model.Guard) bool { return SpecOf(guard.ID).CheckedAt&stages == 0 })
 }
 
-// recheck evaluates the safety checks that run just before a rebuild replaces the data. They require that the server
-// and its primary are still the ones from the start, that the rebuild is still needed, that the clone is usable, and
-// that no transaction would be lost.
+// recheck evaluates the safety checks that run just before a rebuild replaces the data. The local mysqld and its
+// primary must not have changed since the rebuild began. The rebuild must still be needed, the clone must be usable,
+// and no transaction may be lost.
 func (e *evaluator) recheck() {
 	latest := e.in.Recheck
 	e.fromResult("copy", latest.Copy)
@@ -107,8 +108,9 @@ const PendingCopyHint = "run `resilver rebuild` to swap the clone in, or `resilv
 // ReasonReplicationResumed is why an automatic rebuild is abandoned when the fault has cleared.
 const ReasonReplicationResumed = "replication is running again"
 
-// serverChange checks that the local mysqld and its replication source are the same as at the start of the rebuild. The
-// result's Problem describes any change.
+// serverChange checks that the local mysqld and its replication source are the same as at the start of the rebuild. If
+// not, the result's Problem describes the change. If so, it returns r.Changed, the result of checking the server for
+// other changes.
 func (r *Recheck) serverChange() CheckResult {
 	change := ""
 	source := r.Self.Source()

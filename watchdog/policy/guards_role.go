@@ -64,7 +64,8 @@ func (e *evaluator) attachedReplicas() []string {
 		replicas = append(replicas, state.ConnectedReplicas(e.in.View, e.withOnlyBlockingReplicas(e.in.Facts.Self), e.in.Policy.MaxReportAge)...)
 	}
 
-	// Recheck is gathered just before the data is replaced. Its list is based on the replicas' direct responses.
+	// e.in.Recheck is a last probe, taken just before the data is replaced. Its list of connected replicas is based on
+	// their direct responses.
 	if recheck := e.in.Recheck; recheck != nil && len(replicas) == 0 {
 		replicas = append(replicas, e.withOnlyBlockingReplicas(recheck.Self).Attached...)
 	}
@@ -73,10 +74,10 @@ func (e *evaluator) attachedReplicas() []string {
 	return slices.Compact(replicas)
 }
 
-// withOnlyBlockingReplicas returns the local server's observation with only those connected replicas that should block
-// a rebuild. Replicas without a sidecar are dropped in two cases. One is a row repair, which does not disconnect them.
-// The other is a node that has yet to rejoin the primary: its replicas stay stale until it does, so refusing would not
-// help them.
+// withOnlyBlockingReplicas returns self, the local server's observation, without the connected replicas that should not
+// block a rebuild. Those are the replicas without a sidecar, and only in two cases. In a row repair, they are not
+// disconnected. In a rejoin, they get no new transactions until the local node replicates from the primary, so refusing
+// would not help them.
 func (e *evaluator) withOnlyBlockingReplicas(self state.Observation) state.Observation {
 	if repairs, _ := e.in.canRepairRows(); repairs || e.in.Rejoin {
 		return e.in.View.WithoutUnmanaged(self)

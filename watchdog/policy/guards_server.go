@@ -44,7 +44,7 @@ func (e *evaluator) checkServer() {
 
 	e.checkChannels(suffix)
 	if source := facts.Self.Source(); source != nil {
-		e.require("not-delayed", source.Delay == 0, formatSeconds(source.Delay)+suffix,
+		e.require("not-delayed", source.Delay == 0, formatDuration(source.Delay)+suffix,
 			e.node()+" is a delayed replica (SOURCE_DELAY)")
 		e.require("same-filters", source.Filters == "", textOrNone(source.Filters)+suffix,
 			"a clone would include data that the replication filters on "+e.node()+" exclude")

@@ -60,8 +60,9 @@ func (f *Facts) availableBytes(req RebuildRequest) int64 {
 	return f.FreeBytes
 }
 
-// mayFreeEnough reports whether removing the first few old datadirs, those that messages list, may free the needed
-// bytes. It is also true if the size of one is not fully known.
+// mayFreeEnough reports whether removing old datadirs may free the needed number of bytes. It counts only the first few
+// datadirs, because only those are named to the operator. It is also true if the size of one of them is not fully
+// known.
 func mayFreeEnough(datadirs []OldDatadir, needed int64) bool {
 	sizeIncomplete := false
 	for _, old := range listedDatadirs(datadirs) {

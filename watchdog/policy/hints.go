@@ -15,8 +15,8 @@ import (
 // command for that.
 func GuardHint(id string) string { return GuardHintForNode(id, model.AffectedNode) }
 
-// GuardHintForNode returns how to fix a failing guard on the named node, as text for a terminal. It names the node,
-// because hints are also shown on other hosts.
+// GuardHintForNode returns how to fix the failing guard (safety check) with this id, as text for a terminal. The text
+// names node, on which the check failed, because hints are also shown on other hosts.
 func GuardHintForNode(id, node string) string { return RebuildRequest{}.GuardHint(id, node) }
 
 // GuardHint returns how to fix a guard that has refused this request on the named node. If the guard can be overridden,

@@ -81,8 +81,8 @@ const (
 )
 
 // Overrides returns the ids of the safety checks that are overridden. If --wipe-first has removed the node's data, it
-// adds the checks in overriddenIfWiped, because they protect data that the node no longer has. It does not add the
-// circuit breaker. If that is open, the failure that opened it came after the wipe.
+// adds the checks in overriddenIfWiped, because they protect data that the node no longer has. The circuit breaker,
+// which blocks rebuilds after a failure, is not among them. It can be open only because of a failure after the wipe.
 func (in Input) Overrides() []string {
 	if in.Wiped == nil {
 		return in.Override
@@ -111,10 +111,10 @@ func (in Input) LocalRole() state.RoleVerdict {
 	return LocalRoleOf(in.View, in.RebuildRequest, in.Policy)
 }
 
-// LocalRoleOf returns the local node's role and primary for a rebuild request. In two cases a read-only node counts as
-// a replica even if it does not replicate from the primary yet: if it is to rejoin, and if a change of primary during
-// its rebuild has made its role unknown. An empty server that is being provisioned (cloned to become a replica) has no
-// role yet. Its primary is the node that it will replicate from.
+// LocalRoleOf returns the local node's role and its primary, for a rebuild request. The request changes the usual
+// result in three cases. If the node is to rejoin (req.Rejoin), being read-only is enough to count as a replica. The
+// same holds if its role is unknown because the primary changed during its rebuild (req.AfterRoleChange). An empty
+// server that is to be cloned into a replica (req.Provision) has no role, and its primary is its future source.
 func LocalRoleOf(view state.View, req RebuildRequest, p Policy) state.RoleVerdict {
 	role := state.RoleOf(view, view.Self, p.MaxReportAge)
 	if req.Rejoin {

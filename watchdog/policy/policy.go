@@ -24,10 +24,10 @@ func (p Policy) ObserveOnly() bool { return p.Mode == config.ModeObserve || p.Ob
 // ArchivesErrant reports whether errant transactions are archived instead of blocking a rebuild.
 func (p Policy) ArchivesErrant() bool { return p.Errant == config.ErrantArchive }
 
-// WithArchive returns p changed to archive errant transactions if requested is true, whatever the configuration key
-// policy.errant says. Otherwise it returns p unchanged.
-func (p Policy) WithArchive(requested bool) Policy {
-	if requested {
+// WithArchive returns a copy of p. If forceArchive is true, the copy archives errant transactions, whatever the
+// configuration key policy.errant says.
+func (p Policy) WithArchive(forceArchive bool) Policy {
+	if forceArchive {
 		p.Errant = config.ErrantArchive
 	}
 	return p

@@ -124,8 +124,8 @@ func solePrimary(view state.View, p Policy) (primary, reason string) {
 	return node.Node, ""
 }
 
-// primaryIsCertain reports whether no other node can be the primary instead of the given one. That is so if a live node
-// replicates from it or, as in a new cluster, if all nodes are alive and none has a source.
+// primaryIsCertain reports whether the other nodes confirm that the given node is the primary. They do if a live node
+// replicates from it. They also do if all nodes are alive and none has a source, as in a new cluster.
 func primaryIsCertain(view state.View, primary state.NodeView, p Policy) bool {
 	alive := func(name string) bool {
 		node := view.Nodes[name]

@@ -73,10 +73,10 @@ func (in Input) canFlashback() (ok bool, whyNot string) {
 	return true, ""
 }
 
-// explainRejoinByClone tells the operator why a node cannot rejoin as a replica without a clone. It finds the first
-// failing safety check that only a clone needs, and appends the explanation to that check's reason. The operator sees
-// only the checks of a refused rebuild. And whatever makes the clone necessary may be temporary, or easier to fix than
-// that check.
+// explainRejoinByClone adds to a failed safety check why the node cannot rejoin as a replica without a clone. It
+// changes the reason of the first failed check that only a clone needs. The explanation goes there because a refused
+// rebuild shows the operator only its checks. It helps because the need for a clone may be temporary, or easier to fix
+// than the failed check.
 func (in Input) explainRejoinByClone(guards []model.Guard) {
 	_, whyNot := in.canFlashback()
 	i := slices.IndexFunc(guards, func(g model.Guard) bool { return g.Verdict != model.Pass && SpecOf(g.ID).OnlyForCopy })
@@ -85,7 +85,8 @@ func (in Input) explainRejoinByClone(guards []model.Guard) {
 	}
 }
 
-// previousRebuild returns the local node's latest rebuild or rollback other than the one being evaluated.
+// previousRebuild returns the history record of the local node's latest rebuild, or of its latest return to an old
+// datadir (a rollback) if that is newer. It skips the rebuild that is being evaluated.
 func (in Input) previousRebuild() (model.Record, bool) {
 	for _, rec := range in.Lease.History {
 		if rec.Node == in.View.Self && rec.ID != in.OwnRebuildID && rec.ReplacesData() {

@@ -49,8 +49,9 @@ func (in Input) countFailedRowRepairs() (count int) {
 	return count
 }
 
-// mayRepairRows reports whether a row repair is expected to be tried before a clone. Once the servers have been queried
-// (in.Facts), that is [Input.canRepairRows]. Until then it judges by the policy, the request and the kind of fault.
+// mayRepairRows reports whether resilver expects to try repairing single rows before it clones. If in.Facts has the
+// results of querying the servers, [Input.canRepairRows] decides. Without them, it estimates from the policy, the
+// request and the kind of fault.
 func (in Input) mayRepairRows() bool {
 	if in.Facts != nil {
 		ok, _ := in.canRepairRows()

@@ -48,7 +48,8 @@ func decideRollback(in Input, now time.Time) model.Decision {
 	return d
 }
 
-// checkRollbackFacts evaluates the rollback guards that need responses from servers and disks.
+// checkRollbackFacts evaluates safety checks for a rollback, which returns to the old datadir that the last rebuild set
+// aside. These are the checks that need e.in.Facts, the results of querying the servers and disks.
 func (e *evaluator) checkRollbackFacts() {
 	facts := e.in.Facts
 	e.pass("server", "responding").Want = "responding"

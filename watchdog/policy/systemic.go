@@ -102,9 +102,10 @@ func (s *systemicSearch) withinWindow(node string, t state.Stamp) bool {
 	return distance.Abs() <= s.in.Policy.SystemicWindow
 }
 
-// systemicNeedsFacts reports whether it is too early to blame a fault on several replicas on a common cause upstream,
-// because the servers have not been queried yet (in.Facts is nil). That applies to a row error, and to transactions
-// that are in no binary log. For both, the servers' answers may give another explanation.
+// systemicNeedsFacts reports whether the servers must be queried before the local fault may be called systemic. A
+// systemic fault is one that several replicas share because its cause is upstream. The query is needed for a row error,
+// and for transactions that are in no binary log, because the answers may give another explanation. It is not needed
+// once in.Facts has the answers, or if in.UpstreamFault is set.
 func (in Input) systemicNeedsFacts() bool {
 	if in.Facts != nil || in.UpstreamFault {
 		return false
@@ -112,17 +113,17 @@ func (in Input) systemicNeedsFacts() bool {
 	return in.State.MainCondition().Is(state.RowFault) || in.lacksUnloggedTransactions()
 }
 
-// rowsAlreadyMatch reports whether the replica already has the rows as the failed transaction would leave them, and a
-// row repair is possible. That happens if an operator restores lost rows or deletes extra rows on the primary. All
-// replicas then stop at once, but nothing is wrong upstream. A fault on several replicas normally blocks healing. In
-// this case a row repair may go ahead, but never a clone.
+// rowsAlreadyMatch reports whether a row repair is possible and the replica's rows already show the result of the
+// transaction that failed on it. That happens if an operator restores lost rows or deletes extra rows on the primary.
+// All replicas then stop at once, but nothing is wrong upstream. A fault on several replicas normally blocks healing.
+// In this case a row repair may go ahead, but never a clone.
 func (in Input) rowsAlreadyMatch() bool {
 	repairable, _ := in.canRepairRows()
 	return repairable && in.Facts.AlreadyHasRows
 }
 
 // lacksUnloggedTransactions reports whether the primary has transactions that are in no binary log, and that the
-// local node has neither executed nor received.
+// local node has neither executed nor received. The primary reports that case as a purge time of the Unix epoch.
 //
 // Loading a default mysqldump causes this: its rows are not logged, and `SET GTID_PURGED` marks them as executed.
 // All replicas then break at the next write to those tables. A clone fixes each of them, but only an operator knows

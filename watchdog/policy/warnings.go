@@ -39,10 +39,10 @@ func (in Input) warnings(primary string, now time.Time) []string {
 	return warnings
 }
 
-// PurgeWarning returns a warning that the primary will purge binary logs that a replica still needs. purgeAt is the
-// time of that purge: the zero value means that none is due, and the Unix epoch that it has already happened. s is the
-// replica's state, and source is its replication channel or nil. The result is zero if no purge is due, or if s already
-// reports purged binary logs.
+// PurgeWarning returns a warning that the primary will purge, or has purged, binary logs that a replica still needs.
+// purgeAt is the time of that purge. It is zero if no purge is due, and it is the Unix epoch if the purge has already
+// happened. s is the replica's state, and source is its replication channel or nil. The result is zero if no purge is
+// due, or if s already reports purged binary logs.
 func PurgeWarning(purgeAt state.Stamp, s state.State, source *state.SourceStatus, now time.Time) state.Condition {
 	expiring, purged := state.BinlogsExpiring, state.BinlogsPurged
 	if source != nil && source.Receiver.Running == state.ThreadRunning {

@@ -18,8 +18,8 @@ import (
 
 // RestartAfterCrash returns the time at which the server last restarted after a crash, or zero if it finds no crash. A
 // crash leaves a binary log unclosed. The search goes from the newest log backwards, and ends at a log that begins with
-// a transaction that is not errant. isErrant reports whether the other nodes lack the given GTID. askServer reports
-// whether an encrypted log was closed.
+// a transaction that is not errant. isErrant reports whether the other nodes lack the given GTID. The callback
+// askServer asks mysqld whether an encrypted log was closed, because only mysqld can decrypt it.
 //
 // The transactions in an encrypted log are unknown, so the search cannot tell whether it should end there. If it finds
 // a crash before such a log, it returns the time together with rowlog.ErrEncrypted.
@@ -83,9 +83,9 @@ func creationTime(path string) (time.Time, error) {
 	return time.Unix(stat.Btime.Sec, 0), nil
 }
 
-// CrashedSince reports whether the server has crashed since earlierLogID was obtained from [Logs.Newest]. Only a crash
-// leaves a binary log unclosed. So it looks for an unclosed log, from that earlier log up to but excluding the one in
-// use. askServer reports whether an encrypted log was closed.
+// CrashedSince reports whether the server has crashed since [Logs.Newest] returned earlierLogID, the id of the log then
+// in use. Only a crash leaves a binary log unclosed. So it looks for an unclosed log among that log and the later ones,
+// except the one now in use. The callback askServer asks mysqld whether an encrypted log was closed.
 func (l Logs) CrashedSince(ctx context.Context, earlierLogID string, askServer func(ctx context.Context, log string) (bool, error)) (bool, error) {
 	files, err := l.files()
 	if err != nil {

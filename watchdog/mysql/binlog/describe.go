@@ -105,7 +105,8 @@ type effectCollector struct {
 	mayCreate    bool
 }
 
-// addEvent updates the collected effect with the transaction's next event.
+// addEvent updates c, the summary of what a transaction does, with the transaction's next event. It notes whether the
+// event changes data, and adds a description such as "rows in shop.orders".
 func (c *effectCollector) addEvent(e event) {
 	switch e.kind {
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:

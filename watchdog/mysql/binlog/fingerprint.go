@@ -32,8 +32,8 @@ func FingerprintOf(t Transaction) (Fingerprint, error) {
 	return Fingerprint{GTID: t.GTID, File: filepath.Base(part.File), Offset: part.Offset, Length: part.Length, SHA256: sum}, err
 }
 
-// Matches reports whether the logs still hold the fingerprinted transaction, with the same bytes at the same place.
-// purged means that its file is gone.
+// Matches reports whether the logs still hold the transaction that f identifies by its file, byte range and SHA-256.
+// The bytes in that range must have that hash. purged is true if the file no longer exists.
 func (l Logs) Matches(f Fingerprint) (matches, purged bool, err error) {
 	sum, err := digestOf(FileRange{filepath.Join(filepath.Dir(l.resolve(l.Basename)), f.File), f.Offset, f.Length})
 	if errors.Is(err, fs.ErrNotExist) {

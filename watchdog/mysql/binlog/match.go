@@ -20,9 +20,9 @@ func SetOf(flavor string, list []Transaction) (string, error) {
 	return s.String(), nil
 }
 
-// SetMatcher returns a function that reports whether a GTID is in gtidSet. On MariaDB, a GTID in a set stands for all
-// earlier ones of the same domain and server. So there afterGTIDs gives a lower bound for each domain and server, and
-// only later GTIDs match. MySQL ignores afterGTIDs.
+// SetMatcher returns a function that reports whether a GTID is in gtidSet. afterGTIDs is used only for MariaDB, where a
+// GTID in a set stands for all earlier ones of the same domain and server. A GTID then matches only if it is also later
+// than the GTID of its domain and server in afterGTIDs.
 func SetMatcher(flavor, gtidSet, afterGTIDs string) (func(gtid string) bool, error) {
 	if flavor == "mariadb" {
 		return mariaDBMatcher(gtidSet, afterGTIDs)
@@ -56,9 +56,10 @@ func mariaDBMatcher(lastGTIDs, afterGTIDs string) (func(gtid string) bool, error
 	}, nil
 }
 
-// CheckContiguous returns an error if the given MariaDB transactions have a gap in their sequence numbers. For each
-// domain and server, the required numbers end at that pair's GTID in wantedGTIDs, and start after its GTID in
-// knownGTIDs. If knownGTIDs has none, they start after the domain's GTID in appliedPosition.
+// CheckContiguous returns an error if the given MariaDB transactions have a gap in their sequence numbers. It checks
+// each pair of domain and server in wantedGTIDs separately. Every number after the pair's GTID in knownGTIDs must be
+// present, up to its GTID in wantedGTIDs. If knownGTIDs lacks the pair, the check starts after the domain's GTID in
+// appliedPosition.
 //
 // Another server may have written the numbers in a gap, so an error means only that completeness cannot be shown.
 func CheckContiguous(wantedGTIDs, knownGTIDs, appliedPosition string, transactions []Transaction) error {

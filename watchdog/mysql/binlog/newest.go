@@ -62,15 +62,16 @@ func logID(path string) (string, error) {
 	return filepath.Base(path) + "@" + hex.EncodeToString(prefix[4:]), nil
 }
 
-// ContinuesFrom reports whether a log that [Logs.Newest] once returned still exists. If so, the logs have not been reset
+// ContinuesFrom reports whether the log with the id earlierLogID still exists. The id comes from an earlier call of
+// [Logs.Newest], and consists of the log's name and creation time. If the log exists, the logs have not been reset
 // since, and their GTIDs still identify the same transactions.
-func (l Logs) ContinuesFrom(newest string) bool {
-	id, err := l.logIDOfSameName(newest)
-	return err == nil && id == newest
+func (l Logs) ContinuesFrom(earlierLogID string) bool {
+	id, err := l.logIDOfSameName(earlierLogID)
+	return err == nil && id == earlierLogID
 }
 
-// logIDOfSameName returns the id ("name@timestamp") of the log that now has the file name in the given id. The two ids
-// differ if the logs were reset in between, and the name was reused.
+// logIDOfSameName takes a log id of the form "name@timestamp", and returns the current id of the file with that name.
+// The two ids differ if the logs have been reset since, and a new log has reused the name.
 func (l Logs) logIDOfSameName(id string) (string, error) {
 	name, _, _ := strings.Cut(id, "@")
 	return logID(filepath.Join(filepath.Dir(l.resolve(l.Basename)), name))
@@ -86,10 +87,11 @@ func (l Logs) ResetSince(earlierLogID string) bool {
 	return err == nil && WasReset(earlierLogID, newestID)
 }
 
-// WasReset reports whether the numbering of the logs has restarted between two results of [Logs.Newest].
-func WasReset(earlier, later string) bool {
-	earlierFile, earlierTime, ok1 := strings.Cut(earlier, "@")
-	laterFile, laterTime, ok2 := strings.Cut(later, "@")
+// WasReset reports whether the numbering of the binary logs has restarted, as after RESET MASTER. It compares the ids
+// of the logs that were in use at two times. Each id comes from [Logs.Newest], and has the form "name@timestamp".
+func WasReset(earlierLogID, laterLogID string) bool {
+	earlierFile, earlierTime, ok1 := strings.Cut(earlierLogID, "@")
+	laterFile, laterTime, ok2 := strings.Cut(laterLogID, "@")
 	earlierNumber, err1 := sequenceNumber(earlierFile)
 	laterNumber, err2 := sequenceNumber(laterFile)
 	if !ok1 || !ok2 || err1 != nil || err2 != nil {

@@ -17,14 +17,16 @@ import (
 // ownerSampleSize is how many transactions at the start of a log are read to see which server wrote it.
 const ownerSampleSize = 20
 
-// FirstOfServer returns the GTID and time of the first transaction of a server's latest period as the primary, as far
-// back as the logs go. It returns the zero Origin if it finds none. fromServer reports whether a GTID is that server's.
+// FirstOfServer finds the first transaction that a server wrote after it last became the primary, and returns its GTID
+// and time. If the logs do not go back that far, it returns the server's oldest transaction in them. It returns the
+// zero Origin if it finds none. fromServer reports whether a GTID is that server's.
 func (l Logs) FirstOfServer(ctx context.Context, fromServer func(gtid string) bool) (rowlog.Origin, error) {
 	return l.searchBackward(ctx, fromServer, func(rowlog.Origin) bool { return true }, fromServer)
 }
 
-// Origin returns the GTID and original time of the transaction with the given GTID. If the logs do not have that
-// transaction, it returns the earliest later one of the same server that they have, or else the zero Origin.
+// Origin looks up a transaction by its GTID. It returns that GTID and the time at which the transaction's original
+// server wrote it. If the logs lack the transaction, it returns the same for that server's next transaction in the
+// logs. If there is none, it returns the zero Origin.
 func (l Logs) Origin(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	source, number, _ := gtidset.Cut(gtid)
 	fromServer := func(other string) bool {
@@ -49,8 +51,9 @@ func (l Logs) Origin(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	return found, nil
 }
 
-// findByPreviousGTIDs returns the GTID and original time of a transaction, or the zero Origin if it is not found. Each
-// log begins with the set of the GTIDs that precede it, so only the newest log whose set lacks gtid is searched.
+// findByPreviousGTIDs looks up a transaction, and returns its GTID and the time at which its original server wrote it.
+// It returns the zero Origin if it is not found. Each log begins with the set of the GTIDs that precede it. Only the
+// newest log whose set lacks gtid is searched.
 func (l Logs) findByPreviousGTIDs(ctx context.Context, gtid string) (rowlog.Origin, error) {
 	files, err := l.files()
 	if err != nil {

@@ -19,10 +19,11 @@ type fileSummary struct {
 	gtidList bool // previousGTIDs comes from the GTID list of a MariaDB binary log
 }
 
-// summarizeFile validates a log's events and summarizes the log. The summary says how far the complete events reach and
-// which GTIDs precede the log. It also has the offset of each transaction whose GTID satisfies want. next is the
-// summary of the following file, or nil for the newest one. A crash may have truncated the newest file anywhere, but an
-// older truncated file must pass checkTruncatedEnd.
+// summarizeFile validates the events of a binary log, or of a relay log if relay is true, and returns a summary. The
+// summary has the offset at which the last complete event ends, and the GTIDs that precede the log. It also has the
+// offset of each transaction whose GTID satisfies want. next is the summary of the following file, or nil for the
+// newest one. A crash may have truncated the newest file anywhere, but an older truncated file must pass
+// checkTruncatedEnd.
 func summarizeFile(path string, relay bool, next *fileSummary, want func(gtid string) bool) (fileSummary, error) {
 	summary := fileSummary{file: path, wanted: map[int64]string{}}
 	hasChecksums := false

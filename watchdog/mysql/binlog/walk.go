@@ -31,8 +31,8 @@ type event struct {
 // maxBodyBytes is the size of the largest body that is kept in memory.
 const maxBodyBytes = 1 << 20
 
-// walk passes each complete event in the first limit bytes of a file to visit, until visit returns an error. It returns
-// how far the complete events reach.
+// walk passes each complete event in the first limit bytes of a file to visit, until visit returns an error. The result
+// has the offset at which the last complete event ends. relay says that the file is a relay log.
 //
 // An event's header has both its length and its end position. walk compares the two, to tell a corrupt length from an
 // event that a crash cut off. In a relay log, the end positions of the source's events refer to the source's log.
@@ -54,9 +54,9 @@ func walk(path string, relay bool, limit int64, visit func(event) error) (extent
 	return e, nil
 }
 
-// readEvents passes each complete event in the first size bytes of a log to visit, and returns how far those events
-// reach. A partial event at the end is reported in the result. It is an error if the log is encrypted, or if an event's
-// length or end position shows damage; see walk for the rules.
+// readEvents passes each complete event in the first size bytes of a log to visit. The result has the offset at which
+// the last complete event ends, and says whether a partial event follows. relay says that the log is a relay log. It is
+// an error if the log is encrypted, or if an event's length or end position shows damage; see walk for the rules.
 func readEvents(file io.Reader, size int64, relay bool, visit func(event) error) (extent, error) {
 	e := extent{end: int64(len(rowlog.Magic))}
 	if size < e.end {

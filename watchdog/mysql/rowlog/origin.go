@@ -14,7 +14,7 @@ type Origin struct {
 // skips empty ones, which operators inject to fill a gap or to skip another server's transaction. It returns
 // ErrEncrypted for an encrypted log.
 func Origins(path string, visit func(Origin) (more bool)) error {
-	var pending Origin // not known yet to be non-empty
+	var pending Origin // the transaction just begun; it is visited once an event shows that it is not empty
 	return readFile(path, 0, func(e event) error {
 		switch e.kind {
 		case StartEncryptionEvent:

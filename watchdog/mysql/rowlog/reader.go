@@ -63,7 +63,8 @@ func (r *EventReader) Peek() (Header, error) {
 	return ParseHeader(b), nil
 }
 
-// Read consumes the event and returns all of it, with header and checksum.
+// Read consumes the next event and returns all of its bytes, including header and checksum. h is that event's header,
+// from [EventReader.Peek].
 func (r *EventReader) Read(h Header) ([]byte, error) {
 	r.remaining -= h.Length
 

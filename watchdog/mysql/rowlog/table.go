@@ -123,7 +123,8 @@ func littleEndian(b []byte) uint64 {
 	return binary.LittleEndian.Uint64(padded[:])
 }
 
-// parseTableMap decodes a table map event. After an error, the table has what could be read.
+// parseTableMap decodes a table map event into a table id and the table's name and columns. Even with an error, t is
+// not nil and holds the fields that were decoded before the error.
 func parseTableMap(e event) (id uint64, t *Table, err error) {
 	c := &cursor{rest: e.body}
 	id = tableID(c.take(6))

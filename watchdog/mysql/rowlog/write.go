@@ -30,7 +30,8 @@ func FormatDescription(path string) (text string, err error) {
 	return text, err
 }
 
-// Statements encodes changes, in order, as the arguments of BINLOG statements of about maxBytes of rows each.
+// Statements encodes row changes as base64 arguments for BINLOG statements, and keeps their order. Consecutive changes
+// with the same table, type and columns share a statement, until its rows reach about maxBytes.
 func Statements(changes []Change, maxBytes int) (statements []string) {
 	for len(changes) > 0 {
 		n, size := 1, changes[0].Size()
@@ -131,5 +132,6 @@ func encodeEvent(rawEvent []byte) string {
 // MariaDB runs the replica's only if that is enforced. MySQL ignores it, and never runs triggers for row events.
 const triggersRan = 1 << 14
 
-// DisableTriggers marks the table so that applying its [Statements] fires no triggers.
+// DisableTriggers sets a flag in the table's map event which says that its triggers have already run. The server then
+// fires no triggers when it applies the BINLOG statements that [Statements] builds for this table.
 func (t *Table) DisableTriggers() { t.mapEvent.body[7] |= triggersRan >> 8 } // flags follow an id of 6 bytes

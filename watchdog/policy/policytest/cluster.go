@@ -62,8 +62,8 @@ type assessed struct {
 	Lag   state.Lag
 }
 
-// assess diagnoses the test node db2 from the inputs. m holds what [state.Assess] has kept from earlier observations,
-// and is returned updated.
+// assess returns the state and diagnosis of the test node db2 at the given time. The parameter in holds the server's
+// observation. m holds what [state.Assess] has kept from earlier observations, and is returned updated.
 func assess(m state.Memory, in state.Inputs, at time.Time) (assessed, state.Memory) {
 	s, m := state.Assess(m, in, at)
 	return assessed{state.Diagnose("db2", s, nil), s, s.Lag}, m
