@@ -22,7 +22,8 @@ type Arbiter struct {
 	history primaryHistory
 }
 
-// Run tracks the primary's recent GTIDs until ctx is cancelled.
+// Run samples the primary's GTID set every second, until ctx is cancelled. A failover uses the samples to find out
+// whether a replica lacks old transactions.
 func (a *Arbiter) Run(ctx context.Context) error {
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		liveness, _ := a.LeaseVoter.Liveness()
@@ -38,7 +39,7 @@ func (a *Arbiter) Run(ctx context.Context) error {
 func (a *Arbiter) FailoverStatus(context.Context) (status model.FailoverStatus, err error) {
 	status.Liveness, status.Epoch = a.LeaseVoter.Liveness()
 	if record := a.Consensus.Primary(); record != nil {
-		status.EarlierExecuted = a.history.gtidsBeforeLastSeen(record.ServerUUID)
+		status.EarlierExecuted = a.history.oldGTIDsAtLastSeen(record.ServerUUID)
 	}
 	return status, nil
 }

@@ -82,7 +82,7 @@ func (f *switchoverFacts) rankingInput(
 		case name != f.self && err != nil:
 			cluster.Replicas = append(cluster.Replicas, promotion.Node{Name: name, UnreachableReason: err.Error()})
 		case name != f.self:
-			cluster.Replicas = append(cluster.Replicas, withAcceptance(node, f.consensus.Accepted))
+			cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(node, f.consensus.Accepted))
 		case err == nil:
 			cluster.Primary.Node = &node
 		}
@@ -131,13 +131,14 @@ func (p *failoverPlan) rankingInput() promotion.Cluster {
 		if pause, paused := p.pauseFor(name); paused && pause.Node != "" {
 			node.PausedBy = cmp.Or(pause.By, "an operator")
 		}
-		cluster.Replicas = append(cluster.Replicas, withAcceptance(node, p.consensus.Accepted))
+		cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(node, p.consensus.Accepted))
 	}
 	return cluster
 }
 
-// whyExcluded returns why the named replica must not replace a primary that gives up its role while still running. It
-// returns "" if the replica may, if an operator has named it, or if this is another kind of failover.
+// whyExcluded returns why the named replica must not be promoted in a step-down, or "" if nothing excludes it. A
+// step-down is a failover in which the primary still runs, and gives up its role itself. The result is also "" in any
+// other failover, and if an operator has asked for this replica.
 func (p *failoverPlan) whyExcluded(name string) string {
 	down := p.record.StepDown()
 	switch {
@@ -176,8 +177,8 @@ type Advice struct {
 }
 
 // RefusalReason returns why this replica should not be promoted, or "" if it may be. maxLag is the most lag that the
-// caller accepts. A refusal in favour of a better replica is dropped if that replica lags by more, because the caller
-// could not use it.
+// caller accepts. The only reason may be that another replica ranks higher. If that replica lags by more than maxLag,
+// the caller could not use it, so the result is "".
 func (a Advice) RefusalReason(maxLag time.Duration) string {
 	if a.betterLag > maxLag {
 		return ""
@@ -205,7 +206,7 @@ func (r *Reconciler) Advise(ctx context.Context) Advice {
 	})
 	for name, answer := range answers {
 		if answer.err == nil {
-			cluster.Replicas = append(cluster.Replicas, withAcceptance(nodeOf(name, &answer.value), r.opts.Consensus.State().Accepted))
+			cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(nodeOf(name, &answer.value), r.opts.Consensus.State().Accepted))
 		}
 	}
 

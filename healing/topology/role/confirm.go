@@ -105,6 +105,8 @@ func (c *Confirmer) Confirmed(startedAt time.Time) bool {
 	return c.confirmedLocked(startedAt)
 }
 
+// confirmedLocked reports whether a quorum or an operator has confirmed the primary record for the mysqld that started
+// at startedAt. If startedAt is zero, any confirmation since this sidecar started counts. The caller holds c.mu.
 func (c *Confirmer) confirmedLocked(startedAt time.Time) bool {
 	if startedAt.IsZero() {
 		return c.confirmedOnce

@@ -60,7 +60,9 @@ func (p *failoverPlan) acknowledgers() (names []string) {
 	return names
 }
 
-// mayHaveOnlyCopy reports whether a replica may have an acknowledged commit that no other replica has.
+// mayHaveOnlyCopy reports whether the named replica may have a commit that a client saw succeed and that no other
+// replica has. If semi-sync was active, only the replicas that acknowledge commits can have one. Otherwise any replica
+// can.
 func (p *failoverPlan) mayHaveOnlyCopy(name string) bool {
 	return !p.semiSyncWasActive() || slices.Contains(p.acknowledgers(), name)
 }
@@ -82,6 +84,7 @@ func (p *failoverPlan) checkNothingLost() (value, reason, hint string) {
 	return "unknown", "the last commits on " + p.record.Node + " cannot be determined, so a replica may lack them", hint
 }
 
+// loseHint returns the advice to run the failover manually with --lose, which accepts data loss.
 func (p *failoverPlan) loseHint() string {
 	return "accept the loss with " + p.switchAdvice("", true) + " on any replica"
 }
@@ -166,9 +169,10 @@ func whyAcksAreUnknown(name string, status *model.FailoverStatus) (cause, fix st
 	return "its mysqld is down", "start mysqld on " + name
 }
 
-// acksAreKnown reports whether the failover can account for every commit that a replica has acknowledged. The replica
-// must be reachable. Its mysqld must be the process that the semi-sync record names, or must have started before the
-// primary's GTIDs were last read.
+// acksAreKnown reports whether the failover can account for every semi-sync commit that the named replica has
+// acknowledged. The replica must be reachable. A restart may discard its relay log, so one of two things must also be
+// true. Either its mysqld has not restarted since it was recorded as acknowledging commits, or the primary's GTIDs were
+// read after that mysqld started.
 func (p *failoverPlan) acksAreKnown(name string) bool {
 	replica := p.ranking.ByName(name)
 	last := p.lastSeen()
@@ -205,7 +209,7 @@ func (p *failoverPlan) summary() *state.Failover {
 
 	lastReport := p.view.Nodes[p.record.Node]
 	impairment := lastReport.ReportedState().Impairment()
-	_, stoppedAt := dateImpairment(impairment, p.lastCommitAt)
+	_, stoppedAt := estimateImpairmentTimes(impairment, p.lastCommitAt)
 	if impairment.ID != "" && stoppedAt.Before(failover.LastAliveAt.Time) {
 		failover.StalledAt = stoppedAt
 	}
@@ -230,7 +234,8 @@ func (p *failoverPlan) summary() *state.Failover {
 		failover.Cause = state.ShutDown
 	}
 
-	// A shutdown sends an OK for commits that still wait, unless the clients were disconnected first.
+	// When mysqld shuts down, it sends an OK for commits that still wait for a semi-sync acknowledgement. Only a
+	// drained shutdown, which disconnects the clients first, avoids that.
 	undrained := failover.Cause == state.ShutDown && !p.shutdownReported(model.ShutdownDrained)
 	failover.Lossless = !undrained && p.lossless()
 	return failover
@@ -264,7 +269,8 @@ func (p *failoverPlan) semiSyncPreventsLoss() bool {
 		return false
 	}
 
-	// Semi-sync must not have timed out, and fallen back to asynchronous commits, before the primary was fenced.
+	// When semi-sync times out, commits stop waiting for replicas. So its timeout must be long enough that this cannot
+	// have happened before the primary was fenced.
 	last := p.lastSeen()
 	if last == nil {
 		return false
@@ -272,7 +278,8 @@ func (p *failoverPlan) semiSyncPreventsLoss() bool {
 	return p.record.Lease.SemiSyncOutlasts(last.AckWait + max(0, last.Ago-p.unresponsiveFor()))
 }
 
-// shutdownReported reports whether the primary has announced this kind of shutdown to any voter.
+// shutdownReported reports whether the primary has announced this kind of shutdown to any replica or arbiter that votes
+// in the failover.
 func (p *failoverPlan) shutdownReported(kind model.Shutdown) bool {
 	return p.countVoters(func(status *model.FailoverStatus) bool { return status.Liveness.Shutdown == kind }) > 0
 }
@@ -310,7 +317,7 @@ func (p *failoverPlan) findLoss(mostAdvanced *promotion.Candidate) error {
 		}
 		if more := mostAdvanced.Missing(received, mostAdvanced.Expected); !more.IsEmpty() {
 			missing = missing.Union(more)
-			p.missingReason = unavailableReason(replica)
+			p.missingReason = whyCannotFetchFrom(replica)
 		}
 	}
 
@@ -363,9 +370,9 @@ func (p *failoverPlan) withoutEmptyTransactions(primaryGTIDs string) (gtidset.Se
 	return set, nil
 }
 
-// unavailableReason explains why a failover cannot fetch transactions from the replica, which is the only one to have
-// received them. The text follows a message that lists those transactions.
-func unavailableReason(replica *promotion.Candidate) promotion.Finding {
+// whyCannotFetchFrom returns why a failover cannot fetch transactions from the replica, and a fix if there is one. Only
+// that replica has received those transactions. The reason is worded to follow a message that lists them.
+func whyCannotFetchFrom(replica *promotion.Candidate) promotion.Finding {
 	finding := replica.NotApplying
 	if finding.Reason == "" {
 		finding.Reason = replica.CannotServeReason

@@ -7,10 +7,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// withAcceptance marks a replica that has, or may have, transactions which an operator has discarded with `resilver
-// accept`. accepted describes the last such command. It returns node with that condition added, or unchanged if it does
-// not apply. The replica would report the condition itself, but the primary may fail before it does.
-func withAcceptance(node promotion.Node, accepted *model.Acceptance) promotion.Node {
+// withDiscardedCondition adds a condition to a replica's report if the replica has, or may have, transactions that an
+// operator has discarded with `resilver accept`. It returns the node, changed or not. accepted describes the last such
+// command. The replica would report the condition itself, but the primary may fail before it does.
+func withDiscardedCondition(node promotion.Node, accepted *model.Acceptance) promotion.Node {
 	id := accepted.ConditionOf(node.Name, node.History, node.Observation.StartedAt)
 	if reported := node.Report.ReportedState(); id != "" && !reported.Has(id) {
 		node.Report.Conditions = reported.With(state.Condition{ID: id, Node: accepted.Node}).Conditions
@@ -19,10 +19,10 @@ func withAcceptance(node promotion.Node, accepted *model.Acceptance) promotion.N
 	return node
 }
 
-// receivedAndKept returns the transactions that a replica has received, without those that an operator has discarded
-// with `resilver accept`. Such a replica cannot simply be ignored, because it may have acknowledged other transactions
-// since. Nothing is removed if the replica has restarted since the command, because the discarded GTIDs may then belong
-// to new transactions.
+// receivedAndKept returns the transactions that a replica has received, minus those that an operator has discarded with
+// `resilver accept`. A replica with discarded transactions still matters to a failover, because it may have
+// acknowledged other transactions since. Nothing is subtracted if the replica has restarted since the command, because
+// the discarded GTIDs may then belong to new transactions.
 func (p *failoverPlan) receivedAndKept(replica *promotion.Candidate) (gtidset.Set, error) {
 	accepted := p.consensus.Accepted
 	listed := accepted.DivergenceOf(replica.Name)

@@ -45,8 +45,9 @@ type peerAnswerError interface {
 	Answer() string
 }
 
-// Switchover moves the primary role as requested. A refusal is not an error: the result then contains
-// failing guards.
+// Switchover moves the primary role as requested, by a switchover or, if the primary has failed, by a failover. It
+// retries briefly if an attempt may have failed only because the primary has just changed. A failed safety check is
+// reported in the result, not as an error.
 func (d *Dispatcher) Switchover(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	var result model.SwitchoverResult
 	err := retry.Until(ctx, 3*d.ProbeInterval, d.ProbeInterval/2, func() (final bool, err error) {
@@ -174,8 +175,8 @@ func (d *Dispatcher) failOver(ctx context.Context, primary *state.PrimaryRecord,
 	return d.Local.FailOver(ctx, req)
 }
 
-// waitForGossip waits briefly until gossip shows the new topology, so that the operator's next `resilver status` shows
-// it too.
+// waitForGossip waits briefly after a switchover or failover until gossip shows the new primary and the repointed
+// replicas. The operator's next `resilver status` then shows them too.
 func (d *Dispatcher) waitForGossip(ctx context.Context, result model.SwitchoverResult) {
 	_ = retry.Until(ctx, 2*d.ProbeInterval, 20*time.Millisecond, func() (bool, error) {
 		view := d.View()

@@ -36,16 +36,16 @@ func (r *Reconciler) noteDivergence(ctx context.Context, obs *state.Observation)
 	r.save(saved)
 }
 
-// skippedPosition detects a gtid_slave_pos that claims transactions which the replica never applied, by comparing it
-// with the replica's binary log. It checks only a MariaDB replica whose source has refused the connection because the
-// replica is ahead. It returns the zero value for any other server. Unlike noteDivergence, it does not ask the primary.
-// So it also works if the primary failed before this sidecar saw the refusal.
+// skippedPosition checks whether a MariaDB replica's gtid_slave_pos claims transactions that the replica never applied.
+// If so, it returns the GTIDs that the replica really has, according to its binary log. It checks only a replica that
+// its source has refused for being ahead, and returns the zero value for any other server. It does not ask the primary,
+// so it also works if the primary failed before this sidecar saw the refusal.
 func (r *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
 	if obs.Flavor != "mariadb" || r.savedSnapshot.Load().Diverged || !state.FromObservation(*obs).Has(state.AheadOfSource) {
 		return skipped
 	}
 
-	conclusive, err := r.logIsConclusive(ctx, obs)
+	conclusive, err := r.binlogIsComplete(ctx, obs)
 	if conclusive && err == nil {
 		skipped, err = r.opts.Server.SkippedPosition(ctx)
 	}
@@ -55,9 +55,10 @@ func (r *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation
 	return skipped
 }
 
-// logIsConclusive reports whether the replica's binary log can be trusted to show every transaction that the replica
-// has. That requires logging of replicated transactions, no filters, no unverified crash and a fully applied relay log.
-func (r *Reconciler) logIsConclusive(ctx context.Context, obs *state.Observation) (bool, error) {
+// binlogIsComplete reports whether the replica's binary log can be trusted to show every transaction that the replica
+// has. The replica must log replicated transactions, have no filters, and have applied its whole relay log. If it has
+// crashed, its data must have been verified since.
+func (r *Reconciler) binlogIsComplete(ctx context.Context, obs *state.Observation) (bool, error) {
 	src := obs.Source()
 	if src == nil || src.Filters != "" || !obs.LogBin || !obs.LogUpdates {
 		return false, nil

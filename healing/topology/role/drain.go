@@ -23,9 +23,9 @@ const (
 	recheckLagAfter = time.Second
 )
 
-// drainBeforeSwitchover gives the transactions that run on this primary up to timeout to finish. If that takes a while,
-// it then waits for the candidate, the future primary, to catch up again. It fails only if the candidate cannot, for
-// example because one of the transactions was large.
+// drainBeforeSwitchover waits up to timeout for the running transactions on this primary to finish. If that takes
+// recheckLagAfter or longer, it then waits for the candidate, the future primary, to catch up again. It fails only if
+// the candidate does not catch up, for example because one of the transactions was large.
 func (r *Reconciler) drainBeforeSwitchover(ctx context.Context, candidate string, timeout time.Duration) error {
 	if timeout == 0 {
 		return nil
@@ -62,9 +62,10 @@ func (r *Reconciler) drainTransactions(ctx context.Context, timeout time.Duratio
 
 const maxLoggedNames = 10
 
-// awaitRunningTransactions waits for the client transactions that are open now, and returns how many are still open
-// when ctx ends. It ignores later ones, because a busy server always has some. It also ignores a transaction that has
-// written nothing and is already more than a second older than timeout. Only ctx limits the wait.
+// awaitRunningTransactions waits until the client transactions that are open now have finished, or until ctx ends. It
+// returns how many are still open. It ignores later transactions, because a busy server always has some. The parameter
+// timeout does not limit the wait. It only serves to skip long readers: a transaction that has written nothing is
+// ignored if it has already run for more than timeout plus a second.
 func (r *Reconciler) awaitRunningTransactions(ctx context.Context, timeout time.Duration) (unfinished int, err error) {
 	awaited, err := r.opts.Server.ClientTransactions(ctx)
 	if err != nil {

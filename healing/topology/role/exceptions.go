@@ -25,14 +25,14 @@ func (r *Reconciler) lastExceptions() state.Exceptions {
 }
 
 // exceptionsToRecord returns the exceptions to store in the primary lease. Exceptions are the kinds of writes that a
-// failover can lose despite semi-sync. Normally it returns those last read from this server. It returns the parameter
-// recorded instead if the server's exceptions are unknown and some are recorded, or if the sidecars run different
-// releases.
-func (r *Reconciler) exceptionsToRecord(recorded state.Exceptions) state.Exceptions {
+// failover can lose despite semi-sync. Normally it returns those last read from this server. It keeps alreadyRecorded
+// if the sidecars run different releases. It also keeps a non-empty alreadyRecorded while the server's own exceptions
+// are unknown.
+func (r *Reconciler) exceptionsToRecord(alreadyRecorded state.Exceptions) state.Exceptions {
 	current := r.lastExceptions()
-	knowsLess := current.Unknown && recorded != (state.Exceptions{}) // as after a restart of the sidecar
+	knowsLess := current.Unknown && alreadyRecorded != (state.Exceptions{}) // as after a restart of the sidecar
 	if knowsLess || !r.allOfThisRelease() {
-		return recorded
+		return alreadyRecorded
 	}
 	return current
 }

@@ -71,9 +71,9 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 	}
 }
 
-// prepareForStepDown restarts this replica's SQL thread if the primary reports that clients cannot commit. It does so
-// only if resilver has stopped the thread for a checksum scan, or to donate a clone. Such a primary gives up its role
-// only if a replica can be promoted, and that needs a running SQL thread.
+// prepareForStepDown restarts this replica's SQL thread if the primary reports that clients cannot commit. The primary
+// will then try to give up its role, but needs a replica with a running SQL thread to promote. The thread is restarted
+// only if resilver itself has stopped it, for a checksum scan or to donate a clone.
 func (r *Reconciler) prepareForStepDown(ctx context.Context, record *state.PrimaryRecord) {
 	if record.CurrentLease() == nil || !r.opts.Threads.Stopped().Applier {
 		return
@@ -138,8 +138,8 @@ func blockedCondition(result model.SwitchoverResult, err error) state.Condition 
 	return state.Condition{}
 }
 
-// PrimaryUnresponsive reports whether the primary has a lease, and is being failed over or has not responded for half
-// the TTL.
+// PrimaryUnresponsive reports whether the primary is being failed over, or has not responded for half the lifetime
+// (TTL) of its lease. It is false if the primary has no lease.
 func (r *Reconciler) PrimaryUnresponsive() bool {
 	record := r.record()
 	liveness, _ := r.opts.LeaseVoter.Liveness()
@@ -150,7 +150,8 @@ func (r *Reconciler) PrimaryUnresponsive() bool {
 	return overdue || record.Stage() == state.StageLeaseExpiring
 }
 
-// LeaseOverdue reports whether the primary has not renewed its lease with this node for half the TTL.
+// LeaseOverdue reports whether the primary's last lease renewal reached this node more than half the lease's lifetime
+// (TTL) ago.
 func (r *Reconciler) LeaseOverdue() bool {
 	lease := r.record().CurrentLease()
 	liveness, _ := r.opts.LeaseVoter.Liveness()
@@ -172,7 +173,7 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 	}
 
 	previous := r.record()
-	attempt := newAttempt()
+	attempt := newFailoverAttempt()
 	start := time.Now()
 	for {
 		record := r.record()
@@ -273,7 +274,9 @@ func (r *Reconciler) peer(node string) model.Peer {
 	return r.opts.Peers.Peer(node)
 }
 
-// advanceFailover takes the next step of a failover whose guards have passed, or none if it has to wait.
+// advanceFailover takes the next step of a failover whose safety checks have passed, or none if it has to wait. It
+// first records that the failover has begun. Later calls have the replicas stop their I/O threads, let the chosen
+// replica catch up, and finally record it as the primary.
 func (r *Reconciler) advanceFailover(ctx context.Context, plan *failoverPlan) error {
 	record := plan.record
 	if record.Stage() != state.StageLeaseExpiring {
@@ -297,7 +300,8 @@ func (r *Reconciler) advanceFailover(ctx context.Context, plan *failoverPlan) er
 		r.startCatchUp(ctx, plan)
 		return nil
 	case plan.receiverLeftRunning() && !plan.attempt.fenced:
-		// That replica's GTIDs are final only if they were read after the old primary was fenced.
+		// A replica's I/O thread could not be stopped. Its GTIDs are final only if they were read after the old primary
+		// was fenced.
 		return nil
 	case !plan.caughtUp, !plan.oldPrimaryFenced():
 		return nil
@@ -308,8 +312,8 @@ func (r *Reconciler) advanceFailover(ctx context.Context, plan *failoverPlan) er
 	return r.proposeCandidate(ctx, plan)
 }
 
-// startCatchUp repoints the candidate to a more advanced replica. If that fails, the next round chooses another
-// candidate.
+// startCatchUp repoints the candidate for promotion to a more advanced replica, from which it fetches the transactions
+// that it lacks. If that fails, it marks the candidate as failed, so that the failover chooses another one.
 func (r *Reconciler) startCatchUp(ctx context.Context, plan *failoverPlan) {
 	candidate := plan.candidate
 	source := plan.catchUpSource
@@ -320,8 +324,8 @@ func (r *Reconciler) startCatchUp(ctx context.Context, plan *failoverPlan) {
 	}
 }
 
-// proposeCandidate records the candidate as the primary. If the Raft leader refuses it, the next round chooses
-// another candidate.
+// proposeCandidate asks Raft to record the failover's chosen replica as the primary. If the Raft leader refuses, it
+// marks that replica as failed and returns nil, so that the failover chooses another one.
 func (r *Reconciler) proposeCandidate(ctx context.Context, plan *failoverPlan) error {
 	change := plan.roleChange(state.StagePromoting)
 	lease := *plan.record.Lease
@@ -347,17 +351,18 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 	status.Liveness, status.Epoch = r.opts.LeaseVoter.Liveness()
 	status.Fenced = r.opts.LeaseHolder.ActiveLease() != nil && !r.opts.LeaseHolder.MayBeWritable()
 	if status.Fenced {
-		r.opts.VirtualIP.Release() // this answer lets the failover proceed before the virtual IP has expired
+		// This answer lets the failover proceed at once, so remove the virtual IP now instead of letting it expire.
+		r.opts.VirtualIP.Release()
 	}
 	status.ChecksCrashes = true
 	status.AutoFailoverDisabled = r.opts.AutoFailoverDisabled()
 	if record := r.record(); record != nil {
-		status.EarlierExecuted = r.history.gtidsBeforeLastSeen(record.ServerUUID)
+		status.EarlierExecuted = r.history.oldGTIDsAtLastSeen(record.ServerUUID)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, failoverStatusTimeout/2)
 	if record := r.record(); record != nil && record.Node == r.opts.Node {
-		// The primary's mysqld may hang. Answer before the coordinator gives up.
+		// This node is the primary, and its mysqld may hang. Answer before the asking sidecar times out.
 		cancel()
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), deadPrimaryTimeout/2)
 	}

@@ -36,7 +36,8 @@ type catchUpProgress struct {
 	stalled  bool
 }
 
-func newAttempt() *failoverAttempt {
+// newFailoverAttempt returns the empty state that a sidecar keeps between the rounds of one failover.
+func newFailoverAttempt() *failoverAttempt {
 	return &failoverAttempt{
 		abandoned: map[string]bool{},
 		bypassed:  map[string]bool{},

@@ -60,8 +60,8 @@ func (p *failoverPlan) forced() bool {
 }
 
 // switchAdvice returns, in backquotes, the command with which an operator performs this failover. node is the replica
-// to promote, and may be empty. lose adds --lose, which accepts data loss.
-func (p *failoverPlan) switchAdvice(node string, lose bool) string {
+// to promote, and may be empty. If acceptLoss is true, the command includes --lose, which accepts data loss.
+func (p *failoverPlan) switchAdvice(node string, acceptLoss bool) string {
 	quotedCommand := "resilver switch"
 	if node != "" {
 		quotedCommand += " " + quote.Shell(node)
@@ -69,7 +69,7 @@ func (p *failoverPlan) switchAdvice(node string, lose bool) string {
 	if p.request.Force || p.record.StepDown() != nil {
 		quotedCommand += " --force"
 	}
-	if lose {
+	if acceptLoss {
 		quotedCommand += " --lose"
 	}
 	return "`" + quotedCommand + "`"
@@ -83,8 +83,10 @@ func (p *failoverPlan) restoreHint() string {
 	return "start " + p.record.Node
 }
 
-// checkDead fails if the primary's mysqld responds now, or has responded within the last TTL. A server that has lost
-// its lease and is read-only does not count as responding.
+// checkDead is the safety check that the primary has really failed. It returns the observed value and, on failure, the
+// reason and a fix. It fails if the primary's mysqld responds now, or has responded within the lifetime (TTL) of the
+// primary lease. A server that has lost its lease and is read-only does not count as responding. The check always
+// passes for a primary that gives up its role itself.
 func (p *failoverPlan) checkDead() (value, reason, hint string) {
 	if p.record.StepDown() != nil {
 		return "clients cannot commit", "", ""
@@ -105,7 +107,8 @@ func (p *failoverPlan) checkDead() (value, reason, hint string) {
 	return "no response for " + state.FormatDuration(unresponsiveFor), "", ""
 }
 
-// checkQuorum fails unless a majority of the voters have answered, counting the old primary's sidecar.
+// checkQuorum is the safety check that a majority of the voting sidecars have answered. The old primary's sidecar
+// counts too. It returns the observed value and, on failure, the reason and a fix.
 func (p *failoverPlan) checkQuorum() (value, reason, hint string) {
 	answered := p.countVoters(func(*model.FailoverStatus) bool { return true })
 	if p.oldPrimary != nil && slices.Contains(p.voters(), p.record.Node) {
@@ -143,7 +146,8 @@ func (p *failoverPlan) checkAutomaticAllowed() (value, reason, hint string) {
 	return "none", "", ""
 }
 
-// pauseFor returns a pause that applies to the node, whether its own or cluster-wide.
+// pauseFor returns an operator's order that pauses resilver's automatic actions on the node, and whether there is one.
+// The order may be for that node or for the whole cluster.
 func (p *failoverPlan) pauseFor(node string) (model.Pause, bool) {
 	return pauseOf(p.consensus.Pauses, node)
 }
@@ -158,10 +162,11 @@ func pauseOf(pauses []model.Pause, node string) (model.Pause, bool) {
 	return pauses[i], true
 }
 
-// checkFenceable fails if the old primary might stay writable after its lease has expired. Expiry sets it read-only
-// only if its sidecar or fence process still runs. That is in doubt if no running sidecar has ever received the
-// primary's state. It is also in doubt if the primary's sidecar is unreachable, and mysqld still answered probes well
-// after the last lease renewal. This check does not wait for the expiry; see oldPrimaryFenced.
+// checkFenceable is the safety check that the old primary becomes read-only when its lease expires. It returns the
+// observed value and, on failure, the reason and a fix. Only the primary's sidecar, or the standby fence process beside
+// it, can set it read-only. So the check fails if both may be down. One such case is that no running sidecar has ever
+// received the primary's state. The other is that the primary's sidecar is unreachable, and mysqld still answered
+// probes well after the last lease renewal. This check does not wait for the expiry; see oldPrimaryFenced.
 func (p *failoverPlan) checkFenceable() (value, reason, hint string) {
 	hint = "start " + p.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on any replica"
 	sinceProbeReply, answered := p.minAge(func(s model.Liveness) *time.Duration { return s.SinceProbeReply })
@@ -176,7 +181,8 @@ func (p *failoverPlan) checkFenceable() (value, reason, hint string) {
 	return "its lease has expired", "", ""
 }
 
-// checkSplitBrain fails if a replica appears to have been promoted externally: it is writable and not replicating.
+// checkSplitBrain is the safety check that no replica was promoted by an operator or another tool. It returns the
+// observed value and, on failure, the reason and a fix. It fails if a replica is writable and not replicating.
 func (p *failoverPlan) checkSplitBrain() (value, reason, hint string) {
 	for _, name := range slices.Sorted(maps.Keys(p.replicas)) {
 		obs := &p.replicas[name].Observation
@@ -188,7 +194,8 @@ func (p *failoverPlan) checkSplitBrain() (value, reason, hint string) {
 	return "none", "", ""
 }
 
-// checkCandidate fails if no replica was chosen for promotion, and then lists why each replica was refused.
+// checkCandidate is the safety check that a replica was chosen for promotion. It returns the observed value and, on
+// failure, the reason and a fix. The reason lists why each replica was refused.
 func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
 	if p.candidate != "" {
 		return p.candidate, "", ""

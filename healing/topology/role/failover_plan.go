@@ -44,7 +44,8 @@ type failoverPlan struct {
 	staleGTIDs    string            // those that the primary had committed at least staleAfter before it failed
 }
 
-// result evaluates the guards and describes the plan for the operator.
+// result evaluates the failover's safety checks, and returns them with the planned steps and any warnings for the
+// operator.
 func (p *failoverPlan) result() model.SwitchoverResult {
 	result := model.SwitchoverResult{From: p.record.Node, To: p.candidate, Failover: p.summary()}
 	result.Guards = p.guards()
@@ -83,9 +84,10 @@ func (p *failoverPlan) witnesses() map[string]*model.FailoverStatus {
 	return all
 }
 
-// minAge returns how long ago any replica or arbiter last saw some event on the primary, such as a lease renewal. The
-// function age picks that duration from one node's report, and returns nil if the node has not seen the event. Nodes
-// that know of no primary lease are ignored. found is false if no node has seen it.
+// minAge returns the shortest of the durations that the replicas and arbiters report for one event, such as the time
+// since the primary last renewed its lease. The function age picks that duration from one node's report, or returns nil
+// if the node has not seen the event. Nodes that know of no primary lease are ignored. found is false if no node has
+// seen the event.
 func (p *failoverPlan) minAge(age func(model.Liveness) *time.Duration) (least time.Duration, found bool) {
 	for _, status := range p.witnesses() {
 		if d := age(status.Liveness); d != nil && status.Epoch != 0 && (!found || *d < least) {
@@ -108,7 +110,7 @@ func (p *failoverPlan) sinceRenewal() time.Duration {
 	return d
 }
 
-// probeShowed reports whether any replica's last probe of the primary had this result.
+// probeShowed reports whether any voting node got the given reply when it last probed the primary's mysqld.
 func (p *failoverPlan) probeShowed(reply model.ProbeReply) bool {
 	return p.countVoters(func(status *model.FailoverStatus) bool { return status.Liveness.ProbeReply == reply }) > 0
 }
@@ -147,16 +149,17 @@ func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 	return last
 }
 
-// voters returns the nodes of which a majority is the quorum for this failover: the members of the primary's lease. The
-// lease still lists nodes that were removed from the cluster while the primary was down. Those are left out only if an
-// operator has requested the failover.
+// voters returns the nodes that count towards the quorum of this failover. They are the members that the primary lease
+// lists. That list still includes nodes that were removed from the cluster while the primary was down. Those are left
+// out only if an operator has requested the failover.
 func (p *failoverPlan) voters() []string {
 	return slices.DeleteFunc(slices.Clone(p.record.Lease.Members), func(name string) bool {
 		return p.request.By != "" && len(p.consensus.Members) > 0 && !slices.Contains(p.consensus.Members, name)
 	})
 }
 
-// countVoters returns how many voters other than the primary gave an answer that matches.
+// countVoters counts the voting replicas and arbiters whose reported status satisfies the function matches. The primary
+// is not counted.
 func (p *failoverPlan) countVoters(matches func(*model.FailoverStatus) bool) (n int) {
 	witnesses := p.witnesses()
 	for _, name := range p.voters() {
@@ -207,7 +210,7 @@ func (p *failoverPlan) mustStopReceiver(replica *promotion.Candidate) bool {
 	return replica.UnreachableReason == "" && receivesFrom(p.record.ServerUUID, obs) && threads.CanStopReceiver(obs)
 }
 
-// anyReceiverMustStop reports whether any replica has yet to stop its I/O thread, so that it may still receive
+// anyReceiverMustStop reports whether any replica has yet to stop its I/O thread. Such a replica may still receive
 // transactions from the old primary.
 func (p *failoverPlan) anyReceiverMustStop() bool { return p.ranking.First(p.mustStopReceiver) != nil }
 
@@ -256,10 +259,10 @@ func (p *failoverPlan) chooseCandidate() error {
 	return p.findStale(complete[0])
 }
 
-// planCatchUp determines what has to happen before the candidate, the replica to be promoted, has applied every
-// available transaction. The replicas in mostAdvanced have all those transactions, at least in their relay logs. It
-// sets p.caughtUp if the candidate has applied them. It sets p.awaitedAppliers if none of the candidate's possible
-// sources has applied them yet. It sets p.catchUpSource if the candidate must now be repointed to a replica that has.
+// planCatchUp determines how the candidate, the replica to be promoted, gets every available transaction. The replicas
+// in mostAdvanced have all those transactions, at least in their relay logs. It sets p.caughtUp if the candidate has
+// already applied them. If no possible source has applied them yet, it lists those sources in p.awaitedAppliers. If the
+// candidate must be repointed to fetch them, it stores the source's name in p.catchUpSource.
 func (p *failoverPlan) planCatchUp(candidate *promotion.Candidate, mostAdvanced promotion.Ranking) {
 	appliedAll := func(replica *promotion.Candidate) bool {
 		return replica.Missing(mostAdvanced[0].Expected, replica.Executed).IsEmpty()
@@ -345,7 +348,8 @@ func (p *failoverPlan) roleChange(stage state.Stage) state.RoleChange {
 		return change
 	}
 
-	// A stopped receiver no longer shows semi-sync as active, so use the setting and the previous record.
+	// List the semi-sync replicas. A replica whose I/O thread is stopped no longer shows semi-sync as active. So go by
+	// whether semi-sync is enabled on it, and by the list in the previous role change.
 	for _, name := range p.dataNodes {
 		status := p.replicas[name]
 		enabled := status != nil && status.PrimarySettings.SemiSyncReplicaEnabled

@@ -43,9 +43,10 @@ func (r *Reconciler) whyNoSwitchover(ctx context.Context) state.Condition {
 	return state.Condition{}
 }
 
-// commitsStalledSince reports whether commits are waiting both now and after a pause of stallCheckTime, and none has
-// completed since earlierObs was taken. If the waiting commits cannot be counted, it returns false. That is safe,
-// because the caller then tries a switchover, which is rolled back if it cannot finish.
+// commitsStalledSince reports whether this server's commits have stalled. Commits must be waiting now, and again after
+// a pause of stallCheckTime. None may have completed since the probe earlierObs. If the waiting commits cannot be
+// counted, it returns false. That is safe, because the caller then tries a switchover, which is rolled back if it
+// cannot finish.
 func (r *Reconciler) commitsStalledSince(ctx context.Context, earlierObs *state.Observation) bool {
 	commitsWait := func() bool {
 		waiting, err := r.opts.Server.WaitingCommits(ctx)
@@ -59,9 +60,9 @@ func (r *Reconciler) commitsStalledSince(ctx context.Context, earlierObs *state.
 	return !after.Reachable || after.Executed == earlierObs.Executed
 }
 
-// stepDownByForce implements `resilver switch --force` for a primary that cannot complete a switchover: it fences the
-// server, and has a replica run a failover. handled is false, and nothing is done, without --force, during another role
-// change, or if a switchover is possible.
+// stepDownByForce implements `resilver switch --force` for a primary that cannot complete a switchover. It fences the
+// server, and has a replica run a failover. In three cases it does nothing and returns false for handled: --force was
+// not given, another role change is in progress, or a switchover is possible.
 func (r *Reconciler) stepDownByForce(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
 ) (result model.SwitchoverResult, handled bool, err error) {
@@ -84,11 +85,11 @@ func (r *Reconciler) stepDownByForce(
 // errKilled means that a forced switchover has killed the old primary, and must continue as a failover.
 var errKilled = errors.New("mysqld was killed")
 
-// demote sets the old primary read-only in a switchover. The parameter forced is nil unless the operator gave --force.
-// With --force it first kills the client sessions that would block the change, and returns errKilled if mysqld itself
+// demote sets the old primary read-only in a switchover. forcedStepDown is nil unless the operator gave --force. With
+// --force, demote first kills the client sessions that would block the change. It returns errKilled if mysqld itself
 // had to be killed.
-func (r *Reconciler) demote(ctx context.Context, forced *stepDown) (model.DemotedPrimary, error) {
-	if forced == nil {
+func (r *Reconciler) demote(ctx context.Context, forcedStepDown *stepDown) (model.DemotedPrimary, error) {
+	if forcedStepDown == nil {
 		demoted, err := r.opts.Server.Demote(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("%w; %s", err, forceHint)
@@ -96,10 +97,10 @@ func (r *Reconciler) demote(ctx context.Context, forced *stepDown) (model.Demote
 		return demoted, nil
 	}
 
-	if err := forced.fence(ctx); err != nil {
+	if err := forcedStepDown.fence(ctx); err != nil {
 		return nil, err
 	}
-	if forced.killed {
+	if forcedStepDown.killed {
 		return nil, errKilled
 	}
 	return r.opts.Server.Demote(ctx)

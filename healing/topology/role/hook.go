@@ -138,8 +138,8 @@ func (h *Hook) Notify(in HookInput) {
 	h.want = want
 }
 
-// Conditions returns the result of the hook's last run, for this node's status. A success is reported only for
-// hookReportTime.
+// Conditions returns the result of the last run of the operator's hook script, for this node's status. A success is
+// reported only for the duration hookReportTime.
 func (h *Hook) Conditions() []state.Condition {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -149,7 +149,8 @@ func (h *Hook) Conditions() []state.Condition {
 	return []state.Condition{h.lastResult}
 }
 
-// Run runs the hook after each change of role, one run at a time, until ctx is cancelled.
+// Run runs the operator's hook script (the configuration key node.on_role) after each change of this node's role. It
+// runs one script at a time, and retries a failed run with a growing delay. It returns when ctx is cancelled.
 func (h *Hook) Run(ctx context.Context) error {
 	var retryTimer <-chan time.Time
 	for backoff := hookMinBackoff; ; {
@@ -169,8 +170,8 @@ func (h *Hook) Run(ctx context.Context) error {
 	}
 }
 
-// runIfChanged runs the hook unless it has already succeeded for the current role, or this is a replica on which it has
-// never run. It returns false if a retry is needed.
+// runIfChanged runs the operator's hook script if this node's role has changed, or if the last run failed. It skips the
+// script on a replica where it has never run. It returns false if a retry is needed.
 func (h *Hook) runIfChanged(ctx context.Context) bool {
 	h.mu.Lock()
 	want := h.want

@@ -100,8 +100,8 @@ func (r *Reconciler) overdueImpairment() state.Condition {
 
 	own := r.ownState()
 	if own.Is(state.Dead) {
-		// A crash loop is normally handled by checkRestart, when mysqld is back. It did not promote a replica after the
-		// last restart, and is unlikely to after the next.
+		// Normally checkRestart handles a crash loop, once mysqld is back. But checkRestart promoted no replica after
+		// the last restart, and is unlikely to do so after the next one.
 		if own.Has(state.CrashLoop) && !own.Has(state.ShutDown) {
 			return state.Condition{ID: state.CrashLoop, Since: state.StampOf(time.Now())}
 		}
@@ -117,8 +117,8 @@ func (r *Reconciler) overdueImpairment() state.Condition {
 }
 
 // stepDownAutomatically makes one attempt to fence this primary and fail over to a replica. With dryRun it only
-// evaluates the safety checks. It returns what blocks the failover, or the zero Condition, and whether it has tried to
-// fence the server.
+// evaluates the safety checks. The result blocked says what prevents the failover, and is the zero Condition if nothing
+// does. The result fenced is true if fencing was attempted, even if it failed.
 func (r *Reconciler) stepDownAutomatically(
 	ctx context.Context, cause state.Condition, dryRun bool,
 ) (blocked state.Condition, fenced bool) {
@@ -162,9 +162,9 @@ func (r *Reconciler) stepDownAutomatically(
 	return blocked, fenced
 }
 
-// semiSyncPolicy returns the configured semi-sync policy, with one adjustment. It extends DegradeAfter while this
-// primary waits for a failover because its SQL port is unreachable. DegradeAfter is the delay after which commits stop
-// waiting for replicas. Such commits would reach no replica, and so would rule out the failover.
+// semiSyncPolicy returns the configured semi-sync policy, with one adjustment to DegradeAfter. That is the delay after
+// which commits stop waiting for replicas. It is extended while this primary waits for a failover because its SQL port
+// is unreachable. A commit that did not wait would reach no replica, and so would rule out the failover.
 func (r *Reconciler) semiSyncPolicy() semisync.Policy {
 	policy := r.opts.SemiSyncPolicy()
 	if r.record().CurrentLease() == nil || r.stepDownBlocked.Load() != nil || !r.ownState().Has(state.SQLPortUnreachable) {

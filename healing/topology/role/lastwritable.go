@@ -53,9 +53,10 @@ func (p *failoverPlan) startPosition() string {
 }
 
 // primaryHad returns GTIDs that the primary is known to have had before it failed or restarted, whichever server wrote
-// them. None of them is errant on a replica, or was discarded. It uses the newest of three sets: the primary's GTIDs
-// when it was last seen writable, at its promotion, or at a later `resilver accept`. An older set could be wrong: the
-// primary may have lost transactions since, as in a reset of its binary logs, and then continued to take writes.
+// them. So a replica that has these GTIDs has them rightfully: they are neither errant nor discarded. It uses the
+// newest of three sets: the primary's GTIDs when it was last seen writable, at its promotion, or at a later `resilver
+// accept`. An older set could be wrong. The primary may have lost transactions since, as in a reset of its binary logs,
+// and then continued to take writes.
 func (p *failoverPlan) primaryHad() string {
 	last := p.lastWritable()
 	if accepted := p.consensus.Accepted; accepted.AppliesTo(p.record) && last.At.Before(accepted.Position.At.Time) {

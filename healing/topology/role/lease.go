@@ -111,7 +111,9 @@ func (r *Reconciler) serverHasFailed(ctx context.Context) bool {
 func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease) error {
 	next := *record
 	next.Lease = lease
-	if lease == nil || record.Lease == nil { // an enforced lease can fence the server even if it is never recorded
+	if lease == nil || record.Lease == nil {
+		// A lease that is being removed, or that Raft fails to record, can still fence the server. Save it, so that the
+		// server is then made writable again.
 		saved := r.saved
 		saved.ReleasedLease = cmp.Or(record.Lease, lease, saved.ReleasedLease)
 		r.save(saved)
@@ -131,7 +133,8 @@ func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecor
 		return err
 	}
 
-	// The server may have been fenced meanwhile. An earlier observation must not count as seeing it writable.
+	// The server may have been fenced meanwhile. Setting lastActionAt discards earlier probes, which may still show it
+	// as writable.
 	r.lastActionAt = time.Now()
 	// If a lease was recorded, the read-only start option stays until updateSavedState sees the server writable.
 	if record.Lease == nil {
@@ -234,8 +237,8 @@ func (r *Reconciler) allOfThisRelease() bool {
 	return true
 }
 
-// stepMembership returns the member list current with one member removed or added, so that it is closer to the list
-// target. Changing one member at a time makes any old quorum overlap any new one.
+// stepMembership changes a member list by one step towards a target list: it removes or adds one member, and returns
+// the result. Changing one member at a time makes any old quorum overlap any new one.
 func stepMembership(current, target []string) []string {
 	if i := slices.IndexFunc(current, func(name string) bool { return !slices.Contains(target, name) }); i >= 0 {
 		return slices.Delete(slices.Clone(current), i, i+1)
@@ -246,7 +249,8 @@ func stepMembership(current, target []string) []string {
 	return current
 }
 
-// allReplicating reports whether every other member has reported working replication since the last role change.
+// allReplicating reports whether all the given nodes, except this one, have reported by gossip that their replication
+// works. Reports from before the last switchover or failover do not count.
 func (r *Reconciler) allReplicating(members []string) bool {
 	view := r.opts.View()
 	record := r.record()
@@ -258,9 +262,9 @@ func (r *Reconciler) allReplicating(members []string) bool {
 	})
 }
 
-// armLease configures mysqld to start read-only, and makes the sidecar and the fence process enforce the primary lease:
-// they fence mysqld if the lease is not renewed. It returns a blocker if this node cannot enforce a lease, and an error
-// only if there is no quorum.
+// armLease configures mysqld to start read-only, and starts enforcing the primary lease: mysqld is fenced if the lease
+// is not renewed. The sidecar enforces it, and so does a standby process in case the sidecar fails. If this node cannot
+// enforce a lease, blocker says why. An error is returned only if there is no quorum.
 func (r *Reconciler) armLease(
 	ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease, obs *state.Observation,
 ) (blocker state.Condition, err error) {
@@ -296,7 +300,8 @@ func (r *Reconciler) armLease(
 		return state.Condition{}, err
 	}
 
-	// Saving has failed. The lease that is already armed suffices if nothing essential has changed.
+	// The start option or the lease could not be written to disk. The lease that is already being enforced suffices if
+	// it has the same process, TTL and members.
 	if active != nil && startsReadOnly {
 		sameMembers := slices.EqualFunc(active.Members, config.Members, func(a, b fence.Member) bool { return a.Name == b.Name })
 		if active.Process == config.Process && active.TTL == config.TTL && sameMembers {
@@ -322,7 +327,7 @@ func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) st
 
 	process, err := r.opts.ServiceManager.Process(ctx, *obs)
 	if armed := r.opts.LeaseHolder.ActiveLease(); armed != nil {
-		// The process for which the lease was armed has already passed this check.
+		// A lease is already being enforced (armed). The mysqld process that it names has passed this check before.
 		sameProcess := armed.Process == process
 		if err != nil {
 			sameProcess = !r.opts.LeaseHolder.ProcessExited(armed.Process)
@@ -350,8 +355,8 @@ func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) st
 	return check.blocker
 }
 
-// precheckIsCurrent reports whether the cached result of runPrecheck still applies to the observed mysqld. A success
-// lasts as long as that mysqld process runs, and a failure for precheckInterval.
+// precheckIsCurrent reports whether r.precheck, the cached check that this primary could be fenced, still applies to
+// the observed mysqld. A success lasts as long as that mysqld process runs. A failure lasts for precheckInterval.
 func (r *Reconciler) precheckIsCurrent(obs *state.Observation) bool {
 	if !state.SameStart(r.precheck.serverStart, obs.StartedAt) {
 		return false

@@ -87,7 +87,10 @@ type VirtualIP interface {
 
 type noVirtualIP struct{}
 
-func (noVirtualIP) Sync()    {}
+// Sync does nothing, because no virtual IP is configured.
+func (noVirtualIP) Sync() {}
+
+// Release does nothing, because no virtual IP is configured.
 func (noVirtualIP) Release() {}
 
 // Options configures a [Reconciler]. All fields except VirtualIP and Failpoint are required.

@@ -27,7 +27,7 @@ func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 		return nil, nil
 	}
 
-	forecast := newAttempt()
+	forecast := newFailoverAttempt()
 	forecast.forecast = true
 	plan, err := r.planFailover(ctx, record, model.SwitchoverRequest{}, forecast)
 	if err != nil {
@@ -37,7 +37,8 @@ func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 		}, err
 	}
 
-	if len(plan.ranking) == 1 { // only this node would replicate from it, after rejoining
+	if len(plan.ranking) == 1 {
+		// After a failover to the only replica, this node alone would replicate from it. So its login is what counts.
 		only := plan.ranking[0]
 		logins := *r.logins.Load()
 		only.NoteLogin(r.opts.Node, logins[only.Name])

@@ -86,6 +86,7 @@ func (e *ReadOnlyEnforcer) FormerPrimaryCondition() state.Condition {
 	return state.Condition{ID: state.SettingReadOnly}
 }
 
+// enabledForFormerPrimary reports whether the policy lets resilver set a writable former primary read-only.
 func (e *ReadOnlyEnforcer) enabledForFormerPrimary() bool {
 	p := e.Policy()
 	return p.FormerPrimary == config.FormerPrimaryReadOnly && !p.ObserveOnly()
@@ -153,8 +154,8 @@ func (e *ReadOnlyEnforcer) setFormerPrimaryReadOnly(ctx context.Context) error {
 		return nil
 	}
 
-	// If the probe could not read how the server became writable, SetReadOnly would fail to read that too.
-	// Passing true spares it that check.
+	// With false as its second argument, SetReadOnly checks how the server became writable. If the probe could not read
+	// that, the check would fail too, so pass true to skip it.
 	_, originUnknown := obs.Unread[state.ValueReadOnlyOrigin]
 	if err := e.SetReadOnly(ctx, obs.MadeWritable || originUnknown); err != nil {
 		return err

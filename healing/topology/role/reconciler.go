@@ -198,9 +198,8 @@ func (r *Reconciler) withActionLock(ctx context.Context, do func(context.Context
 }
 
 // handleObservation acts on one probe of mysqld. It updates the saved state and the primary lease, and then brings the
-// server into its recorded role. It takes that last step only if the probe shows something to do, because the step
-// costs a quorum read. It ignores a probe from before the last change to the server, or of a server that is being shut
-// down.
+// server into its recorded role. That last step costs a quorum read, so it runs only if the probe shows something to
+// do. A probe is ignored if it is older than resilver's last change to the server, or if the server is being shut down.
 func (r *Reconciler) handleObservation(ctx context.Context, obs state.Observation) error {
 	aboutToStop := obs.OfflineMode && r.opts.LeaseHolder.Drained()
 	if aboutToStop || obs.At.Before(r.lastActionAt) {
@@ -257,7 +256,7 @@ func (r *Reconciler) proposeStage(ctx context.Context, record *state.PrimaryReco
 }
 
 // proposePrimary writes the next stage of a switchover or failover to the primary record. The new record names the
-// given node and serverUUID as the primary, and keeps the primary lease of the old one.
+// given node and serverUUID as the primary. The primary lease is copied from the previous record.
 func (r *Reconciler) proposePrimary(
 	ctx context.Context, record *state.PrimaryRecord, node, serverUUID string, change state.RoleChange, semiSync *state.ManagedSemiSync,
 ) error {

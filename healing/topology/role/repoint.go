@@ -47,10 +47,10 @@ func receivesFrom(sourceUUID string, obs *state.Observation) bool {
 	return src != nil && (src.UUID == sourceUUID || src.UUID == "") && src.Receiver.Running != state.ThreadStopped
 }
 
-// mustTakeReceiver reports whether a failover has yet to stop this replica's I/O thread, or to take control of it. That
-// is the case if the thread still receives from the old primary. It is also the case if another part of resilver has
-// stopped the thread, and would start it again. It returns false if the failover already controls the thread, but
-// cannot stop it safely.
+// mustTakeReceiver reports whether a failover still has to stop this replica's I/O thread and keep it stopped. That is
+// true if the thread still receives from the old primary. It is also true if another part of resilver has stopped the
+// thread, because that part would start it again. It is false if the failover already controls the thread, but cannot
+// stop it safely.
 func (r *Reconciler) mustTakeReceiver(record *state.PrimaryRecord, obs *state.Observation) bool {
 	if r.opts.Threads.HeldForRoleChange() {
 		return receivesFrom(record.ServerUUID, obs) && threads.CanStopReceiver(obs)
@@ -139,7 +139,8 @@ func (r *Reconciler) repoint(
 ) error {
 	change := cmp.Or(record.RoleChange, &state.RoleChange{}) // nil if an operator has since declared the primary
 	if managed := record.SemiSync; managed != nil {
-		// Replicating matters more than acknowledging, but a node outside the record must not acknowledge.
+		// A failure to turn semi-sync on is ignored, because replicating matters more. A failure to turn it off is an
+		// error: only the replicas that the primary record lists may acknowledge commits.
 		active := managed.MustAcknowledge(r.opts.Node)
 		if err := r.opts.Server.SetSemiSyncReplica(ctx, active); err != nil && !active {
 			return err
@@ -179,8 +180,9 @@ func (r *Reconciler) awaitConnected(ctx context.Context, node, sourceUUID string
 	})
 }
 
-// restoreSemiSyncReplica enables semi-sync on a restarted replica, as the last role change did, whatever its option
-// file says. The setting takes effect when the receiver reconnects.
+// restoreSemiSyncReplica turns semi-sync on again on a restarted replica. The last role change had turned it on, but
+// the option file may leave it off. If the setting has changed, it restarts the I/O thread, because only a new
+// connection uses it.
 func (r *Reconciler) restoreSemiSyncReplica(ctx context.Context, obs *state.Observation) error {
 	changed, err := r.opts.Server.EnableSemiSyncReplica(ctx)
 	r.reconnectDue = r.reconnectDue || changed

@@ -53,9 +53,9 @@ type restartCheck struct {
 	successorCaughtUp bool                 // it has applied all that it needs
 }
 
-// compareRestart compares this restarted, read-only primary with all replicas. The result says whether it has lost
-// transactions that a replica has received, and which replica could replace it. req may name the operator's choice of
-// replica.
+// compareRestart compares this restarted, read-only primary with all replicas. The result says whether the primary has
+// lost transactions that a replica has received. It also says which replica could replace the primary. If req.To is
+// set, only that replica is considered as the replacement.
 func (r *Reconciler) compareRestart(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation, req model.SwitchoverRequest,
 ) (*restartCheck, error) {
@@ -78,7 +78,7 @@ func (r *Reconciler) compareRestart(
 		leased.Lease.SemiSync = settings.SemiSync
 	}
 
-	plan, err := r.planFailover(ctx, &leased, req, newAttempt())
+	plan, err := r.planFailover(ctx, &leased, req, newFailoverAttempt())
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,8 @@ func (c *restartCheck) lostButReceived(replica *model.FailoverStatus) (string, e
 		return "", err
 	}
 
-	// Count only what the primary had or wrote. Anything else is errant, or was discarded by a failover.
+	// A GTID in extra counts as lost only if the primary wrote it, or is known to have had it (c.forgotten). Any other
+	// GTID is errant, or was discarded by a failover.
 	written := state.WrittenSince(extra, c.record.ServerUUID, c.startPosition())
 	// After a reset of the binary logs, new transactions have sequence numbers below startPosition.
 	writtenAfterReset := state.WrittenSince(extra, c.record.ServerUUID, c.primaryHad())
@@ -170,8 +171,8 @@ func (c *restartCheck) lostButReceived(replica *model.FailoverStatus) (string, e
 }
 
 // withoutDataless parses a GTID set, and removes the replicas' errant GTIDs that change no data. On MariaDB, removing a
-// GTID also removes all earlier ones of the same server. That would drop real transactions which a replica wrote while
-// it was the primary. So it adds those back from the replica's Dataless.Shared.
+// GTID also removes all earlier GTIDs of the same server. Those may be real transactions, which a replica wrote while
+// it was the primary. So the function adds them back. Each replica reports the last of them in Dataless.Shared.
 func (c *restartCheck) withoutDataless(set string) (gtidset.Set, error) {
 	rest, err := c.withoutEmptyTransactions(set)
 	if err != nil {
@@ -188,8 +189,10 @@ func (c *restartCheck) withoutDataless(set string) (gtidset.Set, error) {
 	return rest, nil
 }
 
-// findSuccessor sets c.successor to the best replica that has, or can still get, every transaction, if there is one. It
-// sets c.successorCaughtUp if that replica has already applied them all.
+// findSuccessor chooses the best replica to replace the restarted primary, and stores it in c.successor. The replica
+// must have, or be able to fetch, all of the primary's transactions, including those that the primary has lost.
+// c.successor stays nil if there is no such replica. c.successorCaughtUp is set if the replica has already applied them
+// all.
 func (c *restartCheck) findSuccessor() error {
 	needed, err := c.withoutDataless(joinGTIDs(c.lostGTIDs, c.primary.Executed))
 	if err != nil {
@@ -206,7 +209,8 @@ func (c *restartCheck) findSuccessor() error {
 		case c.intact() && c.request.By == "" && c.recentTrouble(replica.Name) != "":
 			return false
 		}
-		// The primary has lost no GTIDs, so an intact replica can fetch the rest from its binary log.
+		// The primary has lost no GTIDs, so a replica can fetch what it lacks from the primary. That replica must not
+		// have lost rows in a crash of its own.
 		return !replica.Unverified() && c.replicas[replica.Name].ChecksCrashes && replica.Observation.Source() != nil
 	})
 	if len(eligible) == 0 {
@@ -222,7 +226,9 @@ func (c *restartCheck) findSuccessor() error {
 	return nil
 }
 
-// intact reports whether nothing suggests that the primary has lost data that a replica may have.
+// intact reports whether the restarted primary appears to have lost nothing that a replica could supply. It is false if
+// a replica has transactions that the primary has lost, or if a crash may have cost the primary rows. It is also false
+// if the primary has lost transactions, and an unreachable replica may have them.
 func (c *restartCheck) intact() bool {
 	return c.lostGTIDs == "" && !c.crashed && (c.forgotten == "" || len(c.unreachable) == 0)
 }
@@ -233,8 +239,9 @@ func (c *restartCheck) replicasAreStarting() bool {
 	return len(c.replicas) > 0 && len(c.unreachable) == len(c.dataNodes)-1
 }
 
-// automatic reports whether resilver may promote a replica without an operator.
-func (c *restartCheck) automatic() bool {
+// mayPromoteAutomatically reports whether resilver may promote a replica without an operator: automatic failover is
+// enabled, and resilver is not paused on the primary.
+func (c *restartCheck) mayPromoteAutomatically() bool {
 	_, paused := c.pauseFor(c.record.Node)
 	return c.autoEnabled && !paused
 }
@@ -249,7 +256,7 @@ func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker stat
 	switch {
 	case c.consensus.Accepted.StillRuns(c.primary):
 		return false, state.Condition{}
-	case c.lostGTIDs != "" && (c.successor == nil || !c.automatic()):
+	case c.lostGTIDs != "" && (c.successor == nil || !c.mayPromoteAutomatically()):
 		return false, c.behindCondition()
 	case c.intact() && c.coldStart && c.replicasAreStarting() && mayWait:
 		return false, waitFor("waiting up to " + state.FormatDuration(restartWait) + " for a replica to compare it with")
@@ -261,7 +268,7 @@ func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker stat
 		return false, blocker
 	case len(c.unreachable) > 0 && mayWait:
 		return false, waitFor("waiting up to " + state.FormatDuration(restartWait) + " for " + strings.Join(c.unreachable, ", ") + ", which may have more")
-	case c.successor == nil || !c.automatic():
+	case c.successor == nil || !c.mayPromoteAutomatically():
 		return false, state.Condition{}
 	case c.successorCaughtUp:
 		return true, state.Condition{}
@@ -276,7 +283,7 @@ func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker stat
 // crashLoopWait, blocker keeps the primary read-only. If neither is returned, the primary is made writable.
 func (c *restartCheck) decideCrashLoop(waited time.Duration) (handOver bool, blocker state.Condition) {
 	switch {
-	case !c.crashLoop || c.successor == nil || !c.automatic():
+	case !c.crashLoop || c.successor == nil || !c.mayPromoteAutomatically():
 	case c.successorCaughtUp:
 		return true, state.Condition{}
 	case waited < crashLoopWait:
@@ -309,7 +316,7 @@ func (c *restartCheck) behindCondition() state.Condition {
 	canServe := func(replica *promotion.Candidate) bool {
 		return slices.Contains(c.ahead, replica.Name) && replica.CannotServeReason == ""
 	}
-	if c.automatic() && c.candidate != "" && c.ranking.First(canServe) != nil {
+	if c.mayPromoteAutomatically() && c.candidate != "" && c.ranking.First(canServe) != nil {
 		condition.CustomHint = "to keep them, stop mysqld on " + name + ": in the failover that follows, " + c.candidate + " fetches them and is promoted; " + discard
 	}
 
@@ -355,10 +362,10 @@ type restartTimer struct {
 	since       time.Time // its first check
 }
 
-// revokeHandOver cancels this node's earlier proposal of a new primary, if it never learnt the outcome. That proposal
-// could otherwise take effect after this server has become writable. It records the same primary again, which advances
-// the epoch and so makes the proposal fail. It then returns a keepReadOnlyError, and the next check starts from the new
-// record. It returns nil if there is no such proposal.
+// revokeHandOver cancels this node's earlier proposal of a new primary, if the outcome of that proposal is unknown. The
+// proposal could otherwise take effect after this server has become writable. The function writes the unchanged primary
+// record to Raft again. That advances the record's epoch (version), so Raft rejects the old proposal. It then returns a
+// keepReadOnlyError, so that the next check starts from the new record. It returns nil if there is no such proposal.
 func (r *Reconciler) revokeHandOver(ctx context.Context, record *state.PrimaryRecord) error {
 	if r.saved.HandoverEpoch != record.Epoch {
 		return nil
@@ -404,7 +411,7 @@ func (r *Reconciler) handOverRestarted(
 		change.Events = settings.Events
 	}
 	if record.ChangeInProgress() && len(change.Events) == 0 {
-		// An aborted switchover has disabled the events, so only its record lists them.
+		// An aborted switchover has already disabled the scheduled events, so only record.RoleChange lists them.
 		change.Events = record.RoleChange.Events
 	}
 
@@ -420,7 +427,8 @@ func (r *Reconciler) handOverRestarted(
 		"to", next.Name, "lacks", check.lostGTIDs, "lossless", change.Failover.Lossless)
 
 	if record.Lease == nil && check.primary.Flavor == "mariadb" {
-		// disableOldEvents takes the events from the lease, so without one they are disabled here.
+		// disableOldEvents would later disable the scheduled events that the primary lease lists. There is no lease, so
+		// disable them now.
 		if err := r.opts.Server.SetEventsEnabled(ctx, change.Events, false); err != nil {
 			r.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
 		}
@@ -428,10 +436,11 @@ func (r *Reconciler) handOverRestarted(
 	return change.Failover, nil
 }
 
-// successorHasAll reports whether the replica that replaces the restarted primary has every acknowledged write. It does
-// if the primary has lost nothing in the crash. Otherwise semi-sync must have protected every commit when the primary
-// was last writable, and the successor must have no unverified crash. All replicas must also be reachable and must not
-// have restarted since, because a restart may discard a relay log.
+// successorHasAll reports whether the replica that replaces the restarted primary has every acknowledged write. That is
+// true if the primary has lost nothing in the crash. Otherwise three things must hold. Semi-sync protected every commit
+// when the primary was last writable. The successor is not suspected of having lost rows in a crash of its own. All
+// replicas are reachable, and none has restarted since the primary was last writable, because a restart may discard a
+// relay log.
 func (c *restartCheck) successorHasAll() bool {
 	if c.intact() && c.forgotten == "" {
 		return true

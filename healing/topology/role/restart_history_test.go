@@ -178,7 +178,7 @@ func TestDiscardedTransactionsAreNeitherPromotedNorFetched(t *testing.T) {
 		replica.Diagnosis.Class = state.ClassHealthy
 		replica.Report.Class = state.ClassHealthy
 		replica.History = tc.history
-		check.attempt = newAttempt()
+		check.attempt = newFailoverAttempt()
 		check.consensus.Accepted = &model.Acceptance{Node: "db1", At: at, Divergences: []model.Divergence{tc.entry}}
 
 		db2 := mustRank(t, check)[0]
@@ -212,7 +212,7 @@ func TestDiscardedTransactionsAreNoLoss(t *testing.T) {
 		replica.Observation.Executed = modeltest.GTIDs("db1:1-10")
 		replica.Observation.StartedAt = tc.started
 		replica.Observation.Sources = []state.SourceStatus{{UUID: modeltest.UUID("db1"), Retrieved: tc.received, Delay: 3600}}
-		check.attempt = newAttempt()
+		check.attempt = newFailoverAttempt()
 		check.consensus.Accepted = &model.Acceptance{At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2", AllGTIDs: modeltest.GTIDs("db1:11-12")}}}
 		check.ranking = mustRank(t, check)
 
@@ -233,7 +233,7 @@ func TestUnfinishedComparisonIsExplained(t *testing.T) {
 	replica.Diagnosis.Class = state.ClassHealthy
 	replica.Report.Class = state.ClassHealthy
 	replica.History.CompareError = "permission denied"
-	check.attempt = newAttempt()
+	check.attempt = newFailoverAttempt()
 	check.consensus.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2", UnknownReason: "down"}}}
 
 	refusal := mustRank(t, check)[0].FirstRefusal()

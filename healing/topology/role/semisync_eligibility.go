@@ -38,10 +38,11 @@ func whyNotAcknowledger(self *model.PeerState) string {
 }
 
 // whyNotApplying returns why this replica does not apply all that it receives, or "" if it does. The text completes a
-// sentence that starts with the node's name. active says that the replica is already recorded as acknowledging commits.
-// Only then is a stopped or blocked SQL thread tolerated for applierGrace. A restart of the sidecar restarts that
-// period, which must not let a stuck replica start to acknowledge.
-func (r *Reconciler) whyNotApplying(ctx context.Context, self *model.PeerState, active bool) string {
+// sentence that starts with the node's name. isAcknowledger is true if the replica is already recorded as acknowledging
+// semi-sync commits. Only then is a stopped or blocked SQL thread tolerated, for applierGrace. Other replicas get no
+// grace period, because it begins again whenever the sidecar restarts. A stuck replica could then start to acknowledge
+// commits.
+func (r *Reconciler) whyNotApplying(ctx context.Context, self *model.PeerState, isAcknowledger bool) string {
 	obs := &self.Observation
 	since := r.applierStuckSince(ctx, obs)
 	switch {
@@ -49,7 +50,7 @@ func (r *Reconciler) whyNotApplying(ctx context.Context, self *model.PeerState, 
 		return hasFullDisk
 	case self.Report.ReportedState().Has(state.TransactionsSkipped):
 		return "has skipped transactions"
-	case since.IsZero(), active && time.Since(since) < applierGrace:
+	case since.IsZero(), isAcknowledger && time.Since(since) < applierGrace:
 		return ""
 	case obs.Source().Applier.Running != state.ThreadRunning:
 		return "has a stopped SQL thread"
@@ -114,12 +115,12 @@ func (r *Reconciler) probesWaitForDisk() bool {
 	return diskIsFull(own) && own.Has(state.ProbeTimedOut)
 }
 
-// statusWithoutProbe answers the primary's semi-sync request while a full disk keeps the local mysqld from being
-// probed. It reports that this replica should not acknowledge commits. It then reads a primary record that is at least
-// as new as epoch. If that record does not ask this replica to acknowledge, it disables semi-sync for the replica's
-// later connections.
+// statusWithoutProbe answers the primary's request for this replica's semi-sync status while a full disk keeps mysqld
+// from being probed. The answer says that this replica should not acknowledge commits. If resilver manages semi-sync
+// and the primary record does not require this replica to acknowledge, the function also disables semi-sync for the
+// replica's later connections. It first updates the local copy of that record if its version is older than epoch.
 func (r *Reconciler) statusWithoutProbe(ctx context.Context, epoch uint64) (model.SemiSyncStatus, error) {
-	status := model.SemiSyncStatus{IneligibleReason: hasFullDisk, Healing: r.healing(), Discarding: r.healers.Load() > 0}
+	status := model.SemiSyncStatus{IneligibleReason: hasFullDisk, Healing: r.rebuildingOrRepairing(), Discarding: r.healers.Load() > 0}
 	err := r.withActionLock(ctx, func(ctx context.Context) error {
 		if record := r.record(); record == nil || record.Epoch < epoch {
 			if err := r.confirmRecord(ctx); err != nil {

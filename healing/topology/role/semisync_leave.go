@@ -40,9 +40,10 @@ func (r *Reconciler) LeaveSemiSync(ctx context.Context) (rejoin func(), err erro
 	return rejoin, nil
 }
 
-// leaveSemiSync waits until the primary has recorded that it no longer relies on this replica, and then turns semi-sync
-// off here. It then waits up to removalWait for the replica's removal from the record. It fails if the primary does not
-// agree within leaveTimeout, or if the relay log must still be kept for other replicas.
+// leaveSemiSync turns semi-sync off on this replica, once the primary record shows that the primary no longer relies on
+// it. It then waits up to removalWait until that record no longer lists the replica as acknowledging commits. It fails
+// if the primary does not agree within leaveTimeout. It also fails if the relay log must be kept, because it may hold
+// acknowledged commits that the other replicas lack.
 func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 	err := retry.Until(ctx, leaveTimeout, roundInterval, func() (bool, error) {
 		err := r.withActionLock(ctx, func(ctx context.Context) error {
@@ -66,7 +67,7 @@ func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 		return nil // the I/O thread could not be restarted, so this replica stays in the record
 	}
 
-	err = retry.Until(ctx, removalWait, serverPollInterval, func() (bool, error) { return r.ownEntry() == nil, nil })
+	err = retry.Until(ctx, removalWait, serverPollInterval, func() (bool, error) { return r.ownAcknowledgerEntry() == nil, nil })
 	if err != nil {
 		return err
 	}
@@ -110,9 +111,9 @@ func (r *Reconciler) checkNotReliedOn(record *state.PrimaryRecord) error {
 	return fmt.Errorf("the primary %s must be writable and its sidecar running: see `resilver status`", record.Node)
 }
 
-// ownEntry returns this node's entry in the recorded list of replicas that may acknowledge commits, or nil if it has
-// none.
-func (r *Reconciler) ownEntry() *state.Acknowledger {
+// ownAcknowledgerEntry returns this node's entry in the primary record's list of replicas that may acknowledge
+// semi-sync commits. It returns nil if the node is not listed.
+func (r *Reconciler) ownAcknowledgerEntry() *state.Acknowledger {
 	if managed := r.record().ManagedSemiSync(); managed != nil {
 		return managed.Find(r.opts.Node)
 	}
@@ -122,7 +123,7 @@ func (r *Reconciler) ownEntry() *state.Acknowledger {
 // promptPrimary asks the primary to review its semi-sync replicas now, instead of at its next interval. It does nothing
 // unless this node is recorded as one of them, and it ignores errors.
 func (r *Reconciler) promptPrimary(ctx context.Context) {
-	if r.ownEntry() == nil {
+	if r.ownAcknowledgerEntry() == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)

@@ -13,6 +13,8 @@ import (
 
 // This file connects package semisync to the record and to role changes.
 
+// newSemiSyncController builds the controller that manages semi-sync while this node is the primary. The controller
+// reads and changes the primary record through this Reconciler.
 func (r *Reconciler) newSemiSyncController() *semisync.Controller {
 	return semisync.New(semisync.Options{
 		Node:    r.opts.Node,
@@ -44,9 +46,9 @@ func (r *Reconciler) SemiSyncOfAll(ctx context.Context, req model.SemiSyncReques
 	return r.semiSync.Survey(ctx, req)
 }
 
-// proposeSemiSync replaces the semi-sync part of the primary record with the value of managed. If that is nil, resilver
-// stops managing semi-sync. It then also tries to withdraw its request that mysqld start read-only; see
-// startAsConfigured. The caller holds actionLock.
+// proposeSemiSync replaces the semi-sync part of the primary record with the parameter managed. A nil value means that
+// resilver stops managing semi-sync. In that case the function first calls startAsConfigured, which removes the
+// temporary option that makes mysqld start read-only if nothing needs it. The caller holds actionLock.
 func (r *Reconciler) proposeSemiSync(ctx context.Context, record *state.PrimaryRecord, managed *state.ManagedSemiSync) error {
 	if managed == nil {
 		r.startAsConfigured()
@@ -91,7 +93,8 @@ func withManagedSettings(record state.PrimaryRecord) state.PrimaryRecord {
 	return record
 }
 
-// semiSyncAfterFailover returns the semi-sync record with which the candidate is promoted.
+// semiSyncAfterFailover returns the semi-sync part of the primary record for the candidate that becomes the new
+// primary. That part says which replicas acknowledge commits, and how many of them a commit waits for.
 func (p *failoverPlan) semiSyncAfterFailover(candidate *promotion.Candidate) *state.ManagedSemiSync {
 	return semisync.AfterPromotion(p.record.SemiSync, semisync.Promotion{
 		Candidate: candidate.Name,
@@ -101,7 +104,8 @@ func (p *failoverPlan) semiSyncAfterFailover(candidate *promotion.Candidate) *st
 	})
 }
 
-// semiSyncAfterSwitchover returns the semi-sync record with which the candidate is promoted.
+// semiSyncAfterSwitchover returns the semi-sync part of the primary record for the new primary. That part says which
+// replicas acknowledge commits, and how many of them a commit waits for.
 func (f *switchoverFacts) semiSyncAfterSwitchover(record *state.PrimaryRecord) *state.ManagedSemiSync {
 	primary := f.primaryStatus().Observation
 	return semisync.AfterPromotion(record.SemiSync, semisync.Promotion{
@@ -140,7 +144,7 @@ func (r *Reconciler) awaitSemiSyncReplicas(ctx context.Context, record *state.Pr
 
 	lowered := semisync.Lowered(managed, obs.SemiSync.Clients)
 	if lowered.WaitFor == managed.WaitFor || r.proposeSemiSync(ctx, record, lowered) != nil {
-		return record // commits wait until the controller lowers the count
+		return record // commits wait until the semi-sync controller lowers the count
 	}
 	r.opts.Logger.Warn("too few semi-sync replicas have connected to the new primary", "wait_for", lowered.WaitFor)
 
@@ -158,7 +162,8 @@ func (r *Reconciler) configureSemiSyncSource(ctx context.Context, record *state.
 		return nil, model.ErrStateChanged
 	}
 
-	// A restart turns semi-sync off, so the server must start read-only even while it has no lease.
+	// A restart turns semi-sync off, so mysqld must start read-only even without a primary lease. HoldForRole arranges
+	// that.
 	if record.SemiSync.InUse() {
 		if err := r.opts.ServiceManager.HoldForRole(); err != nil {
 			r.opts.Logger.Warn("cannot make mysqld start read-only; after a restart it may briefly commit without semi-sync", "error", err)

@@ -33,11 +33,12 @@ type replicaSideChange struct {
 	reconnect bool // the I/O thread must be restarted
 }
 
+// needed reports whether the replica must change a semi-sync variable or restart its I/O thread.
 func (c replicaSideChange) needed() bool { return c.set || c.reconnect }
 
-// planReplicaSide returns what must change for this replica to acknowledge commits, or to stop doing so, as the primary
-// record says. It returns no change on the primary, during a failover, while mysqld is unreachable, or if resilver does
-// not manage semi-sync. The caller holds actionLock.
+// planReplicaSide compares this replica's semi-sync state with the primary record, which says whether the replica must
+// acknowledge commits. It returns the change that makes them agree. It returns no change on the primary, during a
+// failover, while mysqld is unreachable, or if resilver does not manage semi-sync. The caller holds actionLock.
 func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Observation) replicaSideChange {
 	managed := record.ManagedSemiSync()
 	if managed == nil || record.Node == r.opts.Node || record.Stage() == state.StageLeaseExpiring || !obs.Reachable {
@@ -66,8 +67,10 @@ func connectedTo(sourceUUID string, obs *state.Observation) bool {
 	return src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == sourceUUID
 }
 
-// healing reports whether a rebuild or repair controls the server's replication.
-func (r *Reconciler) healing() bool { return r.healers.Load() > 0 || r.opts.OutOfService() }
+// rebuildingOrRepairing reports whether a rebuild or repair controls the server's replication.
+func (r *Reconciler) rebuildingOrRepairing() bool {
+	return r.healers.Load() > 0 || r.opts.OutOfService()
+}
 
 // configureReplicaSide turns semi-sync on or off on this replica as the record says, and restarts the I/O thread if the
 // change needs that. If the restart would discard a relay log that must be kept, it is put off without an error. The
@@ -109,9 +112,10 @@ func (r *Reconciler) configureReplicaSide(ctx context.Context, record *state.Pri
 	return nil
 }
 
-// SemiSyncStatus makes the semi-sync changes on this node that req asks for, and then reports whether the node
-// acknowledges commits, whether it should, and whether it has received req.Position. A request with StartRound only
-// wakes the primary's semi-sync controller, and gets an empty answer. It implements [model.Peer].
+// SemiSyncStatus makes the semi-sync changes on this node that req asks for, and then returns the node's semi-sync
+// status. The status says whether the node acknowledges commits, whether it is eligible to do so, and whether it has
+// received the GTIDs in req.Position. A request with StartRound only wakes the primary's semi-sync controller, and gets
+// an empty answer. It implements [model.Peer].
 func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
 	var status model.SemiSyncStatus
 	if req.StartRound {
@@ -190,10 +194,11 @@ func (r *Reconciler) replicaSideDue(record *state.PrimaryRecord, obs *state.Obse
 	return change.needed() && mayChange
 }
 
-// loadMissingPlugins loads the semi-sync plugins if the server lacks them, and reports whether it has done so. It does
-// not try during a rebuild or repair, or within pluginBackoff of a failure. The caller holds actionLock.
+// loadMissingPlugins loads the semi-sync plugins if the server lacks them, and reports whether it has done so. oldNames
+// selects the master/slave plugins instead of the source/replica ones. It does not try during a rebuild or repair, or
+// within pluginBackoff of a failure. The caller holds actionLock.
 func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observation, oldNames bool) bool {
-	if !obs.Reachable || obs.SemiSync.HasPlugins() || r.healing() || time.Since(r.pluginsFailedAt) < pluginBackoff {
+	if !obs.Reachable || obs.SemiSync.HasPlugins() || r.rebuildingOrRepairing() || time.Since(r.pluginsFailedAt) < pluginBackoff {
 		return false
 	}
 

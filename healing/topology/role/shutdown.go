@@ -56,16 +56,17 @@ func (p *plannedStop) begin(serverStart time.Time) {
 	p.until = time.Now().Add(2 * ShutdownTimeout)
 }
 
+// pending reports whether a stop of mysqld has been announced and has not ended yet.
 func (p *plannedStop) pending() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !p.serverStart.IsZero()
 }
 
-// onEnd arranges for rejoin to be called when the planned stop of mysqld has ended. rejoin lets the node acknowledge
-// semi-sync commits again. It is called at once if no stop is planned, or if an earlier call has already registered a
-// function.
-func (p *plannedStop) onEnd(rejoin func()) {
+// rejoinAtEnd arranges for the function rejoin to be called when the planned stop of mysqld has ended. That function
+// lets the node acknowledge semi-sync commits again. It is called at once if no stop is planned, or if another function
+// is already registered.
+func (p *plannedStop) rejoinAtEnd(rejoin func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.serverStart.IsZero() || p.rejoin != nil {
@@ -76,7 +77,7 @@ func (p *plannedStop) onEnd(rejoin func()) {
 }
 
 // endIfOver ends the planned stop of mysqld if obs shows that mysqld has been restarted, or if the stop has timed out.
-// It then calls the function that was passed to onEnd.
+// It then calls p.rejoin, if set, which lets the node acknowledge semi-sync commits again.
 func (p *plannedStop) endIfOver(obs *state.Observation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,7 +136,8 @@ func (r *Reconciler) handOverForShutdown(ctx context.Context) (switchover *model
 		}
 		isPrimary := record != nil && record.Node == r.opts.Node
 		for _, pause := range r.opts.Consensus.State().Pauses {
-			// A replica is often paused for the maintenance that stops it, and commits must not wait for it then.
+			// A pause of this node is ignored if it is a replica. Operators often pause a replica before they stop it,
+			// and it must still leave semi-sync so that commits do not wait for it.
 			if pause.Node == "" || isPrimary && pause.Node == r.opts.Node {
 				return nil, errors.New("resilver is paused by " + pause.By)
 			}
@@ -204,7 +206,7 @@ func refusalReason(result *model.SwitchoverResult) string {
 // policy.failover_after. A failover would also have to wait for this replica while its host is down. A failure is only
 // logged.
 func (r *Reconciler) leaveForShutdown(ctx context.Context) {
-	if r.ownEntry() == nil {
+	if r.ownAcknowledgerEntry() == nil {
 		return
 	}
 
@@ -215,5 +217,5 @@ func (r *Reconciler) leaveForShutdown(ctx context.Context) {
 		r.opts.Logger.Warn("this replica stops without leaving semi-sync; commits may wait for it", "error", err)
 		return
 	}
-	r.plannedStop.onEnd(rejoin)
+	r.plannedStop.rejoinAtEnd(rejoin)
 }

@@ -27,9 +27,9 @@ type executedAt struct {
 	gtids string
 }
 
-// add appends last.Executed to the GTID history of the primary with this UUID, and drops the samples that are no longer
-// needed. It skips a GTID set that is unchanged, or follows the previous sample too closely. A new UUID clears the
-// history. last may be nil.
+// add records a sample of the GTID set of the primary with this UUID, taken from last.Executed. It skips a set that is
+// unchanged, or follows the previous sample too closely. Of the samples that are at least staleAfter old, it keeps only
+// the newest. A new UUID clears the history. last may be nil.
 func (h *primaryHistory) add(serverUUID string, last *model.LastSeen, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -55,18 +55,18 @@ func (h *primaryHistory) add(serverUUID string, last *model.LastSeen, now time.T
 	}
 }
 
-// gtidsBeforeLastSeen returns the GTID set that the primary with this UUID had at an earlier time: the duration
-// staleAfter before it was last seen. It returns "" if that is unknown.
-func (h *primaryHistory) gtidsBeforeLastSeen(serverUUID string) string {
+// oldGTIDsAtLastSeen returns the GTIDs of the primary with this UUID that were already old when it was last seen. A
+// GTID is old once the primary has had it for the duration staleAfter. It returns "" if they are unknown.
+func (h *primaryHistory) oldGTIDsAtLastSeen(serverUUID string) string {
 	h.mu.Lock()
 	seenAt := h.seenAt
 	h.mu.Unlock()
-	return h.gtidsBefore(serverUUID, seenAt)
+	return h.oldGTIDsAt(serverUUID, seenAt)
 }
 
-// gtidsBefore returns the GTID set that the primary with this UUID had at the time t minus staleAfter. It returns "" if
-// that is unknown.
-func (h *primaryHistory) gtidsBefore(serverUUID string, t time.Time) (gtids string) {
+// oldGTIDsAt returns the GTIDs of the primary with this UUID that were already old at the time t. A GTID is old once
+// the primary has had it for the duration staleAfter. It returns "" if they are unknown.
+func (h *primaryHistory) oldGTIDsAt(serverUUID string, t time.Time) (gtids string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, sample := range h.samples {
@@ -114,8 +114,8 @@ func (p *failoverPlan) findStale(mostAdvanced *promotion.Candidate) error {
 	return nil
 }
 
-// earlierPositions returns the GTID sets that the primary is reported to have had at the time of its failure minus
-// staleAfter. A set is empty if the reporting node does not know it.
+// earlierPositions returns the GTID sets that the primary is reported to have had some time before it failed. That time
+// span is staleAfter. A set is empty if the reporting node does not know it.
 func (p *failoverPlan) earlierPositions() (positions []string) {
 	// A primary that gives up its role has kept reporting long after its writes stopped. The replicas count staleAfter
 	// back from its last report, which is too late. So use the position that the primary has recorded itself.
@@ -133,8 +133,9 @@ func (p *failoverPlan) earlierPositions() (positions []string) {
 	return positions
 }
 
-// checkUpToDate fails if the candidate lacks transactions older than staleAfter, or may have lost acknowledged rows
-// in a crash.
+// checkUpToDate is the safety check that the replica to be promoted was up to date shortly before the failure. It
+// returns the observed value and, on failure, the reason and a fix. It fails if that replica lacks transactions that
+// were older than staleAfter at the failure. It also fails if the replica may have lost acknowledged rows in a crash.
 func (p *failoverPlan) checkUpToDate() (value, reason, hint string) {
 	hint = p.restoreHint() + "; or run " + p.switchAdvice("", true) + " on any replica to promote " + p.candidate + " and accept the data loss"
 	switch {

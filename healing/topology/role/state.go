@@ -79,7 +79,8 @@ func StateFromLastSeen(last state.Observation, role state.Role) PersistentState 
 	}
 }
 
-// save persists the state if it has changed. The caller holds actionLock.
+// save writes this node's PersistentState to disk if it has changed. That state holds the facts about the node's role
+// that cannot be read from mysqld after a restart. The caller holds actionLock.
 func (r *Reconciler) save(saved PersistentState) {
 	if saved != r.saved {
 		r.saved = saved
@@ -98,7 +99,7 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 		saved.WasWritable = false
 		saved.HadSource = false
 		saved.ManualReadOnly = false
-		if !r.mustDisableEvents(record) { // disabling the events needs the released lease, which lists them
+		if !r.mustDisableEvents(record) { // disabling the events needs ReleasedLease, which lists them
 			saved.ReleasedLease = nil
 		}
 	case obs.Writable():
@@ -131,8 +132,8 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 
 	sourceKnown := src != nil && src.UUID != ""
 	if record.Stage() != "" && sourceKnown && src.UUID != record.RoleChange.FromServer {
-		// The server has another source than the old primary, so it counts as repointed. The exception is the old
-		// primary with a source outside the cluster. It is repointed once package external has removed that source.
+		// The server's source is not the old primary, so it counts as repointed. The exception is an old primary that
+		// still replicates from a server outside the cluster. It is repointed once resilver has removed that source.
 		hasExternalSource := obs.ServerUUID == record.RoleChange.FromServer && !r.opts.View().IsClusterNode(src)
 		if !hasExternalSource {
 			saved.RepointedEpoch = record.RoleChange.StartEpoch

@@ -53,7 +53,7 @@ func (r *Reconciler) prepareStepDown(
 	s := &stepDown{Reconciler: r, from: record, request: req, lease: record.Lease}
 	s.facts = state.StepDown{At: state.StampOf(time.Now()), Forced: req.Force}
 	s.failure.Cause = cause.ID
-	s.impairedAt, s.failure.LastAliveAt = dateImpairment(cause, r.history.changedAt(record.ServerUUID))
+	s.impairedAt, s.failure.LastAliveAt = estimateImpairmentTimes(cause, r.history.changedAt(record.ServerUUID))
 
 	obs := r.opts.Server.Observe(ctx)
 	if obs.Reachable && obs.ServerUUID != record.ServerUUID {
@@ -72,9 +72,10 @@ func (r *Reconciler) prepareStepDown(
 	return s, nil
 }
 
-// prepareWithoutLease sets s.process and builds s.lease for a primary that has no lease, because a failover takes its
-// members and settings from one. It fails if mysqld would restart writable. The successor inherits this lease like any
-// other, and releases it if the policy asks for no automatic failover.
+// prepareWithoutLease prepares a failover away from this primary, which has no primary lease. A failover reads its
+// voting members and the primary's settings from a lease, so this function builds one in s.lease. It also stores the
+// mysqld process in s.process. It fails if mysqld would restart writable. The new primary inherits the lease, and
+// releases it if automatic failover is turned off.
 func (s *stepDown) prepareWithoutLease(ctx context.Context, obs *state.Observation) error {
 	const byHand = "kill mysqld on the primary and promote a replica manually (docs/failover.md)"
 	settings, err := s.opts.Server.InheritedSettings(ctx)
@@ -140,10 +141,11 @@ func (r *Reconciler) unreachableReplicas(ctx context.Context) map[string]string 
 // detectionDelay is the longest that package liveness takes to see the first sign of an impairment.
 const detectionDelay = 15 * time.Second
 
-// dateImpairment estimates two times for a fault that keeps clients from committing. impairedAt is when the fault was
-// first seen, or the last commit if that is later. stoppedAt is when the write downtime began. That is the last commit,
-// unless it was at least detectionDelay before impairedAt. The server must then have been idle, and impairedAt is used.
-func dateImpairment(cause state.Condition, lastCommit time.Time) (impairedAt time.Time, stoppedAt state.Stamp) {
+// estimateImpairmentTimes estimates two times for a fault that keeps clients from committing. impairedAt is when the
+// fault was first seen, or the last commit if that is later. stoppedAt is when the write downtime began, which is
+// normally the last commit. If that commit was at least detectionDelay before impairedAt, the server must have been
+// idle. stoppedAt then equals impairedAt.
+func estimateImpairmentTimes(cause state.Condition, lastCommit time.Time) (impairedAt time.Time, stoppedAt state.Stamp) {
 	impairedAt = cmp.Or(cause.Since.Time, time.Now())
 	if lastCommit.After(impairedAt) {
 		impairedAt = lastCommit
@@ -170,10 +172,11 @@ func (s *stepDown) readPositions(ctx context.Context) *state.StepDownServer {
 		return nil
 	}
 
-	// If the history does not reach back far enough, use its oldest GTIDs. The server already had those when this
-	// sidecar started, so they may be of any age.
+	// earlier is the GTID set that the server had some time (staleAfter) before its fault began. If s.history does not
+	// reach back that far, use its oldest set. The server already had those GTIDs when this sidecar started, so they
+	// may be of any age.
 	uuid := s.from.ServerUUID
-	earlier := cmp.Or(s.history.gtidsBefore(uuid, s.impairedAt), s.history.oldestGTIDs(uuid), committed)
+	earlier := cmp.Or(s.history.oldGTIDsAt(uuid, s.impairedAt), s.history.oldestGTIDs(uuid), committed)
 
 	server := &state.StepDownServer{
 		ServerID:       obs.ServerID,
@@ -271,7 +274,7 @@ func (s *stepDown) fence(ctx context.Context) error {
 		if err := s.requireReadOnlyStart(ctx); err != nil {
 			return err
 		}
-		// With ReleasedLease saved, a later reconcile makes the server writable again if the role does not move.
+		// A saved ReleasedLease tells a later reconcile to make the server writable again if no replica is promoted.
 		saved := s.saved
 		saved.ReleasedLease = s.lease
 		s.save(saved)
@@ -281,7 +284,7 @@ func (s *stepDown) fence(ctx context.Context) error {
 	if slices.Contains([]state.ID{state.DiskHung, state.DiskFull, state.CommitsStalled}, s.failure.Cause) {
 		binlogEnd, _ = s.opts.ServiceManager.BinlogEnd() // without it, the final position may stay unknown
 	}
-	// Fencing may turn semi-sync off, so this is the last moment at which to read it.
+	// Fencing may turn semi-sync off, so read the semi-sync state and the GTID positions first.
 	s.facts.At = state.StampOf(time.Now())
 	server := s.readPositions(ctx)
 	s.facts.Server = server
@@ -333,8 +336,8 @@ func (s *stepDown) finalPosition(ctx context.Context) *string {
 }
 
 // requireReadOnlyStart makes sure that mysqld would be read-only after a restart, and returns an error otherwise. It
-// sets resilver's own read-only start option. That can fail on a full disk, which is tolerated if the option files
-// already make mysqld start read-only.
+// calls HoldForRole, which adds a temporary option that makes mysqld start read-only. That can fail on a full disk. The
+// failure is ignored if the option files already make mysqld start read-only.
 func (r *Reconciler) requireReadOnlyStart(ctx context.Context) error {
 	manager := r.opts.ServiceManager
 	err := manager.HoldForRole()
@@ -396,15 +399,15 @@ func (s *stepDown) blockPrivilegedWrites(ctx context.Context) (release func()) {
 	return release
 }
 
-// coordinateStepDown runs the failover that a primary which gives up its role has proposed in req, or only evaluates it
-// in a dry run. It runs on the replica that the primary has asked.
+// coordinateStepDown runs a failover at the request of a primary that gives up its role. It runs on the replica that
+// the primary has asked. req.Proposal describes the failover. A dry run only evaluates the safety checks.
 func (r *Reconciler) coordinateStepDown(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	proposal := req.Proposal
 	if proposal.StepDown() == nil || proposal.Lease == nil || proposal.LastFailover() == nil {
 		return model.SwitchoverResult{}, errors.New("the request describes no failover")
 	}
 	if req.DryRun {
-		plan, err := r.planFailover(ctx, proposal, req, newAttempt())
+		plan, err := r.planFailover(ctx, proposal, req, newFailoverAttempt())
 		if err != nil {
 			return model.SwitchoverResult{}, err
 		}

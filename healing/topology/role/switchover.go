@@ -33,8 +33,8 @@ const (
 
 // Switchover hands the primary role from this node to a replica. A failed safety check is reported in the result, not
 // as an error. It runs a failover instead if this primary has lost data in a restart, or if it cannot commit and
-// req.Force is set. A request with a Proposal is different: a primary that cannot commit sends it to a replica, which
-// then coordinates the failover. It implements [model.Peer].
+// req.Force is set. If req.Proposal is set, this node is a replica, and the request comes from a primary that cannot
+// commit. This node then runs the failover away from that primary. It implements [model.Peer].
 func (r *Reconciler) Switchover(
 	ctx context.Context, req model.SwitchoverRequest,
 ) (result model.SwitchoverResult, err error) {
@@ -132,13 +132,13 @@ func (r *Reconciler) catchUp(ctx context.Context, candidate string) error {
 	}
 }
 
-// runSwitchover performs a switchover whose safety checks have passed, and fills in result. by names who has requested
-// it. The parameter forced is nil unless the operator gave --force, and is then used to fence the primary.
+// runSwitchover performs a switchover whose safety checks have passed, and fills in result. forcedStepDown is nil
+// unless the operator gave --force. It is then used to fence the primary.
 func (r *Reconciler) runSwitchover(
-	ctx context.Context, record *state.PrimaryRecord, facts *switchoverFacts, by string, forced *stepDown,
-	result *model.SwitchoverResult,
+	ctx context.Context, record *state.PrimaryRecord, facts *switchoverFacts, requestedBy string,
+	forcedStepDown *stepDown, result *model.SwitchoverResult,
 ) error {
-	change := facts.roleChange(record, by)
+	change := facts.roleChange(record, requestedBy)
 	if err := r.proposeStage(ctx, record, change); err != nil {
 		return fmt.Errorf("%s was not demoted: %w", record.Node, err)
 	}
@@ -146,7 +146,7 @@ func (r *Reconciler) runSwitchover(
 		return model.ErrStateChanged
 	}
 
-	r.opts.Logger.Info("starting a switchover", "to", change.To, "by", by)
+	r.opts.Logger.Info("starting a switchover", "to", change.To, "by", requestedBy)
 	r.opts.Failpoint("switch-begun")
 
 	// Before another server becomes writable, this one must be unable to restart writable.
@@ -165,7 +165,7 @@ func (r *Reconciler) runSwitchover(
 	defer clearBusy()
 	r.awaitMarkedDown(ctx, facts.drainTimeout)
 	downtimeStart := time.Now()
-	demoted, err := r.demote(ctx, forced)
+	demoted, err := r.demote(ctx, forcedStepDown)
 	if errors.Is(err, errKilled) {
 		return err
 	}
@@ -266,9 +266,9 @@ func (r *Reconciler) awaitFinalPosition(
 }
 
 // rollBackSwitchover makes the old primary writable again, records the abort, and returns the error for the operator.
-// It is called only when no proposal of the new primary can succeed, so it need not wait for Raft before allowing
-// writes. It does nothing if another node has become the primary, and leaves a restarted mysqld read-only until that
-// has been checked. Whatever fails here is finished by a later reconcile.
+// It need not wait for Raft before allowing writes, because it is called only when the new primary can no longer be
+// recorded. It does nothing if another node has become the primary. If mysqld has restarted meanwhile, it stays
+// read-only until it has been checked for lost transactions. A later reconcile finishes whatever fails here.
 func (r *Reconciler) rollBackSwitchover(ctx context.Context, record *state.PrimaryRecord, cause error) error {
 	if current := r.record(); current.Node != record.Node { // changed by an operator or a failover
 		return fmt.Errorf("the switchover was aborted, and the primary is now %s: %w", current.Node, cause)
@@ -297,14 +297,15 @@ func (r *Reconciler) rollBackSwitchover(ctx context.Context, record *state.Prima
 	return fmt.Errorf("the switchover was aborted, and %s %s: %w", record.Node, outcome, cause)
 }
 
-// finishSwitchover completes a switchover once the new primary is recorded. Concurrently, it has that node become
-// writable, has the other reachable nodes repoint themselves, and repoints this node. It then fills in the result.
-// release releases the demoted primary's locks.
+// finishSwitchover completes a switchover once the new primary is recorded, and fills in result. It does three things
+// concurrently. It asks the new primary to become writable, asks the other reachable nodes to repoint themselves, and
+// repoints this node. Before repointing this node, it calls releaseLocks, which releases the locks that block writes
+// here.
 func (r *Reconciler) finishSwitchover(
-	ctx context.Context, facts *switchoverFacts, downtimeStart time.Time, release func(), result *model.SwitchoverResult,
+	ctx context.Context, facts *switchoverFacts, downtimeStart time.Time, releaseLocks func(), result *model.SwitchoverResult,
 ) error {
 	promptedAt := time.Now()
-	nodes := slices.DeleteFunc(facts.reachableNodes(), facts.isRebuilding) // its own sidecar repoints that node
+	nodes := slices.DeleteFunc(facts.reachableNodes(), facts.isRebuilding) // a node in a rebuild is repointed later
 	outcomes := askAll(nodes, func(node string) (time.Duration, error) {
 		if node != r.opts.Node {
 			return r.opts.Peers.Peer(node).Reconcile(ctx)
@@ -312,7 +313,7 @@ func (r *Reconciler) finishSwitchover(
 		if len(facts.primaryStatus().PrimarySettings.Privileged) > 0 {
 			_ = retry.Wait(ctx, readLockHold-time.Since(downtimeStart))
 		}
-		release()
+		releaseLocks()
 		record := r.record()
 		if record.Stage() == "" || record.Node == r.opts.Node { // an operator has chosen another primary
 			return 0, model.ErrStateChanged

@@ -14,7 +14,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// OverridableGuards returns the guard ids that --override accepts.
+// OverridableGuards returns the ids of the safety checks that an operator may skip with `resilver switch --override`.
 func OverridableGuards() []string { return append(promotion.OverridableGuards(), guardFenced) }
 
 // switchoverFacts is the state of the cluster from which a switchover is planned.
@@ -139,6 +139,8 @@ func (f *switchoverFacts) clusterGuards() []model.Guard {
 	})
 }
 
+// primaryStatus returns a copy of the status that this node, the current primary, reported when the switchover was
+// planned.
 func (f *switchoverFacts) primaryStatus() *model.SwitchoverStatus {
 	return new(f.statuses[f.self].value)
 }
@@ -151,18 +153,20 @@ func (f *switchoverFacts) nodesWhere(matches func(node string, s *model.Switchov
 	})
 }
 
+// reachableNodes returns the nodes that reported their status when the switchover was planned.
 func (f *switchoverFacts) reachableNodes() []string {
 	return f.nodesWhere(func(string, *model.SwitchoverStatus) bool { return true })
 }
 
+// nodesToRepoint returns the reachable nodes that will replicate from the new primary after the switchover.
 func (f *switchoverFacts) nodesToRepoint() []string {
 	return f.nodesWhere(func(node string, s *model.SwitchoverStatus) bool { return s.WillRepoint && node != f.candidate })
 }
 
 // checkClusterIdle is the safety check that no other operation conflicts with a switchover. It returns the observed
 // value and, on failure, the reason and a fix. It fails while the sidecars run different releases, during another role
-// change, and during a row repair. It also fails if the work that holds the rebuild lease cannot continue through a
-// switchover. A rebuild that is only copying data can continue.
+// change, and during a row repair. It also fails if the operation that holds the cluster's rebuild lease cannot
+// continue through a switchover. A rebuild that is only cloning data can continue.
 func (f *switchoverFacts) checkClusterIdle() (value, reason, hint string) {
 	switch cluster := f.consensus; {
 	case len(cluster.AwaitingUpgrade) > 0:
@@ -172,20 +176,20 @@ func (f *switchoverFacts) checkClusterIdle() (value, reason, hint string) {
 	case cluster.Primary.ChangeInProgress():
 		return "a switchover", cluster.Primary.RoleChange.Condition().Message(), "wait for it to finish; `resilver status` shows its progress"
 	case cluster.RepairLease != nil:
-		return leaseHeld(cluster.RepairLease, cluster.RepairLease.Holder+" is repairing rows")
+		return blockedByLease(cluster.RepairLease, cluster.RepairLease.Holder+" is repairing rows")
 	case cluster.Lease != nil:
 		if blocker := cluster.Lease.SwitchoverBlocker(f.forShutdown); blocker != "" {
-			return leaseHeld(cluster.Lease, blocker)
+			return blockedByLease(cluster.Lease, blocker)
 		}
 		return "held by " + cluster.Lease.Holder + ", which may continue", "", ""
 	}
 	return "free", "", ""
 }
 
-// leaseHeld builds the result of the safety check that fails because a rebuild or repair lease blocks a switchover.
-// blocker says what the lease's holder is doing. The hint suggests `resilver cancel`, except for a restart of mysqld, a
-// checksum scan, or work that is in model.PhaseCritical.
-func leaseHeld(lease *model.LeaseInfo, blocker string) (value, reason, hint string) {
+// blockedByLease builds the result of the safety check that fails because a rebuild or repair lease blocks a
+// switchover. blocker says what the lease's holder is doing. The hint suggests `resilver cancel`, except for a restart
+// of mysqld, a checksum scan, or work that is in model.PhaseCritical.
+func blockedByLease(lease *model.LeaseInfo, blocker string) (value, reason, hint string) {
 	hint = "wait for it to finish; `resilver status` shows its progress"
 	if lease.Phase != model.PhaseCritical && lease.Trigger != state.TriggerRestart && lease.Trigger != state.TriggerScan {
 		hint = "wait for it to finish, or run `resilver cancel` on " + lease.Holder
@@ -193,9 +197,9 @@ func leaseHeld(lease *model.LeaseInfo, blocker string) (value, reason, hint stri
 	return "held", fmt.Sprintf("%s (%s, %s)", blocker, lease.Trigger, lease.ID), hint
 }
 
-// restrictingRebuildLease returns the rebuild lease, whose holder and donor restrict the choice of the new primary. It
-// returns nil if there is none. It also returns nil if the switchover is for a shutdown and the lease replaces no data,
-// as in a backup or a test rebuild.
+// restrictingRebuildLease returns the cluster's rebuild lease if it restricts the choice of the new primary, and
+// otherwise nil. The lease names the node that is being rebuilt and its donor. A backup or a test rebuild also takes
+// that lease, but replaces no data. A switchover for a shutdown ignores such a lease.
 func (f *switchoverFacts) restrictingRebuildLease() *model.LeaseInfo {
 	if lease := f.consensus.Lease; lease != nil && !lease.YieldsToShutdown(f.forShutdown) {
 		return lease
@@ -232,7 +236,9 @@ func (f *switchoverFacts) backupRecipient(donor string) string {
 // clonePlugin is the clone method that uses MySQL's CLONE.
 const clonePlugin = "clone"
 
-// checkPrimary requires this server to be the recorded primary, writable, and not replicating.
+// checkPrimary is the safety check that this server is the recorded primary, is writable, and does not replicate. It
+// returns the observed value and, on failure, the reason and a fix. It also fails for a member of a replication group,
+// and while a backup lock would keep the server from becoming a replica.
 func (f *switchoverFacts) checkPrimary() (value, reason, hint string) {
 	obs := f.primaryStatus().Observation
 	err := f.statuses[f.self].err
@@ -274,9 +280,8 @@ func (f *switchoverFacts) checkStartsReadOnly() (value, reason, hint string) {
 	return "closed", "", ""
 }
 
-// roleChange builds the description of this switchover that is stored in the primary record when it begins. by names
-// who has requested the switchover.
-func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, by string) state.RoleChange {
+// roleChange builds the description of this switchover that is stored in the primary record when it begins.
+func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, requestedBy string) state.RoleChange {
 	settings := f.primaryStatus().PrimarySettings
 	change := state.RoleChange{
 		StartEpoch:      record.Epoch,
@@ -284,7 +289,7 @@ func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, by string) sta
 		From:            record.Node,
 		FromServer:      record.ServerUUID,
 		To:              f.candidate,
-		By:              by,
+		By:              requestedBy,
 		FromWasPromoted: record.PromotedByResilver(),
 		Events:          settings.Events,
 		SemiSync:        settings.SemiSync,

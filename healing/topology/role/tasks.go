@@ -66,9 +66,10 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 	return taskNone
 }
 
-// mayRestoreWritable reports whether it is up to resilver to make this read-only primary writable. It is if resilver
-// has promoted the server, or if the primary lease or managed semi-sync has made it read-only. It also is if the
-// configuration key policy.open_primary says so. record must be nil or name this node.
+// mayRestoreWritable reports whether resilver is responsible for making this read-only primary writable. That is true
+// if resilver has promoted the server. It is also true if the server has or had a primary lease, or if resilver manages
+// semi-sync, because both make mysqld start read-only. Otherwise the configuration key policy.open_primary decides.
+// record must be nil or name this node.
 func (r *Reconciler) mayRestoreWritable(record *state.PrimaryRecord, obs *state.Observation) bool {
 	if record == nil {
 		return r.saved.WasWritable && r.opts.AutoSetWritable()
@@ -98,7 +99,7 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 	case r.mustDisableEvents(record):
 		return taskDisableEvents
 	case len(obs.Sources) == 0 && !obs.MadeReadOnly && r.opts.ServiceManager.MayHaveLostRows(obs.StartedAt):
-		// A former primary that may have crashed is left to the watchdog loop, which checks for that.
+		// This former primary may have lost rows in a crash. Leave it to the watchdog loop, which checks for a crash.
 		return taskNone
 	case change.AbortReason == "" && r.saved.RepointedEpoch != change.StartEpoch && needsRepoint(change, r.asIfResumed(obs)):
 		return taskRepoint
@@ -120,10 +121,10 @@ func (r *Reconciler) mustDisableEvents(record *state.PrimaryRecord) bool {
 	return record.RoleChange.From == r.opts.Node && r.saved.EventsDisabledEpoch != record.RoleChange.StartEpoch
 }
 
-// reportWaiting shows in this node's status why the pending task is not done yet. It clears that entry for taskNone,
-// and for tasks that are not reported here. writable says whether the server is already writable. err is the error of
-// the last attempt at the task, and may be nil.
-func (r *Reconciler) reportWaiting(pending task, record *state.PrimaryRecord, writable bool, err error) {
+// reportWaiting stores in r.waitingFor why pendingTask is not done yet, so that this node's status shows it. It clears
+// r.waitingFor for taskNone, and for tasks that are not reported here. serverWritable is true if the server is already
+// writable. err is the error of the last attempt at the task, and may be nil.
+func (r *Reconciler) reportWaiting(pendingTask task, record *state.PrimaryRecord, serverWritable bool, err error) {
 	var condition state.Condition
 	otherPrimary, isSplitBrain := errors.AsType[splitBrainError](err)
 	readOnly, keptReadOnly := errors.AsType[keepReadOnlyError](err)
@@ -134,15 +135,15 @@ func (r *Reconciler) reportWaiting(pending task, record *state.PrimaryRecord, wr
 	case isSplitBrain:
 		condition = state.Condition{ID: state.KeptReadOnly, Node: string(otherPrimary)}
 		err = nil
-	case pending == taskRestoreWritable && r.opts.LeaseHolder.Fenced():
+	case pendingTask == taskRestoreWritable && r.opts.LeaseHolder.Fenced():
 		condition.ID = state.Fenced
-	case pending == taskRestoreWritable:
+	case pendingTask == taskRestoreWritable:
 		condition.ID = state.AwaitingQuorum
-	case pending == taskStopReceiver:
+	case pendingTask == taskStopReceiver:
 		condition = record.RoleChange.Condition()
-	case pending == taskAbort, pending == taskPromote:
+	case pendingTask == taskAbort, pendingTask == taskPromote:
 		condition = record.RoleChange.Condition()
-		if writable && err != nil && !errors.Is(err, model.ErrNoQuorum) {
+		if serverWritable && err != nil && !errors.Is(err, model.ErrNoQuorum) {
 			condition.Object = r.opts.Node
 		}
 	default:
@@ -174,8 +175,9 @@ func (r *Reconciler) Reconcile(ctx context.Context) (writableAfter time.Duration
 
 // reconcile takes the next step that brings the local server into its recorded role. It confirms the primary record
 // with a quorum, probes the server, and performs the task that nextTask returns. writableAt is set if the task has
-// promoted the server. prompted means that the coordinator of a role change has asked for this call, and has just
-// checked all nodes. The caller holds actionLock.
+// promoted the server. The parameter prompted is true if the sidecar that runs a switchover or failover has asked for
+// this call. That sidecar has just checked all nodes, so a promotion skips its own check for split brain. The caller
+// holds actionLock.
 func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()

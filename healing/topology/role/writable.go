@@ -26,9 +26,9 @@ const (
 )
 
 // promote makes this node, the recorded primary, writable. It then enables its scheduled events, and records the role
-// change as done. After an aborted role change it runs on the old primary. prompted means that the coordinator of the
-// role change has just checked all nodes, so the check for split brain is skipped. writableAt is zero unless this call
-// has made the server writable.
+// change as done. After an aborted role change it runs on the old primary. The parameter prompted is true if the
+// sidecar that runs the role change has just checked all nodes. The check for split brain is then skipped. writableAt
+// is zero unless this call has made the server writable.
 func (r *Reconciler) promote(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation, prompted bool,
 ) (writableAt time.Time, err error) {
@@ -68,7 +68,7 @@ func (r *Reconciler) promote(
 		change.Failover.PromotedGTIDs = record.RoleChange.Position
 	}
 	semiSync := record.SemiSync
-	if semiSync != nil && !writableAt.IsZero() { // setServerWritable has turned the replica side off
+	if semiSync != nil && !writableAt.IsZero() { // setServerWritable has turned replica semi-sync off
 		semiSync = semiSync.Clone()
 		semiSync.Remove(r.opts.Node)
 	}
@@ -167,10 +167,10 @@ func (r *Reconciler) activatePrimary(
 }
 
 // setServerWritable makes the local server writable; nothing else in this package does. semiSync holds the operator's
-// semi-sync settings to apply, and is ignored if resilver manages semi-sync. The primary record and the lease are
-// checked at the last moment, because the steps before may have been slow. That closes the race with a failover: either
-// its coordinator is told that this server may be writable, or this check sees the failover and the server stays
-// read-only.
+// semi-sync settings to apply, and is ignored if resilver manages semi-sync. It checks the primary record and the
+// primary lease at the last moment, because a failover may have begun during the earlier steps. So one of two things
+// happens. Either the sidecar that runs the failover is told that this server may be writable, or this check sees the
+// failover and the server stays read-only.
 func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]string) error {
 	saved := r.saved
 	saved.SemiSyncConfiguredFor = state.Stamp{} // must be configured again if it becomes a replica
@@ -251,8 +251,8 @@ func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryR
 }
 
 // semiSyncOf returns the semi-sync settings to restore on the recorded primary, or nil if it did not use semi-sync.
-// They come from the primary record or the saved lease, because fencing or a restart may have turned semi-sync off on
-// the server.
+// They come from the primary record, or from a primary lease that this node has given up (r.saved.ReleasedLease). The
+// server is not asked, because fencing or a restart may have turned semi-sync off there.
 func (r *Reconciler) semiSyncOf(record *state.PrimaryRecord) map[string]string {
 	if managed := record.ManagedSemiSync(); managed != nil {
 		return state.ManagedSourceSettings(managed.WaitFor)
