@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// AlreadyHasRows examines the transaction on which the applier has stopped. It reports whether each of that
-// transaction's conflicts with this server's rows is of one of two kinds. Either a row already has the values that the
-// transaction would write, or a row that it would delete is already gone.
+// AlreadyHasRows reports whether the applier has stopped only because some of a transaction's row changes are already
+// present. A change is present if the row already has the values to be written, or if the row to be deleted is already
+// gone. Any other conflict between the transaction and this server's rows makes the result false.
 //
 // True does not mean that the transaction has been applied: other rows may still lack its changes. The result is false
 // if the applier did not stop on a row error, or if part of the transaction cannot be checked. JSON columns are not
@@ -70,8 +70,8 @@ func (st *tableExpectations) changesAreCompatible(ctx context.Context, ss *sessi
 }
 
 // compatibilityQueries returns the queries that test whether the table's current rows conflict with one insert or
-// update from the binary log. The column "fits" of a result is false if the row to update is missing, or if a different
-// row already has one of the new unique key values.
+// update from the binary log. Each query returns the boolean column "fits", which is false for a conflict. There is a
+// conflict if the row to update is missing, or if a different row already has one of the new unique key values.
 func (st *tableExpectations) compatibilityQueries(change rowlog.Change) ([]string, error) {
 	var queries []string
 	var isSameRow string // the SQL condition for the only row that may have the new values of the unique keys

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// ResetSource removes the configuration and the relay logs of every replication channel. It does nothing on a server
-// without one.
+// ResetSource stops replication, and removes the configuration and the relay logs of every channel. It does nothing if
+// replication is not configured.
 func (s *Server) ResetSource(ctx context.Context) error {
 	return s.withSession(ctx, func(ss *session) error { return ss.version.resetSource(ctx, ss) })
 }
@@ -25,7 +25,8 @@ const coordinatorsAwaitingPartialTransaction = `SELECT t.PROCESSLIST_ID AS id FR
 // stopReplica stops both threads of all channels.
 //
 // MySQL's STOP REPLICA waits a minute for the rest of a partially received transaction before it rolls that back (seen
-// on 9.7). A coordinator thread that is killed rolls back at once, so such threads are killed first.
+// on 9.7). The applier rolls back at once if its coordinator thread is killed. Coordinators that wait for such a
+// transaction are therefore killed first.
 func (ss *session) stopReplica(ctx context.Context) error {
 	if ss.version.flavor == flavorMySQL {
 		// Repeat until the killed threads have exited, because a STOP REPLICA before that would make them wait the
@@ -63,10 +64,10 @@ func (s *Server) Attach(ctx context.Context, source SourceConfig) error {
 	})
 }
 
-// ReplicateFrom replaces any existing replication configuration with the given one, and starts replication. Unlike
-// [Server.Attach], it is meant for the live server, and fails unless that is read-only. Replication continues after all
-// transactions that the server has executed. On MariaDB that requires updating gtid_slave_pos, which is out of date if
-// the server has written transactions itself.
+// ReplicateFrom replaces any existing replication configuration with the given one, and starts replication. It is meant
+// for the node's live mysqld, and fails unless that is read-only; [Server.Attach] makes no such check. Replication
+// continues after all transactions that the server has executed. On MariaDB that requires updating gtid_slave_pos,
+// which is out of date if the server has written transactions itself.
 func (s *Server) ReplicateFrom(ctx context.Context, source SourceConfig) error {
 	return s.attachWithFallbackLogins(ctx, source, func(ss *session, source SourceConfig) error {
 		if err := ss.requireReadOnly(ctx); err != nil {
@@ -132,6 +133,7 @@ type changeSourceOptions struct {
 	args        []any    // the values of the placeholders
 }
 
+// add adds "option = ?" to the statement, and the value to the statement's arguments.
 func (o *changeSourceOptions) add(option string, value any) {
 	o.assignments = append(o.assignments, option+" = ?")
 	o.args = append(o.args, value)
@@ -149,6 +151,7 @@ func (o *changeSourceOptions) addVerbatim(option, value string) {
 	o.assignments = append(o.assignments, option+" = "+value)
 }
 
+// addBool adds an option with the value 1 or 0.
 func (o *changeSourceOptions) addBool(option string, on bool) {
 	value := "0"
 	if on {

@@ -26,6 +26,8 @@ type Blocker struct {
 	needsOperator bool
 }
 
+// String describes the session, what it does, and for how long. For a lock the age is followed by "or more", because
+// the lock may have been taken before resilver first saw it.
 func (b Blocker) String() string {
 	suffix := ""
 	if b.lockKey != "" {
@@ -34,10 +36,11 @@ func (b Blocker) String() string {
 	return fmt.Sprintf("%s: %s, for %s%s", b.Session, b.Activity, b.Age.Round(time.Second), suffix)
 }
 
-// Blockers lists the sessions that an operator must deal with before [Server.TakeOffline]. These are backups, and
-// blocking sessions that going offline would not disconnect. It lists only those that have been active for
-// longRunningAge. Servers do not report how long a lock has been held, so Blockers measures that by polling, which can
-// take longRunningAge or more. It never lists resilver's account, replication threads or the event scheduler.
+// Blockers lists the sessions that an operator must deal with before [Server.TakeOffline]. These are backups, and other
+// sessions that would block TakeOffline and that it would not disconnect. It lists a session only once its statement or
+// lock is at least longRunningAge old. Servers do not report how long a lock has been held, so Blockers measures that
+// by polling, which can take longRunningAge or more. It never lists resilver's account, replication threads or the
+// event scheduler.
 //
 // If the server refuses to show its sessions, Blockers returns none, because that error would be permanent.
 func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
@@ -82,7 +85,8 @@ type blockerTracker struct {
 }
 
 // poll returns the client sessions that currently block taking the server offline. The server does not report how long
-// a lock has been held. A lock holder's Age is therefore raised to the time since a poll first saw the lock.
+// a lock has been held, so t remembers when it first saw each lock. The Age of a session that holds a lock is at least
+// the time since then.
 func (t *blockerTracker) poll(ctx context.Context) ([]Blocker, error) {
 	now := time.Now()
 	blockers, err := inSession(ctx, t.server, func(ss *session) ([]Blocker, error) {
@@ -100,7 +104,8 @@ func (t *blockerTracker) poll(ctx context.Context) ([]Blocker, error) {
 	return blockers, err
 }
 
-// isQueryRefused reports whether err means that a running server rejected the query for blockers, and logs it if so.
+// isQueryRefused reports whether err means that a running server has rejected the query that lists blocking sessions.
+// If so, it also logs err.
 func (t *blockerTracker) isQueryRefused(err error) bool {
 	rejected := errno(err) != 0 || errors.Is(err, ErrDenied)
 	if !rejected || errors.Is(err, ErrDown) {

@@ -25,9 +25,9 @@ func (s *Server) StartBufferPoolDump(ctx context.Context) error {
 // isLoadingBufferPool reports whether a server is loading a buffer pool dump. status is Innodb_buffer_pool_load_status,
 // and incomplete is MariaDB's Innodb_buffer_pool_load_incomplete.
 //
-// On MySQL only the status text tells, because its stage events are not collected by default. On MariaDB the flag alone
-// is not enough: it is still off while the server counts the file's lines, and stays on after an aborted load. The
-// status texts are never translated. An unknown text alone does not count as loading.
+// MySQL offers only the status text, because performance_schema does not track the load by default. On MariaDB, the
+// parameter incomplete is not enough by itself. It is still false while the server counts the dump's lines, and stays
+// true after an aborted load. The status texts are never translated. An unknown text alone does not count as loading.
 func isLoadingBufferPool(status string, incomplete bool) bool {
 	if strings.HasPrefix(status, "Loading buffer pool") || strings.HasPrefix(status, "Loaded ") {
 		return true

@@ -35,7 +35,8 @@ var errNoTable = errors.New("no such table")
 // errnoNoSuchTable is ER_NO_SUCH_TABLE.
 const errnoNoSuchTable = 1146
 
-// checkCanCompare returns an error if the session would not see every table, or could not hash whole rows.
+// checkCanCompare returns an error if this session cannot compute checksums of all tables. The account needs SELECT and
+// REFERENCES to see every table, and max_allowed_packet must be large enough to hash whole rows.
 func (ss *session) checkCanCompare(ctx context.Context) error {
 	for _, privilege := range []string{"SELECT", "REFERENCES"} {
 		if err := ss.requirePrivilege(ctx, privilege); err != nil {
@@ -77,6 +78,7 @@ func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (
 		return result, err
 	}
 	if request.RequirePrimary {
+		// requireReadOnly returns errPromoted for a writable server, which is the wanted outcome here.
 		if err := ss.requireReadOnly(ctx); !errors.Is(err, errPromoted) {
 			return result, errors.Join(model.ErrNotPrimary, err)
 		}
@@ -122,7 +124,8 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 
 	hash := request.Hash
 	if hash != model.HashCRC && hash != model.HashLegacy {
-		hash = "" // the request comes from a later release, which also knows the original hash function
+		// Only a later release can ask for an unknown function. Every release knows SHA-256, which "" selects.
+		hash = ""
 	}
 	layouts := ss.newLayoutReader(hash)
 	tables := make([]model.TableName, len(request.Ranges))
@@ -175,8 +178,9 @@ func isNoSuchTable(err error) bool {
 	return errors.Is(err, errNoTable) || errno(err) == errnoNoSuchTable
 }
 
-// checksumRange appends the chunks of one key range to result until the deadline, and reports whether it finished the
-// range. A table without a usable primary key is read as a single chunk, or is skipped if it is too large for that.
+// checksumRange splits one key range into chunks, and appends their checksums to result until the deadline. It reports
+// whether it has finished the range. With keyRange.Random it reads just one chunk, at a random place. A table without a
+// usable primary key is read as a single chunk, or is skipped if it is too large for that.
 func (ss *session) checksumRange(ctx context.Context, layout *tableLayout, keyRange model.TableRange,
 	request model.ChecksumRequest, deadline time.Time, result *model.Checksums,
 ) (finished bool, err error) {

@@ -25,12 +25,14 @@ type layoutReader struct {
 	layouts map[model.TableName]*tableLayout // nil for a table that a batch could not read
 }
 
+// newLayoutReader returns a reader that caches the layouts (columns and primary keys) of tables. The parameter hash
+// names the hash function for the tables' checksums.
 func (ss *session) newLayoutReader(hash string) *layoutReader {
 	return &layoutReader{ss: ss, hash: hash, layouts: map[model.TableName]*tableLayout{}}
 }
 
-// read returns a table's layout (its columns and primary key), or errNoTable. The upcoming list names this table and
-// those that the caller needs next, so that their layouts can be read in one batch and cached.
+// read returns a table's layout (its columns and primary key), or errNoTable. The parameter upcoming lists this table
+// and the tables that the caller will ask for next. Their layouts are read in one batch and cached.
 func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming []model.TableName) (*tableLayout, error) {
 	if _, tried := r.layouts[table]; !tried {
 		if err := r.readBatch(ctx, table.Schema, upcoming); err != nil {
@@ -48,9 +50,9 @@ func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming
 	return layout, err
 }
 
-// readBatch reads the layouts (columns and primary keys) of several tables of one schema at once, and caches them. It
-// takes tables from the front of the upcoming list until it meets another schema or has maxLayoutBatch tables. It does
-// nothing if that gives fewer than minLayoutBatch tables.
+// readBatch reads the layouts (columns and primary keys) of several tables of one schema at once, and caches them. The
+// parameter upcoming lists the tables that will be needed next. The batch takes them in order, until it meets another
+// schema or has maxLayoutBatch tables. Nothing is read if the batch has fewer than minLayoutBatch tables.
 func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []model.TableName) error {
 	var names []string
 	for _, t := range upcoming {
@@ -80,9 +82,9 @@ func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []
 	return nil
 }
 
-// reuseOrReadLayout returns a table's layout (its columns and primary key) for the named hash function. It reuses the
-// cached layout if that is for the same table and function, and otherwise asks the server. The cached layout may be
-// nil.
+// reuseOrReadLayout returns a table's layout (its columns and primary key). The parameter hash names the hash function
+// for the table's checksums. The parameter cached is an earlier result, or nil. It is returned if it is for the same
+// table and hash function; otherwise the server is asked.
 func (ss *session) reuseOrReadLayout(ctx context.Context, cached *tableLayout, table model.TableName,
 	hash string,
 ) (*tableLayout, error) {
@@ -109,7 +111,9 @@ type tableDefinition struct {
 	key     resultSet
 }
 
-// readTableDefinitions reads the definitions of the named tables of one schema, and returns them by table name.
+// readTableDefinitions reads the definitions of the named tables of one schema, and returns them by table name. The
+// parameter hash names the hash function for the tables' checksums. It decides whether MySQL's generated invisible
+// primary keys are included.
 //
 // It queries information_schema's TABLES, COLUMNS and STATISTICS separately. MariaDB ignores the ON clause of an outer
 // join when it fills such a view, so a join would open every table on the server.
@@ -187,9 +191,11 @@ func (ss *session) setGeneratedKeyVisibility(ctx context.Context, hash string) e
 		"SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
 }
 
-// buildLayout converts the definition to a layout: the table's chunk size, primary key, row hash expression and column
-// signature. It returns errNoTable if the definition is empty. Sidecars compare row hashes and signatures with each
-// other, so the way in which these are computed must not change.
+// buildLayout converts a table's rows from information_schema into a layout, which holds what is needed to checksum the
+// table. That is the chunk size, the primary key, the SQL expression that hashes a row, and a digest of the column
+// definitions (columnSignature). The parameter hash names the hash function; "" selects SHA-256. The error is
+// errNoTable if d is empty. Sidecars compare row hashes and signatures with each other, so the way in which these are
+// computed must not change.
 func (d tableDefinition) buildLayout(table model.TableName, hash string) (*tableLayout, error) {
 	if d.table == nil || len(d.columns) == 0 {
 		return nil, errNoTable

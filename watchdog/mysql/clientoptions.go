@@ -14,7 +14,8 @@ type ClientOptions struct {
 	Socket   string
 }
 
-// ReadClientOptions reads an option file as the mysql client does, except that it does not follow !include.
+// ReadClientOptions reads the user, password and socket from the [client] group of an option file. It parses the file
+// as the mysql client does, except that it does not follow !include.
 func ReadClientOptions(path string) (ClientOptions, error) {
 	text, err := safefile.ReadConfigFile(path)
 	if err != nil {

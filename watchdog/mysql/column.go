@@ -82,9 +82,10 @@ func countEnumMembers(columnType string) int {
 	return members
 }
 
-// isUsableAsKey reports whether a table can be split into chunks by this column. That depends on the named hash
-// function, with which the table is compared. The current one, model.HashCRC, allows the most column types. Only
-// sidecars of earlier releases ask for another function, and they support fewer types.
+// isUsableAsKey reports whether a table can be split into chunks (ranges of rows) by this column. The parameter hash
+// names the hash function for the table's checksums. The current function, model.HashCRC, allows the most column types.
+// Sidecars of earlier releases ask for other functions, and support fewer types. The kind constants are ordered so that
+// the usable types form one range.
 func (c column) isUsableAsKey(hash string) bool {
 	lastUsable := kindChar
 	if hash == model.HashCRC {
@@ -181,7 +182,9 @@ var valuePatterns = map[valueKind]*regexp.Regexp{
 // binary strings, or decimals with a trailing zero.
 const lossyJSONPrefix = "typed "
 
-// selectExpr returns the SQL expression that reads the column's value in the text form of model.Key and model.Row.
+// selectExpr returns the SQL expression that reads the column's value as text, for use in a model.Key or model.Row.
+// Strings and binary values are read as hexadecimal. A JSON value gets lossyJSONPrefix if it would change when it is
+// written back as text.
 func (c column) selectExpr() string {
 	name := quote.Identifier(c.name)
 	switch c.kind {
@@ -245,9 +248,8 @@ func textLiteral(charset, hexDigits string) string {
 	return "'" + string(text) + "'"
 }
 
-// sha256HashInput returns the SQL expression that a column contributes to the SHA-256 row hash. That is the oldest hash
-// function, which an empty hash name selects. Sidecars of earlier releases compare tables with it. The newer hashes use
-// column.hashInputs.
+// sha256HashInput returns the SQL expression that a column contributes to a row's SHA-256 hash. SHA-256 is used only to
+// compare tables with sidecars of earlier releases. The newer CRC32 hash uses column.hashInputs instead.
 func sha256HashInput(name, dataType string) string {
 	value := quote.Identifier(name)
 	switch dataType {

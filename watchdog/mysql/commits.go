@@ -55,10 +55,10 @@ func (s *Server) CommittedPosition(ctx context.Context) (string, error) {
 
 var errBinlogUnreadable = errors.New("the binary log cannot be read")
 
-// BinlogWriteFailed reports whether the server has given up a write to its binary log. MySQL exits after such a
-// failure, so the result is true if the server is down. MariaDB keeps running and fails the affected commits. It keeps
-// their GTIDs, however, and reports a log offset beyond the end of the file. The result is therefore also true if the
-// log cannot be read up to the reported offset.
+// BinlogWriteFailed reports whether a write to the server's binary log has failed for good. MySQL exits after such a
+// failure, so the result is true if the server is down. MariaDB keeps running and fails the affected commits. It still
+// counts their GTIDs, and reports a log offset beyond the end of the file. The result is therefore also true if the log
+// cannot be read up to the reported offset.
 func (s *Server) BinlogWriteFailed(ctx context.Context) bool {
 	_, err := inSession(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
 	return errors.Is(err, errBinlogUnreadable) || errors.Is(err, ErrDown)
@@ -128,10 +128,10 @@ func (s *Server) FinalPosition(ctx context.Context) (string, error) {
 	return s.CommittedPosition(ctx)
 }
 
-// disconnectBehindFence disconnects all clients of a server that [Server.Fence] has not yet managed to set read-only.
-// It relies on Fence's SET statement still waiting for the global read lock, because that lock request blocks new
-// writers. It returns errStillWritable if the statement is not waiting, either before or after the clients are killed.
-// It also returns that error if a killed client is still connected.
+// disconnectBehindFence disconnects all clients of a server that is still writable because [Server.Fence] is stuck.
+// Fence's SET statement must be waiting for the global read lock, because that lock request blocks new writers. The
+// process list is checked for that statement before and after the clients are killed. The error is errStillWritable if
+// either check fails, or if a killed client is still connected.
 func (ss *session) disconnectBehindFence(ctx context.Context) error {
 	isWaitingFence := func(p processInfo) bool {
 		return p.user == ss.server.opts.User && p.query == ss.version.syntax().fenceStatement() && p.waitsForLock()

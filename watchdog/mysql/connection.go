@@ -29,6 +29,8 @@ type socketConn struct {
 	closed        atomic.Bool
 }
 
+// Close closes the socket and marks it as closed. It also cancels the automatic close that [Server.Disconnect] would
+// trigger.
 func (c *socketConn) Close() error {
 	c.closed.Store(true)
 	c.stopAutoClose()
@@ -113,7 +115,7 @@ func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Co
 	if err != nil {
 		return nil, err
 	}
-	if disguise != nil {
+	if disguise != nil { // set only in test builds, to fake another server version
 		conn = disguise(conn)
 	}
 

@@ -128,9 +128,9 @@ type otherEngineTable struct {
 // otherEngineTables lists MariaDB's tables of engines other than InnoDB and MEMORY, with their sizes. On MySQL it
 // returns none, because a clone there does not include the files of such tables.
 //
-// To report sizes or options, MariaDB opens every table that the query does not rule out by name, whatever its
-// engine. That takes half a minute for 20,000 tables and empties the table cache. The engine alone comes from the
-// table's definition, so the tables are listed first and then queried by name.
+// To report sizes or options, MariaDB opens every table that the query does not rule out by name, whatever its engine.
+// That takes half a minute for 20,000 tables and empties the table cache. Reading only the engine opens no table. So a
+// first query lists the tables by engine, and then each is queried by name.
 func (ss *session) otherEngineTables(ctx context.Context) ([]otherEngineTable, error) {
 	const what = "list non-InnoDB tables"
 	if ss.version.flavor != flavorMariaDB {
@@ -186,8 +186,8 @@ func (ss *session) listPathsOutsideInnoDBDirs(ctx context.Context, query string)
 	for _, r := range rows {
 		path := r.text("name")
 		dir := filepath.Dir(path)
-		inHomeDir := r.yes("of_undo") && dir == undoDir || r.yes("of_system") && dir == dataHomeDir
-		if !inHomeDir {
+		inConfiguredDir := r.yes("of_undo") && dir == undoDir || r.yes("of_system") && dir == dataHomeDir
+		if !inConfiguredDir {
 			paths = append(paths, path)
 		}
 	}
@@ -199,8 +199,9 @@ func (ss *session) listPathsOutsideInnoDBDirs(ctx context.Context, query string)
 // tables, so call it rarely. It needs PROCESS.
 func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	const what = "read the size of the data"
-	const definitionBytes = 4096 // a table's .frm file, as in the dialect's query
+	const definitionBytes = 4096 // allowance for a table's .frm file, as in the query sqlSyntax.dataBytes
 	return inSession(ctx, s, func(ss *session) (int64, error) {
+		// The query below misses the tablespaces that MariaDB has not opened, so their sizes are read from the disk.
 		unopened, err := ss.unopenedTablespaceFiles(ctx)
 		if err != nil {
 			return 0, err
@@ -226,9 +227,9 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	})
 }
 
-// PathVariables returns the global variables that name a file or directory, with their values as the server prints
-// them. These are the variables in the fixed list pathVariables, and any other whose value contains an absolute path.
-// Relative paths are relative to the datadir. [FillDefaultPaths] adds the defaults that the server does not report.
+// PathVariables returns the global variables that name a file or directory. These are the variables in the fixed list
+// pathVariables, and any other whose value contains an absolute path. Relative paths are relative to the datadir. The
+// values are as the server prints them, except that relay log and pid file paths are completed with [FillDefaultPaths].
 func (s *Server) PathVariables(ctx context.Context) (map[string]string, error) {
 	return inSession(ctx, s.urgent(), func(ss *session) (map[string]string, error) {
 		rows, err := ss.query(ctx, "read path variables", "SHOW GLOBAL VARIABLES")
@@ -248,8 +249,9 @@ func (s *Server) PathVariables(ctx context.Context) (map[string]string, error) {
 	})
 }
 
-// FillDefaultPaths completes a server's path variables with the files that they do not name in full (tested on
-// MySQL 9.7.4, MariaDB 10.11.18 and 11.8.9):
+// FillDefaultPaths completes the paths that a server reports incompletely or not at all. The map holds the server's
+// global variables by name, and is changed in place. There are two cases (tested on MySQL 9.7.4, MariaDB 10.11.18 and
+// 11.8.9):
 //   - MariaDB without relay_log does not report its relay logs. They are stored in the datadir, and are named after the
 //     pid file up to its first dot.
 //   - MySQL reports a relative pid_file as it was configured.

@@ -202,8 +202,8 @@ type version struct {
 	dialect
 }
 
-// dialectOf selects the dialect by flavour. A version newer than all known ones is treated like the newest known one;
-// see model.VerifiedSeries.
+// dialectOf returns the SQL dialect for a flavour (MySQL or MariaDB) and a version number. It accepts any number,
+// because a dialect treats a version newer than all known ones like the newest known one; see model.VerifiedSeries.
 func dialectOf(flavor string, number int) dialect {
 	if flavor == flavorMariaDB {
 		return mariaDB{number}

@@ -6,8 +6,8 @@ import (
 )
 
 // MissingForDonor returns one message for each thing that prevents cloning this server through account@localhost. The
-// account is an [AccountClone] on MySQL and an [AccountBackup] on MariaDB. Whether it maps to the right system user is
-// not checked, because only a login shows that.
+// account is an [AccountClone] on MySQL and an [AccountBackup] on MariaDB, and uses socket authentication. Only a login
+// would show whether it accepts the right operating system user, so that is not checked.
 func (s *Server) MissingForDonor(ctx context.Context, account string) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.version.missingForDonor(ctx, ss, account) })
 }

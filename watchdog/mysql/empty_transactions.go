@@ -66,7 +66,7 @@ func (ss *session) preventSemiSyncWait(ctx context.Context) error {
 		return err
 	}
 	if semi := obs.SemiSync; semi.On && !semi.FellBackToAsync && semi.Clients < max(semi.RequiredAcks, 1) {
-		if ss.requireReadOnly(ctx) != nil {
+		if ss.requireReadOnly(ctx) != nil { // writable, or read_only could not be read
 			return fmt.Errorf("cover GTIDs: %w", ErrNoSemiSyncReplica)
 		}
 		return ss.setGlobal(ctx, Setting{semi.SourceVariable, "OFF"})

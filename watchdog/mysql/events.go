@@ -62,10 +62,14 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 	return len(enabled), nil
 }
 
+// disableOnReplicaClause returns the clause of ALTER EVENT that gives a scheduled event the disabled status of a
+// replicated event.
 func (d mySQL) disableOnReplicaClause() string {
 	return d.firstSupported("DISABLE ON REPLICA", "DISABLE ON SLAVE")
 }
 
+// disableOnReplicaClause returns the clause of ALTER EVENT that gives a scheduled event the disabled status of a
+// replicated event.
 func (mariaDB) disableOnReplicaClause() string { return "DISABLE ON SLAVE" }
 
 // alterEvent changes the status of an event, given as a row of listEvents, and keeps its other attributes. The session
@@ -74,7 +78,7 @@ func (mariaDB) disableOnReplicaClause() string { return "DISABLE ON SLAVE" }
 // ALTER EVENT overwrites an event's character set, collations and originator (a server_id) with those of the session
 // (seen on 9.7 and 10.11). The unchanged body could then mean something else, so the session first adopts the event's
 // settings. With keepOriginator it also sets the global server_id to the event's originator, and does not restore it.
-// Callers may use that only on a temporary mysqld.
+// Callers may set keepOriginator only on a temporary mysqld.
 func (ss *session) alterEvent(ctx context.Context, event *row, status string, keepOriginator bool) error {
 	definer := event.text("definer")
 	schema := quote.Identifier(event.text("db"))
@@ -136,6 +140,7 @@ func (ss *session) listEvents(ctx context.Context, enabled bool) (resultSet, err
 	return ss.query(ctx, "list events", ss.version.syntax().listEvents, enabled)
 }
 
+// eventOf returns the schema and name of the scheduled event in a row of listEvents.
 func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
 
 // readEventSettings adds the enabled events and the state of the event scheduler to settings. If the scheduler is off,
@@ -201,8 +206,9 @@ func (s *Server) StartScheduler(ctx context.Context) error {
 	})
 }
 
-// SetEventsEnabled enables the scheduled events, or disables them as on a replica, without writing to the binary log.
-// The server must be writable. Events that no longer exist are skipped.
+// SetEventsEnabled enables the given scheduled events if the parameter enable is true. Otherwise it gives them the
+// status DISABLE ON REPLICA. It writes nothing to the binary log. The server must be writable. Events that no longer
+// exist are skipped.
 func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, enable bool) error {
 	if len(events) == 0 {
 		return nil
@@ -225,10 +231,11 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 	})
 }
 
-// disableEvents gives each enabled scheduled event of a temporary mysqld the status that it has on a replica, and
-// returns how many it has changed. It updates mysql.event directly, because ALTER EVENT would give each event the
-// character set and collation of this session (seen on 10.11), which changes the meaning of the strings in its body.
-// The direct update is safe because a temporary mysqld's scheduler has no events in memory.
+// disableEvents gives each enabled scheduled event of a temporary mysqld the status SLAVESIDE_DISABLED, as on a
+// replica. It returns how many events it has changed. It updates mysql.event directly, because ALTER EVENT would give
+// each event the character set and collation of this session (seen on 10.11). That would change the meaning of the
+// strings in the event's body. The direct update is safe because a temporary mysqld's scheduler has no events in
+// memory.
 func (mariaDB) disableEvents(ctx context.Context, ss *session) (int, error) {
 	const countEnabled = "SELECT COUNT(*) AS n FROM mysql.event WHERE status = 'ENABLED'"
 	before, err := ss.queryRow(ctx, "list events", countEnabled)

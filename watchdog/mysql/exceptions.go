@@ -21,6 +21,7 @@ func (s *Server) BinlogFilters(ctx context.Context) (BinlogFilters, error) {
 	return inSession(ctx, s, func(ss *session) (BinlogFilters, error) { return ss.binlogFilters(ctx) })
 }
 
+// binlogFilters reads binlog_do_db and binlog_ignore_db from the binary log status.
 func (ss *session) binlogFilters(ctx context.Context) (BinlogFilters, error) {
 	var filters BinlogFilters
 	rows, err := ss.queryBinlog(ctx, "read the binary log filters", ss.version.binlogStatusQuery())
@@ -67,9 +68,9 @@ const bypassingRoutines = `WITH RECURSIVE definers AS (
 	JOIN definers d ON BINARY CONCAT(d.User, '@', d.Host) IN (BINARY r.definer, BINARY CONCAT(r.definer, '@'), 'PUBLIC@')
 	WHERE r.security_type = 'DEFINER' AND r.db NOT IN ('mysql', 'sys')`
 
-// FindUnprotectedWrites describes the ways in which writes on this server can escape semi-sync or read_only. These are
-// the schemas that filters keep out of the binary log and, on MariaDB, the stored routines that can write despite
-// read_only.
+// FindUnprotectedWrites lists where writes on this server can bypass semi-sync or read_only. Semi-sync does not cover
+// the schemas that the given filters keep out of the binary log. On MariaDB, some stored routines can also write
+// despite read_only.
 func (s *Server) FindUnprotectedWrites(ctx context.Context, filters BinlogFilters) (state.Exceptions, error) {
 	return inSession(ctx, s, func(ss *session) (state.Exceptions, error) {
 		var schemas, routines []string
@@ -85,6 +86,8 @@ func (s *Server) FindUnprotectedWrites(ctx context.Context, filters BinlogFilter
 	})
 }
 
+// listSchemas returns the names of the server's schemas, for use in messages. It leaves out names with the prefix
+// #mysql50#, which the server gives to directories whose names are not validly encoded schema names.
 func (ss *session) listSchemas(ctx context.Context) ([]string, error) {
 	return ss.queryOneLineNames(ctx, "list schemas",
 		"SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT LIKE '#mysql50#%'")

@@ -65,8 +65,8 @@ func (e Extensions) WithoutSecrets() Extensions {
 }
 
 // InitFileSQL returns the contents of an init_file that restores a server's plugins, loadable functions and other
-// extensions on its clone. It replaces the rows of their tables in the mysql schema with those in e. The script has one
-// statement per line, and writes nothing to the binary log.
+// extensions on its clone. The script replaces the rows of their tables in the mysql schema with those in e. Loadable
+// functions are only added, never removed. The script has one statement per line, and writes nothing to the binary log.
 func (e Extensions) InitFileSQL() string {
 	var script strings.Builder
 	script.WriteString("SET SESSION sql_log_bin = 0;\n")
@@ -111,10 +111,10 @@ var extensionLabels = map[string]struct{ noun, nameColumn string }{
 	failoverSourcesTable: {"failover source", "Host"},
 }
 
-// Compare checks whether a clone has the same plugins, loadable functions and other extensions as e. It compares their
-// tables in the mysql schema one by one. The first result describes each row of the equal tables, such as "plugin
-// auth_socket". The second names the tables that differ, such as "mysql.plugin". Additional loadable functions in the
-// clone do not count as a difference.
+// Compare compares a server's plugins, loadable functions and other extensions (e) with those of its clone, one table
+// of the mysql schema at a time. The result kept names the extensions in the tables that match, such as "plugin
+// auth_socket". The result differing names the other tables, such as "mysql.plugin". Additional loadable functions in
+// the clone do not count as a difference.
 func (e Extensions) Compare(clone Extensions) (kept, differing []string) {
 	for _, table := range slices.Sorted(maps.Keys(e)) {
 		want, got := sortedRowTexts(e[table]), sortedRowTexts(clone[table])

@@ -40,8 +40,8 @@ func (ss *session) queryFilters(ctx context.Context, query string, args ...any) 
 // setFilters sets the given replication filters on a channel. It removes the other filters that were set with SQL,
 // because RESET REPLICA ALL does not. The applier must be stopped.
 //
-// Afterwards it reads the filters back, and fails if they differ from the given ones. That can happen because the rules
-// are given in the form that the server prints, which is ambiguous for a name with a comma.
+// Afterwards it reads the filters back, and fails if they differ from the given ones. The given rules are
+// comma-separated lists as the server prints them, so a name that contains a comma can be misread.
 func (ss *session) setFilters(ctx context.Context, channel string, want []Filter) error {
 	current, err := ss.version.readFilters(ctx, ss, channel)
 	if err != nil {

@@ -98,7 +98,8 @@ func (opts GrantsOptions) authenticationClause() (string, error) {
 	return " IDENTIFIED VIA unix_socket", nil
 }
 
-// requiredPrivileges returns the privileges that the account needs, as far as the server's version has them.
+// requiredPrivileges returns the privileges that the kind of account in opts.Account needs: the sidecar's own, the
+// clone account or the backup account. It leaves out privileges that the server's version does not have.
 func (opts GrantsOptions) requiredPrivileges() ([]grant, error) {
 	var grants []grant
 	switch {

@@ -10,8 +10,8 @@ import (
 )
 
 // MissingGrants returns GRANT statements for the privileges that the sidecar's own account needs but lacks, one
-// statement per scope. If checksum is true, the account also needs the privilege to compare tables. If repair is true,
-// it needs that one and those to repair rows. A privilege that is partially revoked counts as missing.
+// statement per scope. The parameter checksum adds the privilege to compare tables. The parameter repair adds that
+// privilege too, and those to repair rows. A privilege that is partially revoked counts as missing.
 func (s *Server) MissingGrants(ctx context.Context, checksum, repair bool) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		want := mysqlSidecarGrants

@@ -52,7 +52,8 @@ func (ss *session) setGTIDExecuted(ctx context.Context, set string) error {
 	return nil
 }
 
-// requireSandbox returns ErrNotSandbox if the server listens on the network, and so is not a temporary mysqld.
+// requireSandbox returns ErrNotSandbox unless the server is a sandbox, which is a temporary mysqld that resilver has
+// started. A sandbox is recognised by skip_networking being on.
 func (ss *session) requireSandbox(ctx context.Context) error {
 	r, err := ss.queryRow(ctx, "read skip_networking", "SELECT @@GLOBAL.skip_networking AS answer")
 	if err != nil {

@@ -9,12 +9,12 @@ import (
 )
 
 // ReusableGTIDs returns the GTIDs that a server could assign a second time after its data is replaced by a clone, if it
-// then writes under its current identity. The lost set holds the server's transactions that the clone lacks. The cloned
-// set holds the clone's transactions. self describes the server.
+// then writes under its current identity. The parameter lost is the set of the server's transactions that the clone
+// lacks. The parameter cloned is the clone's GTID set, and self is a probe of the server.
 //
-// MySQL numbers transactions per server_uuid, so every lost GTID with the server's UUID is affected, and the server
-// must get a new UUID. MariaDB continues from the highest sequence number of a domain, so the server's own GTIDs above
-// the clone's highest number in their domain are affected.
+// MySQL numbers transactions per server_uuid, so every lost GTID with the server's UUID is returned, and the server
+// must get a new UUID. MariaDB continues from the highest sequence number of a domain, so only the server's own GTIDs
+// above the clone's highest number in their domain are returned.
 func ReusableGTIDs(lost, cloned string, self state.Observation) (string, error) {
 	if self.Flavor == flavorMariaDB {
 		return reusableOnMariaDB(lost, cloned, self.ServerID)
@@ -27,8 +27,8 @@ func ReusableGTIDs(lost, cloned string, self state.Observation) (string, error) 
 }
 
 // reusableOnMariaDB returns the GTIDs that a MariaDB server could assign a second time after its data is replaced by a
-// clone. The lost set holds the server's transactions that the clone lacks, and the cloned set holds the clone's
-// transactions. A lost GTID is affected if it has the given server_id, and its sequence number is above the clone's
+// clone. The parameter lost is the set of the server's transactions that the clone lacks. The parameter cloned is the
+// clone's GTID set. A lost GTID is returned if it has the given server_id, and its sequence number is above the clone's
 // highest in that domain.
 func reusableOnMariaDB(lost, cloned string, serverID uint32) (string, error) {
 	lostSet, err := parseMariaDBGTIDs(lost)
@@ -54,8 +54,9 @@ func reusableOnMariaDB(lost, cloned string, serverID uint32) (string, error) {
 // those in the given set. The set comes from [ReusableGTIDs]: it holds the GTIDs that a server could assign a second
 // time after a clone.
 //
-// In its own domain, the primary must reach the number by committing transactions, because a number that is set by hand
-// could be assigned twice. The primary never writes to other domains, so their numbers must be set by hand.
+// In its own GTID domain, the primary must raise its sequence number by committing transactions. A number that is set
+// by hand there could be assigned twice. The primary never writes to other domains, so their numbers must be set by
+// hand.
 func AdvanceSequenceHint(set string, primary state.Observation) (string, error) {
 	reusable, err := parseMariaDBGTIDs(set)
 	if err != nil {

@@ -15,7 +15,7 @@ const whereClientSessions = `WHERE ID <> CONNECTION_ID() AND USER NOT IN (SUBSTR
 
 // disconnectClients kills all sessions except those of resilver's account, replication and the server itself. It spares
 // a client that is still logging in: that may be resilver itself, and is no worse than a client that connects a moment
-// later. Replicas stay connected, because callers have already checked which replicas this server has.
+// later. Replicas stay connected, because callers have checked this server's list of replicas beforehand.
 //
 // On MariaDB with semi-sync the caller must have blocked commits, as the global read lock does, or use
 // disconnectBlockingClients. Only the leader of a group commit waits for the ACK. If the leader is killed, the other
@@ -54,8 +54,8 @@ func (ss *session) killClientsWhere(ctx context.Context, matches func(processInf
 	return ids, nil
 }
 
-// disconnectBlockingClients kills all client sessions, for a caller that could not get the global read lock. ss must
-// not be used afterwards.
+// disconnectBlockingClients kills all client sessions. It is for callers that have failed to get the global read lock,
+// so commits are not blocked yet. The session ss must not be used afterwards.
 //
 // MariaDB with semi-sync needs more care. Killing the leader of a group commit would give the rest of its group an OK
 // without a replica's ACK. Commits are therefore blocked with a backup lock until the killed sessions have ended. That

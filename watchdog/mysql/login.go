@@ -175,6 +175,7 @@ func logInToSource(ctx context.Context, source SourceConfig, allowPlaintext bool
 	}
 	conn, err := connector.Connect(ctx)
 	overTLS = dialer.usedTLS()
+	// The filter, if there is one, aborts a login that would encrypt the password with an unverified public key.
 	filter := dialer.passwordFilter
 	if err != nil {
 		switch {
@@ -282,7 +283,8 @@ func (d *loginDialer) dial(ctx context.Context, network, address string) (net.Co
 	return d.passwordFilter, nil
 }
 
-// usedTLS reports whether the login attempt ran over TLS.
+// usedTLS reports whether the login attempt ran over TLS. TLS is started either by the SQL driver or by
+// d.unverifiedTLS. If TLS is configured and d has no passwordFilter, the driver is assumed to have started it.
 func (d *loginDialer) usedTLS() bool {
 	if !d.source.TLS {
 		return false
@@ -291,9 +293,9 @@ func (d *loginDialer) usedTLS() bool {
 	return startedByDriver || d.unverifiedTLS != nil && d.unverifiedTLS.tlsStarted
 }
 
-// tlsConfig returns the TLS settings that mysqld's own client would use, or nil without TLS. With a CA it verifies the
-// certificate chain, and with SOURCE_SSL_VERIFY_SERVER_CERT also the host name. Verification without a CA is left to
-// mysqld; see unverifiedTLSConn.
+// tlsConfig returns the TLS settings that mysqld's own client would use, or nil without TLS. It fails for options that
+// only mysqld supports. With a CA, the settings verify the certificate chain, and with c.TLSVerify also the host name.
+// Without a CA they verify nothing, because only mysqld itself can verify a certificate then.
 func (c SourceConfig) tlsConfig() (*tls.Config, error) {
 	if !c.TLS {
 		return nil, nil
@@ -387,7 +389,8 @@ func checkMayReplicate(ctx context.Context, conn driver.QueryerContext) error {
 var grantLine = regexp.MustCompile(`^GRANT .+ ON .+ TO `)
 
 // checkReplicationGrant returns ErrLoginRefused if the lines of SHOW GRANTS prove that an account lacks REPLICATION
-// SLAVE. An account with a role passes, because the role may have the privilege.
+// SLAVE. A line that does not match grantLine grants a role. The account then passes, because the role may have the
+// privilege.
 func checkReplicationGrant(grants []string) error {
 	for _, line := range grants {
 		if !grantLine.MatchString(line) || grantsGlobalPrivilege(line, "REPLICATION SLAVE") {

@@ -163,12 +163,15 @@ func (c *noPublicKeyConn) Write(packet []byte) (int, error) {
 	allowed := true
 	switch {
 	case c.greetingAnswered:
+		// After the first packet, allow only password hashes, which are recognised by their length.
 		// A single 0 is sha256_password's empty password. MySQL selects that plugin for a third of all unknown accounts.
 		allowed = slices.Contains(authHashLengths, len(packet)-headerSize) || payloadIs(0)
 	case len(packet) >= headerSize+4 && binary.LittleEndian.Uint32(packet[headerSize:])&clientSSL != 0:
+		// The driver requests TLS, which protects the password.
 		c.tlsRequested = true
 		c.passThrough = true
 	case bytes.Contains(packet, []byte("sha256_password\x00")):
+		// Without TLS, this plugin encrypts the password with the source's public key.
 		allowed = false
 	default:
 		c.greetingAnswered = true
@@ -176,7 +179,7 @@ func (c *noPublicKeyConn) Write(packet []byte) (int, error) {
 
 	if !allowed {
 		c.packetBlocked = true
-		c.publicKeyRequested = c.greetingAnswered && payloadIs(2)
+		c.publicKeyRequested = c.greetingAnswered && payloadIs(2) // caching_sha2_password asks for the key with a 2
 		return 0, errPasswordWithheld
 	}
 	return c.Conn.Write(packet)

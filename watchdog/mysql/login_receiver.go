@@ -47,8 +47,8 @@ func WaitForReceiverLogin(ctx context.Context, observe func(context.Context) sta
 			return errors.New("cannot read the I/O thread's status: " + obs.Err)
 		}
 
-		// A source refuses an account without REPLICATION SLAVE only after the login. The receiver must therefore be
-		// running in two consecutive probes.
+		// A source refuses an account without REPLICATION SLAVE only after the login. The I/O thread (Receiver) must
+		// therefore be running in two consecutive probes.
 		if source.Receiver.Running == state.ThreadRunning {
 			if wasRunning {
 				return nil

@@ -69,8 +69,9 @@ func resolvePath(path string) string {
 // account.
 func (l MaintenanceLogin) IsZero() bool { return l.Password.IsZero() }
 
-// Owns reports whether a database object (a table, routine, account and so on) is the debian-sys-maint account that
-// this login uses. The Debian or Ubuntu server package creates that account, so it is not user data.
+// Owns reports whether a database object (a table, routine, account and so on) is the debian-sys-maint account. The
+// Debian or Ubuntu server package creates that account, so it is not user data. The result is always false if l is
+// empty, which means that this host has no password for the account.
 func (l MaintenanceLogin) Owns(object Object) bool {
 	return !l.IsZero() && object.Key() == "account "+MaintenanceAccount
 }
@@ -104,7 +105,8 @@ func (l MaintenanceLogin) RepairStatements(flavor string) []string {
 		[]string{"SET SESSION sql_log_bin = 0", "SET @e = " + exists},
 		createOrAlterUserSQL(l.definition(flavor)),
 		[]string{
-			// A script has no IF statement. After a failed CREATE, MariaDB's GRANT could create the account without a password.
+			// GRANT only if the account has just been created: after a failed CREATE, MariaDB's GRANT could create it
+			// without a password. An SQL script has no IF statement, so a prepared statement is used.
 			"SET @g = IF(NOT @e AND " + exists + ", 'GRANT ALL ON *.* TO `" + maintenanceUser + "`@localhost WITH GRANT OPTION', 'DO 0')",
 			"PREPARE g FROM @g",
 			"EXECUTE g",

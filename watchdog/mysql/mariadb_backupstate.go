@@ -43,7 +43,7 @@ func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error
 	// exist. The statement requests its lock before it looks for the event, so a lock wait timeout means that DDL is
 	// blocked.
 	defer ss.disconnect() // the session must not be reused with these settings
-	if err := ss.failOnLockWait(ctx); err != nil {
+	if err := ss.disableLockWaitAndBinlog(ctx); err != nil {
 		return BackupState{}, err
 	}
 	err = ss.exec(ctx, changeTimeout, "check whether DDL is blocked", "ALTER EVENT `mysql`.`resilver_no_such_event` DISABLE")
@@ -54,8 +54,8 @@ func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error
 	return state, nil
 }
 
-// failOnLockWait makes the session's statements fail instead of waiting for a metadata lock. It also keeps them out of
-// the binary log.
-func (ss *session) failOnLockWait(ctx context.Context) error {
+// disableLockWaitAndBinlog makes the session's statements fail instead of waiting for a metadata lock, and keeps them
+// out of the binary log.
+func (ss *session) disableLockWaitAndBinlog(ctx context.Context) error {
 	return ss.exec(ctx, changeTimeout, "set lock_wait_timeout and sql_log_bin", "SET SESSION lock_wait_timeout = 0, SESSION sql_log_bin = 0")
 }

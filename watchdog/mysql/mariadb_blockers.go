@@ -47,7 +47,7 @@ func (mariaDB) listBlockers(ctx context.Context, ss *session) ([]Blocker, error)
 // two statements that such a lock would block. Neither changes anything or waits. The session must not be used
 // afterwards.
 func (ss *session) describeBackupLock(ctx context.Context) (string, error) {
-	if err := ss.failOnLockWait(ctx); err != nil {
+	if err := ss.disableLockWaitAndBinlog(ctx); err != nil {
 		return "", err
 	}
 	defer ss.disconnect() // also ends the backup stage

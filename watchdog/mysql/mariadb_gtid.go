@@ -31,9 +31,9 @@ func (r *row) mariadbGTIDs(name string) gtidset.Set {
 	return set
 }
 
-// executedGTIDs returns the set of all transactions that the server has applied. That is the union of
-// gtid_binlog_state, which lists every server that wrote, and gtid_slave_pos, which also counts what was replicated
-// without being logged.
+// executedGTIDs returns the set of all transactions that the server has applied. That is the union of two variables.
+// gtid_binlog_state covers the binary log, with the last GTID of each domain and server_id. gtid_slave_pos also covers
+// transactions that were replicated without being logged.
 func (mariaDB) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos",
 		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos")
@@ -44,8 +44,8 @@ func (mariaDB) executedGTIDs(ctx context.Context, ss *session) (string, error) {
 }
 
 // computePurged returns the transactions that MariaDB cannot send to a replica: those before its oldest binary log, and
-// those that it has replicated without logging them. The logged set is the value of gtid_binlog_state. The replicated
-// set is the value of gtid_slave_pos.
+// those that it has replicated without logging them. The parameter logged is the value of gtid_binlog_state, and the
+// parameter replicated is that of gtid_slave_pos.
 //
 // The oldest log may still list domains that DELETE_DOMAIN_ID has since removed. They are left out, because tests show
 // that no replica needs them.
@@ -68,7 +68,8 @@ const errnoFileNotFound = 29
 // the first in the index, unless a clean-up job has deleted files without the server's knowledge. In that case it is
 // the one after the missing files, and its name is cached in Server.oldestLog.
 //
-// SHOW BINARY LOGS is a last resort, because it would hang behind commits that wait for a semi-sync ACK.
+// firstLogAfterGap is a last resort, because its SHOW BINARY LOGS would hang behind commits that wait for a semi-sync
+// ACK.
 func (mariaDB) positionBeforeOldestLog(ctx context.Context, ss *session) (gtidset.Set, error) {
 	position, err := ss.positionBefore(ctx, "")
 	if err == nil {

@@ -27,11 +27,11 @@ func isMetadataUnloaded(status *row) bool {
 // sets obs.StartsReplica, to show that replication should have started. If master.info is the damaged file, it also
 // sets obs.SourceLost and clears obs.Sources. The status argument is the result of SHOW ALL SLAVES STATUS.
 //
-// That result looks the same after an operator has stopped or removed replication. obs is therefore left unmarked if
+// That result looks the same after an operator has stopped or removed replication. obs is therefore left unchanged if
 // the server's counters show a statement such as STOP SLAVE.
 func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.Observation, status resultSet) error {
-	suspect := len(status) == 0 || len(status) == 1 && isMetadataUnloaded(status[0])
-	if !suspect || !obs.ReadOnly || ss.server.opts.ReplicaStart == nil {
+	looksDamaged := len(status) == 0 || len(status) == 1 && isMetadataUnloaded(status[0])
+	if !looksDamaged || !obs.ReadOnly || ss.server.opts.ReplicaStart == nil {
 		return nil
 	}
 	start := ss.server.opts.ReplicaStart(*obs)
@@ -57,10 +57,10 @@ func (mariaDB) observeFailedStart(ctx context.Context, ss *session, obs *state.O
 	return nil
 }
 
-// resetMetadata runs RESET SLAVE on a replication connection whose metadata files MariaDB could not load. Until then,
-// MariaDB refuses to change such a connection. RESET SLAVE discards the relay logs and some settings, but keeps the
-// account and gtid_slave_pos. The lost settings are then restored from the status argument, which is the connection's
-// row of the replica status.
+// resetMetadata fixes a MariaDB replication connection whose metadata files could not be loaded. MariaDB refuses to
+// change such a connection until RESET SLAVE has run. That statement keeps the account and gtid_slave_pos, but discards
+// the relay logs and some settings. resetMetadata runs it, and then restores those settings from status, the
+// connection's row of the replica status.
 func (ss *session) resetMetadata(ctx context.Context, status *row) error {
 	source, err := parseMariaDBSourceConfig(status)
 	if err != nil {

@@ -13,8 +13,9 @@ import (
 
 // mariadbIdentity derives a substitute for server_uuid, which MariaDB lacks, from a server_id. It is empty for 0.
 //
-// A server_id is unique within a cluster, and sources and replicas know each other's, so it serves to match them up.
-// Unlike a UUID it can be changed at run time, and it comes from the option file, so a clone does not get a new one.
+// A server_id is unique within a cluster. A source and its replica report each other's server_id, so it shows which
+// server replicates from which. Unlike a UUID it can be changed at run time, and it comes from the option file, so a
+// clone does not get a new one.
 func mariadbIdentity(serverID int) string {
 	if serverID == 0 {
 		return ""
@@ -22,13 +23,16 @@ func mariadbIdentity(serverID int) string {
 	return "server-id:" + strconv.Itoa(serverID)
 }
 
+// observers returns the steps of a probe, in order. They read the server's own state, its sources, and the replicas
+// that are connected to it.
 func (d mariaDB) observers() []observer {
 	return []observer{d.observeServer, d.observeSources, d.observeAttached}
 }
 
 // mariadbServerQuery returns the query that reads a probe's global variables and status values in one row. byStatement
 // is the SQL expression for whether a statement has set read_only. wsrep_on is read from a table because not every
-// build has it. The status values are shortened because wide ones would put the derived table on disk.
+// build has it. The status values are cut to 32 characters, because wider columns would make the server store the
+// subquery's result on disk.
 func mariadbServerQuery(byStatement string) string {
 	return `SELECT @@GLOBAL.server_id AS server_id, @@GLOBAL.datadir AS datadir,
 		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
@@ -58,6 +62,8 @@ func mariadbServerQuery(byStatement string) string {
 // observeServer reads the server's variables, status and GTID sets into obs.
 func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Observation) error {
 	const what = "read variables and status"
+	// The query also reads the origin of read_only: a statement or an option file. That part needs the disk, so the
+	// query may have to be repeated without it.
 	origin := ss.server.origin
 	r, originErr := origin.query(ctx, ss, what, mariadbServerQuery(mariadbSyntax.readOnlySetBySQL))
 	err := originErr
@@ -86,7 +92,8 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 			return err
 		}
 	}
-	// An unknown origin is stored as "from the option files". A later change of read_only is still noticed.
+	// If neither the server nor an earlier probe can tell, byStatement is stored as false. A later change of read_only
+	// is still noticed.
 	origin.remember(obs, byStatement)
 	obs.MadeWritable = byStatement && !obs.ReadOnly
 	obs.MadeReadOnly = byStatement && obs.ReadOnly
@@ -100,7 +107,8 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	return tolerateRefusal(obs, state.ValuePurged, err)
 }
 
-// fillMariaDBObservation copies the plain settings and counters from the row of mariadbServerQuery to obs.
+// fillMariaDBObservation copies the settings and counters from r, the result of mariadbServerQuery, to obs. The caller
+// fills in the GTID sets and how read_only was set.
 func fillMariaDBObservation(obs *state.Observation, r *row) {
 	serverID := r.int("server_id")
 	obs.ServerID = uint32(serverID)
@@ -170,9 +178,9 @@ func (d mariaDB) observeSources(ctx context.Context, ss *session, obs *state.Obs
 // if the thread is running, because it reports "Yes" only after asking for the source's server_id. It is also so if the
 // thread has failed with an error that occurs only after connecting.
 //
-// Such an error survives CHANGE MASTER, so it could come from a previous source. It counts only if CHANGE MASTER cannot
-// have run since: either the SQL thread is running, which that statement does not allow, or sourceLogFile is set, which
-// that statement clears.
+// Such an error survives CHANGE MASTER, so it could come from a previous source. The error therefore counts only if
+// CHANGE MASTER cannot have run since. CHANGE MASTER needs a stopped SQL thread and clears sourceLogFile. So the SQL
+// thread must be running, or sourceLogFile must be set.
 func hasContactedSource(source *state.SourceStatus, sourceLogFile string) bool {
 	switch source.Receiver.Errno {
 	case 1236, 1593, 1595, 1597: // errors that occur after connecting
@@ -190,10 +198,9 @@ type verifiedSource struct {
 	serverID int
 }
 
-// identity returns a substitute for the server_uuid of a MariaDB source, derived from the server_id in the replica
-// status. That id may be left over from a previous source. The result is therefore "" until the I/O thread has
-// contacted this source under this id. The caller reports such a contact through the contacted flag, and v remembers it
-// for later calls.
+// identity returns a substitute for the server_uuid of a MariaDB source, derived from serverID. serverID comes from the
+// replica status, where it may be left over from a previous source. The result is therefore "" until one call for the
+// same source and serverID has passed contacted = true. That value means that the I/O thread has talked to the source.
 func (v *verifiedSource) identity(source string, serverID int, contacted bool) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -225,8 +232,8 @@ func nextGTIDToApply(applied, received gtidset.Set) string {
 	return gtid.String()
 }
 
-// mariadbFilterLine describes all filters in a row of the replica status in one line. Before 10.11 the status lacks
-// Replicate_Rewrite_DB, so a replica with only that filter seems unfiltered.
+// mariadbFilterLine returns one line of text that lists all replication filters in a row of MariaDB's replica status.
+// Before 10.11 the status lacks Replicate_Rewrite_DB, so a replica with only that filter seems unfiltered.
 func mariadbFilterLine(r *row) string {
 	if _, ok := r.cells["Replicate_Rewrite_DB"]; ok {
 		return formatFilters(r, append([]string{"Replicate_Rewrite_DB"}, idColumns...)...)

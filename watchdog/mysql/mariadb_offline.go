@@ -34,7 +34,7 @@ func (d mariaDB) setOffline(ctx context.Context, ss *session, before AccessState
 }
 
 // isOffline reports whether read_only is on, which is all that MariaDB has in place of offline_mode.
-func (mariaDB) isOffline(now AccessState) bool { return now.ReadOnly }
+func (mariaDB) isOffline(access AccessState) bool { return access.ReadOnly }
 
 // restoreAccessStatements returns the statement that turns read_only off again, or none if read_only was already on
 // before the server was taken offline.
@@ -60,8 +60,9 @@ func (mariaDB) persistOffline(context.Context, *session, func(Persisted) error) 
 	return Persisted{}, nil
 }
 
-// bringOnline only checks that the server is still read-only, because MariaDB has no offline_mode and no persisted
-// variables (SET PERSIST) to restore. It fails if the caller passes any variables to restore.
+// bringOnline changes nothing on MariaDB, and only checks that the server is still read-only. MariaDB has no
+// offline_mode to turn off, and no persisted variables (SET PERSIST) to restore. It is therefore an error if the
+// parameter before lists any such variables.
 func (d mariaDB) bringOnline(ctx context.Context, ss *session, before Persisted, _ bool) error {
 	if len(before) > 0 {
 		return errors.New("bring mysqld online: cannot restore persisted variables on MariaDB")

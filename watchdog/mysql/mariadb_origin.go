@@ -55,9 +55,9 @@ func (o *readOnlyOrigin) acquire(wait time.Duration) bool {
 	return true
 }
 
-// query runs a statement that reads the origin of read_only from information_schema.SYSTEM_VARIABLES, and returns the
-// only row. Only one such statement may run at a time. It returns errOriginBusy if the previous one does not end in
-// time.
+// query runs the SQL in text and returns its only row. The SQL asks information_schema.SYSTEM_VARIABLES whether
+// read_only was set by a statement or by an option file. Only one such query may run at a time. The error is
+// errOriginBusy if the previous one does not end in time.
 func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text string) (*row, error) {
 	wait := originWait
 	if !o.hasLastResult() { // no earlier result could stand in for this one, so wait longer
@@ -83,9 +83,10 @@ func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text stri
 	return rows.only(what)
 }
 
-// canProbeWithoutOrigin reports whether a probe's failed query should be repeated without asking for the origin of
-// read_only (a statement or an option file). Reading the origin needs the disk. The result is true if an earlier query
-// for the origin is still running, or if the server has returned an error, as it does on a full disk.
+// canProbeWithoutOrigin reports whether a probe should repeat its failed query without the part that needs the disk.
+// That part reads the origin of read_only: whether a statement or an option file set it. The result is true if an
+// earlier query for the origin is still running (errOriginBusy). It is also true if the server has returned an error,
+// as it does on a full disk.
 func canProbeWithoutOrigin(err error) bool { return errors.Is(err, errOriginBusy) || errno(err) != 0 }
 
 // hasLastResult reports whether an earlier probe has stored who set read_only: a statement or the option files.
@@ -95,8 +96,9 @@ func (o *readOnlyOrigin) hasLastResult() bool {
 	return !o.startedAt.IsZero()
 }
 
-// remember stores a probe's result: whether a statement has set read_only, the value of read_only, and mysqld's start
-// time. The recall method uses them if a later probe cannot ask the server.
+// remember stores a probe's values of read_only and of mysqld's start time. It also stores byStatement, which is true
+// if read_only was set by a statement and not by an option file. The recall method uses these values if a later probe
+// cannot ask the server how read_only was set.
 func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -105,10 +107,10 @@ func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 	o.byStatement = byStatement
 }
 
-// recall infers from the previous probe whether a statement has set read_only. It is used when the current probe could
-// not ask the server. byStatement is true if it was true in the previous probe. It is also true if read_only has
-// changed since, because only a statement changes it while mysqld runs. known is false if no earlier result is stored,
-// or if mysqld has restarted since.
+// recall infers whether read_only was set by a statement, for a probe that could not ask the server. The result
+// byStatement is true if an earlier probe has found so. It is also true if read_only has changed since the previous
+// probe, because only a statement changes it while mysqld runs. The result known is false if no earlier probe is
+// stored, or if mysqld has restarted since.
 func (o *readOnlyOrigin) recall(obs *state.Observation) (byStatement, known bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -143,8 +143,8 @@ var (
 // filters on server and domain ids and, for the unnamed connection only, the replicate_* variables that a statement has
 // set.
 //
-// It fails if a named connection is filtered by replicate_* variables alone. The server does not show whether a
-// statement or an option file set those, so resilver could not set them up again.
+// It fails if a named connection has replicate_* filters and no filters on ids. The server does not show whether a
+// statement or an option file set such replicate_* filters, so resilver could not set them up again.
 func (d mariaDB) readFilters(ctx context.Context, ss *session, channel string) ([]Filter, error) {
 	rows, err := ss.replicaStatus(ctx)
 	if err != nil {

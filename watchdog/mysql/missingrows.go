@@ -28,9 +28,9 @@ func (s *Server) InsertMissingRows(ctx context.Context, primaryChunks []model.Ch
 	return tx.RepairCounts, wrapError("add rows", err)
 }
 
-// insertLastRows inserts rows that this replica lacks. Each chunk (a range of the primary's rows) ends with one such
-// row. The rows are first saved through the record callback, and then inserted in one transaction that is not written
-// to the binary log.
+// insertLastRows inserts the last row of each chunk (a range of the primary's rows) into this replica. The caller has
+// chosen the chunks so that those are the rows that the replica lacks. The rows are first saved through the record
+// callback, and then inserted in one transaction that is not written to the binary log.
 func (tx *repairTx) insertLastRows(ctx context.Context, primaryChunks []model.Chunk, record recordFunc) error {
 	if err := tx.collectLastRows(ctx, primaryChunks); err != nil {
 		return err
@@ -44,9 +44,9 @@ func (tx *repairTx) insertLastRows(ctx context.Context, primaryChunks []model.Ch
 	})
 }
 
-// collectLastRows adds the rows that this replica lacks to tx.diffs, for a later insert. Each chunk (a range of the
-// primary's rows) must end with one such row, whose key is chunk.Upto. It fails if a chunk does not, or if the row
-// cannot be inserted exactly as it is.
+// collectLastRows adds the last row of each chunk (a range of the primary's rows) to tx.diffs, for a later insert. The
+// caller has chosen each chunk so that chunk.Upto is the key of a row that this replica lacks. It fails if a chunk's
+// last row has another key, or if the row cannot be inserted exactly as it is.
 func (tx *repairTx) collectLastRows(ctx context.Context, primaryChunks []model.Chunk) error {
 	for _, chunk := range primaryChunks {
 		layout, err := tx.ss.readLayout(ctx, chunk.TableName, chunk.Hash)

@@ -32,10 +32,10 @@ func (d mySQL) setExecutedGTIDs(ctx context.Context, ss *session, set string) (s
 	return set, ss.exec(ctx, slowTimeout, "set gtid_purged", "SET GLOBAL gtid_purged = ?", set)
 }
 
-// observePending stores the GTIDs of the commits that wait for a semi-sync acknowledgement in obs.SemiSync.Pending,
-// together with any that have completed since obs.Executed was read. It does nothing if no commit waits. A commit moves
-// from gtid_owned to gtid_executed when it ends. gtid_executed is therefore read again after gtid_owned, so that a
-// commit that ends during the probe is found in at least one of them.
+// observePending stores the GTIDs of the commits that wait for a semi-sync acknowledgement in obs.SemiSync.Pending. It
+// does nothing if no commit waits. A waiting commit is listed in gtid_owned, and moves to gtid_executed when it ends.
+// That may happen during the probe, so gtid_executed is read again after gtid_owned. Pending therefore also includes
+// the commits that have ended since obs.Executed was read.
 func (mySQL) observePending(ctx context.Context, ss *session, obs *state.Observation) error {
 	if !obs.SemiSync.On || obs.SemiSync.Waiting == 0 {
 		return nil
