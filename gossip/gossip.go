@@ -172,7 +172,8 @@ func (g *Gossip) Members() []Member {
 }
 
 // View returns the members and their latest reports, without removed nodes. This node is always included, even if it
-// was removed. It implements [model.Cluster].
+// was removed. Arbiters (nodes without mysqld) are listed separately. A former primary is shown as read-only if its
+// last report predates its replacement. It implements [model.Cluster].
 func (g *Gossip) View() state.View {
 	self := g.opts.Name
 	view := state.View{Self: self, Nodes: map[string]state.NodeView{}, Primary: g.opts.Primary()}

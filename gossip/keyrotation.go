@@ -49,9 +49,9 @@ func acceptedKeys(fileKeys [][]byte, changes []KeyChange, now time.Time) [][]byt
 	return keys
 }
 
-// localKeyChanges returns the cluster's gossip key changes, with each AgreedAt adjusted for use on this node's clock.
-// Clocks differ, and the other nodes could not decrypt the gossip of a node that switched keys much earlier or later
-// than they do.
+// localKeyChanges returns the new gossip encryption keys that the cluster has agreed on. Each key's AgreedAt, from
+// which the switch to that key is timed, is adjusted because this node's clock may differ. If a node switched keys much
+// earlier or later than the others, they could not decrypt its gossip.
 //
 // The adjusted time is chosen once, when this node first sees the key. It is never in the future. If other members are
 // reachable, it is also recent enough that this node still accepts the previous key.
@@ -76,7 +76,8 @@ func (g *Gossip) localKeyChanges(now time.Time) []KeyChange {
 	return changes
 }
 
-// keyRotationLoop applies the cluster's key changes to memberlist's keyring until ctx is cancelled.
+// keyRotationLoop keeps memberlist's keyring up to date until ctx is cancelled. The cluster can agree on new gossip
+// encryption keys. The loop periodically works out which keys apply by now, and installs them.
 func (g *Gossip) keyRotationLoop(ctx context.Context, keyring *memberlist.Keyring) {
 	for retry.Wait(ctx, retry.UntilNextTick(keyCheckInterval)) == nil {
 		now := time.Now()

@@ -100,7 +100,8 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	return config, nil
 }
 
-// openTransport opens the TCP and UDP port, and stores the transport and its addresses in config.
+// openTransport opens the TCP and UDP port, and stores the transport and its addresses in config. ctx limits the
+// startup, and runCtx the lifetime of the connections.
 func (g *Gossip) openTransport(ctx, runCtx context.Context, config *memberlist.Config) error {
 	if g.opts.transport != nil {
 		config.Transport = g.newTransport(runCtx, g.opts.transport)

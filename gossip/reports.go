@@ -177,13 +177,14 @@ func (s *reportStore) merge(msg reportMessage, now time.Time) mergeResult {
 	return reportAccepted
 }
 
-// mergeOwn checks whether a received report that bears this node's name outranks this sidecar's own reports, and if so
-// raises s.incarnation above the report's. It never stores the report. The caller holds s.mu.
+// mergeOwn handles a received report that bears this node's name. It never stores the report. Among the reports of one
+// node, those with the highest incarnation number win. If another process sent this report, and its number is at least
+// s.incarnation, mergeOwn raises s.incarnation above it. The caller holds s.mu.
 //
-// The incarnation begins as the sidecar's start time, and the higher one wins. If the clock was set back before a
-// restart, the last report of the previous sidecar process would therefore override all new ones. That process is dead
-// and cannot raise its incarnation in turn. So being outranked a second time means that another running sidecar has the
-// same name, and the result is then reportNameConflict.
+// The incarnation begins as the sidecar's start time. If the clock was set back before a restart, the last report of
+// the previous sidecar process would therefore override all new ones. That process is dead and cannot raise its
+// incarnation in turn. So having to raise it a second time means that another running sidecar has the same name, and
+// the result is then reportNameConflict.
 func (s *reportStore) mergeOwn(msg reportMessage) mergeResult {
 	if msg.InstanceID == s.instanceID || msg.Incarnation < s.incarnation {
 		return reportIgnored

@@ -159,11 +159,11 @@ func (t *transport) DialAddressTimeout(address memberlist.Address, timeout time.
 	if err != nil {
 		return nil, err
 	}
-	return t.wrapStream(t.outboundLimit.Add(conn), 0), nil // a response has no label header
+	return t.wrapStream(t.outboundLimit.Add(conn), 0), nil // a response has no header with the cluster's name
 }
 
-// dial opens a TCP connection to a member. Normally it dials by itself, so that stopping gossip cancels the attempt. If
-// the options supply a custom transport, it dials through that instead.
+// dial opens a TCP connection to a member. Normally it uses a net.Dialer instead of the wrapped transport, so that
+// stopping gossip cancels the attempt. If the options supply a custom transport, it dials through that.
 func (t *transport) dial(address memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	if !t.dialsDirectly {
 		return t.NodeAwareTransport.DialAddressTimeout(address, timeout)

@@ -47,8 +47,9 @@ func (n *Node) runJoinLoop(ctx context.Context, inst *raftInstance) {
 			interval = membershipCheckInterval
 
 			// Ask the members for their status, which reveals whether they have removed this node. A removal changes
-			// the gossip key, so those members then appear to be down, and usually only such members are asked.
-			// Unencrypted gossip has no key and still shows them as alive, so occasionally all members are asked.
+			// the gossip encryption key, so to a removed node the others appear to be down. It is therefore usually
+			// enough to ask the members that appear to be down. Unencrypted gossip has no key and still shows them as
+			// alive, so occasionally all members are asked.
 			surveyAll := time.Now().After(nextFullSurvey) || !n.migrated.Load()
 			replies := n.surveyMembers(ctx, inst, !surveyAll)
 			if surveyAll {
@@ -208,8 +209,8 @@ func (n *Node) requestJoin(ctx context.Context, member *nodeStatus) error {
 	return nil
 }
 
-// newJoinMatcher returns a function that reports whether an entry of cluster.join refers to a gossip address. That
-// function resolves each host name at most once.
+// newJoinMatcher returns a function that reports whether an entry of the configuration key cluster.join refers to the
+// given gossip address. That function resolves each host name at most once.
 func (n *Node) newJoinMatcher(ctx context.Context) func(entry, address string) bool {
 	ipsByHost := map[string][]string{}
 	return func(entry, address string) bool {

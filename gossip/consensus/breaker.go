@@ -16,8 +16,8 @@ type rebuildRef struct {
 	ID   string `json:"id"`
 }
 
-// rebuild identifies the rebuild for which the lease was granted.
-func (g *grant) rebuild() rebuildRef { return rebuildRef{Node: g.Holder, ID: g.ID} }
+// rebuildRef returns the node and the id of the rebuild for which the lease was granted.
+func (g *grant) rebuildRef() rebuildRef { return rebuildRef{Node: g.Holder, ID: g.ID} }
 
 // overdueReason returns the message with which the circuit breaker opens when this rebuild has stayed in its critical
 // phase (from stopping mysqld onwards) for too long. The text must not change: snapshots of legacy releases have only
@@ -40,9 +40,10 @@ func (s *clusterState) closeBreaker() {
 	s.BreakerOpenedFor = rebuildRef{}
 }
 
-// openBreakerForOutcome opens the circuit breaker, which blocks further rebuilds, if rec shows that the rebuild under
-// this lease was rolled back, or failed in its critical phase (from stopping mysqld onwards). The same applies to a
-// rollback that an operator requested.
+// openBreakerForOutcome opens the circuit breaker, which blocks further rebuilds, if the work under the lease has ended
+// badly. That work is a rebuild, or a rollback that an operator requested, and rec is its outcome. The breaker opens if
+// the node was rolled back to its old datadir. It also opens if the work failed in its critical phase (from stopping
+// mysqld onwards).
 func (s *clusterState) openBreakerForOutcome(lease *grant, rec *model.Record) {
 	node := lease.Holder
 	detail := truncateText(rec.Error)
@@ -92,8 +93,8 @@ func (s *clusterState) markOverdue(_ uint64, cmd command) commandResult {
 
 	lease.Overdue = true
 	if !s.Breaker.Open {
-		s.BreakerOpenedFor = lease.rebuild()
+		s.BreakerOpenedFor = lease.rebuildRef()
 	}
-	s.openBreaker(lease.rebuild().overdueReason())
+	s.openBreaker(lease.rebuildRef().overdueReason())
 	return commandResult{Code: codeOK}
 }

@@ -57,8 +57,9 @@ func (s *clusterState) applyClockStep(stepMillis, nowMillis int64) {
 }
 
 // shiftFutureHistory adds stepMillis to the start and end times of the history records that lie in the future (after
-// nowMillis). Future times would delay the next test rebuild, and the reuse of a donor that has failed, because both
-// are timed from the history. Records in the past keep their times, which tell when something happened.
+// nowMillis). The history determines when the next test rebuild is due, and when a donor that has failed may be used
+// again. Times in the future would delay both. Records in the past keep their times, which tell when something
+// happened.
 func (s *clusterState) shiftFutureHistory(stepMillis, nowMillis int64) {
 	s.History = slices.Clone(s.History)
 	for i, rec := range s.History {
@@ -129,10 +130,11 @@ func (m *stateMachine) readClock(wallTime time.Time) *clockReading {
 	return reading
 }
 
-// syncClock tells a new leader how long ago the cluster clock (the leader's time as of the last command) was set, by
-// correcting m.clockSetAt. A leader that has replayed its log after a restart does not know how long it was down. It
-// would mistake that time for a jump of its wall clock. The readings are the members' current times, and must not be
-// empty. The time of a member that kept running is used if there is one, and otherwise the earliest wall clock.
+// syncClock corrects m.clockSetAt on a new leader. That field is the local time at which the last command recorded its
+// timestamp in m.state.Clock. After a restart it holds the time of the log's replay instead, so the leader would
+// mistake its downtime for a jump of its wall clock. syncClock takes the true current time from the members' readings,
+// which must not be empty. It prefers the ClusterTime of a member that kept running, and otherwise uses the earliest
+// wall clock.
 func (m *stateMachine) syncClock(readings []*clockReading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -155,9 +157,10 @@ func (m *stateMachine) syncClock(readings []*clockReading) {
 	}
 }
 
-// proposeTickIfDue commits the leader's current time as the cluster clock, on which pauses and rate limits are timed.
-// It does so if the wall clock has jumped. While a pause or rate limit is running, it also does so if no command has
-// updated the cluster clock for clockTickInterval.
+// proposeTickIfDue commits an opTick command if needsTick says that one is due. That command only records the leader's
+// current time in the cluster state, where it is used to time pauses and rate limits. A tick is due if the wall clock
+// has jumped. While a pause or rate limit is running, it is also due if no command has recorded the time for
+// clockTickInterval.
 func (n *Node) proposeTickIfDue(ctx context.Context, inst *raftInstance) {
 	if inst.machine.needsTick(inst.wallClock) {
 		n.propose(ctx, inst, command{Op: opTick})

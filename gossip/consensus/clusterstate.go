@@ -91,9 +91,10 @@ func newClusterState() *clusterState {
 	return &clusterState{Attempts: model.Attempts{Nodes: map[string]model.NodeAttempts{}}}
 }
 
-// apply runs a command and updates the state, unless the command is a retry of one that has already run. The serial is
-// the command's sequence number. Before the command runs, apply records the leader's time, and adopts any newer primary
-// record, settings and removed nodes that the leader knows.
+// apply runs a command and updates the state, unless the command is a retry of one that has already run. serial is the
+// command's sequence number. Before the command runs, apply records the leader's time (cmd.At), and adjusts the state
+// to any jump of the leader's wall clock (cmd.clockStep). It also adopts any newer primary record, settings and removed
+// nodes that the leader knows.
 func (s *clusterState) apply(serial uint64, cmd command) commandResult {
 	return s.evaluateOnce(serial, cmd, func() commandResult {
 		s.applyClockStep(cmd.clockStep, cmd.At)
@@ -129,7 +130,8 @@ func (s *clusterState) evaluateOnce(serial uint64, cmd command, evaluate func() 
 	return result
 }
 
-// runOperation calls the handler of the command's operation.
+// runOperation applies a command to the state, by calling the handler for cmd.Op. serial is the command's sequence
+// number.
 func (s *clusterState) runOperation(serial uint64, cmd command) commandResult {
 	handler, ok := operations[cmd.Op]
 	if !ok {
@@ -138,9 +140,10 @@ func (s *clusterState) runOperation(serial uint64, cmd command) commandResult {
 	return handler(s, serial, cmd)
 }
 
-// mergeRecords updates s with the removed nodes, primary record and settings that the leader knows, if those are newer.
-// The leader may have learned them from other members while its own log lacks them, as after a quorum recovery. It also
-// activates each new gossip key that has no start time (KeyFrom) yet, as of nowMillis.
+// mergeRecords updates the removed nodes, the primary record and the settings in s with any newer ones in the parameter
+// known. The leader may have learned those from other members while its own log lacks them, as when the cluster was
+// re-formed after a loss of quorum. Each removal of a node comes with a new gossip encryption key. If that key has no
+// start time (KeyFrom) yet, it gets nowMillis.
 func (s *clusterState) mergeRecords(known coreRecords, nowMillis int64) {
 	s.Removed = mergeRemovals(s.Removed, known.Removed)
 	for i, removed := range s.Removed {

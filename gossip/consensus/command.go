@@ -115,7 +115,7 @@ type commandResult struct {
 	Primary *primaryRecord `json:"primary,omitempty"`
 }
 
-// refused returns the result of a command that the named guard forbids.
+// refused returns the result of a command that a safety check forbids. guard is the id of that check.
 func refused(guard, reason string) commandResult {
 	return commandResult{Code: codeRefused, Refusal: &model.Refusal{Guard: guard, Reason: reason}}
 }

@@ -71,8 +71,8 @@ func (d *document) evaluate(cmd command) (*casWrite, commandResult, error) {
 		return nil, commandResult{}, err
 	}
 
-	// The command's serial must also exceed those of all known node removals. One that was learned from another member
-	// may come from a log that is longer than this node's.
+	// Give the command the next sequence number (Serial). That must also exceed the numbers of all known node removals.
+	// A removal that was learned from another member may come from a log that is longer than this node's.
 	for _, removed := range cmd.knownRecords.Removed {
 		s.Serial = max(s.Serial, removed.Index)
 	}

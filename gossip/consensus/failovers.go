@@ -13,8 +13,9 @@ import (
 // maxFailovers limits the length of the failover history.
 const maxFailovers = 16
 
-// addFailover adds a failover to the front of the history. If the history is full, it evicts the oldest entry
-// without unacknowledged data loss, or the oldest of all if there is no such entry.
+// addFailover adds a failover to the front of s.Failovers, and records the current time in s.LastFailover. If the list
+// is full, it evicts the oldest entry that needs no acknowledgement of data loss from an operator. If all entries need
+// one, it evicts the oldest.
 func (s *clusterState) addFailover(change state.RoleChange) {
 	s.LastFailover = s.Clock
 	history := slices.Clone(s.Failovers)
@@ -30,11 +31,11 @@ func (s *clusterState) addFailover(change state.RoleChange) {
 	s.Failovers = slices.Insert(history, 0, change)
 }
 
-// recordInterruptedFailover adds an interrupted failover to the failover history, if it has data loss that no operator
-// has acknowledged. Normally only a finished failover enters the history, but the missing transactions are lost all the
-// same. The arguments are the primary record and its replacement. The replacement interrupts a promotion when an
-// operator or a second failover chooses another primary. Nothing is added if it continues the same failover, or
-// reinstates the old primary.
+// recordInterruptedFailover adds a failover to the failover history if it is interrupted while promoting a replica, and
+// has data loss that no operator has acknowledged. Normally only a finished failover enters the history, but the
+// missing transactions are lost all the same. The primary record current is about to be replaced with the record next.
+// That interrupts the failover if an operator or a second failover has chosen another primary. Nothing is added if the
+// new record continues the same failover, or reinstates the old primary.
 func (s *clusterState) recordInterruptedFailover(current, next *state.PrimaryRecord) {
 	promoting := current.Stage() == state.StagePromoting && current.LastFailover() != nil &&
 		current.RoleChange.AbortReason == ""
@@ -54,7 +55,8 @@ func (s *clusterState) recordInterruptedFailover(current, next *state.PrimaryRec
 	s.addFailover(unfinished)
 }
 
-// findFailover returns the history entry of the failover that began at startEpoch, or nil.
+// findFailover returns a failover's entry in the history, or nil. A failover is identified by startEpoch, which is the
+// version number (epoch) of the primary record with which it began.
 func (s *clusterState) findFailover(startEpoch uint64) *state.RoleChange {
 	for i := range s.Failovers {
 		if s.Failovers[i].StartEpoch == startEpoch {
@@ -64,8 +66,9 @@ func (s *clusterState) findFailover(startEpoch uint64) *state.RoleChange {
 	return nil
 }
 
-// recordLoss records how many transactions were lost in the failover that began at epoch cmd.Epoch, as counted by the
-// former primary. If the loss is larger than was known, an operator must acknowledge it again.
+// recordLoss records how many transactions were lost in a failover, as counted by the former primary. cmd.Epoch
+// identifies the failover, as for findFailover. If the loss is larger than was known, recordLoss clears AckedBy, so
+// that an operator must acknowledge the loss again.
 func (s *clusterState) recordLoss(_ uint64, cmd command) commandResult {
 	change := s.findFailover(cmd.Epoch)
 	if change == nil || cmd.Missing == nil || change.From != cmd.Node || !cmd.Missing.Supersedes(change.Failover.Missing) {
@@ -79,9 +82,9 @@ func (s *clusterState) recordLoss(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// ackLoss records that an operator has acknowledged the data loss of the failover that began at epoch cmd.Epoch.
-// cmd.Missing is the loss that the operator has acknowledged. If the recorded loss is larger by now, nothing changes
-// and the result is codeStale.
+// ackLoss records that an operator has acknowledged a failover's data loss. cmd.Epoch identifies the failover, as for
+// findFailover. cmd.Missing is the loss that the operator has acknowledged. If the recorded loss is larger by now,
+// nothing changes and the result is codeStale.
 func (s *clusterState) ackLoss(_ uint64, cmd command) commandResult {
 	change := s.findFailover(cmd.Epoch)
 	if change == nil || cmd.Missing == nil || change.Failover.Missing.Transactions > cmd.Missing.Transactions {
@@ -98,7 +101,7 @@ func (n *Node) RecordDataLoss(ctx context.Context, failover state.RoleChange, mi
 	return n.submitAndWait(ctx, "record the failover's missing transactions", cmd)
 }
 
-// AckDataLoss records that an operator has seen a failover's data loss.
+// AckDataLoss records that an operator has seen a failover's data loss. The parameter by names the operator.
 func (n *Node) AckDataLoss(ctx context.Context, failover state.RoleChange, by string) error {
 	cmd := command{Op: opAckLoss, Epoch: failover.StartEpoch, Missing: &failover.Failover.Missing, Operator: by}
 	err := n.submitAndWait(ctx, "acknowledge the data loss", cmd)

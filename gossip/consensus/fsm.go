@@ -59,7 +59,9 @@ func newStateMachine(cache *recordCache) *stateMachine {
 
 // Apply applies a committed Raft log entry to this node's copy of the cluster state. It implements raft.FSM. It returns
 // whether the entry took effect, which is the same on every node. For a command in the legacy log format, it returns a
-// commandResult instead. It never fails on an entry that it does not understand.
+// commandResult instead. It never fails on an entry that it does not understand. If the entry changes the time recorded
+// in the state (m.state.Clock), Apply notes when that happened. clockSetLive says that the entry is from the current
+// term, and not replayed from an old log.
 func (m *stateMachine) Apply(log *raft.Log) (result any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -101,9 +103,9 @@ func (m *stateMachine) applyWrite(index uint64, write *casWrite) bool {
 	return applied
 }
 
-// loadDocument replaces m.doc, the replicated key-value form of the cluster state, and decodes m.state from it. The new
-// pairs come from a snapshot, or from the log entry that ends the legacy log format. Either proves that the cluster has
-// left that format, so it also sets m.migrated. The caller must hold m.mu.
+// loadDocument replaces m.doc, the replicated key-value form of the cluster state, with doc. It then decodes m.state
+// from it. doc comes from a snapshot, or from the log entry that ends the legacy Raft log format. Either proves that
+// the cluster has left that format, so loadDocument also sets m.migrated. The caller must hold m.mu.
 func (m *stateMachine) loadDocument(doc document) {
 	m.doc = doc
 	if doc.Keys == nil {
@@ -128,9 +130,10 @@ func (m *stateMachine) setState(decoded *clusterState, err error) {
 	m.invalidErr = err
 }
 
-// trackStateChange must be called after m.state has changed. It updates the cached primary record, settings and removed
-// nodes. It also notes the local time if a lease was renewed or a quorum recovery was recorded, because expiry is timed
-// from then. The caller must hold m.mu.
+// trackStateChange updates what this node derives from m.state, and must be called after every change of m.state. It
+// caches the primary record, the settings and the removed nodes. If a lease was renewed, it notes the local time, from
+// which the lease's expiry is counted. It also notes the local time if the cluster was re-formed after a loss of
+// quorum, which blocks new leases for a while. The caller must hold m.mu.
 func (m *stateMachine) trackStateChange() {
 	m.mergeRecords(m.state.records())
 
@@ -162,7 +165,7 @@ func (m *stateMachine) evaluate(cmd command, wallClock func() time.Time) (data [
 
 	if m.doc.Index == 0 && m.migrated.Load() {
 		// The cluster has left the legacy log format, but this node has since loaded a snapshot from an older release,
-		// which lacks m.doc.
+		// which lacks the key-value form of the state (m.doc).
 		m.setState(nil, errLogGap)
 	}
 	if m.invalidErr != nil {
@@ -233,7 +236,7 @@ func (m *stateMachine) Restore(reader io.ReadCloser) error {
 	defer m.mu.Unlock()
 	if contents.Document != nil {
 		m.loadDocument(*contents.Document)
-	} else { // the snapshot was taken before the migration
+	} else { // the snapshot dates from when the cluster used the legacy log format
 		m.doc = document{}
 		m.state = &contents.clusterState
 		m.legacyProtocol = contents.ProtocolVersion
@@ -300,13 +303,13 @@ func (m *stateMachine) currentLeases() []agedGrant {
 }
 
 // expiry returns when the lease expires on this node's clock if it is not renewed. The result does not apply to a lease
-// in its critical phase, which never expires. The caller must hold m.mu.
+// in its critical phase (from stopping mysqld onwards), which never expires. The caller must hold m.mu.
 func (m *stateMachine) expiry(lease *grant) time.Time {
 	return m.renewedAt[lease.lastRenewalID()].Add(expiryDelay(lease.TTL))
 }
 
-// hasMigrated reports whether this node has applied the cluster's migration from the legacy log format to the current
-// one.
+// hasMigrated reports whether this node has applied the cluster's migration from the legacy Raft log format to the
+// current one. Only the current format fills m.doc, the key-value form of the cluster state.
 func (m *stateMachine) hasMigrated() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -329,8 +332,8 @@ func (m *stateMachine) clusterID() string {
 }
 
 // checkToken returns nil if the node named holder has a lease with the given token, according to this node's copy of
-// the cluster state. If a donor is named, that lease must also allow a clone from it. The error is model.ErrTokenAhead
-// if this node cannot tell yet, and otherwise model.ErrTokenStale.
+// the cluster state. Unless donor is empty, that lease must also allow a clone from the node named donor. The error is
+// model.ErrTokenAhead if this node cannot tell yet, and otherwise model.ErrTokenStale.
 func (m *stateMachine) checkToken(donor, clusterID string, token uint64, holder string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

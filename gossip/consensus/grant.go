@@ -87,14 +87,15 @@ func (s *clusterState) acquire(serial uint64, cmd command) commandResult {
 		s.RepairLease = lease
 	}
 
-	if req.Trigger != state.TriggerRestart { // a restart is neither charged to a budget nor recorded
+	if req.Trigger != state.TriggerRestart { // a restart has no rate limit and no history record
 		s.recordStart(lease, req)
 	}
 	return lease.okResult()
 }
 
 // checkAcquire runs the safety checks on the node's lease request, and returns the first refusal, or nil. As a side
-// effect, it opens the circuit breaker if the error that the node's last rebuild healed has come back.
+// effect, it may open the circuit breaker, which blocks further rebuilds. It does so if the node has the same error
+// again that its last rebuild fixed.
 func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model.Refusal {
 	if refusal := s.checkLeaseAvailable(node, req); refusal != nil {
 		return refusal
@@ -111,7 +112,7 @@ func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model
 		return refusalf("paused", "by %s: %s", pause.By, pause.Reason)
 	}
 	if isRollback {
-		return nil // a rollback copies nothing, and only an operator requests it
+		return nil // a rollback takes no clone, and only an operator requests it
 	}
 
 	if !slices.Contains(req.Override, "breaker") {
@@ -125,8 +126,9 @@ func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model
 	return s.checkRateLimits(node, req)
 }
 
-// checkLeaseAvailable returns a refusal if the node can get neither the rebuild lease nor, for a row repair, the repair
-// lease right now. It also refuses a rebuild that has already ended. An operator cannot override these checks.
+// checkLeaseAvailable returns a refusal if no lease can be granted to the node right now. Normally the rebuild lease
+// must be free. While it is held, a request for a row repair may still get the separate repair lease. A request for a
+// rebuild that has already ended is refused too. An operator cannot override these checks.
 func (s *clusterState) checkLeaseAvailable(node string, req *model.LeaseRequest) *model.Refusal {
 	hasEnded := func(rec model.Record) bool { return rec.ID == req.ID && !isResumable(rec, node) }
 
@@ -155,7 +157,7 @@ func (s *clusterState) checkLeaseAvailable(node string, req *model.LeaseRequest)
 // (a number of attempts per period) or a cooldown (a wait after the previous attempt).
 func (s *clusterState) checkRateLimits(node string, req *model.LeaseRequest) *model.Refusal {
 	if state.IsDrill(req.Trigger) || req.Provisioning {
-		return nil // test rebuilds, backups and making an empty server a replica do not count against the limits
+		return nil // no limits apply to test rebuilds and backups (IsDrill), or to seeding an empty server
 	}
 	if slices.ContainsFunc(s.History, func(rec model.Record) bool { return rec.ID == req.ID && rec.CopyPending }) {
 		return nil // the rebuild resumes to swap in its finished clone, and was counted when it started
@@ -169,7 +171,7 @@ func (s *clusterState) checkRateLimits(node string, req *model.LeaseRequest) *mo
 	return nil
 }
 
-// refusalf returns a refusal by the named guard, with a formatted reason.
+// refusalf returns a refusal with a formatted reason. guard is the id of the safety check that refuses.
 func refusalf(guard, format string, args ...any) *model.Refusal {
 	return &model.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
 }
@@ -181,9 +183,9 @@ func isResumable(rec model.Record, node string) bool {
 	return rec.Node == node && rec.Outcome == model.Cancelled && rec.NotAttempted
 }
 
-// renew extends the sender's lease. With cmd.EndRepair, it also records that the sender now clones, instead of
-// repairing rows or rolling back errant transactions (a flashback). That is refused if the sender holds only the repair
-// lease, which allows no clone.
+// renew extends the sender's lease. If cmd.EndRepair is set, it also clears the lease's Repair and Flashback flags. The
+// sender asks for that when it gives up repairing rows or rolling back errant transactions (a flashback), and falls
+// back to a clone. That is refused if the sender holds only the repair lease, which allows no clone.
 func (s *clusterState) renew(serial uint64, cmd command) commandResult {
 	if !s.senderHoldsLease(cmd) {
 		return commandResult{Code: codeStale}
@@ -203,8 +205,8 @@ func (s *clusterState) renew(serial uint64, cmd command) commandResult {
 
 // enterCritical moves the sender's rebuild lease to the critical phase, in which the lease does not expire and the
 // sender may stop mysqld. It is refused during a switchover. The result is codeStale if the sender does not hold the
-// rebuild lease. The same goes for a lease that was granted for a test rebuild, a backup or a restart, which replace no
-// data.
+// rebuild lease. It is also codeStale if the lease is for work that replaces no data: a test rebuild, a backup or a
+// restart.
 func (s *clusterState) enterCritical(serial uint64, cmd command) commandResult {
 	holdsRebuildLease := s.senderHoldsLease(cmd) && s.grantByToken(cmd.Token) == s.Lease
 	if !holdsRebuildLease || !s.Lease.ReplacesData() {
@@ -237,7 +239,7 @@ func (s *clusterState) release(_ uint64, cmd command) commandResult {
 	// close it now that the node has a working server.
 	lease := s.grantByToken(cmd.Token)
 	serverWorks := cmd.Record.Outcome == model.Healed || cmd.Record.NotAttempted
-	if lease.Overdue && serverWorks && s.BreakerOpenedFor == lease.rebuild() {
+	if lease.Overdue && serverWorks && s.BreakerOpenedFor == lease.rebuildRef() {
 		s.closeBreaker()
 	}
 
@@ -249,9 +251,8 @@ func (s *clusterState) release(_ uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// expire ends a lease that was not renewed in time, and records its rebuild as cancelled. It keeps a lease that has
-// since been renewed or entered its critical phase. A command without a token ends no lease, but allows new leases
-// again after a quorum recovery.
+// expire handles opExpire, which ends a lease that was not renewed in time. It calls expireWithRecord with an outcome
+// that marks the lease's rebuild as cancelled and expired.
 func (s *clusterState) expire(_ uint64, cmd command) commandResult {
 	return s.expireWithRecord(cmd, model.Record{Outcome: model.Cancelled, Error: leaseExpiredMessage, Expired: true})
 }
@@ -260,8 +261,9 @@ func (s *clusterState) expire(_ uint64, cmd command) commandResult {
 // renewal that the leader had seen. If the lease has since been renewed or entered its critical phase, it is kept, and
 // the result is codeStale.
 //
-// A command without a token has another purpose. It allows new leases again after a quorum recovery, because all
-// earlier leases have expired. cmd.Renewed must then equal s.RecoverySerial, which identifies that recovery.
+// A command without a token has another purpose. When the cluster is re-formed after a loss of quorum, s.RecoverySerial
+// blocks new leases until all earlier ones have expired. The command lifts that block, if cmd.Renewed equals
+// s.RecoverySerial.
 func (s *clusterState) expireWithRecord(cmd command, rec model.Record) commandResult {
 	if cmd.Token == 0 && s.RecoverySerial != 0 && s.RecoverySerial == cmd.Renewed {
 		s.RecoverySerial = 0
@@ -280,9 +282,10 @@ func (s *clusterState) expireWithRecord(cmd command, rec model.Record) commandRe
 	return commandResult{Code: codeOK}
 }
 
-// endLease frees a lease that is currently held, and records rec as the outcome of its rebuild. If it frees the rebuild
-// lease while the repair lease is held, the repair lease becomes the rebuild lease. A lease for a restart of mysqld has
-// no outcome to record.
+// endLease frees a lease that is currently held. If it frees the rebuild lease while the repair lease is held, the
+// repair lease becomes the rebuild lease. It stores rec in the history as the outcome of the lease's rebuild, and
+// updates the rate limits and the node's failure count accordingly. A lease for a restart of mysqld has no outcome to
+// record.
 func (s *clusterState) endLease(lease *grant, rec model.Record) {
 	if lease == s.Lease {
 		s.Lease = s.RepairLease

@@ -142,9 +142,10 @@ func (h *heldLease) watchDeadline() {
 	}
 }
 
-// runRenewLoop keeps renewing the lease until it enters its critical phase (from stopping mysqld onwards) or is
-// released. The first renewal is sent at once, so that the clone's donor learns of the lease sooner. A Raft follower
-// learns that an entry was committed only with the next log entry.
+// runRenewLoop renews the lease periodically until h.loopCtx is cancelled. It skips the renewals once the lease is in
+// its critical phase (from stopping mysqld onwards) or is being released. The first renewal is sent at once, so that
+// the clone's donor learns of the lease sooner. That helps because a Raft follower learns that the lease was committed
+// only with the next log entry.
 //
 // The interval runs from the start of an attempt. Attempts that time out therefore follow each other without a gap, and
 // the lease is renewed as soon as a partition ends.
@@ -190,9 +191,9 @@ func (h *heldLease) renewOnce(ctx context.Context, timeout time.Duration) {
 	h.deadline = max(h.deadline, sentAt+holderValidity(h.ttl))
 }
 
-// EndRepair records in Raft that the holder now clones, instead of repairing rows or rolling back errant transactions
-// (a flashback). It returns a *model.Refusal while another node holds the rebuild lease, and model.ErrLeaseLost if this
-// lease has ended.
+// EndRepair records in Raft that this node falls back to a clone. Until now, it has used the lease to repair rows or to
+// roll back errant transactions (a flashback). EndRepair returns a *model.Refusal while another node holds the rebuild
+// lease, and model.ErrLeaseLost if this lease has ended.
 func (h *heldLease) EndRepair(ctx context.Context) error {
 	ctx, cancel := h.cancelOnLoss(ctx)
 	defer cancel()
@@ -253,9 +254,9 @@ func (h *heldLease) cancelOnLoss(ctx context.Context) (context.Context, context.
 	}
 }
 
-// Release ends the lease, records rec as the rebuild's outcome, and stops the renewals. It may be called again, and
-// fails only if the release is not known to be committed. So it also returns nil if the lease had already expired, or
-// was ended by an operator's `resilver ack`.
+// Release ends the lease, records rec as the rebuild's outcome, and stops the renewals. It returns an error only if it
+// gets no result from the leader. A lease that had already expired, or was ended by an operator's `resilver ack`, is no
+// error. Release may be called more than once.
 func (h *heldLease) Release(ctx context.Context, rec model.Record) error {
 	h.phaseMu.Lock()
 	defer h.phaseMu.Unlock()
@@ -284,17 +285,18 @@ func (h *heldLease) Release(ctx context.Context, rec model.Record) error {
 // abandon stops maintaining the lease without releasing it, because the node is stopping.
 func (h *heldLease) abandon() { h.stop(false) }
 
-// stop stops the goroutines that renew and watch the lease, and waits for them. It also cancels the lease's context,
-// with one exception: a lease in its critical phase (from stopping mysqld onwards) that was not released. Such a lease
-// does not expire, and the work that it protects must be finished.
-func (h *heldLease) stop(released bool) {
+// stop stops the goroutines that renew and watch the lease, and waits for them. The parameter wasReleased says whether
+// the leader has confirmed the lease's release. stop also marks the lease as lost, which cancels its context. The
+// exception is an unreleased lease in its critical phase (from stopping mysqld onwards). Such a lease does not expire,
+// and the work that it protects must be finished.
+func (h *heldLease) stop(wasReleased bool) {
 	h.mu.Lock()
 	if h.released {
 		h.mu.Unlock()
 		return
 	}
-	h.released = released
-	if released || !h.critical {
+	h.released = wasReleased
+	if wasReleased || !h.critical {
 		h.markLostLocked()
 	}
 	h.mu.Unlock()

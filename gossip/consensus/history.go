@@ -60,10 +60,10 @@ func (s *clusterState) trimHistory() {
 	}
 }
 
-// finishRecord stores a rebuild's outcome in the history. It replaces the record that has the lease token with rec, but
-// keeps the fields that were set when the lease was granted. It also keeps an existing end time, unless the rebuild's
-// clone was still waiting to be swapped in (CopyPending). It returns the stored record, or rec if no record has the
-// token.
+// finishRecord stores rec in the history as a rebuild's outcome. It finds the rebuild's existing record by the lease
+// token, and overwrites it. The fields that were set when the lease was granted are kept. An existing end time is kept
+// too, unless the rebuild's finished clone was still waiting to be swapped in (CopyPending). It returns the stored
+// record, or rec if no record has the token.
 func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record {
 	i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.Token == token })
 	if i < 0 {
@@ -98,9 +98,9 @@ func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record
 }
 
 // recordLateOutcome handles a command to release a lease that has already ended. It stores the command's outcome in the
-// rebuild's history record, if that still lacks the holder's final report. The report is lacking if the lease expired
-// or was ended by an operator. It is also lacking if the rebuild's finished clone was waiting to be swapped in
-// (CopyPending). In any other case the command is ignored.
+// rebuild's history record, and updates the rate limits accordingly. It does so only if that record does not have the
+// holder's final outcome yet. That is the case if the lease expired or was ended by an operator. It is also the case if
+// the rebuild's finished clone was waiting to be swapped in (CopyPending).
 func (s *clusterState) recordLateOutcome(cmd command) {
 	awaitsOutcome := func(rec model.Record) bool {
 		endedWithoutHolder := len(rec.Steps) == 0 && (rec.Outcome == model.Failed || rec.Expired)

@@ -35,8 +35,8 @@ const arbiterPrefix = "arbiter-"
 var incarnationPattern = regexp.MustCompile(`^(` + arbiterPrefix + `)?[0-9a-f]{8}$`)
 
 // loadOrCreateIncarnation returns this node's incarnation, which is the random part of its Raft id. If dir contains no
-// Raft log, it creates a new one: a wiped node must join as a new member, and never act as the old voter with an empty
-// log.
+// Raft log, it creates a new incarnation. A wiped node must join as a new member, and never act as the old voter with
+// an empty log.
 func loadOrCreateIncarnation(dir string, arbiter bool) (string, error) {
 	path := filepath.Join(dir, identityFile)
 	_, err := os.Stat(filepath.Join(dir, storeFile))

@@ -95,7 +95,7 @@ func (n *Node) runLeaderTasks(
 
 // initLeaderTerm prepares a newly elected leader, and reports whether it succeeded. It first waits for a Raft barrier,
 // because only then does this node's state include everything committed in earlier terms. It then gives a new cluster
-// its id, and completes a pending quorum recovery.
+// its id. If the cluster was just re-formed after a loss of quorum, it also commits the removal of the lost nodes.
 func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, leaderInitTimeout)
 	defer cancel()
@@ -124,8 +124,9 @@ func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint
 }
 
 // expireLeaseIfDue proposes to end a lease that has not been renewed for more than its TTL. A lease in its critical
-// phase (from stopping mysqld onwards) never expires. After Options.CriticalMax, the proposal for such a lease is to
-// mark it as overdue, which opens the circuit breaker. Neither proposal has an effect if a renewal is committed first.
+// phase (from stopping mysqld onwards) never expires. If it stays in that phase for longer than Options.CriticalMax,
+// expireLeaseIfDue proposes to mark it as overdue, which blocks further rebuilds. Neither proposal has an effect if a
+// renewal is committed first.
 func (n *Node) expireLeaseIfDue(ctx context.Context, inst *raftInstance, lease agedGrant) {
 	cmd := command{Token: lease.Token, Renewed: lease.Renewed}
 	switch {

@@ -189,10 +189,10 @@ func shrinkRecord(rec model.Record) *model.Record {
 	return &rec
 }
 
-// Check verifies, on a clone's donor, that holder has the rebuild lease with the given token, and that the lease names
-// this node as the donor. It returns model.ErrTokenStale if not, and model.ErrTokenAhead if this node cannot tell yet.
-// The latter includes having had no contact with a leader for maxLeaderSilence, because this node's copy of the state
-// may then be out of date.
+// Check verifies that the node named holder has the rebuild lease with the given token, and that the lease names this
+// node as the donor of the clone. It returns model.ErrTokenStale if not. It returns model.ErrTokenAhead if this node
+// cannot tell yet, because its copy of the cluster state may be out of date. One such case is that it has not heard
+// from a Raft leader for maxLeaderSilence.
 func (n *Node) Check(clusterID string, token uint64, holder string) error {
 	return n.checkToken(n.opts.Name, clusterID, token, holder)
 }
@@ -203,9 +203,9 @@ func (n *Node) CheckHolder(clusterID string, token uint64, holder string) error 
 	return n.checkToken("", clusterID, token, holder)
 }
 
-// checkToken returns nil if the node named holder has a lease with the given token. If a donor is named, that lease
-// must also allow a clone from it. Without recent contact with a leader, this node's state may be out of date, and the
-// result is model.ErrTokenAhead (cannot tell yet).
+// checkToken returns nil if the node named holder has a lease with the given token. Unless donor is empty, that lease
+// must also allow a clone from the node named donor. Without recent contact with a leader, this node's state may be out
+// of date, and the result is model.ErrTokenAhead (cannot tell yet).
 func (n *Node) checkToken(donor, clusterID string, token uint64, holder string) error {
 	inst, done := n.instance()
 	defer done()

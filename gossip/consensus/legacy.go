@@ -81,8 +81,9 @@ func decodeSnapshot(data []byte) (*snapshotData, error) {
 	return contents, nil
 }
 
-// inferFieldsFromMessages sets BreakerOpenedFor and Record.Expired in the state from a legacy snapshot. Legacy
-// releases recorded those facts only in the text of messages.
+// inferFieldsFromMessages fills in two fields that snapshots of legacy releases lack, because those releases recorded
+// the facts only in the text of messages. BreakerOpenedFor names the rebuild that opened the circuit breaker by taking
+// too long. Record.Expired marks a rebuild whose lease expired.
 func (s *clusterState) inferFieldsFromMessages() {
 	for i, rec := range s.History { // the history includes the rebuild in progress
 		rebuild := rebuildRef{Node: rec.Node, ID: rec.ID}
@@ -117,7 +118,7 @@ func (m *stateMachine) applyLegacyEntry(log *raft.Log) any {
 	}
 
 	return m.state.evaluateOnce(log.Index, entry.command, func() commandResult {
-		m.state.Clock = max(m.state.Clock, entry.At) // legacy releases kept the largest time, even a wrong one
+		m.state.Clock = max(m.state.Clock, entry.At) // in legacy releases, this clock never went back
 		if m.legacyProtocol < protocolLegacy2 {
 			return m.runFirstReleaseOperation(log.Index, entry.command)
 		}
@@ -139,7 +140,7 @@ func (m *stateMachine) runLegacyOperation(index uint64, cmd command) commandResu
 		return commandResult{Code: codeStale}
 
 	case cmd.Op == opAcquire && cmd.Request != nil:
-		// Every member evaluates these commands, and older ones do not know these fields.
+		// Clear the request fields that older members do not know, so that every member computes the same result.
 		cmd.Request.Provisioning = cmd.Request.Provisioning && m.legacyProtocol >= protocolLastLegacy
 		cmd.Request.Flashback = false
 		cmd.Request.Repair = false
@@ -163,10 +164,11 @@ func (m *stateMachine) runLegacyOperation(index uint64, cmd command) commandResu
 	return result
 }
 
-// amendRules handles opAmendRules, which exists only in the legacy log format. In that format every member evaluates
-// each command, by the rules of one protocol version. amendRules raises that version to cmd.ProtocolVersion. From
-// protocolLastLegacy on, it also adopts the command's removed nodes, primary record and settings if they are newer, and
-// activates the gossip keys that have no start time yet.
+// amendRules handles opAmendRules, which exists only in the legacy Raft log format. In that format every member
+// evaluates each command, by the rules of one protocol version (m.legacyProtocol). amendRules raises that version to
+// cmd.ProtocolVersion. If the command's version is at least protocolLastLegacy, the command also carries the removed
+// nodes, the primary record and the settings. mergeRecords adopts those if they are newer, and activates any new gossip
+// encryption key.
 func (m *stateMachine) amendRules(cmd command) commandResult {
 	if cmd.ProtocolVersion >= protocolLastLegacy {
 		m.state.mergeRecords(coreRecords{Removed: cmd.Removed, Primary: cmd.Primary, Config: cmd.Config}, cmd.At)
@@ -187,7 +189,8 @@ func (m *stateMachine) runFirstReleaseOperation(index uint64, cmd command) comma
 	chargesBefore := s.Charges
 	wasHolder := s.senderHoldsLease(cmd)
 	if cmd.Op == opRelease {
-		// The end of a rebuild never closed the breaker, so hide which rebuild opened it.
+		// In that release, the end of a rebuild never closed the circuit breaker. Clearing BreakerOpenedFor for the
+		// duration of the command prevents that.
 		openedFor := s.BreakerOpenedFor
 		s.BreakerOpenedFor = rebuildRef{}
 		defer func() { s.BreakerOpenedFor = openedFor }()
@@ -196,16 +199,16 @@ func (m *stateMachine) runFirstReleaseOperation(index uint64, cmd command) comma
 	result := m.runLegacyOperation(index, cmd)
 	switch {
 	case cmd.Op == opRelease && !wasHolder:
-		s.Charges = chargesBefore // a late release refunded nothing
+		s.Charges = chargesBefore // releasing an ended lease did not change the rate limits
 	case cmd.Op == opAcquire && result.Code == codeOK && len(s.History) > 0:
 		s.History[0].Started = s.Lease.Since // a resumed rebuild took the start time of its latest lease
 	}
 	return result
 }
 
-// adopt handles opAdopt, with which a sidecar of a legacy release reclaims its lease when it restarts during a rebuild.
-// A lease in the critical phase is renewed. A lease that was still in the copying phase is ended, and the result is
-// codeStale.
+// adopt handles opAdopt, a command that only older releases send. With it, a sidecar that has restarted during a
+// rebuild reclaims its lease. The lease is renewed if the rebuild is in its critical phase (from stopping mysqld
+// onwards). If the rebuild was still cloning, the lease is ended, and the result is codeStale.
 func (s *clusterState) adopt(index uint64, cmd command) commandResult {
 	if !s.senderHoldsLease(cmd) || s.Lease.ID != cmd.ID {
 		return commandResult{Code: codeStale}

@@ -154,7 +154,7 @@ func checkMigrationKeepsState(t *testing.T, m *stateMachine, index uint64) {
 func TestLegacySnapshotFieldsAreInferredFromMessages(t *testing.T) {
 	s := machineFromSnapshot(t, []byte(`{"version":1,"lease":{"token":9,"holder":"db2","id":"r2","overdue":true},"breaker":{"open":true,"reason":"db2 has not left its critical phase: rebuild r2"},
 		"history":[{"node":"db2","id":"r2"},{"outcome":"cancelled","error":"its lease expired: the node, or its network, was away"},{"outcome":"cancelled","error":"cancelled by ann"}]}`)).state
-	if s.BreakerOpenedFor != s.Lease.rebuild() || !s.History[1].Expired || s.History[2].Expired {
+	if s.BreakerOpenedFor != s.Lease.rebuildRef() || !s.History[1].Expired || s.History[2].Expired {
 		t.Errorf("%+v", s)
 	}
 }

@@ -127,7 +127,7 @@ func planMembershipChange(
 		}
 	}
 
-	// A promotion may make the number of voters even, provided that another one can then make it odd.
+	// The target number of voters is odd. It may be even for a while, if a second promotion can follow.
 	if voters.total >= targetVoterCount(voters.total+voters.promotable) {
 		return nil
 	}
@@ -155,7 +155,8 @@ func planAddressChange(server raft.Server, members []Member) *membershipChange {
 
 // planOldIncarnationRemoval returns the change that removes a dead server from the Raft configuration, or nil if it
 // must stay. The server is removed only if the same node has rejoined under a new Raft id (a new incarnation), and has
-// stayed alive for a while. Removing a voter also requires at least two live voters, which must be a quorum afterwards.
+// stayed alive for a while. If the dead server is a voter, at least two other voters must be alive. The live voters
+// must also be a majority of the voters that remain.
 func planOldIncarnationRemoval(
 	dead raft.Server, servers []raft.Server, members []Member, isStable func(raft.ServerID) bool, voters voterCounts,
 ) *membershipChange {

@@ -40,7 +40,7 @@ func (m *stateMachine) newMigrationEntry(cmd command) (legacyEntry, error) {
 		return legacyEntry{}, fmt.Errorf("upgrade the Raft log format: %w", err)
 	}
 	for i := range s.RecentResults {
-		s.RecentResults[i].Serial = uint64(i) // each result needs a distinct key in the document
+		s.RecentResults[i].Serial = uint64(i) // s.encode derives each result's key from Serial
 	}
 	s.mergeRecords(cmd.knownRecords, cmd.At)
 
@@ -65,10 +65,10 @@ func (m *stateMachine) newMigrationEntry(cmd command) (legacyEntry, error) {
 // status request allow. If all members support the current log format, it migrates the cluster to that format. It does
 // nothing once the cluster has migrated.
 //
-// Until then, it proposes opAmendRules, as a leader of the last release with the legacy format would. It does not if a
-// member runs an even older release. The first opAmendRules makes all members evaluate commands by the rules of
-// protocolLastLegacy, and requires that all have replied. Later ones activate a new gossip key, or add a newer primary
-// record or newer settings to the log.
+// While the cluster cannot migrate, it proposes opAmendRules instead, provided that every member that replied supports
+// protocolLastLegacy, the last protocol version with the legacy format. A leader of that version would do the same. The
+// first opAmendRules switches all members to that version, and requires that all have replied. Later ones activate a
+// new gossip key, or add a newer primary record or newer settings to the log.
 func (n *Node) upgradeProtocol(ctx context.Context, inst *raftInstance, replies map[raft.ServerID]memberReply) {
 	if inst.machine.hasMigrated() {
 		return
@@ -91,7 +91,8 @@ func (n *Node) upgradeProtocol(ctx context.Context, inst *raftInstance, replies 
 	recoverySerial, _ := inst.machine.recoveryBlock()
 	usesOlderRules := inst.machine.lacksOperation(opSetPrimary)
 
-	// Just after a quorum recovery, the other survivors are not members yet, so their versions are unknown.
+	// If the cluster was just re-formed after a loss of quorum (recoverySerial is not 0), the other surviving nodes are
+	// not members yet, so their versions are unknown.
 	if oldest >= protocolDocument && allReported && recoverySerial == 0 {
 		if n.propose(ctx, inst, command{Op: opMigrate}) {
 			n.log.Info("upgraded the Raft log format; sidecars of older releases can no longer join")
@@ -149,9 +150,9 @@ func (o *outdatedMembers) recordMigrationBlockers(replies map[raft.ServerID]memb
 	}
 }
 
-// names returns the sorted names of the members that need an upgrade, in one of two lists. Until the cluster has
-// migrated from the legacy log format, the first list names the members that delay the migration. Afterwards, the
-// second list names the members that were recently rejected for running a legacy release.
+// names returns the sorted names of the members that need an upgrade. The parameter migrated says whether the cluster
+// has left the legacy Raft log format. If it has not, the result awaited lists the members that keep it from doing so.
+// If it has, the result rejected lists the members that were recently rejected for running a legacy release.
 func (o *outdatedMembers) names(migrated bool) (awaited, rejected []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -186,8 +187,8 @@ func (n *Node) checkPeerRelease(node string, isLegacy bool) error {
 	return errors.New(state.OutdatedSidecarMessage(node))
 }
 
-// checkOperationAvailable returns an error if the cluster does not support the operation yet, because some members
-// still run an older release. The error names the members whose upgrade is awaited.
+// checkOperationAvailable returns an error if the cluster does not support this kind of Raft command yet, because some
+// members still run an older release. The error names the members that must be upgraded.
 func (n *Node) checkOperationAvailable(operation op) error {
 	inst, done := n.instance()
 	defer done()

@@ -31,7 +31,7 @@ func (p *primaryRecord) epochOrZero() uint64 {
 }
 
 // setPrimary replaces the primary record. It is a compare-and-swap: cmd.Epoch must be the record's current epoch
-// (version).
+// (version). The new epoch is normally serial, the command's sequence number.
 func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
 	if cmd.Primary == nil || cmd.Primary.Node == "" || cmd.Primary.ServerUUID == "" {
 		return invalid("no primary specified")
@@ -45,7 +45,8 @@ func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
 	next.ServerUUID = truncateText(next.ServerUUID)
 	next.By = truncateText(next.By)
 	next.Since = s.now()
-	// The epoch must increase. After a quorum recovery, the previous one may exceed this command's serial number.
+	// The epoch must increase. If the cluster was re-formed after a loss of quorum, the previous epoch may exceed
+	// serial.
 	next.Epoch = max(serial, cmd.Epoch+1)
 
 	var former []string
@@ -116,7 +117,8 @@ func (s *clusterState) updatePrimary(serial uint64, cmd command) commandResult {
 		return commandResult{Code: codeStale}
 	}
 
-	// An older release omits managed semi-sync from its proposals, and cannot tell whether a failover is lossless.
+	// A sidecar of an older release does not know the SemiSync field, and so cannot tell whether a failover is
+	// lossless.
 	if current.Node != cmd.Node && current.SemiSync != nil && next.SemiSync == nil {
 		return refused("acknowledged", "the sidecar on "+cmd.Node+" does not support policy.semi_sync: upgrade it")
 	}
@@ -185,8 +187,8 @@ func (n *Node) Primary() *state.PrimaryRecord {
 }
 
 // maintainRecords saves the cached primary record and settings to disk whenever they change, until ctx is cancelled.
-// While this node is the leader, it also checks periodically whether another server has become the primary, and records
-// that.
+// While this node is the Raft leader, it also checks periodically whether another server has become the MySQL primary,
+// and records that.
 func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 	n.saveRecords(inst.store)
 	for {
@@ -205,10 +207,11 @@ func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 	}
 }
 
-// pollPrimaryWithoutQuorum keeps this node's copy of the primary record up to date while the node has no quorum, until
-// ctx is cancelled. It periodically fetches the other members' statuses, which carry that record. This matters on a
-// full disk, which stops Raft on a node and is also a common cause of failover: the old primary must still learn that
-// it was replaced. It also remembers a member that knows a leader, because that member can forward commands.
+// pollPrimaryWithoutQuorum periodically fetches the other members' statuses while this node has no quorum, until ctx is
+// cancelled. Fetching a status also caches the primary record in it, so this node still learns which node is the
+// primary. This matters on a full disk, which stops Raft on a node and is also a common cause of failover: the old
+// primary must learn that it was replaced. noteRelay remembers a member that knows a Raft leader, because that member
+// can forward commands.
 func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 	for sleep(ctx, retry.UntilNextTick(leaderlessPollInterval)) {
 		if n.State().Quorum {
@@ -222,7 +225,8 @@ func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 	}
 }
 
-// proposeObservedPrimary proposes a new record if this node is the leader and observes that the primary has changed.
+// proposeObservedPrimary asks opts.NextPrimary whether another server has become the MySQL primary. If so, it proposes
+// a new primary record that names that server. It does nothing unless this node is the Raft leader.
 func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 	term := inst.leaderTerm.Load()
 	isLeader := term != 0 && inst.removalNotice.Load() == nil && inst.raft.State() == raft.Leader
@@ -280,8 +284,8 @@ func (n *Node) UpdatePrimary(ctx context.Context, expectedEpoch uint64, next sta
 // ReadBarrier returns nil once this node's copy of the primary record includes everything committed before the call.
 //
 // It commits a command that does nothing: opRenew without a lease token, which leaders of every release understand. The
-// leader's response carries the primary record, because Raft can take up to ten seconds to send the log to a member
-// that was down for a long time.
+// leader's response carries the primary record, so that this node need not wait for the log. Raft can take up to ten
+// seconds to send the log to a member that was down for a long time.
 func (n *Node) ReadBarrier(ctx context.Context) error {
 	for {
 		result, _, err := n.submit(ctx, command{Op: opRenew})

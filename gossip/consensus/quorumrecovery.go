@@ -34,7 +34,8 @@ type quorumRecovery struct {
 	Formed bool `json:"formed"`
 }
 
-// loadRecovery returns the record of the quorum recovery in progress, or nil if there is none.
+// loadRecovery returns the saved record of the quorum recovery in progress, or nil if there is none. A quorum recovery
+// forms a new Raft cluster after most nodes were permanently lost.
 func loadRecovery(store raft.StableStore) (*quorumRecovery, error) {
 	data, err := store.Get(recoveryKey)
 	if err != nil && !isKeyNotFound(err) {
@@ -51,7 +52,7 @@ func loadRecovery(store raft.StableStore) (*quorumRecovery, error) {
 	return &recovery, nil
 }
 
-// save writes the record to the stable store.
+// save writes r to Raft's stable store as JSON, so that the forming of a new cluster continues after Raft restarts.
 func (r *quorumRecovery) save(store raft.StableStore) error {
 	data, err := json.Marshal(r)
 	if err != nil {
@@ -66,7 +67,8 @@ func (r *quorumRecovery) save(store raft.StableStore) error {
 // ForceNewCluster forms a new Raft cluster of only this node, and removes the nodes that are permanently lost. It also
 // makes the cluster switch to newGossipKey. It returns once this node is the leader.
 func (n *Node) ForceNewCluster(ctx context.Context, lost []model.Removal, newGossipKey string) error {
-	// The other survivors see this flag in this node's status, and then refuse to start a recovery of their own.
+	// The other surviving nodes see n.recovering in this node's status, and then refuse to start a recovery of their
+	// own.
 	if !n.recovering.CompareAndSwap(false, true) {
 		return errors.New("the cluster is already being re-formed")
 	}
@@ -92,8 +94,9 @@ func (n *Node) ForceNewCluster(ctx context.Context, lost []model.Removal, newGos
 	return fmt.Errorf("the cluster is still being re-formed; this continues in the background: %w", context.Cause(ctx))
 }
 
-// beginRecovery checks that it is safe to form a new cluster after the loss of quorum, saves recovery to the Raft
-// store, and makes Raft restart. The new Raft instance finds the saved record and continues with applyPendingRecovery.
+// beginRecovery starts to form a new Raft cluster after a permanent loss of quorum. It checks that this is safe, saves
+// the parameter recovery in the Raft store, and calls inst.fail to make Raft restart. The new Raft instance finds the
+// saved record and continues with applyPendingRecovery.
 func (n *Node) beginRecovery(ctx context.Context, recovery *quorumRecovery) error {
 	inst, done := n.instance()
 	defer done()
@@ -116,8 +119,9 @@ func (n *Node) beginRecovery(ctx context.Context, recovery *quorumRecovery) erro
 	return nil
 }
 
-// checkRecoveryAllowed returns an error if the old cluster could still have a quorum, or if another survivor should
-// perform the recovery. lost names the nodes that the operator has declared permanently lost.
+// checkRecoveryAllowed returns an error if this node must not form a new Raft cluster after a loss of quorum. That is
+// the case if the old cluster could still have a quorum, or if another surviving node should form the new one. The
+// parameter lost names the nodes that the operator has declared permanently lost.
 func (n *Node) checkRecoveryAllowed(ctx context.Context, inst *raftInstance, lost []string) error {
 	if _, err := inst.machine.invalidSince(); err != nil {
 		return err
@@ -179,7 +183,8 @@ func (s *nodeStatus) checkAllowsRecovery(self *nodeStatus) error {
 	return nil
 }
 
-// applyPendingRecovery replaces the Raft configuration with one of only this node, if a quorum recovery is pending. It
+// applyPendingRecovery makes this node the only member in the Raft configuration, if the store holds a pending quorum
+// recovery. A quorum recovery forms a new Raft cluster after most nodes were permanently lost. applyPendingRecovery
 // must run before Raft starts, and is idempotent.
 func applyPendingRecovery(config *raft.Config, inst *raftInstance, snapshots raft.SnapshotStore) error {
 	recovery, err := loadRecovery(inst.store)
@@ -201,8 +206,9 @@ func applyPendingRecovery(config *raft.Config, inst *raftInstance, snapshots raf
 	return recovery.save(inst.store)
 }
 
-// finishRecovery completes a quorum recovery, if one is in progress: it commits the removal of the lost nodes, and
-// deletes the saved quorumRecovery record. The leader of the new cluster must do this before it grants any lease.
+// finishRecovery completes a quorum recovery, if one is in progress. A quorum recovery forms a new Raft cluster after
+// most nodes were permanently lost. finishRecovery commits the removal of the lost nodes, and deletes the saved
+// quorumRecovery record. The leader of the new cluster must do this before it grants any lease.
 func (n *Node) finishRecovery(ctx context.Context, inst *raftInstance) error {
 	recovery, err := loadRecovery(inst.store)
 	if err != nil || recovery == nil {
@@ -222,10 +228,10 @@ func (n *Node) finishRecovery(ctx context.Context, inst *raftInstance) error {
 	return inst.store.Set(recoveryKey, nil)
 }
 
-// removeLost removes a permanently lost node during a quorum recovery. It ends a lease if that node holds it, or is the
-// donor of its unfinished clone. The lost majority may have granted leases that this log never received. So removeLost
-// also skips the tokens that those may have used, and sets RecoverySerial, which blocks new leases until those have
-// expired.
+// removeLost records the removal of a permanently lost node, when a new Raft cluster is formed after a loss of quorum.
+// It ends a lease if that node holds it, or is the donor of its unfinished clone. The lost majority may have granted
+// leases that this node's log never received. So removeLost advances LastToken past any token that such a lease may
+// have. It also sets RecoverySerial, which blocks new leases until such leases have expired.
 func (s *clusterState) removeLost(serial uint64, cmd command) commandResult {
 	if len(cmd.Removed) != 1 {
 		return invalid("no node to remove")
@@ -245,8 +251,10 @@ func (s *clusterState) removeLost(serial uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// liftRecoveryBlockIfDue allows new leases again after a quorum recovery, once every earlier lease must have expired.
-// The command for that is an opExpire that has no token, and carries the recovery's serial number in Renewed.
+// liftRecoveryBlockIfDue allows new leases again after a quorum recovery. A quorum recovery forms a new Raft cluster
+// after most nodes were permanently lost. The lost nodes may have granted leases, so new ones are blocked until those
+// have had time to expire. The command that lifts the block is an opExpire without a token. Its Renewed field
+// identifies the recovery.
 func (n *Node) liftRecoveryBlockIfDue(ctx context.Context, inst *raftInstance) {
 	serial, age := inst.machine.recoveryBlock()
 	if serial != 0 && age > expiryDelay(n.opts.TTL) {
@@ -254,8 +262,9 @@ func (n *Node) liftRecoveryBlockIfDue(ctx context.Context, inst *raftInstance) {
 	}
 }
 
-// recoveryBlock returns the serial of the quorum recovery that currently blocks new leases, or 0 if none does. age is
-// the time since this node applied that recovery.
+// recoveryBlock tells whether a quorum recovery currently blocks new leases. A quorum recovery forms a new Raft cluster
+// after most nodes were permanently lost. serial is the sequence number of the command that recorded the recovery, or 0
+// if there is no block. age is the time since this node applied that command.
 func (m *stateMachine) recoveryBlock() (serial uint64, age time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -128,8 +128,9 @@ func raftConfig(opts *Options, id raft.ServerID, log *slog.Logger) *raft.Config 
 
 	config.HeartbeatTimeout = opts.Heartbeat
 	config.ElectionTimeout = opts.Heartbeat
-	// The longest that Raft allows. With one node down, a few TCP retransmissions would otherwise depose the leader.
-	// This lease grants no authority, and followers start an election after HeartbeatTimeout regardless of it.
+	// A leader steps down if it reaches no quorum for LeaderLeaseTimeout. Use the longest that Raft allows. With one
+	// node down, a few TCP retransmissions would otherwise depose the leader. This timeout grants the leader no
+	// authority, and followers start an election after HeartbeatTimeout regardless of it.
 	config.LeaderLeaseTimeout = opts.Heartbeat
 	// Followers learn of a commit within twice this time if announceCommit does not tell them, as after a change of
 	// leader or membership. An idle leader sends a request to every follower at this interval.
@@ -141,8 +142,9 @@ func raftConfig(opts *Options, id raft.ServerID, log *slog.Logger) *raft.Config 
 	return config
 }
 
-// newRaft applies a pending quorum recovery and starts Raft. It does so in a separate goroutine, because guardedStore
-// terminates the goroutine whose write fails. Raft panics on a log with holes, which newRaft turns into an error.
+// newRaft starts Raft, after applyPendingRecovery has re-formed the cluster if an operator has asked for that. Both run
+// in a separate goroutine, because inst.store terminates a goroutine whose write fails. Raft panics on a log with
+// holes, and newRaft turns that panic into an error.
 func newRaft(
 	config *raft.Config, inst *raftInstance, snapshots raft.SnapshotStore, dir string,
 ) (started *raft.Raft, err error) {
@@ -202,7 +204,8 @@ func (inst *raftInstance) close() error {
 	close(inst.closing)
 	inst.calls.Wait() // there are no new users, because the Node no longer hands out this instance
 
-	// After a shutdown, Raft never completes the future of an entry that is committed but not yet applied.
+	// Give pending Raft futures time to complete. After a shutdown, Raft never completes the future of an entry that is
+	// committed but not yet applied.
 	deadline := time.Now().Add(futureDrainTimeout)
 	for inst.pendingFutures.Load() > 0 && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
@@ -218,8 +221,8 @@ func (inst *raftInstance) close() error {
 // commit evaluates a command on this node, which must be the leader, and appends the resulting change of state to the
 // Raft log. It waits until that entry is committed and applied, or its outcome is unknown.
 //
-// Commands are evaluated one at a time, so each sees the effects of all earlier ones. If another change reaches the log
-// first nevertheless, this entry has no effect, and the command is evaluated again.
+// Commands are evaluated one at a time, so each sees the effects of all earlier ones. Another change may still reach
+// the log first. This entry then has no effect, and the command is evaluated again.
 func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResult, error) {
 	select {
 	case inst.commitSlot <- struct{}{}:
@@ -250,7 +253,7 @@ func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResul
 		inst.announceCommit()
 
 		switch response := future.Response().(type) {
-		case commandResult: // a legacy command is evaluated only when it is applied
+		case commandResult: // in the legacy log format, a command is evaluated only when it is applied
 			result = response
 		case bool: // whether the entry took effect
 			if !response {
@@ -322,8 +325,8 @@ func (inst *raftInstance) hasLeaderContact() bool {
 }
 
 // lastLeaderContact returns when this node last heard from a leader or was the leader, or the zero time if it never
-// has. Raft forgets that time when it restarts. Until the next contact, the result is then contactBaseline: the
-// previous instance's last contact, or else this instance's start.
+// has. Raft forgets that time when it restarts. So between a restart and the next contact, the result is
+// inst.contactBaseline. That is the last contact of the previous Raft instance, or else the start time of this one.
 func (inst *raftInstance) lastLeaderContact() time.Time {
 	lastContact := inst.raft.LastContact()
 	switch {

@@ -42,7 +42,7 @@ func (s *raftLogSink) Accept(name string, raftLevel hclog.Level, msg string, arg
 	if raftLevel < hclog.Debug || !s.log.Enabled(context.Background(), level) {
 		return
 	}
-	if level > slog.LevelDebug && !s.shouldLog(msg+peerSuffix(args)) {
+	if level > slog.LevelDebug && !s.shouldLog(msg+peerKeySuffix(args)) {
 		return
 	}
 
@@ -61,9 +61,9 @@ func (s *raftLogSink) Accept(name string, raftLevel hclog.Level, msg string, arg
 	s.log.Log(context.Background(), level, strings.ToLower(msg), attrs...)
 }
 
-// demoteLevel maps a log level of the Raft library to the next lower level of slog. Raft's info messages are about
-// elections, which the Node logs itself. Raft's warnings appear whenever a new cluster starts, and the Node reports a
-// network partition itself.
+// demoteLevel maps a log level of the Raft library to the next lower level of slog, because Raft's messages add little
+// to the sidecar's own. Raft logs elections as info, but the sidecar logs them too. Raft warns whenever a new cluster
+// starts. It also warns of a network partition, but the sidecar reports that too.
 func demoteLevel(level hclog.Level) slog.Level {
 	switch {
 	case level > hclog.Warn:
@@ -91,8 +91,10 @@ func (s *raftLogSink) shouldLog(key string) bool {
 	return true
 }
 
-// peerSuffix returns a space and the peer that a message's key-value arguments name, or "" if they name none.
-func peerSuffix(args []any) string {
+// peerKeySuffix returns a space and the name of the peer in a Raft log message's key-value arguments, or "" if they
+// name no peer. The caller appends it to the message, so that the same message about another peer does not count as a
+// repeat.
+func peerKeySuffix(args []any) string {
 	for i := 0; i+1 < len(args); i += 2 {
 		key, _ := args[i].(string)
 		if key == "peer" || key == "server-id" || key == "target" {

@@ -38,8 +38,8 @@ type removal struct {
 }
 
 // mergeRemovals combines two lists of node removals into one, oldest first, of at most maxRemoved entries. If a node
-// was removed more than once, its earlier removals are dropped. The last keptGossipKeys removals are kept in any case,
-// because the gossip keys that they introduced may still be in use.
+// was removed more than once, its earlier removals are dropped, unless they are among the last keptGossipKeys entries.
+// Each removal introduces a new gossip encryption key, and the keys of those entries may still be in use.
 func mergeRemovals(a, b []removal) []removal {
 	merged := slices.Concat(a, b)
 
@@ -94,7 +94,8 @@ func (s *clusterState) remove(serial uint64, cmd command) commandResult {
 	return commandResult{Code: codeOK}
 }
 
-// recordRemoval adds the node in cmd.Removed to the list of removed nodes, and activates the new gossip key, if any.
+// recordRemoval adds the node in cmd.Removed to the list of removed nodes. A removal may come with a new gossip
+// encryption key. Setting KeyFrom starts the change to that key.
 func (s *clusterState) recordRemoval(serial uint64, cmd command) {
 	removed := cmd.Removed[0]
 	removed.Node = truncateText(removed.Node)
@@ -238,9 +239,9 @@ type KeyChange struct {
 	From time.Time // when the change began
 }
 
-// GossipKeys returns the gossip keys that the cluster has agreed on to replace those in the key file, oldest first.
-// Removing a node changes the gossip key, so the keys are stored in the list of removals. Keys that have no start time
-// yet are left out.
+// GossipKeys returns the gossip encryption keys that the cluster has agreed on to replace those in the key file, oldest
+// first. Removing a node changes the key, so the keys are stored in the list of removals. A key is left out until the
+// leader has set the time from which it applies (KeyFrom).
 func (n *Node) GossipKeys() []KeyChange {
 	var changes []KeyChange
 	for _, removed := range n.removed.all() {

@@ -23,8 +23,8 @@ func (s *clusterState) admitsRepair(node string) bool {
 	return s.RepairLease == nil && view.RepairLeaseBlocker(node) == ""
 }
 
-// recordOldestProtocol commits the oldest protocol version among the members, if it has changed. A member that does
-// not respond is assumed to have the recorded one.
+// recordOldestProtocol commits the oldest protocol version among the members, if it differs from the version in the
+// cluster state. A member that gave no status is assumed to have the version in the cluster state.
 func (n *Node) recordOldestProtocol(ctx context.Context, inst *raftInstance, replies map[raft.ServerID]memberReply) {
 	recorded := inst.machine.oldestProtocol()
 	oldest := n.opts.protocolVersion

@@ -91,8 +91,8 @@ type peerError interface {
 	Answer() string
 }
 
-// callPeer sends one request to the sidecar at peerAddress. It also notes whether that sidecar rejects this node as
-// removed.
+// callPeer sends one request to the sidecar at peerAddress, and returns the response. If that sidecar answers that this
+// node was removed from the cluster, its message is stored in n.removalReason. A successful call clears that message.
 func (n *Node) callPeer(ctx context.Context, peerAddress string, req rpcRequest) (rpcResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -37,7 +37,7 @@ func (c *clusterSettings) epochOrZero() uint64 {
 }
 
 // configure sets or unsets the cluster-wide settings in cmd.Set. It is a compare-and-swap: cmd.Epoch must be the
-// current version.
+// current version of the settings. The new version is normally serial, the command's sequence number.
 func (s *clusterState) configure(serial uint64, cmd command) commandResult {
 	if cmd.Epoch != s.Config.epochOrZero() {
 		return commandResult{Code: codeStale}
@@ -46,7 +46,8 @@ func (s *clusterState) configure(serial uint64, cmd command) commandResult {
 	next := clusterSettings{Keys: map[string]Setting{}, Index: serial}
 	if s.Config != nil {
 		maps.Copy(next.Keys, s.Config.Keys)
-		// The version must increase. After a quorum recovery, the previous one may exceed this command's serial number.
+		// The version must increase. If the cluster was re-formed after a loss of quorum, the previous version may
+		// exceed serial.
 		next.Index = max(serial, s.Config.Index+1)
 	}
 
@@ -80,15 +81,15 @@ func (n *Node) Settings() (keys map[string]Setting, version uint64) {
 	return settings.Keys, settings.Index
 }
 
-// UpdateSettings changes cluster-wide settings on behalf of the named operator. A nil value unsets its key. It retries
-// if the settings were changed concurrently.
-func (n *Node) UpdateSettings(ctx context.Context, set map[string]*string, operator string) error {
+// UpdateSettings changes cluster-wide settings on behalf of the named operator. The map newValues has the new value of
+// each key to change, or nil to unset the key. It retries if the settings were changed concurrently.
+func (n *Node) UpdateSettings(ctx context.Context, newValues map[string]*string, operator string) error {
 	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
 
 	for {
 		_, expectedVersion := n.Settings()
-		cmd := command{Op: opConfigure, Set: set, Operator: operator, Epoch: expectedVersion}
+		cmd := command{Op: opConfigure, Set: newValues, Operator: operator, Epoch: expectedVersion}
 		err := n.submitAndWait(ctx, "change the cluster-wide settings", cmd)
 		if !errors.Is(err, model.ErrStateChanged) {
 			return err

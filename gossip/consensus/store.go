@@ -63,8 +63,9 @@ func isKeyNotFound(err error) bool {
 	return errors.Is(err, raftboltdb.ErrKeyNotFound) || err != nil && err.Error() == "not found"
 }
 
-// bindIncarnation records in a new Raft store the incarnation that owns it, which is the random part of this node's
-// Raft id. It returns an error if an existing store belongs to another incarnation.
+// bindIncarnation checks that the Raft store belongs to the given incarnation, which is the random part of this node's
+// Raft id. It returns an error if the store records a different one. If the store records none yet, the given one is
+// written to it.
 func bindIncarnation(store raft.StableStore, dir, incarnation string) error {
 	recorded, err := store.Get(incarnationKey)
 	if err != nil && !isKeyNotFound(err) {
@@ -156,7 +157,7 @@ func (s *guardedStore) write(doWrite func() error) error {
 	return nil
 }
 
-// markBroken makes every later write terminate its goroutine.
+// markBroken sets s.broken. From then on, guardedStore.write terminates the calling goroutine instead of writing.
 func (s *guardedStore) markBroken() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,9 +175,10 @@ func (s *guardedStore) retryWithoutBallast(doWrite func() error) error {
 	return doWrite()
 }
 
-// restoreBallast recreates the ballast file, which reserves disk space for the Raft log, if it is missing and the disk
-// has plenty of free space. It does nothing while a write is being retried in the space that deleting the file has
-// freed. Checking the free space would not protect that write, because statfs does not show a user's quota.
+// restoreBallast recreates the ballast file if it is missing and the disk has plenty of free space. That file reserves
+// disk space for the Raft log. When a write fails on a full disk, retryWithoutBallast deletes the file and repeats the
+// write, holding ballastMu. restoreBallast does nothing during that time, so that it cannot take the freed space away.
+// Checking the free space would not be enough, because statfs does not show a user's quota.
 func (s *guardedStore) restoreBallast() error {
 	if !s.ballastMu.TryLock() {
 		return nil // the caller tries again at its next tick
@@ -186,8 +188,8 @@ func (s *guardedStore) restoreBallast() error {
 	return recreateBallastIfSpace(s.dir)
 }
 
-// Close waits for the writes in progress, and then closes the backend. A goroutine that writes afterwards is
-// terminated, as after a failure.
+// Close waits for the writes in progress, and then closes the backend. It first marks the store as broken, so that any
+// later write terminates its goroutine instead of reaching the backend.
 func (s *guardedStore) Close() error {
 	s.markBroken()
 	s.writes.Wait()

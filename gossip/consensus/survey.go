@@ -57,8 +57,9 @@ func (n *Node) fetchStatus(ctx context.Context, peerAddress string) (*nodeStatus
 	return response.Status, err
 }
 
-// surveyMembers asks the other members for their status in parallel, and notes whether any of them rejects this node
-// as removed. With skipAlive, it asks only the members that gossip does not show as alive.
+// surveyMembers asks the other members for their status in parallel, and returns their replies. If a member answers
+// that this node was removed from the cluster, that is stored in inst.removalNotice. If skipAlive is true, only the
+// members that gossip does not show as alive are asked.
 func (n *Node) surveyMembers(ctx context.Context, inst *raftInstance, skipAlive bool) map[raft.ServerID]memberReply {
 	members := n.opts.Members()
 	replies := map[raft.ServerID]memberReply{}
@@ -102,7 +103,7 @@ func (n *Node) updateRemovalNotice(inst *raftInstance, replies map[raft.ServerID
 }
 
 // queryMember asks one member for its status, at its address from gossip or else from the Raft configuration. A member
-// that returns an error of its own still counts as having responded.
+// that answers with an error message still counts as having responded.
 func (n *Node) queryMember(ctx context.Context, server raft.Server) memberReply {
 	_, configuredAddress := splitAddress(server.Address)
 	status, err := n.fetchStatus(ctx, cmp.Or(n.resolveMember(server.ID), configuredAddress))
@@ -114,7 +115,7 @@ func (n *Node) queryMember(ctx context.Context, server raft.Server) memberReply 
 		return memberReply{responded: true, removalReason: rejection.Answer()}
 	case err != nil:
 		return memberReply{responded: rejected}
-	case status != nil && status.RaftID != string(server.ID): // another incarnation, or another node
+	case status != nil && status.RaftID != string(server.ID): // the node has a new Raft id, or is another node
 		return memberReply{responded: status.Name == nameOf(server.ID)}
 	}
 	return memberReply{responded: true, status: status}
@@ -126,9 +127,9 @@ func (n *Node) queryMember(ctx context.Context, server raft.Server) memberReply 
 // in its term may a leader grant leases. The replies are then also used to learn the current time, and to upgrade the
 // cluster's protocol version.
 //
-// Nodes that were removed in a quorum recovery could return and elect a leader among themselves. The survey keeps that
-// leader from granting leases. Releases before commit 9dedbcf make no survey, so a removed sidecar of such a release
-// must be kept from starting.
+// If the cluster was re-formed after a loss of quorum, the nodes that were removed as lost could return and elect a
+// leader among themselves. The survey keeps that leader from granting leases. Releases before commit 9dedbcf make no
+// survey, so a removed sidecar of such a release must be kept from starting.
 func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Duration {
 	term := inst.leaderTerm.Load()
 	replies := n.surveyMembers(ctx, inst, false)

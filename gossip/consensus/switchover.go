@@ -5,8 +5,8 @@ import "resilver/watchdog/state"
 // A switchover may run while the holder of the rebuild lease only copies. It excludes the lease's critical phase:
 // whichever of the two is committed first makes the leader refuse the other.
 
-// switchoverBlocker returns why a rebuild, row repair or other work under a lease forbids starting this switchover, or
-// "" if nothing does.
+// switchoverBlocker returns the reason why this switchover must not start now, or "" if it may. It considers only work
+// that runs under a lease, such as a rebuild or a row repair.
 func (s *clusterState) switchoverBlocker(change *state.RoleChange) string {
 	switch {
 	case s.RecoverySerial != 0: // just after a quorum recovery, an earlier lease may still be valid

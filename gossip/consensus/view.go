@@ -27,7 +27,7 @@ func (n *Node) State() model.ConsensusState {
 
 	view.AwaitingUpgrade, view.Downgraded = n.outdated.names(n.migrated.Load())
 	if !view.Quorum {
-		// Without a leader, this node may simply not have applied the log up to the migration yet.
+		// The cluster may already use the current log format. Without a leader, this node may just not know that yet.
 		view.AwaitingUpgrade = nil
 	}
 
@@ -56,14 +56,15 @@ func (n *Node) lastKnownState() model.ConsensusState {
 	return view
 }
 
-// describeLeadership fills in the fields of view that depend on the leader and the quorum.
+// describeLeadership fills in the fields of view that depend on the Raft leader and the quorum. It reports no leader if
+// this node was removed from the cluster, or if its copy of the cluster state is invalid.
 func (inst *raftInstance) describeLeadership(view *model.ConsensusState) {
 	_, leaderID := inst.raft.LeaderWithID()
 	view.Leader = nameOf(leaderID)
 	view.IsLeader = inst.raft.State() == raft.Leader
 	view.Quorum = leaderID != "" && (!view.IsLeader || inst.hasInitializedTerm())
 	if view.Quorum {
-		view.ExpiredAt = state.Stamp{} // a lease is valid until the leader expires it
+		view.ExpiredAt = state.Stamp{} // the rebuild lease is valid until the leader ends it
 	}
 	view.LeaderLastSeen = state.StampOf(inst.lastLeaderContact())
 	view.Applied = inst.raft.AppliedIndex()
@@ -87,8 +88,8 @@ func markLeaderless(view *model.ConsensusState, since time.Time) {
 	view.Quorum = false
 }
 
-// view returns a copy of the cluster state for display. The argument is the local wall time. If that disagrees with the
-// leader's recorded time (the cluster clock), the times of pauses and rate limits are shifted to match it.
+// view returns a copy of the cluster state for display. The parameter now is the local wall time. If the leader's time
+// in the state disagrees with it, the times of pauses and rate limits are converted to the local clock.
 //
 // The result's ExpiredAt is set if this node has seen no renewal of the rebuild lease for a whole TTL. The caller
 // clears ExpiredAt if there is a leader, because a lease is valid until the leader ends it.

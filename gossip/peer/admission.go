@@ -119,7 +119,8 @@ func (p *Port) requireMembership(next http.Handler) http.Handler {
 
 // identifyPeer returns the remote node as its certificate identifies it after the TLS handshake. If the certificate is
 // untrusted or revoked, it returns that identity together with an error. Otherwise it records when the certificate
-// expires. From now on, reads and writes on conn fail once the certificate's CA is no longer trusted.
+// expires. It also stores both nodes' identities in the underlying connection. That connection uses them to fail every
+// read and write once the remote node's CA is no longer trusted.
 func (p *Port) identifyPeer(conn *tls.Conn) (certHolder, error) {
 	chain := conn.ConnectionState().PeerCertificates
 	cert := chain[0]

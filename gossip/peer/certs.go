@@ -63,7 +63,9 @@ type CertInfo struct {
 	Fingerprint string // the SHA-256 of the certificate, in hex
 }
 
-// issuedAt returns when a node's certificate was issued, according to the issuer's clock.
+// issuedAt returns when a node's certificate was issued, according to the issuer's clock. An organizational unit of the
+// subject records that time. Certificates of earlier releases lack it, but their NotBefore is a fixed interval before
+// it.
 func issuedAt(cert *x509.Certificate) time.Time {
 	for _, unit := range cert.Subject.OrganizationalUnit {
 		if at, err := time.Parse(issuedUnitLayout, unit); err == nil {
@@ -73,6 +75,7 @@ func issuedAt(cert *x509.Certificate) time.Time {
 	return cert.NotBefore.Add(legacyClockSkewAllowance)
 }
 
+// isArbiter reports whether the certificate was issued to an arbiter, a node without mysqld.
 func isArbiter(cert *x509.Certificate) bool {
 	return slices.Contains(cert.Subject.OrganizationalUnit, arbiterUnit)
 }
@@ -195,7 +198,8 @@ func issueNodeCert(
 	return pair.write(filepath.Join(outDir, node+".crt"), filepath.Join(outDir, node+".key"))
 }
 
-// newNodeTemplate returns the template of a node's certificate, for use by both a TLS server and a TLS client.
+// newNodeTemplate returns the template of a node's certificate, for use by both a TLS server and a TLS client. The
+// subject's first organizational unit (OU) records the time of issue. extraUnits are further OUs.
 func newNodeTemplate(
 	cluster, node string, hosts []string, validity time.Duration, extraUnits []string,
 ) (*x509.Certificate, error) {

@@ -27,6 +27,8 @@ type Client struct {
 	byAddr *http.Client // for URLs whose host is a peer address
 }
 
+// newClient returns a client for the peer API that connects through p. It has two HTTP clients. byNode takes a node
+// name as the URL's host, and byAddr takes a host:port.
 func newClient(p *Port) *Client {
 	c := &Client{port: p}
 	c.byNode = newHTTPClient(func(ctx context.Context, host string) (net.Conn, error) {

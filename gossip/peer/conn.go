@@ -117,4 +117,5 @@ func (l *chanListener) Close() error {
 	return nil
 }
 
+// Addr implements net.Listener. It returns a placeholder, because this listener has no socket of its own.
 func (l *chanListener) Addr() net.Addr { return advertisedAddr("peer") }

@@ -92,7 +92,8 @@ func loadIdentity(opts Options) (*identity, error) {
 	}
 	id.loadedStamps = stamps
 
-	// Give identity.current a result to fall back on if the disk hangs later. This call cannot time out.
+	// Store these credentials in id.reloader, which returns them if a later reload hangs on the disk. This call cannot
+	// time out.
 	_, _ = id.reloader.Read(statedir.NoTimeout, func() credentials { return credentials{id.pair, id.roots} })
 	return id, nil
 }

@@ -62,7 +62,7 @@ func (c *raftConn) LegacyPeer() (node string, isEarlierRelease bool) { return c.
 func (c *raftConn) Read(buf []byte) (int, error) {
 	n, err := c.Conn.Read(buf)
 	if c.acceptedBy != nil {
-		if refusal := c.acceptedBy.checkAdmission(c.remote, true); refusal != nil {
+		if refusal := c.acceptedBy.checkAdmission(c.remote, true /* allowNonMember */); refusal != nil {
 			return 0, refusal
 		}
 	}

@@ -88,8 +88,9 @@ func (c *Client) Structure(ctx context.Context, node string) (model.SchemaSnapsh
 	return response.toSnapshot(), nil
 }
 
-// TransactionOrigin asks the named node when the transaction with this GTID was committed. If the node's binary logs do not
-// contain it, the result describes their first transaction from the same originating server.
+// TransactionOrigin asks the named node when the transaction with this GTID was committed. The node's binary logs may
+// not contain that transaction. The result then describes the first transaction in those logs that originated on the
+// same server.
 func (c *Client) TransactionOrigin(ctx context.Context, node, gtid string) (model.TransactionOrigin, error) {
 	request := rpc[model.TransactionOrigin]{path: originPath, purpose: "when " + gtid + " was committed"}
 	return request.call(ctx, c, node, model.TransactionOrigin{GTID: gtid})
@@ -134,6 +135,7 @@ type remotePeer struct {
 // Peer returns a client that sends switchover and failover requests to the named node's sidecar.
 func (c *Client) Peer(node string) model.Peer { return remotePeer{c, node} }
 
+// Switchover asks the node to perform a switchover. Failed safety checks are part of the result, not an error.
 func (p remotePeer) Switchover(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	request := rpc[model.SwitchoverResult]{path: switchoverPath, purpose: "to perform the switchover"}
 	return request.call(ctx, p.client, p.node, req)
@@ -156,26 +158,28 @@ func (p remotePeer) WaitForPosition(ctx context.Context, position string, timeou
 	return err
 }
 
-// Reconcile asks the node to apply the current primary record to its mysqld now. If the mysqld becomes writable as a
-// result, Reconcile returns the time from the request until then.
+// Reconcile asks the node to reconfigure its mysqld now, to match the cluster's record of which node is the primary. If
+// that makes the mysqld writable, Reconcile returns how long after the request it became writable.
 func (p remotePeer) Reconcile(ctx context.Context) (time.Duration, error) {
 	request := rpc[time.Duration]{path: reconcilePath, purpose: "to apply the change of primary"}
 	return request.call(ctx, p.client, p.node, roleChangeArgs{})
 }
 
+// FailoverStatus asks the node for its view of the primary, for use in a failover. It changes nothing.
 func (p remotePeer) FailoverStatus(ctx context.Context) (model.FailoverStatus, error) {
 	request := rpc[model.FailoverStatus]{path: failoverStatusPath, purpose: "for its view of the primary"}
 	return request.call(ctx, p.client, p.node, nil)
 }
 
-// CatchUpFrom asks the node to replicate from source during a failover, as long as the primary record has the given
-// epoch.
+// CatchUpFrom asks the node to replicate from the node named source during a failover. epoch is the version of the
+// primary record that describes this failover. The request applies only while the record has that version.
 func (p remotePeer) CatchUpFrom(ctx context.Context, epoch uint64, source string) error {
 	request := rpc[bool]{path: catchUpPath, purpose: "to fetch transactions from " + source}
 	_, err := request.call(ctx, p.client, p.node, roleChangeArgs{Epoch: epoch, From: source})
 	return err
 }
 
+// SemiSyncStatus asks the node to make the semi-sync changes in req, if any, and to report its semi-sync status.
 func (p remotePeer) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
 	request := rpc[model.SemiSyncStatus]{path: semiSyncPath, purpose: "for its semi-sync status"}
 	return request.call(ctx, p.client, p.node, req)
@@ -187,6 +191,7 @@ func (c *Client) Restarter(node string) model.Restarter { return remotePeer{c, n
 // hasGuards reports whether the response lists any safety check. An empty response must not count as "all passed".
 func hasGuards(check model.RestartCheck) bool { return len(check.Guards) > 0 }
 
+// CheckRestart asks the node to run the safety checks for a restart of its mysqld, without restarting it.
 func (p remotePeer) CheckRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
 	request := rpc[model.RestartCheck]{
 		path:       restartCheckPath,
@@ -196,16 +201,19 @@ func (p remotePeer) CheckRestart(ctx context.Context, req model.RestartRequest) 
 	return request.call(ctx, p.client, p.node, req)
 }
 
+// BeginRestart asks the node to begin a restart of its mysqld if all safety checks pass, and returns their results.
 func (p remotePeer) BeginRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
 	request := rpc[model.RestartCheck]{path: restartPath, purpose: "to restart mysqld", isComplete: hasGuards}
 	return request.call(ctx, p.client, p.node, req)
 }
 
+// RestartStatus asks the node for the status of the running or last restart of its mysqld.
 func (p remotePeer) RestartStatus(ctx context.Context) (model.RestartStatus, error) {
 	request := rpc[model.RestartStatus]{path: restartPath, purpose: "for the status of its restart"}
 	return request.call(ctx, p.client, p.node, nil)
 }
 
+// Position asks the node for the GTID position of everything that its mysqld has committed.
 func (p remotePeer) Position(ctx context.Context) (string, error) {
 	request := rpc[string]{path: positionPath, purpose: "for its GTID position"}
 	return request.call(ctx, p.client, p.node, nil)

@@ -219,7 +219,7 @@ type objectHash struct {
 	Hash string `json:"h"`
 }
 
-// newSchemaResponse converts a snapshot to its wire form.
+// newSchemaResponse converts a schema snapshot to its wire form, in which the hashes are a list instead of a map.
 func newSchemaResponse(snapshot model.SchemaSnapshot) schemaResponse {
 	response := schemaResponse{
 		Flavor:         snapshot.Flavor,

@@ -11,9 +11,10 @@ import (
 	"resilver/watchdog/model"
 )
 
-// secretsFor returns the response that tells the sender of r which cluster secrets this node accepts and uses. The
-// response includes a fingerprint of a custom replication password, unless the sender is an arbiter (a node without
-// mysqld). An arbiter must not learn the password, and could guess a weak password from its fingerprint.
+// secretsFor returns the response that tells the sender of r which cluster secrets this node accepts and uses. Its
+// Password field holds the fingerprint of a custom replication password. That field is cleared if the sender is an
+// arbiter (a node without mysqld). An arbiter must not learn the password, and could guess a weak password from its
+// fingerprint.
 func secretsFor(h *Handlers, r *http.Request) model.Secrets {
 	secrets := h.Secrets()
 	if callerOf(r).arbiter {
@@ -35,10 +36,10 @@ type SecretsResult struct {
 	Reported *model.Secrets
 }
 
-// Secrets asks the sidecar at a peer address which cluster secrets it has. A sidecar's keys and CA are derived from
-// such a secret. Secrets opens a new connection, because the CA of the presented certificate shows which secret the
-// sidecar uses now. That works even if the sidecar then refuses this node. Secrets returns no error: whatever it cannot
-// learn is left empty in the result.
+// Secrets asks the sidecar at a peer address which cluster secrets it has. A cluster secret is the value from which
+// sidecars derive their keys and their CA. So the CA of the sidecar's certificate shows which secret it uses now, even
+// if the sidecar then refuses this node. The method opens a new connection in order to see that certificate. It returns
+// no error: whatever it cannot learn is left empty in the result.
 func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 	conn, err := c.port.dial(ctx, protoPeer, address, "")
 	if untrusted, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {

@@ -177,6 +177,7 @@ func (s *apiServer) acquireSlot() bool {
 	}
 }
 
+// releaseSlot unregisters a handler that acquireSlot has registered, which makes room for another request.
 func (s *apiServer) releaseSlot() {
 	<-s.slots
 	s.running.Done()

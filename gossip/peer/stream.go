@@ -198,8 +198,8 @@ func (c *Client) Backup(
 	return conn, nil
 }
 
-// BufferPoolDump asks the named node for its buffer pool dump as a stream. The errors and the connection are like those
-// of [Client.Tunnel]. Older releases lack the route.
+// BufferPoolDump asks the named node for its InnoDB buffer pool dump as a stream. The errors and the connection are
+// like those of [Client.Tunnel]. Sidecars of older releases do not support this request.
 func (c *Client) BufferPoolDump(ctx context.Context, node, clusterID string, token uint64) (net.Conn, error) {
 	conn, err := c.openStream(ctx, node, bufferPoolStream, leaseHeaders(clusterID, token))
 	if err != nil {
