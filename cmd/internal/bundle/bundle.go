@@ -82,7 +82,8 @@ func (b Bundle) IsArbiter() bool {
 // headerFormat is the comment at the top of a bundle's file. It takes the names of the node and the cluster.
 const headerFormat = "# Bundle for `resilver install` on node %s of cluster %s. It contains keys: delete it after the installation.\n"
 
-// Encode returns the contents of the bundle's file.
+// Encode returns the contents of the bundle's file: a header and the bundle as YAML. It sets Complete, by which [Read]
+// detects a truncated file.
 func (b Bundle) Encode() ([]byte, error) {
 	b.Complete = true
 	text, err := yaml.Marshal(b)
@@ -132,8 +133,8 @@ func Read(path string) (Bundle, error) {
 }
 
 // validate returns an error if the bundle lacks a required file or its node's address. It also refuses a file name that
-// has a directory part or starts with a dot, because all files must be installed directly in [ConfigDir]. path is used
-// only in the error message.
+// has a directory part or starts with a dot, because all files must be installed directly in [ConfigDir]. The parameter
+// path names the bundle's file in error messages.
 func (b Bundle) validate(path string) error {
 	required := []string{ConfigFile, "ca.crt", b.Node + ".crt", b.Node + ".key", GossipKeyFile}
 	if b.Bootstrap != nil {

@@ -102,10 +102,10 @@ func (c *Cluster) Create(ctx context.Context) error {
 	return c.saveWithNodes(c.Nodes)
 }
 
-// Recreate recreates the lost CA directory of a running cluster in c.Dir. nodeFiles holds the contents of one data
-// node's configuration files, by name. Recreate copies the gossip key and the passwords from nodeFiles, and overwrites
-// any in c.Dir. It then calls [Cluster.Create], which generates a CA if c.Dir has none. The nodes do not trust that CA
-// yet, so Recreate marks a [CAReplacement] as pending.
+// Recreate rebuilds the lost CA directory of a running cluster in c.Dir. nodeFiles holds the contents of one data
+// node's configuration files, by name. Recreate writes that node's gossip key and passwords to c.Dir, replacing any
+// that are there. It then calls [Cluster.Create], which generates a CA if c.Dir has none. The nodes do not trust that
+// CA yet, so Recreate records that a [CAReplacement] is in progress.
 func (c *Cluster) Recreate(ctx context.Context, nodeFiles map[string]string) error {
 	secrets := []string{GossipKeyFile}
 	if nodeFiles[PasswordFile] != "" { // only MariaDB has one
@@ -164,7 +164,8 @@ func (c *Cluster) Commit() error {
 		if err := c.writeSecret(ReplicationFile, c.newReplicationPassword); err != nil {
 			return err
 		}
-		// The marker is written second, so that a resumed change never mistakes the old password for the new one.
+		// Mark the change as begun only after saving the password. A setup that resumes the change reuses the saved
+		// password, which must not be the old one.
 		if err := c.markPending(PasswordChange); err != nil {
 			return err
 		}
@@ -231,8 +232,8 @@ func (c *Cluster) Remove(name string) error {
 	return c.saveWithNodes(remaining)
 }
 
-// UpdateAddresses changes the addresses of existing nodes to those in nodes. It skips an entry whose Address is empty.
-// moved is true if an address has changed, or if an interrupted setup had already begun the same change. All nodes of
+// UpdateAddresses gives existing nodes the addresses in the parameter nodes, and skips an entry whose Address is empty.
+// It returns true if an address has changed, or if an interrupted setup had already begun the same change. All nodes of
 // the cluster then need a new bundle. [Cluster.Commit] saves the change.
 func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool, err error) {
 	all := slices.Clone(c.Nodes)
@@ -309,8 +310,9 @@ func (c *Cluster) validateAndAppendNodes(ctx context.Context, newNodes []Node) (
 	return all, c.CheckVirtualIP(ctx, all)
 }
 
-// conflictError returns the error for a new node that has the same name or address as existing. If the cluster already
-// has a node of that name, the operator probably wants a new bundle for it, so the error includes that command.
+// conflictError returns the error for a new node whose name or address is already used by an existing node. If the
+// cluster already has a node of that name, the operator probably wants a new bundle for it, so the error includes that
+// command.
 func (c *Cluster) conflictError(node, existing Node) error {
 	hint := ""
 	if node.Name == existing.Name && slices.Contains(c.Nodes, existing) {

@@ -77,9 +77,10 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 	return b, err
 }
 
-// bundleFormat returns the lowest version of the bundle file format that supports the features that the cluster uses.
-// It ignores the webhook, for which [Cluster.addWebhook] raises the version later. An arbiter raises the version of all
-// bundles, because the data nodes also need a binary that supports arbiters.
+// bundleFormat returns the lowest version of the bundle file format that can describe this cluster. A virtual IP needs
+// formatVirtualIP. An arbiter, or replication that resilver sets up (c.Bootstrap), needs formatRoles. An arbiter raises
+// the version of every node's bundle, because the data nodes also need a binary that supports arbiters.
+// [Cluster.addWebhook] may raise the version further.
 func (c *Cluster) bundleFormat() int {
 	if c.hasVirtualIP() {
 		return formatVirtualIP
@@ -139,7 +140,8 @@ func (c *Cluster) renderConfig(ctx context.Context, node Node) (string, error) {
 	return strings.Join(lines, "\n") + "\n" + policyComment + c.renderPolicy(), nil
 }
 
-// renderPolicy returns the policy section of resilver.yaml: the defaults of setup, and the cluster's own choices.
+// renderPolicy returns the policy section of resilver.yaml. It starts from setup's defaults, and applies the cluster's
+// mode and its failover, semi-sync and switchover settings.
 func (c *Cluster) renderPolicy() string {
 	policy := config.SetupPolicy
 	if c.Mode != "" {

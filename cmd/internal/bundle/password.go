@@ -10,9 +10,9 @@ const passwordLength = 32
 
 // generatePassword returns the text of a password file, with about 130 random bits.
 //
-// The classes of characters alternate, so that every result passes the servers' validation plugins. It has at least
-// five characters of each class for simple_password_check and validate_password, no run of letters that could be a
-// dictionary word, and no neighbours such as "ab" or "12", which cracklib counts.
+// Upper case, lower case, digits and special characters alternate, so that every password passes the servers'
+// validation plugins. simple_password_check and validate_password find at least five characters of each class. No run
+// of letters is long enough for a dictionary word. There is no sequence such as "ab" or "12", which cracklib penalizes.
 func generatePassword() string {
 	const (
 		upper   = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"

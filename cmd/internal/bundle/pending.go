@@ -24,12 +24,12 @@ func (c *Cluster) IsPending(change ResumableChange) bool {
 	return err == nil
 }
 
-// markPending records that a change of the replication password or a CA replacement has begun. It creates the change's
-// marker file.
+// markPending records that setup has begun the given change, by creating a marker file in c.Dir. An interrupted setup
+// can then resume the change.
 func (c *Cluster) markPending(change ResumableChange) error { return c.writeSecret(string(change), "") }
 
-// Finish records that a change of the replication password or a CA replacement is complete. It deletes the change's
-// marker file.
+// Finish records that setup has completed the given change, by deleting the change's marker file in c.Dir. The change
+// is either [PasswordChange] or [CAReplacement].
 func (c *Cluster) Finish(change ResumableChange) error {
 	err := os.Remove(filepath.Join(c.Dir, string(change)))
 	if errors.Is(err, fs.ErrNotExist) {

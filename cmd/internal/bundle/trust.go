@@ -22,8 +22,8 @@ func (b Bundle) Trust() Trust {
 	return Trust{CAs: b.Files[peer.CACertFile], Certificate: b.Files[b.Node+".crt"]}
 }
 
-// Accepts reports whether a node with the CAs in t would accept the certificate in other, which one of those CAs must
-// have signed. It ignores expiry, so that a node with an expired certificate can still get a new one.
+// Accepts reports whether one of the CAs in t has signed the certificate in other. It ignores expiry, so that a node
+// with an expired certificate can still get a new one.
 func (t Trust) Accepts(other Trust) bool {
 	chain := parseCertificates(other.Certificate)
 	signed := func(ca *x509.Certificate) bool { return chain[0].CheckSignatureFrom(ca) == nil }
@@ -31,9 +31,9 @@ func (t Trust) Accepts(other Trust) bool {
 }
 
 // CheckTrust returns an error if installing the bundle would disconnect the node from its cluster. The parameter
-// installed holds the node's current certificate and CAs. It also stands in for the other nodes, which are assumed to
-// trust the same CAs and to have certificates from the same CA. If the node has no readable CA, it has no connection to
-// lose, so any bundle is accepted.
+// installed holds the node's current certificate and trusted CAs. CheckTrust assumes that the other nodes trust the
+// same CAs, and have certificates from the same CA. If the node has no readable CA, it has no connection to lose, so
+// any bundle is accepted.
 func (b Bundle) CheckTrust(installed Trust) error {
 	current := parseCertificates(installed.CAs)
 	next := b.Trust()

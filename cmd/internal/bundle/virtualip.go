@@ -13,8 +13,8 @@ import (
 // leaves alone a key that an operator has added.
 const NoVirtualIP = "none"
 
-// SetVirtualIP sets the virtual IP for the bundles created from now on. value is an address, or [NoVirtualIP] to remove
-// it. The value is not saved until [Cluster.Commit], so it is forgotten if setup rejects it when it checks the nodes.
+// SetVirtualIP sets the virtual IP for the bundles created from now on. value is an address, or [NoVirtualIP] for none.
+// Only [Cluster.Commit] saves the value, so an address that fails setup's checks is never stored.
 func (c *Cluster) SetVirtualIP(value string) {
 	c.unsaved = c.unsaved || value != c.VirtualIP
 	c.VirtualIP = value
@@ -25,8 +25,8 @@ func (c *Cluster) hasVirtualIP() bool {
 	return c.VirtualIP != "" && c.VirtualIP != NoVirtualIP
 }
 
-// CheckVirtualIP refuses a virtual IP that is the address of one of these nodes. resilver removes the virtual IP from
-// every replica, which would take that node off the network.
+// CheckVirtualIP returns an error if the cluster's virtual IP is invalid, or is the own address of one of the given
+// nodes. resilver removes the virtual IP from every replica, so a node with that address would drop off the network.
 func (c *Cluster) CheckVirtualIP(ctx context.Context, nodes []Node) error {
 	if !c.hasVirtualIP() {
 		return nil

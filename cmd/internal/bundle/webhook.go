@@ -72,8 +72,8 @@ func (c *Cluster) loadWebhook() (Webhook, error) {
 	return w, nil
 }
 
-// addWebhook adds the cluster's webhook to a bundle, even to an arbiter's. The URL gives no access to data, and an
-// arbiter may be the only node that is left to report an outage.
+// addWebhook adds the cluster's notification webhook, if any, to the bundle b. Arbiters get the webhook too: its URL
+// gives no access to data, and an arbiter may be the only node that is left to report an outage.
 func (c *Cluster) addWebhook(b *Bundle) error {
 	w, err := c.loadWebhook()
 	if err != nil {

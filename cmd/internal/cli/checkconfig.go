@@ -32,8 +32,8 @@ type checkConfigOutput struct {
 }
 
 // loadAndCheckConfig loads a configuration file, and runs the sidecar's startup checks and extraChecks on it. It also
-// validates the certificates that the file names. err lists the problems that any of these checks find. A certificate
-// file that cannot be read for the check is only a warning.
+// validates the certificates that the file names. The problems that these checks find are returned as err. An
+// unreadable certificate file is not such a problem, and is returned among the warnings.
 func loadAndCheckConfig(file string, extraChecks ...config.Check) (cfg *config.Config, warnings config.Problems, err error) {
 	var unreadable config.Problems
 	certificateCheck := func(cfg *config.Config) (problems config.Problems) {

@@ -21,8 +21,8 @@ const (
 	planTimeout    = 4 * time.Minute // for requests that run the safety checks, such as a plan or a rebuild
 )
 
-// withClient connects to the sidecar's admin socket, and runs request with the client and a context that expires after
-// timeout.
+// withClient connects to the sidecar's admin socket and calls the function request. It passes the client, and a context
+// that expires after timeout.
 func (a *app) withClient(c *cobra.Command, timeout time.Duration, request func(*admin.Client, context.Context) error) error {
 	client, err := admin.Dial(a.socket)
 	if err != nil {
@@ -80,8 +80,8 @@ func (v *withRawJSON[T]) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, &v.value)
 }
 
-// requestChange runs call, which sends the sidecar a request that has no response body. If call succeeds, it prints
-// *successMessage, or an empty object with -o json. The message is a pointer so that call can extend it.
+// requestChange sends the sidecar a request that has no response body, using the function call. On success, it prints
+// *successMessage, or an empty object with -o json. The message is a pointer so that the function can still extend it.
 func (a *app) requestChange(c *cobra.Command, successMessage *string, call func(*admin.Client, context.Context) error) error {
 	callWithEmptyResponse := func(client *admin.Client, ctx context.Context) (struct{}, error) {
 		return struct{}{}, call(client, ctx)

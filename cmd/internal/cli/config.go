@@ -84,7 +84,8 @@ func (a *app) changeSettings(c *cobra.Command, changes map[string]*string) error
 }
 
 // printConfig prints a table of this node's settings whose keys start with keyPrefix. Below each setting, it lists the
-// nodes on which that setting differs.
+// nodes on which that setting differs. After the table, it names the nodes whose settings are unknown, and those that
+// cannot start healing yet.
 func (a *app) printConfig(settings admin.Config, keyPrefix string) {
 	localConfig := findNodeConfig(settings, settings.Node)
 	rows := [][]string{{"KEY", "VALUE", "SOURCE"}}
@@ -144,8 +145,9 @@ func settingSourceText(configFile string, setting model.Setting) string {
 	return source
 }
 
-// settingResultText returns a message with the value of the setting at path after a change, and the nodes that do not
-// have that value. requested is the value that the operator has set, or nil if the key was unset.
+// settingResultText returns the message that follows a change of the configuration key named by path. It gives the
+// key's new value, and lists the nodes that do not have that value. The parameter requested is the value that the
+// operator has set, or nil if the key was unset.
 func settingResultText(settings admin.Config, path string, requested *string) string {
 	value := expectedSettingValue(settings, path, requested)
 
@@ -168,10 +170,10 @@ func settingResultText(settings admin.Config, path string, requested *string) st
 	return text
 }
 
-// expectedSettingValue returns the value that all nodes should have for the configuration key at path, after `resilver
-// config set` or `unset`. requested is the operator's value, or nil for unset. A cluster-wide value that a node reports
-// takes precedence, because it is in canonical spelling and the operator's may not be. Without one, the result is the
-// operator's value. After unset, it is the value on the first node whose settings are known.
+// expectedSettingValue returns the value that all nodes should have for the configuration key named by path, after
+// `resilver config set` or `unset`. If a node reports a cluster-wide value, it returns that, because it is in canonical
+// spelling. Otherwise it returns *requested, the value as the operator typed it. After unset, requested is nil, and it
+// returns the value of the first node whose settings are known instead.
 func expectedSettingValue(settings admin.Config, path string, requested *string) string {
 	value := ""
 	if requested != nil {

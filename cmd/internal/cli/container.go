@@ -40,8 +40,8 @@ func (a *app) runContainerInit(ctx context.Context, command []string, stopTimeou
 		return fmt.Errorf("locate the resilver binary: %w", err)
 	}
 
-	// The clone that turns an empty server into a replica prints no progress here. The sidecar logs its steps, and a
-	// refusal by a safety check is logged once.
+	// Join turns an empty server into a replica by cloning. It runs with its output discarded, because the log
+	// already shows the steps of the clone, and any refusal by a safety check.
 	quiet := *a
 	quiet.output = "json"
 	quiet.Stderr = io.Discard

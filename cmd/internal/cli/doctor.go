@@ -134,8 +134,8 @@ func problemCountText(fails, warnings int) string {
 	return fmt.Sprintf("%s, %d warnings", text, warnings)
 }
 
-// printCompatibilityReport prints the output of `doctor --report`. It contains no names or data, so it is safe to
-// share.
+// printCompatibilityReport prints the output of `doctor --report`: versions, server settings, and the result of the
+// last clone. The report contains no names or data, so it is safe to share.
 func (a *app) printCompatibilityReport(ctx context.Context, configFile string) error {
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()

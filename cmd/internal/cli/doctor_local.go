@@ -29,7 +29,7 @@ func checkConfigFile(file string) (findings doctor.Findings, node string) {
 	switch {
 	case hasProblems:
 		for _, p := range problems {
-			findings.Fail("config", problemText(p)+": the sidecar cannot start with this configuration", p.Hint)
+			findings.Fail("config", problemTextWithoutHint(p)+": the sidecar cannot start with this configuration", p.Hint)
 		}
 		return findings, ""
 	case errors.Is(err, fs.ErrPermission):
@@ -41,7 +41,7 @@ func checkConfigFile(file string) (findings doctor.Findings, node string) {
 	}
 
 	for _, warning := range warnings {
-		findings.Warn("config", problemText(warning), warning.Hint)
+		findings.Warn("config", problemTextWithoutHint(warning), warning.Hint)
 	}
 	if len(findings) == 0 {
 		findings.Pass("config", "%s is valid", file)
@@ -95,8 +95,8 @@ func checkStateDir(configFile string) (findings doctor.Findings) {
 	return findings
 }
 
-// problemText formats a configuration problem without its hint.
-func problemText(p config.Problem) string {
+// problemTextWithoutHint formats a problem in the configuration file, and leaves out the hint on how to fix it.
+func problemTextWithoutHint(p config.Problem) string {
 	p.Hint = ""
 	return p.String()
 }
@@ -123,8 +123,9 @@ func checkSidecar(ctx context.Context, sidecarErr error) (findings doctor.Findin
 	return findings
 }
 
-// checkFenceUnit warns if the node has a virtual IP that resilver-fence.service is not set up to renew. The address
-// would then expire while the sidecar is down, and nothing else reveals that in advance.
+// checkFenceUnit returns a warning if the node has a virtual IP, but resilver-fence.service lacks the privileges to
+// renew it. The address expires unless it is renewed, and that service does so while the sidecar is down. Nothing else
+// reveals the problem in advance. file is the node's configuration file.
 func checkFenceUnit(ctx context.Context, file string) (findings doctor.Findings) {
 	cfg, err := config.LoadFile(file)
 	if err != nil { // checkConfigFile reports it
@@ -140,8 +141,8 @@ func checkFenceUnit(ctx context.Context, file string) (findings doctor.Findings)
 	return findings
 }
 
-// explainNoResponse explains why a request to the sidecar has failed, using the state of its systemd unit, and returns
-// the fix.
+// explainNoResponse returns the likely reason why a request to the sidecar has failed with err, and the fix. unit is
+// the state of the sidecar's systemd unit.
 func explainNoResponse(err error, unit service.UnitState) (problem, fix string) {
 	var adminErr *admin.Error
 	var unreachable *admin.UnreachableError

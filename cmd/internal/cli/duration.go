@@ -30,7 +30,7 @@ func (d *durationValue) Set(text string) error {
 
 func (d *durationValue) String() string {
 	if *d == 0 {
-		return "0" // --help omits this default, but would print "0s"
+		return "0" // --help hides a default value of "0", but not one of "0s"
 	}
 	return time.Duration(*d).String()
 }

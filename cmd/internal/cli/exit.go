@@ -70,9 +70,8 @@ func (a *app) printError(err error) {
 	}
 }
 
-// errorLines splits an error into one line for each configuration problem or joined error that it contains. Any other
-// error becomes a single element. It is not split at its line breaks, because a line break in such an error comes from
-// untrusted text.
+// errorLines returns the text of err as lines: one for each configuration problem or joined error that err contains.
+// Any other error gives a single element, even if its text has line breaks, because those come from untrusted input.
 func errorLines(err error) []string {
 	var problems config.Problems
 	var joined interface{ Unwrap() []error }

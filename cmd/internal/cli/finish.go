@@ -30,7 +30,8 @@ func (a *app) finishCommand() *cobra.Command {
 				return nil
 			}
 
-			// Success does not imply that mysqld may start: after a wipe, there is no swap to finish, but no data either.
+			// Check separately whether mysqld may start. If a rebuild has deleted the data before cloning
+			// (--wipe-first), there is no datadir swap to finish, but no data either.
 			return a.printStartDecision(boot.StartGuard(stateDir, ""), nil)
 		},
 	}
@@ -39,9 +40,9 @@ func (a *app) finishCommand() *cobra.Command {
 	return c
 }
 
-// loadStateDirOrDefault returns the state directory and the log settings for the commands that run before mysqld
-// starts. If resilver is installed but not configured, it returns the defaults, because a missing configuration file
-// must not keep the database down.
+// loadStateDirOrDefault reads the state directory and the log settings from configFile, for the commands that run
+// before mysqld starts. If configFile is the default path and does not exist, it returns the default values, because an
+// installed but unconfigured resilver must not keep mysqld down.
 func loadStateDirOrDefault(configFile string) (string, config.Log, error) {
 	stateDir, logConfig, err := config.LoadStateDir(configFile)
 	if configFile == defaultConfig && errors.Is(err, fs.ErrNotExist) {

@@ -56,6 +56,7 @@ func orDash[T ~string](s T) string {
 	return string(s)
 }
 
+// stampText formats a timestamp, or returns a dash if it is not set.
 func stampText(s state.Stamp) string { return orDash(s.String()) }
 
 // secondsText formats a duration compactly, such as 1.2s, 48s, 3m12s or 2h05m.

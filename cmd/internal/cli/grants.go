@@ -166,7 +166,8 @@ func grantsForRole(cfg *config.Config, accounts install.Accounts, role string) (
 	return grantsOutput{Role: role, Account: opts.Name + "@localhost", Statements: mysql.AllowPasswordHashes(statements)}, nil
 }
 
-// debianConfigPath returns the path of debian.cnf. Tests replace it with RESILVER_DEBIAN_CNF.
+// debianConfigPath returns the path of debian.cnf, the file with Debian's maintenance login for mysqld. Tests override
+// the path with the environment variable RESILVER_DEBIAN_CNF.
 func (a *app) debianConfigPath() string {
 	for _, variable := range slices.Backward(a.Environ) {
 		if path, ok := strings.CutPrefix(variable, "RESILVER_DEBIAN_CNF="); ok {

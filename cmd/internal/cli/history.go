@@ -118,7 +118,7 @@ func historySummaryRows(record model.Record) [][]string {
 		cause += ": " + mainCondition.Message()
 	}
 
-	// A requested rollback is not an error. Its Error field says where the data is stored.
+	// After a rollback that the operator asked for, record.Error holds no error, but a note on where the data is stored.
 	errorLabel := "error"
 	if record.IsRollback() && record.Outcome == model.RolledBack {
 		errorLabel = "remark"
@@ -163,8 +163,9 @@ func failoverRows(failover *model.FailoverSummary) [][]string {
 	return rows
 }
 
-// historyDataRows returns the table rows that show what the operation in a history entry has archived, repaired, lost,
-// kept and verified.
+// historyDataRows returns the label and value of each optional field of a history entry that concerns the node's data.
+// They cover archived errant transactions, extra and repaired rows, lost runtime settings, kept plugins, and the
+// results of the schema check and the checksums.
 func historyDataRows(record model.Record) [][]string {
 	var rows [][]string
 	addRow := func(label, value string) { rows = append(rows, []string{label, value}) }
@@ -208,7 +209,7 @@ func historyDataRows(record model.Record) [][]string {
 
 // triggerText returns what started the operation in a history entry, for the TRIGGER column.
 func triggerText(r model.Record) string {
-	if r.Provisioning { // an empty server became a replica, on an operator's command or at a container's first start
+	if r.Provisioning { // the operation has turned an empty server into a replica
 		return "provision"
 	}
 	return orDash(r.Trigger)
@@ -238,7 +239,8 @@ func failoverOutcome(failover *model.FailoverSummary) string {
 	return "POSSIBLE-LOSS"
 }
 
-// causeText formats the cause of a rebuild as "class/reason", or as only one of the two if the other adds nothing.
+// causeText formats the cause of a rebuild as "class/reason": the category of the fault, and the specific fault. It
+// omits a reason that is empty or equals the class. It omits the class "healthy".
 func causeText(cause state.Cause) string {
 	switch {
 	case cause.Reason == "" || string(cause.Reason) == string(cause.Class):

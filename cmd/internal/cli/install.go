@@ -50,7 +50,7 @@ func (a *app) installCommand() *cobra.Command {
 		Short:   "Install or upgrade the sidecar on this host",
 		Long:    installHelp,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := cmp.Or(checkMode(flags.mode), checkFailover(flags.failover), flags.checkReplaceCA(args)); err != nil {
+			if err := cmp.Or(checkModeFlag(flags.mode), checkFailoverFlag(flags.failover), flags.checkReplaceCA(args)); err != nil {
 				return err
 			}
 
@@ -120,7 +120,8 @@ func (flags installFlags) checkReplaceCA(args []string) error {
 	return &usageError{errors.New(problem)}
 }
 
-func checkMode(mode string) error {
+// checkModeFlag returns a usage error unless the value of --mode is empty, "heal" or "observe".
+func checkModeFlag(mode string) error {
 	if mode == "" || mode == config.ModeHeal || mode == config.ModeObserve {
 		return nil
 	}
@@ -145,8 +146,9 @@ type installOutput struct {
 // planFunc receives a plan with its server, which may be nil. The plan may be applied only if problems is nil.
 type planFunc func(plan *install.Plan, server *install.Server, problems error) error
 
-// withPlan inspects this host and its mysqld, plans the installation, and calls usePlan with the result. It requires
-// root. It holds the installation lock until usePlan returns, so no other installation can run meanwhile.
+// withPlan inspects this host and its mysqld, plans the installation of resilver, and calls usePlan with the plan and
+// its problems. It must run as the system user root. It holds the installation lock until usePlan returns, so no other
+// installation can run meanwhile.
 func (a *app) withPlan(ctx context.Context, nodeBundle *bundle.Bundle, flags installFlags, usePlan planFunc) error {
 	if os.Geteuid() != 0 {
 		return errRootRequired
@@ -242,8 +244,9 @@ func describeServer(plan *install.Plan, server *install.Server) string {
 }
 
 // applyInstall applies the installation plan, or only prints it with --dry-run, and prints the result. With
-// --provision, it waits until a new replica replicates. In text mode, it ends with the doctor checks if the sidecar is
-// running, no steps remain, and --no-doctor is not set.
+// --provision, it waits until the empty server has been cloned and replicates. In text mode, it finally runs the checks
+// of `resilver doctor`. It skips them with --no-doctor, if it has started no sidecar, or if work is still to happen
+// after the installation (plan.Remaining).
 func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *install.Server, flags installFlags) error {
 	out := installOutput{
 		Node:           plan.Node,
@@ -290,8 +293,9 @@ func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *inst
 	return a.runDoctorAfterInstall(ctx, plan.Config.Admin.Socket)
 }
 
-// runDoctorAfterInstall runs the doctor checks and prints their findings. A failed check is not returned as an error.
-// If some nodes have no sidecar yet, it only prints their addresses, because the checks would report nothing else.
+// runDoctorAfterInstall runs the checks of `resilver doctor` and prints their findings. A failed check is not returned
+// as an error. If some nodes have no sidecar yet, it skips the checks and prints the addresses of those nodes, because
+// the checks would only complain about the missing sidecars.
 func (a *app) runDoctorAfterInstall(ctx context.Context, socket string) error {
 	if client, err := admin.Dial(socket); err == nil {
 		status, err := client.Status(ctx)
@@ -310,9 +314,9 @@ func (a *app) runDoctorAfterInstall(ctx context.Context, socket string) error {
 	return err
 }
 
-// connectAsRoot logs in to mysqld as root, and sets opts.Server. A denied login is not an error if no password file was
-// given, because some installations need no login. connectAsRoot then stores the denial in opts.LoginErr, and returns
-// nil.
+// connectAsRoot logs in to mysqld as root, and sets opts.Server. Without a password file, it may prompt for the
+// password, but not if the installation can do without a login. If the login is denied and no password file was given,
+// it stores the error in opts.LoginErr and returns nil, because some installations need no login.
 func connectAsRoot(ctx context.Context, opts *install.Options, passwordFile string) error {
 	password, prompt, err := rootPasswordSource(passwordFile)
 	if err != nil {

@@ -26,21 +26,21 @@ func (a *app) leaseCommand() *cobra.Command {
 
 // printLease prints the output of `resilver lease`: the Raft state, the holders of the rebuild and repair leases, the
 // pauses, and an open circuit breaker.
-func printLease(w io.Writer, raft admin.Lease) {
+func printLease(w io.Writer, view admin.Lease) {
 	quorum := "yes"
-	if !raft.Quorum {
+	if !view.Quorum {
 		quorum = "no: no node can rebuild"
 	}
 	rows := [][]string{
-		{"cluster id", orDash(raft.ClusterID)},
+		{"cluster id", orDash(view.ClusterID)},
 		{"quorum", quorum},
-		{"leader", orDash(raft.Leader)},
-		{"voters", orDash(strings.Join(raft.Voters, ", "))},
-		{"applied", fmt.Sprint(raft.Applied)},
-		{"last token", fmt.Sprint(raft.LastToken)},
+		{"leader", orDash(view.Leader)},
+		{"voters", orDash(strings.Join(view.Voters, ", "))},
+		{"applied", fmt.Sprint(view.Applied)},
+		{"last token", fmt.Sprint(view.LastToken)},
 	}
 
-	lease := raft.Lease
+	lease := view.Lease
 	switch {
 	case lease != nil:
 		rows = append(rows,
@@ -51,21 +51,21 @@ func printLease(w io.Writer, raft admin.Lease) {
 			[]string{"rebuild", lease.ID},
 			[]string{"since", stampText(lease.Since)},
 		)
-	case !raft.LeaseUnknownSince.IsZero():
-		rows = append(rows, []string{"holder", unknownLeaseText(raft.LeaseUnknownSince)})
+	case !view.LeaseUnknownSince.IsZero():
+		rows = append(rows, []string{"holder", unknownLeaseText(view.LeaseUnknownSince)})
 	default:
 		rows = append(rows, []string{"holder", "-"})
 	}
-	if raft.RepairLease != nil {
-		rows = append(rows, []string{"repair lease", repairLeaseText(raft.RepairLease)})
+	if view.RepairLease != nil {
+		rows = append(rows, []string{"repair lease", repairLeaseText(view.RepairLease)})
 	}
 	printTable(w, rows)
 
-	for _, pause := range raft.Pauses {
+	for _, pause := range view.Pauses {
 		safeFprintf(w, "%s\n", pauseText(pause))
 	}
-	if raft.Breaker.Open {
-		safeFprintf(w, "breaker: OPEN since %s: %s\n", stampText(raft.Breaker.Since), raft.Breaker.Reason)
+	if view.Breaker.Open {
+		safeFprintf(w, "breaker: OPEN since %s: %s\n", stampText(view.Breaker.Since), view.Breaker.Reason)
 	}
 }
 
@@ -109,6 +109,8 @@ func rebuildLeaseText(status admin.Status) string {
 	return fmt.Sprintf("%s %s, token %d%s", lease.Holder, operation, lease.Token, staleNote)
 }
 
+// repairLeaseText describes the repair lease, which a replica holds while it repairs rows that differ from the
+// primary's. It names the holder and the lease's token.
 func repairLeaseText(l *model.LeaseInfo) string {
 	return fmt.Sprintf("%s repairs rows, token %d", l.Holder, l.Token)
 }

@@ -31,16 +31,16 @@ type logWriter struct {
 	onDropped   func(lines int)
 }
 
-// setOnDropped sets the function that is called with the number of dropped lines once w.out accepts writes again.
-// report must write directly to w.out, not through w.
+// setOnDropped sets the callback that reports how many log lines were dropped. It is called once w.out accepts writes
+// again. The callback must write directly to w.out, not through w.
 func (w *logWriter) setOnDropped(report func(lines int)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.onDropped = report
 }
 
-// Write queues one log line, and waits up to logTimeout for it to be written. It drops the line if the queue is full.
-// It never returns an error, because there is nowhere to report one.
+// Write queues one log line, and waits up to logTimeout for it to be written. If the queue is full, it drops this line
+// and all further ones until the queue is emptied. It never returns an error, because there is nowhere to report one.
 func (w *logWriter) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	if w.dropped > 0 || w.queuedBytes >= maxQueuedLogBytes {

@@ -58,7 +58,7 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 
 				message = removeFromNodeListAndDescribe(caDir, status.Cluster, args)
 				if runsInContainer(ctx, client) {
-					message = removedContainersText(status, args)
+					message = containerNodeRemovalText(status, args)
 				}
 				return nil
 			})
@@ -74,16 +74,18 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 	return c
 }
 
-// runsInContainer reports whether the sidecar runs in a container. Any other sidecar has no cluster secret, and
-// rejects the request for it with a usage error.
+// runsInContainer reports whether the sidecar runs in a container. It finds out by asking for the status of the cluster
+// secret, a shared secret that only containers use. A sidecar outside a container rejects that request with a usage
+// error.
 func runsInContainer(ctx context.Context, client *admin.Client) bool {
 	_, err := client.Secrets(ctx)
 	return err == nil || toAdminError(err).Code != admin.CodeUsage
 }
 
-// removeFromNodeListAndDescribe deletes nodes that have left the cluster from the node list in the CA directory, so
-// that future bundles omit them. It returns the message that `resilver node remove` prints. A deletion can fail, for
-// example if this host lacks the CA directory. The message then includes the command to run on the host that has it.
+// removeFromNodeListAndDescribe deletes the removed nodes from the node list in the CA directory, so that future
+// installation bundles omit them. It returns the message that `resilver node remove` prints. If the list cannot be
+// updated, for example because the CA directory is on another host, the message includes the command to run on that
+// host.
 func removeFromNodeListAndDescribe(caDir, cluster string, nodes []string) string {
 	text := nodes[0] + " is removed, and its certificate is revoked; "
 	if len(nodes) > 1 {

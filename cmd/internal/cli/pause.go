@@ -133,6 +133,8 @@ Run either on any node.`,
 	return c
 }
 
+// ackDataLossText returns the output of `resilver ack --data-loss`: one line for each failover whose data loss the
+// operator has just acknowledged.
 func ackDataLossText(response admin.AckDataLossResponse) string {
 	if len(response.Failovers) == 0 {
 		return "there is no data loss to acknowledge"
@@ -146,7 +148,8 @@ func ackDataLossText(response admin.AckDataLossResponse) string {
 	return strings.Join(lines, "\n")
 }
 
-// ackText describes what `resilver ack` has cleared: an open circuit breaker, a stuck rebuild lease, or nothing.
+// ackText returns the output of `resilver ack`. It says whether the command has closed the circuit breaker, which
+// suspends rebuilds while it is open, and whether it has revoked the lease of a stuck rebuild.
 func ackText(response admin.AckResponse) string {
 	const closed = "the circuit breaker is closed"
 	breaker := response.Breaker

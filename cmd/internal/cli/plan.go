@@ -53,8 +53,8 @@ func (a *app) planCommand() *cobra.Command {
 	return c
 }
 
-// printPlan prints the diagnosis and the planned action, followed by the safety checks and the donors. If there is
-// nothing to do, it prints those two only with showAll.
+// printPlan prints the output of `resilver plan`: the node's diagnosis, the planned action, the safety checks and the
+// donors. If no action is planned, it omits the lists of checks and donors unless showAll is true.
 func printPlan(w io.Writer, plan admin.Plan, showAll bool) {
 	diagnosis := plan.Diagnosis
 	cause := state.Cause{Class: diagnosis.Class, Reason: diagnosis.Reason}
@@ -104,8 +104,8 @@ func printDonors(w io.Writer, plan admin.Plan) {
 	printTable(w, rows)
 }
 
-// firstBlockingGuard returns the first failed safety check that would block a rebuild even if the node were broken, or
-// nil. It skips the two checks that fail merely because the node is not broken.
+// firstBlockingGuard returns the first failed safety check that would prevent a healthy node's rebuild if that node
+// broke, or nil. It skips the two checks that fail merely because the node is healthy.
 func firstBlockingGuard(guards []model.Guard) *model.Guard {
 	for _, g := range model.Failing(guards) {
 		if g.ID != "fixable-by-rebuild" && g.ID != "broken-long-enough" {

@@ -103,9 +103,9 @@ func (w *progressWatcher) printIfChanged(line string) {
 	}
 }
 
-// resumesAutomatically reports whether the rebuild in a history entry will continue without an operator's help. That
-// requires a finished clone that waits to replace the datadir (record.CopyPending). Every safety check that blocks it
-// must also be one that can pass with time.
+// resumesAutomatically reports whether the rebuild in a history entry will continue without an operator's help. That is
+// so if its finished clone waits to replace the datadir (record.CopyPending), and no failed safety check needs an
+// operator.
 func resumesAutomatically(record model.Record) bool {
 	needsOperator := func(g model.Guard) bool { return !policy.WorthWaiting(g) }
 	return record.CopyPending && !slices.ContainsFunc(model.Failing(record.Guards), needsOperator)
@@ -141,7 +141,8 @@ func (w *progressWatcher) poll(ctx context.Context) (record model.Record, seen b
 		return model.Record{}, mayBeRunning, withResumeNote(err)
 	}
 	for _, entry := range history {
-		// An entry with an older lease token is from before the rebuild was resumed, when its finished clone was waiting.
+		// A rebuild can pause with a finished clone (CopyPending), and gets a higher lease token when it resumes.
+		// The entry from before that pause is not the final one.
 		isOutdated := entry.CopyPending && entry.Token < w.token
 		if entry.ID == w.id && !isOutdated {
 			return entry, true, nil
@@ -150,16 +151,16 @@ func (w *progressWatcher) poll(ctx context.Context) (record model.Record, seen b
 	return model.Record{}, mayBeRunning, nil
 }
 
-// trackNextAttempt handles a clone that was interrupted and is retried under a new rebuild id. It prints a line about
-// the retry, and makes the watcher follow the latest id. It returns true while the next attempt has yet to start, and
-// false if that attempt runs or there is no retry.
+// trackNextAttempt checks whether the watched rebuild's clone was interrupted and is being retried. Each attempt has a
+// new rebuild id, so trackNextAttempt sets w.id to the latest one, and prints a line about the retry. It returns true
+// only while the next attempt is still waiting to start.
 func (w *progressWatcher) trackNextAttempt(status admin.Status) (waiting bool) {
 	attempt := status.Retry
 	if attempt == nil || attempt.FirstID != w.firstID {
 		return false
 	}
 
-	text := retryText(status.Node, *attempt)
+	text := interruptedCloneText(status.Node, *attempt)
 	if attempt.WaitingFor == "" {
 		if attempt.LatestID == w.id {
 			return false
@@ -174,8 +175,9 @@ func (w *progressWatcher) trackNextAttempt(status admin.Status) (waiting bool) {
 	return attempt.WaitingFor != ""
 }
 
-// retryText describes a rebuild whose clone was interrupted, and what resilver waits for before it clones again.
-func retryText(node string, r model.Retry) string {
+// interruptedCloneText returns a message that a rebuild's clone was interrupted and will start again. The message says
+// what the next attempt waits for.
+func interruptedCloneText(node string, r model.Retry) string {
 	return fmt.Sprintf("the clone of %s was interrupted and will start again (to prevent that, run `resilver cancel` on %s): %s",
 		r.LatestID, node, r.WaitingFor)
 }
@@ -214,7 +216,8 @@ func (w *progressWatcher) printProgress(progress state.Progress) {
 	}
 }
 
-// endStep replaces the current step's progress line on a terminal with the step's duration.
+// endStep overwrites the progress line of the rebuild's current step with that step's duration. It does nothing unless
+// the output is a terminal.
 func (w *progressWatcher) endStep(now time.Time) {
 	if w.width > 0 && w.step != "" {
 		redrawLine(w.out, fmt.Sprintf("%-10s %s", w.step, secondsText(now.Sub(w.stepStartedAt).Seconds())))
@@ -231,8 +234,9 @@ func (w *progressWatcher) endLine() {
 	}
 }
 
-// printOutcome prints the last line for a finished operation: its outcome, what was cloned, how long it took, and its
-// effect on the server.
+// printOutcome prints the last line for a finished operation: its outcome, what was cloned, and how long it took. The
+// line ends with the server's downtime, the location of a backup, or a note that a test rebuild has not changed the
+// server.
 func (w *progressWatcher) printOutcome(record model.Record) {
 	w.endStep(time.Now())
 

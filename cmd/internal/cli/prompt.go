@@ -15,8 +15,9 @@ import (
 	"resilver/config/secret"
 )
 
-// rootPasswordSource reads the MySQL root password from file, if one is given. Otherwise it returns a function that
-// prompts for the password, or nil if stdin is not a terminal.
+// rootPasswordSource returns either the MySQL root password or a function that prompts for it. If the parameter file is
+// not empty, it reads the password from that file. Otherwise it returns the prompt, which is nil if stdin is not a
+// terminal.
 func rootPasswordSource(file string) (password secret.Secret, prompt func() (secret.Secret, error), err error) {
 	if file != "" {
 		password, err = readPasswordFile(os.Stderr, file)
@@ -104,7 +105,8 @@ func readYesNo(defaultAnswer bool) (bool, error) {
 
 func stdinIsTerminal() bool { return term.IsTerminal(int(os.Stdin.Fd())) }
 
-func checkFailover(value string) error {
+// checkFailoverFlag returns a usage error unless the value of --failover is empty, "auto" or "never".
+func checkFailoverFlag(value string) error {
 	if value == "" || value == config.FailoverAuto || value == config.FailoverNever {
 		return nil
 	}

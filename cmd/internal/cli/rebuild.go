@@ -88,8 +88,9 @@ func (a *app) newOperationCommand(name, short string, req *admin.RebuildRequest,
 	return c
 }
 
-// runOperation starts a rebuild, rejoin, drill (test rebuild), backup or rollback on this node. If follow is true, it
-// prints the progress, and returns an error unless the operation succeeds.
+// runOperation starts an operation on this node by calling start: a rebuild, a test rebuild, a backup, a rollback, or a
+// rejoin as a replica after a failover. If the parameter follow is true, it prints the progress, and returns an error
+// unless the operation succeeds.
 func (a *app) runOperation(c *cobra.Command, start rebuildFunc, req admin.RebuildRequest, follow bool) error {
 	client, err := admin.Dial(a.socket)
 	if err != nil {
@@ -104,7 +105,7 @@ func (a *app) runOperation(c *cobra.Command, start rebuildFunc, req admin.Rebuil
 		return a.reportRefusal(c.Name(), err)
 	}
 
-	onlyRepointed := started.ID == "" // a rejoin that only repoints the replica has already finished
+	onlyRepointed := started.ID == "" // a rejoin only had to change the replication source, and has finished
 	if a.wantsJSON() {
 		if !follow || onlyRepointed {
 			return a.printJSON(started)
@@ -194,8 +195,8 @@ func (a *app) reportRefusal(operation string, err error) error {
 }
 
 // outcomeError returns nil if the operation in a history entry has succeeded, and otherwise an error that describes its
-// outcome. Success means that the node was healed, a test rebuild or backup has passed, or a requested rollback has
-// restored the old datadir.
+// outcome. Three outcomes count as success: Healed, Passed (for a test rebuild or a backup), and RolledBack if the
+// operator asked for the rollback.
 func outcomeError(record model.Record) error {
 	rollbackSucceeded := record.IsRollback() && record.Outcome == model.RolledBack
 	if record.Outcome == model.Healed || record.Outcome == model.Passed || rollbackSucceeded {
@@ -210,8 +211,8 @@ func outcomeError(record model.Record) error {
 		commandForTrigger(record.Trigger), record.ID, record.Node, record.Outcome, reason, record.ID)
 }
 
-// commandForTrigger returns the name of the resilver command that matches an operation's trigger: "drill" (a test
-// rebuild), "backup", "rollback", or "rebuild" for any other trigger.
+// commandForTrigger returns the name of the resilver command that matches an operation's trigger. The triggers "drill"
+// (a test rebuild), "backup" and "rollback" are command names themselves. Any other trigger gives "rebuild".
 func commandForTrigger(trigger string) string {
 	if state.IsDrill(trigger) || trigger == state.TriggerRollback {
 		return trigger
@@ -231,9 +232,10 @@ func (a *app) cancelCommand() *cobra.Command {
 	}
 }
 
-// cancelText describes what `resilver cancel` has cancelled. An older sidecar reports no details.
+// cancelText returns the output of `resilver cancel`: whether it has cancelled a rebuild, a restart of mysqld, or
+// nothing.
 func cancelText(response admin.CancelResponse) string {
-	if response.InProgress != nil && !*response.InProgress {
+	if response.InProgress != nil && !*response.InProgress { // an older sidecar leaves InProgress nil
 		return "nothing to cancel: no rebuild of this node is in progress"
 	}
 	if response.Restart {
@@ -259,8 +261,8 @@ func printArchive(w io.Writer, r model.Record) {
 		return
 	}
 
-	// After a failure the node may still have the transactions, and the next attempt
-	// archives them again. A reminder now could get them replayed twice.
+	// After a failure, the node may still have the transactions, and the next attempt archives them again.
+	// An operator who was told about both archives could replay the transactions twice.
 	if r.Outcome != model.Healed {
 		return
 	}

@@ -48,9 +48,9 @@ func notifySIGHUP() (signals <-chan os.Signal, stop func()) {
 	return c, func() { signal.Stop(c) }
 }
 
-// awaitRestart reloads the configuration on each SIGHUP. If a change needs a restart, it waits until the sidecar is
-// idle and has agreed to start no new work, and returns true. The caller must then start a new sidecar with
-// r.pendingConfig. It returns false when ctx is cancelled.
+// awaitRestart reloads the configuration on each SIGHUP, until a change needs a restart of the sidecar. It then calls
+// Retire until that succeeds, which means that the sidecar is idle and will start no new work, and returns true. The
+// caller must then start a new sidecar with r.pendingConfig. awaitRestart returns false when ctx is cancelled.
 func (r *reloader) awaitRestart(ctx context.Context) bool {
 	lastLogged := ""
 	for {
@@ -78,9 +78,9 @@ func (r *reloader) awaitRestart(ctx context.Context) bool {
 	}
 }
 
-// reload reads the configuration file, and applies the settings that can change at runtime. If other changes need a
-// restart of the sidecar, it leaves the configuration in r.pendingConfig. An invalid file is logged and changes
-// nothing.
+// reload reads the configuration file, and applies the settings that can change at runtime. If a change needs a restart
+// of the sidecar, it stores the new configuration in r.pendingConfig for that restart. If the file is invalid, it logs
+// the error and changes nothing.
 func (r *reloader) reload() {
 	cfg, err := r.readConfig()
 	if err != nil {

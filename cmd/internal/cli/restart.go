@@ -184,8 +184,8 @@ func (r *rollingRestart) runStep(ctx context.Context, step *admin.RestartStep, a
 	})
 }
 
-// switchOver moves the primary role away from step.Node, so that it can be restarted as a replica, and records the new
-// primary in step. It requests no switchover if another node is already the primary.
+// switchOver moves the primary role away from step.Node, so that the node can be restarted as a replica. It records the
+// new primary in step.To. It requests no switchover if another node is already the primary.
 func (r *rollingRestart) switchOver(ctx context.Context, step *admin.RestartStep) error {
 	// A failover or another switchover may already have replaced the primary. A second switchover could then promote
 	// the node that is still to be restarted.
@@ -206,7 +206,7 @@ func (r *rollingRestart) switchOver(ctx context.Context, step *admin.RestartStep
 	step.To = result.To
 	step.WriteDowntimeSeconds = result.WriteDowntimeSeconds
 	if !r.app.wantsJSON() {
-		result.Warnings = nil // run has already printed them with the step
+		result.Warnings = nil // they were printed before this step began
 		r.app.printSwitchover(result, false)
 	}
 	return nil
@@ -291,8 +291,8 @@ func (r *rollingRestart) nextStatus(ctx context.Context, last model.RestartStatu
 	return status, nil
 }
 
-// haltError returns an error that names the step at which the rolling restart has stopped, and the commands that
-// continue it.
+// haltError returns the error for a rolling restart that has failed or was interrupted at stepIndex. The error names
+// that step, and lists the commands that restart the remaining nodes.
 func (r *rollingRestart) haltError(ctx context.Context, stepIndex int, cause error) error {
 	step := r.steps[stepIndex]
 	if ctx.Err() != nil {

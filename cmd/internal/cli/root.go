@@ -186,8 +186,8 @@ func rejectUnknownCommand(c *cobra.Command, args []string) error {
 	return fmt.Errorf("%w (did you mean %s?)", err, strings.Join(names, " or "))
 }
 
-// wrapCommands wraps the RunE of c and of all its subcommands. The wrapper sets a.commandStarted, so that Main can
-// tell usage errors from failures, and lets SIGHUP cancel the command.
+// wrapCommands wraps the RunE of c and of all its subcommands. The wrapper lets SIGHUP cancel the command. It also sets
+// a.commandStarted, because Main treats any error before that point as a usage error.
 func (a *app) wrapCommands(c *cobra.Command) {
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
@@ -206,9 +206,9 @@ func (a *app) wrapCommands(c *cobra.Command) {
 	}
 }
 
-// cancelsOnSIGHUP reports whether SIGHUP should cancel the command. It should, with three exceptions. `resilver run`
-// reloads its configuration on SIGHUP. A container's init process forwards the signal. A process under nohup ignores
-// it.
+// cancelsOnSIGHUP reports whether SIGHUP should cancel the command c. It returns false in three cases: for `resilver
+// run`, which reloads its configuration on SIGHUP; for a container's init process, which forwards the signal; and for a
+// process that ignores the signal, as under nohup.
 func cancelsOnSIGHUP(c *cobra.Command) bool {
 	inContainer, _ := c.Flags().GetBool(containerFlag)
 	return c.Name() != runCommandName && !inContainer && !signal.Ignored(syscall.SIGHUP)

@@ -89,8 +89,9 @@ func (a *app) runDaemon(ctx context.Context, configFile string) error {
 	return nil
 }
 
-// runSidecar runs one sidecar until ctx is cancelled, a new binary is ready to take over, or a configuration change
-// needs a restart. Only in the last case does it return a configuration, with which the next sidecar must start.
+// runSidecar creates a sidecar and runs it. It returns when ctx is cancelled, when the process should exit for an
+// upgraded binary, or when a configuration change needs a restart. In the last case, nextConfig is the configuration
+// for the next sidecar. Otherwise nextConfig is nil.
 func (a *app) runSidecar(
 	ctx context.Context, cfg *config.Config, notifier *sdNotifier, reload reloader,
 ) (nextConfig *config.Config, err error) {
@@ -141,7 +142,8 @@ func (a *app) runSidecar(
 	return nextConfig, err
 }
 
-// logger returns a logger for stderr with the configured level and format. Its calls do not block if stderr does.
+// logger returns a logger for stderr with the configured level and format. A blocked stderr cannot hang the caller: log
+// lines are queued, and dropped once the queue is full.
 func (a *app) logger(logConfig config.Log) *slog.Logger {
 	direct := newLogger(a.logs.out, logConfig)
 	a.logs.setOnDropped(func(lines int) {

@@ -170,6 +170,8 @@ func printScanStatus(w io.Writer, scan model.ScanStatus) {
 	}
 }
 
+// savedRowsNote returns a phrase that names the file in which a scan has saved the rows that differed from the
+// primary's. It returns "" if path is empty.
 func savedRowsNote(path string) string {
 	if path == "" {
 		return ""

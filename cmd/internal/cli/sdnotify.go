@@ -46,15 +46,16 @@ func (n *sdNotifier) heartbeat() { n.notify(sd.SdNotifyWatchdog) }
 // stopping tells systemd that the service is shutting down.
 func (n *sdNotifier) stopping() { n.notify(sd.SdNotifyStopping) }
 
+// notify sends systemd a message in the format of sd_notify(3), such as "READY=1". A failure is only logged.
 func (n *sdNotifier) notify(state string) {
 	if _, err := sd.SdNotify(false, state); err != nil {
 		n.logger.Debug("cannot notify the service manager", "state", state, "error", err)
 	}
 }
 
-// listen returns a listener for the HTTP port. systemd keeps the socket open while the process restarts, so a client
-// that connects in between waits instead of being refused. Otherwise a load balancer would take the node out of
-// service whenever its sidecar is upgraded. The unit needs FileDescriptorStoreMax= for this.
+// listen returns a listener for the sidecar's HTTP port. The socket is shared with systemd, which keeps it open while
+// this process restarts. A load balancer's health check then waits instead of being refused, so an upgrade of the
+// sidecar does not take the node out of service. The unit needs FileDescriptorStoreMax= for this.
 func (n *sdNotifier) listen(address string) (net.Listener, error) {
 	if n.listener == nil {
 		listener, err := n.restoreOrListen(activation.FilesWithNames(), address)
@@ -103,10 +104,10 @@ func duplicateListener(listener net.Listener) (net.Listener, error) {
 // fdStoreName returns the name of the listener in systemd's file descriptor store, which does not allow colons.
 func fdStoreName(address string) string { return "http-" + strings.ReplaceAll(address, ":", "_") }
 
-// restoreOrListen returns a TCP listener for address. stored holds the sockets that an earlier process has left in
-// systemd's file descriptor store. If one of them is for address, it is reused. Otherwise a new listener is opened and
-// stored. Sockets for other addresses belong to an earlier configuration, so the search discards each one that it
-// passes.
+// restoreOrListen returns a TCP listener for address. The parameter stored holds the sockets that an earlier process
+// has left in systemd's file descriptor store. If one of them is for address, it is reused. Otherwise a new listener is
+// opened and added to the store. Any other socket that the search comes across is from an earlier configuration, and is
+// removed from the store.
 func (n *sdNotifier) restoreOrListen(stored map[string][]*os.File, address string) (net.Listener, error) {
 	name := fdStoreName(address)
 	for storedName, files := range stored {

@@ -83,8 +83,9 @@ func (a *app) secretEndCommand() *cobra.Command {
 	return c
 }
 
-// revokeOldSecret revokes the old cluster secret. The nodes then replace the passwords and the gossip key that were
-// derived from it, and revokeOldSecret waits for that. Finally, it lists the nodes that have missed the change.
+// revokeOldSecret runs `resilver secret end`, which revokes the old cluster secret. The nodes of a cluster in
+// containers derive their passwords and gossip key from that secret. revokeOldSecret waits until they have replaced
+// those, and then lists the nodes that have missed the change.
 func (a *app) revokeOldSecret(ctx context.Context, client *admin.Client, req admin.RevokeSecretsRequest) error {
 	secrets, err := client.RevokeOldSecrets(ctx, req)
 	if err != nil {
@@ -124,10 +125,10 @@ func (a *app) revokeOldSecret(ctx context.Context, client *admin.Client, req adm
 	return nil
 }
 
-// removedContainersText returns the message of `resilver node remove` for a cluster that runs in containers. The
-// message says whether the removed nodes can join again. An arbiter cannot, but a data node can, because it has the
-// cluster secret.
-func removedContainersText(statusBeforeRemoval admin.Status, nodes []string) string {
+// containerNodeRemovalText returns the message of `resilver node remove` for a cluster that runs in containers. The
+// message says whether the removed nodes can join again. An arbiter cannot. A data node can, because it has the cluster
+// secret, from which it can issue itself a new certificate.
+func containerNodeRemovalText(statusBeforeRemoval admin.Status, nodes []string) string {
 	isRemovedArbiter := func(a admin.ArbiterStatus) bool { return a.Name == nodes[0] }
 	if len(nodes) == 1 && slices.ContainsFunc(statusBeforeRemoval.Arbiters, isRemovedArbiter) {
 		return "the arbiter " + nodes[0] + " is removed, and its credential is revoked. To add it again, " + clustersecret.CredentialHint(nodes[0])
@@ -135,9 +136,9 @@ func removedContainersText(statusBeforeRemoval admin.Status, nodes []string) str
 	return "removed: " + strings.Join(nodes, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.RotationHint
 }
 
-// checkRotationComplete returns nil if all nodes have completed the change to the cluster secret with newFingerprint.
-// Otherwise the error names the first node that still accepts an older secret, or still has to replace a password or
-// key derived from one.
+// checkRotationComplete returns nil if all nodes have finished changing to the new cluster secret, which newFingerprint
+// identifies. Otherwise the error names the first unfinished node. Such a node still accepts an older secret, or still
+// has to replace a password or key that was derived from an older secret.
 func checkRotationComplete(secrets admin.Secrets, newFingerprint string) error {
 	for _, node := range secrets.Nodes {
 		switch {
@@ -171,6 +172,8 @@ func secretsText(secrets admin.Secrets) string {
 	return strings.TrimSpace(b.String())
 }
 
+// printSecretFindings prints each problem with the cluster secret, followed by its fix. The nodes of a cluster in
+// containers derive their keys and passwords from that secret.
 func printSecretFindings(w io.Writer, findings []admin.Finding) {
 	for _, f := range findings {
 		safeFprintf(w, "secret: %s\n", f.Text)

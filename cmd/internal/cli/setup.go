@@ -150,13 +150,14 @@ func (flags setupFlags) check() error {
 	case needsSSH && !flags.ssh:
 		problem = "--restart, --provision, --grant-sys-admin and --mode require --ssh; without it, pass them to `resilver install`"
 	default:
-		return cmp.Or(checkMode(flags.remote.mode), checkFailover(flags.failover))
+		return cmp.Or(checkModeFlag(flags.remote.mode), checkFailoverFlag(flags.failover))
 	}
 	return &usageError{errors.New(problem)}
 }
 
-// setup runs `resilver setup`, except for --remove. It creates or updates the cluster in the CA directory, and then
-// creates a bundle for each node that needs one. With --ssh, it also installs the bundles.
+// setup runs `resilver setup`, except for --remove. It creates or updates the cluster's definition in the CA directory.
+// It then creates a bundle for each node that needs one: a file with the node's configuration, certificate and keys.
+// With --ssh, it also installs the bundles.
 func (a *app) setup(ctx context.Context, flags setupFlags, args []string) error {
 	flags.dir = cmp.Or(flags.dir, flags.cluster+caDirSuffix)
 	if err := flags.check(); err != nil {
@@ -207,8 +208,8 @@ func (a *app) setup(ctx context.Context, flags setupFlags, args []string) error 
 	return a.deliverBundles(ctx, cluster, flags, selected, given)
 }
 
-// deliverBundles creates the bundles of the selected nodes. With --ssh, it installs them. Otherwise it prints how to
-// install them.
+// deliverBundles creates an installation bundle (configuration, certificate and keys) for each selected node. With
+// --ssh, it installs the bundles on the nodes. Otherwise it writes them to files and prints how to install them.
 func (a *app) deliverBundles(
 	ctx context.Context, cluster *bundle.Cluster, flags setupFlags, selected []bundle.Node, given nodeArguments,
 ) error {
@@ -258,9 +259,9 @@ func newBundleOutput(node bundle.Node, login string) bundleOutput {
 	return bundleOutput{Node: node.Name, Address: node.Address, File: node.Name + bundle.Suffix, login: login}
 }
 
-// markChangesComplete records in the CA directory that a change of node addresses or of the replication password is
-// complete. The next `resilver setup` would otherwise resume the change. bundles are those that were just installed
-// over SSH, or written for the operator to install. An address change is complete only if every node has got one.
+// markChangesComplete records in the CA directory that setup has finished changing node addresses or the replication
+// password. The next `resilver setup` would otherwise resume the change. The parameter bundles lists the installation
+// bundles that setup has just installed or written. An address change is complete only if that list covers every node.
 func markChangesComplete(cluster *bundle.Cluster, flags setupFlags, bundles []bundleOutput) error {
 	if len(bundles) == len(cluster.Nodes) {
 		if err := cluster.FinishMove(); err != nil {
@@ -366,7 +367,9 @@ func (flags setupFlags) commandWords() []string {
 	return words
 }
 
-// renewCommand returns the shell-quoted command that recreates the bundles of these nodes and installs them over SSH.
+// renewCommand returns a shell-quoted `resilver setup --renew --ssh` command, for a message to suggest. The command
+// recreates and installs the bundles of the given nodes, with the current installation flags. Each element of nodes is
+// NAME or NAME=LOGIN.
 func (flags setupFlags) renewCommand(nodes []string) string {
 	words := []string{"resilver", "setup", "--cluster", flags.cluster, "--renew", "--ssh"}
 	if flags.dir != flags.cluster+caDirSuffix {

@@ -84,8 +84,8 @@ func printLines(w io.Writer, prefix string, lines []string) {
 	}
 }
 
-// newTargets prepares the nodes for an installation over SSH. It returns a target for each, which holds the node's SSH
-// login and a new bundle. The bundles stay in memory, so an interruption leaves no keys on disk.
+// newTargets returns a target for each node: the node's SSH login and a new installation bundle, ready to be installed
+// over SSH. The bundles stay in memory, so an interruption leaves no keys on disk.
 func newTargets(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) ([]*target, error) {
 	var targets []*target
 	for _, n := range nodes {
@@ -111,8 +111,8 @@ func newTargets(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutp
 
 // installAll runs `resilver install` on each node over SSH, and stops at the first failure. The order matters in two
 // cases. A new cluster's first primary goes last, because after its restart it stays read-only until the other sidecars
-// run. A running primary goes first if the installation changes the replication account on it, because the replicas
-// need that account.
+// run. In an existing cluster, the primary goes first if its installation changes the replication account, because the
+// replicas need that account.
 func installAll(ctx context.Context, progress io.Writer, targets []*target, flags setupFlags) error {
 	ordered := slices.Clone(targets)
 	isFirstPrimary := func(t *target) bool { return t.inspection.Role == install.RoleFirstPrimary }

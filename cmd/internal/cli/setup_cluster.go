@@ -21,7 +21,8 @@ type nodeArguments struct {
 	logins map[string]string // [USER@]ADDRESS for ssh, by node name
 }
 
-// parseNodes parses the data nodes and the values of --arbiter. With --renew, a name alone is enough.
+// parseNodes parses the NODE=[USER@]ADDRESS arguments of `resilver setup`. args lists the data nodes, and
+// flags.arbiters the arbiters. With --renew, the address may be omitted.
 func parseNodes(flags setupFlags, args []string) (nodeArguments, error) {
 	parsed := nodeArguments{logins: map[string]string{}}
 	for i, arg := range slices.Concat(args, flags.arbiters) {
@@ -55,10 +56,10 @@ func parseVirtualIPFlag(value string) (string, error) {
 	return vip.String(), nil
 }
 
-// defineCluster creates or updates the cluster in the CA directory, and returns it with the nodes that need a new
-// bundle. With --add or --renew, it changes an existing cluster. Without them, it creates the cluster, and replaces an
-// earlier one of which no node was installed (Draft). For any other existing cluster, the command must repeat the one
-// that created it.
+// defineCluster creates or updates the cluster's definition in the CA directory. It returns the cluster, and the nodes
+// that need a new installation bundle. With --add or --renew, it changes an existing cluster. Without them, it creates
+// the cluster. An existing definition is replaced only if it is a draft, which means that no node was installed from
+// it. Otherwise the command must repeat the one that created the cluster.
 func (a *app) defineCluster(ctx context.Context, flags setupFlags, nodes []bundle.Node) (*bundle.Cluster, []bundle.Node, error) {
 	cluster, err := bundle.Open(flags.dir)
 	missing := errors.Is(err, bundle.ErrNoCluster)
@@ -102,6 +103,7 @@ func (a *app) defineCluster(ctx context.Context, flags setupFlags, nodes []bundl
 	return cluster, nodes, err
 }
 
+// checkVirtualIP returns a usage error if the cluster's virtual IP is invalid, or is the address of one of its nodes.
 func checkVirtualIP(ctx context.Context, cluster *bundle.Cluster) error {
 	if err := cluster.CheckVirtualIP(ctx, cluster.Nodes); err != nil {
 		return &usageError{err}
@@ -110,8 +112,8 @@ func checkVirtualIP(ctx context.Context, cluster *bundle.Cluster) error {
 }
 
 // createCluster creates a new cluster in the CA directory. Without --failover, it may ask the operator about automatic
-// failover. An earlier run of setup may have defined the cluster but installed nothing. draft is then that cluster, and
-// only its failover choice is reused. Otherwise draft is nil.
+// failover. The parameter draft is the definition left by an earlier setup that installed no node, or nil. Only the
+// failover choice of that definition is reused.
 func (a *app) createCluster(ctx context.Context, flags setupFlags, nodes []bundle.Node, draft *bundle.Cluster) (*bundle.Cluster, error) {
 	cluster := &bundle.Cluster{
 		Dir:       flags.dir,
@@ -197,10 +199,10 @@ func selectNodesToRenew(ctx context.Context, cluster *bundle.Cluster, _ setupFla
 	return nodes, nil
 }
 
-// addNodes adds nodes to the cluster, and returns the nodes that need a new bundle. Those are the added nodes, and also
-// all other data nodes if the replication account must be extended to admit a new address.
+// addNodes adds nodes to the cluster, and returns the nodes that need a new installation bundle. The added nodes always
+// do. All other data nodes do too if the replication account does not yet allow logins from a new node's address.
 func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, flags setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
-	// With --ssh, a node may be left from an interrupted run of the same command.
+	// With --ssh, an interrupted run of the same command may already have added a node.
 	alreadyAdded := func(n bundle.Node) bool { return flags.ssh && slices.Contains(cluster.Nodes, n) }
 	if err := cluster.Add(ctx, slices.DeleteFunc(slices.Clone(nodes), alreadyAdded)...); err != nil {
 		return nil, err
@@ -221,7 +223,7 @@ func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, flags setup
 		return nodes, nil
 	}
 
-	// Any data node may be the primary by now, and only the primary can extend the account.
+	// Any data node may be the primary by now, and only the primary can change the replication account.
 	safeFprintf(a.Stderr, "note: the replication account does not admit the new address yet, so all data nodes get a new bundle. "+
 		"Installing it on the primary extends the account.\n")
 	return slices.Concat(bundle.DataNodes(others), nodes), nil

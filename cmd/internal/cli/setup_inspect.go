@@ -27,16 +27,16 @@ func (a *app) inspectOverSSH(ctx context.Context, cluster *bundle.Cluster, flags
 	return inspectAll(ctx, a.progressWriter(), cluster, targets, flags)
 }
 
-// inspectAll runs `resilver install --inspect` on each node over SSH, and stores the result in the node's inspection
-// field. It prints a summary of each node and the planned restarts of mysqld. The error lists every problem that must
-// be fixed before any node is changed, including blocked ports.
+// inspectAll runs `resilver install --inspect` on each target over SSH, and stores the result in the target's
+// inspection field. It prints a summary of each node and the planned restarts of mysqld. The error lists every problem
+// that must be fixed before any node is changed, including blocked ports.
 func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster, targets []*target, flags setupFlags) error {
 	safeFprintf(progress, "inspecting %d nodes\n", len(targets))
 	for _, t := range targets { // one at a time, because ssh may prompt
 		t.inspection = t.inspect(ctx, flags)
 		safeFprintf(progress, "  %s: %s\n", t.Name, t.inspection.summary())
 	}
-	probers := slices.Concat(targets, inspectExistingNode(ctx, cluster, targets))
+	inspected := slices.Concat(targets, inspectExistingNode(ctx, cluster, targets))
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 	var problems []error
 	for _, t := range targets {
 		nodeProblems := t.inspection.Problems
-		if cluster.Bootstrap != nil {
+		if cluster.Bootstrap != nil { // resilver sets up the cluster's replication
 			nodeProblems = slices.Concat(nodeProblems, t.bootstrapProblems(flags), t.conflictsWithOtherNodes(targets))
 		} else if !t.blocksSetup(targets, flags) {
 			continue
@@ -58,8 +58,8 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 			problems = append(problems, errors.New(t.Name+": "+problem))
 		}
 	}
-	for _, t := range probers {
-		problems = append(problems, t.checkPortsReachable(probers))
+	for _, t := range inspected {
+		problems = append(problems, t.checkPortsReachable(inspected))
 	}
 	safeFprintf(progress, "\n")
 
@@ -69,11 +69,12 @@ func inspectAll(ctx context.Context, progress io.Writer, cluster *bundle.Cluster
 	return nil
 }
 
-// blocksSetup reports whether this node's problems must stop setup before it changes any node. It is used for clusters
-// whose replication the operator manages.
-//   - If resilver is not installed on the node yet, or was installed from another CA, the problems stop setup.
-//   - If it is installed from this CA, only this node's installation fails. The others can still be renewed or upgraded.
-//   - If the node could not be inspected, that stops only the creation of a new cluster.
+// blocksSetup reports whether any problems that the inspection has found on node t must stop setup before it changes
+// any node. It is used for clusters whose replication the operator manages.
+//   - If resilver is not installed on the node yet, or was installed from another CA, the result is true.
+//   - If it was installed from the cluster's CA, the result is false, so that the other nodes can still be renewed or
+//     upgraded. The installation on t then fails later.
+//   - If the node could not be inspected, the result is true only if setup is creating a new cluster.
 func (t *target) blocksSetup(all []*target, flags setupFlags) bool {
 	if !t.inspection.failed {
 		return !t.inspection.Installed || t.inspection.OtherCA
@@ -83,10 +84,10 @@ func (t *target) blocksSetup(all []*target, flags setupFlags) bool {
 	return !flags.renew && !flags.add && !slices.ContainsFunc(all, func(other *target) bool { return other.inspection.Installed })
 }
 
-// inspectExistingNode inspects one more data node when setup installs a new node, so that the ports between the two can
-// be tested in both directions. targets are the nodes that setup is about to install, and the additional node is not
-// one of them. The result holds only that node. It is nil if no target is a new node, or if the cluster has no other
-// data node.
+// inspectExistingNode inspects one data node that is already in the cluster, so that the ports between it and a new
+// node can be tested in both directions. It picks a node that is not among targets, the nodes that setup is about to
+// install. It returns a slice with that one node. It returns nil if no target is a new node, or if every data node is a
+// target.
 func inspectExistingNode(ctx context.Context, cluster *bundle.Cluster, targets []*target) []*target {
 	if !slices.ContainsFunc(targets, func(t *target) bool { return !t.inspection.Installed && !t.inspection.failed }) {
 		return nil
@@ -105,9 +106,9 @@ func inspectExistingNode(ctx context.Context, cluster *bundle.Cluster, targets [
 	return nil
 }
 
-// checkPortsReachable returns an error if the inspection has found that another node cannot reach this node's ports. It
-// ignores two nodes that both have resilver installed already. A blocked port between them must not prevent, for
-// example, the renewal of their certificates.
+// checkPortsReachable returns an error if the inspections show that another node cannot reach the ports of node t. A
+// blocked port is ignored if resilver is already installed on both nodes, so that it does not prevent, for example, the
+// renewal of their certificates.
 func (t *target) checkPortsReachable(all []*target) error {
 	network := t.inspection.Network
 	isOwnPort := func(port string) bool { return slices.Contains(network.Ports, port) }
@@ -148,15 +149,16 @@ func (t *target) inspect(ctx context.Context, flags setupFlags) inspection {
 		return inspection{Problems: []string{t.explainSSHError(err)}, failed: true}
 	}
 
+	// The first primary cannot do without its restart, so list it among the planned ones even without --restart.
 	if len(found.PendingRestart) > 0 && found.Role == install.RoleFirstPrimary {
 		found.Restarts = found.PendingRestart
 	}
 	return found
 }
 
-// bootstrapProblems returns the problems that would keep the cluster from becoming ready, although the installation on
-// this node would succeed. One is that the node's mysqld is not running. The other is that the node is to be the first
-// primary and needs a restart, but --restart was not given. Call it only if resilver sets up the cluster's replication.
+// bootstrapProblems returns the problems that would keep replication from starting, although the installation on node t
+// would succeed. There are two: mysqld is not running; or t is to be the first primary and needs a restart, but
+// --restart was not given. Call it only if resilver sets up the cluster's replication (setup --primary).
 func (t *target) bootstrapProblems(flags setupFlags) []string {
 	found := t.inspection
 	switch {
@@ -188,9 +190,9 @@ func (t *target) explainSSHError(err error) string {
 		strings.TrimSuffix(text, "."), quote.Shell(t.login))
 }
 
-// conflictsWithOtherNodes returns the problems that show only when this node is compared with the other nodes. The
-// servers may be incompatible. This node may have too little disk space for a clone. Or it may be empty and about to
-// become the first primary, although another node has the data.
+// conflictsWithOtherNodes compares the inspection of node t with those of the other nodes, and returns the problems. It
+// looks for three: the servers are incompatible; t has too little disk space for a clone; t is empty and would become
+// the first primary, although another node has the data.
 func (t *target) conflictsWithOtherNodes(all []*target) []string {
 	var problems []string
 	// Compare this server only with those earlier in the list, so that each pair is reported once.
@@ -221,8 +223,8 @@ func (t *target) conflictsWithOtherNodes(all []*target) []string {
 	return problems
 }
 
-// serverConflicts returns a problem for each reason why the servers of two nodes cannot be in one cluster: different
-// release series, the same server_id, or the same server_uuid.
+// serverConflicts returns the reasons why the servers of t and other cannot be in one cluster: different release
+// series, the same server_id, or the same server_uuid.
 func (t *target) serverConflicts(other *target) []string {
 	own, theirs := t.inspection, other.inspection
 	bothInstalled := own.Installed && theirs.Installed // such nodes may differ, as in a rolling upgrade

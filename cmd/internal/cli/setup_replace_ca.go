@@ -83,8 +83,8 @@ func recoverCluster(ctx context.Context, flags setupFlags, given nodeArguments) 
 }
 
 // refuseExistingCA returns an error if the CA directory already holds a cluster or a CA key, which the nodes may be
-// using. --replace-ca would keep that CA and overwrite the other files. Two existing directories are allowed: that of
-// an interrupted CA replacement, and that of a cluster of which no node was ever installed (Draft).
+// using. --replace-ca would keep that CA and overwrite the other files. There are two exceptions: the directory is from
+// an interrupted CA replacement, or it is a draft, from which no node was ever installed.
 func refuseExistingCA(cluster *bundle.Cluster, flags setupFlags) error {
 	existing, err := bundle.Open(flags.dir)
 	draft := err == nil && existing.Draft
@@ -168,7 +168,9 @@ func (a *app) replaceCA(ctx context.Context, flags setupFlags, given nodeArgumen
 }
 
 // replaceCAOverSSH moves the nodes to the cluster's new certificate authority (CA). It first checks all nodes with a
-// dry run. It then runs the steps trust, issue and retire. Each step finishes on all nodes before the next step begins.
+// dry run. It then runs three steps, each on all nodes before the next begins. In the step "trust", a node adds the new
+// CA to those that it trusts. In "issue", it starts to use its new certificate. In "retire", it stops trusting the old
+// CA.
 func (a *app) replaceCAOverSSH(ctx context.Context, cluster *bundle.Cluster, nodes []bundleOutput) error {
 	targets, err := newTargets(ctx, cluster, nodes)
 	if err != nil {

@@ -87,10 +87,11 @@ func (a *app) installOverSSH(ctx context.Context, out setupOutput, flags setupFl
 	return nil
 }
 
-// restartOverSSH restarts each mysqld that needs it, the primary last, and stops at the first one that does not come
-// back. If mayRestart returns false for a node, it only prints that the restart is pending.
+// restartOverSSH restarts each mysqld that needs a restart to apply changed options, and stops at the first one that
+// does not come back. If mayRestart returns false for a node, it only prints that the restart is pending.
 func (a *app) restartOverSSH(ctx context.Context, installed []remoteResult, mayRestart func(node string) bool) error {
 	pending := slices.DeleteFunc(slices.Clone(installed), func(r remoteResult) bool { return r.pendingRestart == "" })
+	// The primary goes last. It is the only node whose replicaCount can be above 0.
 	slices.SortStableFunc(pending, func(x, y remoteResult) int { return x.replicaCount - y.replicaCount })
 
 	for _, r := range pending {

@@ -71,8 +71,9 @@ func (a *app) startGuardCommand() *cobra.Command {
 	return c
 }
 
-// prepareStart returns an error if mysqld may not start now. Otherwise it makes sure that mysqld starts read-only if
-// that is required.
+// prepareStart runs right before mysqld starts, and returns an error if mysqld may not start now, for example while a
+// rebuild swaps datadirs. If mysqld must start read-only, because another node may have become the primary,
+// prepareStart also removes a persisted read_only=OFF.
 func prepareStart(stateDir, datadir string, log *slog.Logger) error {
 	if err := boot.StartGuard(stateDir, datadir); err != nil {
 		return err
@@ -87,10 +88,9 @@ func (a *app) startGuardLogger() *slog.Logger { return slog.New(slog.NewTextHand
 const startGuardCommandName = "start-guard"
 
 // joinUnquotedDatadir repairs a --datadir value that was split at its spaces, because a systemd unit did not quote it.
-// datadir is the first word, and extraArgs are the others. The function prints a warning, and returns the whole path
-// and that warning. If the path does not exist, it returns "" instead, and the state directory alone decides whether
-// mysqld may start. A quoting mistake must not keep a healthy server down, because systemd would only report a skipped
-// start, not a failure.
+// datadir is the first word, and extraArgs are the others. It returns the whole path, or "" if that path does not
+// exist. The returned error is only a warning, and has already been printed. A quoting mistake must not keep a healthy
+// mysqld down, because systemd would only report a skipped start, not a failure.
 func (a *app) joinUnquotedDatadir(datadir string, extraArgs []string) (string, error) {
 	warning := fmt.Errorf("start-guard got unexpected arguments %q: run `resilver install`, or quote the datadir in the unit's drop-in", extraArgs)
 	a.printError(warning)
@@ -103,9 +103,9 @@ func (a *app) joinUnquotedDatadir(datadir string, extraArgs []string) (string, e
 }
 
 // checkStartWithBrokenConfig decides whether mysqld may start when the configuration key state_dir cannot be loaded
-// from configFile. It checks every state directory that the broken file may refer to. It returns an error if one of
-// them shows a rebuild in progress. A broken file alone must not keep the database down, because that is easy to miss:
-// systemd treats a refusal as a skipped start, and shows the reason only in the unit's journal.
+// from configFile. It checks every state directory that the broken file may refer to, and returns an error if one of
+// them shows a rebuild in progress. A broken file alone must not keep mysqld down. An operator would easily miss such a
+// refusal, because systemd reports it as a skipped start, with the reason only in the unit's journal.
 func (a *app) checkStartWithBrokenConfig(configFile, datadir string, configErr error) error {
 	stateDirs, err := config.StateDirsIn(configFile)
 	if err != nil {

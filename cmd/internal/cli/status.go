@@ -65,8 +65,8 @@ func (a *app) watchStatus(ctx context.Context) error {
 	}
 }
 
-// watchOnce fetches and prints the status once. In text mode, it shows an unreachable sidecar on the screen instead of
-// returning the error.
+// watchOnce fetches and prints the status once, for `resilver status --watch`. If the sidecar is unreachable and the
+// output is text, it shows the error on the screen and returns nil, so that watching continues.
 func (a *app) watchOnce(ctx context.Context, client *admin.Client, screen *screen) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -14,7 +14,7 @@ import (
 // scan. It comes last in the status, because none of this is urgent.
 func printScanSummary(w io.Writer, nodes []admin.NodeStatus) {
 	var verified, pending []string
-	var local *admin.NodeStatus // only the local node has Rows
+	var local *admin.NodeStatus // the sidecar reports the scan's details (Rows) only for its own node
 	for i, node := range nodes {
 		if node.Rows != nil {
 			local = &nodes[i]
@@ -47,7 +47,8 @@ func printScanSummary(w io.Writer, nodes []admin.NodeStatus) {
 	}
 }
 
-// printLocalScanProblems prints whether this node's scan is overdue, and which tables it excludes.
+// printLocalScanProblems prints the problems of the scan that compares this node's rows with the primary's: a table
+// whose comparison is overdue, and the tables that the scan excludes.
 func printLocalScanProblems(w io.Writer, node string, scan *admin.RowsStatus) {
 	if scan.Overdue {
 		safeFprintf(w, "%s: the scan of %s is overdue (scan.every)\n  Fix: run `resilver scan --status` on %[1]s to see why\n",

@@ -35,7 +35,7 @@ func printStatus(w io.Writer, status admin.Status) {
 		safeFprintf(w, "rebuild lease: %s\n", lease)
 	}
 	if status.Retry != nil && status.Retry.WaitingFor != "" {
-		safeFprintf(w, "%s\n", retryText(status.Node, *status.Retry))
+		safeFprintf(w, "%s\n", interruptedCloneText(status.Node, *status.Retry))
 	}
 	if status.RepairLease != nil {
 		safeFprintf(w, "repair lease: %s\n", repairLeaseText(status.RepairLease))
@@ -43,8 +43,9 @@ func printStatus(w io.Writer, status admin.Status) {
 	printScanSummary(w, status.Nodes)
 }
 
-// printProblemsOfAllNodes prints the problems of the data nodes and the arbiters. It does not repeat a reason or a fix
-// that printClusterVerdict has already printed.
+// printProblemsOfAllNodes prints the problems of the data nodes and the arbiters. The top of the status has already
+// explained any problem with writes (status.Writes). A node with the same reason or fix therefore gets only "see
+// above".
 func printProblemsOfAllNodes(w io.Writer, status admin.Status) {
 	writes := status.Writes
 	for _, node := range status.Nodes {
@@ -99,11 +100,11 @@ func printClusterVerdict(w io.Writer, status admin.Status) {
 	}
 }
 
-// printCertificateWarnings prints the warnings about expired certificates if expired is true, and all other certificate
-// warnings if it is false.
-func printCertificateWarnings(w io.Writer, status admin.Status, expired bool) {
+// printCertificateWarnings prints either the warnings about expired certificates or all other certificate warnings, as
+// selected by wantExpired.
+func printCertificateWarnings(w io.Writer, status admin.Status, wantExpired bool) {
 	for _, warning := range status.Certificates {
-		if warning.Expired == expired {
+		if warning.Expired == wantExpired {
 			safeFprintf(w, "certificates: %s\n", warning.Text)
 			printStatusFix(w, warning.Fix)
 		}
@@ -163,8 +164,8 @@ func printNodesTable(w io.Writer, status admin.Status) {
 }
 
 // roleAndHealth returns the ROLE and HEALTH columns of the status table. They are the values that the sidecar reports,
-// but "unknown" is made more specific for a node without a replication source. Its health is shown as "read-only". Its
-// role is shown as "ex-primary" if it was the primary before.
+// with two exceptions. The unknown role of a former primary is shown as "ex-primary". The unknown health of a former
+// primary, or of another node without a replication source, is shown as "read-only".
 func roleAndHealth(node admin.NodeStatus) (role, health string) {
 	role, health = string(node.Role), string(node.Health)
 	if node.Role == state.RoleUnknown && node.Reason == state.FormerPrimary {
@@ -176,8 +177,9 @@ func roleAndHealth(node admin.NodeStatus) (role, health string) {
 	return role, health
 }
 
-// printNodeProblems prints a node's problems with their fix. If the node's last drill (test rebuild) or backup has
-// failed, it also prints that error.
+// printNodeProblems prints a node's problems and how to fix them. If there is no fix and the problem is expected to
+// clear without an operator, it prints that no action is needed. If the node's last test rebuild or backup (node.Drill)
+// has failed, it also prints that error.
 func printNodeProblems(w io.Writer, node admin.NodeStatus) {
 	if node.Detail != "" {
 		lines := conditionLines(node)
@@ -197,10 +199,10 @@ func printNodeProblems(w io.Writer, node admin.NodeStatus) {
 	}
 }
 
-// conditionLines splits the description of a node's problems, node.Detail, into lines. There is one line for each
-// problem, and one for each statement about what will happen next (node.Outlook). Redundant lines are left out. A
-// sidecar of another release may word node.Detail differently than this binary would. In that case, node.Detail is
-// returned as the only line.
+// conditionLines returns the description of a node's problems, node.Detail, as separate lines. There is one line for
+// each problem, and one for each statement about what will happen next (node.Outlook). The lines are rebuilt from
+// node.Conditions and node.Outlook. If those do not reproduce node.Detail, as with a sidecar of another release,
+// node.Detail is returned as the only line.
 func conditionLines(node admin.NodeStatus) []string {
 	nodeState := state.State{Conditions: node.Conditions}
 	if nodeState.Describe(node.Outlook...).Detail != node.Detail {
@@ -212,6 +214,8 @@ func conditionLines(node admin.NodeStatus) []string {
 		quotesCondition := func(refusal state.Condition) bool {
 			return condition.Quoted != "" && strings.Contains(refusal.Quoted, condition.Quoted)
 		}
+		// Skip errant transactions that a later line quotes too. Also skip "resilver never rebuilds the primary" if
+		// another condition explains the fault.
 		repeated := condition.ID == state.ErrantTransactions && slices.ContainsFunc(node.Outlook, quotesCondition)
 		irrelevant := condition.ID == state.NeverRebuilt && nodeState.Explained()
 		if repeated || irrelevant {
@@ -229,7 +233,7 @@ func conditionLines(node admin.NodeStatus) []string {
 const renewExpiredHint = "renew the expired certificates (see above), and start any sidecar that is down"
 
 // printClusterProblems prints the problems that concern the whole cluster, such as missing sidecars, a lost quorum,
-// pauses, an open circuit breaker and expiring certificates.
+// pauses, rebuilds suspended by the circuit breaker, and expiring certificates.
 func printClusterProblems(w io.Writer, status admin.Status) {
 	for _, address := range status.NeverSeen {
 		safeFprintf(w, "%s: no sidecar has responded at this address (cluster.join)\n", address)
@@ -257,7 +261,8 @@ func printClusterProblems(w io.Writer, status admin.Status) {
 	printCertificateWarnings(w, status, false)
 }
 
-// printQuorumProblem prints a problem and its fix if this node is isolated or the cluster has no Raft leader.
+// printQuorumProblem prints a problem and its fix if the cluster has no Raft leader, or if this node has lost contact
+// with the leader or with all other nodes.
 func printQuorumProblem(w io.Writer, status admin.Status) {
 	var fix string
 	switch {

@@ -64,9 +64,8 @@ func (a *app) superviseCommand() *cobra.Command {
 }
 
 // supervise runs mysqld as a child process until ctx is cancelled. Before it stops mysqld, it asks the sidecar for a
-// switchover if the configuration calls for one. It also stands in for a sidecar that has crashed or hangs, as
-// `resilver fence` does. That means renewing the lease that lets the primary stay writable, or else fencing the
-// primary.
+// switchover if the configuration calls for one. It also does the job of `resilver fence`: if the sidecar crashes or
+// hangs, it renews the lease that lets the primary stay writable, or else fences the primary.
 func (a *app) supervise(ctx context.Context, configFile string, command []string, user string, stopTimeout time.Duration) error {
 	stateDir, logConfig, err := config.LoadStateDir(configFile)
 	if err != nil {
@@ -179,15 +178,15 @@ const sidecarRestartTime = 5 * time.Second
 // mysqld, and the sidecar may be restarting at the same time. That happens when the package manager upgrades both, or
 // when one command restarts both units. It does not wait if the sidecar's unit is stopped and not about to start.
 //
-// It also tells systemd to run the sidecar's queued start job now, because the two would otherwise wait for each other.
-// The sidecar starts after resilver-finish.service. That service starts after mysqld has stopped. And mysqld's stop
-// includes this process. It is safe to skip this order, because it only matters at boot.
+// It also tells systemd to run the sidecar's queued start job now, to avoid a deadlock. The job waits for
+// resilver-finish.service, which waits for mysqld to stop, which waits for this process. Ignoring that order is safe,
+// because it only matters at boot.
 func awaitRestartingSidecar(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, sidecarRestartTime)
 	defer cancel()
 
 	return retry.Until(ctx, sidecarRestartTime, 100*time.Millisecond, func() (bool, error) {
-		// Read the state before the jobs: a unit that becomes inactive in between then shows its start job.
+		// Query the unit's state first and its start job second, so that a restarting unit is not taken for stopped.
 		unit, stateErr := service.QueryUnitState(ctx, install.SidecarUnit)
 		starting, jobErr := service.ExpediteStart(ctx, install.SidecarUnit)
 		switch {

@@ -23,7 +23,8 @@ type sanitizingWriter struct {
 // sanitizeText returns a writer that replaces control characters, except line breaks, before it writes to w.
 func sanitizeText(w io.Writer) io.Writer { return sanitizingWriter{w, quote.Lines} }
 
-// sanitizeJSON returns a writer for JSON that escapes control characters, so the decoded values are unchanged.
+// sanitizeJSON returns a writer that replaces the control characters in JSON text with escape sequences. That protects
+// the terminal, and does not change the values that the JSON encodes.
 func sanitizeJSON(w io.Writer) io.Writer { return sanitizingWriter{rawWriter(w), quote.JSON} }
 
 // Write implements io.Writer.
@@ -61,7 +62,8 @@ func isBrokenPipe(w io.Writer) bool {
 	return err == nil && n == 1 && fds[0].Revents&unix.POLLERR != 0
 }
 
-// terminalWidth returns the number of columns if w is a terminal, and 0 otherwise.
+// terminalWidth returns the number of columns if w is a terminal, and 0 otherwise. It assumes 80 if the width is
+// unknown or below 20.
 func terminalWidth(w io.Writer) int {
 	f, ok := rawWriter(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {

@@ -46,9 +46,9 @@ type restartable interface {
 	Retire() string
 }
 
-// cancelOnUpgrade returns a child of ctx that is cancelled when this process should exit for an upgrade. That is when
-// its binary has been replaced on disk, and systemd can safely start the new one. If systemd has not started this
-// process, it returns ctx unchanged. The caller must call stop.
+// cancelOnUpgrade returns a child of ctx that is cancelled when this process should exit for an upgrade. The process
+// should exit once its binary has been replaced on disk and systemd can safely start the new one. If this process does
+// not run under systemd, cancelOnUpgrade returns ctx unchanged. The caller must call stop.
 func cancelOnUpgrade(
 	ctx context.Context, process restartable, configFile string, logger *slog.Logger,
 ) (_ context.Context, stop func()) {
@@ -80,8 +80,9 @@ func cancelOnUpgrade(
 	}
 }
 
-// awaitUpgrade returns true once this process must exit so that a new binary can start, and false when ctx is
-// cancelled. It logs the reason for postponing the upgrade whenever that reason changes.
+// awaitUpgrade polls w.path until a new binary has been completely written there, and this process can safely exit for
+// it. It then returns true, and the process must exit. It returns false when ctx is cancelled. While the upgrade has to
+// wait, it logs each new reason.
 func (w *upgradeWatcher) awaitUpgrade(ctx context.Context) bool {
 	var previous os.FileInfo
 	lastLogged := ""
@@ -113,10 +114,9 @@ func (w *upgradeWatcher) awaitUpgrade(ctx context.Context) bool {
 	return false
 }
 
-// tryRetire prepares this process to exit for an upgrade, if that is safe now. The service must be idle, the new binary
-// must accept the configuration, and systemd must be set to start it. If so, tryRetire tells the service to start no
-// new work, and returns the new version. The process must then exit. Otherwise waitReason says why the upgrade must
-// wait.
+// tryRetire prepares this process to exit for an upgrade, if that is safe now. It is safe if w.process is idle, the new
+// binary accepts the configuration, and systemd is set to restart the unit. tryRetire then tells w.process to start no
+// new work, and returns the new binary's version. The process must then exit. If it is not safe, waitReason says why.
 func (w *upgradeWatcher) tryRetire(ctx context.Context) (version, waitReason string) {
 	if busyReason := w.process.Busy(); busyReason != "" {
 		return "", busyReason

@@ -130,8 +130,9 @@ func fetchWaitReason(ctx context.Context, socket string) (admin.Status, waitReas
 	return status, reason
 }
 
-// arbiterVoteWaitReason returns a reason to wait if a new arbiter has no Raft vote yet and the cluster has fewer than
-// three voters. In a larger cluster, the arbiter may never get a vote.
+// arbiterVoteWaitReason tells `resilver wait` whether to keep waiting for an arbiter to become a Raft voter. It returns
+// the zero value, which ends the wait, if the arbiter is a voter. It also does so if the cluster has at least three
+// voters, because the arbiter may then never become one.
 func arbiterVoteWaitReason(ctx context.Context, client *admin.Client, arbiter string) waitReason {
 	list, err := client.Nodes(ctx)
 	if err != nil {
@@ -178,7 +179,8 @@ func waitReasonFromStatus(status admin.Status) waitReason {
 	return waitReason{waitingFor: "replication on " + status.Node + ", which is " + string(self.Health)}
 }
 
-// localNode returns the status of the node that answered. For an arbiter, only the name and the role are set.
+// localNode returns the entry in the cluster status s for the node whose sidecar has reported s. For an arbiter, only
+// the name and the role are set.
 func localNode(s admin.Status) admin.NodeStatus {
 	if slices.ContainsFunc(s.Arbiters, func(n admin.ArbiterStatus) bool { return n.Name == s.Node }) {
 		return admin.NodeStatus{Name: s.Node, Role: state.RoleArbiter}

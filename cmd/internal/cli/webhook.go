@@ -56,6 +56,7 @@ func (w *webhookFlags) register(c *cobra.Command) {
 		"with --webhook-file: "+strings.Join(config.WebhookFormats(), " | ")+" (default: detected from the URL, otherwise json)")
 }
 
+// isSet reports whether --webhook-file or --webhook-format was given.
 func (w *webhookFlags) isSet() bool { return *w != webhookFlags{} }
 
 // commandLineArgs returns the webhook flags as command-line arguments, for a command that a message suggests.
@@ -67,8 +68,8 @@ func (w *webhookFlags) commandLineArgs() []string {
 	return words
 }
 
-// read returns the webhook that the flags ask for, or nil if they leave it unchanged. Its errors never contain the
-// webhook's URL, which is a secret.
+// read validates --webhook-file and --webhook-format, reads the URL from the file, and returns the webhook. It returns
+// nil if neither flag is given. Its errors never contain the URL, which is a secret.
 func (w *webhookFlags) read() (*bundle.Webhook, error) {
 	switch {
 	case !w.isSet():

@@ -156,7 +156,8 @@ func (a *sqlAdmin) readRuntime(ctx context.Context, result table) error {
 			return err
 		}
 
-		// Shunning is ProxySQL's own temporary reaction to errors or lag, which a LOAD would cancel.
+		// ProxySQL shuns a server temporarily after errors or lag. Count that as ONLINE, because correcting the
+		// status with LOAD MYSQL SERVERS TO RUNTIME would end the shunning.
 		if strings.HasPrefix(string(runtime), "SHUNNED") {
 			runtime = online
 		}
@@ -168,8 +169,9 @@ func (a *sqlAdmin) readRuntime(ctx context.Context, result table) error {
 	return rows.Err()
 }
 
-// apply writes the changed statuses to mysql_servers, creating rows as needed, and loads that table to runtime. One
-// UPDATE sets all statuses, because another process may run LOAD at any time and must never find two writers.
+// apply writes the changed statuses to mysql_servers, creating rows as needed, and loads that table to runtime. A
+// single UPDATE sets all statuses. Another client may load the table to runtime at any time, and must never find two
+// writers in it.
 func (a *sqlAdmin) apply(ctx context.Context, changes []assignment) error {
 	var statements []string
 	for _, change := range changes {
@@ -187,18 +189,18 @@ func (a *sqlAdmin) apply(ctx context.Context, changes []assignment) error {
 	return nil
 }
 
-// insertIfMissingSQL returns the statements that add the row with this key to mysql_servers as OFFLINE_HARD, unless it
-// exists. If the server has a row in the other hostgroup, the first statement copies that row's columns. It raises a
-// weight of 0 to 1, because a new primary would otherwise get no traffic. If there is no such row, the second statement
-// inserts one with default values.
+// insertIfMissingSQL returns two statements that add the row with this key to mysql_servers as OFFLINE_HARD, unless it
+// exists. The first copies the server's row from the other hostgroup. The copy gets a weight of at least 1, because a
+// new primary would otherwise get no traffic. If there is no row to copy, the second statement inserts one with default
+// values.
 func (a *sqlAdmin) insertIfMissingSQL(key rowKey) []string {
 	const copied = "hostname, port, gtid_port, compression, max_connections, max_replication_lag, use_ssl, max_latency_ms, comment"
 	return []string{
 		fmt.Sprintf("INSERT OR IGNORE INTO mysql_servers (hostgroup_id, status, weight, %s) SELECT %d, 'OFFLINE_HARD', MAX(weight, 1), %[1]s "+
 			"FROM mysql_servers WHERE hostgroup_id IN %[3]s AND hostname = %s AND port = %d",
-			copied, key.hostgroup, a.hostgroupList(), literal(key.host), key.port),
+			copied, key.hostgroup, a.hostgroupList(), quoteSQLiteString(key.host), key.port),
 		fmt.Sprintf("INSERT OR IGNORE INTO mysql_servers (hostgroup_id, status, hostname, port) VALUES (%d, 'OFFLINE_HARD', %s, %d)",
-			key.hostgroup, literal(key.host), key.port),
+			key.hostgroup, quoteSQLiteString(key.host), key.port),
 	}
 }
 
@@ -210,7 +212,7 @@ func (a *sqlAdmin) save(ctx context.Context, rows []assignment) error {
 		conditions = append(conditions, r.condition())
 	}
 	statements := []string{
-		// This saves the rows that apply has created.
+		// First copy the rows that so far exist only in memory.
 		"INSERT OR IGNORE INTO disk.mysql_servers SELECT * FROM main.mysql_servers WHERE " + strings.Join(conditions, " OR "),
 		updateStatusesSQL("disk.mysql_servers", rows),
 	}
@@ -223,10 +225,10 @@ func (a *sqlAdmin) save(ctx context.Context, rows []assignment) error {
 	return nil
 }
 
-// variable returns the runtime value of one of ProxySQL's global variables.
+// variable queries ProxySQL for the runtime value of the named global variable.
 func (a *sqlAdmin) variable(ctx context.Context, name string) (string, error) {
 	var value string
-	err := a.db.QueryRowContext(ctx, "SELECT variable_value FROM runtime_global_variables WHERE variable_name = "+literal(name)).Scan(&value)
+	err := a.db.QueryRowContext(ctx, "SELECT variable_value FROM runtime_global_variables WHERE variable_name = "+quoteSQLiteString(name)).Scan(&value)
 	if err != nil {
 		return "", fmt.Errorf("read %s: %w", name, err)
 	}
@@ -235,7 +237,7 @@ func (a *sqlAdmin) variable(ctx context.Context, name string) (string, error) {
 
 // condition returns the SQL condition that matches this row of mysql_servers.
 func (k rowKey) condition() string {
-	return fmt.Sprintf("(hostgroup_id = %d AND hostname = %s AND port = %d)", k.hostgroup, literal(k.host), k.port)
+	return fmt.Sprintf("(hostgroup_id = %d AND hostname = %s AND port = %d)", k.hostgroup, quoteSQLiteString(k.host), k.port)
 }
 
 // updateStatusesSQL returns one UPDATE statement that gives each of the rows its assigned status.
@@ -249,7 +251,8 @@ func updateStatusesSQL(tableName string, rows []assignment) string {
 	return fmt.Sprintf("UPDATE %s SET status = CASE %s END WHERE %s", tableName, strings.Join(cases, " "), strings.Join(conditions, " OR "))
 }
 
-// literal quotes a string for SQLite, in which a backslash is an ordinary character.
-func literal(text string) string {
+// quoteSQLiteString returns text as a string literal for ProxySQL's admin interface. That interface uses SQLite, in
+// which a backslash needs no escaping.
+func quoteSQLiteString(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", "''") + "'"
 }

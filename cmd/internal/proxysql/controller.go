@@ -105,6 +105,7 @@ func newController(opts Options, admin admin) (*Controller, error) {
 	return c, nil
 }
 
+// parseServer returns the server of the named node, given the HOST:PORT address of its mysqld.
 func parseServer(node, address string) (server, error) {
 	host, portText, err := net.SplitHostPort(address)
 	if err != nil {
@@ -114,7 +115,8 @@ func parseServer(node, address string) (server, error) {
 	return server{node, host, port}, err
 }
 
-// newBalancerID returns a name for this process that fits the sidecars' limit of 64 characters.
+// newBalancerID returns the ID under which this process registers with the sidecars as a load balancer. It consists of
+// the host name and random text, and fits the sidecars' limit of 64 characters.
 func newBalancerID() string {
 	host, _ := os.Hostname() // only helps an operator to recognize the process
 	return fmt.Sprintf("%.50s-%.8s", host, rand.Text())
@@ -280,9 +282,10 @@ func (c *Controller) saveStatusesToDisk(ctx context.Context, desired plan) {
 	}
 }
 
-// handleFailure logs a failure to read or update ProxySQL, unless it repeats the previous one. ProxySQL may be
-// restarting with other server statuses. So handleFailure also forgets which statuses were saved to disk, and which
-// servers were drained of connections for a switchover.
+// handleFailure resets the controller after a failure to read or update ProxySQL, and logs the error unless it repeats
+// the previous one. ProxySQL may be restarting with other server statuses. So handleFailure clears c.saved, the
+// statuses known to be on ProxySQL's disk. It also stops telling the sidecars that this process can drain, or has
+// drained, a server's connections for a switchover.
 func (c *Controller) handleFailure(err error) {
 	c.canDrain.Store(false)
 	c.saved = nil

@@ -42,6 +42,7 @@ type health struct {
 	drain uint64
 }
 
+// draining reports whether the node's sidecar has asked for its server to be drained of connections for a switchover.
 func (h health) draining() bool { return h.drain != 0 }
 
 // observation is a server with its health.

@@ -52,8 +52,8 @@ type sidecar struct {
 	finishedDrain uint64 // the drain that ProxySQL has completed, or 0
 }
 
-// observe returns the node's latest health check results. polled is false until /primary has been polled once. If
-// withReplica is true, /replica must have been polled too.
+// observe returns the node's latest health check results. The second result reports whether they are complete: /primary
+// has been polled at least once, and so has /replica if withReplica is true.
 func (s *sidecar) observe(withReplica bool) (_ observation, polled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +76,8 @@ func (s *sidecar) setFinishedDrain(drain uint64) bool {
 	return isNew
 }
 
-// watchPrimary polls /primary until ctx is cancelled.
+// watchPrimary polls the sidecar's /primary health check and records each result, until ctx is cancelled. A signal on
+// s.pollNow cuts the wait between two polls short.
 func (s *sidecar) watchPrimary(ctx context.Context, interval func() time.Duration) {
 	for {
 		got, err := s.get(ctx, "/primary", s.primaryQuery())
@@ -106,8 +107,9 @@ func (s *sidecar) primaryQuery() url.Values {
 }
 
 // recordPrimary stores the result of a poll of the sidecar's /primary health check, and wakes the controller if the
-// result has changed. The sidecar may ask for its server to be drained of connections for a switchover. Each new drain
-// then gets the next number. recordPrimary also logs when the sidecar becomes unreachable or reachable again.
+// result has changed. The answer may ask for the server to be drained of connections for a switchover. recordPrimary
+// numbers these drains, so that the end of one is not reported for a later one. It also logs when the sidecar becomes
+// unreachable or reachable again.
 func (s *sidecar) recordPrimary(got answer, err error) {
 	s.mu.Lock()
 	before, first := s.health, !s.polledPrimary
@@ -133,7 +135,7 @@ func (s *sidecar) recordPrimary(got answer, err error) {
 	}
 }
 
-// watchReplica polls /replica until ctx is cancelled.
+// watchReplica polls the sidecar's /replica health check and records each result, until ctx is cancelled.
 func (s *sidecar) watchReplica(ctx context.Context, maxLag time.Duration) {
 	for {
 		s.recordReplica(s.checkReplica(ctx, maxLag))

@@ -14,9 +14,9 @@ var zeroVariables = []struct{ name, effect string }{
 	{"mysql-query_retries_on_failure", "an autocommit write may run twice in a failover"},
 }
 
-// warnAboutSetup logs warnings about two mistakes in ProxySQL's configuration. One is a global variable that should be
-// 0 but is not (see zeroVariables). The other is an ONLINE server in the writer hostgroup that is not in resilver's
-// configuration.
+// warnAboutSetup logs warnings about two mistakes in ProxySQL's configuration. One is a nonzero value in one of
+// zeroVariables, the global variables that cause errors or repeated writes when the primary changes. The other is an
+// ONLINE server in the writer hostgroup that is not in resilver's configuration.
 func (c *Controller) warnAboutSetup(ctx context.Context, current table) {
 	for _, variable := range zeroVariables {
 		value, err := c.admin.variable(ctx, variable.name)
@@ -42,8 +42,9 @@ type conflict struct {
 	logged bool
 }
 
-// warnAboutConflict logs an error if several nodes keep claiming to be the primary. It tolerates that for one poll
-// interval plus timeout, because a health check result can be that much out of date. It logs each conflict only once.
+// warnAboutConflict logs an error if several nodes keep claiming to be the primary. It logs each conflict once, and
+// only after the conflict has lasted longer than a health check result can be out of date. That time is the poll
+// interval plus the request timeout.
 func (c *Controller) warnAboutConflict(desired plan) {
 	outdatedFor := c.Config.Sidecars.Interval + c.Config.Sidecars.Timeout
 	switch {
