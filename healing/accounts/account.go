@@ -84,7 +84,7 @@ func (r *Reconciler) reconcileAccount(ctx context.Context, isCorrect bool) (bool
 	if !r.opts.IsPrimary() {
 		return true, nil
 	}
-	return true, r.restoreOnReplicas(ctx)
+	return true, r.rewriteForReplicas(ctx)
 }
 
 // restoreOnPrimary rewrites the replication account, which is wrong on this primary, and checks it again. After a
@@ -104,8 +104,8 @@ func (r *Reconciler) restoreOnPrimary(ctx context.Context) (isCorrect bool, err 
 		return false, err
 	}
 
-	// If the sessions from before this password are already gone, the cluster secret has not just changed. Someone must
-	// then have altered the account.
+	// sessions.done means that the last password change is complete, including the killing of old sessions. So the
+	// account was wrong because someone altered it, not because the cluster secret has changed.
 	if r.progress.sessions.done {
 		r.opts.Logger.Warn("reverted a change to the replication account, which resilver manages; set RESILVER_MYSQL_REPLICATION_USER to use your own account",
 			"account", r.opts.User, "found", problem)
@@ -121,7 +121,7 @@ func (r *Reconciler) rewriteAndVerifyAccount(ctx context.Context) error {
 	err := r.writeAccount(ctx)
 	if errors.Is(err, errNoSemiSyncReplica) {
 		// This very account may be what locks the replicas out. So write it without the binary log for now.
-		// restoreOnReplicas writes it to the binary log once they are connected.
+		// rewriteForReplicas writes it to the binary log once they are connected.
 		err = r.opts.Server.WriteReplicationAccountLocally(ctx, r.opts.User, r.progress.want.Replication)
 	}
 	if err != nil {
@@ -138,9 +138,9 @@ func (r *Reconciler) rewriteAndVerifyAccount(ctx context.Context) error {
 	return nil
 }
 
-// restoreOnReplicas rewrites the replication account on this primary if it differs on other nodes, so that they get it
-// through replication. It backs off while the same nodes keep differing.
-func (r *Reconciler) restoreOnReplicas(ctx context.Context) error {
+// rewriteForReplicas rewrites the replication account on this primary if the account is wrong on other nodes. Those
+// nodes then get the correct account through replication. It backs off while the account stays wrong on the same nodes.
+func (r *Reconciler) rewriteForReplicas(ctx context.Context) error {
 	account := &r.progress.account
 	if time.Since(account.peersCheckedAt) < peerCheckInterval {
 		return account.peersBackoff.lastErr

@@ -25,8 +25,9 @@ type sessionCleanup struct {
 }
 
 // cleanupMarkerPath returns the path of the file that records that the sessions opened with earlier replication
-// passwords are gone. The file holds a digest of the password that was current when the last of them ended. The digest
-// is cleared while sessions are being killed, because the previous password may become the desired one again.
+// passwords are gone. The file holds a digest of the password that was current when the last of those sessions ended.
+// While sessions are being killed, the file holds no digest. Otherwise a change back to the previous password would
+// match the old digest, and no sessions would be killed.
 func (r *Reconciler) cleanupMarkerPath() string {
 	return filepath.Join(r.opts.StateDir, "sessions-ended.json")
 }
@@ -36,10 +37,11 @@ func passwordDigest(password secret.Secret) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte("resilver sessions "+password.Reveal())))
 }
 
-// load reads the marker file, which records that the sessions opened with earlier replication passwords are gone. It
-// sets c.done if the record was made for the given password. Only the first successful call reads the file. A missing
-// file means that this is the first run, so there was no earlier password. An unreadable file leaves c.done false. That
-// is harmless, because a replica whose session is killed just logs in again.
+// load sets c.done if no replication session with an earlier password is left to kill. It learns that from the file at
+// markerPath, which holds a digest of the password for which the old sessions were last killed. Only the first
+// successful call reads the file. A missing file means that this is the first run, so there was no earlier password;
+// load then creates the file. An unreadable file leaves c.done false. That is harmless, because a replica whose session
+// is killed just logs in again.
 func (c *sessionCleanup) load(markerPath string, password secret.Secret) error {
 	if c.loaded || password.IsZero() {
 		return nil
@@ -59,8 +61,9 @@ func (c *sessionCleanup) load(markerPath string, password secret.Secret) error {
 	return nil
 }
 
-// reconcileSessions kills the replication sessions that logged in before the account's password changed. It does
-// nothing until the account on the local server has the new password, which accountIsCorrect says.
+// reconcileSessions kills the replication sessions that logged in before the account's password changed. The parameter
+// accountIsCorrect says whether the account on the local server has the new password. Until it has, no session is
+// killed.
 func (r *Reconciler) reconcileSessions(ctx context.Context, accountIsCorrect bool) error {
 	cleanup := &r.progress.sessions
 	if cleanup.done {

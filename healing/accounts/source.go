@@ -48,7 +48,7 @@ func (r *Reconciler) reconcileSourcePassword(
 	source := sources[i]
 
 	if source.Receiver.Errno == 0 || progress.failingSince.IsZero() {
-		progress.failingSince = time.Now()
+		progress.failingSince = time.Now() // stops advancing when the I/O thread gets an error
 	}
 	accessDenied := source.Receiver.Errno == errnoAccessDenied
 	if progress.verifiedSource == source.Address() && !accessDenied {
@@ -70,9 +70,9 @@ func (r *Reconciler) reconcileSourcePassword(
 }
 
 // updateSourcePasswordIfDue replaces the outdated password with which this replica logs in to its source. If the change
-// has to wait, it returns an error that says why. The change is due once the account's new password has replicated to
-// this server, which accountIsCorrect says. It is also due if the source rejects the old password. It has to wait while
-// an operator has stopped the I/O thread, and for a while after an earlier attempt.
+// has to wait, it returns an error that says why. The parameter accountIsCorrect says whether the account's new
+// password has replicated to this server. The change waits for that, unless the source rejects the old password. It
+// also waits while an operator has stopped the I/O thread, and for a while after an earlier attempt.
 func (r *Reconciler) updateSourcePasswordIfDue(
 	ctx context.Context, source state.SourceStatus, config mysql.SourceConfig, accountIsCorrect bool,
 ) error {

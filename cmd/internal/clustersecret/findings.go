@@ -56,9 +56,10 @@ func (r *Keyring) hasOtherSecret(p Peer) bool {
 	return peerSecrets[0] != r.valid[0].id && !slices.Contains(r.revoked, peerSecrets[0])
 }
 
-// exclusionFindings returns a failed check if this node is shut out of the cluster by its secret, or on an arbiter by
-// its credential. That is so if the secret is revoked, or if some peers have another secret and no majority has this
-// node's. Otherwise it returns nothing.
+// exclusionFindings returns a failed check if this node is excluded from the cluster because of its cluster secret.
+// That is so if the secret is revoked. It is also so if some peers have another secret, and no majority has this
+// node's. An arbiter has a credential derived from the secret, and is also excluded if a majority refuses that
+// credential. For a node that is not excluded, the result is empty.
 func (r *Keyring) exclusionFindings(peers Peers) (found findings) {
 	node := r.opts.Node
 	source := r.opts.Source

@@ -55,7 +55,9 @@ type Keyring struct {
 	saveErr          error  // why the files on disk are out of date
 }
 
-// Open reads the secret file, and writes the derived key files.
+// Open reads the cluster secrets from the secret file, and returns a keyring that uses the oldest valid one. It derives
+// this node's certificates, gossip key and replication password from the secrets, and writes them to files in opts.Dir.
+// On an arbiter, the certificates and the gossip key come from its credential.
 func Open(opts Options) (*Keyring, error) {
 	r, err := loadKeyring(opts)
 	if err != nil {
@@ -97,7 +99,8 @@ func loadKeyring(opts Options) (*Keyring, error) {
 	if i := slices.IndexFunc(r.inFile, isUsable); i >= 0 {
 		oldest = r.inFile[i]
 	} else {
-		// All secrets are revoked, so a random one isolates the node. A revoked one would connect it to removed nodes.
+		// All secrets are revoked. Use a random secret, which isolates this node. With a revoked secret, the node would
+		// trust the removed nodes that still have it.
 		oldest = newKeyMaterial(rand.Text() + rand.Text())
 		r.placeholderID = oldest.id
 	}
@@ -112,8 +115,9 @@ func loadKeyring(opts Options) (*Keyring, error) {
 	return r, nil
 }
 
-// readFile reads the secret file into r.inFile. If the file is unusable, as a credential is while it is being
-// rewritten, it sets r.readErr and keeps the previous secrets.
+// readFile reads the secret file, and stores its secrets in r.inFile. If the file cannot be read or parsed, it sets
+// r.readErr and keeps the previous secrets. That happens, for example, while an arbiter's credential is being
+// rewritten.
 func (r *Keyring) readFile() {
 	text, err := r.opts.Read()
 	if err != nil {
@@ -325,6 +329,7 @@ func (r *Keyring) QuorumAgrees(peers Peers) bool {
 		}
 		return p.ValidSecrets() != nil && p.ValidSecrets()[0] == oldestID && !r.hasOtherPassword(p)
 	}
+	// The placeholder is a random secret that this node uses if all of its real secrets are revoked.
 	return oldestID != r.placeholderID && peers.isMajority(true, agrees)
 }
 
@@ -361,9 +366,9 @@ func (r *Keyring) KeyFilePath(name string) string { return filepath.Join(r.opts.
 // that time knows it. The seal is a MAC that shows which secret that was.
 const sealPrefix = "# "
 
-// Seal appends a MAC, computed with this node's oldest valid secret, to the text of a gossip key file. The MAC proves
-// that no older secret was still valid when the key was created. An arbiter lacks the secret, so it returns key
-// unchanged, and the data nodes soon replace that unsealed key.
+// Seal appends a MAC to key, the text of a gossip key file. It computes the MAC with this node's oldest valid cluster
+// secret. The MAC thus shows that this node no longer accepted any older secret when it created the key. An arbiter
+// lacks the secret, so it returns key unchanged. The data nodes soon replace such an unsealed key.
 func (r *Keyring) Seal(key string) string {
 	if r.opts.Arbiter {
 		return key

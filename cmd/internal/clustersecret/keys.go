@@ -72,7 +72,8 @@ func (m keyMaterial) weakness() string {
 	return m.text.WeakReason()
 }
 
-// newKeyMaterial wraps the text of a secret, and computes its ID.
+// newKeyMaterial returns the keyMaterial for the text of a cluster secret. The secret's ID is the fingerprint of the CA
+// that is derived from it.
 func newKeyMaterial(text string) keyMaterial {
 	m := keyMaterial{text: secret.New(text)}
 	m.id = peer.CAFingerprint(m.derive("authority"))
@@ -202,8 +203,8 @@ func writeKeyFiles(opts Options, valid []keyMaterial, activeID string) error {
 		caCerts += keys.CA
 	}
 
-	// The certificate is written before the CAs. A revoked CA must stay until the certificate that it signed has been
-	// replaced, whereas a new CA is not in use yet.
+	// Write the certificate before the CAs, so that a revoked CA is removed only after the certificate that it signed.
+	// A new CA can safely be written last, because no certificate uses it yet.
 	save := func(name, text string) error { return statedir.Save(filepath.Join(opts.Dir, name), []byte(text)) }
 	err := errors.Join(
 		save(CertFile, allKeys[indexByID(valid, activeID)].CertAndKey),

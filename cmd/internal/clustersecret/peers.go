@@ -97,10 +97,10 @@ func (peers Peers) countRevoked(validIDs []string) int {
 	return count
 }
 
-// majorityOldestIndex finds the secret that is both the active one and the oldest valid one on a majority of the
-// voters. It returns that secret's index in validIDs, which lists this node's secrets oldest first, or 0 if there is no
-// such secret. The secrets before that index were never the cluster's, or were revoked without this node learning of
-// it.
+// majorityOldestIndex returns the index in validIDs of the secret that the majority of the voters has settled on, or 0
+// if there is none. A voter has settled on a secret if it uses that secret and accepts no older one. validIDs lists
+// this node's secrets, oldest first. The secrets before the returned index are obsolete: they were never the cluster's,
+// or this node has missed their revocation.
 //
 // fileLacksOldest means that validIDs[0] has been removed from this node's secret file. This node then counts towards
 // the majority for any newer secret that no peer lacks.
@@ -115,14 +115,15 @@ func (peers Peers) majorityOldestIndex(validIDs []string, fileLacksOldest bool) 
 	return 0
 }
 
-// anyLacks reports whether some peer would lose contact with the nodes that switch to the secret with this ID.
+// anyLacks reports whether some peer in the cluster is not known to accept the secret with this ID. Such a peer would
+// lose contact with the nodes that switch to that secret.
 func (peers Peers) anyLacks(id string) bool {
 	return slices.ContainsFunc(peers, func(p Peer) bool { return p.Lacks(id) })
 }
 
 // chooseActive returns the ID of the secret from which this node should derive its certificate. In order of priority:
-//  1. A newer secret that this node has to follow. That is so if an operator is revoking the secrets before it. It is
-//     also so if a majority of the voters use that secret and refuse this node's requests.
+//  1. A newer secret whose predecessors an operator is revoking, or one that a majority of the voters use while they
+//     refuse this node's requests. In both cases this node must switch to stay in the cluster.
 //  2. The newest secret that no peer lacks. While a peer is unreachable, that secret is chosen only if a node uses it
 //     already. The unreachable peer may be the primary, and may be back in a moment.
 //  3. The oldest valid secret.

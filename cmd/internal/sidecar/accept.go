@@ -59,7 +59,7 @@ func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string)
 // The parameter cluster is the Raft state after that was recorded. The answer lists the discarded transactions. It also
 // lists the nodes that must be upgraded, because their resilver is too old to act on the command.
 func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) admin.AcceptResponse {
-	// A Raft leader of an older release drops the position from the decision.
+	// A Raft leader of an older release records neither the discarded transactions nor the chosen node's GTID position.
 	olderLeader := cluster.Accepted.Position.At.IsZero() && len(discarded) > 0
 	answer := admin.AcceptResponse{Discarded: discarded, Compared: !olderLeader}
 	if olderLeader {
@@ -78,8 +78,9 @@ func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) 
 	return answer
 }
 
-// newHistorySurvey returns the comparison that `resilver accept` runs to find the transactions that other nodes have
-// and the given node lacks.
+// newHistorySurvey returns the callbacks through which `resilver accept` finds the transactions that other nodes have
+// and the given node lacks. On a data node, the callbacks query the nodes' sidecars. On an arbiter, they use gossip
+// instead.
 func (s *member) newHistorySurvey(node string) historyloss.Survey {
 	if slices.Contains(s.raft.State().Arbiters, s.cfg.Node.Name) {
 		return surveyByGossip(s.gossip.View().Nodes[node])
@@ -95,9 +96,9 @@ func (s *member) newHistorySurvey(node string) historyloss.Survey {
 }
 
 // surveyByGossip returns the callbacks through which `resilver accept` inspects the nodes when it runs on an arbiter.
-// The parameter accepted is the node that the operator declares the source of truth. An arbiter may not query servers.
-// The callbacks therefore take that node's GTIDs from gossip, and query no other node. Each sidecar later compares its
-// own server with those GTIDs.
+// An arbiter may not query servers. The parameter accepted is the gossip report of the node that the operator declares
+// the source of truth. Observe returns the GTIDs in that report. Ask, which would query one of the other nodes, always
+// fails. Each sidecar later compares its own server with those GTIDs.
 func surveyByGossip(accepted state.NodeView) historyloss.Survey {
 	return historyloss.Survey{
 		Ask: func(context.Context, string) (model.FailoverStatus, error) {
@@ -120,10 +121,10 @@ func surveyByGossip(accepted state.NodeView) historyloss.Survey {
 	}
 }
 
-// isKeptReadOnly reports whether node is a primary that has lost transactions, and therefore stays read-only until an
-// operator acts. If that primary came back in the middle of a failover, the failover also remains unfinished until
-// then.
-func isKeptReadOnly(view state.View, node string) bool {
+// isPrimaryWithLostTransactions reports whether node is a primary that has lost transactions. Such a primary stays
+// read-only until an operator acts. If it came back in the middle of a failover, that failover waits for the operator
+// too.
+func isPrimaryWithLostTransactions(view state.View, node string) bool {
 	n := view.Nodes[node]
 	return n.ReportedState().Has(state.PrimaryBehind)
 }
@@ -164,10 +165,10 @@ func (s *member) recordAsPrimary(ctx context.Context, req admin.AcceptRequest, b
 	return err
 }
 
-// isAlreadyPrimary reports whether `resilver accept` can leave the primary record in Raft as it is. The requested node
-// must be the primary, and no other server may be writable. With req.RoleOnly, the record must also name that node's
-// server. A switchover or failover in progress makes the result false, with one exception: req.RoleOnly is not set, and
-// the node is kept read-only because it has lost transactions.
+// isAlreadyPrimary reports whether req.Node is already the primary, so that `resilver accept` need not change the
+// primary record in Raft. No other server may be writable. With req.RoleOnly, the record must also name that node's
+// server. During a switchover or failover the result is normally false. Without req.RoleOnly, it is still true for a
+// primary that has lost transactions, because that failover waits for the operator.
 func (s *member) isAlreadyPrimary(view state.View, req admin.AcceptRequest) bool {
 	if state.RoleOf(view, req.Node, s.maxReportAge()).Role != state.RolePrimary {
 		return false
@@ -179,7 +180,7 @@ func (s *member) isAlreadyPrimary(view state.View, req admin.AcceptRequest) bool
 		return false
 	}
 	if view.Primary.ChangeInProgress() {
-		return !req.RoleOnly && isKeptReadOnly(view, req.Node)
+		return !req.RoleOnly && isPrimaryWithLostTransactions(view, req.Node)
 	}
 	return true
 }

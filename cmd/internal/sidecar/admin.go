@@ -137,7 +137,7 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 
 	record, err := d.healer.Begin(ctx, plan)
 	if refusal, ok := errors.AsType[*model.Refusal](err); ok {
-		return admin.RebuildResponse{}, leaseRefusal(decision, refusal, policyReq.GuardHint(refusal.Guard, d.cfg.Node.Name))
+		return admin.RebuildResponse{}, explainLeaseRefusal(decision, refusal, policyReq.GuardHint(refusal.Guard, d.cfg.Node.Name))
 	}
 	if err != nil {
 		return admin.RebuildResponse{}, err
@@ -200,10 +200,10 @@ func manualRebuildRequest(req admin.RebuildRequest, backupDir string) policy.Reb
 	return converted
 }
 
-// alreadyRejoinedTo returns the primary's name if this node need not rejoin, because it replicates from the primary and
-// has no errant transactions. Otherwise it returns "". The parameter decision holds the result of a search for errant
-// transactions that has just run. The node's state alone would show new errant transactions only after the next schema
-// check.
+// alreadyRejoinedTo returns the primary's name if this node already replicates from the primary and has no errant
+// transactions. Such a node need not rejoin as a replica. Otherwise it returns "". The parameter decision holds the
+// result of a search for errant transactions that has just run. It is needed because the node's state shows new errant
+// transactions only after the next periodic search.
 func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
 	obs := d.lastObservation()
 	nodeState := d.loop.State()
@@ -237,11 +237,11 @@ func (d *daemon) resolveBackupDir(req admin.RebuildRequest) (string, error) {
 	return dir.Path, nil
 }
 
-// leaseRefusal converts the Raft leader's refusal of the rebuild lease into an error for the operator. The parameter
-// decision holds the local safety checks, which all passed. The refusal names one of them, and the error shows that
-// check as failed. The operator thus sees what the check requires and whether it can be overridden. If the named check
-// is not among the local ones, the refusal is returned unchanged.
-func leaseRefusal(decision model.Decision, refusal *model.Refusal, hint string) error {
+// explainLeaseRefusal returns the error to show to an operator when the Raft leader has refused the rebuild lease.
+// refusal.Guard is the ID of the safety check that failed on the leader. The same check has passed locally, and is
+// normally in decision.Guards. The error shows that check as failed, so the operator sees what it requires and whether
+// it can be overridden. If decision.Guards lacks the check, refusal is returned unchanged.
+func explainLeaseRefusal(decision model.Decision, refusal *model.Refusal, hint string) error {
 	i := slices.IndexFunc(decision.Guards, func(g model.Guard) bool { return g.ID == refusal.Guard })
 	if i < 0 {
 		return refusal
@@ -267,9 +267,9 @@ func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, err
 // Serving returns the latest state from which the health checks decide whether clients may be sent to this node.
 func (d *daemon) Serving() state.Serving { return d.loop.Serving() }
 
-// rebuildRequester returns the name under which the history records who requested a rebuild. That is normally req.By. A
-// new container requests its first clone automatically, as root and without options. For that request the name is
-// policy.ByFirstStart instead of root.
+// rebuildRequester returns the name that the history shows as the requester of a rebuild. That is normally req.By. The
+// exception is the first clone of a new container, which the container requests automatically and without options. For
+// that request, req.By would be root, so the result is policy.ByFirstStart instead.
 func (d *daemon) rebuildRequester(req admin.RebuildRequest) string {
 	phase, _ := boot.LoadFirstStartPhase(d.cfg.StateDir)
 	hasOptions := req.From != "" || req.Method != "" || len(req.Override) > 0

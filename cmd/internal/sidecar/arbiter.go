@@ -51,7 +51,9 @@ func newArbiter(cfg *config.Config, opts Options) (*Arbiter, error) {
 	)
 }
 
-// buildVoter builds the arbiter's part in failovers: it votes on lease renewals and probes the primary's SQL port.
+// buildVoter builds the arbiter's part in failovers: it votes on renewals of the primary lease, and probes the
+// primary's SQL port. buildVoter also sets up a.settings, which merges the configuration file with the cluster-wide
+// settings.
 func (a *Arbiter) buildVoter() error {
 	a.trackSettings(func(*config.Config) {})
 	a.leaseVoter = fence.NewLeaseVoter(a.raft.Primary)
@@ -133,7 +135,7 @@ func (a *Arbiter) runReporter(ctx context.Context) error {
 }
 
 // publishReport publishes the arbiter's gossip report, updates the metrics, and tells the service manager that the
-// process is alive.
+// process is alive. If a replica cannot connect to the primary's SQL port but the arbiter can, the report says so.
 func (a *Arbiter) publishReport() {
 	a.gossip.Publish(state.ArbiterReport(a.portWitness.Reached(), time.Now()))
 	a.exportClusterMetrics()

@@ -89,8 +89,8 @@ type boundedHealer struct {
 	leftOfflineBy statedir.Reader[string]
 }
 
-// Wiped returns who wiped this node's datadir, or nil if the node has data. While the disk hangs, it returns its
-// previous result.
+// Wiped returns a record of who deleted this node's data with `resilver rebuild --wipe-first`, and when. It returns nil
+// if the node has data. While the disk hangs, it returns its previous result.
 func (h *boundedHealer) Wiped() *model.Wiped { return h.wiped.Latest(h.Healer.Wiped) }
 
 // LeftOfflineBy returns the ID of the failed rebuild that left the server on the datadir dir offline to clients, or ""

@@ -26,11 +26,11 @@ func (s *Sidecar) Busy() string {
 
 // operationInProgress describes the rebuild, test rebuild, backup or restart that holds the cluster's rebuild lease, or
 // returns "" if there is none. No sidecar should be restarted during such an operation, because a clone contacts more
-// nodes than its donor. It also returns "" for a lease that may never be released: one that is in its critical phase
-// while the circuit breaker is open. In that phase the holder stops mysqld and replaces the data. The lease cannot
-// expire then, and the breaker opens if the phase lasts too long.
+// nodes than its donor. It also returns "" if the operation is stuck and may never release the lease.
 func operationInProgress(cluster model.ConsensusState) string {
 	lease := cluster.ActiveLease()
+	// In the critical phase, the holder stops mysqld and replaces its data, and the lease cannot expire. The circuit
+	// breaker opens if that phase lasts too long.
 	if lease == nil || lease.Phase == model.PhaseCritical && cluster.Breaker.Open {
 		return ""
 	}

@@ -44,7 +44,7 @@ func (s *Sidecar) testCandidateLogins(ctx context.Context) {
 		}
 		s.role.SetLogins(outcomes)
 
-		// A node that returns is tested at once.
+		// Forget the nodes that are no longer candidates, so that they are tested at once if they become candidates again.
 		maps.DeleteFunc(latest, func(node string, _ candidateLogin) bool { return outcomes[node] == "" })
 	}
 }
@@ -66,8 +66,8 @@ func (s *Sidecar) refreshLogin(ctx context.Context, view state.View, node string
 
 // candidatesToTest returns the replicas to which this node should test its replication login, because a failover might
 // promote them. These are all other reachable replicas. It returns none without a primary lease, because automatic
-// failover is then inactive. On the primary it also returns none if there are two or more replicas, because those test
-// each other. If the password is wrong, the primary's tests would only add more failed logins.
+// failover is then inactive. On the primary it also returns none if there are two or more replicas. Those replicas test
+// each other, so tests by the primary would only add failed logins if the password is wrong.
 func candidatesToTest(view state.View) []string {
 	record := view.Primary
 	if record.CurrentLease() == nil || record.Node == view.Self && len(view.Nodes) > 2 {
@@ -87,16 +87,16 @@ func (s *Sidecar) testCandidateLogin(ctx context.Context, view state.View, node 
 
 	untested := model.LoginResult{Outcome: model.LoginUntested}
 	self := s.server.Observe(ctx)
-	next, err := s.replicationPeers().State(ctx, node)
-	if err != nil || !self.Reachable || !canBePrimary(next, state.RoleReplica) {
+	candidate, err := s.replicationPeers().State(ctx, node)
+	if err != nil || !self.Reachable || !canBePrimary(candidate, state.RoleReplica) {
 		return untested, candidateRetryInterval
 	}
-	if isLoopback(hostOf(next.Observation.Address)) && !isLoopback(s.advertisedHost()) { // this node's own server would answer
+	if isLoopback(hostOf(candidate.Observation.Address)) && !isLoopback(s.advertisedHost()) { // this node's own server would answer
 		return untested, candidateLoginInterval
 	}
 
 	check := s.healer.RepeatedLoginCheck()
-	result := check(ctx, self, view)(&next)
+	result := check(ctx, self, view)(&candidate)
 	if result.Outcome == model.LoginUnreachable {
 		return result, candidateRetryInterval
 	}

@@ -25,8 +25,9 @@ func newChecksumLanes() checksumLanes {
 	return checksumLanes{routine: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
 }
 
-// enter waits until no other checksum request runs in the same lane. One lane is for requests that are urgent or carry
-// a lease token, and the other is for all remaining requests. The caller must call leave when it is done.
+// enter waits for this checksum request's turn, and fails with errLaneBusy after laneTimeout. There are two queues,
+// called lanes, and each runs one request at a time. One lane is for urgent requests and for those of the holder of the
+// rebuild lease (Token is set). The other is for all remaining requests. The caller must call leave when it is done.
 func (l checksumLanes) enter(ctx context.Context, request model.ChecksumRequest) (leave func(), err error) {
 	lane := l.routine
 	if request.Urgent || request.Token != 0 {

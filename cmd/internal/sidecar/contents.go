@@ -55,8 +55,9 @@ func (c *contentsCache) latest() model.Contents {
 	return c.last
 }
 
-// awaitLatest returns the cached description of the server's data. If the cache has no valid one, it first waits up to
-// contentsWaitTimeout for one. The server may have just started, and may be the donor that the caller needs.
+// awaitLatest returns the cached description of the server's data. If the cache has no valid description, it first
+// waits up to contentsWaitTimeout for one. That wait lets a server that has just started be chosen as the donor of a
+// clone.
 func (c *contentsCache) awaitLatest(ctx context.Context) (last model.Contents) {
 	_ = retry.Until(ctx, contentsWaitTimeout, contentsWaitTimeout/20, func() (bool, error) {
 		last = c.latest()
@@ -65,8 +66,9 @@ func (c *contentsCache) awaitLatest(ctx context.Context) (last model.Contents) {
 	return last
 }
 
-// invalidate discards the cached contents after a rebuild, and starts a background query of the server at once. It does
-// not leave that query to the next request, because with many tables the query takes longer than a request waits.
+// invalidate discards the cached description of the server's data after a rebuild, and requests a background refresh at
+// once. It does not leave the refresh to the next reader of the cache. With many tables, the query takes longer than a
+// reader waits.
 func (c *contentsCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,7 +84,8 @@ func (c *contentsCache) requestRefresh() {
 	}
 }
 
-// run refreshes the cache periodically and on request, until ctx is cancelled.
+// run keeps the cached description of the server's data (its size, and the tables that affect cloning) up to date. It
+// queries the server periodically and on request, until ctx is cancelled.
 func (c *contentsCache) run(ctx context.Context, server *mysql.Server) error {
 	for {
 		startedAt := time.Now()

@@ -39,9 +39,9 @@ func (s *Sidecar) unverifiedCrashCondition(ctx context.Context, obs state.Observ
 	return state.State{Conditions: conditions}.Get(state.CrashUnverified), nil
 }
 
-// crashConditions returns the conditions that result from the last crash of this node's mysqld or of the primary's. A
-// crash may have lost rows, so the data counts as unverified afterwards. For a local crash, crashConditions first
-// re-evaluates whether the data can be trusted again, and saves the result.
+// crashConditions returns the health conditions that a crash of the local mysqld, or of the primary's mysqld, has left.
+// A crash may have lost rows, so the crashed server's data counts as unverified afterwards. After a local crash,
+// crashConditions also checks whether the data can be trusted again, and saves the result.
 func (s *Sidecar) crashConditions() []state.Condition {
 	facts := recovery.Facts{
 		Now:          time.Now(),
@@ -95,9 +95,9 @@ func (p *primaryCrash) learnedAt(reportedSince state.Stamp) time.Time {
 	return p.learned
 }
 
-// unverifiedCrashForScan tells the row scanner about a crash of the primary or of this node, if the crashed server's
-// data has not been verified since. Row comparisons from before the returned time no longer count. The result is the
-// zero value if there is no such crash.
+// unverifiedCrashForScan returns the time of a crash after which the row scanner must compare all rows again. That is a
+// crash of the primary or of this node, if the crashed server's data has not been verified since. For the primary, the
+// time is when this sidecar learned of the crash. The result is the zero value if there is no such crash.
 func (s *Sidecar) unverifiedCrashForScan() scan.AfterCrash {
 	if c := recovery.CrashedPrimary(s.gossip.View()); c.ID != "" {
 		return scan.AfterCrash{Since: s.primaryCrash.learnedAt(c.Since), PrimaryUnverified: true}

@@ -160,7 +160,7 @@ func (s *Sidecar) buildDataless() error {
 			return ""
 		},
 		MayChange:   func(node string) bool { return !s.policy().ObserveOnly() && !s.raft.State().PausedOn(node) },
-		Busy:        s.isHealing,
+		Busy:        s.mustLeaveServerAlone,
 		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return s.role.Exclusively(ctx, do) },
 		Logger:      s.opts.Logger,
 	})

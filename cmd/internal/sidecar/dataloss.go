@@ -32,7 +32,9 @@ func (s *Sidecar) rememberIfDemoted(obs state.Observation) {
 	}
 }
 
-// runDataLossCounter records in Raft which transactions each failover from this node has lost, until ctx is cancelled.
+// runDataLossCounter counts the transactions that were lost when this node failed as the primary, and records the count
+// in Raft. It also periodically resends saved counts that Raft has not stored completely. It runs until ctx is
+// cancelled.
 func (s *Sidecar) runDataLossCounter(ctx context.Context) error {
 	var resentAt time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
@@ -76,13 +78,14 @@ func (s *Sidecar) recordDataLoss(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// A failover that was judged lossless may have lost acknowledged writes after all, if commits skipped semi-sync.
 	missing.SemiSyncSkipped = evidence.Refutes(failover.Failover, missing)
 
 	if failover.Failover.RevisedBy(missing) {
 		missing.RevisedAt = state.StampOf(time.Now())
 	}
 	if missing.SemiSyncSkipped {
-		s.saveCorrection(failover, missing)
+		s.saveCorrection(failover, missing) // keep a local copy, because an older Raft leader drops that flag
 	}
 	return s.raft.RecordDataLoss(ctx, failover, missing)
 }
@@ -138,7 +141,8 @@ func (s *Sidecar) tailEvidence(self state.Observation) (state.TailEvidence, erro
 		SkippedAcks:   skippedAcks,
 	}
 
-	// Add the failover in cluster.Primary. A node that was down receives it some seconds before cluster.Failovers.
+	// The primary record also describes the latest failover, so add that one. A node that was down receives the record
+	// some seconds before it receives cluster.Failovers.
 	if record := cluster.Primary; record.LastFailover() != nil && record.RoleChange.From != record.Node {
 		evidence.Failovers = slices.Concat([]state.RoleChange{*record.RoleChange}, cluster.Failovers)
 	}

@@ -22,7 +22,8 @@ type correction struct {
 	Missing    state.Missing `json:"missing"`
 }
 
-// describes reports whether c, a saved count of lost transactions, is for the given failover.
+// describes reports whether the correction c belongs to the failover in change. A correction is a locally saved count
+// of the transactions that a failover has lost.
 func (c correction) describes(change state.RoleChange) bool {
 	return change.StartEpoch == c.StartEpoch && change.Failover.LastAliveAt.Equal(c.FailedAt.Time)
 }
@@ -42,9 +43,9 @@ func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing)
 	}))
 }
 
-// correctedFailovers returns copies of those failovers in recorded for which this node has saved a correction that Raft
-// lacks. A correction is a count of lost transactions that shows that acknowledged writes may be among them. In each
-// copy, the correction replaces the recorded count.
+// correctedFailovers returns the failovers for which this node has saved a correction that Raft lacks. A correction is
+// a count of lost transactions, with a warning that acknowledged writes may be among them. The parameter recorded holds
+// the failovers as Raft has them. The results are copies, in which the correction replaces Raft's count.
 func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleChange {
 	var corrected []state.RoleChange
 	for _, c := range loadState[[]correction](s, correctionsFile) {
@@ -62,9 +63,9 @@ func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleCh
 	return corrected
 }
 
-// resendCorrections sends locally saved counts of a failover's lost transactions to the Raft leader again, if Raft does
-// not have them in full. Each of these counts warns that acknowledged writes may have been lost. A leader of an older
-// release does not store that warning.
+// resendCorrections sends locally saved corrections to the Raft leader again, if Raft lacks them. A correction is a
+// count of a failover's lost transactions, with a warning that acknowledged writes may be among them. Resending is
+// needed because a leader of an older release stores the count without the warning.
 func (s *Sidecar) resendCorrections(ctx context.Context) {
 	cluster := s.raft.State()
 	for _, change := range s.correctedFailovers(cluster.Failovers) {

@@ -53,15 +53,16 @@ func (d *daemon) runDoctor(ctx context.Context, testLogins bool) admin.Doctor {
 
 	facts.Live = d.gatherLiveStates(ctx, facts.Peers)
 	facts.SemiSync = d.gatherSemiSyncFacts(ctx, facts.Live)
-	if testLogins { // last, because the checks above use up the sidecar's sessions on the server
+	if testLogins { // last, because the checks above occupy all of the sidecar's few connections to mysqld
 		d.testLoginsWithPeers(ctx, facts.Peers)
 	}
 
 	return d.evaluateDoctorFacts(ctx, facts, stateDisk, testLogins)
 }
 
-// evaluateDoctorFacts turns the gathered facts into the result of `resilver doctor`, and adds the checks of state_dir,
-// passwords, the cluster secret, certificates and the webhook.
+// evaluateDoctorFacts turns the gathered facts into the result of `resilver doctor`. It adds the checks of state_dir,
+// password expiry, the cluster secret, certificates and the webhook. If testLogins is set, it also tries to log in with
+// the maintenance account of Debian's MySQL packages.
 func (s *Sidecar) evaluateDoctorFacts(
 	ctx context.Context, facts doctor.Facts, stateDisk statedir.DiskStatus, testLogins bool,
 ) admin.Doctor {
@@ -133,8 +134,8 @@ func (s *Sidecar) gatherRebuildFacts(ctx context.Context, facts *doctor.Facts, w
 	facts.Bytes = decision.Bytes
 }
 
-// gatherRestartFacts adds to facts how the running mysqld would behave after a restart: whether it starts read-only,
-// which settings it loses, and whether resilver makes it writable again.
+// gatherRestartFacts adds to facts how the running mysqld would behave after a restart: whether it would start
+// read-only, which settings it would lose, and whether resilver would make it writable again.
 func (s *Sidecar) gatherRestartFacts(ctx context.Context, facts *doctor.Facts) {
 	var err error
 	facts.ReadOnlySources, err = s.instance.ReadOnlyAtStart(ctx, facts.Server)
@@ -238,8 +239,8 @@ func (s *Sidecar) gatherUnitFacts(ctx context.Context, facts *doctor.Facts) {
 	facts.Sockets = sockets
 }
 
-// gatherFailoverFacts returns the facts for doctor's checks of automatic failover. It ignores failed queries, because
-// other findings report their cause.
+// gatherFailoverFacts returns the input for the checks of `resilver doctor` on automatic failover. It ignores failed
+// queries, because other checks report their cause.
 func (s *Sidecar) gatherFailoverFacts(ctx context.Context) doctor.Failover {
 	record := s.raft.Primary()
 	facts := doctor.Failover{

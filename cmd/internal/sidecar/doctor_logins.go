@@ -20,8 +20,8 @@ const (
 )
 
 // testLoginsWithPeers tests the replication login in both directions between this node and each peer that has
-// responded, and stores the results in peers. The peers log in one after another. Each of them also asks this sidecar
-// to probe the local server, and the sidecar has only a few connections to that server.
+// responded, and stores the results in peers. The peers test their logins to this node one at a time. That is because
+// each test makes this sidecar probe the local server, and the sidecar has only a few connections to it.
 func (s *Sidecar) testLoginsWithPeers(ctx context.Context, peers []doctor.Peer) {
 	var nodes []string
 	for _, p := range peers {

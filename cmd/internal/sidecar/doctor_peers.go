@@ -28,7 +28,8 @@ func (s *Sidecar) handlePeerCheck(ctx context.Context, caller string) (model.Pee
 	return check, nil
 }
 
-// checkConnectionToCaller tests the caller's ports from this node. It needs no mysqld, so an arbiter uses it too.
+// checkConnectionToCaller tests whether this node can reach the ports of the sidecar named caller. Besides the results,
+// it returns this node's time and release, and whether it has a webhook. It needs no mysqld, so an arbiter uses it too.
 func (s *member) checkConnectionToCaller(ctx context.Context, caller string) model.PeerCheck {
 	check := model.PeerCheck{
 		ReceivedAt: state.StampOf(time.Now()),

@@ -90,8 +90,8 @@ func (s *Sidecar) buildFence() error {
 	return nil
 }
 
-// runLeaseVoter runs the component that votes on renewals of the primary lease, until ctx is cancelled. It passes that
-// component the function that probes the primary's SQL port.
+// runLeaseVoter runs the component that votes on renewals of the primary lease, until ctx is cancelled. Whenever the
+// primary has stopped renewing its lease, that component probes the primary's mysqld with s.primaryProbe.
 func (s *Sidecar) runLeaseVoter(ctx context.Context) error {
 	return s.leaseVoter.Run(ctx, s.cfg.Node.Name, s.primaryProbe.Probe)
 }
@@ -286,15 +286,16 @@ func openServerFromStandbyConfig(store fence.FileStore, cfg fence.StandbyConfig,
 // beforeStopTimeout is the longest that PrepareMysqldStop delays a stop.
 const beforeStopTimeout = 3 * time.Second
 
-// PrepareMysqldStop keeps the shutdown of a semi-sync primary from sending clients an OK for commits that no replica
-// has. It does nothing unless this node holds the primary lease. It only logs failures: the stop goes on regardless.
+// PrepareMysqldStop disconnects the clients of a semi-sync primary before mysqld shuts down, or kills mysqld if commits
+// already wait for a replica. Otherwise the shutdown would send clients an OK for commits that no replica has. It does
+// nothing unless this node holds the primary lease. It only logs failures: the stop goes on regardless.
 func PrepareMysqldStop(stateDir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), beforeStopTimeout)
 	defer cancel()
 
 	// Use a goroutine so that the timeout also applies if the disk of stateDir hangs.
 	done := make(chan error, 1)
-	go func() { done <- beforeStop(ctx, fence.FileStore{Dir: stateDir}, log) }()
+	go func() { done <- disconnectClientsOrKill(ctx, fence.FileStore{Dir: stateDir}, log) }()
 
 	var err error
 	select {
@@ -307,10 +308,11 @@ func PrepareMysqldStop(stateDir string, log *slog.Logger) {
 	}
 }
 
-// beforeStop prepares the local mysqld for a shutdown, so that no client gets an OK for a commit that no replica has.
-// Normally it disconnects the clients, and records in store that it has done so. If commits are already waiting for a
-// replica, it kills mysqld instead. It does nothing unless a running mysqld on this node has the primary lease.
-func beforeStop(ctx context.Context, store fence.FileStore, log *slog.Logger) error {
+// disconnectClientsOrKill prepares the local mysqld for a shutdown, so that no client gets an OK for a commit that no
+// replica has. Normally it disconnects the clients, and records in store that it has done so. If commits are already
+// waiting for a replica, it kills mysqld instead. It does nothing unless a running mysqld on this node has the primary
+// lease.
+func disconnectClientsOrKill(ctx context.Context, store fence.FileStore, log *slog.Logger) error {
 	lease, err := store.LoadLeaseConfig()
 	cfg, found := store.LoadStandbyConfig()
 	if lease == nil || !found || lease.Process.Exited() {

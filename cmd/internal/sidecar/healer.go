@@ -276,9 +276,9 @@ func stepDeadlines(configured map[string]time.Duration) map[state.Step]time.Dura
 	return deadlines
 }
 
-// oldDatadirDeletionCheck returns a function that reports whether the healer may delete the datadir that the latest
-// rebuild replaced. That requires a recent probe that shows this node healthy enough to do without the old data. The
-// result is nil if the configuration says to keep that datadir always.
+// oldDatadirDeletionCheck returns a function that reports whether the datadir that the latest rebuild replaced may be
+// deleted. That requires a recent probe that shows this node healthy enough to hold the only copy of its data.
+// oldDatadirDeletionCheck returns nil instead of a function if the configuration says to always keep that datadir.
 func (s *Sidecar) oldDatadirDeletionCheck() func() bool {
 	if s.cfg.Quarantine.KeepLast {
 		return nil
@@ -289,8 +289,8 @@ func (s *Sidecar) oldDatadirDeletionCheck() func() bool {
 }
 
 // donorAccount returns the MySQL account through which this node's server is being cloned, or "" if the node is not a
-// donor now. If mysqld runs as root, that account is root, and the result is "" too. Ordinary clients may also log in
-// as root, so that name would not identify the clone's sessions.
+// donor now. It also returns "" if that account is root, which is the case if mysqld runs as root. Ordinary clients may
+// log in as root too, so that name would not identify the clone's sessions.
 func (s *Sidecar) donorAccount() string {
 	lease := s.raft.State().Lease
 	if lease == nil || lease.Donor != s.cfg.Node.Name {

@@ -27,14 +27,17 @@ type healGate struct {
 	failureReason string      // why the latest checks failed
 }
 
+// buildHealGate builds the component that makes this node pass the checks of `resilver doctor` before it leaves observe
+// mode. That applies when an operator switches the whole cluster to heal mode. A pass that an earlier run of the
+// sidecar has saved still counts.
 func (s *Sidecar) buildHealGate() error {
 	s.healGate = &healGate{sidecar: s, passedFor: loadState[state.Stamp](s, healGateFile)}
 	return nil
 }
 
-// requestedAt returns when an operator switched the whole cluster to heal mode (the configuration key policy.mode). It
-// returns zero unless that setting overrides observe mode in this node's own configuration file. Only in that case must
-// the node pass the checks of `resilver doctor` before it heals.
+// requestedAt returns when an operator switched the whole cluster to heal mode (the configuration key policy.mode).
+// That time matters only if this node's own configuration file says observe mode. The node must then pass the checks of
+// `resilver doctor` before it heals. In all other cases, requestedAt returns the zero time.
 func (g *healGate) requestedAt() state.Stamp {
 	clusterWide, _ := g.sidecar.raft.Settings()
 	if g.sidecar.settings.localConfig().Policy.Mode != config.ModeObserve ||
@@ -46,7 +49,7 @@ func (g *healGate) requestedAt() state.Stamp {
 
 // waitReason returns why this node does not heal yet, although an operator has switched the whole cluster to heal mode.
 // The node must first pass the checks of `resilver doctor`. The reason is "" if it has passed them or does not need to.
-// The result checking is true until the first run of the checks has finished.
+// The second result is true while the node waits for the first run of those checks to finish.
 func (g *healGate) waitReason() (reason string, checking bool) {
 	requestedAt := g.requestedAt()
 

@@ -91,8 +91,8 @@ func (s *member) buildEvents() (err error) {
 	return err
 }
 
-// Events returns the events that this sidecar has logged since a time. It adds the rebuilds in the history, which the
-// sidecar may not have seen.
+// Events returns the cluster events that this sidecar has logged since the given time. It adds events for the rebuilds
+// in the cluster's history, because this sidecar may not have seen them happen.
 func (d *daemon) Events(ctx context.Context, since time.Time) ([]model.Event, error) {
 	history, err := d.RebuildHistory(ctx)
 	if err != nil {

@@ -26,7 +26,7 @@ func (s *Sidecar) buildLiveness() error {
 	s.primaryProbe = &liveness.PrimaryProbe{
 		View:            s.gossip.View,
 		LastObservation: s.lastObservation,
-		LeaseOverdue:    func() bool { return s.role.LeaseOverdue() }, // the reconciler is built later
+		LeaseOverdue:    func() bool { return s.role.LeaseOverdue() }, // s.role is built later
 		ReadOnly:        mysql.SourceIsReadOnly,
 		Connect:         mysql.ProbeTCP,
 		Address: func(ctx context.Context, node string) (string, error) {

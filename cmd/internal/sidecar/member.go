@@ -121,8 +121,8 @@ func (s *member) listenAdmin(api admin.Daemon) (*admin.Server, error) {
 	})
 }
 
-// serveHTTP opens the HTTP port, if one is configured, and serves it in g. Requests wait until ready is closed, rather
-// than being told that nothing is known yet.
+// serveHTTP opens the HTTP port, if one is configured, and serves it in a goroutine of the group g. Serving begins once
+// the channel ready is closed. Earlier requests wait, so that they are not told that the node's state is unknown.
 func (s *member) serveHTTP(ctx context.Context, g *errgroup.Group, node web.Node, ready <-chan struct{}) {
 	if s.cfg.HTTP.Listen == "" {
 		return
@@ -191,9 +191,9 @@ func (s *member) peerAddress() string {
 	return net.JoinHostPort(s.advertisedHost(), strconv.Itoa(s.cfg.Cluster.PeerPort))
 }
 
-// advertisedHost returns the host name or address that other nodes connect to. That is the configuration key
-// cluster.advertise, if set. Otherwise it is the key cluster.bind, or the node's name if that key holds a wildcard
-// address.
+// advertisedHost returns the host name or address that other nodes connect to. That is the value of the configuration
+// key cluster.advertise, if set. Otherwise it is the value of cluster.bind. If cluster.bind is a wildcard address, it
+// is the node's name.
 func (s *member) advertisedHost() string {
 	cluster := s.cfg.Cluster
 	if cluster.Advertise != "" {
@@ -239,7 +239,7 @@ func (s *member) buildRaft() error {
 	}
 
 	if s.cfg.Node.Arbiter {
-		discovery.HandOver = s.yieldLeadership
+		discovery.HandOver = s.yieldLeadership // lets an arbiter pass the Raft leadership to a data node
 	}
 
 	node, err := consensus.New(consensus.Options{
@@ -374,12 +374,13 @@ func (s *member) handleLeaseRenewal(caller string, r model.LeaseRenewal) (string
 	return s.cfg.Node.Name, s.leaseVoter.Renew(caller, r)
 }
 
-// onStop registers a function that stop will call. The name identifies it in errors.
-func (s *member) onStop(name string, stop func() error) {
-	s.teardowns = append(s.teardowns, teardown{name: name, stop: stop})
+// onStop registers the function cleanup to be called when the sidecar stops. The name identifies it in errors.
+func (s *member) onStop(name string, cleanup func() error) {
+	s.teardowns = append(s.teardowns, teardown{name: name, stop: cleanup})
 }
 
-// stop stops all components in reverse order.
+// stop stops all components, in the reverse order of their registration with onStop. It continues after an error, and
+// returns all errors.
 func (s *member) stop() error {
 	var errs []error
 	for i := len(s.teardowns) - 1; i >= 0; i-- {

@@ -60,8 +60,9 @@ func (s *member) Resume(ctx context.Context, node, by string) error {
 	return s.raft.Resume(ctx, node)
 }
 
-// Ack closes the circuit breaker, which blocks all rebuilds while it is open. It also releases the rebuild lease if the
-// lease's holder has taken too long since it stopped mysqld. The response says which of the two it did.
+// Ack serves `resilver ack`. It closes the circuit breaker, which blocks all rebuilds while it is open. It also
+// releases the rebuild lease if the lease's holder has stopped mysqld to replace its data, and has not finished in
+// time. The response says which of the two it did.
 func (s *member) Ack(ctx context.Context, by string) (admin.AckResponse, error) {
 	before := s.raft.State()
 	if err := s.raft.Ack(ctx, by); err != nil {

@@ -148,7 +148,7 @@ func (m *metrics) recordObservation(nodeState state.State, decision model.Decisi
 			failing[guard.ID] = true
 		}
 	}
-	// Set every guard, so that one that this decision did not evaluate does not keep an earlier result.
+	// Set the metric of every safety check (guard). Otherwise a check that was skipped this time would keep its old value.
 	for _, id := range policy.GuardIDs() {
 		m.guardFailing.WithLabelValues(id).Set(boolToFloat(failing[id]))
 	}
@@ -191,8 +191,10 @@ func (m *metrics) recordOutcome(r model.Record) {
 	}
 }
 
+// addBytesReceived counts n more bytes that a rebuild of this node has received from its donor.
 func (m *metrics) addBytesReceived(n int64) { m.bytesReceived.Add(float64(n)) }
 
+// addBytesSent counts n more bytes that this node has sent as the donor of a clone.
 func (m *metrics) addBytesSent(n int64) { m.bytesSent.Add(float64(n)) }
 
 func boolToFloat(b bool) float64 {

@@ -65,8 +65,9 @@ func (s *member) knownNodes() (nodes []admin.Member) {
 	return nodes
 }
 
-// expectedNodeCount returns the number of Raft members. Until the cluster has formed, it returns the number of entries
-// in the configuration key cluster.join. Afterwards those entries serve only to find other nodes.
+// expectedNodeCount returns the number of Raft members. Until the cluster has formed, it returns the number of seed
+// addresses (the configuration key cluster.join), without those of removed nodes. Afterwards the seed addresses serve
+// only to find other nodes.
 func (s *member) expectedNodeCount() int {
 	if members := s.raft.State().Members; len(members) > 0 {
 		return len(members)
@@ -90,9 +91,9 @@ func (s *member) neverSeenAddresses() (addresses []string) {
 }
 
 // RemoveNode removes a node from the cluster, and rotates the gossip key because that node knows it. The node must be
-// down unless req.Force is set, which is meant for a stolen key: the thief's node appears alive. With req.MajorityLost,
-// it removes several nodes without a quorum, by forming a new Raft cluster. RemoveNode does not change the MySQL
-// passwords that were stored on the node.
+// down, unless req.Force is set. Force is meant for a node whose TLS key was stolen, because the thief can make that
+// node appear alive. With req.MajorityLost, RemoveNode removes several nodes without a quorum, by forming a new Raft
+// cluster. It does not change the MySQL passwords that were stored on the node.
 func (s *member) RemoveNode(ctx context.Context, req admin.RemoveRequest, by string) error {
 	if err := peer.CheckName("node", req.Node); err != nil {
 		return admin.UsageErrorf("%s", err)
@@ -133,8 +134,8 @@ func (s *member) RemoveNode(ctx context.Context, req admin.RemoveRequest, by str
 	return err
 }
 
-// checkLiveNodeRemovable refuses to remove a running node without force. Even with force, it refuses to remove the
-// primary or a node that the quorum needs.
+// checkLiveNodeRemovable returns an error unless a running node may be removed from the cluster. The removal requires
+// the parameter force (--force). Even then, the primary and a node that the quorum needs cannot be removed.
 func (s *member) checkLiveNodeRemovable(node admin.Member, allNodes []admin.Member, force bool) error {
 	name := node.Name
 	switch {
@@ -185,8 +186,8 @@ func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) 
 	return err
 }
 
-// votersMissingForQuorum returns the voters that are down, if the cluster without the excluded node has no quorum.
-// Otherwise it returns nil. excluded may be "".
+// votersMissingForQuorum returns nil if a majority of the Raft voters is alive. Otherwise it returns the voters that
+// are down. The node named by the parameter excluded is not counted at all; that name may be "".
 func votersMissingForQuorum(nodes []admin.Member, excluded string) (down []string) {
 	alive := 0
 	for _, node := range nodes {

@@ -138,8 +138,9 @@ func (s *Sidecar) handleReplicationAccount(ctx context.Context) (model.Replicati
 
 // handleTransactionOrigin tells a peer when the transaction with a GTID was originally committed, according to the
 // local binary logs. If the logs lack that GTID, it answers for the next logged transaction of the same originating
-// server. If the oldest binary log was created at the time of the commit, the answer also has a digest of the
-// transaction. In that case a reset of the logs may have given two transactions the same GTID and time.
+// server. A reset of the binary logs can give two transactions the same GTID and commit time. That may have happened if
+// the oldest log was created at the time of the commit. The answer then also has a digest of the transaction, to tell
+// the two apart.
 func (s *Sidecar) handleTransactionOrigin(ctx context.Context, gtid string) (model.TransactionOrigin, error) {
 	last, err := s.recorder.LastSeen()
 	if err != nil {

@@ -69,7 +69,8 @@ func (s *Sidecar) isInstallationComplete(phase boot.Phase) bool {
 		return recordedHere && obs.Writable()
 	}
 
-	// The first primary keeps its phase until it has a replica, because it may still need a restart for that.
+	// This is the cluster's first primary. It may still need a restart before a replica can connect, so its installation
+	// is not complete until one has.
 	return len(obs.Attached) > 0 || record != nil && record.Node != s.cfg.Node.Name
 }
 
@@ -99,7 +100,7 @@ func (p *provisioner) attempt(ctx context.Context) {
 	if s.hasUnfinishedRebuild() {
 		return
 	}
-	if p.cloning { // that clone has ended, and the server is still no replica
+	if p.cloning { // the clone of an earlier attempt has ended without making the server a replica
 		p.cloning = false
 		p.notBefore = time.Now().Add(p.backoff)
 		p.backoff = min(2*p.backoff, maxCloneBackoff)

@@ -30,8 +30,9 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		s.metrics.setSemiSync(s.semiSyncStatusForMetrics())
 
-		// Repeat a negative forecast sooner, because the other nodes learn of a change a moment after gossip shows it.
-		// Do the same for a forecast with a warning soon after a change, when the test logins may still be running.
+		// Repeat the forecast sooner if it says that a failover would fail. The other nodes may not have learned of a
+		// recent change yet.
+		// Also repeat it sooner if it has a warning (Reason) shortly after a change. Test logins may still be running.
 		interval := readinessInterval
 		changedRecently := time.Since(keyChangedAt) < readinessInterval
 		if last := s.readiness.Load(); last != nil && (!last.Ready || changedRecently && last.Reason != "") {
@@ -60,16 +61,17 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	return nil
 }
 
-// semiSyncStatusForMetrics returns the semi-sync status that the primary exports as metrics. There is one in two cases:
-// resilver manages semi-sync, or automatic failover is active without any semi-sync. Otherwise, and on every other
-// node, it returns nil.
+// semiSyncStatusForMetrics returns the semi-sync status that the primary exports as metrics. It returns a status if
+// resilver manages semi-sync, or if automatic failover is active without any semi-sync. Otherwise it returns nil. It
+// also returns nil if this node is not the primary.
 func (s *Sidecar) semiSyncStatusForMetrics() *admin.SemiSync {
 	record := s.raft.Primary()
 	if record == nil || record.Node != s.cfg.Node.Name {
 		return nil
 	}
 
-	// Before managed semi-sync has taken effect, an alert is due only if automatic failover runs without any semi-sync.
+	// record.SemiSync is nil until resilver manages semi-sync. record.Lease is nil without automatic failover, and
+	// record.Lease.SemiSync is nil without any semi-sync.
 	if record.SemiSync == nil && (record.Lease == nil || record.Lease.SemiSync != nil) {
 		return nil
 	}
@@ -98,7 +100,8 @@ func (s *Sidecar) rankingKey() string {
 	return b.String()
 }
 
-// IneligibleReason returns why this replica would not be promoted, or "" if it is eligible.
+// IneligibleReason returns why this replica would not be promoted, or "" if it is eligible. One reason is that another
+// replica ranks higher. That reason does not count if the other replica lags by more than maxLag.
 func (d *daemon) IneligibleReason(ctx context.Context, maxLag time.Duration) string {
 	return d.promotionAdviceCache.getForKey(ctx, d.rankingKey(), d.role.Advise).RefusalReason(maxLag)
 }

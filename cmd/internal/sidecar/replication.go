@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildThreads builds the component that decides who may stop and start the replication threads. That component saves
-// who holds the threads stopped, and the sidecar waits for those writes before it exits. The callbacks use components
-// that are built later.
+// buildThreads builds the component that decides which part of the sidecar may stop and start the replication threads.
+// That component records on disk which parts currently keep the threads stopped. The sidecar waits for those disk
+// writes before it exits. The callbacks use components that are built later.
 func (s *Sidecar) buildThreads() error {
 	s.threads = threads.New(threads.Options{
 		Server:  s.server,
@@ -29,10 +29,10 @@ func (s *Sidecar) buildThreads() error {
 	return nil
 }
 
-// isHealing reports whether background tasks must leave the server alone. That is so during a rebuild, unless it is
-// only a drill (a test rebuild). It is also so while another part of the sidecar has briefly stopped the replication
-// threads.
-func (s *Sidecar) isHealing() bool {
+// mustLeaveServerAlone reports whether background tasks must not change the local server now. That is so during a
+// rebuild, unless it is only a drill (a test rebuild). It is also so while another part of the sidecar has briefly
+// stopped the replication threads.
+func (s *Sidecar) mustLeaveServerAlone() bool {
 	rebuild := s.healer.Progress()
 	return s.threads.IsBrieflyStoppingThreads() || rebuild != nil && !rebuild.IsDrill()
 }
@@ -62,7 +62,7 @@ func (s *Sidecar) primaryToReconnectTo() *state.PrimaryRecord {
 	// resilver keeps managing semi-sync during a pause. The primary's commits then wait for this replica, so it must
 	// reconnect anyway.
 	mustNotAct := (s.policy().ObserveOnly() || cluster.PausedOn(s.cfg.Node.Name)) && record.ManagedSemiSync() == nil
-	if s.isHealing() || mustNotAct || record == nil || record.Node == s.cfg.Node.Name {
+	if s.mustLeaveServerAlone() || mustNotAct || record == nil || record.Node == s.cfg.Node.Name {
 		return nil
 	}
 	return record

@@ -33,7 +33,8 @@ func (s *Sidecar) buildRestart() error {
 	return nil
 }
 
-// restarter returns the sidecar that restarts a node's mysqld. An empty name means this node.
+// restarter returns the interface through which the named node's mysqld is restarted. For this node, or an empty name,
+// that is the local component. For another node, it is a client of that node's sidecar.
 func (s *Sidecar) restarter(node string) model.Restarter {
 	if node == "" || node == s.cfg.Node.Name {
 		return s.restarts
@@ -91,8 +92,9 @@ func (d *daemon) PlanRestart(ctx context.Context, req admin.RestartPlanRequest) 
 	return admin.RestartPlan{Steps: steps}, nil
 }
 
-// checkRestartStep evaluates the safety checks of one step of a restart plan, a switchover or a node's restart, and
-// stores the results in step. If the responsible sidecar cannot be asked, it stores that as a failed safety check.
+// checkRestartStep evaluates the safety checks of one step of a restart plan, and stores the results in step. A step is
+// either a switchover or the restart of one node's mysqld. If the request to the responsible sidecar fails, the error
+// is stored as a failed safety check.
 func (d *daemon) checkRestartStep(ctx context.Context, step *admin.RestartStep, req model.RestartRequest) {
 	var err error
 	if step.Action == admin.ActionSwitchover {

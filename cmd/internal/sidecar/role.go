@@ -188,7 +188,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 		History:     s.historyLoss.Status(),
 	}
 
-	// The report may be from before a restart that this observation shows.
+	// mysqld may have crashed and restarted since the report was made. If so, add that crash to the report.
 	crash, _ := s.unverifiedCrashCondition(ctx, self.Observation)
 	if crash.ID != "" && !self.Report.ReportedState().Has(crash.ID) {
 		self.Report.Conditions = state.State{Conditions: self.Report.Conditions}.With(crash).Conditions
@@ -208,7 +208,8 @@ func (s *Sidecar) roleConditions() []state.Condition {
 		s.externalSource.Conditions(),
 	)
 
-	// Report fencing at once. s.role reports it only in its next pass, which may first wait for the quorum.
+	// If this primary was fenced (set read-only after losing its lease), report that at once. s.role reports it only in
+	// its next pass, which may first wait for the quorum.
 	record := s.raft.Primary()
 	isPrimaryWithLease := record.CurrentLease() != nil && record.Node == s.cfg.Node.Name && !record.ChangeInProgress()
 	if isPrimaryWithLease && s.leaseHolder.Fenced() && !(state.State{Conditions: conditions}).Explained() {
@@ -274,7 +275,7 @@ func (d *daemon) Switchover(ctx context.Context, req model.SwitchoverRequest, by
 	}
 
 	req.By = by
-	req.Proposal = nil // only a primary's sidecar may propose a failover
+	req.Proposal = nil // this field starts a failover, and only a primary that steps down may set it
 	result, err := d.dispatcher.Switchover(ctx, req)
 	if err != nil || req.DryRun || len(model.Failing(result.Guards)) == 0 {
 		return result, err

@@ -56,7 +56,8 @@ func (s *Sidecar) scanSettings() scan.Settings {
 // Scan returns the progress and results of the comparison of this node's rows with the primary's.
 func (d *daemon) Scan(context.Context) (model.ScanStatus, error) { return d.scanner.Status(), nil }
 
-// BeginScan starts a manual comparison of tables with the primary, or stops the scan if req.Stop is set.
+// BeginScan serves `resilver scan`, which compares this node's rows with the primary's. It starts a scan and returns
+// its status. If req.Stop is set, it stops the running scan instead.
 func (d *daemon) BeginScan(ctx context.Context, req admin.ScanRequest, by string) (model.ScanStatus, error) {
 	if req.Stop {
 		d.scanner.Stop()
@@ -82,9 +83,9 @@ func (d *daemon) BeginScan(ctx context.Context, req admin.ScanRequest, by string
 	return d.scanner.Status(), nil
 }
 
-// awaitCurrentDataID waits briefly until the history loss detector has the id of the data that mysqld has now. That id
-// changes with a rebuild, and the scanner stores its results under it. A scan that began before the detector had the
-// new id would be attributed to the old data, and its results discarded.
+// awaitCurrentDataID waits briefly until s.historyLoss has the current data ID. That ID identifies the data that mysqld
+// has now, and changes with each rebuild. The row scanner gets the ID from s.historyLoss, and stores its results under
+// it. The results of a scan that began with the old ID would be discarded.
 func (s *Sidecar) awaitCurrentDataID(ctx context.Context) {
 	const pollInterval = 100 * time.Millisecond
 	timeout := s.cfg.Probe.Interval + 2*time.Second // the data is identified once per probe interval

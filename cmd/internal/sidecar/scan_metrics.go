@@ -26,7 +26,8 @@ func newScanMetrics(gauge func(name, help string, names ...string) *prometheus.G
 	}
 }
 
-// update exports the status of the scan after a pass of the watchdog loop.
+// update exports the status of the scan that compares this node's rows with the primary's. If the scan is disabled, it
+// removes those metrics.
 func (m *scanMetrics) update(status model.ScanStatus) {
 	if status.DisabledReason != "" {
 		gauges := []*prometheus.GaugeVec{m.verifiedSince, m.overdue, m.differingRows, m.unrepairedTables, m.skippedTables}

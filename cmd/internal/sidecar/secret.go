@@ -76,8 +76,9 @@ func (s *Sidecar) buildSecret() (err error) {
 	return err
 }
 
-// desiredPasswords returns the passwords that the accounts created by resilver should have. It omits an account that
-// the operator has configured, so that its password is left alone.
+// desiredPasswords returns the passwords that the sidecar's MySQL account and the replication account should have. It
+// sets a password only if resilver has created that account. For an account that the operator has configured, the
+// password stays empty, so that the account is left alone.
 func (k *sharedSecret) desiredPasswords() (passwords accounts.Passwords) {
 	cfg := k.sidecar.cfg.MySQL
 	if filepath.Base(cfg.PasswordFile) == bundle.PasswordFile {
@@ -143,9 +144,10 @@ func (k *sharedSecret) status() model.Secrets {
 	return status
 }
 
-// isGossipKeyStale reports whether someone with a revoked cluster secret may know the newest gossip key. A key recorded
-// in Raft is stale unless it carries the MAC of a valid secret. Without such a key, gossip uses one derived from the
-// secret that the sidecar started with. That key is stale once this secret is no longer the oldest valid one.
+// isGossipKeyStale reports whether someone with a revoked cluster secret may know the newest gossip key. If Raft has
+// recorded a key, that key is stale unless it carries the MAC of a valid secret. If Raft has recorded none, gossip uses
+// a key derived from the sidecar's initial secret. That key is stale once the initial secret is no longer the oldest
+// valid one.
 func (k *sharedSecret) isGossipKeyStale() bool {
 	if key := k.sidecar.latestGossipKey(); key != "" {
 		return !k.keyring.IsSealed(key)
@@ -153,11 +155,11 @@ func (k *sharedSecret) isGossipKeyStale() bool {
 	return k.sidecar.cfg.Cluster.GossipKeyFile != "" && k.initialSecretID != k.keyring.Status().Valid[0]
 }
 
-// rotateStaleGossipKey asks the cluster for a new gossip key if the current one is stale, which means that someone with
-// a revoked secret may know it. It does nothing while a peer still accepts the revoked secret, because that peer would
-// reveal the new key too. The Raft leader asks at once. The other nodes ask after keyRotationDelay, in case the leader
-// does not know that the key is stale. Sometimes only a node that started with the old key in its key file can know
-// that.
+// rotateStaleGossipKey asks the cluster for a new gossip key if the current one is stale. A key is stale if someone
+// with a revoked cluster secret may know it. The function does nothing while a peer still accepts the revoked secret,
+// because that peer would reveal the new key too. The Raft leader asks at once, and the other nodes only after
+// keyRotationDelay. They must ask too, because sometimes only a node that started with the old key can tell that it is
+// stale.
 func (k *sharedSecret) rotateStaleGossipKey(ctx context.Context, others clustersecret.Peers) {
 	oldestValid := k.keyring.Status().Valid[0]
 	peerDisagrees := slices.ContainsFunc(others, func(p clustersecret.Peer) bool {
@@ -180,10 +182,10 @@ func (k *sharedSecret) rotateStaleGossipKey(ctx context.Context, others clusters
 	}
 }
 
-// refuseWeakSecret keeps a new cluster from being created with a guessable secret. It takes the decision on whether a
-// new container's mysqld starts as the primary or as a replica, and replaces it with a decision to keep waiting, with
-// the reason. It returns the decision unchanged if the secret is strong, or if the node starts as a replica. It also
-// does so if the cluster has ever had a primary, because the rule is only for new clusters.
+// refuseWeakSecret keeps a new cluster from being created with a guessable cluster secret. The parameter decision says
+// whether a new container's mysqld starts as the primary or as a replica. If the secret is weak, the result is a
+// decision to keep waiting, with the reason. The decision is returned unchanged if the secret is strong, if the node
+// starts as a replica, or if the cluster has ever had a primary.
 func (k *sharedSecret) refuseWeakSecret(decision policy.FirstStart, view state.View) policy.FirstStart {
 	if k == nil || decision.Role == state.RoleReplica || view.Primary != nil || k.keyring.WeakReason() == "" {
 		return decision

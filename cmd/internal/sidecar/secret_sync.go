@@ -45,15 +45,17 @@ func newSecretSync(m *member) *secretSync {
 	return k
 }
 
-// runSync rereads the secret file, queries the peers and logs new findings, until ctx is cancelled. It queries more
-// often while hasWork returns true, and passes each set of answers to work.
-func (k *secretSync) runSync(ctx context.Context, hasWork func() bool, work func(context.Context, clustersecret.Peers)) error {
+// runSync keeps this node's cluster secrets in step with its peers', until ctx is cancelled. Each pass rereads the
+// secret file, and logs new problems with the secret. It queries the peers in every pass while several secrets are
+// valid, no quorum agrees on the secret, or the callback needsQuery returns true. Otherwise it queries them once per
+// secretIdleInterval. After each query it calls onAnswers.
+func (k *secretSync) runSync(ctx context.Context, needsQuery func() bool, onAnswers func(context.Context, clustersecret.Peers)) error {
 	var logged []admin.Finding
 	var queriedAt time.Time
 	for pause := time.Duration(0); retry.Wait(ctx, pause) == nil; pause = secretBusyInterval {
-		isSteady := len(k.keyring.Reload().Valid) == 1 && !hasWork() && k.keyring.QuorumAgrees(*k.lastPeers.Load())
+		isSteady := len(k.keyring.Reload().Valid) == 1 && !needsQuery() && k.keyring.QuorumAgrees(*k.lastPeers.Load())
 		if !isSteady || time.Since(queriedAt) > secretIdleInterval {
-			work(ctx, k.syncWithPeers(ctx))
+			onAnswers(ctx, k.syncWithPeers(ctx))
 			queriedAt = time.Now()
 		}
 
@@ -130,8 +132,8 @@ func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
 }
 
 // queryPeers asks the other Raft members which cluster secrets they have. It also asks the hosts in the configuration
-// key cluster.join if Raft has no members yet, or if a member is down. Such a member may have moved to a new address.
-// Gossip may not find it there, because it and this node may use different gossip keys by now.
+// key cluster.join if Raft has no members yet, or if a member seems to be down. That member may only have moved to a
+// new address. Gossip cannot find it there if it no longer shares a gossip key with this node.
 func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers) {
 	self := k.member
 	members := slices.DeleteFunc(self.knownNodes(), func(n admin.Member) bool { return !n.Joined })
@@ -179,8 +181,9 @@ func (k *secretSync) queryAddresses(ctx context.Context, addresses []string) []p
 	return out
 }
 
-// peerFromResult converts a peer's response for the keyring. The CA of the peer's certificate normally identifies the
-// secret that the peer uses.
+// peerFromResult converts a peer's answer about its cluster secrets to a [clustersecret.Peer]. The field Active is the
+// ID of the secret that the peer uses. That ID is normally the fingerprint of the CA that signed the peer's
+// certificate.
 func (k *secretSync) peerFromResult(result peer.SecretsResult, isVoter bool) clustersecret.Peer {
 	p := clustersecret.Peer{
 		Node:      result.Node,
@@ -195,6 +198,7 @@ func (k *secretSync) peerFromResult(result peer.SecretsResult, isVoter bool) clu
 	}
 
 	// With an operator's own certificates, the CA does not identify the secret, so the peer's report is trusted.
+	// A peer without a report is assumed to use this node's oldest valid secret.
 	p.Active = k.keyring.Status().Valid[0]
 	if p.Reported != nil {
 		p.Active = p.Reported.Active
@@ -202,7 +206,8 @@ func (k *secretSync) peerFromResult(result peer.SecretsResult, isVoter bool) clu
 	return p
 }
 
-// isGossipKeyRotating reports whether gossip still accepts a key other than the newest.
+// isGossipKeyRotating reports whether a change of the gossip key is still in progress on this node. That is so while
+// gossip accepts more than one key, or does not use the newest key that Raft has recorded.
 func (k *secretSync) isGossipKeyRotating() bool {
 	newest, err := gossip.ParseKeys([]byte(k.member.latestGossipKey()))
 	keyInUse, keyCount := k.member.gossip.KeyringStatus()

@@ -108,6 +108,7 @@ func (s *settings) localConfig() *config.Config {
 type drillSchedule func() *config.Config
 
 // Next returns the time of the first scheduled drill (test rebuild) after the given time, or zero if none is scheduled.
+// The receiver is a function that returns the current configuration.
 func (currentConfig drillSchedule) Next(after time.Time) time.Time {
 	schedule, err := currentConfig().Policy.DrillSchedule()
 	if err != nil || schedule == nil { // package config has already rejected an invalid schedule
@@ -164,7 +165,9 @@ func (s *Sidecar) refreshRebuildOptions(opts *rebuild.Options) {
 	opts.MaxRows = s.currentConfig().Repair.MaxRows
 }
 
-// Reload applies a new configuration file. It returns false if the change needs a restart of the sidecar.
+// Reload applies the settings in a newly loaded configuration file that can change at run time. It reports whether that
+// was the whole change. It returns false if the sidecar must be restarted, because another setting, a password file or
+// the gossip key file has changed.
 func (s *member) Reload(file *config.Config) bool {
 	s.settings.reload(file)
 	return !s.cfg.NeedsRestart(file) && digestSecretFiles(file) == s.secretsDigest

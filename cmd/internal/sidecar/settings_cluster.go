@@ -62,7 +62,8 @@ func describeSetting(key config.Key, clusterWide map[string]consensus.Setting) m
 }
 
 // ignoredSettings returns the cluster-wide settings that cannot be applied on this node. If there are any, it also
-// returns the configuration of each data node.
+// returns the configuration of each data node. `resilver doctor` uses that to name the configuration files that lack
+// such a key.
 func (d *daemon) ignoredSettings(ctx context.Context) (ignored []doctor.IgnoredSetting, nodes []admin.NodeConfig) {
 	_, refused := d.settings.current()
 	clusterWide, _ := d.raft.Settings()

@@ -96,8 +96,9 @@ func hostIsShuttingDown(ctx context.Context, status func(context.Context) (servi
 // sidecarPingTimeout is how long a stop waits for a sidecar that may be frozen.
 const sidecarPingTimeout = 2 * time.Second
 
-// RequestShutdownSwitchover tells the sidecar at adminSocket that mysqld is about to be stopped, and waits until it
-// has handed over the primary role, if it does so. It only logs failures: the stop goes on regardless.
+// RequestShutdownSwitchover tells the sidecar at adminSocket that mysqld is about to be stopped, and waits for its
+// answer. If the node is the primary, the sidecar may first switch over to a replica. Failures are only logged: the
+// stop goes on regardless.
 func RequestShutdownSwitchover(ctx context.Context, adminSocket string, log *slog.Logger) {
 	result, err := requestShutdownSwitchover(ctx, adminSocket)
 	if err != nil {
@@ -136,14 +137,14 @@ func logShutdownResult(log *slog.Logger, result model.ShutdownResult) {
 	}
 }
 
-// DelayCancel returns a context that is cancelled later than parent: once parent is cancelled, the callback `before`
-// runs, and the context is cancelled when that callback returns. The callback's own context is thus still live, so the
-// callback must limit its own duration. Calling release cancels the returned context at once, and keeps the callback
-// from starting.
-func DelayCancel(parent context.Context, before func(context.Context)) (ctx context.Context, release func()) {
+// DelayCancel returns a context that outlives parent for as long as a callback runs. When parent is cancelled,
+// DelayCancel calls beforeCancel with the new context. It cancels that context when beforeCancel returns. Nothing
+// interrupts beforeCancel, so it must limit its own duration. Calling release cancels the new context at once, and
+// keeps beforeCancel from starting.
+func DelayCancel(parent context.Context, beforeCancel func(context.Context)) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() {
-		before(ctx)
+		beforeCancel(ctx)
 		cancel(context.Cause(parent))
 	})
 	return ctx, func() {

@@ -176,7 +176,8 @@ type Process interface {
 	Retire() string
 }
 
-// New builds the process that the configuration describes. It opens the peer port, but starts no component.
+// New returns an [Arbiter] if the configuration key node.arbiter is set, and otherwise a [Sidecar]. It opens the peer
+// port, but starts no component.
 func New(cfg *config.Config, opts Options) (Process, error) {
 	if cfg == nil || opts.Logger == nil {
 		return nil, errors.New("sidecar: configuration and logger are needed")

@@ -156,14 +156,14 @@ func TestLeaseRefusalIsReportedAsFailedGuard(t *testing.T) {
 		{ID: "cooldown", Verdict: model.Fail, Value: "none", Want: "over", Reason: "why", Overridable: true, Hint: "fix"},
 		{ID: "paused", Verdict: model.Fail, Value: "no", Want: "no", Reason: "why", Hint: "fix"},
 	} {
-		err := leaseRefusal(d, &model.Refusal{Guard: want.ID, Reason: "why"}, "fix")
+		err := explainLeaseRefusal(d, &model.Refusal{Guard: want.ID, Reason: "why"}, "fix")
 		var no *admin.Error
 		if !errors.As(err, &no) || no.Code != admin.CodeRefused || len(no.Guards) != 1 || no.Guards[0] != want {
 			t.Errorf("%s: %#v", want.ID, err)
 		}
 	}
 	var other *model.Refusal
-	if err := leaseRefusal(d, &model.Refusal{Guard: "step"}, "fix"); !errors.As(err, &other) {
+	if err := explainLeaseRefusal(d, &model.Refusal{Guard: "step"}, "fix"); !errors.As(err, &other) {
 		t.Errorf("a guard that no decision has: %v", err)
 	}
 }

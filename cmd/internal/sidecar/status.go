@@ -30,7 +30,8 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 		view.Nodes[self] = node
 	}
 
-	// If the view shows this node as the writable primary, check that with the loop, which knows more about the server.
+	// If gossip shows this node as the writable primary, confirm that with the local watchdog's state, which is more
+	// detailed.
 	writes := state.WritesOf(view, cluster.ClusterRecord(view.Self), d.maxReportAge())
 	serving := d.Serving()
 	if writes.Node == self && !writes.Blocked && serving.WhyNotPrimary() != "" {
@@ -56,7 +57,8 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	return status, nil
 }
 
-// clusterStatus returns the part of the status that gossip and Raft provide. The caller adds the verdict.
+// clusterStatus returns the part of `resilver status` that gossip and Raft provide. The parameter writes says which
+// node accepts writes, or why none does. The caller must set the Verdict field, the overall assessment of the cluster.
 func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, writes state.Writes) admin.Status {
 	now := time.Now()
 	status := admin.NewStatus(s.cfg.Cluster.Name, s.cfg.Node.Name, state.StampOf(now), cluster)
@@ -103,8 +105,10 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 	return status
 }
 
-// decideFirstStart returns whether a mysqld that has never been started on this node should start as the primary or as
-// a replica, or why it must keep waiting. It returns the zero value if mysqld is not waiting for that decision.
+// decideFirstStart returns whether this node's mysqld should start for the first time as the primary or as a replica,
+// or why it must keep waiting. The decision is needed for an empty datadir, and for one whose data predates the
+// cluster. No new cluster is started with a guessable cluster secret. The result is the zero value if mysqld is not
+// waiting for this decision.
 func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState) policy.FirstStart {
 	switch d.firstStartPhase() {
 	case boot.PhaseWaiting:
@@ -118,8 +122,9 @@ func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState)
 }
 
 // firstStartCondition returns the Starting condition of a new node that is initialising the cluster's data, becoming
-// the first primary, or being cloned as a replica. It returns the zero condition otherwise, also while it is still
-// undecided which of those the node will do.
+// the first primary, or being cloned as a replica. It covers new containers itself, and leaves nodes set up by
+// `resilver install` to installationCondition. It returns the zero condition for any other node, and while the new
+// node's role is undecided.
 func (s *Sidecar) firstStartCondition() state.Condition {
 	phase := s.firstStartPhase()
 	switch {

@@ -50,8 +50,9 @@ func removeFormerVirtualIP(formerSetting string, configured config.VirtualIP) er
 	return vip.Host{VirtualIP: former}.Remove()
 }
 
-// virtualIPRole tells the virtual IP manager whether this node is the writable primary. If mysqld does not respond, the
-// answer is "not known". But it is "no" if this node has the virtual IP and the mysqld process has exited.
+// virtualIPRole returns whether this node is the writable primary, and so should have the virtual IP. If mysqld does
+// not respond, the answer is normally "not known". It is "no" if this node has the virtual IP and the mysqld process
+// has exited.
 func (s *Sidecar) virtualIPRole() vip.Role {
 	serving := s.loop.Serving()
 	role := vip.Role{WritablePrimary: serving.IsWritablePrimary(), ObservedAt: serving.Observation.At}
@@ -107,10 +108,10 @@ func (s *Sidecar) virtualIPConditions() []state.Condition {
 	return nil
 }
 
-// runStandbyVirtualIP manages the virtual IP in the standby fence process, until ctx is cancelled. That process takes
-// over the primary lease from a dead or frozen sidecar, and only then does this function act. It renews the address
-// while the lease lasts, and otherwise removes the address. It never adds the address, because only the sidecar knows
-// whether this node is the writable primary.
+// runStandbyVirtualIP manages the virtual IP in the standby fence process, until ctx is cancelled. It acts only while
+// that process has taken over the primary lease from a dead or frozen sidecar. The address has a limited lifetime on
+// the network interface. This function extends that lifetime while the lease lasts, and otherwise removes the address.
+// It never adds the address, because only the sidecar knows whether this node is the writable primary.
 func runStandbyVirtualIP(ctx context.Context, setting string, holder *fence.LeaseHolder, log *slog.Logger) {
 	configured, err := config.ParseVirtualIP(setting)
 	if err != nil {

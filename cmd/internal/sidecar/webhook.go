@@ -112,6 +112,7 @@ func (s *member) TestWebhook(ctx context.Context, by string) (admin.WebhookTest,
 	return admin.WebhookTest{ID: id, Node: node}, nil
 }
 
+// webhookFix returns the advice for an operator after a failed webhook request.
 func (s *member) webhookFix() string {
 	return "check the URL in " + s.cfg.Notify.WebhookFile + " and the receiver, then run `resilver webhook test` on " + s.cfg.Node.Name
 }
