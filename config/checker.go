@@ -21,12 +21,12 @@ func (k *checker) report(path, message, fix string) {
 	k.found = append(k.found, k.problem(path, message, fix))
 }
 
-// requireAddress reports a problem with the key at path unless address has the form host:port. If emptyHost is true,
-// the host may be left out.
-func (k *checker) requireAddress(path, address string, emptyHost bool) {
+// requireAddress reports a problem with the key at path unless address has the form host:port. If hostOptional is true,
+// the form :port is accepted too.
+func (k *checker) requireAddress(path, address string, hostOptional bool) {
 	host, port, err := net.SplitHostPort(address)
 	n, numErr := strconv.Atoi(port)
-	if err != nil || numErr != nil || n < 1 || n > 65535 || host == "" && !emptyHost || strings.ContainsAny(host, " /%@") {
+	if err != nil || numErr != nil || n < 1 || n > 65535 || host == "" && !hostOptional || strings.ContainsAny(host, " /%@") {
 		k.report(path, fmt.Sprintf("%q is not a valid address", address), "use host:port")
 	}
 }
@@ -37,11 +37,11 @@ func (k *checker) requirePort(path string, n int) {
 	}
 }
 
-// requirePath reports a problem with the key at path unless value is a clean absolute file path other than "/". If
-// required is false, value may also be empty.
-func (k *checker) requirePath(path, value string, required bool) {
+// requirePath reports a problem with the configuration key at path unless value is a clean absolute file name other
+// than "/". If isRequired is false, value may also be empty.
+func (k *checker) requirePath(path, value string, isRequired bool) {
 	switch {
-	case value == "" && required:
+	case value == "" && isRequired:
 		k.report(path, "a path is required", "use an absolute path")
 	case value == "/":
 		k.report(path, "the root directory is not allowed", "use another path")

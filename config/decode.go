@@ -62,9 +62,9 @@ func (d *decoder) decodeValue(n *yaml.Node, path string, v reflect.Value) {
 	case *[]string:
 		d.decodeList(n, path, p)
 	case *map[string]time.Duration:
-		decodeMap(d, n, path, *p, -1)
+		decodeMap(d, n, path, *p, -1) // an empty or invalid entry becomes -1
 	case *map[string]string:
-		if !d.startedMaps[path] {
+		if !d.startedMaps[path] { // the first mention replaces the default map, and later dotted keys add to it
 			*p = map[string]string{}
 			d.startedMaps[path] = true
 		}
@@ -83,7 +83,7 @@ func (d *decoder) forEachEntry(n *yaml.Node, path string, visit func(path string
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
-		keyPath := joinPath(path, key.Value)
+		keyPath := joinKeyPath(path, key.Value)
 		line, seen := d.lines[keyPath]
 
 		switch {
@@ -109,7 +109,7 @@ func (d *decoder) decodeSection(n *yaml.Node, section string, v reflect.Value) {
 		if !known || dotted && (rest == "" || !isSection(field) && field.Kind() != reflect.Map) {
 			fix := "remove it"
 			if closest := closestKey(name, v); closest != "" && !known {
-				fix = fmt.Sprintf("did you mean %s?", joinPath(section, closest)+key.Value[len(name):])
+				fix = fmt.Sprintf("did you mean %s?", joinKeyPath(section, closest)+key.Value[len(name):])
 			}
 			d.report(key, path, "unknown key", fix)
 			return
@@ -119,7 +119,7 @@ func (d *decoder) decodeSection(n *yaml.Node, section string, v reflect.Value) {
 			innerKey := *key
 			innerKey.Value = rest
 			delete(d.lines, path) // decoding the nested form visits this key again, which is no duplicate
-			path = joinPath(section, name)
+			path = joinKeyPath(section, name)
 			value = &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{&innerKey, value}}
 		}
 
@@ -202,7 +202,9 @@ func (d *decoder) decodeInt(n *yaml.Node, path string, into *int) {
 	*into = int(v)
 }
 
-// decodeScalar decodes a string or a bare number with the given parser.
+// decodeScalar parses the YAML string or number n with the function parse, and stores the result in *into. If that
+// fails, it reports a problem with the configuration key at path. The parameter want describes a valid value in that
+// message.
 func decodeScalar[T any](d *decoder, n *yaml.Node, path string, into *T, want string, parse func(string) (T, error)) {
 	if n.Kind != yaml.ScalarNode || n.Tag != "!!str" && n.Tag != "!!int" && n.Tag != "!!float" {
 		d.reportType(n, path, want)
@@ -216,7 +218,9 @@ func decodeScalar[T any](d *decoder, n *yaml.Node, path string, into *T, want st
 	*into = v
 }
 
-func joinPath(path, key string) string {
+// joinKeyPath appends key to a dotted configuration path, so that "policy" and "mode" give "policy.mode". path may be
+// empty.
+func joinKeyPath(path, key string) string {
 	if path == "" {
 		return key
 	}

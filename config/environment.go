@@ -50,7 +50,7 @@ func variablePaths(path string, v reflect.Value) map[string]string {
 	paths := map[string]string{}
 	for field, value := range v.Fields() {
 		if key := field.Tag.Get("yaml"); key != "" {
-			maps.Copy(paths, variablePaths(joinPath(path, key), value))
+			maps.Copy(paths, variablePaths(joinKeyPath(path, key), value))
 		}
 	}
 	return paths
@@ -94,7 +94,7 @@ func writeSection(out *strings.Builder, indent, section string, v reflect.Value,
 		if key == "" {
 			continue
 		}
-		path := joinPath(section, key)
+		path := joinKeyPath(section, key)
 
 		if isSection(value) {
 			var nested strings.Builder

@@ -85,9 +85,9 @@ func leaves(t reflect.Type, path string) []string {
 			continue
 		}
 		if f.Type.Kind() == reflect.Struct && f.Type != reflect.TypeFor[Space]() {
-			out = append(out, leaves(f.Type, joinPath(path, name))...)
+			out = append(out, leaves(f.Type, joinKeyPath(path, name))...)
 		} else {
-			out = append(out, joinPath(path, name))
+			out = append(out, joinKeyPath(path, name))
 		}
 	}
 	return out

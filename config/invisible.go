@@ -31,6 +31,8 @@ var invisibleNames = map[rune]string{
 	'\ufeff': "byte order mark",
 }
 
+// isInvisible reports whether r is a character that an operator cannot see, or would take for a plain space. Spaces,
+// tabs and line breaks do not count.
 func isInvisible(r rune) bool {
 	if strings.ContainsRune(" \t\r\n", r) {
 		return false
@@ -65,6 +67,8 @@ func (o origin) lines() []string {
 	return strings.Split(strings.TrimPrefix(string(o.text), "\ufeff"), "\n")
 }
 
+// invisibleProblem returns the problem that reports the invisible character r, in the configuration key at path or in
+// its value.
 func (o origin) invisibleProblem(path string, r rune, at position) Problem {
 	return Problem{File: o.file, Line: at.line, Column: at.column, Path: stripInvisible(path), Message: describeInvisible(r), Hint: invisibleFix}
 }
@@ -85,15 +89,16 @@ func (o origin) invisibleInTree(n *yaml.Node, path string, lines []string) Probl
 		childPath := fmt.Sprintf("%s[%d]", path, i)
 		if n.Kind == yaml.MappingNode {
 			key := n.Content[i-i%2]
-			childPath = joinPath(path, key.Value)
+			childPath = joinKeyPath(path, key.Value)
 		}
 		found = append(found, o.invisibleInTree(child, childPath, lines)...)
 	}
 	return found
 }
 
-// positionOfRune returns the position in the file of the first r in the scalar n, which may span several lines. In
-// double quotes r may be written as an escape sequence, so for such a scalar it returns the scalar's own position.
+// positionOfRune returns where the character r first occurs in the YAML scalar n, as a line and column of the file. The
+// scalar may span several lines. For a double-quoted scalar it returns the scalar's start, because r may be written
+// there as an escape sequence.
 func positionOfRune(r rune, n *yaml.Node, lines []string) position {
 	start := position{n.Line, n.Column}
 	if n.Style&yaml.DoubleQuotedStyle != 0 {
@@ -151,9 +156,9 @@ func (o origin) invisibleInText() Problems {
 }
 
 // blameInvisible replaces misleading problems with their real cause, an invisible character such as a zero-width space.
-// If the key or value of one of the problems contains such a character, it returns only o.invisible, which has a
-// problem for each such place in the file. Otherwise it returns problems unchanged. For example, an invisible character
-// in the node's name would also show up as a certificate mismatch.
+// For example, such a character in the node's name would show up as a certificate mismatch. o.invisible lists the
+// file's invisible characters, as problems. That list is returned if it shares a configuration key with the parameter
+// problems. Otherwise problems is returned unchanged.
 func (o origin) blameInvisible(problems Problems) Problems {
 	for _, character := range o.invisible {
 		samePath := func(p Problem) bool { return stripInvisible(p.Path) == character.Path }

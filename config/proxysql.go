@@ -167,8 +167,8 @@ func (c *ProxySQL) checkSidecars(k *checker) {
 		}
 	}
 
-	// The interval is limited because a primary waits only for load balancers that have polled its health check in
-	// the last two seconds.
+	// The polling interval has an upper limit. At a switchover, the primary waits for load balancers to stop sending it
+	// clients, but only for those that have polled its health check in the last two seconds.
 	k.requireAtLeast("sidecars.interval", s.Interval, 10*time.Millisecond)
 	k.requireAtMost("sidecars.interval", s.Interval, time.Second)
 	k.requireAtLeast("sidecars.timeout", s.Timeout, 100*time.Millisecond)

@@ -45,13 +45,15 @@ func writtenBySetup(path string, value *yaml.Node) bool {
 	case "policy.failover", "policy.switchover_on_shutdown":
 		return uncommented
 	case "policy.semi_sync":
-		// A cluster-wide setting always overrides the node's file for this key. With the value strict, commits wait
-		// while no replica is connected, and `resilver config set` is the way to unblock them.
+		// Any value counts, so that a cluster-wide setting always overrides the file. With the value "strict", commits
+		// wait while no replica is connected, and `resilver config set` is the way to unblock them.
 		return true
 	}
 	return false
 }
 
+// markWrittenBySetup records that the value of the configuration key at path was written by `resilver setup`, not by an
+// operator. A cluster-wide setting may override such a value.
 func (o *origin) markWrittenBySetup(path string) {
 	if o.bySetup == nil {
 		o.bySetup = map[string]bool{}
@@ -69,13 +71,15 @@ type Key struct {
 	BySetup bool
 }
 
-// IsSet reports whether the node's file or a cluster-wide setting names a key, as opposed to leaving its default.
+// IsSet reports whether the configuration key at path has a value from the node's file or from a cluster-wide setting.
+// It is false if the key only has its default.
 func (c *Config) IsSet(path string) bool {
 	_, inFile := c.origin.positions[path]
 	return inFile || c.IsSetClusterWide(path)
 }
 
-// IsSetClusterWide reports whether `resilver config set` has given a key a value.
+// IsSetClusterWide reports whether `resilver config set` has given a value to the configuration key at path, such as
+// policy.mode.
 func (c *Config) IsSetClusterWide(path string) bool {
 	_, shared := c.origin.shared[path]
 	return shared
@@ -96,7 +100,7 @@ func (c *Config) LiveKeys() (out []Key) {
 func (c *Config) keysOf(path string, v reflect.Value) (out []Key) {
 	if isSection(v) {
 		for field, value := range v.Fields() {
-			out = append(out, c.keysOf(joinPath(path, field.Tag.Get("yaml")), value)...)
+			out = append(out, c.keysOf(joinKeyPath(path, field.Tag.Get("yaml")), value)...)
 		}
 		return out
 	}
@@ -201,7 +205,8 @@ func (c *Config) WithShared(settings map[string]string) (*Config, Problems) {
 	return merged, skipped
 }
 
-// overlay builds and validates a configuration from the defaults, then the cluster-wide settings, and then c's file.
+// overlay returns a new configuration that combines the given cluster-wide settings with c's file, and the problems of
+// that combination. The settings override the defaults, and the file is applied last. c is not changed.
 func (c *Config) overlay(settings map[string]string) (*Config, Problems) {
 	merged := Default()
 	merged.origin = origin{file: c.origin.file, text: c.origin.text, positions: map[string]position{}, shared: settings}

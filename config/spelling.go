@@ -2,7 +2,8 @@ package config
 
 import "reflect"
 
-// closestKey returns the key of the struct v that is at most two edits away from word, or "".
+// closestKey returns the YAML key of the struct v that is most similar to word, as a suggestion for a misspelt key. The
+// key may be at most two edits away, and fewer if it is short. The result is "" if no key is that close.
 func closestKey(word string, v reflect.Value) string {
 	best, at := "", 3
 	for field := range v.Fields() {

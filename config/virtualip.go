@@ -59,8 +59,8 @@ func (v VirtualIP) String() string {
 	return v.Addr.String() + " dev " + v.Device
 }
 
-// IsCoveredBy reports whether a mysqld with this bind_address accepts connections to the address. On MySQL "::"
-// includes IPv4, and on MariaDB it does not.
+// IsCoveredBy reports whether a mysqld with this bind_address accepts connections to the virtual IP v. The parameter
+// mariadb matters for the value "::", which includes IPv4 on MySQL but not on MariaDB.
 func (v VirtualIP) IsCoveredBy(bindAddress string, mariadb bool) bool {
 	for entry := range strings.SplitSeq(bindAddress, ",") {
 		entry = strings.TrimSpace(entry)

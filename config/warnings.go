@@ -71,8 +71,9 @@ func (c *Config) PasswordWarnings() Problems {
 	return k.found
 }
 
-// checkExecutable reports a command that cannot run. This is only a warning: the file may be
-// deployed later, and a missing hook must not keep the sidecar down.
+// checkExecutable reports a problem with the configuration key at path if its command, argv, does not name an
+// executable file. Callers use it only for warnings: the file may be deployed later, and a missing hook script must not
+// keep the sidecar down.
 func (k *checker) checkExecutable(path string, argv []string) {
 	if len(argv) == 0 {
 		return

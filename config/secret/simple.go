@@ -63,10 +63,10 @@ func (s Secret) WeakReason() string {
 	return ""
 }
 
-// isRepetition reports whether the four characters of part already occur in the earlier text before, or are two doubled
-// characters, as in "aabb".
-func isRepetition(part, before []rune) bool {
-	return strings.Contains(string(before), string(part)) || part[0] == part[1] && part[2] == part[3]
+// isRepetition reports whether the four characters of part already occur in earlierText, or are two doubled characters,
+// as in "aabb".
+func isRepetition(part, earlierText []rune) bool {
+	return strings.Contains(string(earlierText), string(part)) || part[0] == part[1] && part[2] == part[3]
 }
 
 // isSequence reports whether the four characters of part are a run along the alphabet, the digits or a keyboard,

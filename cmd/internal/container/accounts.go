@@ -19,9 +19,9 @@ import (
 // and change nothing if the accounts exist. On an empty server that awaits a clone ([boot.PhaseJoining]), the sidecar's
 // account gets no privileges to manage accounts.
 //
-// Only the primary with which a new cluster starts creates the replication account. The sidecar maintains that account
-// afterwards; see package accounts. If the image has no entrypoint, that node also creates the accounts and the
-// database that the MYSQL_ and MARIADB_ variables ask for.
+// Only a new cluster's first primary creates the replication account. The sidecar maintains the account afterwards; see
+// package accounts. If the image has no entrypoint script, the first primary also creates the accounts and the database
+// that the MYSQL_* and MARIADB_* environment variables ask for.
 func (s *server) accountStatements(cfg *config.Config, phase boot.Phase, environ envLookup) ([]string, error) {
 	statements, err := s.localAccountStatements(cfg, phase)
 	if err != nil {
@@ -53,8 +53,9 @@ func (s *server) accountStatements(cfg *config.Config, phase boot.Phase, environ
 	return mysql.AllowPasswordHashes(statements), nil
 }
 
-// localAccountStatements returns the SQL that disables the binary log for the session, and creates the sidecar's and
-// the donor's account.
+// localAccountStatements returns the SQL that creates two accounts without writing to the binary log. One is the
+// sidecar's, and the other serves clones to other nodes. On an empty server that awaits its first clone
+// ([boot.PhaseJoining]), the sidecar gets no privileges to manage accounts.
 func (s *server) localAccountStatements(cfg *config.Config, phase boot.Phase) ([]string, error) {
 	accounts := install.Accounts{
 		Flavor:        s.flavor,

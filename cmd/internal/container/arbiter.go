@@ -52,7 +52,7 @@ func RunArbiter(ctx context.Context, environ []string, run func(ring *clustersec
 func refuseArbiterPasswords(environ []string) error {
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
-		if isPassword(name) && value != "" {
+		if isPasswordVariable(name) && value != "" {
 			return fmt.Errorf("an arbiter must not hold a database password: remove %s from its container", name)
 		}
 	}

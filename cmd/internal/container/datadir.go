@@ -53,8 +53,9 @@ func inspectVolume(dir string) (_ volumeState, foreignNames string, err error) {
 		names = append(names, entry.Name())
 	}
 
-	// If the move out of completeDirName was interrupted, the volume counts as empty, so that createDatadir finishes
-	// the move. That does not apply if an entry that has yet to move already exists in dir: other data has arrived.
+	// createDatadir puts a new datadir into the subdirectory completeDirName, and then moves its entries up into dir.
+	// If that move was interrupted, the volume counts as empty, so that createDatadir finishes it. But if dir already
+	// has the name of an unmoved entry, other data has arrived.
 	unmoved, err := readDirNoFollow(filepath.Join(dir, completeDirName))
 	isTaken := func(entry fs.DirEntry) bool { return slices.Contains(names, entry.Name()) }
 	if err == nil && !slices.ContainsFunc(unmoved, isTaken) {

@@ -25,9 +25,9 @@ const (
 	provisionRetryInterval = 10 * time.Second
 )
 
-// recordStartPhase compares the data volume with the saved first-start phase, which says how far this node has come in
-// getting its initial data, and updates the phase. It returns an error if mysqld must not start on the volume as it is.
-// It must run before the sidecar starts, because the sidecar reports the phase to the other nodes.
+// recordStartPhase updates the saved [boot.Phase] to match what the data volume holds. The phase says how far this node
+// has come in getting its initial data. It returns an error if mysqld must not start on the volume as it is. It must
+// run before the sidecar starts, because the sidecar reports the phase to the other nodes.
 func (n *node) recordStartPhase() error {
 	stateDir, dataDir := n.cfg.StateDir, n.server.datadir
 	phase, err := boot.LoadFirstStartPhase(stateDir)
@@ -87,10 +87,10 @@ func (n *node) runFirstStart(ctx context.Context) error {
 	return err
 }
 
-// prepareForRole waits until the sidecar has decided whether this node starts as the primary or as a replica. It saves
-// the outcome as the node's first-start phase, which says how the node gets its initial data. Unless the node has
-// existing data, it also creates a datadir: the cluster's initial one on the primary, or an empty one on a replica,
-// which a clone will replace.
+// prepareForRole waits until the sidecar has decided whether this node starts as the primary or as a replica, and then
+// prepares the datadir. Existing data is kept. Without data, a primary gets the cluster's initial datadir, and a
+// replica gets an empty one that a clone will replace. The outcome is saved as a [boot.Phase], which says how the node
+// gets its initial data.
 func (n *node) prepareForRole(ctx context.Context, phase boot.Phase) error {
 	role, err := n.awaitRole(ctx, phase)
 	switch {
@@ -173,7 +173,8 @@ func (s *server) mayHaveBeenReplica() bool {
 }
 
 // awaitRole polls the sidecar until the sidecar has decided whether this node starts as the primary or as a replica,
-// and returns that role. It returns errDataAppeared if the datadir was empty, and data appears in it during the wait.
+// and returns that role. A phase of [boot.PhaseWaiting] means that the datadir was empty. In that case it returns
+// errDataAppeared if data appears there during the wait.
 func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, error) {
 	lastLogged := ""
 	for {

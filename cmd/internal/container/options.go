@@ -32,8 +32,9 @@ func (n *node) beforeStart(ctx context.Context) error {
 		return err
 	}
 
-	// A fresh clone already has the accounts, and would refuse the statements because it starts read-only.
-	// The statements are also skipped if an established node was given the wrong cluster secret.
+	// The account statements are skipped in two cases. A clone that a rebuild is starting already has the accounts, and
+	// would refuse the statements because it starts read-only. The other case is a node that has completed its first
+	// start (PhaseNone), and has now been given the wrong cluster secret.
 	startsClone := rebuild != nil && rebuild.At(state.StepSwap, state.StepStart)
 	skipAccounts := startsClone || phase == boot.PhaseNone && n.hasWrongSecret(ctx)
 	statements := []string{}
@@ -70,10 +71,9 @@ func (n *node) refreshPhase() (boot.Phase, error) {
 	return boot.PhaseNone, boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone)
 }
 
-// writeOptionFile writes the option file for mysqld's next start. It returns the first-start phase, which says how far
-// this node has come in getting its initial data. The file makes mysqld start read-only, and the sidecar then makes
-// mysqld writable if the cluster has recorded this node as its primary. The only start that is not read-only is the
-// initial one of a new cluster's primary.
+// writeOptionFile writes the option file for mysqld's next start. The file makes mysqld start read-only, except at the
+// initial start of a new cluster's primary. The sidecar later makes mysqld writable if the cluster has recorded this
+// node as its primary. The returned phase says how far this node has come in getting its initial data.
 func (n *node) writeOptionFile() (boot.Phase, error) {
 	phase, err := n.refreshPhase()
 	if err != nil {

@@ -8,9 +8,10 @@ import (
 	"resilver/healing/clone/tool"
 )
 
-// isPassword reports whether an environment variable of a MySQL or MariaDB image, or of the mysql client, holds a
-// password or the path of a password file. variable may be NAME or NAME=VALUE.
-func isPassword(variable string) bool {
+// isPasswordVariable reports whether an environment variable holds a database password, or the path of a password file.
+// It recognizes the variables of the MySQL and MariaDB images, and of the mysql client. variable may be NAME or
+// NAME=VALUE.
+func isPasswordVariable(variable string) bool {
 	name, _, _ := strings.Cut(variable, "=")
 	isImageVariable := strings.HasPrefix(name, "MYSQL_") || strings.HasPrefix(name, "MARIADB_")
 	return name == "MYSQL_PWD" || isImageVariable && strings.Contains(name, "PASSWORD")
@@ -20,7 +21,7 @@ func isPassword(variable string) bool {
 // copy, because an account with the FILE privilege can read mysqld's environment. Processes started by `docker exec`
 // still get the passwords, even if they run as mysqld's user.
 func withoutPasswords(environ []string) []string {
-	return slices.DeleteFunc(slices.Clone(environ), isPassword)
+	return slices.DeleteFunc(slices.Clone(environ), isPasswordVariable)
 }
 
 // warnAboutReadableSecrets logs each mounted secret that mysqld's user can read. It only warns, because only the
@@ -28,7 +29,7 @@ func withoutPasswords(environ []string) []string {
 func (n *node) warnAboutReadableSecrets(ctx context.Context) {
 	for _, variable := range n.opts.Environ {
 		name, path, _ := strings.Cut(variable, "=")
-		isPasswordFile := isPassword(name) && strings.HasSuffix(name, "_FILE")
+		isPasswordFile := isPasswordVariable(name) && strings.HasSuffix(name, "_FILE")
 		isSecretFile := name == secretVariable+"_FILE" || slices.Contains(secretFileVariables, name)
 		if !isPasswordFile && !isSecretFile {
 			continue

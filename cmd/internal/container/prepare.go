@@ -38,7 +38,8 @@ func stateDirOf(environ envLookup) string {
 	return cmp.Or(environ("RESILVER_STATE_DIR"), config.Default().StateDir)
 }
 
-// prepare finds the image's mysqld, writes the sidecar's keys and configuration, and prepares the directories.
+// prepare returns the node that this container will run, without starting any of its processes. It finds the image's
+// mysqld, writes the sidecar's keys and configuration, and creates the directories that they need.
 func prepare(ctx context.Context, opts Options) (*node, error) {
 	n := &node{opts: opts, environ: lookupIn(opts.Environ)}
 	name := nodeName(n.environ)
@@ -125,7 +126,8 @@ func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Conf
 
 const configPath = runDir + "/" + bundle.ConfigFile
 
-// writeConfig writes the configuration file from the environment. Keys without a variable get their defaults.
+// writeConfig generates the sidecar's configuration file from the RESILVER_* environment variables, and writes it to
+// configPath. The map defaults provides values, by configuration key, for variables that are not set.
 func writeConfig(environ []string, defaults map[string]string) error {
 	environ, err := copyMountedSecrets(environ, keysDir)
 	if err != nil {

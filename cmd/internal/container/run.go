@@ -93,6 +93,7 @@ func Run(ctx context.Context, opts Options) error {
 	}
 	background.Go(func() { n.provisionReplica(ctx) })
 	background.Go(func() { n.refreshOptionFile(ctx) })
+	// The standby is a goroutine that takes over the primary's lease on writes if the sidecar dies or freezes.
 	stopStandby := sidecar.StartFenceStandby(ctx, n.cfg.StateDir, opts.Logger)
 	defer stopStandby()
 

@@ -40,7 +40,8 @@ func OpenKeyring(environ []string) (*clustersecret.Keyring, error) {
 	return openKeyring(lookupIn(environ), keysDir)
 }
 
-// openKeyring derives the node's keys from the secret in the environment, and writes them to dir.
+// openKeyring derives the node's keys from the cluster secret that the environment provides. It writes them to dir, and
+// returns the keyring that holds them.
 func openKeyring(environ envLookup, dir string) (*clustersecret.Keyring, error) {
 	opts, err := secretOptions(environ, dir)
 	if err != nil {
@@ -49,9 +50,9 @@ func openKeyring(environ envLookup, dir string) (*clustersecret.Keyring, error) 
 	return clustersecret.Open(opts)
 }
 
-// secretOptions returns the options for a keyring in dir. They say where to read the cluster secret. An arbiter gets a
-// credential, which holds only a certificate and keys, in the same variable. It returns an error if the environment
-// sets neither that variable nor its _FILE variant.
+// secretOptions returns the options for opening a keyring in dir. They tell it to read the cluster secret from the
+// environment variable that secretVariable names, or from its _FILE variant. It returns an error if neither is set. On
+// an arbiter, the variable holds only a certificate and keys instead of the secret.
 func secretOptions(environ envLookup, dir string) (clustersecret.Options, error) {
 	opts := clustersecret.Options{
 		Cluster:  environ("RESILVER_CLUSTER_NAME"),

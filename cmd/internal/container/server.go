@@ -117,10 +117,11 @@ func lookupUserIDs(name string) (uid, gid uint32, err error) {
 	return uint32(userID), uint32(groupID), errors.Join(userErr, groupErr)
 }
 
-// addMissingOptions adds to s the mysqld options that a cluster node needs and that are not configured. It also stores
-// the server's configured paths in s. It replaces a missing or relative datadir or socket with the default. It also
-// overrides two settings that packages make for an ordinary host: a loopback bind_address, which is unreachable from
-// outside the container, and log_error, which would hide the log in a file.
+// addMissingOptions adds to s the mysqld options that a cluster node needs and that the operator has not set. The map
+// configured holds the options from the option files and the command line. The paths among them are stored in s, with
+// defaults for a missing or relative datadir or socket. Two settings that packages make for an ordinary host are
+// overridden. A loopback bind_address would be unreachable from outside the container, and log_error would hide the log
+// in a file.
 func (s *server) addMissingOptions(configured map[string]string, node string) {
 	s.relayLog = configured["relay_log"]
 	s.pidFile = configured["pid_file"]
@@ -193,10 +194,10 @@ func hasOtherAuthPlugin(configured map[string]string) bool {
 	})
 }
 
-// command returns the command line that runs mysqld on an initialized datadir. optionFile determines whether mysqld
-// starts read-only. mysqld reads its init file, which creates the accounts, from standard input. The init file contains
-// passwords. If it were on disk, accounts with the FILE privilege could read it, whereas the pipe is empty by the time
-// mysqld accepts connections.
+// command returns the command line that runs mysqld on an initialized datadir. optionFile is the path of an extra
+// option file, which can make mysqld start read-only. mysqld reads its init file, the SQL that creates the accounts,
+// from standard input. That SQL contains passwords, and accounts with the FILE privilege could read a file on disk. The
+// pipe is already empty when mysqld accepts connections.
 func (s *server) command(optionFile string) []string {
 	return slices.Concat(s.Prefix, []string{"--defaults-extra-file=" + optionFile}, s.Args, s.addedOptions, s.pluginOptions,
 		[]string{"--datadir=" + s.datadir, "--init-file=/dev/stdin", "--user=" + mysqlUser})

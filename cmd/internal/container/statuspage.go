@@ -93,7 +93,7 @@ func hostAddresses() []netip.Addr {
 	if err != nil {
 		return nil
 	}
-	routes, _ := procFS.NetRoute() // after an error, no client is allowed
+	routes, _ := procFS.NetRoute() // an error leaves the result empty
 
 	var gateways []netip.Addr
 	for _, route := range routes {

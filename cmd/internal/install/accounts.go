@@ -126,8 +126,9 @@ func dropAccountsCommand(cfg *config.Config, flavor string) string {
 	return quote.Shell(client, "-S", cfg.MySQL.Socket, "-e", script)
 }
 
-// planAccounts plans the changes inside mysqld that need no restart: accounts, plugins and dynamic variables.
-func (p *planner) planAccounts(ctx context.Context) error {
+// planLiveServerChanges plans the changes inside mysqld that need no restart. They create resilver's accounts, turn off
+// their password expiry, load plugins and set dynamic variables.
+func (p *planner) planLiveServerChanges(ctx context.Context) error {
 	s := p.Server
 	accounts := Accounts{Flavor: s.Observation.Flavor, SidecarOSUser: "root", MysqldOSUser: s.User}
 	if passwordFile := p.Config.MySQL.PasswordFile; passwordFile != "" {
@@ -166,20 +167,20 @@ func (p *planner) planAccounts(ctx context.Context) error {
 	return nil
 }
 
-// describeInstallation returns a phrase, such as "load the plugin clone", for each change that installation makes
-// inside mysqld. The phrases appear in the plan that the operator sees.
-func describeInstallation(installation mysql.Installation) (actions []string) {
-	for _, plugin := range installation.Plugins {
+// describeInstallation returns a phrase, such as "load the plugin clone", for each of the changes to be made inside
+// mysqld. The phrases appear in the plan that the operator sees.
+func describeInstallation(changes mysql.Installation) (actions []string) {
+	for _, plugin := range changes.Plugins {
 		actions = append(actions, "load the plugin "+plugin)
 	}
-	for _, account := range installation.Accounts {
+	for _, account := range changes.Accounts {
 		actions = append(actions, "create the account "+account.Name+"@localhost")
 	}
-	for _, account := range installation.NeverExpire {
+	for _, account := range changes.NeverExpire {
 		actions = append(actions, "turn off password expiry for "+account.String())
 	}
-	for _, name := range slices.Sorted(maps.Keys(installation.Globals)) {
-		actions = append(actions, "set "+name+"="+installation.Globals[name])
+	for _, name := range slices.Sorted(maps.Keys(changes.Globals)) {
+		actions = append(actions, "set "+name+"="+changes.Globals[name])
 	}
 	return actions
 }

@@ -20,10 +20,10 @@ func isLocalAddress(address string) bool {
 	return slices.ContainsFunc(localAddresses(), net.ParseIP(address).Equal)
 }
 
-// updatedReportHost returns the report_host that resilver's option file sets now, and an edited version of that file.
-// The edited file sets report_host to the node's advertised address. Nothing is written. The returned address is empty
-// if there is nothing to change: report_host is not an IP address, is already correct, or does not come from that file.
-func (p *planner) updatedReportHost() (address string, updated file) {
+// outdatedReportHost returns the report_host in resilver's option file, if it is an IP address other than the node's
+// advertised address. The second result is that file, edited to set the advertised address. Nothing is written. Both
+// results are empty if report_host is not an IP address, is already correct, or does not come from that file.
+func (p *planner) outdatedReportHost() (address string, updated file) {
 	address = sandbox.ParseOptions(p.Server.StartupOptions)["report_host"]
 	if net.ParseIP(address) == nil {
 		return "", file{}
@@ -49,8 +49,8 @@ func (p *planner) refuseFormerAddress(context.Context) error {
 	}
 
 	configured := sandbox.ParseOptions(p.Server.StartupOptions)
-	if ownAddress, _ := p.updatedReportHost(); ownAddress != "" {
-		delete(configured, "report_host")
+	if oldHost, _ := p.outdatedReportHost(); oldHost != "" {
+		delete(configured, "report_host") // resilver's own option file sets it, not the operator
 	}
 
 	var problems []error
@@ -71,10 +71,10 @@ func (p *planner) refuseFormerAddress(context.Context) error {
 }
 
 // planReportHost plans to change report_host in resilver's option file from the node's former address to its new one.
-// Any other value is left unchanged. This step must come before the configuration file is rewritten: if the
-// installation were interrupted in between, the next one would not know the former address.
+// Any other value is left unchanged. This step must come before the sidecar's configuration file is rewritten, because
+// the former address is read from that file. A retry after an interruption could otherwise no longer find that address.
 func (p *planner) planReportHost(context.Context) error {
-	configured, ownFile := p.updatedReportHost()
+	configured, ownFile := p.outdatedReportHost()
 	address := p.Config.Cluster.Advertise
 	if configured == "" {
 		return nil

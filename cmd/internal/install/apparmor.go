@@ -66,10 +66,10 @@ func (m Machine) appArmorMode(binary string) string {
 	return ""
 }
 
-// refuseAppArmor reports a problem if AppArmor enforces a profile for mysqld, and that profile includes no file for
+// checkAppArmor reports a problem if AppArmor enforces a profile for mysqld, and that profile includes no file for
 // local additions, where resilver would put its rules. The problem is an error if the installation needs a clone, and
 // otherwise a note.
-func (p *planner) refuseAppArmor(context.Context) error {
+func (p *planner) checkAppArmor(context.Context) error {
 	binary := p.Process.binary()
 	if p.appArmorMode(binary) != "enforce" || p.appArmorProfile().local != "" {
 		return nil
@@ -93,7 +93,7 @@ func (p *planner) planAppArmor(context.Context) error {
 		return fmt.Errorf("read mysqld's local AppArmor rules: %w", err)
 	}
 
-	text := withoutAppArmorRules(string(existing))
+	text := withoutOwnAppArmorRules(string(existing))
 	if text != "" && !strings.HasSuffix(text, "\n") {
 		text += "\n"
 	}
@@ -113,7 +113,9 @@ func appArmorRule(dir string) string {
 	return strings.Replace(quote.AppArmor(dir), "/**", "/{,**}", 1) + " rwk," // an asterisk in dir is escaped
 }
 
-func withoutAppArmorRules(text string) string {
+// withoutOwnAppArmorRules returns the text of an AppArmor file without the rules that resilver has added. Those are the
+// lines that end in appArmorMark.
+func withoutOwnAppArmorRules(text string) string {
 	isOwnRule := func(line string) bool { return strings.HasSuffix(strings.TrimSpace(line), appArmorMark) }
 	return strings.Join(slices.DeleteFunc(strings.SplitAfter(text, "\n"), isOwnRule), "")
 }
@@ -148,7 +150,7 @@ func (p *planner) planAppArmorRemoval() {
 	paths, _ := filepath.Glob(p.Root + appArmorLocal + "*")
 	for _, path := range paths {
 		existing, _ := os.ReadFile(path)
-		text := withoutAppArmorRules(string(existing))
+		text := withoutOwnAppArmorRules(string(existing))
 		if text == string(existing) {
 			continue
 		}

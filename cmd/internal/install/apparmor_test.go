@@ -79,7 +79,7 @@ func TestAppArmorProfileWithoutLocalInclude(t *testing.T) {
 		p, _ := confinedHost(t, map[string]string{mysqlProfile: "/usr/sbin/mysqld {\n}\n", loadedProfiles: loaded})
 		p.Provision, p.Server.isNewReplica = true, true
 
-		if err := p.refuseAppArmor(t.Context()); (err != nil) != refused {
+		if err := p.checkAppArmor(t.Context()); (err != nil) != refused {
 			t.Errorf("%q: %v", loaded, err)
 		}
 	}

@@ -9,10 +9,12 @@ import (
 	"resilver/healing/rebuild/journal"
 )
 
-// NeedsServer reports whether the installation must inspect this host's mysqld. from is the bundle to install, or nil.
+// NeedsServer reports whether the installation must inspect this host's mysqld. The parameter from is the node's
+// installation file from `resilver setup`, or nil.
 //
-// An arbiter ignores any mysqld on its host. A new replica that is getting its first clone is not inspected either. Its
-// mysqld is stopped and its data is replaced during that rebuild, so what it reports would be misleading.
+// It returns false on an arbiter, which ignores any mysqld on its host. It also returns false during a rebuild, if
+// resilver sets up the cluster's replication (from.Bootstrap is set). A new replica gets its first clone in such a
+// rebuild. Its mysqld is stopped and its data is replaced, so what it reports would be misleading.
 func (m Machine) NeedsServer(from *bundle.Bundle) bool {
 	if m.isArbiter(from) {
 		return false

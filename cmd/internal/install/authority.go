@@ -43,8 +43,8 @@ func (p *planner) installedTrust() bundle.Trust {
 	return bundle.Trust{CAs: read("ca"), Certificate: read("cert")}
 }
 
-// tlsFile returns the path of a TLS file, as the configuration key cluster.tls.KEY gives it. key is "ca", "cert" or
-// "key".
+// tlsFile returns the path that the configuration key cluster.tls.KEY holds. key is "ca", "cert" or "key". The file may
+// spell the key in full with dots, or nest it under cluster.tls, so both forms are read.
 func (p *planner) tlsFile(key string) string {
 	var section map[string]string
 	var path string
@@ -145,10 +145,10 @@ func (p *planner) refuseOmittedNodes(ctx context.Context) error {
 	return errors.Join(problems...)
 }
 
-// refuseEarlyCAStep refuses a step of replacing the CA if another node has missed the previous step. It compares two
-// queries of the other nodes. The query made here uses this node's installed certificates. The earlier query, in
-// p.peers, used the certificates that this step would install. A node that responds here, but did not respond earlier,
-// has missed the step. ClockOffsets has an entry for each node that responded.
+// refuseEarlyCAStep refuses a step of replacing the CA if this node would lose contact with another node through it.
+// Such a node has missed the previous step. To find those nodes, it queries the other sidecars with the certificates
+// that are installed now. It compares the result with p.peers, which was queried with the certificates that this step
+// would install. In both results, ClockOffsets has an entry for each node that responded.
 func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 	if p.ReplaceCA == CATrust || p.QueryPeers == nil {
 		return nil
@@ -172,8 +172,9 @@ func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 	return missedStepError(strings.Join(lost, ", "), steps[slices.Index(steps, p.ReplaceCA)-1])
 }
 
-// RecoverCluster fills in cluster's settings, such as the mode and the virtual IP, from the text of a data node's
-// configuration file. It returns an error if the file is that of another cluster, or of an arbiter.
+// RecoverCluster reads the cluster's settings, such as the mode and the virtual IP, from the text of a data node's
+// configuration file. It stores them in *cluster. It returns an error if the file belongs to another cluster than
+// cluster.Name, or to an arbiter.
 func RecoverCluster(cluster *bundle.Cluster, configuration string) error {
 	var name string
 	var arbiter bool
@@ -202,7 +203,7 @@ func RecoverCluster(cluster *bundle.Cluster, configuration string) error {
 		cluster.Mode = ""
 	}
 	if replication.User == bundle.ReplicationUser {
-		cluster.Bootstrap = &bundle.Bootstrap{} // the cluster has a primary, so no bundle names a first one
+		cluster.Bootstrap = &bundle.Bootstrap{} // its Primary stays empty, because the cluster already has one
 	}
 	return nil
 }

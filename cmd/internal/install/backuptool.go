@@ -10,9 +10,9 @@ import (
 // sidecarPath is the PATH of a sidecar that systemd has started.
 var sidecarPath = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"}
 
-// refuseMissingBackupTool reports a problem if a MariaDB node lacks mariadb-backup, which the server's package does not
+// checkBackupTool reports a problem if a MariaDB node lacks mariadb-backup, which the server's package does not
 // include. The problem is an error if the installation needs a clone, and otherwise a note.
-func (p *planner) refuseMissingBackupTool(context.Context) error {
+func (p *planner) checkBackupTool(context.Context) error {
 	if !p.Server.isMariaDB() || p.hasTool(tool.Mariabackup) {
 		return nil
 	}

@@ -26,7 +26,7 @@ func TestMissingBackupToolIsReported(t *testing.T) {
 		s := &Server{isNewReplica: empty}
 		s.Observation.Flavor = "mariadb"
 		p := &planner{Options: Options{Machine: Machine{Root: root}, Server: s, Provision: true}}
-		err := p.refuseMissingBackupTool(t.Context())
+		err := p.checkBackupTool(t.Context())
 		return p.Notes, err
 	}
 	for _, c := range []struct{ has, want string }{{"true", "install the package mariadb-backup"}, {"dnf", "`sudo dnf install mariadb-backup`"}, {"apt-get", "`sudo apt-get install mariadb-backup`"}} {

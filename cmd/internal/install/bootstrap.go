@@ -53,9 +53,10 @@ type roleFacts struct {
 // f holds what the installation has learned about the server and the other nodes. An error says why the server cannot
 // join the cluster.
 //
-// A bundle always names the same first primary, even after a switchover or failover. So the named node takes that role
-// only at its first installation, and only if no peer knows of a primary. Peers that are unreachable may know of one.
-// An empty first primary therefore restarts read-only, and its sidecar makes it writable only if the quorum agrees.
+// The first primary is the node with which a new cluster starts. The installation files from `resilver setup`, called
+// bundles, keep naming that node even after a switchover or failover. So the named node takes the role only at its first
+// installation, and only if no other node knows of a primary. An unreachable node may still know of one. An empty first
+// primary therefore restarts read-only, and its sidecar makes it writable only if the quorum agrees.
 func chooseRole(f roleFacts) (Role, error) {
 	isNamedPrimary := f.node == f.firstPrimary
 	clusterIsNew := !f.peers.HadPrimary && f.peers.Primary == ""
@@ -113,9 +114,10 @@ func (f roleFacts) notEmptyError(clusterIsNew bool) error {
 	return fmt.Errorf("%s is not empty (%s), and resilver never overwrites data to create a replica. %s", f.node, contents, fix)
 }
 
-// setsUpReplication reports whether this installation sets up replication, as it does with a bundle from `resilver
-// setup --primary`. Without a bundle, it is true only if an earlier installation began to make this node the first
-// primary or a new replica, and that is not complete yet.
+// setsUpReplication reports whether resilver itself sets up replication between the nodes, as `resilver setup
+// --primary` requests. The node's installation file, p.Bundle, says so. Without that file, the saved p.phase decides.
+// The result is then true only if an earlier installation has not finished making this node a new cluster's primary or
+// a new replica.
 func (p *planner) setsUpReplication() bool {
 	if p.Bundle != nil {
 		return p.Bundle.Bootstrap != nil
@@ -155,7 +157,8 @@ func (p *planner) assignRole(ctx context.Context) error {
 	}
 	p.Role = role
 
-	// A server that already has replicas is reachable, and they know it by its server_id.
+	// A server that already has replicas keeps its address options and its server_id: the replicas can reach it, and
+	// know it by that id.
 	if role == RoleUnchanged || facts.hasReplicas {
 		return nil
 	}
@@ -166,16 +169,17 @@ func (p *planner) assignRole(ctx context.Context) error {
 	return nil
 }
 
-// newServerID returns a random server_id. MariaDB has no server_uuid, so an id derived from the address would let the
-// cluster mistake a reinstalled, empty server for the primary that used to run there.
+// newServerID returns a random server_id. The id is not derived from the node's address, because MariaDB has no
+// server_uuid to tell two servers apart. A reinstalled, empty server would get its predecessor's id, and the cluster
+// could mistake it for the primary that used to run there.
 func newServerID() uint32 {
 	const reserved = 1 << 16                               // for ids that operators choose
 	return reserved + rand.Uint32N(math.MaxInt32-reserved) //nolint:gosec // not a secret
 }
 
-// serverContents describes the user-created objects, such as schemas and tables, or the transactions that the server
-// has beyond those of a fresh installation. It returns "" if the server is empty. The sidecar applies the same test
-// before it clones another node onto an empty server.
+// serverContents describes what the server holds beyond a fresh installation, or returns "" if it is empty. The text
+// lists user-created schemas, tables and other objects. If there are none, it names the executed GTIDs, unless they all
+// come from the server's initial setup. The sidecar applies the same test before it fills an empty server with a clone.
 func (p *planner) serverContents(ctx context.Context) (string, error) {
 	s := p.Server
 	accounts := Accounts{Flavor: s.Observation.Flavor, MysqldOSUser: s.User}
@@ -206,9 +210,9 @@ func (p *planner) planFirstPrimary(context.Context) error {
 	return nil
 }
 
-// planProvisioning plans to save the marker that tells the sidecar to clone the primary onto this empty server. The
-// marker is [boot.PhaseProvisioning], in the state directory. Only a new replica gets it. This step must come after
-// mysqld's restart, because a running sidecar acts on the marker at once.
+// planProvisioning plans to save [boot.PhaseProvisioning] in the state directory, if this empty server is to become a
+// replica. That value tells the sidecar to fill the server with a clone of the primary. This step must come after
+// mysqld's restart, because a running sidecar acts on the value at once.
 func (p *planner) planProvisioning(context.Context) error {
 	if p.Role != RoleNewReplica {
 		return nil
@@ -238,8 +242,9 @@ func (p *planner) planSavePhase(phase boot.Phase, description string) {
 }
 
 // planReplicationAccount plans to create resilver's replication account on the primary, or to change its password.
-// There is one account for each host pattern from which the nodes connect. This must come after mysqld's restart, so
-// that the statements get GTIDs: a server that has executed no transaction cannot be a donor.
+// There is one account for each host pattern from which the nodes connect. This step must come after mysqld's restart,
+// so that the statements get GTIDs. The primary needs those, because a server that has executed no transaction cannot
+// be cloned by a replica.
 func (p *planner) planReplicationAccount(ctx context.Context) error {
 	s := p.Server
 	account := p.Config.MySQL.Replication
@@ -264,7 +269,7 @@ func (p *planner) planReplicationAccount(ctx context.Context) error {
 	p.addChange(description, func(ctx context.Context) error {
 		// An interrupted installation may have changed the password already. Commits may now be waiting for a
 		// semi-sync replica that has yet to get the new password, so the change is not repeated.
-		if p.NewReplicationPassword && s.commitsBlock(ctx) && s.acceptsPassword(ctx, password) {
+		if p.NewReplicationPassword && s.commitsWouldBlock(ctx) && s.acceptsPassword(ctx, password) {
 			return nil
 		}
 		if err := s.awaitSemiSyncReplica(ctx); err != nil {
@@ -275,8 +280,9 @@ func (p *planner) planReplicationAccount(ctx context.Context) error {
 	return nil
 }
 
-// isCurrentPrimary reports whether the server is the primary of a cluster that is already running. It must be writable
-// and replicate from no other node, and no other node may report being the primary.
+// isCurrentPrimary reports whether the server is the primary of a cluster that is already running. It must be writable,
+// and no other node may report being the primary. It may replicate only from a server outside the cluster
+// (p.externalSource).
 func (p *planner) isCurrentPrimary() bool {
 	s := p.Server
 	replicatesFromPeer := s.IsReplica() && !p.externalSource

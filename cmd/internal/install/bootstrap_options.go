@@ -17,8 +17,8 @@ import (
 // replicationOptions are the options without which a node cannot replicate, or cannot be cloned.
 var replicationOptions = []string{"log_bin", "log_slave_updates", "gtid_mode", "enforce_gtid_consistency"}
 
-// joinsCluster reports whether the installation sets up replication on a server that was standalone so far. Only such a
-// server has s.advertise set.
+// joinsCluster reports whether this installation turns a standalone server into a cluster node. It tests s.advertise,
+// because the planner sets that address only for such a server.
 func (s *Server) joinsCluster() bool { return s.advertise != "" }
 
 // reportHostOption returns the report_host option, which tells the other nodes the server's address. Without that
@@ -52,9 +52,9 @@ func bindsLoopbackOnly(bindAddress string) bool {
 	return !slices.ContainsFunc(strings.Split(bindAddress, ","), external)
 }
 
-// refuseConflictingOptions returns an error for each option of the operator's that keeps the server from becoming a
-// cluster node. resilver never overrides such options. It checks only a standalone server on which the installation
-// sets up replication.
+// refuseConflictingOptions returns an error for each mysqld option that the operator has set, and that keeps the server
+// from becoming a cluster node. resilver never overrides such options. The check applies only if the server has been
+// standalone so far, and this installation makes it a primary or a replica.
 func (p *planner) refuseConflictingOptions(context.Context) error {
 	s := p.Server
 	if !s.joinsCluster() && (!s.isNewReplica || !p.Provision) {
@@ -94,10 +94,10 @@ func (p *planner) refuseConflictingOptions(context.Context) error {
 	return errors.Join(problems...)
 }
 
-// planReadOnlyStart records that mysqld needs a restart if it is to be a new cluster's first primary, and is empty and
-// writable. It does so even if no option is missing, because the restart makes mysqld read-only. Such a server may
-// really be the reinstalled primary of an existing cluster whose other nodes are unreachable now. So it must not be
-// writable before a quorum has agreed.
+// planReadOnlyStart records that mysqld needs a restart, which will make it read-only. It applies only to an empty,
+// writable server that is to be a new cluster's first primary. Such a server may really be the reinstalled primary of
+// an existing cluster whose other nodes are unreachable now. So it must not be writable before a quorum has agreed. If
+// another option already requires a restart, nothing is added.
 func (p *planner) planReadOnlyStart(context.Context) error {
 	unconfirmed := p.Role == RoleFirstPrimary && p.Empty && p.Server.Observation.Writable()
 	if unconfirmed && len(p.missingOptions.Restart) == 0 {

@@ -28,9 +28,9 @@ func (p *planner) reportCloneObstacle(problem error) error {
 	return nil
 }
 
-// refuseLayout reports a problem if the server's directories are laid out so that a rebuild could not replace them with
-// a clone. The problem is an error if the installation needs a clone, and otherwise a note.
-func (p *planner) refuseLayout(context.Context) error {
+// checkDirectoryLayout reports a problem if the server's directories are laid out so that a rebuild could not replace
+// them with a clone. The problem is an error if the installation needs a clone, and otherwise a note.
+func (p *planner) checkDirectoryLayout(context.Context) error {
 	s := p.Server
 	_, _, dirsErr := s.writableDirs()
 	err := cmp.Or(dirsErr, layout.CheckSupported(s.Observation.Datadir, s.Paths), sandbox.CheckIsolation(s.Paths))
@@ -70,8 +70,8 @@ type DiskUse struct {
 	FreeBytes int64 `json:"free_bytes"`
 }
 
-// DiskUse returns the size of the server's data, and the free space on the datadir's file system. The sidecar checks
-// the space again before it clones.
+// DiskUse returns the size of the server's data, and the free space on the datadir's file system. Errors are ignored,
+// because the sidecar makes its own check of the free space before it clones.
 func (s *Server) DiskUse(ctx context.Context) DiskUse {
 	data, _ := s.sql.DataBytes(ctx)
 	free, _, _ := datadir.FreeSpace(s.Observation.Datadir)

@@ -66,9 +66,10 @@ func (p *planner) configure(ctx context.Context) error {
 	return err
 }
 
-// unpackBundle copies the bundle's configuration into p.configText, and its keys, certificates and passwords into
-// p.credentialFiles. On an installed node it keeps the existing configuration, and updates only the nodes' addresses,
-// the virtual IP and the webhook. It writes nothing to disk.
+// unpackBundle reads p.Bundle, the node's installation file from `resilver setup`. It copies the configuration into
+// p.configText, and the keys, certificates and passwords into p.credentialFiles. On an installed node it keeps the
+// existing configuration, and updates only the nodes' addresses, the virtual IP and the webhook. It writes nothing to
+// disk.
 func (p *planner) unpackBundle(ctx context.Context) error {
 	if err := p.refuseOtherNodesBundle(ctx); err != nil {
 		return err
@@ -100,9 +101,9 @@ func (p *planner) unpackBundle(ctx context.Context) error {
 	return p.adoptWebhook(ctx)
 }
 
-// refuseOtherNodesBundle returns an error if the bundle is meant for another host, that is, if this host has the
-// address of another node that the bundle lists. If this host has none of the listed addresses, as behind NAT, it only
-// adds a note.
+// refuseOtherNodesBundle returns an error if p.Bundle, the installation file for one node, is meant for another host.
+// That is the case if this host has the address of another node that the file lists. If this host has none of the
+// listed addresses, as behind NAT, it only adds a note.
 func (p *planner) refuseOtherNodesBundle(ctx context.Context) error {
 	b := p.Bundle
 	localNode := findLocalNode(ctx, b.Nodes, localAddresses())
@@ -170,8 +171,9 @@ func (p *planner) setMode(mode string) error {
 }
 
 // chooseFailover sets the configuration key policy.failover to the value from the command line. If neither the command
-// line nor the bundle has a value, it may ask the operator. It asks only at a first installation, on a server that
-// already takes part in replication, in a cluster of at least three nodes. Without a value, the key stays unchanged.
+// line nor the configuration has a value, it may ask the operator. It asks only at a first installation, on a server
+// that already takes part in replication, in a cluster of at least three nodes. Without a value, the key stays
+// unchanged.
 func (p *planner) chooseFailover(firstInstall bool) error {
 	var configured any
 	_ = getKey(p.configText, "policy.failover", &configured) // loadConfig reports the error
@@ -205,7 +207,8 @@ func (p *planner) setConfigKey(key, value string) error {
 	return err
 }
 
-// sidecarUsesPassword reports whether the sidecar's MySQL account logs in with a password.
+// sidecarUsesPassword reports whether the sidecar's MySQL account logs in with a password. It does on MariaDB. If
+// mysqld has not been inspected, the result is whether the configuration mentions the password file.
 func (p *planner) sidecarUsesPassword() bool {
 	if p.Server == nil {
 		return strings.Contains(p.configText, bundle.PasswordFile)
@@ -259,7 +262,8 @@ func (p *planner) loadConfig() error {
 	return p.refuseMismatchedBundle()
 }
 
-// refuseMismatchedBundle refuses a bundle for another node, cluster or kind of node than the loaded configuration's.
+// refuseMismatchedBundle returns an error if p.Bundle, the node's installation file, does not match the loaded
+// configuration. The two must agree on the node's name, on the cluster's name, and on whether the node is an arbiter.
 func (p *planner) refuseMismatchedBundle() error {
 	b := p.Bundle
 	if b == nil {
@@ -341,7 +345,8 @@ func (p *planner) setReplicationAccount(login Login) error {
 	return p.setConfigKey("mysql.replication", replicationValue(login.User))
 }
 
-// replicationValue returns the value of the key mysql.replication.
+// replicationValue returns the YAML value of the configuration key mysql.replication, which names the replication user
+// and its password file.
 func replicationValue(user string) string {
 	return fmt.Sprintf("{user: %s, password_file: %s}", quote.YAML(user), bundle.ConfigDir+bundle.ReplicationFile)
 }

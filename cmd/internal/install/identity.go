@@ -16,8 +16,9 @@ type Identity struct {
 	Unit     string `json:"unit"`
 }
 
-// Identity returns the values that must be compared between the servers of a cluster. The release series must be equal,
-// and server_id and server_uuid must differ.
+// Identity returns the server's release series, server_id and server_uuid, for comparison with the cluster's other
+// servers. The series must be equal, and the two ids must differ. The server_id is left at 0 unless an option sets it,
+// because the installation will choose one.
 func (s *Server) Identity() Identity {
 	obs := s.Observation
 	id := Identity{Series: fmt.Sprintf("%s %d.%d", s.engineName(), obs.VersionNumber/10000, obs.VersionNumber/100%100)}

@@ -87,8 +87,8 @@ type Plan struct {
 	OtherCA bool
 }
 
-// planner builds a Plan. Its refuseX methods return an error if a precondition fails, and its planX methods add changes
-// to the plan. Neither kind modifies the host.
+// planner builds a Plan. Its refuseX and checkX methods test preconditions, and its planX methods add changes to the
+// plan. None of them modifies the host.
 type planner struct {
 	Options
 	Plan
@@ -139,8 +139,8 @@ func Prepare(ctx context.Context, opts Options) (*Plan, error) {
 
 	p.NoLogin = p.LoginErr != nil
 	if p.NoLogin && !p.LoginOptional() {
-		// The operator should learn all that can be known without a login.
-		return &p.Plan, errors.Join(p.LoginErr, p.refuseMachine(ctx), p.refuseKernel(ctx), p.refuseAppArmor(ctx))
+		// Also run the checks that need no login, so that the operator sees their problems at once.
+		return &p.Plan, errors.Join(p.LoginErr, p.refuseMachine(ctx), p.checkKernelSandbox(ctx), p.checkAppArmor(ctx))
 	}
 
 	// Everything else depends on these steps, so the first error ends the planning.
@@ -157,7 +157,7 @@ func Prepare(ctx context.Context, opts Options) (*Plan, error) {
 	}
 	for _, plan := range changes {
 		err := plan(ctx)
-		if found, independent := errors.AsType[*checkError](err); independent {
+		if found, isFailedCheck := errors.AsType[*checkError](err); isFailedCheck {
 			problems = append(problems, found.problems...)
 		} else if err != nil {
 			// After a failed check, this error may be only a consequence.
@@ -167,13 +167,13 @@ func Prepare(ctx context.Context, opts Options) (*Plan, error) {
 	return &p.Plan, errors.Join(problems...)
 }
 
-// steps returns the independent checks of preconditions, and the steps that plan the changes, in their order. They
-// depend on the kind of installation.
+// steps returns the functions that plan this kind of installation. The first list checks preconditions, which are
+// independent of each other. The second list plans the changes, and must run in order.
 func (p *planner) steps() (checks, changes []step) {
 	switch {
 	case p.ReplaceCA != "":
 		checks = []step{p.refuseOmittedNodes, p.refuseEarlyCAStep}
-		if p.ReplaceCA == CARetire { // it closes the connections that use old certificates
+		if p.ReplaceCA == CARetire { // retiring the old CA closes connections that use its certificates
 			checks = append(checks, p.refuseWhileBusy)
 		}
 		changes = []step{p.planConfigFiles}
@@ -200,13 +200,13 @@ func (p *planner) steps() (checks, changes []step) {
 			p.refuseMachine,
 			p.refuseClockSkew,
 			p.refuseNameConflict,
-			p.refuseServer,
+			p.checkServerAndChooseRole,
 			p.refuseConflictingOptions,
 			p.refuseUnclonableData,
-			p.refuseMissingBackupTool,
-			p.refuseLayout,
-			p.refuseKernel,
-			p.refuseAppArmor,
+			p.checkBackupTool,
+			p.checkDirectoryLayout,
+			p.checkKernelSandbox,
+			p.checkAppArmor,
 			p.refuseVirtualIP,
 			p.refuseListenAddress,
 			p.refuseFormerAddress,
@@ -223,7 +223,7 @@ func (p *planner) steps() (checks, changes []step) {
 			p.planListenAddress,
 			p.planAddressRestart,
 			p.planReadOnlyStart,
-			p.planAccounts,
+			p.planLiveServerChanges,
 			p.planAppArmor,
 			p.planSysAdmin,
 			p.planUnits,
@@ -255,6 +255,8 @@ func (p *Plan) Apply(ctx context.Context, announce func(description string)) err
 	return nil
 }
 
+// collectPeerInfo asks the other nodes' sidecars about the primary, their clocks and conflicting node names, and stores
+// the answers in p.peers.
 func (p *planner) collectPeerInfo(ctx context.Context) error {
 	if p.QueryPeers != nil {
 		p.peers = p.QueryPeers(ctx, p.Config)

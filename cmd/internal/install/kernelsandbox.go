@@ -15,10 +15,10 @@ import (
 
 const sysAdminDropIn = SidecarUnit + ".d/scattered.conf"
 
-// refuseKernel reports a problem if this MySQL version can be cloned only in a kernel sandbox, and the sidecar can use
-// neither Landlock nor a mount namespace. The problem is an error if the installation needs a clone, and otherwise a
-// note.
-func (p *planner) refuseKernel(ctx context.Context) error {
+// checkKernelSandbox reports a problem if this MySQL version can be cloned only in a kernel sandbox, and the sidecar
+// can use neither Landlock nor a mount namespace. The problem is an error if the installation needs a clone, and
+// otherwise a note.
+func (p *planner) checkKernelSandbox(ctx context.Context) error {
 	// XtraBackup counts only if it is configured, not merely installed: it needs an account that resilver does not create.
 	usesXtraBackup := p.Config != nil && slices.Contains(p.Config.Rebuild.Methods, config.MethodXtrabackup)
 	if sandbox.CheckLandlock() == nil || usesXtraBackup {

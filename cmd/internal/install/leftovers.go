@@ -60,9 +60,9 @@ func isOwnStagingEntry(_ string, entry fs.DirEntry) bool {
 	return slices.Contains(names, entry.Name()) || strings.HasPrefix(entry.Name(), "template-")
 }
 
-// isOwnConfigEntry reports whether `resilver uninstall --purge` may remove this entry of the configuration directory.
-// It returns false for directories and executables. It also returns false for the CA's key, which may exist nowhere
-// else.
+// isOwnConfigEntry reports whether an entry of the configuration directory counts as resilver's, so that `resilver
+// uninstall --purge` may remove it. Every entry counts except directories, executables and the CA's key. That key may
+// exist nowhere else.
 func isOwnConfigEntry(_ string, entry fs.DirEntry) bool {
 	info, err := entry.Info()
 	if err != nil {
@@ -113,9 +113,10 @@ func (l leftoverDir) removablePaths() []string {
 	return []string{l.dir}
 }
 
-// listLeftovers returns the directories that still hold resilver's files after its units are removed. stagingDirs are
-// the directories for clones and old datadirs. They are the largest, and come first in the result. So if the deletion
-// is interrupted, the state and the configuration still exist, and the next attempt can find the remaining files.
+// listLeftovers returns the directories that still hold resilver's files after its units are removed. The result begins
+// with stagingDirs, the large directories for clones and old datadirs. The state and configuration directories come
+// last, so that they are deleted last. After an interrupted deletion, the next attempt needs them to find the remaining
+// files.
 func (p *planner) listLeftovers(stagingDirs []string) []leftoverDir {
 	var leftovers []leftoverDir
 	for _, dir := range stagingDirs {
@@ -154,10 +155,10 @@ func (p *planner) purgeOrKeep(leftovers []leftoverDir, purge bool) []KeptPath {
 }
 
 // planLeftoversFile plans to write leftoversFile, a list of the paths that resilver leaves behind. If the package is
-// purged later, its removal script reads the list to learn what to delete and what to keep. For the state and
-// configuration directories, which have hasSecrets set, the list names each of resilver's files, because other files
-// may be added there before the purge. A failed write only adds a note, because a full disk must not prevent the
-// removal of the package.
+// purged later, its removal script reads the list to learn what to delete and what to keep. The state and configuration
+// directories have hasSecrets set. In those, each of resilver's files is listed separately, because other files may be
+// added before the purge. A failed write only adds a note, because a full disk must not prevent the removal of the
+// package.
 func (p *planner) planLeftoversFile(leftovers []leftoverDir) {
 	p.addChange("record in "+leftoversFile+" which files are kept", func(context.Context) error {
 		var text strings.Builder
@@ -181,8 +182,8 @@ func (p *planner) planLeftoversFile(leftovers []leftoverDir) {
 	})
 }
 
-// diskUsage returns the bytes that a path occupies. It returns 0 if that cannot be measured, so that the path is still
-// listed.
+// diskUsage returns the bytes that a file or directory occupies, or 0 if that cannot be measured. It returns no error,
+// so that the list of kept paths still includes the path.
 func (p *planner) diskUsage(path string) int64 {
 	ref, err := datadir.RefOf(p.Root + filepath.Clean(path))
 	if err != nil {

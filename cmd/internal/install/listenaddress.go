@@ -14,9 +14,9 @@ import (
 const listenFileHeader = "# Written by `resilver install`."
 
 // listenAddress returns the bind_address that mysqld's options set now, and the one that they will set after the
-// installation. The installation widens it in two cases. In the first, a server that joins a cluster listens only on
-// the loopback interface, as with Debian's packages. In the second, the value that an earlier installation wrote does
-// not cover the virtual IP.
+// installation. The installation changes it to a wildcard in two cases. One is a standalone server that joins a cluster
+// and listens only on the loopback interface, as with Debian's packages. The other is a value from an earlier
+// installation with which mysqld does not listen on the virtual IP.
 func (p *planner) listenAddress() (configured, planned string) {
 	s := p.Server
 	configured = s.nextStartOptions()["bind_address"]
@@ -73,7 +73,7 @@ func (p *planner) refuseListenAddress(context.Context) error {
 	if p.coversVirtualIP(planned) {
 		return nil
 	}
-	if p.roleRefused && bindsLoopbackOnly(planned) { // it is replaced once the server is allowed to join
+	if p.roleRefused && bindsLoopbackOnly(planned) { // an installation that admits the server will widen the address
 		return nil
 	}
 
@@ -99,7 +99,8 @@ func (p *planner) planListenAddress(context.Context) error {
 	line := "bind_address=" + planned
 	location := locateOptionFiles(s.Program.Args)
 
-	// Keep an option file with the running value. revertOptions writes it if mysqld fails to restart.
+	// Prepare, in memory, an option file with the running server's bind_address. If mysqld fails to restart,
+	// revertOptions writes that file.
 	if running != "" && running != planned && (planned != configured || p.isOwnListenAddress(configured)) {
 		p.runningListenFile = new(listenFile(location, running))
 	}
@@ -131,7 +132,8 @@ func (p *planner) planListenAddress(context.Context) error {
 	return nil
 }
 
-// listenFile returns the option file that overrides the package's bind_address.
+// listenFile returns an option file that sets bind_address. mysqld reads it after the option files of its distribution
+// package, so its value overrides theirs.
 func listenFile(location optionFileLocation, bindAddress string) file {
 	text := listenFileHeader + " It overrides the bind_address of the server's package.\n" +
 		location.section + "\nbind_address=" + bindAddress + "\n"

@@ -84,7 +84,7 @@ func (p Process) explainDenial(ctx context.Context, denial error) error {
 // password to it. Otherwise it returns "".
 func (p Process) temporaryPasswordLogPath(ctx context.Context) string {
 	const temporaryPasswordCode = "[MY-010454]"
-	options, _ := sandbox.ReadOptionFiles(ctx, p.commandLine()) // without them, the fix is only less specific
+	options, _ := sandbox.ReadOptionFiles(ctx, p.commandLine()) // after an error, log_error may stay unknown
 	path := sandbox.ParseOptions(slices.Concat(options, p.Program.Args))["log_error"]
 	if !strings.Contains(readLog(path, 0), temporaryPasswordCode) {
 		return ""
@@ -92,9 +92,9 @@ func (p Process) temporaryPasswordLogPath(ctx context.Context) string {
 	return path
 }
 
-// LoginOptional reports whether the bundle can be installed without an administrator's login to mysqld. That is the
-// case if the node's sidecar has logged in before, and no flag asks for a change inside mysqld. It allows certificates
-// to be renewed after a clone has changed root's password.
+// LoginOptional reports whether the installation can proceed without an administrator's login to mysqld. That requires
+// an installation file (opts.Bundle), no flag that asks for a change inside mysqld, and a sidecar that has logged in to
+// this server before. The purpose is that certificates can still be renewed after a clone has changed root's password.
 func (opts Options) LoginOptional() bool {
 	needsServer := opts.Bundle == nil || opts.NewReplicationPassword || opts.Provision || opts.ReplicationLogin.User != ""
 	stateDir, _, err := config.LoadStateDir(opts.Root + bundle.ConfigDir + bundle.ConfigFile)

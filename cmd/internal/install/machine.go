@@ -31,7 +31,8 @@ type Machine struct {
 // commandTimeout limits a command that the installation runs, unless the caller has set a deadline.
 const commandTimeout = 15 * time.Minute
 
-// Run runs a command on this host with the caller's privileges, normally root's, and returns its output.
+// Run runs a command on this host with the caller's privileges, normally root's, and returns its output. The command
+// may run until ctx's deadline, or for commandTimeout if ctx has none.
 func Run(ctx context.Context, argv ...string) (string, error) {
 	limit := commandTimeout
 	if deadline, ok := ctx.Deadline(); ok {

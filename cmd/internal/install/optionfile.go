@@ -29,8 +29,9 @@ type optionFileLocation struct {
 }
 
 // locateOptionFiles chooses the paths of resilver's option files for a mysqld with these arguments. It uses a directory
-// that mysqld's option files include, preferably conf.d, which packages keep for options of either engine. If there is
-// no such directory, as with MySQL's packages for Red Hat, the main file must include resilver's files.
+// that mysqld's option files include. It prefers conf.d, which packages keep for options of either engine. MySQL's
+// packages for Red Hat have no such directory. The files then go next to the first option file that mysqld reads, which
+// needs an !include line for them.
 func locateOptionFiles(args []string) optionFileLocation {
 	rootFiles, suffix := sandbox.RootOptionFiles(args)
 	location := optionFileLocation{section: "[mysqld" + suffix + "]"}
@@ -138,8 +139,9 @@ func (p *planner) planOptions(ctx context.Context) error {
 	return p.planOptionLines(p.missingOptions.Lines)
 }
 
-// planWritableRecord plans to record in the sidecar's state directory that this server is a writable primary. The
-// sidecar would record that too. But mysqld may restart before the sidecar's first run, and is then read-only.
+// planWritableRecord plans to record in the sidecar's state directory that this server is a writable primary. It does
+// so only for such a server, and only if the state file does not exist yet. The sidecar would write the same record
+// when it first runs. But mysqld may restart before then, and the sidecar would see only a read-only server.
 func (p *planner) planWritableRecord() {
 	s := p.Server
 	stateFile := filepath.Join(p.Config.StateDir, role.StateFile)

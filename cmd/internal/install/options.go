@@ -148,9 +148,10 @@ func (s *Server) syncBinlogOption() option {
 	}
 }
 
-// serverIDOption returns the server_id option that a new node needs in order to have a unique id. It returns nil if the
-// option files or the command line already set one. A server that has logged transactions keeps its current id, unless
-// it is a new replica. If the id that it keeps is the default, the result is nil too.
+// serverIDOption returns the server_id option that gives a new node a unique id, as a list of one element. It returns
+// nil if the option files or the command line already set an id. A server that has logged transactions keeps its
+// current id, unless it is a new replica. If that kept id is mysqld's default, no option is needed, and the result is
+// nil too.
 func (s *Server) serverIDOption() []option {
 	id := option{
 		name:    "server_id",
@@ -159,7 +160,7 @@ func (s *Server) serverIDOption() []option {
 		dynamic: true,
 		reason:  "must be unique in the cluster",
 	}
-	// A first primary that has logged transactions keeps the id under which it logged them.
+	// The server that becomes a new cluster's primary keeps the id under which it has logged transactions.
 	keepsID := !s.isNewReplica && s.Observation.Executed != ""
 
 	switch {
@@ -205,8 +206,9 @@ func (s *Server) mustBeReadOnly() bool {
 	return s.IsReplica() && (s.Observation.ReadOnly || !mayBePromoted)
 }
 
-// readOnlyWarnings returns notes about a read-only setting that does not match the server's role, and that the
-// installation leaves unchanged. autoWritable means that the sidecar makes the primary writable after it starts.
+// readOnlyWarnings returns a note if the server's read-only setting does not match its role, and the installation will
+// not correct it. The map configured holds the options of mysqld's next start. autoWritable means that the sidecar
+// makes the primary writable after it starts.
 func (s *Server) readOnlyWarnings(configured map[string]string, autoWritable bool) []string {
 	startsReadOnly := configured["read_only"] == "ON" || configured["super_read_only"] == "ON"
 	switch {
@@ -254,8 +256,8 @@ func (s *Server) findMissingOptions(required []option) MissingOptions {
 			conflicts[opt.name] = true
 			missing.Conflicting = append(missing.Conflicting, s.describeConflict(opt, value))
 
-			// If the conflicting value comes only from SET PERSIST, the running server is still set read-only. The
-			// persisted value concerns only the next start, and a replica must be read-only now.
+			// Exception: if only SET PERSIST turns a read-only option off, the plan still turns it on with SET GLOBAL.
+			// The persisted value concerns only the next start, and a replica must be read-only now.
 			_, inFile := inFiles[opt.name]
 			if !inFile && strings.HasSuffix(opt.name, "read_only") && opt.current != opt.value {
 				missing.Globals[opt.name] = opt.value
@@ -308,10 +310,10 @@ func (o option) conflictsWith(value string) bool {
 	return !strings.EqualFold(value, sandbox.ParseValue(o.value))
 }
 
-// isIn reports whether options sets this option, to any value. If the option's values add up, they must include the
-// required one.
-func (o option) isIn(options map[string]string) bool {
-	value, isSet := options[o.name]
+// isIn reports whether valuesByName, a set of parsed mysqld options, sets o to any value. An option that may be
+// repeated, such as ignore_db_dirs, counts only if its values include o.value.
+func (o option) isIn(valuesByName map[string]string) bool {
+	value, isSet := valuesByName[o.name]
 	if slices.Contains(sandbox.CumulativeOptions, o.name) {
 		return strings.Contains(value, o.value)
 	}

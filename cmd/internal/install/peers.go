@@ -82,8 +82,8 @@ func QueryPeers(ctx context.Context, cfg *config.Config, nodes []bundle.Node) Pe
 	return combined
 }
 
-// probeOwnAddress checks whether a sidecar with this node's name responds at the address that the bundle gives this
-// node. The other nodes may not know of that sidecar yet.
+// probeOwnAddress sets info.NameConflicts if a sidecar with this node's name, self, already responds at the address
+// planned for this node. It asks directly, because the other nodes may not know of that sidecar yet.
 func (info *PeerInfo) probeOwnAddress(ctx context.Context, client *peer.Client, self, address string) {
 	ctx, cancel := context.WithTimeout(ctx, firstResponseTimeout)
 	defer cancel()
@@ -93,9 +93,10 @@ func (info *PeerInfo) probeOwnAddress(ctx context.Context, client *peer.Client, 
 	}
 }
 
-// queryNode asks the sidecar of the named node three questions, and stores the answers in info. The first is its clock
-// offset. The second is whether it is the primary, or knows of one. The third is at which addresses it can reach a
-// sidecar that has our own node name; those become info.NameConflicts. A question that fails leaves its fields empty.
+// queryNode queries the sidecar of the named node, and stores the results in info. ClockOffsets gets the offset of that
+// node's clock. Primary is set if that node is the primary, and HadPrimary if it knows of one. NameConflicts gets the
+// addresses at which that node can reach a sidecar with the local node's name. A failed request leaves its fields
+// empty.
 func (info *PeerInfo) queryNode(ctx context.Context, client *peer.Client, name string) {
 	firstCtx, cancel := context.WithTimeout(ctx, firstResponseTimeout)
 	defer cancel()
@@ -123,7 +124,7 @@ func (info *PeerInfo) queryNode(ctx context.Context, client *peer.Client, name s
 	}
 }
 
-// merge adds the answer of one node to info.
+// merge adds what one node has reported, the parameter answer, to the combined results in info.
 func (info *PeerInfo) merge(answer PeerInfo) {
 	if answer.Primary != "" {
 		info.Primary = answer.Primary

@@ -32,8 +32,9 @@ type Network struct {
 	Firewall string              `json:"firewall"` // firewalld, ufw or empty
 }
 
-// ProbeNetwork tests whether this host can reach the ports of the bundle's other nodes. It assumes that they use the
-// same ports as this node. cfg and server may be nil.
+// ProbeNetwork tests whether this host can reach the ports of the cluster's other nodes. The parameter from is this
+// node's installation file, which lists the nodes. They are assumed to use the same ports as this node. If cfg or
+// server is nil, default ports are used.
 func (m Machine) ProbeNetwork(ctx context.Context, from *bundle.Bundle, cfg *config.Config, server *Server) Network {
 	cluster := cmp.Or(cfg, config.Default()).Cluster
 	gossip := strconv.Itoa(cluster.GossipPort)

@@ -43,10 +43,10 @@ func (p *planner) refuseOldSystemd(ctx context.Context) error {
 		"Fix: update systemd, or run `resilver install --no-systemd` and start mysqld with `resilver supervise`")
 }
 
-// refuseServer returns an error for a server that resilver does not support, or that would be a second primary. As a
-// side effect, it decides whether a server without a source becomes a new cluster's primary or a new replica. Later
-// steps depend on that decision.
-func (p *planner) refuseServer(ctx context.Context) error {
+// checkServerAndChooseRole returns an error for a server that resilver does not support, or that would be a second
+// primary. It also decides whether a server without a replication source becomes a new cluster's primary or a new
+// replica. Later steps depend on that decision.
+func (p *planner) checkServerAndChooseRole(ctx context.Context) error {
 	s := p.Server
 	if s.Observation.GroupMember {
 		return errors.New("this server is a member of a replication group, which provisions its own members: resilver supports only primary/replica replication")
@@ -68,7 +68,7 @@ func (p *planner) refuseServer(ctx context.Context) error {
 	case p.setsUpReplication():
 		err = p.assignRole(ctx)
 	case !s.IsReplica():
-		err = p.checkStandaloneServer(ctx, p.peers.Primary)
+		err = p.classifyStandaloneServer(ctx, p.peers.Primary)
 	}
 	return cmp.Or(err, s.refuseWithoutGTIDs())
 }

@@ -67,7 +67,7 @@ func TestUnsupportedServerIsRefused(t *testing.T) {
 		s.Observation.Flavor, s.Observation.VersionNumber = "mysql", 80400
 		change(s)
 		p := &planner{Options: Options{Server: s}}
-		err := p.refuseServer(context.Background())
+		err := p.checkServerAndChooseRole(context.Background())
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("want %q, got %v", want, err)
 		}

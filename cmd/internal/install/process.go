@@ -45,7 +45,8 @@ func FindProcess(ctx context.Context, socket string) (*Process, error) {
 	return &p, err
 }
 
-// findProcess implements [FindProcess], but always returns errNoServer if the host has no mysqld and socket is empty.
+// findProcess returns the mysqld that listens on socket. If socket is empty, it returns the host's only mysqld that no
+// ordinary user can control, or errNoServer if there is none.
 func findProcess(ctx context.Context, socket string) (Process, error) {
 	servers, err := listServerProcesses()
 	if err != nil {
@@ -98,8 +99,8 @@ func listServerProcesses() ([]Process, error) {
 
 var errNoServer = errors.New("no mysqld is running on this host: start it first with `systemctl start mysql` (or mariadb). If none is installed, run `sudo apt-get install mariadb-server mariadb-backup`, or install MySQL")
 
-// selectOnlyProcess returns the only process found. If there are none or several, the error tells the operator what to
-// do.
+// selectOnlyProcess returns the single element of the list found. If the list is empty or has several processes, the
+// error tells the operator what to do. socket is the path that the operator asked for, or "".
 func selectOnlyProcess(found []Process, socket string) (Process, error) {
 	switch {
 	case len(found) == 1:

@@ -33,8 +33,8 @@ func (p *planner) decideProvisioning(primary string) (err error) {
 }
 
 // planJoin adds a change that asks the sidecar to make this empty server a replica, by cloning another node. It is the
-// last step, because it needs the running sidecar. With a bundle from `resilver setup --primary` it adds nothing,
-// because the sidecar then starts the clone without being asked.
+// last step, because it needs the running sidecar. It adds nothing if resilver sets up the whole cluster's replication
+// (p.setsUpReplication), because the sidecar then starts the clone without being asked.
 func (p *planner) planJoin(context.Context) error {
 	if !p.Provision || !p.Server.isNewReplica || p.setsUpReplication() {
 		return nil
@@ -54,10 +54,11 @@ func rootPasswordNote(node string) string {
 	return "the clone replaces the accounts on " + node + ", so root's password becomes the primary's; if /root/.my.cnf has the old one, update it"
 }
 
-// checkStandaloneServer decides what happens to a server without a replication source. primary is the node that the
-// other sidecars report as the primary, or "". If there is a primary, a server with data is refused, because it would
-// be a second primary. An empty server is marked as a new replica if there is a primary, or if --provision was given.
-func (p *planner) checkStandaloneServer(ctx context.Context, primary string) error {
+// classifyStandaloneServer refuses a server without a replication source, marks it as a new replica, or leaves it as it
+// is. The parameter primary names the node that the other sidecars report as the primary, or is "". If there is a
+// primary, a server with data is refused, because it would be a second primary. An empty server is marked as a new
+// replica if there is a primary, or if --provision was given.
+func (p *planner) classifyStandaloneServer(ctx context.Context, primary string) error {
 	if primary == "" && !p.Provision {
 		return nil
 	}

@@ -46,6 +46,8 @@ func (p *planner) checkPasswordChange(ctx context.Context) error {
 	return p.refuseQuorumLoss(ctx)
 }
 
+// receiverStoppedManually reports whether the replication I/O thread is stopped without an error, as it is after STOP
+// REPLICA.
 func receiverStoppedManually(source state.SourceStatus) bool {
 	receiver := source.Receiver
 	return receiver.Running == state.ThreadStopped && receiver.Errno == 0 && receiver.Message == ""
@@ -54,9 +56,10 @@ func receiverStoppedManually(source state.SourceStatus) bool {
 // peerStartTimeout is how long the sidecar of the previously installed node may take to respond again.
 const peerStartTimeout = 15 * time.Second
 
-// refuseQuorumLoss returns an error if the other sidecars would have no quorum while this one is stopped. It gives them
-// peerStartTimeout to respond. A cluster of two nodes always loses its quorum while one sidecar is stopped, so it is
-// enough that its other sidecar responds. peers.ClockOffsets has an entry for each sidecar that has responded.
+// refuseQuorumLoss returns an error if the other sidecars would have no quorum while this one is stopped. It waits up
+// to peerStartTimeout for enough of them to respond. A cluster of two nodes is an exception, because it cannot keep its
+// quorum anyway: there, the other sidecar only has to respond. peers.ClockOffsets has an entry for each sidecar that
+// has responded.
 func (p *planner) refuseQuorumLoss(ctx context.Context) error {
 	if p.QueryPeers == nil {
 		return nil
@@ -84,9 +87,9 @@ func (p *planner) refuseQuorumLoss(ctx context.Context) error {
 	})
 }
 
-// notePasswordMismatch adds a note if the bundle has another replication password than the one that is installed.
-// Without --new-replication-password, the installation replaces only the password file, and mysqld keeps the old
-// password.
+// notePasswordMismatch adds a note if the replication password in p.Bundle, the node's installation file, differs from
+// the installed one. Without --new-replication-password, the installation replaces only the password file, and mysqld
+// keeps the old password.
 func (p *planner) notePasswordMismatch() {
 	installed, err := os.ReadFile(p.Root + bundle.ConfigDir + bundle.ReplicationFile)
 	if err != nil || p.Bundle == nil || !p.setsUpReplication() || string(installed) == p.Bundle.Files[bundle.ReplicationFile] {
@@ -96,9 +99,9 @@ func (p *planner) notePasswordMismatch() {
 		"Unless you have changed it there too, run `resilver setup --cluster "+p.Bundle.Cluster+" --renew --ssh --new-replication-password`")
 }
 
-// sourceWithNewPassword returns the replica's settings for connecting to its source, with the bundle's replication
-// password in place of the current one. The second result reports whether this server's password is to be changed. It
-// is false after an error.
+// sourceWithNewPassword returns this replica's settings for connecting to its source, with the new replication password
+// filled in. The boolean is true only if --new-replication-password was given, and the server replicates from a cluster
+// node with resilver's own account. Otherwise, and after an error, the settings must not be used.
 func (p *planner) sourceWithNewPassword(ctx context.Context) (mysql.SourceConfig, bool, error) {
 	current := p.Server.Observation.Source()
 	if !p.NewReplicationPassword || p.externalSource || current == nil || current.User != bundle.ReplicationUser {
@@ -172,15 +175,16 @@ const semiSyncReplicaTimeout = time.Minute
 // acknowledgement, MariaDB admits no login, so no replica could connect to send the acknowledgement.
 func (s *Server) awaitSemiSyncReplica(ctx context.Context) error {
 	return retry.Until(ctx, semiSyncReplicaTimeout, time.Second, func() (bool, error) {
-		if s.commitsBlock(ctx) {
+		if s.commitsWouldBlock(ctx) {
 			return false, errors.New("commits are waiting for a semi-sync replica. Fix: run `resilver status` to see why none is connected")
 		}
 		return true, nil
 	})
 }
 
-// commitsBlock reports whether too few semi-sync replicas are connected for a commit to return.
-func (s *Server) commitsBlock(ctx context.Context) bool {
+// commitsWouldBlock reports whether a commit would wait now, because semi-sync is active and too few replicas are
+// connected to acknowledge it.
+func (s *Server) commitsWouldBlock(ctx context.Context) bool {
 	semiSync := s.sql.Observe(ctx).SemiSync
 	return semiSync.On && !semiSync.FellBackToAsync && semiSync.Clients < max(1, semiSync.RequiredAcks)
 }

@@ -34,11 +34,12 @@ const (
 )
 
 // planRestart plans a restart of mysqld if new options require one. If a restart is not allowed, it lists those options
-// in p.PendingRestart instead. It returns an error if the restart could trigger a failover, if mysqld would not start
-// with its option files, or if the restart would undo a setting that replication depends on.
+// in p.PendingRestart instead. It returns an error if the restart could trigger a failover. Through
+// refuseInvalidOptions, it also fails if mysqld would not start again, or would lose a setting that replication depends
+// on.
 func (p *planner) planRestart(ctx context.Context) error {
-	// fence.LeaseConfigFile exists on a primary with automatic failover. A server that is only now joining the cluster
-	// has no replicas, so it cannot be failed over.
+	// fence.LeaseConfigFile exists on a primary with automatic failover. A server that was standalone until this
+	// installation has no replicas, so it cannot be failed over.
 	mayFailOver := p.exists(filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)) && !p.Server.joinsCluster()
 
 	switch {
@@ -46,7 +47,7 @@ func (p *planner) planRestart(ctx context.Context) error {
 		return nil
 	case !p.Restart || p.NoSystemd:
 		p.PendingRestart = p.missingOptions.Restart
-		if p.Inspect && p.Role == RoleFirstPrimary { // setup will ask for --restart
+		if p.Inspect && p.Role == RoleFirstPrimary { // `resilver setup` will ask the operator for --restart
 			return p.refuseInvalidOptions(ctx)
 		}
 		return nil
@@ -152,13 +153,13 @@ func (p *planner) runUnlessServerStalls(ctx context.Context, argv ...string) err
 	})
 }
 
-// revertOptions restores resilver's option files to the settings with which the server was running before a failed
-// restart. sidecarRuns says whether a sidecar will make the server writable again. If none will and the server was
-// writable, the read-only options are removed too.
+// revertOptions edits resilver's option files after a failed restart, so that they again have the settings with which
+// mysqld was running. The parameter sidecarRuns says whether a sidecar will make the server writable after its start.
+// If no sidecar will, and the server was writable, the read-only options are removed too.
 func (p *planner) revertOptions(sidecarRuns bool) error {
 	s := p.Server
 	location := locateOptionFiles(s.Program.Args)
-	unwanted := p.missingOptions.Untried
+	unwanted := p.missingOptions.Untried                                 // the added lines with which mysqld has never run
 	if s.Observation.Writable() && !s.mustBeReadOnly() && !sidecarRuns { // nothing else would make it writable
 		unwanted = slices.Concat(unwanted, readOnlyLines)
 	}

@@ -96,7 +96,7 @@ func (s *Server) readSettings(ctx context.Context) (err error) {
 	if s.Paths, err = s.sql.PathVariables(ctx); err != nil {
 		return err
 	}
-	dir, _ := datadir.Inspect(s.Observation.Datadir) // refuseLayout reports the error
+	dir, _ := datadir.Inspect(s.Observation.Datadir) // checkDirectoryLayout reports the error
 	s.datadirIsMountPoint = dir.MountPoint
 
 	s.Variables, err = s.sql.Variables(ctx, "gtid_mode", "enforce_gtid_consistency", "server_id", "binlog_format",

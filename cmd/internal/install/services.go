@@ -19,7 +19,7 @@ func (p *planner) planUnits(ctx context.Context) error {
 		return nil
 	}
 
-	liveDatadir, writableDirs, _ := p.Server.writableDirs() // refuseLayout has reported the error
+	liveDatadir, writableDirs, _ := p.Server.writableDirs() // checkDirectoryLayout has reported the error
 	hasSocketUnit := p.exists("/usr/lib/systemd/system/mariadb.socket") || p.exists("/lib/systemd/system/mariadb.socket")
 	files, err := dropIns(p.binaryPath, p.Server.Unit, p.Config.StateDir, liveDatadir, writableDirs, hasSocketUnit)
 	if err != nil {

@@ -73,7 +73,7 @@ func PlanUninstall(ctx context.Context, opts RemoveOptions) (*Removal, error) {
 	removal := &Removal{Plan: &p.Plan, Primary: lastSeen.Role == state.RolePrimary}
 	removal.Node, removal.Peers = p.reachablePeers(ctx)
 	if !p.isArbiter(nil) {
-		p.describeServerCleanup(removal, lastSeen, configPath)
+		p.setManualCleanup(removal, lastSeen, configPath)
 	}
 
 	p.planUnitRemoval(ctx)
@@ -106,9 +106,10 @@ func loadConfigOrDefault(path string) *config.Config {
 	return cfg
 }
 
-// describeServerCleanup fills in the path of resilver's option file and the command that drops resilver's accounts. An
-// uninstallation keeps the file and the accounts, so the operator is told how to remove them.
-func (p *planner) describeServerCleanup(removal *Removal, lastSeen mysqld.LastSeen, configPath string) {
+// setManualCleanup stores in removal what the operator needs in order to clean up mysqld by hand. That is the path of
+// resilver's option file, and a command that drops resilver's accounts. An uninstallation itself keeps the file and the
+// accounts.
+func (p *planner) setManualCleanup(removal *Removal, lastSeen mysqld.LastSeen, configPath string) {
 	ownFile := locateOptionFiles(lastSeen.CommandLine.Args).ownFile
 	if filepath.IsAbs(ownFile) && p.exists(ownFile) {
 		removal.OptionFile = ownFile
@@ -124,9 +125,9 @@ func (p *planner) describeServerCleanup(removal *Removal, lastSeen mysqld.LastSe
 	}
 }
 
-// planFencingRemoval plans to remove the file that turns on fencing of the primary for automatic failover, if it
-// exists. With that file, `resilver supervise` would keep fencing mysqld after the sidecar is gone. On the primary it
-// also plans to remove the file that makes mysqld start read-only.
+// planFencingRemoval plans to remove the file that turns on fencing for automatic failover, if it exists. Otherwise
+// `resilver supervise` would keep fencing mysqld, that is, blocking its writes, after the sidecar is gone. If that file
+// exists on the primary, it also plans to remove the file that makes mysqld start read-only.
 func (p *planner) planFencingRemoval(lastSeen mysqld.LastSeen) {
 	leaseConfig := filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)
 	if !p.exists(leaseConfig) {
@@ -158,8 +159,8 @@ func (p *planner) reachablePeers(ctx context.Context) (self string, peers []stri
 
 // refuseManagedSemiSync refuses to uninstall if this node is the primary and resilver manages its semi-sync
 // replication. The replicas would lose their semi-sync settings at their next restart, and the primary's commits would
-// then block indefinitely. On a replica, or without a quorum, it only adds a note. If the sidecar does not answer, the
-// uninstallation may proceed.
+// then block indefinitely. On a replica, or if the sidecars have no quorum, it only adds a note. If the local sidecar
+// does not answer, it returns nil.
 func (p *planner) refuseManagedSemiSync(ctx context.Context) error {
 	var status admin.Status
 	if daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket); err == nil {
@@ -178,9 +179,9 @@ func (p *planner) refuseManagedSemiSync(ctx context.Context) error {
 	return nil
 }
 
-// refuseUnfinishedRebuild returns an error if the files that record a rebuild in progress exist, or if the sidecar is
-// cloning or restarting mysqld. Only those files show which datadir is the valid one. They also record whether the
-// server was online and writable before the rebuild.
+// refuseUnfinishedRebuild returns an error if one of the files that track a rebuild in progress exists. Those files
+// must not be removed, because only they show which datadir is valid, and whether the server was online and writable
+// before. It also returns an error if the sidecar is cloning, or is restarting mysqld.
 func (p *planner) refuseUnfinishedRebuild(ctx context.Context, liveDatadir string) error {
 	const fix = "run `resilver cancel` if it is still cloning or waiting to swap; otherwise wait until `resilver status` shows no rebuild, then retry"
 
@@ -298,8 +299,9 @@ func (p *planner) planRemoval(path string) {
 	})
 }
 
-// stagingAreas returns the directories in which rebuilds store clones and replaced datadirs. The one for the datadir
-// comes first, followed by one for each directory that the server uses outside the datadir.
+// stagingAreas returns the directories in which rebuilds store clones and replaced datadirs. The first is for the
+// datadir. Another follows for each directory that the server uses outside the datadir. lastSeen provides the server's
+// paths. stagingDir is the value of the configuration key rebuild.staging_dir.
 func stagingAreas(lastSeen mysqld.LastSeen, stagingDir string) []string {
 	if lastSeen.Datadir == "" {
 		return nil

@@ -41,8 +41,8 @@ func (p *planner) sidecarVirtualIP() config.VirtualIP {
 	return virtualIP
 }
 
-// adoptVirtualIP sets, changes or clears the key node.virtual_ip in an existing configuration, as the bundle asks. It
-// does nothing if the bundle says nothing about a virtual IP.
+// adoptVirtualIP sets, changes or clears the configuration key node.virtual_ip in an existing configuration, to match
+// p.Bundle, the node's installation file. It does nothing if that file says nothing about a virtual IP.
 func (p *planner) adoptVirtualIP() error {
 	var current string
 	if err := getKey(p.configText, virtualIPKey, &current); err != nil {
@@ -62,9 +62,9 @@ func (p *planner) adoptVirtualIP() error {
 	return p.setConfigKey(virtualIPKey, quote.YAML(wanted))
 }
 
-// satisfiesVirtualIP reports whether a node's current virtual IP setting already matches the one that the bundle wants.
-// Both are values of the configuration key node.virtual_ip. Interface names may differ between hosts, so a node keeps
-// its own interface unless the bundle names one.
+// satisfiesVirtualIP reports whether a node's current virtual IP setting needs no change to match the wanted one. Both
+// are values of the configuration key node.virtual_ip. The addresses must be equal. The network interface is compared
+// only if the wanted value names one, because interface names may differ between hosts.
 func satisfiesVirtualIP(current, wanted string) bool {
 	have, haveErr := config.ParseVirtualIP(current)
 	want, wantErr := config.ParseVirtualIP(wanted)
@@ -157,7 +157,7 @@ func (p *planner) planAddressRemoval(virtualIP config.VirtualIP) {
 // because it expires only if automatic failover is on. Otherwise it would stay on this host after another node became
 // the primary.
 func (p *planner) planVirtualIPUninstall() (warning string) {
-	// The sidecar's record comes first: the configuration may be broken, or edited since the sidecar started.
+	// Prefer the virtual IP that the sidecar last started with. The configuration may be broken, or edited since then.
 	virtualIP := p.sidecarVirtualIP()
 	if !virtualIP.Addr.IsValid() {
 		virtualIP, _ = p.Config.VirtualIP()

@@ -49,11 +49,11 @@ func (p *planner) planVirtualIPUnits(ctx context.Context) error {
 	return nil
 }
 
-// planVirtualIPDropIn plans to write the systemd drop-in that gives a unit the capabilities for the virtual IP. If
-// wanted is false, it plans to remove that drop-in instead.
-func (p *planner) planVirtualIPDropIn(unit string, wanted bool) (changed bool, err error) {
+// planVirtualIPDropIn plans to write the systemd drop-in that gives a unit the Linux capabilities for managing the
+// virtual IP. If hasVirtualIP is false, it plans to remove that drop-in instead.
+func (p *planner) planVirtualIPDropIn(unit string, hasVirtualIP bool) (changed bool, err error) {
 	name := unit + ".d/virtual-ip.conf"
-	if wanted {
+	if hasVirtualIP {
 		text, err := renderShippedUnit(name, p.binaryPath)
 		if err != nil {
 			return false, err
@@ -61,7 +61,8 @@ func (p *planner) planVirtualIPDropIn(unit string, wanted bool) (changed bool, e
 		return p.planWrite(file{unitDir + name, 0o644, text}, "")
 	}
 
-	// An operator may have a drop-in of the same name for a role change hook.
+	// Remove only a file that resilver wrote. An operator may have a drop-in of the same name, for the script that the
+	// configuration key node.on_role names.
 	text, _ := os.ReadFile(p.Root + unitDir + name)
 	if !strings.Contains(string(text), ownDropInMark) {
 		return false, nil
@@ -70,10 +71,10 @@ func (p *planner) planVirtualIPDropIn(unit string, wanted bool) (changed bool, e
 	return true, nil
 }
 
-// planFenceRestart plans to restart resilver-fence.service if its capabilities have changed. That service renews the
-// primary lease, the primary's time-limited right to accept writes, when the sidecar does not. If neither renews the
-// lease, the primary is fenced. So the two processes restart one after the other. The fence service is slower to take
-// over the renewal, so it restarts last: this step must follow planSidecar.
+// planFenceRestart plans to restart resilver-fence.service if its Linux capabilities have changed. This step must
+// follow planSidecar, so that the two processes are never down together. One of them must keep renewing the primary's
+// lease, its time-limited right to accept writes, or the primary is fenced. The fence service restarts last, because it
+// is the slower one to take over the renewal.
 func (p *planner) planFenceRestart(context.Context) error {
 	if p.restartFence {
 		p.addCommand("systemctl", "try-restart", fenceUnit)

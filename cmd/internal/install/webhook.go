@@ -29,9 +29,9 @@ func configuredWebhook(text string) (config.Notify, error) {
 	return current, err
 }
 
-// adoptWebhook sets or removes the webhook keys in the configuration, as the bundle asks. It does nothing if the bundle
-// says nothing about a webhook. It writes the key notify.webhook_format only if the value changes, because older
-// releases reject that key.
+// adoptWebhook sets or removes the webhook keys in the configuration, to match p.Bundle, the node's installation file.
+// It does nothing if that file says nothing about a webhook. It writes the configuration key notify.webhook_format only
+// if the value changes, because older releases reject that key.
 func (p *planner) adoptWebhook(ctx context.Context) error {
 	if p.Bundle.Webhook == "" {
 		return nil
