@@ -135,9 +135,8 @@ func (c *Client) AckDataLoss(ctx context.Context) (out AckDataLossResponse, err 
 	return out, err
 }
 
-// Ack resets the circuit breaker, which blocks all rebuilds while it is open. It also revokes the rebuild lease of a
-// rebuild that has been in its critical phase for too long. The critical phase is the part of a rebuild after the
-// cloning.
+// Ack resets the circuit breaker, which blocks all rebuilds while it is open. It also revokes the rebuild lease (the
+// cluster-wide right to rebuild a node) if a rebuild has spent too long in the steps that follow the cloning.
 func (c *Client) Ack(ctx context.Context) (out AckResponse, err error) {
 	err = c.post(ctx, "ack", struct{}{}, &out)
 	return out, err

@@ -165,9 +165,9 @@ type ResumeRequest struct {
 }
 
 // NewAckResponse returns what `resilver ack` has reset, given the Raft state before and after that command. The
-// response has the circuit breaker as it was before. It also has the rebuild lease, if the command revoked it. The
-// command can revoke a lease only in the critical phase, which follows the cloning. The history then records that
-// rebuild as failed. Any other outcome means that the rebuild finished at the same moment and was not revoked.
+// response has the circuit breaker as it was before. If the command has revoked the rebuild lease (the cluster-wide
+// right to rebuild a node), the response has that lease too. The command can revoke a lease only in the critical phase,
+// which is the part of a rebuild after the cloning.
 func NewAckResponse(before, after model.ConsensusState) AckResponse {
 	response := AckResponse{Breaker: new(before.Breaker)}
 
@@ -176,6 +176,8 @@ func NewAckResponse(before, after model.ConsensusState) AckResponse {
 		return response
 	}
 
+	// The history records a revoked rebuild as failed. Any other outcome means that the rebuild finished on its own
+	// while the command ran.
 	revoked := slices.ContainsFunc(after.History, func(r model.Record) bool {
 		return r.Token == lease.Token && r.Outcome == model.Failed
 	})

@@ -28,7 +28,8 @@ import (
 // OperatorJSON wraps a value so that it is encoded in full, for authenticated clients.
 func OperatorJSON(value any) json.Marshaler { return jsonView{value: reflect.ValueOf(value)} }
 
-// PublicJSON wraps a value so that it is encoded for unauthenticated clients, without the fields that are not public.
+// PublicJSON wraps a value so that it is encoded for unauthenticated clients. Struct fields that are not public are
+// emptied, or replaced by a text that reveals no data.
 func PublicJSON(value any) json.Marshaler {
 	return jsonView{value: reflect.ValueOf(value), public: true}
 }
@@ -46,7 +47,8 @@ type jsonView struct {
 	public bool // redact the fields that are not public
 }
 
-// MarshalJSON implements json.Marshaler.
+// MarshalJSON encodes view.value as JSON. It descends into pointers, slices and structs, so that the `api` tags of
+// struct fields take effect at every depth. Other values, and types with their own marshaler, are encoded as usual.
 func (view jsonView) MarshalJSON() ([]byte, error) {
 	v := view.value
 	if !v.IsValid() {
@@ -137,10 +139,11 @@ func (view jsonView) encodeField(field reflect.StructField) (_ jsonField, includ
 	return member, true
 }
 
-// redact returns what unauthenticated clients see of the field value v, given the options of the field's `api` tag.
-// Numbers, times, booleans and fields tagged "public" are returned unchanged. Any other value may quote a server's
-// data. A field tagged "plain" is replaced by the struct's Plain field, which is the same text without the quotations.
-// Other fields are replaced by the placeholder text that the tag names, or else by the zero value.
+// redact returns the form of the struct field v that unauthenticated clients may see. options are the parts of the
+// field's `api` tag. Numbers, times, booleans and fields tagged "public" are returned unchanged. Any other field may
+// contain data from the database, such as a row value in an error message. A field tagged "plain" is replaced by the
+// struct's Plain field, which is the same text without that data. Other fields are replaced by the placeholder text
+// that the tag names, or else by the zero value.
 func (view jsonView) redact(v reflect.Value, options []string) reflect.Value {
 	switch v.Interface().(type) {
 	case bool, int, int64, uint64, float64, *float64, state.Seconds, state.Stamp:

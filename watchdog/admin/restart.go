@@ -68,6 +68,8 @@ func (p RestartPlan) Failing() (failing []model.Guard) {
 	return failing
 }
 
+// handleRestartPlan returns the steps and safety checks for restarting mysqld on the node that the query names, or on
+// all nodes. It restarts nothing.
 func (s *Server) handleRestartPlan(r *http.Request, _ string) (any, error) {
 	query := r.URL.Query()
 	req := RestartPlanRequest{Node: query.Get("node"), All: query.Get("all") == "true", Override: query["override"]}

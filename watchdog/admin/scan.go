@@ -15,7 +15,8 @@ type ScanRequest struct {
 	Stop bool `json:"stop,omitempty"`
 }
 
-// Scan returns the progress of comparing the node's rows with the primary's.
+// Scan returns the status of the node's scan, which compares the node's rows with the primary's. It does not start a
+// scan.
 func (c *Client) Scan(ctx context.Context) (model.ScanStatus, error) {
 	return get[model.ScanStatus](ctx, c, "scan")
 }

@@ -72,9 +72,9 @@ func NewSemiSync(configuredMode state.SemiSyncMode, record *state.PrimaryRecord,
 	return s
 }
 
-// CheckAgainst corrects the state "protected" if the nodes' status reports in view do not confirm it. That state was
-// derived from the Raft state alone, and means that semi-sync protects commits. It becomes "unprotected" if the reports
-// show otherwise, and "unknown" if no report younger than maxAge shows a writable primary. s may be nil.
+// CheckAgainst corrects s if it claims that semi-sync protects commits, but the nodes' status reports in view do not
+// confirm that. The claim was derived from Raft alone. s.State becomes "unprotected" if the reports contradict the
+// claim. It becomes "unknown" if no report younger than maxAge shows a writable primary. s may be nil.
 func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
 	if !s.Is(SemiSyncProtected) {
 		return

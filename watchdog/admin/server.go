@@ -86,7 +86,7 @@ func Listen(opts Options) (*Server, error) {
 		ErrorLog:          slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
 	}
 
-	// Users who are neither readers nor writers may be able to connect.
+	// Limit the connections, because the socket's mode may also let unauthorized users connect.
 	limiter := connlimit.New(connlimit.Options{Port: "admin", Conns: maxConns, Bytes: maxPendingBytes, Logger: opts.Logger})
 	s.listener = limiter.Guard(s.http, listener)
 	return s, nil

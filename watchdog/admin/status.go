@@ -290,9 +290,9 @@ func leaseResponse(consensus model.ConsensusState) Lease {
 }
 
 // HistoryForDisplay returns a copy of records for `resilver history`. In the copy, each Outcome is replaced by
-// [model.Record.Result], so that a scan that has repaired rows is shown as healed. The records may be incomplete: only
-// the node that runs a rebuild knows its steps and safety checks before it ends. A recovery action without a clone has
-// no donor, and its record is missing while its node's sidecar is unreachable.
+// [model.Record.Result], so that a scan that has repaired rows is shown as healed. The history may be incomplete in two
+// ways. Until a rebuild ends, only the node that runs it knows its steps and safety checks. And a recovery action that
+// needs no clone, and thus no donor, is not listed while the sidecar that ran it is unreachable.
 func HistoryForDisplay(records []model.Record) []model.Record {
 	out := append([]model.Record{}, records...)
 	for i := range out {

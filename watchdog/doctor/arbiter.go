@@ -19,8 +19,8 @@ func EvaluateArbiter(facts Facts) Findings {
 	return f
 }
 
-// checkVoterCount warns if the Raft cluster has exactly two members. Such a cluster has a replica, but loses its quorum
-// as soon as either node fails.
+// checkVoterCount warns if the Raft cluster has exactly two members. Such a cluster looks redundant, but loses its
+// quorum as soon as either node fails.
 func (f *Findings) checkVoterCount(members int) {
 	if members == 2 {
 		f.Warn("voters", state.TooFewVoters+"; there is then no failover or healing, and commits that wait for semi-sync stay blocked", state.AddArbiterHint)

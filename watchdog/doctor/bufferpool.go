@@ -6,9 +6,9 @@ var warmUpVariables = []struct{ name, effect string }{
 	{"innodb_buffer_pool_dump_at_shutdown", "a restarted server, and any clone of it, loads an old buffer pool dump or none"},
 }
 
-// checkWarmUp adds a passing finding that names the servers on which saving or loading the buffer pool is turned off.
-// That is no warning, because both are on by default, so an operator has turned them off deliberately. settings holds
-// the server variables by node name.
+// checkWarmUp lists the servers that do not save their buffer pool at shutdown, or do not load it at startup. The
+// findings count as passed, not as warnings: both options are on by default, so an operator has turned them off
+// deliberately. settings holds the server variables by node name.
 func (f *Findings) checkWarmUp(settings map[string]map[string]string) {
 	for _, variable := range warmUpVariables {
 		if nodes := groupNodesByValue(settings, variable.name)["OFF"]; len(nodes) > 0 {

@@ -224,9 +224,9 @@ func (f *Findings) checkRequirement(r requirement, settings map[string]map[strin
 	}
 }
 
-// checkSettingsAvailable warns about each node whose server variables could not be read, or include none for a
-// semi-sync source. Doctor cannot tell whether such a node is configured for a lossless failover. settings holds the
-// server variables by node name.
+// checkSettingsAvailable warns about each node whose server variables could not be read. It also warns about each node
+// that lacks the variable that enables semi-sync on a source. In both cases, doctor cannot tell whether the node is
+// configured for a lossless failover. settings holds the server variables by node name.
 func (f *Findings) checkSettingsAvailable(facts Facts, settings map[string]map[string]string) {
 	nodes := []string{facts.Node}
 	for _, p := range facts.Peers {

@@ -21,9 +21,10 @@ type Failover struct {
 }
 
 // checkFailover adds findings on whether resilver would replace a failed primary automatically, and whether
-// acknowledged writes could be lost then. durable means that the servers' settings allow a lossless failover. With
-// automatic failover, it also warns if node does not run the fence process (failover.StandbyRunning), which a primary
-// needs for automatic failover. It warns too if node lacks the privileges to take over the primary's scheduled events.
+// acknowledged writes could be lost then. durable means that the servers' settings allow a lossless failover. If
+// automatic failover is on, it also checks two things on the given node. First, the fence process must be running
+// (failover.StandbyRunning). That process can fence a primary even while the sidecar is dead. Second, the node must
+// have the privileges to take over the primary's scheduled events.
 func (f *Findings) checkFailover(node string, failover Failover, durable bool) {
 	const id = "failover"
 

@@ -18,11 +18,11 @@ var rootCauseGuards = []string{"role-known", "server", "primary-alive"}
 // measuredGuards are the safety checks whose reason does not include the observed value.
 var measuredGuards = []string{"keep-serving", "single-source", "not-delayed", "same-filters", "primary-alive", "semi-sync", "versions", "disk-space"}
 
-// PlanRebuild returns the decision on whether an operator could rebuild server now, so that doctor can report the
-// safety checks. evaluate computes the decision for a request. A server without a replication source is evaluated for
-// provisioning, which turns an empty server into a replica. If it cannot be provisioned and was the primary, it is
-// evaluated for rejoining as a replica. A drill (a test rebuild) is never evaluated, because it would leave out the
-// checks that protect the node's clients.
+// PlanRebuild decides whether an operator could rebuild the server now, so that doctor can report the safety checks. It
+// builds a request for a manual rebuild, and returns what the function evaluate decides for it. If the server has no
+// replication source, the request is to provision it: to turn an empty server into a replica. If that is not allowed
+// and the server was the primary, the request is to rejoin as a replica. The request is never for a test rebuild
+// (drill), which would leave out the checks that protect the node's clients.
 func PlanRebuild(server state.Observation, wasPrimary bool, evaluate func(policy.RebuildRequest) model.Decision) model.Decision {
 	noSource := server.Reachable && len(server.Sources) == 0
 	decision := evaluate(policy.RebuildRequest{Manual: true, Provision: noSource})
@@ -76,8 +76,9 @@ func (f *Findings) addGuards(node string, guards []model.Guard, skip ...string) 
 	}
 }
 
-// addFailingGuard adds a finding for a safety check of a rebuild that does not pass. The finding is a warning if the
-// check will pass again automatically or reflects an operator's choice, and a failure otherwise.
+// addFailingGuard adds a finding for the guard g, a safety check of a rebuild that does not pass. The finding is a
+// warning if the check will pass again automatically, or fails because of an operator's choice. Otherwise the finding
+// is a failure.
 func (f *Findings) addFailingGuard(node string, g model.Guard) {
 	if policy.ClearsAutomatically(g) || slices.Contains(operatorChoiceGuards, g.ID) {
 		f.Warn(g.ID, g.Reason, cmp.Or(g.Hint, guardHint(g.ID, node)))
@@ -112,9 +113,9 @@ func guardHint(id, node string) string {
 	return cmp.Or(hintOverrides[id], policy.GuardHintForNode(id, node))
 }
 
-// checkCloneSize adds a failure if a clone of the given size would exceed limit. limit is the value of the
-// configuration key policy.max_bytes, or 0 for no limit. This is checked separately, because doctor otherwise reports
-// the safety checks of a manual rebuild, which ignore the limit.
+// checkCloneSize adds a failure if a clone of the given size in bytes would exceed limit. limit is the value of the
+// configuration key policy.max_bytes, or 0 for no limit. Only automatic rebuilds obey the limit. It needs this check of
+// its own, because the other safety checks that doctor reports are those of a manual rebuild.
 func (f *Findings) checkCloneSize(node string, bytes, limit int64) {
 	if limit > 0 && bytes > limit {
 		f.Fail("size", "a clone would exceed policy.max_bytes, so resilver will not rebuild "+node+" automatically", guardHint("size", node))

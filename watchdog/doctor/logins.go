@@ -73,7 +73,7 @@ func (f *Findings) warnFailedLogins(logins []loginAttempt) {
 		return
 	}
 
-	// An ALTER USER alone would stop the applier of a replica that lacks the account.
+	// The hint begins with CREATE USER, because a replicated ALTER USER would stop a replica that lacks the account.
 	f.add(idLogins, admin.Warn, first.to, fmt.Sprintf("%s, because it refuses the account %s: %s", effect, first.User, first.Reason),
 		"recreate the account on the primary for the hosts of all nodes (the change replicates): "+
 			"CREATE USER IF NOT EXISTS …; ALTER USER … IDENTIFIED BY … ACCOUNT UNLOCK; GRANT REPLICATION SLAVE ON *.* TO …")

@@ -30,7 +30,8 @@ func (f *Findings) CheckMaintenanceLogin(l MaintenanceLogin) {
 	case !errors.Is(l.Err, mysql.ErrDenied):
 		f.Pass(id, "the login in %s could not be tested: %v", l.File, l.Err)
 	default:
-		// --force makes the client restore the server's settings even if a statement fails. Each client is named after its flavor.
+		// The hint pipes an SQL script into the command-line client, whose name is the flavor: mysql or mariadb. With
+		// --force, the client continues after a failed statement, so that the script still restores the server's settings.
 		f.Warn(id, fmt.Sprintf("%s denies the login in %s, so log rotation and package scripts may fail: %v", l.Node, l.File, l.Err),
 			fmt.Sprintf("run as root on %s, adding -p if the database root user has a password (this creates no GTID): "+
 				"`%s | %s`", l.Node,

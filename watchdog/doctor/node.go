@@ -132,8 +132,8 @@ func (f *Findings) checkPrimaryNextStart(facts Facts) {
 	}
 }
 
-// checkLostSettings adds a finding for each server setting that a restart of mysqld would undo. The finding is a
-// failure if the setting's Fatal field is set, and a warning otherwise.
+// checkLostSettings adds a finding for each server setting that would be lost at mysqld's next restart. The finding is
+// a failure if the setting is marked Fatal, and a warning otherwise.
 func (f *Findings) checkLostSettings(facts Facts) {
 	for _, lost := range facts.LostSettings {
 		report := f.Warn
@@ -144,7 +144,8 @@ func (f *Findings) checkLostSettings(facts Facts) {
 	}
 }
 
-// readOnlyOption returns the variable that makes the node's server read-only.
+// readOnlyOption returns the name of the mysqld option that makes the node's server read-only: read_only on MariaDB,
+// and super_read_only on MySQL.
 func readOnlyOption(facts Facts) string {
 	if facts.Server.Flavor == "mariadb" {
 		return "read_only"
@@ -157,7 +158,7 @@ func readOnlyOption(facts Facts) string {
 func (f *Findings) checkServer(facts Facts) {
 	switch {
 	case len(facts.Grants) > 0: // first, because missing privileges can make the server appear unreachable
-		f.Fail("rights", "the sidecar's account lacks "+grantedPrivileges(facts.Grants)+"; some checks cannot run until this is granted",
+		f.Fail("rights", "the sidecar's account lacks "+formatPrivileges(facts.Grants)+"; some checks cannot run until this is granted",
 			"run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.Grants)+";")
 	case !facts.Server.Reachable:
 		fix := cmp.Or(facts.State.HostFaultHint(facts.Node), facts.Server.Failure.Hint(facts.Node))
@@ -202,9 +203,9 @@ func (f *Findings) checkDonor(facts Facts) {
 	}
 }
 
-// unreachableState returns the state that explains why mysqld did not respond to doctor's own probe. If the sidecar's
-// last periodic health check found a fault of the host, the state from that check is returned, because doctor's probe
-// does not examine the host. Otherwise the state is built from the error of doctor's probe.
+// unreachableState returns a health state that explains why mysqld did not respond to doctor's own probe. Normally it
+// builds that state from the probe's error. But the probe does not examine the host. So if the sidecar's last periodic
+// health check (facts.State) found a fault of the host, that check's state is returned instead.
 func (facts *Facts) unreachableState() state.State {
 	if facts.State.Is(state.HostFault) {
 		return facts.State
@@ -229,11 +230,11 @@ func (f *Findings) checkRowPrivileges(facts Facts) {
 			effect += ", and " + cannotScan
 			alternative = ""
 		}
-		f.Warn("repair", effect+": the sidecar's account lacks "+grantedPrivileges(facts.RepairGrants),
+		f.Warn("repair", effect+": the sidecar's account lacks "+formatPrivileges(facts.RepairGrants),
 			"run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.RepairGrants)+alternative)
 
 	case len(facts.ChecksumGrants) > 0:
-		f.Warn("scan", cannotScan+": the sidecar's account lacks "+grantedPrivileges(facts.ChecksumGrants),
+		f.Warn("scan", cannotScan+": the sidecar's account lacks "+formatPrivileges(facts.ChecksumGrants),
 			"run as the database root user on "+facts.Node+": "+localGrantSQL(facts, facts.ChecksumGrants)+"; or set `scan.every: 0s`")
 	}
 }
@@ -248,8 +249,9 @@ func localGrantSQL(facts Facts, grants []string) string {
 	return strings.Join(script, "; ")
 }
 
-// grantedPrivileges lists the privileges in GRANT statements for a message, such as "SELECT on *.*".
-func grantedPrivileges(grants []string) string {
+// formatPrivileges extracts the privileges from GRANT statements, and formats them as a list for a message. For
+// example, "GRANT SELECT ON *.* TO u" becomes "SELECT on *.*".
+func formatPrivileges(grants []string) string {
 	var out []string
 	for _, grant := range grants {
 		privileges, _, _ := strings.Cut(strings.TrimPrefix(grant, "GRANT "), " TO ")
@@ -267,7 +269,8 @@ func prepareDonorHint(flavor string) string {
 	return account + " and load the plugins; or add the reported line to the option file and restart mysqld"
 }
 
-// checkUnit checks that mysqld's systemd units allow a rebuild.
+// checkUnit adds a failure for each problem in mysqld's systemd service unit that prevents a rebuild. It also warns
+// about each systemd socket unit that would restart a failing mysqld endlessly.
 func (f *Findings) checkUnit(facts Facts) {
 	for _, problem := range facts.UnitProblems {
 		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+problem.Message, cmp.Or(problem.Hint, guardHint("service", facts.Node)))
@@ -318,7 +321,8 @@ func guardsToSkip(facts Facts) []string {
 		skip = append(skip, "service")
 	}
 
-	// Missing privileges, which are reported already, leave many checks unknown.
+	// facts.Grants lists the privileges that the sidecar's account lacks. Another finding reports them, so skip the
+	// many checks whose result is unknown without them.
 	for _, g := range facts.Guards {
 		if len(facts.Grants) > 0 && g.Verdict == model.Unknown && g.ID != "lease" && !slices.Contains(rootCauseGuards, g.ID) {
 			skip = append(skip, g.ID)

@@ -13,8 +13,8 @@ type ExpiringAccount struct {
 	Fix         string // the statement that turns expiry off
 }
 
-// CheckPasswordExpiry adds a warning for each of the given accounts on node, whose passwords will expire. It warns
-// however far off the expiry is.
+// CheckPasswordExpiry adds a warning for each entry in accounts. These are the database accounts on node whose
+// passwords have an expiry date. It warns even if that date is far in the future.
 func (f *Findings) CheckPasswordExpiry(node string, accounts []ExpiringAccount) {
 	for _, a := range accounts {
 		effect := "the sidecar cannot log in, so it can neither heal nor promote " + node

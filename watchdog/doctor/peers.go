@@ -108,7 +108,7 @@ func (f *Findings) checkPorts(fromNode, toNode, peer string, checks []model.Port
 		}
 		allReachable = false
 
-		// A blocked gossip port is only a warning, because other nodes relay the reports.
+		// A blocked gossip port is only a warning, because the other nodes relay the gossip between these two.
 		verdict := admin.Warn
 		if c.Port == model.PortPeer {
 			verdict = model.Fail

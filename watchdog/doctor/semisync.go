@@ -16,8 +16,8 @@ type SemiSync struct {
 	Nodes map[string]model.SemiSyncStatus
 }
 
-// Wanted reports whether resilver manages semi-sync now, or the configuration key policy.semi_sync on this node asks it
-// to.
+// Wanted reports whether resilver is meant to manage semi-sync. That is so if it already does, or if the configuration
+// key policy.semi_sync is "auto" or "strict" on this node.
 func (s SemiSync) Wanted() bool {
 	return s.Record.InUse() || s.Mode == state.SemiSyncAuto || s.Mode == state.SemiSyncStrict
 }
@@ -32,12 +32,12 @@ func DurabilityObstacles(node string, settings map[string]string) (obstacles []m
 	return obstacles
 }
 
-// checkManagedSemiSync adds findings on semi-sync replication for a cluster in which resilver manages it, that is, the
-// configuration key policy.semi_sync is "auto" or "strict". The findings say what prevents semi-sync on any node, and
-// whether it protects commits now. It returns true if a failover would be lossless.
+// checkManagedSemiSync adds findings on what prevents semi-sync replication on any node, and on whether semi-sync
+// protects commits now. It returns true if a failover would be lossless. It is for clusters in which resilver manages
+// semi-sync, because the configuration key policy.semi_sync is "auto" or "strict".
 func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	const id = "semi-sync"
-	record := facts.SemiSync.Record
+	record := facts.SemiSync.Record // the semi-sync state in Raft; nil until resilver manages semi-sync
 	findingsBefore := len(*f)
 
 	consequence := "policy.semi_sync cannot take effect"

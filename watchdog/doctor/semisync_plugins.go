@@ -36,6 +36,9 @@ func (f *Findings) checkOldSemiSyncPlugins(facts Facts, settings map[string]map[
 		fix+"; see \"Replace the old MySQL plugins\" in docs/semi-sync-manual.md")
 }
 
+// hasOldSemiSyncPlugin reports whether a MySQL server has loaded the deprecated plugin semisync_master.so or
+// semisync_slave.so. settings holds the server's variables. It is always false for MariaDB, which has semi-sync built
+// in.
 func hasOldSemiSyncPlugin(settings map[string]string) bool {
 	version := settings["version"]
 	if version == "" || strings.Contains(version, "MariaDB") {

@@ -183,8 +183,9 @@ func comparableValue(variables map[string]string, name string) (string, bool) {
 	return value, has
 }
 
-// distinctElements returns the elements of a comma-separated value, such as sql_mode, that not all nodes have.
-// allValues holds the variable's values on all nodes. It returns "none" if there is no such element.
+// distinctElements returns the part of one node's comma-separated value, such as its sql_mode, that differs between the
+// nodes. It keeps each element that at least one of allValues lacks. allValues holds the variable's values on all
+// nodes. The result is "none" if no element is kept.
 func distinctElements(value string, allValues []string) string {
 	var out []string
 	for part := range strings.SplitSeq(value, ",") {

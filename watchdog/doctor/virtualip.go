@@ -7,8 +7,8 @@ import (
 )
 
 // checkVirtualIP warns if the data nodes disagree on the configuration key node.virtual_ip. Clients would then lose the
-// address when the primary changes. The parameter own maps this node's name to its virtual IP. It is empty on an
-// arbiter, which has no mysqld.
+// address when the primary changes. The map own has one entry, from this node's name to its virtual IP. The map is
+// empty if this node is an arbiter, which has no mysqld.
 func (f *Findings) checkVirtualIP(own map[string]string, peers []Peer) {
 	const id = "virtual-ip"
 	addresses := map[string]string{}

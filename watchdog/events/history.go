@@ -11,8 +11,8 @@ import (
 )
 
 // Merge combines the logged events with events that it derives from the rebuilds and failovers in history. It returns
-// those that are not older than since, oldest first. If a rebuild healed a node, the logged "healthy again" event is
-// dropped, because the event for the end of that rebuild says the same.
+// those that are not older than since, oldest first. It drops each logged health event that has an ID. Such an event
+// says that the rebuild with that ID has healed the node, and the event for the end of that rebuild says the same.
 func Merge(logged []model.Event, history []model.Record, since time.Time) []model.Event {
 	var all []model.Event
 	for _, r := range history {
@@ -91,8 +91,9 @@ func startEvent(r model.Record) model.Event {
 	return operationEvent(r, r.Started, text+" ("+initiator+")")
 }
 
-// endEvent returns the event for the outcome of a history record. For a simple recovery action that succeeded, such as
-// restarting a thread, it returns the zero Event, because the node's health event reports the recovery.
+// endEvent returns the event for the end of the operation in the history record r. It returns the zero Event for a
+// simple recovery action that succeeded, such as restarting a replication thread. The node's health event already
+// reports that recovery.
 func endEvent(r model.Record) model.Event {
 	if remedy := state.Remedy(r.Method).Message(); remedy != "" {
 		if r.Outcome == model.Healed {
@@ -135,9 +136,9 @@ func endEvent(r model.Record) model.Event {
 	return operationEvent(r, r.Ended, text)
 }
 
-// healingDetails returns a suffix for the event text "healed in ...". The suffix says if the node was healed without a
-// clone, by repairing rows or by rolling back errant transactions (flashback). If transactions were archived whose
-// commit was never acknowledged to a client, it also names the archive. It is empty if neither applies.
+// healingDetails returns a suffix for the event text "healed in ...", or "" if there is nothing to add. If the node was
+// healed without a clone, the suffix says how: by repairing rows, or by rolling back errant transactions (flashback).
+// The operation may also have archived transactions that no client saw commit. The suffix then names that archive.
 func healingDetails(r model.Record) string {
 	var text string
 	switch r.Method {
@@ -153,8 +154,8 @@ func healingDetails(r model.Record) string {
 	return text
 }
 
-// operationEvent returns an event with the given time and text about the operation, such as a rebuild, that the history
-// record r describes.
+// operationEvent returns an event about the operation in the history record r, such as a rebuild. The event has the
+// given time and text.
 func operationEvent(r model.Record, at state.Stamp, text string) model.Event {
 	return model.Event{Time: at, Node: r.Node, Kind: model.EventRebuild, Text: text, ID: r.ID}
 }

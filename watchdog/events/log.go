@@ -73,9 +73,10 @@ func (l *Log) Run(ctx context.Context) error {
 
 func (l *Log) reportedStatePath() string { return filepath.Join(l.opts.StateDir, reportedStateFile) }
 
-// loadReportedState loads the cluster state that the previous sidecar process last reported, so that only later changes
-// produce events. It returns an event that says how long the sidecar was down. It returns none on the first start, or
-// if the sidecar has already been reported as restarting in a loop.
+// loadReportedState reads l.reported from the state file. That is the cluster state that the previous sidecar process
+// last reported, so only later changes will produce events. It also counts this start as a restart, and returns an
+// event that says how long the sidecar was down. It returns no event on the first start, or if a restart loop has
+// already been reported.
 func (l *Log) loadReportedState(now time.Time) []model.Event {
 	found, err := statedir.Load(l.reportedStatePath(), &l.reported)
 	if err != nil {
@@ -130,9 +131,9 @@ func (l *Log) flush() {
 	l.writeErr = err
 }
 
-// write appends the pending events to the event file, and drops them from memory once that has succeeded. It then saves
-// reported, a [ReportedState] encoded as JSON, in the state file.
-func (l *Log) write(reported json.RawMessage) error {
+// write appends the pending events to the event file, and drops them from memory once that has succeeded. It then
+// writes stateJSON, an encoded [ReportedState], to the state file.
+func (l *Log) write(stateJSON json.RawMessage) error {
 	events := l.pendingEvents()
 	if err := l.file.append(events); err != nil {
 		return err
@@ -141,7 +142,7 @@ func (l *Log) write(reported json.RawMessage) error {
 	l.mu.Lock()
 	l.pending = without(l.pending, events)
 	l.mu.Unlock()
-	return statedir.Store(l.reportedStatePath(), reported)
+	return statedir.Store(l.reportedStatePath(), stateJSON)
 }
 
 // touchStateFile sets the state file's modification time to now. The next sidecar process reads that time to learn how
@@ -157,7 +158,7 @@ func (l *Log) pendingEvents() []model.Event {
 // Since returns the events at or after t, unsorted. If the file cannot be read in time, it returns only the events that
 // are waiting to be written.
 func (l *Log) Since(t time.Time) []model.Event {
-	waiting := l.pendingEvents() // first, so that an event that is being written is not missed
+	waiting := l.pendingEvents() // before reading the file, or an event that is written in between would be missed
 
 	var written []model.Event
 	result, err := l.reads.Read(statedir.SyncTimeout, func() *[]model.Event { return new(l.file.readSince(t)) })

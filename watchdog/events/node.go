@@ -89,7 +89,7 @@ func observeNode(node *state.NodeView) observedState {
 	// A report that has passed through a sidecar of an earlier release has a description, but no conditions.
 	if node.Description != (state.Description{}) {
 		if node.Hint != "" {
-			observed.conditions = "cure" // stands for any condition that has a suggested fix
+			observed.conditions = "cure" // a placeholder ID, which stands for any condition that has a suggested fix
 		}
 		return observed
 	}
@@ -110,8 +110,9 @@ func observeNode(node *state.NodeView) observedState {
 	return observed
 }
 
-// description returns the details and the suggested fix from the node's status report, shortened for an event. It is
-// empty if s has no report: the node is unreachable, or s is the state of something else, such as semi-sync.
+// description returns the details of a node's health and the suggested fix, shortened for an event. Both come from the
+// node's status report, s.report. The result is empty if there is no report. That is the case for an unreachable node,
+// and if s does not describe a node at all, but for example semi-sync.
 func (s *observedState) description() state.Description {
 	if s.report == nil {
 		return state.Description{}

@@ -37,8 +37,9 @@ type Restarts struct {
 }
 
 // RecordRestart counts a restart of this sidecar, and returns the event for it. gap is how long the sidecar was down.
-// Restarts are counted per period of flappingReminder, so that a restart loop does not flood the log. When the count
-// reaches flappingThreshold, the event reports a loop. Later restarts in that period return no event.
+// So that a restart loop does not flood the log, the restart that brings the count to flappingThreshold is reported as
+// a loop, and later restarts return no event. The count starts again an hour (flappingReminder) after the first counted
+// restart.
 func (r *ReportedState) RecordRestart(node string, gap time.Duration, now time.Time) []model.Event {
 	if now.Sub(r.Restarts.Since.Time) >= flappingReminder {
 		r.Restarts = Restarts{Since: state.StampOf(now)}
@@ -64,6 +65,7 @@ type Snapshot struct {
 
 // Compare compares the cluster snapshot s with the state that was last reported, and returns an event for each change,
 // sorted by node. It updates r, so that each change is reported once. It does no I/O and does not read the clock.
+// Despite its name, s.Lease holds the whole Raft state.
 func (r *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
 	if r.Nodes == nil {
 		r.Nodes = map[string]*Tracker{}
@@ -175,8 +177,9 @@ func (r *ReportedState) hookEvents(view state.View, now time.Time) (events []mod
 	return events
 }
 
-// findPrimary returns the name of the primary. It tries to derive it from this node's replication role first, and then
-// from the role of each other node. If none of them leads to a primary, it returns noPrimary and the reason.
+// findPrimary returns the name of the primary. Each node's replication role may name a primary. findPrimary takes the
+// first such name, and looks at this node's role before those of the others. If no role names one, it returns noPrimary
+// and the reason.
 func findPrimary(s Snapshot) (primary, whyUnknown string) {
 	ownRole := state.RoleOf(s.View, s.View.Self, s.MaxReportAge)
 	if ownRole.Primary != "" {

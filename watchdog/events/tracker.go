@@ -131,7 +131,7 @@ func (t *Tracker) update(now time.Time, observed observedState, debounce time.Du
 	return c, true
 }
 
-// observe stores the observed state. If its name or reason differs from that of the previous state, it increments
+// observe stores the observed state as t.lastObserved. If the state's name or reason has changed, it increments
 // t.changes, the counter that detects flapping. The counter is reset once nothing has changed for stablePeriod.
 func (t *Tracker) observe(now time.Time, observed observedState) {
 	if now.Sub(t.lastChange) >= stablePeriod {
@@ -144,7 +144,9 @@ func (t *Tracker) observe(now time.Time, observed observedState) {
 		if t.changes == 0 {
 			t.firstChange = now
 		}
-		if t.lastObserved.name != "" && !t.lastObserved.interim { // the first observation is no change
+		// The first observation is not a change. Nor is the end of an interim state, such as "no primary" during a
+		// failover, because its start has already been counted.
+		if t.lastObserved.name != "" && !t.lastObserved.interim {
 			t.changes++
 		}
 		t.stateSince = now

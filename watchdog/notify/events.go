@@ -45,6 +45,8 @@ func eventsOf(raft model.ConsensusState) []event {
 	return all
 }
 
+// failoverEvent returns the event that announces the failover in change, with its cause, write downtime and data loss.
+// The event is critical if data was lost or may have been, and a warning otherwise.
 func failoverEvent(change state.RoleChange) event {
 	f := change.Failover
 	e := event{
@@ -98,7 +100,7 @@ func switchoverEvent(raft model.ConsensusState) (event, bool) {
 	}
 
 	return event{
-		// Epochs start again in a new Raft cluster.
+		// StartEpoch numbers the role changes only within one Raft cluster, so the key includes the cluster's ID.
 		key:      fmt.Sprintf("%s:%.8s-%d", KindSwitchover, raft.ClusterID, change.StartEpoch),
 		kind:     KindSwitchover,
 		severity: Info,

@@ -72,7 +72,8 @@ var chatServices = []chatService{
 	},
 }
 
-// slackPayload returns a Slack message. It repeats the text outside the block, for push notifications.
+// slackPayload returns the JSON body of a Slack message. Slack displays the text in the field "blocks". The top-level
+// field "text" repeats it for push notifications.
 func slackPayload(text string) object {
 	return object{
 		"text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false,
@@ -102,11 +103,15 @@ func teamsPayload(text string) object {
 	}
 }
 
+// discordPayload returns the JSON body of a Discord message that shows text as inline code, with mentions and link
+// previews turned off.
 func discordPayload(text string) object {
 	const suppressEmbeds = 1 << 2
 	return object{"content": codeSpan(text), "allowed_mentions": object{"parse": []string{}}, "flags": suppressEmbeds}
 }
 
+// serviceWithFormat returns the chat service that uses the given webhook format. It returns false if no chat service
+// does, as for plain JSON.
 func serviceWithFormat(format string) (chatService, bool) {
 	i := slices.IndexFunc(chatServices, func(s chatService) bool { return s.format == format })
 	if i < 0 {
@@ -115,7 +120,8 @@ func serviceWithFormat(format string) (chatService, bool) {
 	return chatServices[i], true
 }
 
-// encode returns the body of a request in one of [config.WebhookFormats].
+// encode returns the body of the webhook request for the message m. format is one of [config.WebhookFormats]. A chat
+// service gets only the message's text, and any other receiver gets the whole message as JSON.
 func encode(m Message, format string) ([]byte, error) {
 	service, isChat := serviceWithFormat(format)
 	if !isChat {

@@ -78,8 +78,9 @@ const (
 // maxText keeps a text within the limits of chat services, in bytes.
 const maxText = 1000
 
-// withEnvelope returns the message with its cluster, sender, time and severity label filled in, and its text made safe
-// to display.
+// withEnvelope returns a copy of the message that is ready to send. It fills in the cluster, sender and time, and
+// prefixes the IDs with the cluster's name. It prefixes the text with the severity or "RESOLVED", and makes the text
+// safe to display in a chat.
 func (m Message) withEnvelope(cluster, sender string, at time.Time) Message {
 	label := strings.ToUpper(string(m.Severity))
 	if m.Status == StatusResolved {

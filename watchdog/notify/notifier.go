@@ -84,7 +84,7 @@ func New(o Options) (*Notifier, error) {
 	}
 
 	n := &Notifier{opts: o}
-	if _, err := statedir.Load(n.path(), &n.outbox); err != nil {
+	if _, err := statedir.Load(n.outboxPath(), &n.outbox); err != nil {
 		o.Logger.Warn("cannot read the webhook's saved state; current problems may be reported again", "error", err)
 		n.outbox = outbox{}
 	}
@@ -92,7 +92,9 @@ func New(o Options) (*Notifier, error) {
 	return n, nil
 }
 
-func (n *Notifier) path() string { return filepath.Join(n.opts.StateDir, stateFile) }
+// outboxPath returns the path of the file in which the outbox (the message queue and the record of sent messages) is
+// saved.
+func (n *Notifier) outboxPath() string { return filepath.Join(n.opts.StateDir, stateFile) }
 
 // Run observes the cluster and sends messages until ctx is done, which also cancels a running request. It always
 // returns nil: failed webhook requests and failed writes of the state file are only logged.
@@ -146,7 +148,7 @@ func (n *Notifier) save() {
 	encoded, err := json.Marshal(&n.outbox) // now, because the write may run much later
 	n.writes.Submit(func() error {
 		if err == nil {
-			err = statedir.Store(n.path(), json.RawMessage(encoded))
+			err = statedir.Store(n.outboxPath(), json.RawMessage(encoded))
 		}
 		if err != nil {
 			n.opts.Logger.Warn("cannot save the webhook's state; a restart may repeat or lose messages", "error", err)
@@ -155,9 +157,10 @@ func (n *Notifier) save() {
 	})
 }
 
-// Ledger returns what the other nodes need to know so that they send no duplicate webhook messages. That is: which
-// messages were delivered, which problems this node sees, which message it is sending (Claim), and how much longer the
-// receiver's Retry-After header asks it to wait (ThrottledFor).
+// Ledger returns what the other nodes need to know to avoid sending duplicate webhook messages. Delivered records the
+// messages that have been delivered. Problems lists the problems that this node sees. Claim is the ID of the message
+// that this node is sending. ThrottledFor is the rest of the wait that the receiver has asked for with a Retry-After
+// header.
 func (n *Notifier) Ledger() model.NotificationLedger {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -184,6 +187,7 @@ func (n *Notifier) readLedgers(ctx context.Context) []model.NotificationLedger {
 	return ledgers
 }
 
+// sendLoop sends the queued messages one at a time, with a pause between attempts, until ctx is done.
 func (n *Notifier) sendLoop(ctx context.Context) {
 	for wait := startDelay; retry.Wait(ctx, wait) == nil; {
 		n.sendNext(ctx)
@@ -203,7 +207,7 @@ func (n *Notifier) sendNext(ctx context.Context) {
 	defer n.releaseClaim()
 
 	// All nodes normally post to the same receiver, so this node also obeys a Retry-After that another has received.
-	// The receivers may differ, however, so that delays only a message that is younger than maxBackoff.
+	// But the receivers may differ, so a message that is older than maxBackoff no longer waits for that reason.
 	mustWait := slices.ContainsFunc(n.readLedgers(ctx), func(other model.NotificationLedger) bool {
 		return other.Claim == next.Message.ID || other.ThrottledFor > 0 && time.Since(next.Mark.At.Time) < maxBackoff
 	})
@@ -249,9 +253,9 @@ func (n *Notifier) isQueued(q queued) bool {
 	return n.outbox.index(q.Message.ID) >= 0
 }
 
-// scheduleRetry counts a failed attempt to send q, and sets the time of the next attempt. It gives up after
-// maxAttempts, or if the HTTP status is a permanent error. It then removes the message from the queue, and only then
-// returns false.
+// scheduleRetry counts a failed attempt to send the message q, and sets the time of the next attempt. It gives up after
+// maxAttempts, or if err is a permanent HTTP error. Giving up removes the message from the queue. The result is false
+// if scheduleRetry has given up, and true in every other case.
 func (n *Notifier) scheduleRetry(q queued, err error) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -301,6 +305,7 @@ func (n *Notifier) sendOnce(ctx context.Context, m Message) error {
 	return nil
 }
 
+// reportDropped logs that the message q was dropped without being delivered, and counts it as dropped.
 func (n *Notifier) reportDropped(q queued, cause error) {
 	n.opts.Count(Dropped)
 	n.opts.Logger.Error("webhook message dropped", "id", q.Message.ID, "text", q.Message.Text, "error", cause)

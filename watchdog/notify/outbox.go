@@ -79,8 +79,9 @@ func (o *outbox) prepare(cluster, node string, now time.Time) {
 	o.Queue = slices.DeleteFunc(o.Queue, func(q queued) bool { return now.Sub(q.Mark.At.Time) > maxAge })
 }
 
-// observe queues messages for the snapshot's new events, and for problems that have lasted, or have been gone, long
-// enough. If the queue then exceeds maxQueued, it drops the oldest messages and returns them.
+// observe queues a message for each new event in the snapshot s. It also queues one for each problem that has lasted
+// long enough, and for each reported problem that has been gone long enough. If the queue then exceeds maxQueued, it
+// drops the oldest messages and returns them.
 func (o *outbox) observe(s Snapshot, now time.Time) (dropped []queued) {
 	if s.Status.Quorum { // otherwise the copy of the Raft state may be incomplete
 		o.queueEvents(eventsOf(s.Raft), now)
@@ -131,9 +132,9 @@ func problemOf(topic string) (p Problem, ok bool) {
 	return Problem{Kind: Kind(kind), Node: node}, ok
 }
 
-// queueProblems tracks how long each problem has lasted, and queues a message once that is at least the problem's
-// After. If After changes, the wait starts again, but the total is at most the longer of After and afterTransient. A
-// problem is reported only once until it is resolved.
+// queueProblems queues a message for each problem that has lasted for the delay in its After field. It tracks the
+// durations in o.present. If a problem's delay changes, the wait starts again. The total wait is still limited to the
+// delay or afterTransient, whichever is longer. A problem is reported only once until it is resolved.
 func (o *outbox) queueProblems(problems []Problem, now time.Time) {
 	before := o.present
 	o.present = map[string]presence{}
@@ -221,8 +222,9 @@ func problemID(topic string, mark model.NotificationMark) string {
 	return fmt.Sprintf("%s:%d", topic, mark.Sequence)
 }
 
-// add queues the message m, and stores mark in o.Raised as the latest of its topic. The topic is the event or problem
-// that m is about. mark holds the time of m and its sequence number within that topic.
+// add appends the message m to the queue. topic names the event or problem that m is about. mark holds the time of m
+// and its sequence number within that topic. The mark is also stored in o.Raised, which remembers the latest message of
+// each topic.
 func (o *outbox) add(topic string, mark model.NotificationMark, m Message) {
 	o.Raised[topic] = mark
 	o.Queue = append(o.Queue, queued{Topic: topic, Mark: mark, Message: m.withEnvelope(o.cluster, o.node, mark.At.Time)})
@@ -239,7 +241,8 @@ func (o *outbox) merge(other model.NotificationLedger, now time.Time) {
 		}
 	}
 
-	// Otherwise this node would resolve a problem that the other node then reports again, over and over.
+	// A problem that the other node still sees must not count as absent. If this node reported it as resolved, the
+	// other node would report it again, over and over.
 	for _, topic := range other.Problems {
 		delete(o.absentSince, topic)
 	}

@@ -94,6 +94,8 @@ func Problems(s Snapshot) []Problem {
 	return all
 }
 
+// noQuorumText returns the text of the message that says that this node has lost quorum. The text names the
+// consequences and the fix.
 func noQuorumText(s admin.Status) string {
 	text := s.Node + " cannot reach a quorum of sidecars"
 	if len(s.Unreachable) > 0 {
@@ -129,7 +131,7 @@ func certificateProblems(s admin.Status) []Problem {
 		switch {
 		case texts[kind] != "":
 			all = append(all, Problem{Kind: kind, After: afterGossip, Text: strings.TrimSpace(texts[kind])})
-		case s.HasExpiredCertificate(): // an "expiring" problem is not resolved by the certificate's expiry
+		case s.HasExpiredCertificate(): // do not report "expires soon" as resolved just because it has now expired
 			all = append(all, Problem{Kind: kind, Undecided: true})
 		}
 	}
@@ -171,8 +173,9 @@ func primaryProblems(s admin.Status) []Problem {
 	return all
 }
 
-// semiSyncProblems returns a problem if the operator has asked for semi-sync, but it does not protect commits. If no
-// node takes writes, the problem is marked Undecided, so that it is neither reported nor resolved.
+// semiSyncProblems returns a problem if the operator has asked for semi-sync, but it does not protect commits. If it
+// finds no such fault while no node takes writes, it cannot judge the protection. It then returns a problem marked
+// Undecided, which is neither reported nor resolved.
 func semiSyncProblems(s Snapshot) []Problem {
 	var text string
 	switch managed := s.Raft.Primary.ManagedSemiSync(); {
@@ -190,9 +193,10 @@ func semiSyncProblems(s Snapshot) []Problem {
 	return []Problem{{Kind: KindUnprotected, After: afterRestart, Text: text}}
 }
 
-// protectionProblems returns the problems that would keep the cluster from recovering from another fault: failover is
-// not ready, no replica is healthy, the circuit breaker is open, or automatic recovery is paused indefinitely. A
-// problem that cannot be judged now is marked Undecided, so that it is neither reported nor resolved.
+// protectionProblems returns the problems that would keep the cluster from recovering from another fault. There are
+// four: failover is not ready, no replica is healthy, the circuit breaker has suspended rebuilds, and automatic
+// recovery is paused indefinitely. A problem that cannot be judged now is marked Undecided, so that it is neither
+// reported nor resolved.
 func protectionProblems(snapshot Snapshot) []Problem {
 	s := snapshot.Status
 	var all []Problem
@@ -262,8 +266,9 @@ func nodeProblem(s Snapshot, name string) (Problem, bool) {
 	return p, true
 }
 
-// memberStatus returns the status of a cluster member, which may be a data node or an arbiter. An arbiter that is not
-// healthy, and a member that gossip has never seen, get the condition that their sidecar is unreachable.
+// memberStatus returns the status of the named cluster member. A data node's status is taken from s.Nodes. An arbiter
+// (a member without a mysqld) gets a healthy status if s lists it as healthy. Any other member, such as one that gossip
+// has never seen, gets a status that says that its sidecar is unreachable.
 func memberStatus(s admin.Status, name string) admin.NodeStatus {
 	if i := slices.IndexFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Name == name }); i >= 0 {
 		return s.Nodes[i]

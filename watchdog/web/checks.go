@@ -71,9 +71,9 @@ func (o Options) healthCheckHandler(path string, check healthCheck) http.Handler
 			o.Drain.Report(balancer, drained)
 		}
 
-		// A switchover announces that load balancers should drain this node, and withdraws that once the primary role
-		// has moved. Read the announcement before the role. In the other order, a response could show the former
-		// primary as still the primary and no longer draining.
+		// A switchover sets the draining flag, which tells load balancers to move their clients off this node. It
+		// clears the flag once another node is the primary. Read the flag before the role. In the other order, a
+		// response could show the former primary as still the primary and no longer draining.
 		draining := o.Drain.Announced()
 		serving := o.Node.Serving()
 		response := checkResponse{Node: serving.Node, Role: serving.OwnRole.Role, Draining: draining}

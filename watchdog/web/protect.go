@@ -111,11 +111,11 @@ func (closedListener) Close() error              { return nil }
 // http.web_config. It returns the error with which [Listen] would reject the file.
 func CheckConfig(file string) error { return toolkit.Validate(file) }
 
-// isAuthenticated reports whether a request came with a verified client certificate or a valid password. The request
-// must already have passed the Prometheus exporter toolkit, which rejects wrong passwords. So if the web configuration
-// file o.Config requires a password, the request had a valid one. The same reasoning fails for certificates: the
-// connection, or a port without TLS, may have been opened before the file demanded them. The certificate is therefore
-// checked on the connection.
+// isAuthenticated reports whether a request came with a verified client certificate or a valid password. It does not
+// check the password itself. The request must already have passed the Prometheus exporter toolkit, which rejects wrong
+// passwords, so it is enough that the web configuration file o.Config requires one. A certificate, in contrast, is
+// looked up on the connection. That the file demands certificates proves nothing: the connection or the port may have
+// been opened before it did.
 func (o Options) isAuthenticated(r *http.Request) bool {
 	return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 || o.Config != "" && requiresPassword(o.Config)
 }

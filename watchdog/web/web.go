@@ -147,8 +147,8 @@ func (o Options) handler(listener net.Listener) (http.Handler, *tls.Config, erro
 }
 
 // limitConcurrency lets h handle at most maxConcurrent requests at a time. The others queue, because rejecting them
-// would favour the client that retries most often. Responses are buffered and sent after the slot is released, so a
-// client that does not read blocks no other.
+// would favour the client that retries most often. http.TimeoutHandler buffers each response, and sends it after the
+// slot is released. A client that does not read its response therefore blocks no other.
 func limitConcurrency(h http.Handler) http.Handler {
 	slots := make(chan struct{}, maxConcurrent)
 	limited := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -144,7 +144,7 @@ func (d *Dir) Open(name string) (f *os.File, err error) {
 	return f, err
 }
 
-// Append opens an existing regular file for appending.
+// Append opens an existing regular file in append mode, and returns it. It writes nothing itself.
 func (d *Dir) Append(name string) (f *os.File, err error) {
 	err = d.user.do(func() error {
 		f, err = safefile.OpenAnyOwnerAt(d.file, name, os.O_WRONLY|os.O_APPEND)
@@ -168,7 +168,9 @@ func (d *Dir) Create(name string, mode uint32) (f *os.File, err error) {
 		if f, err = d.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 			return err
 		}
-		if d.user != nil { // needed only if this process could not change its ids to those of the directory's owner
+		// The file normally belongs to the directory's owner already. It does not if this process was unable to switch
+		// to that user.
+		if d.user != nil {
 			err = d.Owner().applyTo(f)
 		}
 
@@ -284,9 +286,9 @@ type CopyOptions struct {
 	Tee func(path string) io.Writer
 }
 
-// Copy copies the entry name recursively to the destination in opts. A copied directory keeps its owner. A copied file
-// belongs to the owner of its new directory, and has no set-user-ID bit. Copy fails on anything that a copy of a
-// datadir must not contain: a symbolic link, a special file, or an entry on another file system.
+// Copy recursively copies the named file or subdirectory of d to the destination in opts. A copied directory keeps its
+// owner. A copied file belongs to the owner of its new directory, and has no set-user-ID bit. Copy fails on anything
+// that a copy of a datadir must not contain: a symbolic link, a special file, or an entry on another file system.
 func (d *Dir) Copy(ctx context.Context, name string, opts CopyOptions) error {
 	return d.copy(ctx, name, ".", opts)
 }

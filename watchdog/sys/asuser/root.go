@@ -28,9 +28,9 @@ type Owner struct {
 // Owner returns the entry's user and group.
 func (i Info) Owner() Owner { return Owner{UID: i.Uid, GID: i.Gid} }
 
-// asUserOrRoot runs work as the directory's owner, and again as root if that fails for lack of permission. Root is
-// needed to move or remove a directory that root owns, or an entry in such a directory. The datadir itself is such an
-// entry.
+// asUserOrRoot runs work as the directory's owner, and again as root if that fails for lack of permission. Only root
+// can move or remove a directory that root owns, or an entry in one. For example, the datadir's parent directory
+// usually belongs to root.
 func (d *Dir) asUserOrRoot(work func() error) error {
 	err := d.user.do(work)
 	if d.user != nil && errors.Is(err, fs.ErrPermission) {
@@ -65,8 +65,8 @@ func (d *Dir) WriteFor(owner Owner, name string, data []byte, mode uint32) error
 }
 
 // adoptSubdir opens an existing subdirectory, and sets its owner and mode. It fails if the subdirectory belongs to
-// another user and is not empty. mysqld's user may have renamed any neighbouring directory to that name, and must not
-// gain that directory's content.
+// another user and is not empty. This prevents an attack: mysqld's user could rename someone else's directory in d to
+// the given name, and would then become its owner and gain its content.
 func (d *Dir) adoptSubdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	sub, err := Open(d.Join(name))
 	if err != nil {

@@ -145,7 +145,7 @@ func (c *Conn) awaitTurn() {
 // Read.
 func (c *Conn) Release() { c.limit.updateAndEvict(func() { c.limit.removeLocked(c) }) }
 
-// Close closes the connection, so that it no longer counts against the port's limits.
+// Close closes the connection, and stops counting it against the port's limits.
 func (c *Conn) Close() error {
 	defer c.Release()
 	return c.Conn.Close()
@@ -211,7 +211,7 @@ func (l *Limit) Guard(server *http.Server, inner net.Listener) net.Listener {
 				l.bytes -= c.bytes
 				c.bytes = 0
 			})
-			c.awaitTurn() // one read may have brought many requests
+			c.awaitTurn() // rate-limit each request too, because a single read can contain many requests
 		}
 		if connState != nil {
 			connState(conn, state)

@@ -163,8 +163,9 @@ func (c *Child) Kill() error {
 }
 
 // Command returns a command for a short-lived program, which will run in its own process group. The whole group is
-// killed if ctx ends while the program runs. If the program exits by itself, the rest of the group keeps running,
-// unlike that of a [Child], because an operator's start script leaves mysqld running in the group.
+// killed if ctx ends while the program runs. If the program exits by itself, the other processes in its group are not
+// killed. That differs from a [Child], and is needed because an operator's start script leaves mysqld running in the
+// group.
 func Command(ctx context.Context, argv []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -186,6 +187,8 @@ func Run(cmd *exec.Cmd, start func(*exec.Cmd) error) error {
 	})
 }
 
+// onLockedThread runs f while the calling goroutine is locked to its OS thread. That thread therefore cannot end before
+// f returns.
 func onLockedThread(f func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

@@ -103,8 +103,8 @@ func HardLinked(f *os.File, st *unix.Stat_t) bool {
 	return err != nil || strings.HasSuffix(name, " (deleted)")
 }
 
-// openPath opens the regular file at path with the given open(2) flags. With checkLinks, it refuses a link to a file
-// that the users who can write to the parent directory may not read.
+// openPath opens the regular file at path with the given open(2) flags. Users who can write to the parent directory
+// could plant a link there to a file that they may not read. If checkLinks is true, such a link is refused.
 func openPath(path string, flags int, checkLinks bool) (*os.File, error) {
 	parent, name := filepath.Split(path)
 	dir, err := os.OpenFile(parent+".", unix.O_PATH|unix.O_DIRECTORY, 0)

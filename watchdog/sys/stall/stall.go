@@ -68,8 +68,9 @@ func Watch(ctx context.Context, opts Options) (_ context.Context, stop func()) {
 	}
 }
 
-// Run calls wait with a context that is cancelled if the process that opts names makes no progress for opts.Timeout;
-// see [Watch]. It returns the error of wait, which also wraps [ErrStalled] if the process has stalled.
+// Run calls the function wait, which waits for the work of another process, and cancels it if that process stalls. opts
+// identifies the process. It has stalled if it makes no progress for opts.Timeout; see [Watch]. Run returns the error
+// from that call. After a stall, the error also wraps [ErrStalled].
 func Run(ctx context.Context, opts Options, wait func(context.Context) error) error {
 	ctx, stop := Watch(ctx, opts)
 	defer stop()
@@ -132,10 +133,10 @@ func newTracker(timeout time.Duration, now time.Time) *tracker {
 	return &tracker{timeout: timeout, started: now, progressAt: now, ioAt: now}
 }
 
-// add records the sample u of a process's resource usage, and reports whether the process has made progress. It has if
-// its I/O since the previous progress amounts to minBytesPerSecond for the length of t.timeout. Using the CPU or
-// waiting for a disk also counts as progress, but only up to busyLimit after the last progress by I/O. If the watched
-// PID keeps changing, nothing counts as progress after maxProcesses processes.
+// add records the sample u of a process's resource usage, and reports whether the process has made progress. I/O counts
+// as progress once the bytes since the previous progress reach minBytesPerSecond times t.timeout. Using the CPU or
+// waiting for a disk also counts, but only for a limited time (busyLimit) after the last progress by I/O. If the
+// watched PID keeps changing, nothing counts as progress after maxProcesses processes.
 func (t *tracker) add(u usage, now time.Time) bool {
 	if u.pid == 0 {
 		return false

@@ -56,7 +56,7 @@ func ProbeWrite(dir string) DiskStatus {
 
 // writeProbeFile tests dir by writing and syncing a temporary file of probeBytes, which it then removes.
 func writeProbeFile(dir string) error {
-	f, err := os.CreateTemp(dir, ".trial.json") // matches tempFileName
+	f, err := os.CreateTemp(dir, ".trial.json") // the name matches tempFileName, so Lock removes a leftover file
 	if err != nil {
 		return err
 	}

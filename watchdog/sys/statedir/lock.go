@@ -14,9 +14,9 @@ import (
 // ErrInUse means that another resilver process holds the lock.
 var ErrInUse = errors.New("another resilver process is using this state directory")
 
-// Lock gives this process exclusive use of a state directory, until unlock is called or the process exits. A sidecar
-// holds the lock as long as it runs, and `resilver finish` holds it briefly. If another process holds the lock, Lock
-// waits up to timeout for it.
+// Lock gives this process exclusive use of a state directory, until unlock is called or the process exits. If another
+// process holds the lock, Lock waits up to timeout for it. Once it has the lock, it removes the temporary files of
+// interrupted writes. A sidecar holds the lock as long as it runs, and `resilver finish` holds it briefly.
 func Lock(stateDir string, timeout time.Duration) (unlock func() error, err error) {
 	f, err := os.OpenFile(filepath.Join(stateDir, "lock"), os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
 	if err != nil {

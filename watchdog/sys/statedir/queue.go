@@ -35,37 +35,37 @@ type queuedWrite struct {
 	err       error // set before done is closed
 }
 
-// Write queues the function write, waits for it, and returns its result. If a newer function replaces it before it
+// Write queues writeFn, waits for it to run, and returns its result. If a newer function replaces writeFn before it
 // starts, Write returns the result of the newer one. Write returns [ErrTimeout] if timeout passes first. It does so at
-// once if the function that is running has already taken longer than timeout. After a timeout, the function stays
-// queued and may still run.
-func (q *Queue) Write(timeout time.Duration, write func() error) error {
-	queued, stalledFor := q.submit(write)
+// once if the function that is running has already taken longer than timeout. After a timeout, writeFn stays queued and
+// may still run.
+func (q *Queue) Write(timeout time.Duration, writeFn func() error) error {
+	queued, stalledFor := q.submit(writeFn)
 	if stalledFor >= timeout || !closedWithin(queued.done, timeout) {
 		return ErrTimeout
 	}
 	return queued.err
 }
 
-// Submit queues the function write, and does not wait for it. It replaces any queued function that has not started yet.
-func (q *Queue) Submit(write func() error) { q.submit(write) }
+// Submit queues writeFn, and does not wait for it to run. It replaces any queued function that has not started yet.
+func (q *Queue) Submit(writeFn func() error) { q.submit(writeFn) }
 
-// submit starts the function write in the background if the queue is idle. Otherwise the function becomes the next to
-// run, and replaces any that was waiting. submit returns the queue entry to wait for. stalledFor is how long the
-// function ahead of it has been running.
-func (q *Queue) submit(write func() error) (queued *queuedWrite, stalledFor time.Duration) {
+// submit starts writeFn in the background if the queue is idle. Otherwise writeFn becomes the next function to run, and
+// replaces any that was waiting. submit returns the queue entry to wait for. stalledFor is how long the function ahead
+// of writeFn has been running.
+func (q *Queue) submit(writeFn func() error) (queued *queuedWrite, stalledFor time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	if q.running == nil {
-		q.start(&queuedWrite{write: write, done: make(chan struct{})})
+		q.start(&queuedWrite{write: writeFn, done: make(chan struct{})})
 		return q.running, 0
 	}
 
 	if q.next == nil {
 		q.next = &queuedWrite{done: make(chan struct{})}
 	}
-	q.next.write = write
+	q.next.write = writeFn
 	return q.next, time.Since(q.running.startedAt)
 }
 

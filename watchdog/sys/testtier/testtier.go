@@ -25,7 +25,7 @@ func ServerDir(t testing.TB, engine string) string {
 	Integration(t)
 
 	servers := filepath.Join(moduleRoot(t), ".servers")
-	// It is a link if mysqld's user cannot enter the repository.
+	// If mysqld's user cannot enter the repository, .servers is a symbolic link to a directory outside it.
 	if target, err := filepath.EvalSymlinks(servers); err == nil {
 		servers = target
 	}

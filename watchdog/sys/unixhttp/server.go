@@ -44,7 +44,8 @@ func Listen(path string, mode fs.FileMode) (*net.UnixListener, error) {
 	return l, nil
 }
 
-// publish sets a socket's group and mode, and renames it to its final path.
+// publish sets the mode of the socket at temp, and renames the socket to its final path. If mode gives a group access,
+// the socket first gets the group of the directory that contains path.
 func publish(temp, path string, mode fs.FileMode) error {
 	if mode&0o070 != 0 {
 		dir, err := os.Stat(filepath.Dir(path))
@@ -101,7 +102,7 @@ func Stop(server *http.Server, timeout time.Duration) {
 // WriteJSON sends value as the JSON response.
 func WriteJSON(w http.ResponseWriter, status int, value any) {
 	body, err := json.Marshal(value)
-	if err != nil { // a NaN
+	if err != nil { // for example, value contains a NaN, which JSON cannot represent
 		status, body = http.StatusInternalServerError, []byte(`{"code":"failed","error":"encode answer"}`)
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -20,8 +20,8 @@ type Interrupted struct {
 }
 
 // New creates the files of an interrupted rebuild: a live datadir, and a clone that is to replace it. Each has a marker
-// file named "which", which contains "old" in the datadir and "new" in the clone. The rebuild's journal gets the given
-// step and done values, and is not saved yet.
+// file named "which", which contains "old" in the datadir and "new" in the clone. The rebuild's journal says that it
+// was interrupted in the given step, or just after that step if done is true. The journal is not saved yet.
 func New(t *testing.T, step state.Step, done bool) Interrupted {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())

@@ -37,10 +37,10 @@ func AssertRoundTrip(t *testing.T, file string, target any, converted ...string)
 }
 
 // assertContains fails the test unless every value in want, at any depth, is also in got. Both are decoded JSON. path
-// is their position in the document, such as ".a.b". The paths that the parameter converted lists are not compared.
-func assertContains(t *testing.T, path string, want, got any, converted []string) {
+// is their position in the document, such as ".a.b". Values at skipPaths are not compared.
+func assertContains(t *testing.T, path string, want, got any, skipPaths []string) {
 	t.Helper()
-	if slices.Contains(converted, path) {
+	if slices.Contains(skipPaths, path) {
 		return
 	}
 
@@ -48,7 +48,7 @@ func assertContains(t *testing.T, path string, want, got any, converted []string
 	case map[string]any:
 		children, _ := got.(map[string]any)
 		for key, value := range want {
-			assertContains(t, path+"."+key, value, children[key], converted)
+			assertContains(t, path+"."+key, value, children[key], skipPaths)
 		}
 	case []any:
 		children, _ := got.([]any)
@@ -57,7 +57,7 @@ func assertContains(t *testing.T, path string, want, got any, converted []string
 			return
 		}
 		for i, value := range want {
-			assertContains(t, path, value, children[i], converted)
+			assertContains(t, path, value, children[i], skipPaths)
 		}
 	default:
 		if !reflect.DeepEqual(want, got) {
