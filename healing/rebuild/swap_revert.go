@@ -198,7 +198,7 @@ func (r *Rebuild) restoreReadOnly(ctx context.Context) {
 // running when the block began (wasRunning). It tries once and only logs a failure, because a frozen server or a locked
 // account is not the rebuild's fault.
 func (r *Rebuild) startIfRestartWasBlocked(ctx context.Context, wasRunning bool) {
-	if !r.opts.DetectsOperator() && !wasRunning {
+	if !r.opts.CanDetectOperatorStop() && !wasRunning {
 		return
 	}
 

@@ -21,9 +21,9 @@ func (s State) Impairment() Condition {
 // CannotCommit reports whether clients are known to be unable to commit, even if the server is writable.
 func (s State) CannotCommit() bool { return s.Impairment().ID != "" || s.Has(SemiSyncWait) }
 
-// ReplacesPrimary reports whether automatic failover replaces a primary that has this condition for long enough.
+// CausesFailover reports whether automatic failover replaces a primary that has this condition for long enough.
 // Stalled commits alone do not count, because a lock or a large transaction causes them as well.
-func (c Condition) ReplacesPrimary() bool { return c.ID == DiskHung || c.ID == SQLPortUnreachable }
+func (c Condition) CausesFailover() bool { return c.ID == DiskHung || c.ID == SQLPortUnreachable }
 
 // ForceCommand is the operator's command for replacing a primary that cannot be demoted.
 const ForceCommand = "resilver switch --force"
@@ -58,7 +58,7 @@ func (v View) impairedWrites(maxAge time.Duration) Writes {
 	case blocked.ID != "":
 		w.Reason += "; automatic failover is blocked: " + blocked.Object
 		w.Hint += ". Or " + blocked.Hint()
-	case v.Primary.Lease != nil && impairment.ReplacesPrimary():
+	case v.Primary.Lease != nil && impairment.CausesFailover():
 		w.Hint += ". Otherwise resilver promotes a replica after policy.failover_after_stall; to do that now, run `" + ForceCommand + "` on any node"
 	default:
 		w.Hint += ". To promote a replica instead, run `" + ForceCommand + "` on any node"

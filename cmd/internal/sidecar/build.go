@@ -175,7 +175,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		SavedRemedies:    loadState[model.RemedyHistory](s, remediesFile),
 		SaveRemedies:     func(history model.RemedyHistory) { s.saveState(remediesFile, history) },
 		SavedObservation: last.Observation,
-		SaveObservation:  s.recorder.Notify,
+		SaveObservation:  s.recorder.RecordProbe,
 		OnObservation:    s.onObservation,
 
 		Busy:                func() bool { return s.threads.IsBrieflyStoppingThreads() || s.role.Busy() },

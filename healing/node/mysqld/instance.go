@@ -107,8 +107,8 @@ type operatorDetector interface {
 	OperatorActive(ctx context.Context) (active bool, reason string, err error)
 }
 
-// DetectsOperator reports whether the service manager can tell that an operator has stopped mysqld.
-func (m *Instance) DetectsOperator() bool {
+// CanDetectOperatorStop reports whether the service manager can tell that an operator has stopped mysqld.
+func (m *Instance) CanDetectOperatorStop() bool {
 	_, ok := m.Service.(operatorDetector)
 	return ok
 }

@@ -77,9 +77,9 @@ func NewRecorder(opts RecorderOptions) (*Recorder, error) {
 	return r, nil
 }
 
-// Notify updates mysqld's last known state in memory with obs, the result of a successful probe. It then wakes
+// RecordProbe updates mysqld's last known state in memory with obs, the result of a successful probe. It then wakes
 // [Recorder.Run], which saves the state. Notify reads the datadir's inode, but waits only briefly if the disk hangs.
-func (r *Recorder) Notify(obs state.Observation, role state.Role) {
+func (r *Recorder) RecordProbe(obs state.Observation, role state.Role) {
 	inode := r.inodeOf(obs.Datadir)
 
 	r.mu.Lock()
@@ -116,7 +116,7 @@ func (r *Recorder) LastSeen() (LastSeen, error) {
 	return r.last, r.loadErr
 }
 
-// Run keeps mysqld's last known state up to date until ctx is cancelled. Each call of Notify wakes it. It then reads
+// Run keeps mysqld's last known state up to date until ctx is cancelled. Each call of RecordProbe wakes it. It then reads
 // the details that a probe does not return, if they are outdated. It saves the state to disk after any change, except
 // that new GTIDs are saved at most every gtidSaveInterval. An unchanged state is saved every idleSaveInterval.
 func (r *Recorder) Run(ctx context.Context) error {

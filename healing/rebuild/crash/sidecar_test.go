@@ -325,7 +325,7 @@ func (p *rpcClient) tryPendingCopy(id string) error {
 // probe observes the server and passes the result to the recorder, as the watchdog loop does.
 func (p *rpcClient) probe() {
 	if obs := (serverClient{p}).Observe(context.Background()); obs.Reachable {
-		p.recorder.Notify(obs, state.RoleReplica)
+		p.recorder.RecordProbe(obs, state.RoleReplica)
 	}
 	time.Sleep(restartInterval / 2) // lets the recorder store it
 }

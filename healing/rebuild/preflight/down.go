@@ -37,7 +37,7 @@ func (c *factCollector) checkDownServer() {
 		return
 	}
 
-	down.StopCauseUnknown = !c.checker.DetectsOperator()
+	down.StopCauseUnknown = !c.checker.CanDetectOperatorStop()
 	c.lastSeen = &lastSeen
 
 	self := lastSeen.Observation

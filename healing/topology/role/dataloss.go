@@ -221,7 +221,7 @@ func (p *failoverPlan) summary() *state.Failover {
 		failover.Cause = recorded.Cause
 		failover.LastAliveAt = recorded.LastAliveAt
 		failover.StalledAt = recorded.StalledAt
-	case p.oldPrimary != nil && impairment.ReplacesPrimary(): // it failed before it could step down
+	case p.oldPrimary != nil && impairment.CausesFailover(): // it failed before it could step down
 		failover.Cause = impairment.ID
 	case p.probeShowed(model.ReplyReadOnly):
 		failover.Cause = state.Fenced

@@ -23,7 +23,7 @@ const forceHint = "to end the blocking sessions, or mysqld if necessary, run `" 
 // whyNoSwitchover returns the condition that keeps this primary from completing a switchover, or the zero Condition.
 func (r *Reconciler) whyNoSwitchover(ctx context.Context) state.Condition {
 	own := r.ownState()
-	if c := own.Impairment(); c.ReplacesPrimary() {
+	if c := own.Impairment(); c.CausesFailover() {
 		return c
 	}
 	if c := own.Find(state.HostFault); c.ID != "" {

@@ -110,7 +110,7 @@ func (r *Reconciler) overdueImpairment() state.Condition {
 
 	impairment := own.Impairment()
 	delay := max(r.opts.FailoverAfterStall(), record.Lease.FailoverAfter)
-	if !impairment.ReplacesPrimary() || time.Since(impairment.Since.Time) < delay {
+	if !impairment.CausesFailover() || time.Since(impairment.Since.Time) < delay {
 		return state.Condition{}
 	}
 	return impairment
