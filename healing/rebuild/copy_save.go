@@ -15,13 +15,13 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// prepareStagingAndSave creates the staging area and saves the data that only this node has: errant transactions,
+// saveLocalOnlyData creates the staging area and saves the data that only this node has: errant transactions,
 // extra rows, and the definitions of schema objects and accounts. If the policy forbids archiving the node's errant
 // transactions, a safety check has already refused the rebuild.
 //
-// Users know this step as "quarantine", but it runs before cloning. The complete old datadir is quarantined after
-// the swap (finalize.go), whatever was saved here.
-func (r *Rebuild) prepareStagingAndSave(ctx context.Context) error {
+// This step runs before cloning. Status and history call it "quarantine", although it does not move the old datadir.
+// That happens after the swap (finalize.go), even if this step has saved nothing.
+func (r *Rebuild) saveLocalOnlyData(ctx context.Context) error {
 	if err := r.prepareStaging(ctx); err != nil {
 		return err
 	}

@@ -264,7 +264,7 @@ func (r *Rebuild) resetGTIDsAndUUID(ctx context.Context) error {
 
 // restartWithNewUUID writes the new server_uuid and restarts mysqld to load it. The server starts offline.
 func (r *Rebuild) restartWithNewUUID(ctx context.Context, obs state.Observation) error {
-	err := r.opts.Server.PersistOfflineLive(ctx, func(before mysql.Persisted) error {
+	err := r.opts.Server.PersistOfflineModeLive(ctx, func(before mysql.Persisted) error {
 		if r.journal.Persisted != nil { // an earlier attempt has journaled the original values
 			return nil
 		}

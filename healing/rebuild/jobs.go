@@ -30,7 +30,7 @@ var (
 	// cancellableJob can be cancelled at any time. The live server keeps running.
 	cancellableJob = job{
 		{name: state.StepPreflight, deadline: 3 * time.Minute, run: (*Rebuild).preflight},
-		{name: state.StepQuarantine, deadline: 10 * time.Minute, run: (*Rebuild).prepareStagingAndSave},
+		{name: state.StepQuarantine, deadline: 10 * time.Minute, run: (*Rebuild).saveLocalOnlyData},
 		{name: state.StepStage, run: (*Rebuild).stage},
 		{name: state.StepPrepare, run: (*Rebuild).prepare},
 		{name: state.StepChown, deadline: 30 * time.Minute, run: (*Rebuild).applyOwnership},

@@ -40,7 +40,7 @@ type Rebuild struct {
 	interrupted bool                 // see [Rebuild.Interrupted]
 
 	lease         model.Lease     // nil until granted
-	ctx           context.Context // for cancellable work: ends with processCtx or when an operator cancels
+	ctx           context.Context // for cancellable work: cancelled with processCtx, or by an operator
 	cancel        context.CancelCauseFunc
 	log           *slog.Logger
 	deadline      pausableDeadline          // of the current step

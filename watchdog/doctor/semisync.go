@@ -70,9 +70,9 @@ func (f *Findings) checkManagedSemiSync(facts Facts) bool {
 	return record.Protected() && unobstructed
 }
 
-// explainNonAcknowledgers adds a finding for each replica that is not eligible to send semi-sync acknowledgements, with
-// the reason. The findings are warnings only if no replica sends acknowledgements, because a delayed or filtered
-// replica is set up that way deliberately.
+// explainNonAcknowledgers adds a finding with the reason for each replica that is not eligible to send semi-sync
+// acknowledgements. Such a finding normally passes, because replicas are delayed or filtered deliberately. It becomes a
+// warning if no replica sends acknowledgements.
 func (f *Findings) explainNonAcknowledgers(facts Facts) {
 	for _, node := range slices.Sorted(maps.Keys(facts.SemiSync.Nodes)) {
 		status := facts.SemiSync.Nodes[node]

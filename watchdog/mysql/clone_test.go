@@ -130,7 +130,7 @@ func testStartClone(t *testing.T, n *node) Persisted {
 	if now := n.queryValue(t, describeEvents); now != described {
 		t.Errorf("the events were\n%s and are\n%s", described, now)
 	}
-	before, err := s.PersistOffline(ctx)
+	before, err := s.PersistOfflineMode(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -109,7 +109,7 @@ var mysqlOperations = []operation{
 		return s.withSession(ctx, func(ss *session) error { return ss.disconnectClients(ctx) })
 	}},
 	{"persist", func(ctx context.Context, s *Server) error {
-		p, err := s.PersistOffline(ctx)
+		p, err := s.PersistOfflineMode(ctx)
 		if err != nil {
 			return err
 		}

@@ -166,7 +166,7 @@ func testStartMariaClone(t *testing.T, n *node, position, history string) string
 	if got := n.queryValue(t, "SELECT GROUP_CONCAT(STATUS ORDER BY EVENT_NAME) FROM information_schema.EVENTS"); got != "SLAVESIDE_DISABLED,SLAVESIDE_DISABLED,SLAVESIDE_DISABLED,DISABLED" {
 		t.Errorf("events: %s", got)
 	}
-	if before, err := s.PersistOffline(ctx); err != nil || len(before) != 0 {
+	if before, err := s.PersistOfflineMode(ctx); err != nil || len(before) != 0 {
 		t.Errorf("persisted: %v, %v", before, err)
 	}
 	if why, err := s.WhyNotReadOnlyAtStart(ctx); err != nil || why != "" {

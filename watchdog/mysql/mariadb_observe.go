@@ -67,7 +67,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	origin := ss.server.origin
 	r, originErr := origin.query(ctx, ss, what, mariadbServerQuery(mariadbSyntax.readOnlySetBySQL))
 	err := originErr
-	if canProbeWithoutOrigin(originErr) {
+	if shouldRetryWithoutDiskAccess(originErr) {
 		r, err = ss.queryRow(ctx, what, mariadbServerQuery("FALSE"))
 	}
 	if err != nil {

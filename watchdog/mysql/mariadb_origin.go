@@ -83,11 +83,13 @@ func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text stri
 	return rows.only(what)
 }
 
-// canProbeWithoutOrigin reports whether a probe should repeat its failed query without the part that needs the disk.
-// That part reads the origin of read_only: whether a statement or an option file set it. The result is true if an
-// earlier query for the origin is still running (errOriginBusy). It is also true if the server has returned an error,
-// as it does on a full disk.
-func canProbeWithoutOrigin(err error) bool { return errors.Is(err, errOriginBusy) || errno(err) != 0 }
+// shouldRetryWithoutDiskAccess reports whether a failed probe query should be repeated in a form that needs no disk.
+// The full query also asks whether a statement or an option file set read_only, and the server needs its disk to answer
+// that. A retry helps if the server has returned an error, as it does on a full disk. It also helps if an earlier full
+// query is still running (errOriginBusy).
+func shouldRetryWithoutDiskAccess(err error) bool {
+	return errors.Is(err, errOriginBusy) || errno(err) != 0
+}
 
 // hasLastResult reports whether an earlier probe has stored who set read_only: a statement or the option files.
 func (o *readOnlyOrigin) hasLastResult() bool {

@@ -10,25 +10,25 @@ import (
 // read_only=OFF, applied after super_read_only=ON, would turn that off again.
 var offlineVariables = []string{"super_read_only", "read_only", "offline_mode"}
 
-// Persisted holds the values of offlineVariables in mysqld-auto.cnf before [Server.PersistOffline]. A nil value
+// Persisted holds the values of offlineVariables in mysqld-auto.cnf before [Server.PersistOfflineMode]. A nil value
 // means that the variable was not persisted.
 type Persisted map[string]*string
 
-// PersistOffline changes a temporary mysqld's mysqld-auto.cnf so that the next start is read-only and offline, and
-// returns the previous values. The file's other settings are kept, even with --persisted-globals-load=OFF (tested
-// on 9.7, which reads the file regardless).
+// PersistOfflineMode changes a temporary mysqld's mysqld-auto.cnf so that the next start is read-only and in offline_mode,
+// and returns the previous values. mysqld rewrites the whole file for that, but keeps the other settings. That holds
+// even if it was started with --persisted-globals-load=OFF, because it still reads the file (tested only on 9.7).
 //
 // It does nothing on MariaDB, where only option files can make a server start read-only: see [Server.WhyNotReadOnlyAtStart].
-func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
+func (s *Server) PersistOfflineMode(ctx context.Context) (Persisted, error) {
 	return inSandboxSession(ctx, s, "persist the offline settings", func(ss *session) (Persisted, error) {
 		return ss.version.persistOffline(ctx, ss, func(Persisted) error { return nil })
 	})
 }
 
-// PersistOfflineLive changes mysqld-auto.cnf so that the server's next start is read-only and offline. It is for a
+// PersistOfflineModeLive changes mysqld-auto.cnf so that the server's next start is read-only and offline. It is for a
 // node's regular mysqld, not a temporary one. Before it changes anything, it calls save with the file's previous
-// values. Like [Server.PersistOffline], it does nothing on MariaDB.
-func (s *Server) PersistOfflineLive(ctx context.Context, save func(before Persisted) error) error {
+// values. Like [Server.PersistOfflineMode], it does nothing on MariaDB.
+func (s *Server) PersistOfflineModeLive(ctx context.Context, save func(before Persisted) error) error {
 	return s.withSession(ctx, func(ss *session) error {
 		_, err := ss.version.persistOffline(ctx, ss, save)
 		return err
@@ -111,7 +111,7 @@ func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 	})
 }
 
-// BringOnline undoes [Server.PersistOffline], and lets clients connect again. It writes the saved values, the parameter
+// BringOnline undoes [Server.PersistOfflineMode], and lets clients connect again. It writes the saved values, the parameter
 // before, back to mysqld-auto.cnf. It turns offline_mode off, unless the parameter wasOffline is true. super_read_only
 // is on afterwards, whatever was persisted. If the server has been made writable, BringOnline leaves it writable and
 // returns an error. Nothing changes on MariaDB.
@@ -192,7 +192,7 @@ func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error)
 // WhyNotReadOnlyAtStart returns a one-line reason why this server, or a clone that replaces it, cannot be made to start
 // read-only. It returns "" if there is none.
 //
-// For MySQL it is enough that the server loads mysqld-auto.cnf (see [Server.PersistOffline]) or that an option file
+// For MySQL it is enough that the server loads mysqld-auto.cnf (see [Server.PersistOfflineMode]) or that an option file
 // sets super_read_only. MariaDB depends on its option files alone.
 //
 // The reason can be wrong once SET GLOBAL has changed the read-only setting, because the server then no longer reports

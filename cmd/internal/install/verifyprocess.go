@@ -37,8 +37,8 @@ func (p Process) checkTrusted(ctx context.Context, pid int) error {
 	return nil
 }
 
-// isUnitMainProcess reports whether pid is the main process of mysqld's unit. In that case root has configured systemd
-// to run it, whichever user it runs as.
+// isUnitMainProcess reports whether pid is the main process of mysqld's systemd unit. Such a process can be trusted
+// even if it runs as an ordinary user, because only root can configure the unit.
 func (p Process) isUnitMainProcess(ctx context.Context, pid int) bool {
 	if p.Unit == "" {
 		return false

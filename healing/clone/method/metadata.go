@@ -142,6 +142,8 @@ type checkpoints struct {
 	lastLSN    uint64
 }
 
+// readCheckpoints reads the file in which the backup tool records the backup's type and log sequence numbers, such as
+// xtrabackup_checkpoints.
 func readCheckpoints(dir *asuser.Dir) (checkpoints, error) {
 	name, text, err := readInfoFile(dir, checkpointsNames)
 	if err != nil {

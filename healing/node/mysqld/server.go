@@ -59,7 +59,7 @@ type Flashbacker interface {
 	ResetGTIDExecuted(ctx context.Context, executed, set string) error
 	// SetReadOnly leaves a server writable that was made so with SET GLOBAL, unless force is true.
 	SetReadOnly(ctx context.Context, force bool) error
-	PersistOfflineLive(ctx context.Context, save func(before mysql.Persisted) error) error
+	PersistOfflineModeLive(ctx context.Context, save func(before mysql.Persisted) error) error
 	ResetSource(ctx context.Context) error
 }
 

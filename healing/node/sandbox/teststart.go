@@ -118,7 +118,7 @@ func (o *TestStartOptions) prepareClone(ctx context.Context, db *mysql.Server) (
 	if executed, result.GTIDsRestored, err = o.restoreGTIDs(ctx, db, executed); err != nil {
 		return TestStartResult{}, err
 	}
-	if result.Persisted, err = db.PersistOffline(ctx); err != nil {
+	if result.Persisted, err = db.PersistOfflineMode(ctx); err != nil {
 		return TestStartResult{}, err
 	}
 

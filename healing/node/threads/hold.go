@@ -12,7 +12,8 @@ var ErrStoppedByOperator = errors.New("an operator has stopped replication")
 
 var errReleased = errors.New("the hold on the replication threads has ended")
 
-// Hold is the exclusive permission to stop and start the replication threads. The code that has taken it must call
+// Hold is a revocable lock on the replication threads. Only its owner may stop and start them.
+// The code that has taken it must call
 // [Hold.Release].
 type Hold struct {
 	owner   *Owner

@@ -82,9 +82,9 @@ func New(opts Options) *Owner {
 // writes whose callers have timed out.
 func (o *Owner) Wait() { o.writes.Wait() }
 
-// Take gives an operation (holder) the exclusive permission to stop and start the replication threads, and returns that
-// permission as a Hold. It fails with [ErrHeld] if another operation has the permission. It also does so if a
-// switchover or failover must keep the receiver (I/O thread) stopped.
+// Take gives an operation (holder) a revocable lock on the replication threads, so that only that operation stops and
+// starts them. It fails with [ErrHeld] if another operation has the lock, or if a switchover or failover must keep the
+// receiver (I/O thread) stopped.
 func (o *Owner) Take(holder Holder) (*Hold, error) {
 	h := o.newHold(holder)
 	if o.isReceiverReserved(h.primary) {

@@ -228,7 +228,7 @@ func (s serverClient) ResetGTIDExecuted(_ context.Context, executed, set string)
 	return call(s.rpcClient, "SetBack", executed, set)
 }
 
-func (s serverClient) PersistOfflineLive(_ context.Context, savePrevious func(mysql.Persisted) error) error {
+func (s serverClient) PersistOfflineModeLive(_ context.Context, savePrevious func(mysql.Persisted) error) error {
 	before, err := callFor[mysql.Persisted](s.rpcClient, "Persisted")
 	if err != nil {
 		return err

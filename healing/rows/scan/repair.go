@@ -209,8 +209,8 @@ func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *diffe
 }
 
 // replaceRows overwrites this replica's differing rows with the primary's, except for rows that also differ on other
-// replicas. It first takes the exclusive permission to stop and start the replication threads, called a hold. A
-// failover revokes that permission, which cancels the repair.
+// replicas. It first locks the replication threads (a threads.Hold), so that nothing else stops or starts them. A
+// failover revokes that lock, which cancels the repair.
 func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area datadir.StagingArea, lease model.Lease, d *difference, a *diffAnalysis) (model.RepairSummary, error) {
 	hold, err := s.opts.Threads.Take(threads.Scan)
 	if err != nil {
@@ -221,7 +221,7 @@ func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area data
 		return model.RepairSummary{}, err
 	}
 
-	// The repair ends with the hold, the lease, the timeout or ctx.
+	// The repair is cancelled if the lock or the lease is lost, if it times out, or if ctx is cancelled.
 	holdCtx, unbind := hold.Bind(lease.Context())
 	defer unbind(nil)
 	repairCtx, cancel := context.WithTimeout(holdCtx, repairTimeout)

@@ -133,8 +133,8 @@ func slotOffset(standby bool) int64 {
 	return 0
 }
 
-// checksum returns the CRC-32 of the host's boot ID followed by slot, the bytes of one entry in the file that the
-// sidecar and the standby fence process share. Because of the boot ID, a reboot invalidates every entry.
+// checksum returns the CRC-32 of the host's boot ID and the bytes of one slot. The slots are in the file that the
+// sidecar and the standby fence process share. Because of the boot ID, a reboot invalidates every slot.
 func checksum(slot []byte) uint32 {
 	return crc32.ChecksumIEEE(append([]byte(proc.BootID()), slot...))
 }

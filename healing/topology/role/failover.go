@@ -122,7 +122,8 @@ func (r *Reconciler) failoverDue(record *state.PrimaryRecord, liveness model.Liv
 	return liveness.UnresponsiveFor >= record.Lease.TTL() || record.Stage() == state.StageLeaseExpiring
 }
 
-// blockedCondition returns why a failover was refused, or the zero Condition if there is nothing to report.
+// blockedCondition returns why a failover was refused. It returns the zero Condition if the failover was not refused,
+// or if the first refusal is that the primary is not dead.
 func blockedCondition(result model.SwitchoverResult, err error) state.Condition {
 	failing := model.Failing(result.Guards)
 	switch {

@@ -63,7 +63,7 @@ func (p *failoverPlan) readiness() *state.Readiness {
 		p.forecastQuorum,
 		p.forecastAutomatic,
 		p.forecastCandidate,
-		p.forecastNeedsOperator,
+		p.whyFailoverNeedsOperator,
 		p.forecastCommits,
 		p.forecastLogins,
 	}
@@ -215,10 +215,10 @@ func (p *failoverPlan) forecastCandidate() promotion.Finding {
 	return promotion.Finding{}
 }
 
-// forecastNeedsOperator returns a reason and a fix if a failover now would have to be started by an operator, and
+// whyFailoverNeedsOperator returns a reason and a fix if a failover now would have to be started by an operator, and
 // otherwise the zero Finding. One cause is that acknowledged commits may exist only on replicas that are unreachable or
 // have restarted. The other is that the last failover was less than failoverCooldown ago.
-func (p *failoverPlan) forecastNeedsOperator() promotion.Finding {
+func (p *failoverPlan) whyFailoverNeedsOperator() promotion.Finding {
 	missing := p.replicasWithUnknownAcks()
 	if p.semiSyncWasActive() && len(missing) >= p.guaranteedCopies() {
 		replicas, fixes := p.explainUnknownAcks(missing)
