@@ -30,10 +30,11 @@ type RebuildPlan struct {
 	policy.RebuildRequest
 }
 
-// decideWithoutQueries chooses a remedy from gossip and Raft state alone, without querying any server. That is enough
-// to decide on restarting replication or refetching the relay log. For a rebuild or a repoint, the decision only shows
-// whether the full check, [Loop.Evaluate], is worth running. The decision is also stored in l.decision for display to
-// operators, unless a more detailed one from Evaluate is there.
+// decideWithoutQueries chooses a remedy from gossip and Raft state alone, without querying any server. For the
+// lightweight remedies (restarting replication, refetching the relay log), the decision is final. A rebuild or a
+// repoint also needs [Loop.Evaluate], which is run only if this decision passes. The function stores the decision in
+// l.decision for display, but keeps a more detailed one that Evaluate has stored. It also resets the wait for a donor
+// once no rebuild or repoint is due.
 func (l *Loop) decideWithoutQueries(now time.Time) model.Decision {
 	input := l.policyInput()
 	decision := policy.Decide(input, now)
@@ -63,7 +64,7 @@ func (l *Loop) decideWithoutQueries(now time.Time) model.Decision {
 	}
 
 	if input.UpstreamFault {
-		decision.Unlogged = l.decision.Unlogged // keep this warning, which only Evaluate can find
+		decision.Unlogged = l.decision.Unlogged // only Evaluate can find transactions that no binary log has
 	}
 	l.decision = decision
 	return decision

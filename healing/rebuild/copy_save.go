@@ -55,8 +55,9 @@ func (r *Rebuild) prepareStaging(ctx context.Context) error {
 	return r.clearStaging()
 }
 
-// clearStaging frees the path where the clone will be written. It quarantines an unknown directory there instead
-// of removing it: if state_dir was lost during a rebuild, that directory may be the old data.
+// clearStaging deletes a leftover scratch directory, and frees the path where the clone will be written. It quarantines
+// an unknown directory at that path instead of removing it: if state_dir was lost during a rebuild, that directory may
+// be the old data.
 func (r *Rebuild) clearStaging() error {
 	scratch, err := r.staging.Find(datadir.NameScratch)
 	if err == nil {

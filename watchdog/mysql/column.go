@@ -83,8 +83,8 @@ func countEnumMembers(columnType string) int {
 }
 
 // isUsableAsKey reports whether a table can be split into chunks (ranges of rows) by this column. The parameter hash
-// names the hash function for the table's checksums. The current function, model.HashCRC, allows the most column types.
-// Sidecars of earlier releases ask for other functions, and support fewer types. The kind constants are ordered so that
+// names the hash function for the table's checksums. The current hash, model.HashCRC, allows the most column types.
+// Sidecars of earlier releases ask for other hashes, and support fewer types. The kind constants are ordered so that
 // the usable types form one range.
 func (c column) isUsableAsKey(hash string) bool {
 	lastUsable := kindChar

@@ -29,8 +29,8 @@ func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
 	})
 }
 
-// whyCannotWriteRows explains why no rows can be written on this server: the account lacks privileges, or a scheduled
-// event would always write at the same time. It returns "" if rows can be written.
+// whyCannotWriteRows explains why a row repair cannot write on this server: the account lacks privileges, or a
+// scheduled event of the server would write during the repair. It returns "" if rows can be written.
 func (ss *session) whyCannotWriteRows(ctx context.Context) (string, error) {
 	var missing []string
 	for _, privilege := range ss.version.syntax().repairPrivileges {

@@ -25,14 +25,14 @@ func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]m
 	})
 }
 
-// trackByID returns each table with its InnoDB ids, by which its rows can be found again after a rename. Each result
-// also has the highest id in use, so that tables created later can be recognised. The parameter ids must hold all of
-// the server's ids in ascending order. An entry is skipped if a running DDL statement is still building its table
-// (entry.building).
+// trackByID returns each table with its InnoDB ids, by which its rows can be found again after a rename. The parameter
+// ids must hold all of the server's ids in ascending order. Each result also has MaxTableID: tables with a higher id
+// count as created later. MaxTableID stays below the id of any table that a running DDL statement is still building,
+// and such ids are not listed.
 func trackByID(tables []model.TableName, ids []tableID) []model.TrackedTable {
 	var maxID uint64
 	for _, entry := range ids {
-		if entry.building { // a table that DDL is still building will replace the old one, and must then count as newer
+		if entry.building { // this table will replace an existing one, and must then count as created later
 			break
 		}
 		maxID = entry.id

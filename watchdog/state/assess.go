@@ -104,9 +104,9 @@ func (m *Memory) RecordRebuild() {
 // transactions does not.
 func (m *Memory) RecordDataReplaced() { m.skips = skipDetector{} }
 
-// RecordReadOnly notes that resilver has set the server read-only. obs is the last probe before the change. Someone may
-// make the server writable again before any probe has seen it read-only. With this note, resilver still recognises that
-// as a promotion.
+// RecordReadOnly makes the server count as having been a replica, because resilver has just set it read-only. obs is
+// the last probe before that change. If someone now makes the server writable again, resilver recognises a promotion
+// even if no probe saw the server read-only in between.
 func (m *Memory) RecordReadOnly(obs Observation) {
 	m.promotion = promotion{seenAsReplica: true, earlierReplicas: obs.Attached}
 }

@@ -99,10 +99,10 @@ func optionFileText(phase boot.Phase, flavor string) string {
 
 const optionRefreshInterval = 2 * time.Second
 
-// refreshOptionFile rewrites mysqld's option file periodically, so that the file always shows how mysqld would start
-// next. The sidecar reads the file before a rebuild. The content changes only once, on the primary with which a new
-// cluster starts: when that node's initial startup is complete, the file gains the read-only options. The function
-// returns as soon as it has written the file with those options.
+// refreshOptionFile waits until mysqld's option file can have the read-only options, and writes them. On most nodes
+// that is possible at once. On the first primary of a new cluster it is possible only when the initial startup is
+// complete, so the function rewrites the file periodically until then. The sidecar reads the file before a rebuild, to
+// see how mysqld would start next.
 func (n *node) refreshOptionFile(ctx context.Context) {
 	lastLogged := ""
 	for retry.Wait(ctx, optionRefreshInterval) == nil {

@@ -49,7 +49,7 @@ func allocate(path string, size int64) error {
 }
 
 // GrowReserve makes room on disk for the journal to list the file renames of the datadir swap. It enlarges both the
-// journal file and the reserve file, a preallocated spare. On a full disk, saves alternate between the two files. A
+// journal file and the reserve file, a preallocated spare. On a full disk, the two are overwritten in turn. A
 // swap that cannot be journaled can be neither completed nor reverted.
 func (j *Journal) GrowReserve(stateDir string) error {
 	planBytes, err := j.Swap().PlanBytes()

@@ -34,8 +34,9 @@ type Comparison struct {
 
 func (f Facts) isPrimary() bool { return f.View.Primary != nil && f.View.Primary.Node == f.View.Self }
 
-// CrashedPrimary returns the [state.CrashUnverified] condition that the primary reports. Its ID is
-// empty if the primary reports none, or if this node is the primary.
+// CrashedPrimary returns the primary's [state.CrashUnverified] condition, which says that it has crashed and its rows
+// have not been verified since. It returns the zero Condition if the primary reports none, or if this node is the
+// primary.
 func CrashedPrimary(view state.View) state.Condition {
 	primary := view.Nodes[view.PrimaryElsewhere()]
 	return primary.ReportedState().Get(state.CrashUnverified)

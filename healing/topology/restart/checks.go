@@ -327,9 +327,9 @@ func (f *facts) acknowledges() bool {
 	return f.primary.SemiSync.On && f.self.SemiSync.Replica && source != nil && source.Receiver.Running == state.ThreadRunning
 }
 
-// tooFewAcknowledgers reports whether too few replicas would acknowledge semi-sync commits while this node restarts. It
-// is false if this node does not acknowledge any. If this node is the primary, the answer is for the time after its
-// switchover, which does not change the number of semi-sync replicas.
+// tooFewAcknowledgers reports whether too few replicas would be left to acknowledge semi-sync commits while this node
+// restarts. It is false if this node takes no part in semi-sync. A primary is restarted after a switchover, so it
+// counts as one of the replicas: the switchover leaves their number unchanged, and the restart then takes one away.
 func (f *facts) tooFewAcknowledgers() bool {
 	if !f.acknowledges() {
 		return false
