@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -221,6 +222,8 @@ func startScratchHolder(t *testing.T, o Options) (*exec.Cmd, int) {
 func startScratchHolderAs(t *testing.T, o Options, as syscall.SysProcAttr) (*exec.Cmd, int) {
 	t.Helper()
 	cmd := exec.Command("/proc/self/exe", holdCommand, o.StagingArea, o.CommandLine.Prefix[0]) // other users cannot enter the test binary's directory
+	runtime.LockOSThread()                                                                     // Pdeathsig fires when the forking thread exits, and other tests destroy unlocked threads
+	t.Cleanup(runtime.UnlockOSThread)
 	as.Setpgid, as.Pdeathsig = true, syscall.SIGKILL
 	cmd.SysProcAttr = &as
 	out, err := cmd.StdoutPipe()

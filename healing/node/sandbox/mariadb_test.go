@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -260,6 +261,8 @@ func bootMaria(t *testing.T, o Options, datadir string, options ...string) *mari
 		"--log-error=" + o.StagingArea + "/t.err", "--tmpdir=" + o.StagingArea, "--skip-networking", "--innodb-buffer-pool-size=32M", "--server-id=7", "--gtid-strict-mode=ON"}, options...)
 	m.cmd = exec.Command(filepath.Join(bin, "mariadbd"), m.args...)
 	m.cmd.Dir = "/"
+	runtime.LockOSThread() // Pdeathsig fires when the forking thread exits, and other tests destroy unlocked threads
+	t.Cleanup(runtime.UnlockOSThread)
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: o.CommandLine.credential()}
 	if err := m.cmd.Start(); err != nil {
 		t.Fatal(err)
