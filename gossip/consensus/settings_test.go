@@ -27,7 +27,7 @@ func TestSettingAKeyLeavesTheOthersUnchanged(t *testing.T) {
 	fx.now = fx.now.Add(time.Hour)
 	fx.wantCode(codeOK, fx.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Operator: "bob", Epoch: got.Index}))
 	if s := fx.state.Config.Keys["policy.mode"]; s.By != "ann" {
-		t.Errorf("set anew to what it was: %+v", s)
+		t.Errorf("set again to the same value: %+v", s)
 	}
 	got = fx.state.Config
 	later := clusterSettings{Index: got.Index + 1000} // from a longer log, before a quorum recovery

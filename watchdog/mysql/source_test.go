@@ -53,7 +53,7 @@ func TestSourceConfigAndAttach(t *testing.T) {
 	}
 	lab.replica.mustExec(t, "STOP REPLICA")
 	if again, err := s.SourceConfig(ctx); err != nil || len(again.ChangesSince(want)) > 0 {
-		t.Errorf("after its relay logs were fetched anew: %v, %v", again.ChangesSince(want), err)
+		t.Errorf("after its relay logs were fetched again: %v, %v", again.ChangesSince(want), err)
 	}
 	lab.replica.mustExec(t, "RESET REPLICA")
 	reset, err := s.SourceConfig(ctx)

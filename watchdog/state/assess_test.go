@@ -313,7 +313,7 @@ func TestAssessOverTime(t *testing.T) {
 			{10, observation(), "u:1-20", ClassHealthy, "", 0},
 			{30, observation(), "u:1-30", ClassHealthy, "", 0},
 			{40, observation(), "u:1-40", ClassTransient, Stalled, 40},
-			{42, observation(onReceiver(ThreadConnecting, 0, "")), "u:1-40", ClassTransient, Connecting, 40}, // started anew
+			{42, observation(onReceiver(ThreadConnecting, 0, "")), "u:1-40", ClassTransient, Connecting, 40}, // restarted
 			{43, observation(), "u:1-40", ClassTransient, Stalled, 40},
 			{60, observation(), "u:1-40", ClassTransient, Stalled, 40},
 			{61, observation(executed("u:1-11")), "u:1-41", ClassUnknown, Recovering, 40},

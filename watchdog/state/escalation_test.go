@@ -80,7 +80,7 @@ func TestFailureOnAnotherTransactionIsANewFault(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		first, second Observation
-		anew          bool
+		isNewFault    bool
 	}{
 		{"another error at the same transaction", at("u:11", "u:1-10", 1062), at("u:11", "u:1-10:13", 1032), false},
 		{"another worker has failed as well", at("u:11", "u:1-10", 1062), at("u:12", "u:1-10:13", 1062), false},
@@ -95,7 +95,7 @@ func TestFailureOnAnotherTransactionIsANewFault(t *testing.T) {
 		}
 		_, m = diagnose(m, observation(), PrimaryFacts{}, clock(10), Limits{StableAfter: time.Minute})
 		d, _ := diagnose(m, c.second, PrimaryFacts{}, clock(11), Limits{StableAfter: time.Minute})
-		if anew := d.Since.Equal(clock(11)); anew != c.anew {
+		if isNewFault := d.Since.Equal(clock(11)); isNewFault != c.isNewFault {
 			t.Errorf("%s: since %s", c.name, d.Since)
 		}
 	}

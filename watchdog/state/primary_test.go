@@ -60,7 +60,7 @@ func TestNextPrimary(t *testing.T) {
 	const fresh = 8 * time.Second
 	for name, c := range map[string]struct {
 		happens func(v View)
-		want    string // the node that is recorded anew, empty: none
+		want    string // the newly recorded primary, or "" if the record stays
 	}{
 		"nothing": {func(View) {}, ""},
 		"the primary dies, and another is promoted but has no replicas yet":       {func(v View) { markDead(v, "db1"); promote(v, "db2") }, ""},

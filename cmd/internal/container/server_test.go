@@ -74,7 +74,7 @@ func TestAccountStatementsDependOnPhase(t *testing.T) {
 		}
 	}
 	if later := statements(boot.PhaseNone); strings.Contains(later, "root@") {
-		t.Errorf("a later start sets the password anew:\n%s", later)
+		t.Errorf("a later start sets the password again:\n%s", later)
 	}
 
 	cfg.MySQL.Replication.User = clustersecret.ReplicationUser

@@ -51,7 +51,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 }
 
 // handleState answers another sidecar's request for this node's state, including what keeps this node from being a
-// donor. It probes the local server anew, because the caller is about to act on the result. A caller that is not a
+// donor. It probes the local server again, because the caller is about to act on the result. A caller that is not a
 // member of the cluster yet gets only enough to tell whether this node is the primary.
 func (s *Sidecar) handleState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)

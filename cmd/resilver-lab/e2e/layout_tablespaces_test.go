@@ -23,7 +23,7 @@ func externalTablespaces(t *testing.T, engine string) {
 	createExternalTables(t, c, ext)
 	requireEqualData(t, c)
 	for _, donor := range []*lab.Node{c.Node(1), c.Node(3)} {
-		restartSidecar(t, c, donor) // which asks its server anew what it holds
+		restartSidecar(t, c, donor) // so that it lists its server's tablespaces again
 	}
 	// One that only this node has, and in its schema's directory a file of
 	// somebody else's.

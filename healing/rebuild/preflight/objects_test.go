@@ -38,8 +38,8 @@ func TestRebuildListsLocalObjectsAgain(t *testing.T) {
 		t.Errorf("asked again at once: %v, then %v", first, again)
 	}
 	s.ResetLocalObjectsCache()
-	if anew := found(); !slices.Contains(anew, "account new@%") {
-		t.Errorf("not named: %v", anew)
+	if objects := found(); !slices.Contains(objects, "account new@%") {
+		t.Errorf("not named: %v", objects)
 	}
 }
 
