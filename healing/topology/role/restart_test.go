@@ -107,7 +107,7 @@ func TestSwitchoverFromAPrimaryThatStaysReadOnly(t *testing.T) {
 		w := newWorld(t, worldOptions{semiSync: true})
 		time.Sleep(5 * time.Second)
 		w.withLock(func() {
-			w.nodes[0].startsReadOnly = true
+			w.nodes[0].readOnlyOption = true
 			w.nodes[0].runsEvent = false
 			w.nodes[0].crashLosingRows(2 * time.Second)
 		})

@@ -46,7 +46,7 @@ func (n *node) startServer() {
 	isDB1 := n == n.w.nodes[0]
 	n.down = false
 	n.startedAt = time.Now()
-	n.writable = isDB1 && !n.w.autoSetWritable && !n.startsReadOnly
+	n.writable = isDB1 && !n.w.autoSetWritable && !n.startsReadOnly && !n.readOnlyOption
 	n.readOnlyChanged = false
 
 	n.replicationStopped = false

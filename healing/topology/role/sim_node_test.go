@@ -29,7 +29,8 @@ type node struct {
 	mariadb         bool
 	down            bool
 	startedAt       time.Time
-	startsReadOnly  bool // the service manager starts mysqld read-only
+	startsReadOnly  bool // the sidecar has told the service manager to start mysqld read-only
+	readOnlyOption  bool // an operator has put read_only into the option file
 	writable        bool
 	readOnlyChanged bool           // a statement has set read_only since mysqld started
 	demotionLocked  bool           // the session of a demotion has not been released
