@@ -50,6 +50,7 @@ func upCmd(dir *string) *cobra.Command {
 		lab.LayoutScattered+" (tables can use a DATA DIRECTORY in DIR/ext, needs root)")
 	flags.BoolVar(&opts.NetworkNamespaces, "hosts", false, "give each node its own network namespace, for the cut and mend commands (needs root)")
 	flags.BoolVar(&opts.SetupDefaults, "like-setup", false, "use the settings of \"resilver setup --failover auto\" instead of the lab's shorter delays and higher limits")
+	flags.BoolVar(&opts.Encrypted, "encrypted", false, "encrypt all tables and logs at rest, with a key file for each node in DIR/NODE/keys")
 	flags.StringArrayVar(&sidecarSettings, "set", nil, "set KEY=VALUE in every sidecar's configuration, such as policy.broken_for=10s")
 	flags.StringArrayVar(&opts.MysqldOptions, "mysqld", nil, "add KEY=VALUE to every server's option file, such as sync_binlog=0")
 	flags.IntVar(&opts.DataMB, "data", 0, "initial data size in MB")
@@ -151,6 +152,17 @@ func statusCmd(dir *string) *cobra.Command {
 		RunE: withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, _ []string) error {
 			cmd.Print(cluster.Overview(cmd.Context()))
 			return nil
+		}),
+	}
+}
+
+func rotateKeysCmd(dir *string) *cobra.Command {
+	return &cobra.Command{
+		Use:   "rotate-keys",
+		Short: "Rotate the keys of an encrypted cluster; on MariaDB this restarts the servers",
+		Args:  cobra.NoArgs,
+		RunE: withLab(dir, func(cmd *cobra.Command, cluster *lab.Cluster, _ []string) error {
+			return cluster.RotateKeys(cmd.Context())
 		}),
 	}
 }

@@ -87,7 +87,7 @@ func rootCmd() *cobra.Command {
 
 	dir := cmd.PersistentFlags().String("dir", "", "the lab's directory (default: .lab/default in the repository)")
 	cmd.AddCommand(
-		upCmd(dir), startCmd(dir), statusCmd(dir), loadCmd(dir), checkCmd(dir),
+		upCmd(dir), startCmd(dir), statusCmd(dir), rotateKeysCmd(dir), loadCmd(dir), checkCmd(dir),
 		breakCmd(dir), repairCmd(dir), faultsCmd(), failoverCmd(dir), killCmd(dir), cutCmd(dir), mendCmd(dir),
 		downCmd(dir), demoCmd(), benchCmd(), reliabilityCmd(), fetchCmd(),
 	)

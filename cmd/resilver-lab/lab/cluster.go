@@ -57,6 +57,10 @@ type storedSetup struct {
 	PoolMB    int               `json:"pool_mb"`
 	Set       map[string]string `json:"set"`     // configuration keys for all sidecars
 	Options   []string          `json:"options"` // extra my.cnf lines for all servers
+
+	Encrypted     bool `json:"encrypted,omitempty"`
+	LocalManifest bool `json:"local_manifest,omitempty"`
+	Keys          Keys `json:"keys,omitempty"` // MariaDB's keys, which all nodes share
 }
 
 // startsReadOnly reports whether all servers start read-only, as they do after `resilver setup`.

@@ -28,6 +28,7 @@ func (n *Node) optionFileText() string {
 	lines = append(lines, "report_host="+n.Address) // the nodes share a host name
 	lines = append(lines, engine.nodeOptions...)
 	lines = append(lines, n.layoutOptions()...)
+	lines = append(lines, n.encryptionOptions()...)
 	if n.index != 1 || n.cluster.setup.startsReadOnly() {
 		lines = append(lines, engine.readOnlyOption)
 	}
@@ -62,8 +63,8 @@ func (n *Node) ServerCommand() []string {
 		"table_definition_cache=400",
 	}
 
-	argv := []string{c.setup.Mysqld, "--defaults-file=" + n.OptionFile()}
-	for _, option := range slices.Concat(labOptions, c.engine.commandOptions(c.setup.Root), c.strictOptions()) {
+	argv := []string{n.mysqldProgram(), "--defaults-file=" + n.OptionFile()}
+	for _, option := range slices.Concat(labOptions, n.commandOptions(), c.strictOptions()) {
 		setByUser := slices.ContainsFunc(c.setup.Options, func(userOption string) bool {
 			return optionName(userOption) == optionName(option)
 		})

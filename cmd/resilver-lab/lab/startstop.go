@@ -128,6 +128,45 @@ func (n *Node) StopServer(ctx context.Context) error {
 	return errors.Join(n.stopProgram(ctx, Supervisor, stopGracePeriod), n.stopProgram(ctx, Mysqld, stopGracePeriod))
 }
 
+// RestartInRole restarts the server of a node in a healthy cluster, and waits until the cluster is healthy again. Unless
+// the sidecars make the primary writable, it restores read_only, because the option file knows only the initial role.
+func (n *Node) RestartInRole(ctx context.Context) error {
+	c := n.cluster
+	readOnly, err := n.QueryValue(ctx, "SELECT @@global.read_only")
+	if err != nil {
+		return err
+	}
+	if err := n.StopServer(ctx); err != nil {
+		return err
+	}
+	if err := n.StartServer(ctx); err != nil {
+		return err
+	}
+	if !c.setup.startsReadOnly() {
+		if err := n.ExecSQL(ctx, "SET GLOBAL read_only="+readOnly); err != nil {
+			return err
+		}
+	}
+
+	// The sidecars may still report the state before the restart, so ask the servers first.
+	err = WaitFor(ctx, bootTimeout, "replication to resume", func(ctx context.Context) (bool, string) {
+		primary, err := c.Primary(ctx)
+		if err != nil {
+			return false, err.Error()
+		}
+		for _, replica := range c.serversExcept(primary) {
+			if replicating, threads := replica.IsReplicating(ctx); !replicating {
+				return false, replica.Name + ": " + threads
+			}
+		}
+		return true, ""
+	})
+	if err != nil || c.setup.Resilver == "" {
+		return err
+	}
+	return c.WaitAllHealthy(ctx, bootTimeout)
+}
+
 // StartSidecar starts the node's sidecar unless it is running. It does not wait for the sidecar to respond.
 func (n *Node) StartSidecar() error {
 	c := n.cluster

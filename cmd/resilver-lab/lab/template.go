@@ -226,5 +226,5 @@ func (n *Node) reinitialiseDatadir(ctx context.Context) error {
 	if err := c.users.copyTree(ctx, filepath.Join(workDir, "data"), n.Datadir); err != nil {
 		return err
 	}
-	return os.RemoveAll(workDir)
+	return errors.Join(n.resetKeyring(), os.RemoveAll(workDir))
 }

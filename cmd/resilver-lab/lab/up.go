@@ -25,6 +25,10 @@ type Options struct {
 	Dir               string // must not exist, or be empty
 	// Arbiter adds a sidecar without a mysqld, which does not count in Nodes.
 	Arbiter bool
+	// Encrypted makes every server encrypt its tables and logs at rest, with keys in its [Node.KeyFile].
+	Encrypted bool
+	// LocalManifest stores MySQL's manifest and keyring configuration in the datadir. It requires Encrypted.
+	LocalManifest bool
 	// SetupDefaults gives sidecars and servers the settings of `resilver setup --failover auto`, with the default delays,
 	// budgets and scans instead of the lab's faster ones. SidecarConfig and MysqldOptions override them.
 	SetupDefaults bool
@@ -67,6 +71,9 @@ func (opts *Options) normalise() error {
 	}
 	if _, err := engineNamed(opts.Engine); err != nil {
 		errs = append(errs, err)
+	}
+	if opts.LocalManifest && (!opts.Encrypted || opts.Engine != MySQL) {
+		errs = append(errs, errors.New("option LocalManifest requires an encrypted MySQL lab"))
 	}
 	if opts.PoolMB < 8 {
 		errs = append(errs, fmt.Errorf("the buffer pool must be at least 8 MB, got %d", opts.PoolMB))
@@ -144,6 +151,11 @@ func Up(ctx context.Context, opts Options) (_ *Cluster, err error) {
 	if err := c.startReplication(ctx); err != nil {
 		return nil, err
 	}
+	if opts.Encrypted {
+		if err := c.encryptTemplateData(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if opts.Binary != "" {
 		if err := c.startSidecars(ctx); err != nil {
 			return nil, err
@@ -154,7 +166,7 @@ func Up(ctx context.Context, opts Options) (_ *Cluster, err error) {
 
 // newCluster returns the lab that opts describe, still without a subnet, nodes or files.
 func newCluster(opts Options, server *Server, users systemUsers) *Cluster {
-	return &Cluster{
+	c := &Cluster{
 		Dir:    opts.Dir,
 		users:  users,
 		out:    opts.Out,
@@ -174,8 +186,15 @@ func newCluster(opts Options, server *Server, users systemUsers) *Cluster {
 			Options:   opts.MysqldOptions,
 			Arbiter:   opts.Arbiter,
 			LikeSetup: opts.SetupDefaults,
+
+			Encrypted:     opts.Encrypted,
+			LocalManifest: opts.LocalManifest,
 		},
 	}
+	if c.usesKeyFile() {
+		c.setup.Keys = Keys{1: NewKey(), SpareKeyID: NewKey()}
+	}
+	return c
 }
 
 // makeDir creates the lab's directory. It returns an error if mysqld's user cannot reach it, or if it is not empty.
@@ -296,7 +315,10 @@ func (n *Node) createFiles(ctx context.Context, template string) error {
 	if err := users.copyTree(ctx, template, n.Datadir); err != nil {
 		return err
 	}
-	return n.applyLayout()
+	if err := n.applyLayout(); err != nil {
+		return err
+	}
+	return n.createKeyStore(ctx)
 }
 
 // startReplication starts the servers of a new lab, creates the accounts, and makes all others replicate from db1.
