@@ -109,6 +109,7 @@ type Manifest struct {
 	FileCount     int                  `json:"file_count"`
 	FilesSHA256   string               `json:"files_sha256"` // checksum of Files, in the format that sha256sum -c reads
 	Files         []datadir.BackupFile `json:"files"`
+	Encryption    *BackupEncryption    `json:"encryption,omitempty"`
 	Restore       []string             `json:"restore"`
 }
 
@@ -139,6 +140,11 @@ func (r *Rebuild) manifest(files []datadir.BackupFile) ([]byte, error) {
 			"Start a mysqld of the same release series. It gets a new server_uuid and has no replication source. Scheduled events that ran on the primary are disabled.",
 			"gtid_executed above is the backup's GTID set. To make the server a replica, configure its source with auto-position (MariaDB: slave_pos) and start replication.",
 		},
+	}
+
+	if encryption, advice := r.backupEncryption(); encryption != nil {
+		m.Encryption = encryption
+		m.Restore = slices.Insert(m.Restore, 1, advice)
 	}
 
 	sum := sha256.New()

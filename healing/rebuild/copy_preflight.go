@@ -76,14 +76,21 @@ func (r *Rebuild) preflightClone(ctx context.Context) error {
 	}
 
 	facts := r.facts
+	encrypted := facts.Primary != nil && len(facts.Primary.Contents.Encrypted) > 0
 	i := slices.IndexFunc(facts.Donors, func(d policy.DonorFacts) bool { return d.Node == r.journal.Record.Donor })
 	if i >= 0 && facts.Donors[i].State != nil {
 		r.donor = facts.Donors[i].State.Observation
+		encrypted = encrypted || len(facts.Donors[i].State.Contents.Encrypted) > 0
 	}
-	r.methodFacts = method.Facts{Flavor: facts.Self.Flavor, VersionNumber: facts.Self.VersionNumber}
+	r.methodFacts = method.Facts{Flavor: facts.Self.Flavor, VersionNumber: facts.Self.VersionNumber, Encrypted: encrypted}
 
 	if err := r.recordServerConfig(ctx); err != nil {
 		return err
+	}
+	if encrypted {
+		if err := r.findKeys(ctx); err != nil {
+			return err
+		}
 	}
 	if err := r.readExtensions(ctx, facts.Down != nil); err != nil {
 		return err

@@ -167,6 +167,7 @@ func (r *Rebuild) cloneJob() method.Job {
 		CloneDir:    r.staging.Path(datadir.NameNew),
 		CommandLine: r.sandboxCommandLine(),
 		Paths:       j.Paths,
+		Keys:        r.keys,
 		BindMounts:  r.tablespaceMounts(),
 		SpareMemory: r.spareMemory,
 		Tunnel: func(ctx context.Context) (net.Conn, error) {
@@ -187,7 +188,7 @@ func (r *Rebuild) prepare(ctx context.Context) error {
 		return err
 	}
 	if err := m.Prepare(ctx, r.cloneJob()); err != nil {
-		return fmt.Errorf("%w: method %s: %w", errPrepareFailed, m.Name(), err)
+		return fmt.Errorf("%w: method %s: %w", errPrepareFailed, m.Name(), r.withKeysHint(ctx, err))
 	}
 	return nil
 }

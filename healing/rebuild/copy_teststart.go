@@ -36,6 +36,9 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := r.recordKeyFiles(); err != nil {
+		return err
+	}
 	opts := r.testStartOptions(ctx)
 	var loginErr error
 	opts.Maintenance, loginErr = r.maintenanceLogin()
@@ -43,7 +46,7 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 	result, err := r.testStartAndCompare(ctx, opts)
 	finishBufferPoolDump()
 	if err != nil {
-		return err
+		return r.withKeysHint(ctx, err)
 	}
 
 	if err := r.stageTablespaces(result.ExternalTablespaces, links); err != nil {
@@ -132,6 +135,7 @@ func (r *Rebuild) testStartOptions(ctx context.Context) sandbox.TestStartOptions
 		DonorExecuted:     r.donorGTIDsAfter,
 		ReportedGTIDs:     r.staged.ReportedGTIDs,
 		DonorIsReplica:    r.staged.Replicated,
+		Encrypted:         r.methodFacts.Encrypted,
 		AllowNonInnoDB:    r.overridden("engines"),
 		CheckSchema:       r.checkCloneSchema,
 		ReadOnlyByManager: r.managerStartsReadOnly(ctx),

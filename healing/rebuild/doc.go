@@ -46,6 +46,7 @@
 // # Shared by the steps
 //
 //	guards.go       evaluates the guards; recheck.go gathers the facts for those that follow preflight
+//	encryption.go   finds this node's keys for an encrypted clone
 //	errant.go       archives errant transactions
 //	maintenance.go  keeps the host's maintenance login
 //	serveruuid.go   prevents GTID reuse

@@ -13,6 +13,7 @@ import (
 	"resilver/config/secret"
 	"resilver/healing/clone/method"
 	"resilver/healing/node/datadir"
+	"resilver/healing/node/keystore"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
@@ -79,6 +80,7 @@ type jobState struct {
 	repaired        bool                  // row repair succeeded, so no clone is needed
 	alreadyHasRows  bool                  // see [model.Decision.AlreadyHasRows]
 	extensions      mysql.Extensions      // this node's own entries in the mysql schema, such as plugins
+	keys            keystore.Keys         // this node's encryption keys; zero unless the clone is encrypted
 	methodFacts     method.Facts          // determine which clone methods are eligible
 	staged          method.Copy           // the method's report on the clone
 	donor           state.Observation     // the donor before cloning

@@ -158,6 +158,10 @@ func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage, rep
 		return "mysqld was restarted with a different file layout: " + change, nil
 	}
 
+	if change := r.keyFilesChange(); change != "" {
+		return change, nil
+	}
+
 	if repointed {
 		if err := r.adoptSource(current, stage); err != nil {
 			return "", err

@@ -90,6 +90,9 @@ func (r *Rebuild) startRolledBack(ctx context.Context) error {
 		if err := r.verifyRolledBack(ctx); err != nil {
 			return err
 		}
+		if err := r.verifyEncryptedTables(ctx); err != nil {
+			return err
+		}
 		access, err := r.accessAfterRollback()
 		if err == nil {
 			err = r.opts.Server.RestoreAccess(ctx, access)

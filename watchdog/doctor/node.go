@@ -42,6 +42,7 @@ type Facts struct {
 	Bytes            int64         // the size of a clone
 	MaxBytes         int64         // policy.max_bytes; 0 for no limit
 
+	Encryption Encryption
 	Exceptions state.Exceptions // of this node's server
 	Failover   Failover
 	SemiSync   SemiSync
@@ -68,6 +69,7 @@ func Evaluate(facts Facts) Findings {
 	f.checkServer(facts)
 	f.checkUnit(facts)
 	f.checkLostSettings(facts)
+	f.checkEncryption(facts)
 	if facts.Observe {
 		f.Warn("mode", "policy.mode is observe, so automatic healing is off", guardHint("mode", facts.Node))
 	}
@@ -316,6 +318,9 @@ func guardsToSkip(facts Facts) []string {
 	if facts.Server.Writable() && len(facts.Server.Sources) == 0 {
 		// The server may be the primary, and the hint of this check would tell the operator to make it read-only.
 		skip = append(skip, "starts-read-only")
+	}
+	if facts.Encryption.Problem != "" {
+		skip = append(skip, "encryption")
 	}
 	if len(facts.UnitProblems) > 0 {
 		skip = append(skip, "service")

@@ -14,11 +14,12 @@ type CloneRequest struct {
 	Port int
 	User string // the donor's clone account, which has no password
 	Dir  string // an absolute path that must not exist, in a directory that must
+	TLS  bool   // MySQL clones encrypted data only over TLS, because it sends the tablespace keys
 }
 
 // Clone makes this server, a temporary mysqld, clone a donor into a directory. It returns when the clone is complete.
 // The request's host and port are those of a relay on this machine, which forwards the connection to the donor. The
-// CLONE statement runs without TLS, so the relay must encrypt the traffic.
+// CLONE statement never verifies the donor's certificate, so the relay must protect the traffic.
 //
 // Clone has no timeout. If ctx is cancelled, the statement is killed, Clone returns about two seconds later, and the
 // partial clone stays in the directory.
@@ -46,7 +47,12 @@ func (s *Server) Clone(ctx context.Context, request CloneRequest) error {
 	start := clock.timestamp("now")
 
 	// auth_socket ignores the password, but the statement's syntax requires one.
-	query := `CLONE INSTANCE FROM ?@?:` + fmt.Sprint(request.Port) + ` IDENTIFIED BY 'none' DATA DIRECTORY = ? REQUIRE NO SSL`
+	query := `CLONE INSTANCE FROM ?@?:` + fmt.Sprint(request.Port) + ` IDENTIFIED BY 'none' DATA DIRECTORY = ?`
+	if request.TLS {
+		query += " REQUIRE SSL"
+	} else {
+		query += " REQUIRE NO SSL"
+	}
 	if err := ss.exec(ctx, 0, "clone", query, request.User, request.Host, request.Dir); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Contents lists the data and settings of a server that can make it unsuitable for cloning.
+// Contents lists the data and settings of a server that affect cloning.
 type Contents struct {
 	// Encrypted lists up to ten encrypted tablespaces, and the settings that encrypt logs.
 	Encrypted []string
@@ -22,7 +22,7 @@ type Contents struct {
 	UnclonableTables []string `json:"Engines"`
 }
 
-// Contents lists what can make the server unsuitable for cloning: encryption, tablespaces outside the datadir, and
+// Contents lists what affects cloning the server: encryption, tablespaces outside the datadir, and
 // tables of engines that a clone does not copy. It needs PROCESS and REFERENCES on *.*. Without REFERENCES,
 // information_schema would hide the tables.
 func (s *Server) Contents(ctx context.Context) (Contents, error) {

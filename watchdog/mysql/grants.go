@@ -104,7 +104,7 @@ func (opts GrantsOptions) requiredPrivileges() ([]grant, error) {
 	var grants []grant
 	switch {
 	case opts.Flavor == flavorMySQL && opts.Account == AccountSidecar:
-		grants = append(slices.Clone(mysqlSidecarGrants), pluginGrant)
+		grants = append(slices.Clone(mysqlSidecarGrants), pluginGrant, masterKeyGrant)
 	case opts.Flavor == flavorMySQL && opts.Account == AccountClone:
 		grants = cloneGrants
 	case opts.Flavor == flavorMariaDB && opts.Account == AccountSidecar:
@@ -169,6 +169,10 @@ var mysqlSidecarGrants = []grant{
 	// accounts that stay connected under offline_mode.
 	{"SELECT", "mysql.*"},
 }
+
+// masterKeyGrant is for having an empty MySQL server create its first master key, before it receives an encrypted clone.
+// In an installation without it, an operator does that.
+var masterKeyGrant = grant{"ENCRYPTION_KEY_ADMIN", "*.*"}
 
 // checksumGrant is for reading user tables, on the primary and in a clone.
 var checksumGrant = grant{"SELECT", "*.*"}

@@ -48,7 +48,7 @@ type Facts struct {
 	IncidentLog     string      // the primary's current binary log, if it has an incident that would stop a clone too
 	Extensions      CheckResult // why the node-specific contents of the mysql schema are unknown
 	Account         CheckResult // why the rebuilt server could not log in to its source
-	Encrypted       CheckResult // encrypted data, which cannot be cloned
+	Encrypted       CheckResult // why this node has no usable keys for the primary's encrypted data
 	Engines         CheckResult // tables that would be empty in the clone
 
 	Donors         []DonorFacts

@@ -42,8 +42,8 @@ func (e *evaluator) checkFacts() {
 	e.checkVersions()
 }
 
-// checkEncryption refuses to clone encrypted data. If the node needs a clone only because a crash may have damaged its
-// tables, the hint explains how to make it a replica manually, without a clone.
+// checkEncryption refuses to clone encrypted data to a node without usable keys. If the node needs a clone only because a
+// crash may have damaged its tables, the hint explains how to make it a replica manually, without a clone.
 func (e *evaluator) checkEncryption() {
 	facts := e.in.Facts
 	guard := e.fromResult("encryption", facts.Encrypted)

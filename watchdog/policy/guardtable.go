@@ -268,11 +268,11 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "encryption",
-		Want:        "none",
+		Want:        "no encryption, or usable keys",
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
-		PassesIf:    "the primary has no encrypted tablespace, redo or undo log",
-		Hint:        "reseed {node} manually; resilver never clones encrypted servers",
+		PassesIf:    "the primary encrypts no data at rest, or the node has [a supported key store](encryption.md) whose keys it can read",
+		Hint:        "correct the key store on {node} (docs/encryption.md); with an unsupported one, reseed {node} manually",
 	},
 	{
 		ID:          "engines",

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"resilver/healing/node/datadir"
+	"resilver/healing/node/keystore"
 	"resilver/healing/node/layout"
 	"resilver/healing/node/sandbox"
 )
@@ -41,7 +42,7 @@ func (p *planner) checkDirectoryLayout(context.Context) error {
 }
 
 // refuseUnclonableData returns an error if the server is to be the cluster's first primary, and has tables that a clone
-// would leave empty, or encrypted data.
+// would leave empty, or data that is encrypted with an unsupported key store.
 func (p *planner) refuseUnclonableData(ctx context.Context) error {
 	if p.Role != RoleFirstPrimary || p.Empty {
 		return nil
@@ -58,10 +59,22 @@ func (p *planner) refuseUnclonableData(ctx context.Context) error {
 			strings.Join(contents.UnclonableTables, ", "), p.Node))
 	}
 	if len(contents.Encrypted) > 0 {
-		problems = append(problems, fmt.Errorf("resilver cannot clone a server that encrypts data at rest: %s. Fix: set up replication yourself, and run `resilver setup` without --primary",
-			strings.Join(contents.Encrypted, ", ")))
+		problems = append(problems, p.refuseUnsupportedKeyStore(ctx))
 	}
 	return errors.Join(problems...)
+}
+
+// refuseUnsupportedKeyStore returns an error unless resilver supports the server's key store.
+func (p *planner) refuseUnsupportedKeyStore(ctx context.Context) error {
+	name, err := p.Server.sql.KeyStore(ctx)
+	if err != nil {
+		return err
+	}
+	if reason := keystore.UnsupportedReason(p.Server.Observation.Flavor, name); reason != "" {
+		return fmt.Errorf("resilver cannot clone the encrypted data of %s: %s. Fix: set up replication yourself, and run `resilver setup` without --primary", p.Node, reason)
+	}
+	p.Notes = append(p.Notes, p.Node+" encrypts data at rest, so the other nodes need "+name+" before they can clone it (docs/encryption.md)")
+	return nil
 }
 
 // DiskUse is what decides whether a clone of one server fits on another. Zero means unknown.

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 
 	"resilver/config"
 	"resilver/gossip/consensus"
+	"resilver/healing/node/datadir"
 	"resilver/healing/node/service"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
@@ -47,6 +49,7 @@ func (d *daemon) runDoctor(ctx context.Context, testLogins bool) admin.Doctor {
 	if facts.Server.Reachable {
 		facts.Exceptions = d.exceptions.Read(ctx)
 		d.gatherRestartFacts(ctx, &facts)
+		d.gatherEncryptionFacts(ctx, &facts)
 	}
 	facts.Failover = d.gatherFailoverFacts(ctx)
 	background.Wait()
@@ -219,6 +222,26 @@ func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 
 	if facts.Server.Reachable && s.cfg.Node.Donor {
 		facts.MissingForDonor = s.donorServer.MissingPrerequisites(ctx, facts.Server)
+	}
+}
+
+// gatherEncryptionFacts adds to facts what the server encrypts, and whether a rebuild could use its keys.
+func (s *Sidecar) gatherEncryptionFacts(ctx context.Context, facts *doctor.Facts) {
+	encrypted := s.contents.awaitLatest(ctx).Encrypted
+	if len(encrypted) == 0 {
+		return
+	}
+
+	keys, problem, err := s.instance.FindKeys(ctx, facts.Server)
+	if err != nil {
+		problem = "its keys could not be checked: " + err.Error()
+	}
+	area, _ := datadir.StagingAreaFor(facts.Server.Datadir, s.currentConfig().Rebuild.StagingDir) // another check reports an error
+	facts.Encryption = doctor.Encryption{
+		Encrypted:   encrypted,
+		KeyFile:     keys.File,
+		Problem:     problem,
+		StagingArea: cmp.Or(area.Root, "its staging area"),
 	}
 }
 

@@ -194,6 +194,7 @@ func (r *cloneRun) attempt(ctx context.Context) error {
 		Paths:       r.job.Paths,
 		StagingArea: r.job.StagingArea,
 		BindMounts:  r.job.BindMounts,
+		Keys:        r.job.Keys,
 		BootTimeout: r.method.opts.BootTimeout,
 		Logger:      r.method.opts.Logger,
 	}, r.settings)
@@ -231,6 +232,7 @@ func (r *cloneRun) runClone(ctx context.Context, scratch *sandbox.Server) error 
 		Port: r.relay.Port(),
 		User: r.method.opts.Account,
 		Dir:  r.job.CloneDir,
+		TLS:  !r.job.Keys.MasterKey.IsZero(),
 	})
 	cause := context.Cause(ctx)
 	if err != nil && cause != nil {

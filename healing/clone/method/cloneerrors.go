@@ -209,7 +209,7 @@ func (r *cloneRun) hintFor(number int) string {
 	case erCloneConfig, erCloneCollation, erCloneVersion, erCloneSystem, erCloneOS, erClonePlatform:
 		return "the donor and the recipient are incompatible"
 	case erCloneEncrypted:
-		return "the donor has encrypted tablespaces, which resilver cannot clone: use another donor (`resilver rebuild --from NODE`)"
+		return "the donor has encrypted data, and this node had no keyring for it: configure component_keyring_file, or use another donor (`resilver rebuild --from NODE`)"
 	case erNetRead:
 		return "the connection to the donor was lost"
 	}

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 
 	"resilver/healing/clone/tool"
+	"resilver/healing/node/keystore"
 	"resilver/healing/node/sandbox"
 )
 
@@ -38,6 +39,8 @@ type Facts struct {
 	VersionNumber int    // 9.7.4 is 90704
 	// HasExternalTablespaces is set if some tablespaces have their own paths, as with DATA DIRECTORY.
 	HasExternalTablespaces bool
+	// Encrypted is set if the primary or the donor encrypts data at rest.
+	Encrypted bool
 }
 
 // Job describes one clone.
@@ -49,6 +52,7 @@ type Job struct {
 	// BindMounts redirect the external tablespaces, for a method that writes them to their original paths.
 	BindMounts []sandbox.BindMount
 	Paths      map[string]string // the live server's path variables; see mysql.Server.Paths
+	Keys       keystore.Keys     // this node's encryption keys; zero unless the clone is encrypted
 	// SpareMemory, if set, returns the memory that Prepare may use; see [sandbox.RecoveryMemory].
 	SpareMemory func() int64
 	// Tunnel opens a connection to the donor's mysqld, which works while the lease token is valid.

@@ -68,14 +68,17 @@ func newPhysical(name tool.Name, opts PhysicalOptions) (*Physical, error) {
 func (p *Physical) Name() string { return string(p.name) }
 
 // Eligible reports whether the backup tool can be used on this node, and if not, why. The tool must be installed and
-// match the server's flavor and release series. xtrabackup is not used with external tablespaces. The donor checks its
-// own tool when it receives the request.
+// match the server's flavor and release series. xtrabackup is not used with external tablespaces or encryption. The donor
+// checks its own tool when it receives the request.
 func (p *Physical) Eligible(ctx context.Context, facts Facts) (bool, string) {
 	if _, err := p.tools.FindCompatible(ctx, p.name, facts.Flavor, facts.VersionNumber); err != nil {
 		return false, err.Error()
 	}
 	if facts.HasExternalTablespaces && p.name == tool.Xtrabackup {
 		return false, "xtrabackup is untested with external tablespaces: resilver cannot tell where it would write them"
+	}
+	if facts.Encrypted && p.name == tool.Xtrabackup {
+		return false, "resilver does not use xtrabackup for encrypted data"
 	}
 	return true, ""
 }

@@ -41,7 +41,7 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	if err != nil {
 		return err
 	}
-	pluginArgs, err := restrictOptions(dir, job.Paths["plugin_dir"])
+	pluginArgs, err := restrictOptions(dir, job.Paths["plugin_dir"], job.Keys)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,11 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 
 // prepareArgv returns the command line that runs the backup tool with --prepare on the unpacked backup in job.CloneDir.
 func (p *Physical) prepareArgv(program string, job Job, pluginArgs []string) []string {
-	argv := []string{program, "--no-defaults", "--prepare", "--target-dir=" + job.CloneDir, tool.OpenFilesOption()}
+	defaults := "--no-defaults"
+	if job.Keys.File != "" { // the tool accepts the options of the key management plugin only from a file
+		defaults = "--defaults-file=" + filepath.Join(job.CloneDir, backupOptionFile)
+	}
+	argv := []string{program, defaults, "--prepare", "--target-dir=" + job.CloneDir, tool.OpenFilesOption()}
 	argv = append(argv, pluginArgs...)
 
 	memory := p.opts.UseMemory

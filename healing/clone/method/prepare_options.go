@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
+	"resilver/healing/node/keystore"
 	"resilver/watchdog/sys/asuser"
 )
 
@@ -32,26 +34,35 @@ var compressionProviders = []string{"provider_bzip2", "provider_lz4", "provider_
 
 var (
 	plainValue = regexp.MustCompile(`^[\w-]+$`)
+	// optionValueEscaper escapes a value that stands between double quotes in an option file.
+	optionValueEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 	// dataFile matches one entry of innodb_data_file_path, and captures it without its directory.
 	dataFile = regexp.MustCompile(`^(?:.*/)?(\w[\w.-]*:\d+[KMGkmg]?(?::autoextend|:autoshrink|:max:\d+[KMGkmg]?)*)$`)
 )
 
 // restrictOptions rewrites the option file that came with the backup, so that the donor cannot make the backup tool's
 // --prepare step open paths or load libraries. It removes all paths, and all libraries except known compression
-// plugins. It returns the extra arguments that make the tool load those plugins from pluginDir. pluginDir is this
-// node's plugin directory, or "" if that is unknown.
-func restrictOptions(dir *asuser.Dir, pluginDir string) (args []string, err error) {
+// plugins. If keys is set, it adds the key management plugin with this node's options. It returns the extra arguments
+// that make the tool load those plugins from pluginDir. pluginDir is this node's plugin directory, or "" if that is
+// unknown.
+func restrictOptions(dir *asuser.Dir, pluginDir string, keys keystore.Keys) (args []string, err error) {
 	received, err := dir.Read(backupOptionFile, maxInfoFileSize)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 
-	filteredFile, providers, err := allowedOptions(string(received))
+	filteredFile, plugins, err := allowedOptions(string(received))
 	if err != nil {
 		return nil, fmt.Errorf("read the donor's %s: %w", backupOptionFile, err)
 	}
-	if len(providers) > 0 && pluginDir != "" {
-		filteredFile += "plugin_load=" + strings.Join(providers, ";") + "\n"
+	if keys.File != "" {
+		plugins = append(plugins, keystore.FileKeyManagement+"="+keystore.FileKeyManagement)
+		for _, name := range slices.Sorted(maps.Keys(keys.PluginOptions)) {
+			filteredFile += name + `="` + optionValueEscaper.Replace(keys.PluginOptions[name]) + "\"\n"
+		}
+	}
+	if len(plugins) > 0 && pluginDir != "" {
+		filteredFile += "plugin_load=" + strings.Join(plugins, ";") + "\n"
 		args = []string{"--plugin-dir=" + pluginDir}
 	}
 	return args, dir.Write(backupOptionFile, []byte(filteredFile), 0o640)

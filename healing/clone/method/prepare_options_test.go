@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"resilver/healing/node/keystore"
 	"resilver/watchdog/sys/asuser"
 )
 
@@ -45,7 +46,7 @@ func TestRestrictOptions(t *testing.T) {
 
 			var args []string
 			err := asuser.With(filepath.Dir(path), func(dir *asuser.Dir) (err error) {
-				args, err = restrictOptions(dir, c.pluginDir)
+				args, err = restrictOptions(dir, c.pluginDir, keystore.Keys{})
 				return err
 			})
 			if (err != nil) != c.refused {

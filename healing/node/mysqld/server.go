@@ -21,6 +21,11 @@ type Server interface {
 	UserObjects(ctx context.Context, accounts []string) ([]mysql.Object, error)
 	ObjectDefinition(ctx context.Context, object mysql.Object) (string, error)
 
+	KeyStore(ctx context.Context) (string, error)
+	RotateMasterKey(ctx context.Context) error
+	WhyCannotReadTables(ctx context.Context) (string, error)
+	CheckTablesReadable(ctx context.Context) error
+
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	Blockers(ctx context.Context) ([]mysql.Blocker, error)
 	TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error)

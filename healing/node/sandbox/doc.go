@@ -1,5 +1,5 @@
 // Package sandbox runs a temporary mysqld that no client can reach. It is used as a scratch server that receives a
-// clone (scratch.go), and to test-start a clone with the live server's options before the clone is trusted
+// clone (scratch.go, scratch_keyring.go), and to test-start a clone with the live server's options before the clone is trusted
 // (teststart.go). Both happen in the staging area, a directory next to the live datadir.
 //
 // The temporary mysqld runs as the datadir's owner and listens only on a Unix socket in a directory private to that

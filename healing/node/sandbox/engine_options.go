@@ -32,6 +32,8 @@ func mySQLTestStartOptions() []string {
 		"--innodb-buffer-pool-chunk-size=134217728",
 		"--innodb-buffer-pool-instances=1", "--key-buffer-size=8", "--innodb-doublewrite=OFF",
 		"--performance-schema=OFF", "--max-connections=20",
+		// Otherwise the server would need a key for its server_uuid, and it may not add one to the keyring.
+		"--binlog-encryption=OFF",
 		// The live server may have these only as persisted variables, and they default to OFF before MySQL 9.
 		"--gtid-mode=ON", "--enforce-gtid-consistency=ON",
 	}

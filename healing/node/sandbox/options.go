@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/healing/node/keystore"
 	"resilver/watchdog/mysql"
 )
 
@@ -29,6 +30,8 @@ type Options struct {
 	Extensions mysql.Extensions
 	// Maintenance, if set, is the host's maintenance login, which a test-start writes into the clone.
 	Maintenance mysql.MaintenanceLogin
+	// Keys, if set, are the live server's encryption keys. A scratch server encrypts its clone with them.
+	Keys keystore.Keys
 	// BootTimeout is how long a server may make no progress while it starts or shuts down.
 	BootTimeout time.Duration
 	// SpareMemory, if set, lets a test-start use a larger buffer pool for crash recovery; see [RecoveryMemory].

@@ -50,6 +50,13 @@ func StartScratch(ctx context.Context, opts Options, settings map[string]string)
 	}
 
 	datadir := filepath.Join(opts.StagingArea, scratchDirName)
+	encrypts := !opts.Keys.MasterKey.IsZero()
+	if encrypts {
+		if opts, err = opts.withThrowawayKeyring(datadir); err != nil {
+			removeDatadir()
+			return nil, fmt.Errorf("temporary mysqld for CLONE: set up its keyring: %w", err)
+		}
+	}
 	work, err := openWorkDir(opts.StagingArea, roleScratch, datadir, opts.CommandLine)
 	if err != nil {
 		removeDatadir()
@@ -58,7 +65,7 @@ func StartScratch(ctx context.Context, opts Options, settings map[string]string)
 
 	argv := opts.CommandLine.argv(opts.noDefaultsOptions(work.paths), scratchOptions(),
 		innodbDirectoriesOption(opts.BindMounts), formatOptions(settings))
-	return startAndWait(ctx, launchSpec{
+	server, err := startAndWait(ctx, launchSpec{
 		role:         roleScratch,
 		work:         work,
 		argv:         argv,
@@ -67,6 +74,14 @@ func StartScratch(ctx context.Context, opts Options, settings map[string]string)
 		afterExit:    removeDatadir,
 		bindMounts:   opts.BindMounts,
 	})
+	if err != nil || !encrypts {
+		return server, err
+	}
+
+	if err := opts.adoptMasterKey(ctx, server); err != nil {
+		return nil, errors.Join(fmt.Errorf("temporary mysqld for CLONE: select the master key: %w", err), server.Kill())
+	}
+	return server, nil
 }
 
 // createScratchDatadir creates an empty datadir for the temporary mysqld that receives a CLONE, and replaces an earlier

@@ -33,6 +33,8 @@ type TestStartOptions struct {
 	Compare func(ctx context.Context, db *mysql.Server) error
 	// CheckSchema, if set, compares the clone's schema objects with the primary's.
 	CheckSchema func(ctx context.Context, db *mysql.Server) error
+	// Encrypted is set if the donor encrypts data. Without a key store, a server cannot tell that from the clone.
+	Encrypted bool
 	// AllowNonInnoDB accepts non-InnoDB tables, which were cloned without their rows.
 	AllowNonInnoDB bool
 	// ReadOnlyByManager is set if the service manager will start the clone read-only, whatever the option files say.
@@ -196,11 +198,17 @@ func (o *TestStartOptions) compareWithPrimary(ctx context.Context, server *Serve
 
 // checkTables returns the clone's tablespaces outside its datadir, and fails unless all are in the directories of
 // o.BindMounts. Unless o.AllowNonInnoDB is set, it also fails if non-InnoDB tables were cloned without their rows. The
-// donor and the primary passed both checks before the clone was taken, but may have changed since.
+// donor and the primary passed both checks before the clone was taken, but may have changed since. If the clone is
+// encrypted, it checks that this node's keys decrypt every table.
 func (o *TestStartOptions) checkTables(ctx context.Context, db *mysql.Server) (externalTablespaces []string, err error) {
 	contents, err := db.Contents(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if o.Encrypted || len(contents.Encrypted) > 0 {
+		if err := db.CheckTablesReadable(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if len(contents.UnclonableTables) > 0 && !o.AllowNonInnoDB {
 		return nil, fmt.Errorf("non-InnoDB tables were cloned without their rows: %s: convert them to InnoDB, or pass --override engines",

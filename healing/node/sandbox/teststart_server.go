@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"resilver/healing/node/datadir"
 	"resilver/watchdog/sys/stall"
 )
 
@@ -107,17 +108,34 @@ func (o *Options) testStartArgv(engine *engine, work *workDir, extraOptions []st
 		return nil, err
 	}
 
+	encryptionOptions, err := persistedEncryptionOptions(work.paths.Datadir)
+	if err != nil {
+		return nil, err
+	}
+
 	poolSize := RecoveryMemory(work.paths.Datadir, o.SpareMemory)
 	return o.CommandLine.argv(
 		withoutDroppedOptions(o.CommandLine.Args),
 		pathOverrides,
 		initFileOptions,
+		encryptionOptions,
 		engine.isolationOptions(),
 		engine.testStartOptions(),
 		[]string{"--innodb-buffer-pool-size=" + strconv.FormatInt(poolSize, 10)},
 		innodbDirectoriesOption(o.BindMounts),
 		extraOptions,
 	), nil
+}
+
+// persistedEncryptionOptions returns the options for the encryption settings that are persisted in a clone. A test-start
+// loads no persisted settings, and without these it would write rows to the clone's logs in plain text.
+func persistedEncryptionOptions(cloneDir string) ([]string, error) {
+	clone, err := datadir.RefOf(cloneDir)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := datadir.ReadPersistedVariables(clone, "innodb_redo_log_encrypt", "innodb_undo_log_encrypt")
+	return formatOptions(settings), err
 }
 
 // replicaOptions returns the options that let the temporary mysqld on a clone act as a replica. It returns nil if

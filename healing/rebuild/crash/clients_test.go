@@ -2,6 +2,7 @@ package crash
 
 import (
 	"context"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -261,3 +262,10 @@ func (l leaseClient) EnterCritical(context.Context) error {
 func (l leaseClient) Release(_ context.Context, rec model.Record) error {
 	return call(l.rpcClient, "ReleaseLease", l.token, rec)
 }
+
+// The simulated servers encrypt nothing.
+
+func (s serverClient) KeyStore(context.Context) (string, error)            { return "", nil }
+func (s serverClient) RotateMasterKey(context.Context) error               { return errors.ErrUnsupported }
+func (s serverClient) WhyCannotReadTables(context.Context) (string, error) { return "", nil }
+func (s serverClient) CheckTablesReadable(context.Context) error           { return nil }

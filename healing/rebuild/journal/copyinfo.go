@@ -40,6 +40,10 @@ type CopyInfo struct {
 	PreservedFiles []string `json:"brought,omitempty"`
 	// PreservedChecksum is the checksum of PreservedFiles.
 	PreservedChecksum string `json:"brought_sum,omitempty"`
+	// KeyFiles are the files from which the test-start got this node's encryption keys, beginning with the key file.
+	KeyFiles []string `json:"key_files,omitempty"`
+	// KeyFilesChecksum is the checksum of KeyFiles.
+	KeyFilesChecksum string `json:"key_files_checksum,omitempty"`
 	// Persisted is what the clone's mysqld-auto.cnf contained before resilver configured it to start
 	// read-only and offline. It is nil if the option files already do that.
 	Persisted mysql.Persisted `json:"persisted"`

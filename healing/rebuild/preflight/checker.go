@@ -7,6 +7,7 @@ import (
 	"resilver/config/secret"
 	"resilver/healing/clone/method"
 	"resilver/healing/node/datadir"
+	"resilver/healing/node/keystore"
 	"resilver/healing/node/layout"
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
@@ -208,6 +209,8 @@ type factCollector struct {
 	pathVariables       map[string]string
 	externalTablespaces []string
 	externalSpace       []layout.SpaceRequirement // the space needed outside the datadir
+
+	keys keystore.Keys // set by checkKeys
 
 	// These come from the [policy.RebuildRequest].
 	rollback   bool

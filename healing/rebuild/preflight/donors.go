@@ -214,8 +214,8 @@ func (c *factCollector) checkMethods() {
 	}
 }
 
-// checkPrimaryContents records the primary's data that a clone would not contain: encrypted tables, and tables of
-// unsupported storage engines. Such tables do not matter if only a replica has them.
+// checkPrimaryContents checks that a clone could contain the primary's data: encrypted data needs keys on this node, and
+// tables of unsupported storage engines are not cloned. Neither matters if only a replica has such data.
 func (c *factCollector) checkPrimaryContents() {
 	if c.facts.Primary == nil {
 		c.facts.Encrypted.Err = c.facts.PrimaryErr
@@ -228,7 +228,10 @@ func (c *factCollector) checkPrimaryContents() {
 	if contents.Err != "" {
 		err = errors.New(contents.Err)
 	}
-	c.facts.Encrypted = policy.CheckResultOf(model.AbbreviateList(contents.Encrypted), err)
+	c.facts.Encrypted = policy.CheckResultOf("", err)
+	if err == nil && len(contents.Encrypted) > 0 {
+		c.facts.Encrypted = c.checkKeys()
+	}
 	c.facts.Engines = policy.CheckResultOf(model.AbbreviateList(contents.Engines), err)
 }
 

@@ -35,7 +35,7 @@ func (c *factCollector) checkRollback() {
 
 	old, _, err := PlanRollback(c.area, c.pathVariables, c.facts.Self, c.externalTablespaces)
 	if err == nil {
-		err = c.checkOldDatadirStartsReadOnly(old)
+		err = cmp.Or(c.checkOldDatadirStartsReadOnly(old), c.checkOldDatadirKeys(old))
 	}
 	result.Usable = rollbackResult(err)
 	if err != nil {

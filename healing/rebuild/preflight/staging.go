@@ -10,6 +10,7 @@ import (
 
 	"resilver/healing/clone/method"
 	"resilver/healing/node/datadir"
+	"resilver/healing/node/keystore"
 	"resilver/healing/node/layout"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/sandbox"
@@ -217,8 +218,8 @@ func (c *factCollector) readPathVariables() (map[string]string, error) {
 }
 
 // PreservedFiles returns the files of the live datadir that must be copied into a clone, in the form that
-// datadir.ApplyOwnership takes. They are the files that the server's options refer to, and the patterns in preserve
-// (the configuration key rebuild.preserve).
+// datadir.ApplyOwnership takes. They are the files that the server's options refer to, the keyring's configuration,
+// and the patterns in preserve (the configuration key rebuild.preserve).
 //
 // It fails if the current option files would keep mysqld from starting. Testing the clone with a temporary mysqld would
 // not reveal that, because that mysqld does not write to the configured paths.
@@ -236,7 +237,7 @@ func PreservedFiles(
 	if err := layout.CheckConfiguredDirs(liveDatadir, paths, options, isOutput); err != nil {
 		return nil, err
 	}
-	return slices.Concat(preserve, layout.ConfiguredEntries(liveDatadir, paths, options, isOutput)), nil
+	return slices.Concat(preserve, layout.ConfiguredEntries(liveDatadir, paths, options, isOutput), keystore.LocalConfigFiles(liveDatadir)), nil
 }
 
 // commandLine returns the local mysqld's current or last known command line, to be run as the given user.

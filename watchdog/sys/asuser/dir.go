@@ -214,6 +214,11 @@ func (d *Dir) replace(name string, mode uint32, fill func(*os.File) error) error
 	return d.Sync()
 }
 
+// Symlink creates a symbolic link to target.
+func (d *Dir) Symlink(target, name string) error {
+	return pathError("create link", d.Join(name), d.user.do(func() error { return d.root.Symlink(target, name) }))
+}
+
 // Mkdir creates a new subdirectory with this owner and mode, syncs it, and opens it.
 func (d *Dir) Mkdir(name string, mode uint32, owner Owner) (*Dir, error) {
 	if err := d.user.do(func() error { return d.root.Mkdir(name, 0o700) }); err != nil {

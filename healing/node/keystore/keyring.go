@@ -1,0 +1,145 @@
+package keystore
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"resilver/watchdog/sys/safefile"
+)
+
+// MySQL reads these files next to its binary and in plugin_dir. Each can refer it to a file of that name in the datadir.
+const (
+	ManifestName      = "mysqld.my"
+	KeyringConfigName = KeyringFile + ".cnf"
+)
+
+// KeyringConfig is the content of the file [KeyringConfigName].
+type KeyringConfig struct {
+	Path            string `json:"path"`
+	ReadOnly        bool   `json:"read_only"`
+	ReadLocalConfig bool   `json:"read_local_config,omitempty"`
+}
+
+// LocalConfigFiles returns the names of the files in a datadir that make MySQL load and configure a keyring component,
+// of any kind. A server that has them cannot start on a datadir that lacks them.
+func LocalConfigFiles(datadir string) (names []string) {
+	entries, _ := os.ReadDir(datadir) // an unreadable datadir fails the other checks of a rebuild
+	for _, entry := range entries {
+		isConfig, _ := filepath.Match("component_keyring_*.cnf", entry.Name())
+		if isConfig || entry.Name() == ManifestName {
+			names = append(names, entry.Name())
+		}
+	}
+	return names
+}
+
+// findKeyring returns the keys of a MySQL server. It fails if they do not decrypt the server's present data: the running
+// server may then hold the only copy of its keys, and could not be started again if a rebuild had to be reverted.
+func findKeyring(server Server) (Keys, error) {
+	config, configFiles, err := readKeyringConfig(server)
+	if err != nil {
+		return Keys{}, err
+	}
+	file, err := server.locate("keyring", config.Path)
+	if err != nil {
+		return Keys{}, err
+	}
+	ring, err := readKeyring(file)
+	if err != nil {
+		return Keys{}, err
+	}
+
+	masterKey, err := ring.masterKeyOf(server.Datadir)
+	if err != nil {
+		return Keys{}, err
+	}
+	if masterKey.IsZero() {
+		masterKey = ring.newestMasterKey()
+	}
+	return Keys{File: file, RelatedFiles: configFiles, MasterKey: masterKey, ReadOnly: config.ReadOnly}, nil
+}
+
+// CheckDecrypts returns an error unless the keys decrypt another datadir of the same server, such as an old one. It
+// checks nothing on MariaDB, where only the server can read the key file.
+func (k *Keys) CheckDecrypts(datadir string) error {
+	if k.MasterKey.IsZero() {
+		return nil
+	}
+	ring, err := readKeyring(k.File)
+	if err == nil {
+		_, err = ring.masterKeyOf(datadir)
+	}
+	return err
+}
+
+// readKeyringConfig returns the keyring's configuration, and the files that it was read from.
+func readKeyringConfig(server Server) (config KeyringConfig, files []string, err error) {
+	for _, dir := range []string{server.PluginDir, server.Datadir} {
+		path := filepath.Join(dir, KeyringConfigName)
+		config = KeyringConfig{}
+		if err := readJSON("keyring's configuration", path, &config); err != nil {
+			return config, nil, err
+		}
+		files = append(files, path)
+		if !config.ReadLocalConfig {
+			break
+		}
+	}
+
+	if config.Path == "" {
+		return config, nil, fmt.Errorf("%s does not set the keyring's path", files[len(files)-1])
+	}
+	return config, files, nil
+}
+
+// keyring holds the InnoDB master keys of a keyring file.
+type keyring struct {
+	path string
+	keys map[MasterKey][]byte
+}
+
+func readKeyring(path string) (*keyring, error) {
+	var content struct {
+		Elements []struct {
+			Name string `json:"data_id"`
+			Hex  string `json:"data"`
+		} `json:"elements"`
+	}
+	if err := readJSON("keyring", path, &content); err != nil {
+		return nil, err
+	}
+
+	ring := &keyring{path: path, keys: map[MasterKey][]byte{}}
+	for _, element := range content.Elements {
+		if name, isMasterKey := parseMasterKey(element.Name); isMasterKey {
+			ring.keys[name], _ = hex.DecodeString(element.Hex) // a damaged key is reported if the data needs it
+		}
+	}
+	return ring, nil
+}
+
+// newestMasterKey returns the master key with the highest number, or the zero value if there is none.
+func (r *keyring) newestMasterKey() (newest MasterKey) {
+	for name := range r.keys {
+		if name.Number > newest.Number || name.Number == newest.Number && name.UUID > newest.UUID {
+			newest = name
+		}
+	}
+	return newest
+}
+
+// readJSON decodes a file into v, and leaves v unchanged if the file is empty, as a new keyring is. The error shows none
+// of the file's content.
+func readJSON(what, path string, v any) error {
+	data, err := safefile.ReadConfigFile(path)
+	if err != nil {
+		return fmt.Errorf("cannot read the %s: %w", what, err)
+	}
+	if len(data) > 0 && json.Unmarshal(data, v) != nil {
+		return fmt.Errorf("the %s %s is not in the format of %s", what, path, KeyringFile)
+	}
+	return nil
+}

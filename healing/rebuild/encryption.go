@@ -1,0 +1,119 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"resilver/healing/node/keystore"
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
+)
+
+// An encrypted clone is received and test-started with this node's own keys. No key file leaves its node or enters a
+// backup.
+
+// findKeys sets r.keys for a clone that will be encrypted. A MySQL server that has never encrypted anything, such as an
+// empty one, first creates its master key.
+func (r *Rebuild) findKeys(ctx context.Context) error {
+	keys, problem, err := r.opts.FindKeys(ctx, r.facts.Self)
+	if err == nil && problem == "" && preflight.NeedsMasterKey(r.journal.Flavor, keys) {
+		if err := r.opts.Server.RotateMasterKey(ctx); err != nil {
+			return outcomef(errCancelled, "safety check encryption: the keyring %s has no InnoDB master key: %w; "+
+				"on %s, run `SET sql_log_bin=0; ALTER INSTANCE ROTATE INNODB MASTER KEY` as root", keys.File, err, r.opts.Node)
+		}
+		r.log.Info("mysqld has created its first master key", "keyring", keys.File)
+		keys, problem, err = r.opts.FindKeys(ctx, r.facts.Self)
+	}
+	if err != nil {
+		return fmt.Errorf("find the encryption keys: %w", err)
+	}
+
+	if problem != "" {
+		// The safety check has passed, so only the donor encrypts something. That may be just its binary logs, which
+		// are not cloned. The test-start decides.
+		r.log.Warn("the donor uses encryption, but this node has no usable keys", "reason", problem)
+	}
+	r.keys = keys
+	return nil
+}
+
+// recordKeyFiles journals the state of the key files, which the test-start is about to prove right for the clone.
+func (r *Rebuild) recordKeyFiles() error {
+	files := r.keys.Files()
+	if len(files) == 0 {
+		return nil
+	}
+	sum, err := keystore.Checksum(files)
+	if err != nil {
+		return fmt.Errorf("read the encryption keys: %w", err)
+	}
+	return r.updateJournal(func(j *journal.Journal) {
+		j.KeyFiles = files
+		j.KeyFilesChecksum = sum
+	})
+}
+
+// keyFilesChange describes how the key files have changed since the test-start, or returns "" if they have not. The
+// rebuilt server might be unable to read the clone with the changed files.
+func (r *Rebuild) keyFilesChange() string {
+	sum, err := keystore.Checksum(r.journal.KeyFiles)
+	switch {
+	case err != nil:
+		return "cannot read the encryption keys any more: " + err.Error()
+	case sum != r.journal.KeyFilesChecksum:
+		return "the encryption keys in " + r.journal.KeyFiles[0] + ", or their configuration, changed after the test-start"
+	}
+	return ""
+}
+
+// withKeysHint adds to err, the failure to prepare or test-start a clone, that the keys may be the cause. The tools and
+// servers report a wrong key as corrupt data.
+func (r *Rebuild) withKeysHint(ctx context.Context, err error) error {
+	isOwnOutcome := errors.As(err, new(outcomeError))
+	switch {
+	case err == nil || !r.methodFacts.Encrypted || ctx.Err() != nil || isOwnOutcome:
+		return err
+	case r.keys.File == "":
+		return fmt.Errorf("%w; the data of %s is encrypted, and %s has no usable keys", err, r.journal.Record.Donor, r.opts.Node)
+	case r.journal.Flavor == "mariadb":
+		return fmt.Errorf("%w; the clone is encrypted: check that %s on %s has the same keys under the same IDs as the key file of %s",
+			err, r.keys.File, r.opts.Node, r.journal.Record.Donor)
+	}
+	return fmt.Errorf("%w; the clone is encrypted with the key %s: check that mysqld on %s loads it from %s",
+		err, r.keys.MasterKey, r.opts.Node, r.keys.File)
+}
+
+// verifyEncryptedTables checks that the live server can read its tables, if it encrypts any data. It is for a datadir that
+// had no test-start.
+func (r *Rebuild) verifyEncryptedTables(ctx context.Context) error {
+	if r.facts.Primary == nil || len(r.facts.Primary.Contents.Encrypted) == 0 {
+		return nil
+	}
+	if err := r.opts.Server.CheckTablesReadable(ctx); err != nil {
+		return fmt.Errorf("check the encryption keys: %w", err)
+	}
+	return nil
+}
+
+// BackupEncryption says which keys a server needs to start on a backup. They are not part of the backup.
+type BackupEncryption struct {
+	KeyStore  string `json:"key_store"`
+	KeyFile   string `json:"key_file"`             // on the node that made the backup
+	MasterKey string `json:"master_key,omitempty"` // its name; only for MySQL
+}
+
+// backupEncryption returns the manifest's description of the keys and the matching restore instruction, or nil if the
+// backup is not encrypted.
+func (r *Rebuild) backupEncryption() (_ *BackupEncryption, advice string) {
+	if r.keys.File == "" {
+		return nil, ""
+	}
+	const intro = "The data is encrypted, and the backup contains no keys. "
+	if r.journal.Flavor == "mariadb" {
+		return &BackupEncryption{KeyStore: keystore.FileKeyManagement, KeyFile: r.keys.File},
+			intro + "Configure " + keystore.FileKeyManagement + " with the key file of " + r.opts.Node + "."
+	}
+	return &BackupEncryption{KeyStore: keystore.KeyringFile, KeyFile: r.keys.File, MasterKey: r.keys.MasterKey.String()},
+		intro + "Configure " + keystore.KeyringFile + " with a copy of the keyring of " + r.opts.Node + "; other nodes' keyrings lack its master key."
+}

@@ -1,0 +1,145 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/watchdog/model"
+)
+
+// KeyStore returns the name of the plugin or component from which the server gets its keys for encryption at rest, or ""
+// if it has none.
+func (s *Server) KeyStore(ctx context.Context) (string, error) {
+	return inSession(ctx, s, func(ss *session) (string, error) {
+		names, err := ss.queryNames(ctx, "look for a key store", ss.version.syntax().listKeyStores)
+		return strings.Join(names, ", "), err
+	})
+}
+
+// errnoTablespaceDiscarded is ER_TABLESPACE_DISCARDED. Such a table has no file, and so nothing to decrypt.
+const errnoTablespaceDiscarded = 1814
+
+// CheckTablesReadable reads one row from every InnoDB and Aria table, and from each of its partitions. It returns an
+// error that names the first table that cannot be read.
+//
+// A server starts even if it lacks the key to an encrypted table, and notices only when the table is read. Unencrypted
+// tables are read too, because a server without a key store cannot tell which tables are encrypted.
+func (s *Server) CheckTablesReadable(ctx context.Context) error {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	defer ss.release()
+	if err := ss.requirePrivilege(ctx, checksumGrant.privileges); err != nil {
+		return fmt.Errorf("read the encrypted tables: %w", err)
+	}
+
+	var tables []model.TableName
+	err = ss.queryEach(ctx, slowTimeout, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
+		WHERE ENGINE IN ('InnoDB', 'Aria') AND TABLE_SCHEMA NOT IN ('performance_schema', 'information_schema')`, func(r *row) {
+		tables = append(tables, model.TableName{Schema: r.text("db"), Table: r.text("name")})
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, table := range tables {
+		err := ss.readEachPartition(ctx, table)
+		switch {
+		case err == nil, errno(err) == errnoTablespaceDiscarded:
+		case errno(err) == 0, errors.Is(err, ErrDenied): // the failure says nothing about the table
+			return err
+		default:
+			return fmt.Errorf("table %s.%s%s is unreadable: %w", table.Schema, table.Table, ss.describeKey(ctx, table), err)
+		}
+	}
+	return nil
+}
+
+// WhyCannotReadTables returns the privilege that the account lacks for [Server.CheckTablesReadable], as a message. It
+// returns "" if the account has it.
+func (s *Server) WhyCannotReadTables(ctx context.Context) (string, error) {
+	return inSession(ctx, s, func(ss *session) (string, error) {
+		statements, err := ss.missingGrantStatements(ctx, []grant{checksumGrant})
+		if len(statements) == 0 {
+			return "", err
+		}
+		return "the sidecar's account may not read the encrypted tables of a clone: on the primary, run " + strings.Join(statements, "; "), err
+	})
+}
+
+// readEachPartition reads one row of a table, and then one of each partition. On MariaDB, each can have its own key.
+func (ss *session) readEachPartition(ctx context.Context, table model.TableName) error {
+	readRow := func(partitionClause string) error {
+		// Without indexes, because Aria stores them in a file of their own.
+		query := "SELECT 1 FROM " + quote.Identifier(table.Schema) + "." + quote.Identifier(table.Table) + partitionClause + " USE INDEX () LIMIT 1"
+		_, err := ss.queryWithin(ctx, slowTimeout, "read a row", query)
+		return err
+	}
+	if err := readRow(""); err != nil {
+		return err
+	}
+
+	partitions, err := ss.queryWithin(ctx, slowTimeout, "list partitions", `SELECT COALESCE(SUBPARTITION_NAME, PARTITION_NAME) AS name
+		FROM information_schema.PARTITIONS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND PARTITION_NAME IS NOT NULL`, table.Schema, table.Table)
+	if err != nil {
+		return err
+	}
+	for _, partition := range partitions {
+		if err := readRow(" PARTITION (" + quote.Identifier(partition.text("name")) + ")"); err != nil {
+			return err
+		}
+	}
+	return partitions.err()
+}
+
+// describeKey returns a note such as " (key ID 2)" for an encrypted InnoDB table of MariaDB. It returns "" if the key is
+// unknown, which includes a table whose name InnoDB has to encode.
+func (ss *session) describeKey(ctx context.Context, table model.TableName) string {
+	if ss.version.flavor != flavorMariaDB {
+		return ""
+	}
+	rows, err := ss.queryWithin(ctx, slowTimeout, "look for a table's key", `SELECT DISTINCT CURRENT_KEY_ID AS id
+		FROM information_schema.INNODB_TABLESPACES_ENCRYPTION WHERE ENCRYPTION_SCHEME <> 0 AND SUBSTRING_INDEX(NAME, '#', 1) = ? ORDER BY 1`,
+		table.Schema+"/"+table.Table)
+	if err != nil || len(rows) == 0 {
+		return ""
+	}
+
+	var ids []string
+	for _, r := range rows {
+		ids = append(ids, r.text("id"))
+	}
+	return " (key ID " + strings.Join(ids, " or ") + ")"
+}
+
+// RotateMasterKey makes MySQL create its next InnoDB master key, which may be its first. It writes no binary log.
+func (s *Server) RotateMasterKey(ctx context.Context) error {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	defer ss.release()
+	return ss.exec(ctx, slowTimeout, "create a master key", "ALTER INSTANCE ROTATE INNODB MASTER KEY")
+}
+
+// HasKey reports whether MySQL's keyring has a key of this name.
+func (s *Server) HasKey(ctx context.Context, name string) (bool, error) {
+	return inSession(ctx, s, func(ss *session) (bool, error) {
+		rows, err := ss.query(ctx, "look for a key", "SELECT 1 FROM performance_schema.keyring_keys WHERE KEY_ID = ?", name)
+		return len(rows) > 0, err
+	})
+}
+
+// ReloadKeyring makes MySQL's keyring component read its configuration and its keys again.
+func (s *Server) ReloadKeyring(ctx context.Context) error {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	defer ss.release()
+	return ss.exec(ctx, s.opts.Timeout, "reload the keyring", "ALTER INSTANCE RELOAD KEYRING")
+}
