@@ -51,9 +51,17 @@ var comparedVariables = []struct{ name, why string }{
 	{"local_infile", "after a failover, LOAD DATA LOCAL may fail"},
 	{"auto_increment_increment", "after a failover, AUTO_INCREMENT values advance differently"},
 	{"default_storage_engine", "after a failover, new tables get a different engine"},
+	{"innodb_encrypt_tables", unencryptedCopy},
+	{"innodb_encrypt_log", unencryptedCopy},
+	{"innodb_redo_log_encrypt", unencryptedCopy},
+	{"innodb_undo_log_encrypt", unencryptedCopy},
+	{"encrypt_binlog", unencryptedCopy},
+	{"binlog_encryption", unencryptedCopy},
 	{"binlog_row_image", "after a failover, readers of the binary log get different columns"},
 	{"binlog_expire_logs_seconds", "after a failover, a stopped replica may need a rebuild sooner"},
 }
+
+const unencryptedCopy = "some nodes store rows in plain text that others encrypt"
 
 // uniqueVariables must differ between all nodes.
 var uniqueVariables = []struct{ name, hint string }{

@@ -71,14 +71,15 @@ func (p *Physical) Name() string { return string(p.name) }
 // match the server's flavor and release series. xtrabackup is not used with external tablespaces or encryption. The donor
 // checks its own tool when it receives the request.
 func (p *Physical) Eligible(ctx context.Context, facts Facts) (bool, string) {
-	if _, err := p.tools.FindCompatible(ctx, p.name, facts.Flavor, facts.VersionNumber); err != nil {
+	binaries, err := p.tools.FindCompatible(ctx, p.name, facts.Flavor, facts.VersionNumber)
+	if err == nil && facts.Encrypted {
+		err = p.tools.CheckKeepsEncryption(ctx, p.name, binaries)
+	}
+	if err != nil {
 		return false, err.Error()
 	}
 	if facts.HasExternalTablespaces && p.name == tool.Xtrabackup {
 		return false, "xtrabackup is untested with external tablespaces: resilver cannot tell where it would write them"
-	}
-	if facts.Encrypted && p.name == tool.Xtrabackup {
-		return false, "resilver does not use xtrabackup for encrypted data"
 	}
 	return true, ""
 }

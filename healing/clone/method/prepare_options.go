@@ -21,6 +21,8 @@ const backupOptionFile = "backup-my.cnf"
 var formatOptions = []string{
 	"innodb_checksum_algorithm",
 	"innodb_compression_level",
+	"innodb_encrypt_log",
+	encryptTablesOption,
 	"innodb_log_checksums",
 	"innodb_log_file_size",
 	"innodb_page_size",
@@ -28,6 +30,10 @@ var formatOptions = []string{
 	"server_id",
 	"server_uuid",
 }
+
+// encryptTablesOption makes --prepare encrypt the pages that it recovers. Older releases of mariadb-backup neither record
+// nor obey it; see [tool.Finder.CheckKeepsEncryption].
+const encryptTablesOption = "innodb_encrypt_tables"
 
 // compressionProviders are the MariaDB plugins that --prepare needs to read compressed pages.
 var compressionProviders = []string{"provider_bzip2", "provider_lz4", "provider_lzma", "provider_lzo", "provider_snappy"}
@@ -56,6 +62,9 @@ func restrictOptions(dir *asuser.Dir, pluginDir string, keys keystore.Keys) (arg
 		return nil, fmt.Errorf("read the donor's %s: %w", backupOptionFile, err)
 	}
 	if keys.File != "" {
+		if strings.Contains(string(received), keystore.FileKeyManagement) && !strings.Contains(filteredFile, encryptTablesOption+"=") {
+			return nil, errors.New("the donor's mariadb-backup is too old to keep the clone encrypted: upgrade it")
+		}
 		plugins = append(plugins, keystore.FileKeyManagement+"="+keystore.FileKeyManagement)
 		for _, name := range slices.Sorted(maps.Keys(keys.PluginOptions)) {
 			filteredFile += name + `="` + optionValueEscaper.Replace(keys.PluginOptions[name]) + "\"\n"

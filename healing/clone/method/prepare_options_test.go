@@ -12,11 +12,14 @@ import (
 
 func TestRestrictOptions(t *testing.T) {
 	const providers = "plugin_dir=\"/donor\"\nplugin_load=other=other;provider_lz4=provider_lz4;provider_lzo=other\n"
+	const encrypted = "plugin_load=file_key_management=file_key_management\nfile_key_management_filename=/donor/keys\nfile_key_management_filekey=password\n"
+	keys := keystore.Keys{File: "/own/keys", PluginOptions: map[string]string{"file_key_management_filename": "/own/keys"}}
 	cases := map[string]struct {
 		received, pluginDir string
 		want                string // after the section header
 		args                []string
 		refused             bool
+		keys                keystore.Keys
 	}{
 		"format": {
 			received: "# comment\n[mysqld]\ninnodb_page_size=8192\ninnodb_data_file_path=ibdata1:12M;ibdata2:1G:autoextend:max:2G\n",
@@ -33,9 +36,17 @@ func TestRestrictOptions(t *testing.T) {
 			want:      "plugin_load=provider_lz4=provider_lz4\n",
 			args:      []string{"--plugin-dir=/own"},
 		},
-		"unknown plugin directory": {received: providers},
-		"invalid value":            {received: "innodb_page_size=1 plugin_load=other\n", refused: true},
-		"invalid data file":        {received: "innodb_data_file_path=..:12M\n", refused: true},
+		"encryption": {
+			received:  encrypted + "innodb_encrypt_tables=ON\n",
+			pluginDir: "/own",
+			keys:      keys,
+			want:      "innodb_encrypt_tables=ON\nfile_key_management_filename=\"/own/keys\"\nplugin_load=file_key_management=file_key_management\n",
+			args:      []string{"--plugin-dir=/own"},
+		},
+		"encryption with an old tool": {received: encrypted, pluginDir: "/own", keys: keys, refused: true},
+		"unknown plugin directory":    {received: providers},
+		"invalid value":               {received: "innodb_page_size=1 plugin_load=other\n", refused: true},
+		"invalid data file":           {received: "innodb_data_file_path=..:12M\n", refused: true},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -46,7 +57,7 @@ func TestRestrictOptions(t *testing.T) {
 
 			var args []string
 			err := asuser.With(filepath.Dir(path), func(dir *asuser.Dir) (err error) {
-				args, err = restrictOptions(dir, c.pluginDir, keystore.Keys{})
+				args, err = restrictOptions(dir, c.pluginDir, c.keys)
 				return err
 			})
 			if (err != nil) != c.refused {

@@ -117,6 +117,27 @@ func (f *Finder) FindCompatible(ctx context.Context, name Name, flavor string, s
 // newer than it.
 const oldestXtrabackup = 80034
 
+// firstKeepingEncryption lists, by release series, the first mariadb-backup whose --prepare step does not write the pages
+// of encrypted tables in plain text (MDEV-33334). Other series before 11.4 were never fixed.
+var firstKeepingEncryption = map[int]int{1006: 100618, 1011: 101108, 1100: 110006, 1101: 110105, 1102: 110204, 1104: 110402}
+
+// CheckKeepsEncryption returns an error unless the backup tool in binaries can prepare a clone of encrypted data.
+func (f *Finder) CheckKeepsEncryption(ctx context.Context, name Name, binaries Binaries) error {
+	if name != Mariabackup {
+		return fmt.Errorf("resilver does not use %s for encrypted data", name)
+	}
+	version, err := f.versionOf(ctx, binaries.Backup)
+	if err != nil {
+		return err
+	}
+
+	if first := cmp.Or(firstKeepingEncryption[version/100], 110402); version < first {
+		return fmt.Errorf("the installed %s would write encrypted tables in plain text: upgrade MariaDB to %s.%d or later",
+			name, series.Format(first/100), first%100)
+	}
+	return nil
+}
+
 // cachedVersion is a program's version, which is valid while the file keeps this size and modification time.
 type cachedVersion struct {
 	size    int64

@@ -182,7 +182,7 @@ func (c *factCollector) checkLocalNode() {
 
 	c.checkStaging()
 	c.checkMemory()
-	c.checkMethods()
+	c.checkMethods(false)
 	c.checkStartsReadOnly()
 	c.checkNextServerID()
 	if !c.provision && !c.rejoin { // otherwise collect checks the account later, once the primary has answered

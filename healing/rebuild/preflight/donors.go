@@ -202,10 +202,12 @@ func (c *factCollector) failingGTID() string {
 }
 
 // checkMethods records which of the configured clone methods are eligible on this node, and why the others are not.
-func (c *factCollector) checkMethods() {
+// encrypted says whether the clone will be encrypted.
+func (c *factCollector) checkMethods(encrypted bool) {
+	c.facts.Methods = nil
 	c.facts.MethodReasons = map[string]string{}
 	for _, m := range c.checker.Methods {
-		eligible, reason := m.Eligible(c.ctx, method.Facts{Flavor: c.facts.Self.Flavor, VersionNumber: c.facts.Self.VersionNumber})
+		eligible, reason := m.Eligible(c.ctx, method.Facts{Flavor: c.facts.Self.Flavor, VersionNumber: c.facts.Self.VersionNumber, Encrypted: encrypted})
 		if eligible {
 			c.facts.Methods = append(c.facts.Methods, m.Name())
 		} else {
@@ -231,6 +233,7 @@ func (c *factCollector) checkPrimaryContents() {
 	c.facts.Encrypted = policy.CheckResultOf("", err)
 	if err == nil && len(contents.Encrypted) > 0 {
 		c.facts.Encrypted = c.checkKeys()
+		c.checkMethods(true) // the local checks could not know yet that the clone will be encrypted
 	}
 	c.facts.Engines = policy.CheckResultOf(model.AbbreviateList(contents.Engines), err)
 }
