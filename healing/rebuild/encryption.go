@@ -13,14 +13,17 @@ import (
 // An encrypted clone is received and test-started with this node's own keys. No key file leaves its node or enters a
 // backup.
 
+// createMasterKeySQL is for an operator, if the sidecar's account lacks the privilege.
+const createMasterKeySQL = "SET sql_log_bin=0; SET GLOBAL super_read_only=OFF; ALTER INSTANCE ROTATE INNODB MASTER KEY; SET GLOBAL super_read_only=@@read_only"
+
 // findKeys sets r.keys for a clone that will be encrypted. A MySQL server that has never encrypted anything, such as an
 // empty one, first creates its master key.
 func (r *Rebuild) findKeys(ctx context.Context) error {
 	keys, problem, err := r.opts.FindKeys(ctx, r.facts.Self)
 	if err == nil && problem == "" && preflight.NeedsMasterKey(r.journal.Flavor, keys) {
 		if err := r.opts.Server.RotateMasterKey(ctx); err != nil {
-			return outcomef(errCancelled, "safety check encryption: the keyring %s has no InnoDB master key: %w; "+
-				"on %s, run `SET sql_log_bin=0; ALTER INSTANCE ROTATE INNODB MASTER KEY` as root", keys.File, err, r.opts.Node)
+			return outcomef(errCancelled, "safety check encryption: the keyring %s has no InnoDB master key: %w; run as the database root user on %s: %s",
+				keys.File, err, r.opts.Node, createMasterKeySQL)
 		}
 		r.log.Info("mysqld has created its first master key", "keyring", keys.File)
 		keys, problem, err = r.opts.FindKeys(ctx, r.facts.Self)

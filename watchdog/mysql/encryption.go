@@ -116,14 +116,21 @@ func (ss *session) describeKey(ctx context.Context, table model.TableName) strin
 	return " (key ID " + strings.Join(ids, " or ") + ")"
 }
 
-// RotateMasterKey makes MySQL create its next InnoDB master key, which may be its first. It writes no binary log.
+// RotateMasterKey makes MySQL create its next InnoDB master key, which may be its first. It writes no binary log, and
+// works on a read-only server.
 func (s *Server) RotateMasterKey(ctx context.Context) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
 	}
 	defer ss.release()
-	return ss.exec(ctx, slowTimeout, "create a master key", "ALTER INSTANCE ROTATE INNODB MASTER KEY")
+
+	restore, err := ss.suspendSuperReadOnly(ctx)
+	if err != nil {
+		return err
+	}
+	err = ss.exec(ctx, slowTimeout, "create a master key", "ALTER INSTANCE ROTATE INNODB MASTER KEY")
+	return errors.Join(err, restore())
 }
 
 // HasKey reports whether MySQL's keyring has a key of this name.
