@@ -126,6 +126,7 @@ func (r *Rebuild) testStartOptions(ctx context.Context) sandbox.TestStartOptions
 			StagingArea: r.staging.Root,
 			BindMounts:  r.tablespaceMounts(),
 			Extensions:  r.extensions,
+			Keys:        r.keys,
 			BootTimeout: r.opts.StallTimeout,
 			SpareMemory: r.spareMemory,
 			Logger:      r.log,

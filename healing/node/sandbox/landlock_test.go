@@ -15,6 +15,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"resilver/healing/node/keystore"
+
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/testtier"
 )
@@ -187,5 +189,35 @@ func TestInvariant16ScratchNeedsMountNamespaceWithoutLandlock(t *testing.T) {
 		if _, err := os.Stat(program + ".ran"); err == nil {
 			t.Errorf("%s was started", version)
 		}
+	}
+}
+
+// TestInvariant16KeyringIsProtectedWithoutLandlock checks that the test-start of an encrypted clone then runs in a mount
+// namespace, in which the live files are read-only, and is refused if that is unavailable too.
+func TestInvariant16KeyringIsProtectedWithoutLandlock(t *testing.T) {
+	o, live := stageMySQLClone(t)
+	o.Keys = keystore.Keys{File: live + "/keyring"}
+	confined, covered := CheckLandlock(), CheckBindMount()
+	defer func() { checkLandlockErr, checkBindMountErr = confined, covered }()
+	checkLandlockErr = ErrNoLandlock
+
+	if covered == nil {
+		s, err := StartOnClone(t.Context(), o.Options, o.Datadir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		writeErr := os.WriteFile(fmt.Sprintf("/proc/%d/root%s", s.child.PID, o.Keys.File), nil, 0o600)
+		if err := s.Kill(); err != nil || !errors.Is(writeErr, syscall.EROFS) {
+			t.Errorf("writing the keyring in the server's namespace: %v; kill: %v", writeErr, err)
+		}
+	}
+
+	checkBindMountErr = syscall.EPERM
+	if err := CheckKeyringIsolation("mysql", o.Keys); !errors.Is(err, ErrKeyringUnprotected) {
+		t.Errorf("a writable keyring: %v", err)
+	}
+	readOnly := keystore.Keys{File: o.Keys.File, ReadOnly: true}
+	if err := errors.Join(CheckKeyringIsolation("mysql", readOnly), CheckKeyringIsolation("mariadb", o.Keys)); err != nil {
+		t.Error(err)
 	}
 }

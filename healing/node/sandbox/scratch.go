@@ -168,6 +168,7 @@ func initializeDatadir(ctx context.Context, name string, opts Options, pageSize 
 		argv:         opts.CommandLine.argv(opts.noDefaultsOptions(work.paths), options),
 		stallTimeout: opts.BootTimeout,
 		logger:       opts.Logger,
+		loadsKeys:    opts.Keys.File != "",
 	}
 
 	server, err := runUntilExit(ctx, spec, "initialise")

@@ -35,11 +35,12 @@ const (
 
 // ErrKeyringUnprotected means that a temporary mysqld could write to the live server's keyring.
 var ErrKeyringUnprotected = errors.New("the test-start of a clone could write to the keyring, because no kernel sandbox is available: " +
-	"boot Linux 5.19 or later with landlock in /sys/kernel/security/lsm, and allow the landlock_* system calls in the sidecar's unit or container")
+	"boot Linux 5.19 or later with landlock in /sys/kernel/security/lsm, and allow the landlock_* system calls in the sidecar's unit or container; " +
+	"or give the sidecar CAP_SYS_ADMIN for a mount namespace (with systemd, run `sudo resilver install --grant-sys-admin`)")
 
 // CheckKeyringIsolation returns nil if no temporary mysqld can write to the keys. MariaDB never writes its key file.
 func CheckKeyringIsolation(flavor string, keys keystore.Keys) error {
-	if flavor == mariaDB.flavor || keys.ReadOnly || CheckLandlock() == nil {
+	if flavor == mariaDB.flavor || keys.ReadOnly || CheckLandlock() == nil || CheckBindMount() == nil {
 		return nil
 	}
 	return ErrKeyringUnprotected

@@ -38,6 +38,7 @@ type launchSpec struct {
 	logger       *slog.Logger
 	afterExit    func() // cleans up after the process has exited; may be nil
 	bindMounts   []BindMount
+	loadsKeys    bool // the server may load the live server's keyring, which it must not change
 }
 
 // startProcess starts a temporary mysqld, and does not wait until it accepts connections. The caller must stop it.
@@ -97,8 +98,9 @@ func (s *Server) isolateThread() error {
 	writableDirs := s.work.writableDirs()
 
 	// The donor decides where CLONE writes, so mysqld options cannot restrict the server that receives a CLONE
-	// (roleScratch). If Landlock is unavailable (CheckLandlock fails), that server gets a mount namespace instead.
-	needsNamespace := len(s.bindMounts) > 0 || s.role == roleScratch && CheckLandlock() != nil && CheckBindMount() == nil
+	// (roleScratch). Neither can they protect a keyring. Without Landlock, such servers get a mount namespace instead.
+	needsKernel := s.role == roleScratch || s.loadsKeys
+	needsNamespace := len(s.bindMounts) > 0 || needsKernel && CheckLandlock() != nil && CheckBindMount() == nil
 	if needsNamespace {
 		if err := enterMountNamespace(s.bindMounts, writableDirs); err != nil {
 			return err
@@ -106,7 +108,7 @@ func (s *Server) isolateThread() error {
 	}
 
 	if CheckLandlock() != nil {
-		return nil // safe, because the start has passed CheckIsolation or CheckScratchIsolation
+		return nil // safe, because the start has passed CheckIsolation, CheckScratchIsolation or CheckKeyringIsolation
 	}
 	for _, mount := range s.bindMounts {
 		writableDirs = append(writableDirs, mount.Target)

@@ -89,6 +89,7 @@ func (o *Options) testStartSpec(engine *engine, datadir string, extraOptions ...
 		stallTimeout: o.BootTimeout,
 		logger:       o.Logger,
 		bindMounts:   o.BindMounts,
+		loadsKeys:    o.Keys.File != "",
 	}, nil
 }
 
