@@ -272,7 +272,7 @@ var guardTable = []GuardSpec{
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
 		PassesIf:    "the primary encrypts no data at rest, or the node has [a supported key store](encryption.md) whose keys it can read",
-		Hint:        "correct the key store on {node} (docs/encryption.md); with an unsupported one, reseed {node} manually",
+		Hint:        "correct the [key store](encryption.md) on {node}, and check it with `resilver drill`; with an unsupported one, reseed {node} manually",
 	},
 	{
 		ID:          "engines",
