@@ -134,7 +134,7 @@ func startRestoredServer(t *testing.T, c *lab.Cluster, backup string, like *lab.
 	must(t, err)
 	socket, data := filepath.Join(dir, "s"), filepath.Join(dir, "data")
 	elsewhere := map[string]string{lab.MySQL: "--innodb-doublewrite-dir=", lab.MariaDB: "--aria-log-dir-path="}[like.Engine()]
-	mysqld := exec.Command(server.Mysqld, append(like.ServerCommand()[1:], "--datadir="+data, "--socket="+socket, //nolint:noctx // ended below
+	mysqld := exec.Command(like.ServerCommand()[0], append(like.ServerCommand()[1:], "--datadir="+data, "--socket="+socket, //nolint:noctx // ended below
 		"--pid-file="+filepath.Join(dir, "pid"), "--log-error="+filepath.Join(dir, "err"), "--tmpdir="+dir, "--skip-networking", "--server-id=99",
 		"--log-bin=binlog", "--relay-log=relay", "--innodb-data-home-dir="+data, "--innodb-log-group-home-dir="+data, "--innodb-undo-directory="+data, elsewhere+data)...)
 	must(t, mysqld.Start())

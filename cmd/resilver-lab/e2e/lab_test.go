@@ -329,6 +329,11 @@ func startLoad(t *testing.T, c *lab.Cluster) (stop func()) {
 	t.Helper()
 	load, err := c.StartLoad(t.Context(), 50)
 	must(t, err)
+	return stopLoadAtEnd(t, load)
+}
+
+// stopLoadAtEnd stops a load when stop is called or the test ends, and checks that it has written rows.
+func stopLoadAtEnd(t *testing.T, load *lab.Load) (stop func()) {
 	var once sync.Once
 	stop = func() {
 		once.Do(func() {
