@@ -60,6 +60,7 @@ func (r *Rebuild) newErrantFinder(self state.Observation, primary model.PeerStat
 		Self:               self,
 		Primary:            primary.Observation,
 		PrimaryAtDetection: r.opts.PrimaryAtDetection(primary.Observation),
+		Server:             r.opts.Server,
 		Objects:            r.opts.Server.Objects,
 		PrimaryContents:    primary.Contents,
 		PrimaryObjects: func(ctx context.Context) ([]string, error) {
@@ -311,7 +312,7 @@ func (r *Rebuild) newestBinlog(finder archive.Finder) (string, error) {
 	if !finder.Self.LogBin {
 		return "", nil
 	}
-	return r.binaryLogs().Newest()
+	return r.binaryLogs().NewestUnique()
 }
 
 // binaryLogs returns a handle on the live server's binary log files.

@@ -8,12 +8,8 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-const (
-	// encryptionHeaderBytes is the size of the header that precedes position 0 in an encrypted MySQL binary log.
-	encryptionHeaderBytes = 512
-	// errnoNoEventAtPosition is the error of SHOW BINLOG EVENTS from a position at which no event begins.
-	errnoNoEventAtPosition = 1220
-)
+// errnoNoEventAtPosition is the error of SHOW BINLOG EVENTS from a position at which no event begins.
+const errnoNoEventAtPosition = 1220
 
 // BinlogClosedCleanly reports whether an encrypted MySQL binary log ends with a Stop or Rotate event. It asks the
 // server, because [rowlog.ClosedCleanly] cannot decrypt the file. Reading the whole log may take minutes, so it only
@@ -29,7 +25,7 @@ func (s *Server) BinlogClosedCleanly(ctx context.Context, logName string) (bool,
 		if i < 0 {
 			return false, fmt.Errorf("%s: the server has no %s", what, logName)
 		}
-		end := logs[i].int("File_size") - encryptionHeaderBytes
+		end := logs[i].int("File_size") - rowlog.EncryptionHeaderSize
 		if err := logs.err(); err != nil {
 			return false, err
 		}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"resilver/watchdog/mysql/rowlog"
@@ -47,7 +48,7 @@ func TestCleanlyClosedEncryptedBinlogIsRecognised(t *testing.T) {
 			ends(true, func() { n.mustExec(t, "FLUSH BINARY LOGS") })
 			ends(false, func() {})
 			for path, want := range want {
-				if err := rowlog.Origins(path, func(rowlog.Origin) bool { return true }); !errors.Is(err, rowlog.ErrEncrypted) {
+				if err := rowlog.Origins(t.Context(), nil, path, func(rowlog.Origin) bool { return true }); !errors.Is(err, rowlog.ErrEncrypted) {
 					t.Errorf("%s is not encrypted: %v", path, err)
 				}
 				closed, err := rowlog.ClosedCleanly(path)
@@ -62,6 +63,11 @@ func TestCleanlyClosedEncryptedBinlogIsRecognised(t *testing.T) {
 	}
 }
 
+var encryptingNodes atomic.Int32
+
+// encryptingNodeName returns a new name, because a node's directory outlives its test.
+func encryptingNodeName() string { return fmt.Sprint("encrypts", encryptingNodes.Add(1)) }
+
 // encryptingMariaDB starts a MariaDB server that encrypts its binary logs.
 func encryptingMariaDB(t *testing.T) *node {
 	t.Helper()
@@ -69,7 +75,7 @@ func encryptingMariaDB(t *testing.T) *node {
 	if err := os.WriteFile(keys, []byte("1;"+strings.Repeat("5a", 32)+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	n := mariaNode(t, "encrypts", 9, "plugin_load_add=file_key_management", "file_key_management_filename="+keys, "encrypt_binlog=ON")
+	n := mariaNode(t, encryptingNodeName(), 9, "plugin_load_add=file_key_management", "file_key_management_filename="+keys, "encrypt_binlog=ON")
 	if err := errors.Join(n.initMariaDBDatadir(), n.start()); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +86,7 @@ func encryptingMariaDB(t *testing.T) *node {
 // binary and next to the component, so the server reaches both through symbolic links in its own directory.
 func encryptingMySQL(t *testing.T) *node {
 	t.Helper()
-	n := startOwnMySQL(t, "encrypts")
+	n := startOwnMySQL(t, encryptingNodeName())
 	plugins := n.queryValue(t, "SELECT @@GLOBAL.plugin_dir")
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.cmd.Process.Pid))
 	argv := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")

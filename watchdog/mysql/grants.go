@@ -108,7 +108,7 @@ func (opts GrantsOptions) requiredPrivileges() ([]grant, error) {
 	case opts.Flavor == flavorMySQL && opts.Account == AccountClone:
 		grants = cloneGrants
 	case opts.Flavor == flavorMariaDB && opts.Account == AccountSidecar:
-		grants = append(slices.Clone(mariadbSidecarGrants), eventGrant, schedulerGrant)
+		grants = append(slices.Clone(mariadbSidecarGrants), eventGrant, schedulerGrant, binlogDumpGrant)
 	case opts.Flavor == flavorMariaDB && opts.Account == AccountBackup:
 		grants = backupGrants
 	default:
@@ -150,7 +150,7 @@ func supportedGrants(grants []grant, flavor string, version int) []grant {
 // mysqlSidecarGrants are the privileges of the sidecar's account on MySQL. The comments tell what each is needed for.
 // No release series has all of them.
 var mysqlSidecarGrants = []grant{
-	// SHOW REPLICA STATUS; SHOW REPLICAS.
+	// SHOW REPLICA STATUS; SHOW REPLICAS; reading encrypted binary logs.
 	{"REPLICATION CLIENT, REPLICATION SLAVE", "*.*"},
 	// RESET REPLICA ALL, RESET BINARY LOGS AND GTIDS, FLUSH TABLES WITH READ
 	// LOCK; information_schema's tablespaces; seeing that tables exist.
@@ -191,6 +191,10 @@ var eventGrant = grant{"EVENT, SET USER", "*.*"}
 // schedulerGrant is for starting the event scheduler after a failover on MariaDB, which has no
 // narrower privilege for that. An installation without it only lacks this.
 var schedulerGrant = grant{"SUPER", "*.*"}
+
+// binlogDumpGrant is for reading encrypted binary logs through the server. On MariaDB nothing else needs it, so an older
+// installation without it is affected only if it encrypts its binary logs.
+var binlogDumpGrant = grant{"REPLICATION SLAVE", "*.*"}
 
 // manageAccountsGrants are for creating the replication account, by flavour. An account can grant only privileges that
 // it has itself. On MariaDB, setting strict_password_validation requires SUPER.

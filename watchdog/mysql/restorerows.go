@@ -81,7 +81,7 @@ func (tx *restoreTx) readExpectations(ctx context.Context, lookaheadBytes int) (
 		tx.searchHashedKeys = true
 	}
 
-	changes, err := tx.failure.readChanges(lookaheadBytes)
+	changes, err := tx.failure.readChanges(ctx, lookaheadBytes)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func tableOf(change rowlog.Change) model.TableName {
 // write removes the rows that conflict with the relay log's unapplied changes, and inserts the rows that those changes
 // need. It uses one transaction, and commits only if the applier has executed nothing in the meantime.
 func (tx *restoreTx) write(ctx context.Context) error {
-	formatDescription, err := rowlog.FormatDescription(tx.failure.from.File)
+	formatDescription, err := rowlog.FormatDescription(ctx, nil, tx.failure.from.File)
 	if err != nil {
 		return err
 	}

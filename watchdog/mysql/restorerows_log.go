@@ -31,6 +31,9 @@ var ErrApplierRunning = fmt.Errorf("%w: it is running", ErrNotRowError)
 // errNotInRelayLog can occur because restarting the I/O thread may discard the relay logs.
 var errNotInRelayLog = errors.New("the relay logs do not contain the complete transaction")
 
+// errRelayLogEncrypted is permanent, because the server decrypts only its binary logs for clients.
+var errRelayLogEncrypted = errors.New("the relay log is encrypted, so resilver cannot read the failed transaction")
+
 // IsTransient reports whether a repair that failed with err may succeed if it is retried. That is so if replication was
 // started meanwhile, another session held a lock, or a scheduled event has to finish first.
 func IsTransient(err error) bool {
@@ -149,7 +152,7 @@ func (mariaDB) identifyFailedTransaction(ctx context.Context, ss *session, _ str
 // f.truncated. It adds the changes that later, unapplied transactions make to the same tables, until it has read
 // lookaheadBytes of row data. If it is uncertain which transaction has failed (f.ambiguous), it adds the changes to all
 // tables. It stops at a transaction that contains more than row changes.
-func (f *applierFailure) readChanges(lookaheadBytes int) (changes []rowlog.Change, err error) {
+func (f *applierFailure) readChanges(ctx context.Context, lookaheadBytes int) (changes []rowlog.Change, err error) {
 	failedTables := map[model.TableName]bool{}
 
 	findFailed := func(tx *rowlog.Transaction) (readOn bool) {
@@ -183,13 +186,16 @@ func (f *applierFailure) readChanges(lookaheadBytes int) (changes []rowlog.Chang
 		return lookaheadBytes > 0
 	}
 
-	err = rowlog.Read(f.from, func(tx *rowlog.Transaction) (bool, error) {
+	err = rowlog.Read(ctx, nil, f.from, func(tx *rowlog.Transaction) (bool, error) {
 		if f.gtid == "" {
 			return findFailed(tx), nil
 		}
 		return lookAhead(tx), nil
 	})
-	if err == nil && f.gtid == "" {
+	switch {
+	case errors.Is(err, rowlog.ErrEncrypted):
+		err = errRelayLogEncrypted
+	case err == nil && f.gtid == "":
 		err = errNotInRelayLog
 	}
 	return changes, err

@@ -122,10 +122,10 @@ func testWrittenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	p.source.mustExec(t, "INSERT INTO cmp.t VALUES (1, '2026-01-01', 1)", "UPDATE cmp.t SET id = 2, ts = '2026-01-02'", "INSERT INTO cmp.t VALUES (3, '2026-01-03', 3)", "DELETE FROM cmp.t WHERE id = 3")
 	p.waitHealthy(t)
 	var made []rowlog.Change
-	if err := rowlog.Read(at, func(tx *rowlog.Transaction) (bool, error) { made = append(made, tx.Changes...); return true, nil }); err != nil || len(made) != 4 {
+	if err := rowlog.Read(t.Context(), nil, at, func(tx *rowlog.Transaction) (bool, error) { made = append(made, tx.Changes...); return true, nil }); err != nil || len(made) != 4 {
 		t.Fatal(len(made), err)
 	}
-	format, err := rowlog.FormatDescription(at.File)
+	format, err := rowlog.FormatDescription(t.Context(), nil, at.File)
 	if err != nil {
 		t.Fatal(err)
 	}

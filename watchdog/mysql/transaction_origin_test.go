@@ -26,7 +26,7 @@ func TestTransactionOriginsMatchOnSourceAndReplica(t *testing.T) {
 			"ANALYZE TABLE t.o", "DROP TABLE t.o")
 		p.waitHealthy(t)
 		of := func(path string) (all []rowlog.Origin) {
-			if err := rowlog.Origins(path, func(o rowlog.Origin) bool { all = append(all, o); return true }); err != nil {
+			if err := rowlog.Origins(t.Context(), nil, path, func(o rowlog.Origin) bool { all = append(all, o); return true }); err != nil {
 				t.Error(err)
 			}
 			return all

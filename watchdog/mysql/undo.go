@@ -150,7 +150,7 @@ func (s *Server) Undo(ctx context.Context, binlogPath, expectedSet string, chang
 			return err
 		}
 	}
-	formatDescription, err := rowlog.FormatDescription(binlogPath)
+	formatDescription, err := rowlog.FormatDescription(ctx, s, binlogPath)
 	if err != nil {
 		return err
 	}

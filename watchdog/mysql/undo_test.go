@@ -87,7 +87,7 @@ func (n *node) testUndo(t *testing.T) {
 	}
 	n.mustExec(t, "SET GLOBAL read_only = ON")
 	var made []rowlog.Change
-	if err := rowlog.Read(at, func(tx *rowlog.Transaction) (bool, error) {
+	if err := rowlog.Read(t.Context(), nil, at, func(tx *rowlog.Transaction) (bool, error) {
 		if tx.TruncatedReason != "" || tx.Prepared {
 			t.Errorf("%s: %s", tx.GTID, tx.TruncatedReason)
 		}

@@ -114,6 +114,8 @@ func (e *evaluator) checkNoErrantData() {
 		guard.Reason += "; their contents are unknown, so resilver assumes that they change data: " + facts.ErrantTransactions.Err
 		if facts.Archive.Problem != "" {
 			guard.Hint = e.notArchivableHint()
+		} else if facts.Archive.Err != "" { // archiving them would meet the same error
+			guard.Hint = retryHint(e.node())
 		}
 	case facts.ErrantTransactions.BlockReason != "" && facts.ErrantTransactions.Harmless:
 		// The block reason matters only for harmless transactions. Data changes are refused anyway.

@@ -33,7 +33,7 @@ func (s *Server) hasOnlySetupGTIDs(ctx context.Context) bool {
 		return false
 	}
 
-	found, _, err := binlog.LogsOf(obs.Datadir, s.Paths, "log_bin", false).Find(ctx, binlog.Query{
+	found, _, err := binlog.LogsOf(obs.Datadir, s.Paths, "log_bin", false).Through(s.sql).Find(ctx, binlog.Query{
 		Match:      func(string) bool { return true },
 		NoneBefore: func(string) (bool, error) { return false, nil },
 	})

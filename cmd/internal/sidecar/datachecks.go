@@ -25,6 +25,7 @@ func (s *Sidecar) buildDataChecks() (err error) {
 		Policy:       s.policy,
 		LastSeen:     s.recorder,
 		Server:       s.server,
+		Binlogs:      s.server,
 		Cluster:      s.gossip,
 		Leases:       s.raft,
 		Peers:        s.replicationPeers(),

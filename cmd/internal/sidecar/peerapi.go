@@ -146,7 +146,7 @@ func (s *Sidecar) handleTransactionOrigin(ctx context.Context, gtid string) (mod
 	if err != nil {
 		return model.TransactionOrigin{}, err
 	}
-	logs := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
+	logs := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Through(s.server)
 	found, err := logs.Origin(ctx, gtid)
 	origin := model.TransactionOrigin{GTID: found.GTID, At: found.At}
 	if err == nil && logs.OldestCreatedAt(found.At) {

@@ -32,12 +32,19 @@ import (
 // upWithoutSidecars starts replicating servers without sidecars.
 func upWithoutSidecars(t *testing.T, engine string, nodes int) *lab.Cluster {
 	t.Helper()
+	return upIdle(t, lab.Options{Engine: engine, Nodes: nodes})
+}
+
+// upIdle starts small servers without data.
+func upIdle(t *testing.T, o lab.Options) *lab.Cluster {
+	t.Helper()
 	testtier.Integration(t)
 	dir, err := lab.NewDir("bare")
 	must(t, err)
 	release, err := lab.StartCleanupProcess(dir)
 	must(t, err)
-	c, err := lab.Up(t.Context(), lab.Options{Engine: engine, Dir: dir, Nodes: nodes, PoolMB: 16, Out: logWriter{t}})
+	o.Dir, o.PoolMB, o.Out = dir, 16, logWriter{t}
+	c, err := lab.Up(t.Context(), o)
 	if err != nil {
 		t.Fatal(errors.Join(err, release()))
 	}
@@ -79,7 +86,19 @@ type errantCase struct {
 }
 
 func newErrantCase(t *testing.T, engine string) *errantCase {
-	c := upWithoutSidecars(t, engine, 3)
+	return errantCaseOn(t, upWithoutSidecars(t, engine, 3))
+}
+
+func newEncryptedErrantCase(t *testing.T, engine string) *errantCase {
+	// An encrypted MySQL lab starts only under resilver's supervisor, which comes with sidecars.
+	c := upIdle(t, lab.Options{Engine: engine, Nodes: 3, Encrypted: true, Binary: binary})
+	for _, n := range c.Nodes {
+		must(t, n.StopSidecar(t.Context()))
+	}
+	return errantCaseOn(t, c)
+}
+
+func errantCaseOn(t *testing.T, c *lab.Cluster) *errantCase {
 	e := &errantCase{T: t, c: c, db1: c.Node(1), db2: c.Node(2), db3: c.Node(3)}
 	e.own, e.other = connectAsRoot(t, e.db2), connectAsRoot(t, e.db3)
 	var err error
@@ -93,7 +112,7 @@ func newErrantCase(t *testing.T, engine string) *errantCase {
 	must(t, err)
 	must(t, e.db3.WaitExecuted(t.Context(), gtids, time.Minute))
 	must(t, e.db3.ExecSQL(t.Context(), "STOP REPLICA"))
-	if engine == lab.MySQL {
+	if c.Engine() == lab.MySQL {
 		must(t, e.db3.ExecSQL(t.Context(), "SET GLOBAL super_read_only=0", "SET GLOBAL read_only=0"))
 	}
 	return e
@@ -189,6 +208,46 @@ func TestArchive(t *testing.T) {
 		e.fromRelayLogs()
 		e.fromRunningServer()
 		e.fromDeadServer()
+	})
+}
+
+// TestArchiveFromEncryptedLogs archives errant transactions that the server decrypts, also after a key rotation and a
+// crash. Nothing can be archived from encrypted relay logs, or while the server is down.
+func TestArchiveFromEncryptedLogs(t *testing.T) {
+	onEngines(t, func(t *testing.T, engine string) {
+		e, ctx := newEncryptedErrantCase(t, engine), t.Context()
+		requireRefused := func(finder *archive.Finder, set, reason string) {
+			finder.Server = e.own
+			_, err := finder.Find(ctx, set, e.archivedGTIDs)
+			if _, never := errors.AsType[*archive.NotArchivableError](err); !never || !strings.Contains(err.Error(), reason) {
+				t.Errorf("want a refusal because %s: %v", reason, err)
+			}
+		}
+
+		must(t, e.db2.ExecSQL(ctx, "STOP REPLICA SQL_THREAD"))
+		must(t, e.db1.ExecSQL(ctx, "CREATE DATABASE mine"))
+		gtids, err := e.db1.ExecutedGTIDs(ctx)
+		must(t, errors.Join(err, e.db2.WaitReceived(ctx, gtids)))
+		finder, set := e.liveFinder()
+		requireRefused(finder, set, "the relay logs are encrypted")
+
+		must(t, errors.Join(e.db2.ExecSQL(ctx, "START REPLICA SQL_THREAD"), e.db2.WaitExecuted(ctx, gtids, time.Minute)))
+		must(t, e.db2.ExecSQL(ctx, e.errantStatements(10)...))
+		if engine == lab.MySQL {
+			must(t, e.db2.ExecSQL(ctx, "ALTER INSTANCE ROTATE BINLOG MASTER KEY"))
+		}
+		must(t, e.db2.ExecSQL(ctx, e.errantStatements(20)...))
+		self := e.own.Observe(ctx)
+		must(t, e.db2.KillAll())
+		self.Reachable = false
+		finder, set = e.finderFor(self)
+		requireRefused(finder, set, "only a running mysqld can decrypt it")
+
+		must(t, e.db2.StartServer(ctx))
+		finder, set = e.liveFinder()
+		finder.Server = e.own
+		e.archiveAndReplay("decrypted", finder, set)
+		e.requireSameRows(e.rows(e.db2), e.rows(e.db3))
 	})
 }
 

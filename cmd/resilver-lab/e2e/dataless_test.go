@@ -92,10 +92,16 @@ func purgeBinaryLogs(t *testing.T, n *lab.Node) {
 
 // TestDatalessNeverNamesData changes the binary logs in various ways while the sidecar is down. Other nodes skip the
 // GTIDs that count as dataless, so these must never include a transaction with data.
-func TestDatalessNeverNamesData(t *testing.T) {
+func TestDatalessNeverNamesData(t *testing.T) { datalessNeverNamesData(t, newErrantCase) }
+
+func TestDatalessInEncryptedLogsNeverNamesData(t *testing.T) {
+	datalessNeverNamesData(t, newEncryptedErrantCase)
+}
+
+func datalessNeverNamesData(t *testing.T, newCase func(*testing.T, string) *errantCase) {
 	const row = "INSERT INTO lab.faults (note) VALUES ('only here')"
 	onEngines(t, func(t *testing.T, engine string) {
-		d := &datalessCase{errantCase: newErrantCase(t, engine), stateDir: t.TempDir()}
+		d := &datalessCase{errantCase: newCase(t, engine), stateDir: t.TempDir()}
 		d.primary = connectAsRoot(t, d.db1).Observe(t.Context())
 		must(t, d.db2.WaitExecuted(t.Context(), d.primary.Executed, time.Minute))
 		d.write("STOP REPLICA")

@@ -40,7 +40,7 @@ func formerPrimaryRejoins(t *testing.T, engine string) {
 	stopLoad()
 	requireEqualDataAndGTIDs(t, c)
 
-	rejoinWithErrantRows(t, c, db3, db2, db1)
+	rejoinWithErrantRows(t, c, 2, db3, db2, db1)
 
 	stopLoad = failOverManually(t, c, db2, db1, db3)
 	must(t, db1.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('not on db2')", "FLUSH BINARY LOGS"))
@@ -52,6 +52,16 @@ func formerPrimaryRejoins(t *testing.T, engine string) {
 	}
 	stopLoad()
 	requireEqualDataAndGTIDs(t, c)
+}
+
+// TestEncryptedFormerPrimaryRejoins archives and rolls back errant transactions from encrypted binary logs.
+func TestEncryptedFormerPrimaryRejoins(t *testing.T) {
+	onEngines(t, func(t *testing.T, engine string) {
+		c := upWith(t, lab.Options{Engine: engine, Encrypted: true, SidecarConfig: map[string]string{"repair.max_rows": "1000"}})
+		must(t, c.Node(1).ExecSQL(t.Context(), sharedRowsSetup...))
+		must(t, c.WaitRecordedAsPrimary(t.Context(), c.Node(1), time.Minute))
+		rejoinWithErrantRows(t, c, 1, c.Node(1), c.Node(2), c.Node(3))
+	})
 }
 
 // failOverManually kills a primary that has no errant transactions, promotes another node with SQL statements, and
@@ -151,8 +161,8 @@ var formerPrimaryRowQueries = []string{
 }
 
 // rejoinWithErrantRows lets the former primary write rows that no other node receives. resilver reports them and waits
-// for an operator. They are then archived, and the archive's command restores them.
-func rejoinWithErrantRows(t *testing.T, c *lab.Cluster, old, next, other *lab.Node) {
+// for an operator. They are then archived, and the archive's command restores them. The rejoin is the k-th remedy of old.
+func rejoinWithErrantRows(t *testing.T, c *lab.Cluster, k int, old, next, other *lab.Node) {
 	t.Helper()
 	statements, transactions := formerPrimaryWrites, 7
 	if old.Engine() == lab.MySQL { // which logs what a foreign key changes
@@ -179,7 +189,7 @@ func rejoinWithErrantRows(t *testing.T, c *lab.Cluster, old, next, other *lab.No
 		t.Errorf("%d rebuilds were begun before anybody has asked", now-ended)
 	}
 	requireExitCode(t, old, 0, "rejoin", "--follow")
-	r := requireRemedy(t, old, 2, model.MethodFlashback)
+	r := requireRemedy(t, old, k, model.MethodFlashback)
 	if r.Archive == nil || r.Archive.Transactions != transactions || r.Bytes != 0 {
 		t.Fatalf("%d bytes were copied, and of %d transactions archived: %+v", r.Bytes, transactions, r.Archive)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/rowlog"
 )
 
 // ReadLogsTimeout limits the time for reading the logs of a server that is down. By default, one log file has at most 1 GiB.
@@ -59,6 +60,9 @@ func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen) (executed,
 // addLoggedGTIDs returns the union of a GTID set and the GTIDs in logs.
 func addLoggedGTIDs(ctx context.Context, set string, logs binlog.Logs, flavor string) (string, error) {
 	logged, err := logs.GTIDs(ctx, flavor)
+	if errors.Is(err, rowlog.ErrEncrypted) {
+		return "", fmt.Errorf("%w, and only a running mysqld can decrypt it: start mysqld, or if it cannot start, move its datadir and binary logs aside, initialise an empty server and run `resilver rebuild --provision`", err)
+	}
 	if err != nil {
 		return "", err
 	}

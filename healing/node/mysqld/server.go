@@ -57,6 +57,7 @@ type Server interface {
 // Flashbacker is the set of operations that roll back errant transactions, so that a server can rejoin as a replica.
 // See [mysql.Server].
 type Flashbacker interface {
+	rowlog.Server
 	BinlogClosedCleanly(ctx context.Context, log string) (bool, error)
 	UndoBlocker(ctx context.Context, tables []mysql.ChangedTable) (string, error)
 	Undo(ctx context.Context, log, executed string, changes []rowlog.Change, isRetry bool) error

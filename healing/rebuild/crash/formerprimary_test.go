@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -65,7 +66,7 @@ func (h *harness) makeFormerPrimary(order string) {
 	h.must(h.server.setExecuted(modeltest.Union(oldGTIDs, errantGTIDs)))
 	h.must(h.setRowState(rowsErrant))
 
-	h.must(rowlog.Read(rowlog.Position{File: log.path()}, func(t *rowlog.Transaction) (bool, error) {
+	h.must(rowlog.Read(context.Background(), nil, rowlog.Position{File: log.path()}, func(t *rowlog.Transaction) (bool, error) {
 		h.errantStatements = append(h.errantStatements, rowlog.Statements(t.Changes, 1)...)
 		return true, nil
 	}))
@@ -449,6 +450,11 @@ func TestServerStaysOfflineIfItCannotReplicateAfterFlashback(t *testing.T) {
 	if err != nil || marker == nil || !h.server.access.OfflineMode || marker.Persisted["offline_mode"] != nil || len(h.violations) > 0 {
 		t.Errorf("offline: %t, marker %+v, %v, %q\n%s", h.server.access.OfflineMode, marker, err, h.violations, h.output.String())
 	}
+}
+
+// ReadBinlog is needed only for encrypted binary logs.
+func (serverClient) ReadBinlog(context.Context, string, int64) (io.ReadCloser, error) {
+	return nil, errors.ErrUnsupported
 }
 
 // BinlogClosedCleanly is needed only for encrypted binary logs.

@@ -173,7 +173,7 @@ func (c *factCollector) traceErrant(errantGTIDs string) cachedErrantTrace {
 	paths, err := c.readPathVariables()
 	logs := binlog.LogsOf(c.facts.Self.Datadir, paths, "log_bin", false)
 	if err == nil && c.facts.Self.LogBin {
-		trace.newestLog, err = logs.Newest()
+		trace.newestLog, err = logs.NewestUnique()
 	}
 	if err != nil {
 		trace.err = err
@@ -256,6 +256,7 @@ func (c *factCollector) readErrantFromLogs(paths map[string]string, errantGTIDs,
 		Self:               c.facts.Self,
 		Primary:            c.facts.Primary.Observation,
 		PrimaryAtDetection: c.checker.PrimaryAtDetection(c.facts.Primary.Observation),
+		Server:             c.checker.Server,
 		Objects:            c.checker.Server.Objects,
 		PrimaryContents:    c.facts.Primary.Contents,
 		PrimaryObjects: func(ctx context.Context) ([]string, error) {

@@ -194,7 +194,7 @@ func (o *Options) hasSameTransaction(ctx context.Context, node, gtid string) (bo
 	if err != nil {
 		return false, err
 	}
-	local, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Origin(ctx, gtid)
+	local, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Through(o.Server).Origin(ctx, gtid)
 	if err != nil || local.GTID != gtid {
 		return false, err
 	}

@@ -70,9 +70,9 @@ func (c *factCollector) checkCrashRisk(errantSet string) (problem string, err er
 		return "", err
 	}
 
-	logs := binlog.LogsOf(c.facts.Self.Datadir, paths, "log_bin", false)
+	logs := binlog.LogsOf(c.facts.Self.Datadir, paths, "log_bin", false).Through(c.checker.Server)
 	restartedAt, err := logs.RestartAfterCrash(c.ctx, isErrant, c.checker.Server.BinlogClosedCleanly)
-	logsEncrypted := errors.Is(err, rowlog.ErrEncrypted)
+	readErr, logsEncrypted := err, errors.Is(err, rowlog.ErrEncrypted)
 	if (err != nil && !logsEncrypted) || restartedAt.IsZero() {
 		return "", err
 	}
@@ -80,7 +80,7 @@ func (c *factCollector) checkCrashRisk(errantSet string) (problem string, err er
 	lastSeen, err := c.checker.LastSeen()
 	problem = lastSeen.CrashRisk(restartedAt)
 	if err == nil && logsEncrypted && problem != "" {
-		return "", fmt.Errorf("the binary logs are encrypted, so resilver cannot tell whether the crash was before the node last served as primary: %s", problem)
+		return "", fmt.Errorf("%s; resilver cannot tell whether that crash was before the node last served as primary: %w", problem, readErr)
 	}
 	return problem, err
 }

@@ -27,6 +27,8 @@ type Finder struct {
 	// Objects lists this server's schema objects and accounts, and PrimaryObjects the keys of the primary's.
 	Objects        func(ctx context.Context) ([]mysql.Object, error)
 	PrimaryObjects func(ctx context.Context) ([]string, error)
+	// Server decrypts encrypted binary logs. It may be nil, and is not used if Self is unreachable.
+	Server rowlog.Server
 	// PrimaryContents tells which of the primary's tables use the MEMORY engine.
 	PrimaryContents model.Contents
 
@@ -63,7 +65,8 @@ func (e *ErrantTransactions) Bytes() (total int64) {
 //
 // Executed transactions come from the binary logs. These are searched from the newest file back to the one with the
 // first errant transaction. Transactions that were only received come from the relay logs. If the error is a
-// *NotArchivableError, a retry will not help.
+// *NotArchivableError, a retry will not help. If the binary logs are encrypted, the result can be used only until ctx
+// ends.
 func (f *Finder) Find(ctx context.Context, set, handledGTIDs string) (*ErrantTransactions, error) {
 	known, err := gtidset.Union(f.PrimaryAtDetection.Executed, handledGTIDs)
 	if err != nil {
@@ -103,14 +106,26 @@ func (f *Finder) search(ctx context.Context, query binlog.Query, wantedGTIDs str
 	if err != nil || missing == "" {
 		return found, err
 	}
-	return f.addFromRelayLogs(ctx, query, found)
+	found, err = f.addFromRelayLogs(ctx, query, found)
+	if errors.Is(err, rowlog.ErrEncrypted) {
+		return nil, &NotArchivableError{"the relay logs are encrypted, so resilver cannot read transactions that are not in the binary logs: " + missing}
+	}
+	return found, err
 }
 
-// markEncryptedNotArchivable turns the error for encrypted logs into a *NotArchivableError, because a retry cannot fix
-// it. It returns other errors unchanged.
+// runningServer returns the server that decrypts the binary logs, or nil if it is down.
+func (f *Finder) runningServer() rowlog.Server {
+	if !f.Self.Reachable {
+		return nil
+	}
+	return f.Server
+}
+
+// markEncryptedNotArchivable turns the error for an encrypted log into a *NotArchivableError if there is no server to
+// decrypt it. It returns other errors unchanged, including those of the server, which a retry may fix.
 func markEncryptedNotArchivable(err error) error {
-	if errors.Is(err, rowlog.ErrEncrypted) {
-		return &NotArchivableError{err.Error()}
+	if _, serverFailed := errors.AsType[*rowlog.ServerError](err); !serverFailed && errors.Is(err, rowlog.ErrEncrypted) {
+		return &NotArchivableError{err.Error() + ", and only a running mysqld can decrypt it"}
 	}
 	return err
 }
@@ -122,7 +137,7 @@ func (f *Finder) findInBinaryLogs(ctx context.Context, query binlog.Query) ([]bi
 		return nil, nil
 	}
 
-	found, reachedStart, err := binlog.LogsOf(f.Datadir, f.Paths, "log_bin", false).Find(ctx, query)
+	found, reachedStart, err := binlog.LogsOf(f.Datadir, f.Paths, "log_bin", false).Through(f.runningServer()).Find(ctx, query)
 	if err != nil {
 		return nil, fmt.Errorf("read the binary logs: %w", err)
 	}

@@ -38,7 +38,7 @@ func (e *ErrantTransactions) Undo(ctx context.Context) (Undo, error) {
 	}
 
 	start := b.errantStarts[e.transactions[0].GTID]
-	err := rowlog.Read(start, func(t *rowlog.Transaction) (bool, error) { return true, b.add(t) })
+	err := rowlog.Read(ctx, e.finder.runningServer(), start, func(t *rowlog.Transaction) (bool, error) { return true, b.add(t) })
 	if err == nil && b.From.File == "" {
 		err = &NotArchivableError{"other transactions were committed after the errant ones"}
 	}

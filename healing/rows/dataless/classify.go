@@ -10,6 +10,7 @@ import (
 	"resilver/healing/rows/archive"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 )
@@ -71,7 +72,7 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 
 	began := time.Now()
 	next, statementKinds, err := t.inspect(ctx, obs, &primary, difference{unchecked: unchecked, shared: shared, checked: known.GTIDs})
-	if _, permanent := errors.AsType[*archive.NotArchivableError](err); permanent || errors.Is(err, errHasData) {
+	if _, permanent := errors.AsType[*archive.NotArchivableError](err); permanent || errors.Is(err, errHasData) || errors.Is(err, mysql.ErrDenied) {
 		t.rejected = rejection{onPrimary, time.Now().Add(max(retryAfterData, retryFactor*time.Since(began)))}
 		return nil // the separate check for errant transactions reports these to the operator
 	}
@@ -149,7 +150,7 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 	if v.DataID == "" || last.Observation.ServerUUID != v.ServerUUID {
 		return v, nil, errors.New("mysqld's file paths have not been read yet")
 	}
-	if v.Log, err = logsOf(&last).Newest(); err != nil {
+	if v.Log, err = logsOf(&last).NewestUnique(); err != nil {
 		return v, nil, err
 	}
 
@@ -166,6 +167,7 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 		Self:               obs,
 		Primary:            reference,
 		PrimaryAtDetection: reference,
+		Server:             t.opts.Server,
 		Objects:            t.opts.Server.Objects,
 		PrimaryContents:    primary.Contents,
 		PrimaryObjects: func(ctx context.Context) ([]string, error) {

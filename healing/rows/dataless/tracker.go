@@ -18,11 +18,13 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 )
 
 // Server is this node's mysqld.
 type Server interface {
+	rowlog.Server
 	Observe(ctx context.Context) state.Observation
 	Objects(ctx context.Context) ([]mysql.Object, error)
 	InjectEmptyTransactions(ctx context.Context, set string) error
@@ -64,6 +66,7 @@ type Tracker struct {
 	mu        sync.Mutex
 	verdict   verdict
 	checkedAt time.Time // when the verdict was last found to apply
+	purged    purgedGTIDs
 
 	// Only Run uses these.
 	compared     comparison // the last one that needs no repetition

@@ -2,6 +2,7 @@ package dataless
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -69,7 +71,7 @@ func (t *Tracker) Current() model.DatalessGTIDs {
 	if err != nil {
 		return model.DatalessGTIDs{}
 	}
-	if applies, err := v.applies(&last, t.checkedRecently()); err != nil || !applies {
+	if applies, err := t.applies(context.Background(), v, &last, nil); err != nil || !applies {
 		return model.DatalessGTIDs{}
 	}
 	return v.DatalessGTIDs
@@ -88,10 +90,11 @@ func (t *Tracker) checkedRecently() bool {
 }
 
 // applies reports whether v.GTIDs still name the same transactions that were found to change no data. That is no longer
-// so if the datadir or the server_uuid has changed, or if the binary logs were reset. The parameter checkedRecently
-// says that v was last found valid only a few health probes ago.
-func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, error) {
+// so if the datadir or the server_uuid has changed, or if the binary logs were reset. server is needed only for the
+// first check after encrypted logs were purged, and may be nil.
+func (t *Tracker) applies(ctx context.Context, v verdict, last *mysqld.LastSeen, server rowlog.Server) (bool, error) {
 	logs := logsOf(last)
+	checkedRecently := t.checkedRecently()
 	if _, err := logs.Newest(); err != nil { // the files are not known, or not readable
 		return false, err
 	}
@@ -109,8 +112,41 @@ func (v *verdict) applies(last *mysqld.LastSeen, checkedRecently bool) (bool, er
 
 	// The file with the transaction v.Last is gone. Either it was purged, or the logs were reset to a higher file
 	// number. Only after a purge does the oldest log still list that transaction among its previous GTIDs.
-	purgedGTIDs, err := logs.Purged()
-	return err == nil && state.ContainsGTID(purgedGTIDs, v.Last.GTID), err
+	gtids, err := logs.Purged(ctx)
+	if errors.Is(err, rowlog.ErrEncrypted) {
+		gtids, err = t.purgedFromEncrypted(ctx, logs.Through(server))
+	}
+	return err == nil && state.ContainsGTID(gtids, v.Last.GTID), err
+}
+
+// purgedGTIDs is the set of all transactions before an encrypted binary log.
+type purgedGTIDs struct {
+	log   string // see binlog.Logs.OldestUnique
+	gtids string
+}
+
+// purgedFromEncrypted returns the set of all transactions before the oldest binary log, which is encrypted. It is called
+// at each probe, so it asks the server only once for each log.
+func (t *Tracker) purgedFromEncrypted(ctx context.Context, logs binlog.Logs) (string, error) {
+	oldest, err := logs.OldestUnique()
+	if err != nil {
+		return "", err
+	}
+	t.mu.Lock()
+	cached := t.purged
+	t.mu.Unlock()
+	if cached.log == oldest {
+		return cached.gtids, nil
+	}
+
+	gtids, err := logs.Purged(ctx)
+	if err != nil {
+		return "", err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.purged = purgedGTIDs{oldest, gtids}
+	return gtids, nil
 }
 
 // revalidate clears the stored list of errant GTIDs that change no data, if the list is outdated. It is outdated once
@@ -126,12 +162,12 @@ func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view st
 	if err != nil {
 		return err
 	}
-	newest, err := logsOf(&last).Newest() // read first, so that a reset after the check is still detected later
+	newest, err := logsOf(&last).NewestUnique() // read first, so that a reset after the check is still detected later
 	if err != nil {
 		return err
 	}
 
-	applies, err := v.applies(&last, t.checkedRecently())
+	applies, err := t.applies(ctx, v, &last, t.opts.Server)
 	switch {
 	case err != nil:
 		return err

@@ -77,8 +77,8 @@ func (d *Detector) compareContested(ctx context.Context, primary string, local m
 
 // loggedCommitTime returns a transaction's original commit time in Unix microseconds, from this node's binary logs. It
 // returns 0 if the logs do not have the transaction, or if a replication filter makes the time unreliable.
-func loggedCommitTime(ctx context.Context, local mysqld.LastSeen, gtid string) (int64, error) {
-	logs := binlog.LogsOf(local.Datadir, local.Paths, "log_bin", false)
+func (d *Detector) loggedCommitTime(ctx context.Context, local mysqld.LastSeen, gtid string) (int64, error) {
+	logs := binlog.LogsOf(local.Datadir, local.Paths, "log_bin", false).Through(d.opts.Binlogs)
 	src := local.Observation.Source()
 	if logs.Basename == "" || src != nil && src.Filters != "" { // see sameOrigin
 		return 0, nil

@@ -16,6 +16,7 @@ import (
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -36,6 +37,7 @@ type Options struct {
 	Policy   func() policy.Policy
 	LastSeen mysqld.LastSeenReader // of this node's server
 	Server   Server
+	Binlogs  rowlog.Server // decrypts this node's binary logs; if it is nil, encrypted ones are not compared
 	Cluster  model.Cluster
 	Leases   interface{ State() model.ConsensusState }
 	Peers    model.Peers
@@ -98,7 +100,8 @@ func New(opts Options) (*Detector, error) {
 		opts.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
 	}
 
-	d := &Detector{opts: opts, startedAt: time.Now(), state: saved, lastWritable: saved.LastWritable, committedAt: loggedCommitTime}
+	d := &Detector{opts: opts, startedAt: time.Now(), state: saved, lastWritable: saved.LastWritable}
+	d.committedAt = d.loggedCommitTime
 	if last, err := opts.LastSeen.LastSeen(); err == nil && last.Observation.Writable() && last.Observation.At.After(saved.LastWritable.At.Time) {
 		d.lastWritable = lastWritableOf(last.Observation)
 	}

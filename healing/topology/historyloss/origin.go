@@ -85,7 +85,7 @@ func (d *Detector) detectReusedGTIDs(ctx context.Context, primary state.NodeView
 // GTID written by the primary that is in both nodes' binary logs, and compares the timestamps, and if necessary the
 // content. It also returns true if this node's logs are unsuitable for that. With an error, the result means nothing.
 func (d *Detector) sameOrigin(ctx context.Context, primary state.NodeView, local mysqld.LastSeen) (bool, error) {
-	logs := binlog.LogsOf(local.Datadir, local.Paths, "log_bin", false)
+	logs := binlog.LogsOf(local.Datadir, local.Paths, "log_bin", false).Through(d.opts.Binlogs)
 	if logs.Basename == "" {
 		return true, nil // this node writes no binary logs
 	}

@@ -21,7 +21,7 @@ import (
 // a transaction that is not errant. isErrant reports whether the other nodes lack the given GTID. The callback
 // askServer asks mysqld whether an encrypted log was closed, because only mysqld can decrypt it.
 //
-// The transactions in an encrypted log are unknown, so the search cannot tell whether it should end there. If it finds
+// If an encrypted log cannot be read through l.Server, the search cannot tell whether it should end there. If it finds
 // a crash before such a log, it returns the time together with rowlog.ErrEncrypted.
 func (l Logs) RestartAfterCrash(ctx context.Context, isErrant func(gtid string) bool, askServer func(ctx context.Context, log string) (bool, error)) (restartedAt time.Time, err error) {
 	files, err := l.files()
@@ -40,7 +40,7 @@ func (l Logs) RestartAfterCrash(ctx context.Context, isErrant func(gtid string) 
 			return restartedAt, cmp.Or(err, encryptedErr)
 		}
 
-		shared, _, err := firstMatchInLog(ctx, files[i], func(gtid string) bool { return !isErrant(gtid) }, ownerSampleSize)
+		shared, _, err := l.firstMatchInLog(ctx, files[i], func(gtid string) bool { return !isErrant(gtid) }, ownerSampleSize)
 		if errors.Is(err, rowlog.ErrEncrypted) {
 			encryptedErr = err
 		} else if err != nil || shared.GTID != "" {

@@ -2,7 +2,6 @@ package binlog
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -68,11 +67,13 @@ func Describe(t Transaction, serverID uint32) (Effect, error) {
 // forEachEvent calls visit for each event in a byte range of a log. It reads an event's body only for the types that
 // Describe parses, and only up to maxBodyBytes.
 func (c *fileCache) forEachEvent(part FileRange, visit func(event)) error {
-	if err := c.open(part.File); err != nil {
+	events, err := c.open(part)
+	if err != nil {
 		return err
 	}
+	defer events.Close()
 
-	r := rowlog.NewEventReader(io.NewSectionReader(c.f, part.Offset, part.Length), part.Length)
+	r := rowlog.NewEventReader(events, part.Length)
 	for r.Remaining() > 0 {
 		offset := part.Offset + part.Length - r.Remaining()
 		header, err := r.Peek()

@@ -40,25 +40,33 @@ func Extract(w io.Writer, list []Transaction) error {
 // fileCache keeps the most recently read file open.
 type fileCache struct{ f *os.File }
 
-// open makes c.f the file at path, and closes any other file that was open.
-func (c *fileCache) open(path string) error {
-	if c.f != nil && c.f.Name() == path {
-		return nil
+// open returns a reader that starts at a byte range of a log, and may continue after it. The caller must close the
+// reader before it opens another range.
+func (c *fileCache) open(part FileRange) (io.ReadCloser, error) {
+	if part.decrypted != nil {
+		return part.decrypted.open(part)
 	}
-	c.close()
-	f, err := safefile.Open(path)
-	if err == nil {
+
+	if c.f == nil || c.f.Name() != part.File {
+		c.close()
+		f, err := safefile.Open(part.File)
+		if err != nil {
+			return nil, err
+		}
 		c.f = f
 	}
-	return err
+	return io.NopCloser(io.NewSectionReader(c.f, part.Offset, part.Length)), nil
 }
 
 // copy writes a byte range of a file to w. It fails if the file ends within the range.
 func (c *fileCache) copy(w io.Writer, part FileRange) error {
-	if err := c.open(part.File); err != nil {
+	r, err := c.open(part)
+	if err != nil {
 		return err
 	}
-	n, err := io.Copy(w, io.NewSectionReader(c.f, part.Offset, part.Length))
+	defer r.Close()
+
+	n, err := io.Copy(w, io.LimitReader(r, part.Length))
 	if err == nil && n != part.Length {
 		err = io.ErrUnexpectedEOF
 	}

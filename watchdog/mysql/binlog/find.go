@@ -18,6 +18,8 @@ type Query struct {
 // Find returns the complete transactions that match the query, in log order. It searches from the newest file
 // backwards, until Query.NoneBefore says that no match can precede a file. reachedStart is false if the files ran out
 // first, so that matching transactions may have been purged. The server may keep writing meanwhile.
+//
+// Transactions in an encrypted log can be read only until ctx ends, and by one goroutine at a time.
 func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, reachedStart bool, err error) {
 	files, err := l.files()
 	if err != nil {
@@ -27,7 +29,7 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, reachedSt
 	var summaries []fileSummary
 	var next *fileSummary
 	for i := len(files) - 1; i >= 0 && !reachedStart; i-- {
-		summary, err := summarizeFile(files[i], l.Relay, next, q.Match)
+		summary, err := summarizeFile(l.opener(ctx), files[i], l.Relay, next, q.Match)
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, false, err
 		}
@@ -41,19 +43,24 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, reachedSt
 	}
 
 	slices.Reverse(summaries)
-	found, err = assembleTransactions(summaries, l.Relay)
+	found, err = assembleTransactions(l.opener(ctx), summaries, l.Relay)
 	return found, reachedStart, err
 }
 
 // assembleTransactions returns the complete transactions among those that the summaries list as wanted. The summaries
 // come from a first pass over the logs, and must be ordered oldest first. Each file is read again, but only as far as
 // that pass got.
-func assembleTransactions(summaries []fileSummary, relay bool) ([]Transaction, error) {
+func assembleTransactions(o opener, summaries []fileSummary, relay bool) ([]Transaction, error) {
 	assembler := transactionAssembler{}
+	shared := &window{opener: o}
 	for _, summary := range summaries {
+		assembler.decrypted = nil
+		if summary.extent.encrypted {
+			assembler.decrypted = &decryptedLog{window: shared, stoppedAt: summary.stoppedAt}
+		}
 		assembler.file = summary.file
 		assembler.wanted = summary.wanted
-		if _, err := walk(summary.file, relay, summary.extent.end, assembler.addEvent); err != nil {
+		if _, err := walk(o, summary.file, relay, summary.extent.end, assembler.addEvent); err != nil {
 			return nil, fmt.Errorf("read a log: %w", err)
 		}
 	}
@@ -62,12 +69,12 @@ func assembleTransactions(summaries []fileSummary, relay bool) ([]Transaction, e
 
 // CheckExtracted verifies that every transaction in a file from [Extract] is complete, and returns their GTID set and number.
 func CheckExtracted(flavor, path string) (set string, n int, err error) {
-	summary, err := summarizeFile(path, true, nil, func(string) bool { return true })
+	summary, err := summarizeFile(opener{}, path, true, nil, func(string) bool { return true })
 	if err != nil {
 		return "", 0, err
 	}
 
-	complete, err := assembleTransactions([]fileSummary{summary}, true)
+	complete, err := assembleTransactions(opener{}, []fileSummary{summary}, true)
 	switch {
 	case err != nil:
 		return "", 0, err

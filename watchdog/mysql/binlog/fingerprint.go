@@ -1,6 +1,7 @@
 package binlog
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -35,14 +36,15 @@ func FingerprintOf(t Transaction) (Fingerprint, error) {
 // Matches reports whether the logs still hold the transaction that f identifies by its file, byte range and SHA-256.
 // The bytes in that range must have that hash. purged is true if the file no longer exists.
 func (l Logs) Matches(f Fingerprint) (matches, purged bool, err error) {
-	sum, err := digestOf(FileRange{filepath.Join(filepath.Dir(l.resolve(l.Basename)), f.File), f.Offset, f.Length})
+	sum, err := digestOf(FileRange{File: filepath.Join(filepath.Dir(l.resolve(l.Basename)), f.File), Offset: f.Offset, Length: f.Length})
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, true, nil
 	}
 	return err == nil && sum == f.SHA256, false, err
 }
 
-// digestOf returns the SHA-256 of a byte range of a file, in hex.
+// digestOf returns the SHA-256 of a byte range of a log, in hex. It hashes the bytes as they are stored, so it needs no
+// server for an encrypted log. A key rotation does not change them.
 func digestOf(p FileRange) (string, error) {
 	f, err := safefile.Open(p.File)
 	if err != nil {
@@ -50,7 +52,7 @@ func digestOf(p FileRange) (string, error) {
 	}
 	defer f.Close()
 	sum := sha256.New()
-	if _, err := io.Copy(sum, io.NewSectionReader(f, p.Offset, p.Length)); err != nil {
+	if _, err := io.Copy(sum, io.NewSectionReader(f, rowlog.StoredOffset(f, p.Offset), p.Length)); err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(sum.Sum(nil)), nil
@@ -59,7 +61,7 @@ func digestOf(p FileRange) (string, error) {
 var errStopReading = errors.New("the previous GTIDs were read")
 
 // Purged returns the set of all transactions before the oldest log. It reads only that log's first events.
-func (l Logs) Purged() (string, error) {
+func (l Logs) Purged(ctx context.Context) (string, error) {
 	files, err := l.files()
 	if err != nil {
 		return "", fmt.Errorf("list logs: %w", err)
@@ -67,13 +69,13 @@ func (l Logs) Purged() (string, error) {
 	if len(files) == 0 {
 		return "", errors.New("list logs: no logs found")
 	}
-	return readPreviousGTIDs(files[0])
+	return readPreviousGTIDs(l.opener(ctx), files[0])
 }
 
 // readPreviousGTIDs returns the set of all transactions before a log, which is recorded at its beginning.
-func readPreviousGTIDs(path string) (string, error) {
+func readPreviousGTIDs(o opener, path string) (string, error) {
 	set, ok := "", false
-	_, err := walk(path, false, math.MaxInt64, func(e event) error {
+	_, err := walk(o, path, false, math.MaxInt64, func(e event) error {
 		if e.kind != rowlog.PreviousGTIDsEvent && e.kind != rowlog.GTIDListEvent {
 			return nil
 		}

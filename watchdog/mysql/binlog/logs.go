@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
+	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -22,6 +23,13 @@ type Logs struct {
 	Basename string // path of the files without their number
 	Index    string // path of the index file
 	Relay    bool
+	Server   rowlog.Server // decrypts encrypted logs; if it is nil, reading one fails with rowlog.ErrEncrypted
+}
+
+// Through returns the same binary logs, of which the encrypted ones are read through server.
+func (l Logs) Through(server rowlog.Server) Logs {
+	l.Server = server
+	return l
 }
 
 // LogsOf returns the logs that the server variables KIND_basename and KIND_index name, where kind is "log_bin" or
@@ -47,7 +55,7 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 	var next *fileSummary
 	for _, path := range slices.Backward(files) {
 		var parseErr error
-		summary, err := summarizeFile(path, l.Relay, next, func(gtid string) bool {
+		summary, err := summarizeFile(l.opener(ctx), path, l.Relay, next, func(gtid string) bool {
 			parseErr = cmp.Or(parseErr, set.add(gtid))
 			return false // a log may have millions of transactions, too many to keep individually
 		})

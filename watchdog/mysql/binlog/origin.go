@@ -64,12 +64,12 @@ func (l Logs) findByPreviousGTIDs(ctx context.Context, gtid string) (rowlog.Orig
 		if err := ctx.Err(); err != nil {
 			return rowlog.Origin{}, err
 		}
-		previous, readErr := readPreviousGTIDs(path)
+		previous, readErr := readPreviousGTIDs(l.opener(ctx), path)
 		missing, setErr := gtidset.Subtract(gtid, previous)
 		if readErr != nil || setErr != nil || missing == "" {
 			continue
 		}
-		found, _, err := firstMatchInLog(ctx, path, func(other string) bool { return other == gtid }, math.MaxInt)
+		found, _, err := l.firstMatchInLog(ctx, path, func(other string) bool { return other == gtid }, math.MaxInt)
 		return found, err
 	}
 	return rowlog.Origin{}, nil
@@ -99,7 +99,7 @@ func (l Logs) Digest(ctx context.Context, gtid string) (string, error) {
 		return "", fmt.Errorf("list logs: %w", err)
 	}
 	for _, path := range files {
-		digest, found, err := rowlog.InsertDigest(path, gtid)
+		digest, found, err := rowlog.InsertDigest(ctx, l.Server, path, gtid)
 		if err = cmp.Or(err, ctx.Err()); err != nil || found {
 			return digest, err
 		}
@@ -123,7 +123,7 @@ func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) b
 
 	var oldest rowlog.Origin
 	for _, path := range slices.Backward(files) {
-		first, read, err := firstMatchInLog(ctx, path, fromServer, ownerSampleSize)
+		first, read, err := l.firstMatchInLog(ctx, path, fromServer, ownerSampleSize)
 		switch {
 		case err != nil:
 			return rowlog.Origin{}, err
@@ -134,7 +134,7 @@ func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) b
 			continue
 		}
 
-		if found, _, err := firstMatchInLog(ctx, path, wanted, math.MaxInt); err != nil || found.GTID != "" {
+		if found, _, err := l.firstMatchInLog(ctx, path, wanted, math.MaxInt); err != nil || found.GTID != "" {
 			return found, err
 		}
 		break
@@ -144,8 +144,8 @@ func (l Logs) searchBackward(ctx context.Context, fromServer func(gtid string) b
 
 // firstMatchInLog returns the first transaction of a log whose GTID satisfies wanted, or the zero Origin if there is
 // none. It reads at most limit transactions, and also returns how many it has read.
-func firstMatchInLog(ctx context.Context, path string, wanted func(gtid string) bool, limit int) (found rowlog.Origin, read int, err error) {
-	err = rowlog.Origins(path, func(origin rowlog.Origin) bool {
+func (l Logs) firstMatchInLog(ctx context.Context, path string, wanted func(gtid string) bool, limit int) (found rowlog.Origin, read int, err error) {
+	err = rowlog.Origins(ctx, l.Server, path, func(origin rowlog.Origin) bool {
 		read++
 		if wanted(origin.GTID) {
 			found = origin

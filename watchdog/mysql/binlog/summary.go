@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"time"
 
 	"resilver/watchdog/mysql/rowlog"
 )
@@ -15,6 +16,7 @@ type fileSummary struct {
 	extent        extent
 	wanted        map[int64]string // the GTIDs of the wanted transactions, by their offset
 	previousGTIDs *string          // the set of all GTIDs before this file; nil if it records none
+	stoppedAt     time.Time        // of the clean shutdown that ended the file, if one did
 
 	gtidList bool // previousGTIDs comes from the GTID list of a MariaDB binary log
 }
@@ -24,12 +26,12 @@ type fileSummary struct {
 // offset of each transaction whose GTID satisfies want. next is the summary of the following file, or nil for the
 // newest one. A crash may have truncated the newest file anywhere, but an older truncated file must pass
 // checkTruncatedEnd.
-func summarizeFile(path string, relay bool, next *fileSummary, want func(gtid string) bool) (fileSummary, error) {
+func summarizeFile(o opener, path string, relay bool, next *fileSummary, want func(gtid string) bool) (fileSummary, error) {
 	summary := fileSummary{file: path, wanted: map[int64]string{}}
 	hasChecksums := false
 
 	var err error
-	summary.extent, err = walk(path, relay, math.MaxInt64, func(e event) error {
+	summary.extent, err = walk(o, path, relay, math.MaxInt64, func(e event) error {
 		// The format description is exempt, because it changes when the log is closed.
 		if hasChecksums && !e.checksumValid && e.kind != rowlog.FormatEvent {
 			return fmt.Errorf("the event at position %d is damaged", e.offset)
@@ -38,6 +40,9 @@ func summarizeFile(path string, relay bool, next *fileSummary, want func(gtid st
 		switch e.kind {
 		case rowlog.FormatEvent:
 			hasChecksums = checksumBytes(e.body) > 0
+
+		case rowlog.StopEvent:
+			summary.stoppedAt = time.Unix(int64(e.time), 0)
 
 		case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
 			gtid := rowlog.ParseGTID(e.kind, e.server, e.body)
@@ -63,7 +68,7 @@ func summarizeFile(path string, relay bool, next *fileSummary, want func(gtid st
 	})
 
 	if err == nil && summary.extent.truncated && next != nil {
-		err = checkTruncatedEnd(summary, *next)
+		err = checkTruncatedEnd(o, summary, *next)
 	}
 	if err != nil {
 		return summary, fmt.Errorf("read a log: %w", err)

@@ -12,13 +12,15 @@ import (
 // TimeOf returns the timestamp of a transaction's first event, in whole seconds. That is when its committing statement
 // began on the server that wrote it.
 func TimeOf(t Transaction) (time.Time, error) {
-	f, err := safefile.Open(t.Events[0].File)
+	files := fileCache{}
+	defer files.close()
+	events, err := files.open(t.Events[0])
 	if err != nil {
 		return time.Time{}, err
 	}
-	defer f.Close()
+	defer events.Close()
 
-	header, err := headerAt(f, t.Events[0].Offset)
+	header, err := rowlog.NewEventReader(events, rowlog.HeaderSize).Peek()
 	return time.Unix(int64(header.Time), 0), err
 }
 
@@ -30,6 +32,10 @@ func headerAt(f io.ReaderAt, offset int64) (rowlog.Header, error) {
 
 // ShutdownAfter returns the time of the clean shutdown that ended the transaction's log file, or zero if none did.
 func ShutdownAfter(t Transaction) (time.Time, error) {
+	if decrypted := t.Events[0].decrypted; decrypted != nil {
+		return decrypted.stoppedAt, nil
+	}
+
 	f, err := safefile.Open(t.Events[0].File)
 	if err != nil {
 		return time.Time{}, err

@@ -21,6 +21,8 @@ func needsBody(kind byte) bool {
 type FileRange struct {
 	File           string
 	Offset, Length int64
+
+	decrypted *decryptedLog // nil unless the file is encrypted
 }
 
 // Transaction locates a complete transaction in a log.
@@ -31,24 +33,25 @@ type Transaction struct {
 }
 
 // addEventRange appends an event's byte range to t.Events, or extends the last range if the event directly follows it.
-func (t *Transaction) addEventRange(file string, e event) {
+func (t *Transaction) addEventRange(e FileRange) {
 	if len(t.Events) > 0 {
 		last := &t.Events[len(t.Events)-1]
-		if last.File == file && last.Offset+last.Length == e.offset {
-			last.Length += e.length
+		if last.File == e.File && last.Offset+last.Length == e.Offset {
+			last.Length += e.Length
 			return
 		}
 	}
-	t.Events = append(t.Events, FileRange{file, e.offset, e.length})
+	t.Events = append(t.Events, e)
 }
 
 // transactionAssembler groups the events of consecutive log files into transactions. It drops an incomplete transaction,
 // which either is received again later, or is reported as missing by the caller.
 type transactionAssembler struct {
-	file     string
-	wanted   map[int64]string // the GTIDs of this file's wanted transactions, by their offset
-	format   FileRange
-	checksum int // bytes at the end of each event
+	file      string
+	decrypted *decryptedLog    // of that file, if it is encrypted
+	wanted    map[int64]string // the GTIDs of this file's wanted transactions, by their offset
+	format    FileRange
+	checksum  int // bytes at the end of each event
 
 	current    *Transaction // the wanted transaction that is being read, if any
 	ended      bool         // a wanted transaction has ended, and no other has begun
@@ -58,15 +61,20 @@ type transactionAssembler struct {
 	found      []Transaction
 }
 
+// rangeOf returns the byte range of an event of the current file.
+func (a *transactionAssembler) rangeOf(e event) FileRange {
+	return FileRange{File: a.file, Offset: e.offset, Length: e.length, decrypted: a.decrypted}
+}
+
 // addEvent processes the next event of the logs. When the event completes a wanted transaction, that transaction is
 // appended to a.found.
 func (a *transactionAssembler) addEvent(e event) error {
 	switch e.kind {
 	case rowlog.FormatEvent:
-		a.format = FileRange{a.file, e.offset, e.length}
+		a.format = a.rangeOf(e)
 		a.checksum = checksumBytes(e.body)
 	case rowlog.StopEvent, rowlog.RotateEvent, rowlog.HeartbeatEvent, rowlog.Heartbeat2Event,
-		rowlog.PreviousGTIDsEvent, rowlog.CheckpointEvent, rowlog.GTIDListEvent:
+		rowlog.PreviousGTIDsEvent, rowlog.CheckpointEvent, rowlog.GTIDListEvent, rowlog.StartEncryptionEvent:
 		// These belong to no transaction.
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
 		a.begin(e)
@@ -87,7 +95,7 @@ func (a *transactionAssembler) begin(e event) {
 
 	if gtid, wanted := a.wanted[e.offset]; wanted {
 		a.current = &Transaction{GTID: gtid, Format: a.format}
-		a.current.addEventRange(a.file, e)
+		a.current.addEventRange(a.rangeOf(e))
 	}
 }
 
@@ -108,7 +116,7 @@ func (a *transactionAssembler) addInnerEvent(e event) error {
 		return nil
 	}
 
-	a.current.addEventRange(a.file, e)
+	a.current.addEventRange(a.rangeOf(e))
 	if a.endsTransaction(e) {
 		a.found = append(a.found, *a.current)
 		a.current = nil

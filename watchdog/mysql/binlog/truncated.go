@@ -16,7 +16,7 @@ import (
 // found complete. If those are the last complete ones that the file has now, nothing was cut off afterwards.
 //
 // MySQL removes the partial event during recovery, so there it is always damage.
-func checkTruncatedEnd(truncated, next fileSummary) error {
+func checkTruncatedEnd(o opener, truncated, next fileSummary) error {
 	if !truncated.gtidList || !next.gtidList {
 		return fmt.Errorf("%s is truncated but is not the newest log", truncated.file)
 	}
@@ -25,7 +25,7 @@ func checkTruncatedEnd(truncated, next fileSummary) error {
 	if err != nil {
 		return err
 	}
-	complete, err := lastCompleteSequenceNumbers(truncated)
+	complete, err := lastCompleteSequenceNumbers(o, truncated)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func checkTruncatedEnd(truncated, next fileSummary) error {
 // lastCompleteSequenceNumbers returns the sequence number of the last complete transaction of each domain and server,
 // as of the end of a MariaDB binary log. If the log has no transaction of a domain and server, the number comes from
 // the GTID list at its start.
-func lastCompleteSequenceNumbers(log fileSummary) (map[gtidset.Source]uint64, error) {
+func lastCompleteSequenceNumbers(o opener, log fileSummary) (map[gtidset.Source]uint64, error) {
 	last, err := lastSequenceNumbers(*log.previousGTIDs)
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func lastCompleteSequenceNumbers(log fileSummary) (map[gtidset.Source]uint64, er
 
 	// The assembler holds one transaction at a time, because a log may have millions.
 	assembler := transactionAssembler{file: log.file, wanted: map[int64]string{}}
-	_, err = walk(log.file, false, log.extent.end, func(e event) error {
+	_, err = walk(o, log.file, false, log.extent.end, func(e event) error {
 		if e.kind == rowlog.MariaDBGTIDEvent {
 			clear(assembler.wanted)
 			assembler.wanted[e.offset] = rowlog.ParseGTID(e.kind, e.server, e.body)

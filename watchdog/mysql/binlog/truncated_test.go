@@ -69,7 +69,7 @@ func TestFindRefusesATruncationThatMayHideACommit(t *testing.T) {
 // lastTwoGTIDPositions returns where the last transaction of a log begins, and the one before it.
 func lastTwoGTIDPositions(t *testing.T, path string) (last, previous int64) {
 	t.Helper()
-	summary, err := summarizeFile(path, false, nil, matchAll.Match)
+	summary, err := summarizeFile(opener{}, path, false, nil, matchAll.Match)
 	if err != nil || !summary.extent.truncated {
 		t.Fatalf("%s: torn %t, %v", path, summary.extent.truncated, err)
 	}

@@ -1,11 +1,11 @@
 package binlog
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
 	"resilver/watchdog/mysql/rowlog"
-	"resilver/watchdog/sys/safefile"
 )
 
 // extent describes how far a file's complete events reach.
@@ -14,6 +14,7 @@ type extent struct {
 	end       int64 // the offset after it
 	truncated bool  // part of another event follows
 	gtids     int   // the number of GTID events
+	encrypted bool  // the events were read through the server
 }
 
 // event is one complete event of a file.
@@ -21,6 +22,7 @@ type event struct {
 	offset int64
 	length int64
 	kind   byte
+	time   uint32 // in seconds since 1970
 	server uint32 // the server_id of the original writer
 	// body follows the header, and includes the checksum. It is nil unless it was requested and is at most maxBodyBytes.
 	body []byte
@@ -37,33 +39,28 @@ const maxBodyBytes = 1 << 20
 // An event's header has both its length and its end position. walk compares the two, to tell a corrupt length from an
 // event that a crash cut off. In a relay log, the end positions of the source's events refer to the source's log.
 // MariaDB 11.4 and later record no end position inside a transaction (binlog_legacy_event_pos).
-func walk(path string, relay bool, limit int64, visit func(event) error) (extent, error) {
-	f, err := safefile.Open(path)
+func walk(o opener, path string, relay bool, limit int64, visit func(event) error) (extent, error) {
+	log, err := o.open(path, 0)
 	if err != nil {
 		return extent{}, err
 	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return extent{}, err
-	}
-	e, err := readEvents(f, min(info.Size(), limit), relay, visit)
+	defer log.Close()
+
+	e, err := readEvents(log, min(log.Size, limit), relay, visit)
+	e.encrypted = log.Encrypted
 	if err != nil {
 		return extent{}, fmt.Errorf("%s: %w", path, err)
 	}
 	return e, nil
 }
 
-// readEvents passes each complete event in the first size bytes of a log to visit. The result has the offset at which
-// the last complete event ends, and says whether a partial event follows. relay says that the log is a relay log. It is
-// an error if the log is encrypted, or if an event's length or end position shows damage; see walk for the rules.
+// readEvents passes each complete event in the first size bytes of a log to visit. file must stand at the first event.
+// The result has the offset at which the last complete event ends, and says whether a partial event follows. relay says
+// that the log is a relay log. It is an error if an event's length or end position shows damage; see walk for the rules.
 func readEvents(file io.Reader, size int64, relay bool, visit func(event) error) (extent, error) {
 	e := extent{end: int64(len(rowlog.Magic))}
 	if size < e.end {
 		return extent{truncated: true}, nil // created, but not written yet
-	}
-	if err := rowlog.ReadMagic(file); err != nil {
-		return e, err
 	}
 
 	var previousEnd uint32 // the end position that the previous event recorded
@@ -72,6 +69,9 @@ func readEvents(file io.Reader, size int64, relay bool, visit func(event) error)
 	r := rowlog.NewEventReader(file, size-e.end)
 	for r.Remaining() >= rowlog.HeaderSize {
 		header, err := r.Peek()
+		if errors.Is(err, rowlog.ErrPartialEvent) {
+			break
+		}
 		if err != nil {
 			return e, err
 		}
@@ -86,7 +86,7 @@ func readEvents(file io.Reader, size int64, relay bool, visit func(event) error)
 		incomplete := header.Length > r.Remaining()
 
 		switch {
-		case header.Type == rowlog.StartEncryptionEvent:
+		case header.StartsEncryption():
 			return e, rowlog.ErrEncrypted
 		case !header.ValidLength(), header.Type == 0,
 			e.last == 0 && header.Type != rowlog.FormatEvent,
@@ -124,7 +124,7 @@ func readEvents(file io.Reader, size int64, relay bool, visit func(event) error)
 // readEvent consumes the next event of r, given its header and its offset in the file. It keeps the event's body only
 // if withBody is set and the body has at most maxBodyBytes.
 func readEvent(r *rowlog.EventReader, header rowlog.Header, at int64, withBody bool) (event, error) {
-	e := event{offset: at, length: header.Length, kind: header.Type, server: header.ServerID}
+	e := event{offset: at, length: header.Length, kind: header.Type, time: header.Time, server: header.ServerID}
 
 	if !withBody || header.Length-rowlog.HeaderSize > maxBodyBytes {
 		var err error

@@ -62,7 +62,7 @@ func encryptedLogFormat(f io.ReaderAt) []byte {
 	}
 
 	length := int(ParseHeader(start).Length)
-	if length < HeaderSize || length+HeaderSize > n || start[length+TypeOffset] != StartEncryptionEvent {
+	if length < HeaderSize || length+HeaderSize > n || !ParseHeader(start[length:]).StartsEncryption() {
 		return nil
 	}
 	return start[:length]

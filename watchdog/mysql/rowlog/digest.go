@@ -1,6 +1,7 @@
 package rowlog
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"strings"
@@ -9,9 +10,10 @@ import (
 // InsertDigest returns a digest of the first insert event of the MariaDB transaction with the given GTID, as
 // "layout:hash". The layout is the event's column count, column bitmap and size, and the hash covers its rows. The
 // digest is empty if the transaction has no uncompressed insert. Other events are not used, because a replica may log
-// them differently from its source. found reports whether the log at path has the GTID.
-func InsertDigest(path, gtid string) (digest string, found bool, err error) {
-	err = readFile(path, 0, func(e event) error {
+// them differently from its source. found reports whether the log at path has the GTID. An encrypted log is read
+// through server; see [Open].
+func InsertDigest(ctx context.Context, server Server, path, gtid string) (digest string, found bool, err error) {
+	err = readFile(ctx, server, path, 0, func(e event) error {
 		const columnsAt, maxColumns = 8, 250 // after the table id and flags; more columns take a longer count
 		switch {
 		case e.kind == MariaDBGTIDEvent && !found:

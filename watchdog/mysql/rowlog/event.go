@@ -1,12 +1,11 @@
 package rowlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-
-	"resilver/watchdog/sys/safefile"
 )
 
 // Magic is the start of every binary log, before its first event.
@@ -109,27 +108,15 @@ type event struct {
 
 // readFile calls visit for each complete event of a log from an offset on. If kinds are given, it visits only events of
 // those types. visit can return errDone to stop without an error. An incomplete event at the end is ignored, because
-// the server may still be writing it.
-func readFile(path string, offset int64, visit func(event) error, kinds ...byte) error {
-	f, err := safefile.Open(path)
+// the server may still be writing it. An encrypted log is read through server; see [Open].
+func readFile(ctx context.Context, server Server, path string, offset int64, visit func(event) error, kinds ...byte) error {
+	log, err := Open(ctx, server, path, offset)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	if err := ReadMagic(f); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
+	defer log.Close()
 
-	offset = max(offset, int64(len(Magic)))
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	if _, err := f.Seek(offset, io.SeekStart); err != nil {
-		return err
-	}
-
-	err = readEvents(NewEventReader(f, info.Size()-offset), visit, kinds)
+	err = readEvents(NewEventReader(log, log.Size-max(offset, int64(len(Magic)))), visit, kinds)
 	if err != nil && !errors.Is(err, errDone) {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -142,8 +129,12 @@ func readEvents(r *EventReader, visit func(event) error, kinds []byte) error {
 	for r.Remaining() >= HeaderSize {
 		header, err := r.Peek()
 		switch {
+		case errors.Is(err, ErrPartialEvent):
+			return nil
 		case err != nil:
 			return err
+		case header.StartsEncryption():
+			return ErrEncrypted
 		case !header.ValidLength():
 			return fmt.Errorf("invalid event size of %d bytes", header.Length)
 		case header.Length > r.Remaining():

@@ -1,6 +1,9 @@
 package rowlog
 
-import "encoding/binary"
+import (
+	"context"
+	"encoding/binary"
+)
 
 // Origin is a transaction's GTID and the time at which its original server wrote it, in microseconds by that server's
 // clock. It is the same in every log that has the transaction.
@@ -11,14 +14,12 @@ type Origin struct {
 
 // Origins calls visit for each transaction of a log, until visit returns false. It passes the transaction's GTID and
 // the time at which its original server wrote it. It skips transactions without a GTID or with a tagged one. It also
-// skips empty ones, which operators inject to fill a gap or to skip another server's transaction. It returns
-// ErrEncrypted for an encrypted log.
-func Origins(path string, visit func(Origin) (more bool)) error {
+// skips empty ones, which operators inject to fill a gap or to skip another server's transaction. An encrypted log
+// is read through server; see [Open].
+func Origins(ctx context.Context, server Server, path string, visit func(Origin) (more bool)) error {
 	var pending Origin // the transaction just begun; it is visited once an event shows that it is not empty
-	return readFile(path, 0, func(e event) error {
+	return readFile(ctx, server, path, 0, func(e event) error {
 		switch e.kind {
-		case StartEncryptionEvent:
-			return ErrEncrypted
 		case GTIDEvent:
 			pending = Origin{gtidOf(e), originalCommitTime(e.body)}
 			return nil
@@ -40,7 +41,7 @@ func Origins(path string, visit func(Origin) (more bool)) error {
 			return errDone
 		}
 		return nil
-	}, StartEncryptionEvent, GTIDEvent, MariaDBGTIDEvent, annotateRowsEvent, rowsQueryEvent, TableMapEvent, PayloadEvent, QueryEvent, QueryCompressedEvent)
+	}, GTIDEvent, MariaDBGTIDEvent, annotateRowsEvent, rowsQueryEvent, TableMapEvent, PayloadEvent, QueryEvent, QueryCompressedEvent)
 }
 
 // originalCommitTime returns the original_commit_timestamp from the body of a MySQL GTID event, or 0 if it has none. The

@@ -14,6 +14,7 @@ type Header struct {
 	ServerID uint32 // of the server that first wrote the event
 	Length   int64  // of the whole event
 	EndPos   uint32 // where the event claims to end
+	Flags    uint16
 }
 
 // ParseHeader decodes the first HeaderSize bytes of b.
@@ -24,12 +25,26 @@ func ParseHeader(b []byte) Header {
 		ServerID: binary.LittleEndian.Uint32(b[ServerIDOffset:]),
 		Length:   int64(binary.LittleEndian.Uint32(b[LengthOffset:])),
 		EndPos:   binary.LittleEndian.Uint32(b[EndPosOffset:]),
+		Flags:    binary.LittleEndian.Uint16(b[flagsAt:]),
 	}
 }
 
 // ValidLength reports whether a server could have written an event of this length.
 func (h Header) ValidLength() bool {
 	return HeaderSize <= h.Length && h.Length <= MaxEventSize
+}
+
+// Artificial reports whether the server has created the event for a replica, instead of reading it from a log.
+func (h Header) Artificial() bool {
+	const artificial = 0x20
+	return h.Flags&artificial != 0
+}
+
+// StartsEncryption reports whether the events after this one are encrypted. When MariaDB sends a log decrypted, it
+// keeps the Start_encryption event, but marks it as ignorable.
+func (h Header) StartsEncryption() bool {
+	const ignorable = 0x80
+	return h.Type == StartEncryptionEvent && h.Flags&ignorable == 0
 }
 
 // EventReader splits a binary log or relay log into events. For each event, call Peek and then one of

@@ -49,7 +49,7 @@ func TestRead(t *testing.T) {
 			"(a statement)",
 		}
 		var got []string
-		err := Read(Position{File: path}, func(tx *Transaction) (bool, error) {
+		err := Read(t.Context(), nil, Position{File: path}, func(tx *Transaction) (bool, error) {
 			var all []string
 			for _, c := range tx.Changes {
 				all = append(all, formatImage(c.Before)+" > "+formatImage(c.After))
@@ -91,7 +91,7 @@ func TestDamagedLogIsReadToAnEnd(t *testing.T) {
 			if err := os.WriteFile(file, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			err := Read(Position{File: file}, func(tx *Transaction) (bool, error) {
+			err := Read(t.Context(), nil, Position{File: file}, func(tx *Transaction) (bool, error) {
 				for _, c := range tx.Changes {
 					_ = formatImage(c.Before) + formatImage(c.After)
 				}

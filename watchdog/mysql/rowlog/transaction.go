@@ -2,6 +2,7 @@ package rowlog
 
 import (
 	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -37,11 +38,12 @@ type Position struct {
 }
 
 // Read calls visit for each transaction from a position through the newest log file, until visit returns false or an
-// error. It stops before a transaction that is still being written.
-func Read(from Position, visit func(*Transaction) (more bool, err error)) error {
+// error. It stops before a transaction that is still being written. Encrypted logs are read through server; see
+// [Open].
+func Read(ctx context.Context, server Server, from Position, visit func(*Transaction) (more bool, err error)) error {
 	r := reader{visit: visit, tables: map[uint64]*Table{}}
 	for from.File != "" && !r.stopped {
-		if err := readFile(from.File, from.Offset, r.addEvent); err != nil {
+		if err := readFile(ctx, server, from.File, from.Offset, r.addEvent); err != nil {
 			return err
 		}
 		from = Position{File: nextLogFile(from.File)}
@@ -83,10 +85,8 @@ type reader struct {
 // addEvent processes the next event of the log, and passes a transaction to r.visit when it ends.
 func (r *reader) addEvent(e event) error {
 	switch e.kind {
-	case StartEncryptionEvent:
-		return ErrEncrypted
 	case FormatEvent, StopEvent, RotateEvent, HeartbeatEvent, Heartbeat2Event, PreviousGTIDsEvent, CheckpointEvent,
-		GTIDListEvent, annotateRowsEvent, rowsQueryEvent:
+		GTIDListEvent, StartEncryptionEvent, annotateRowsEvent, rowsQueryEvent:
 		return nil
 	case GTIDEvent, TaggedGTIDEvent, MariaDBGTIDEvent:
 		if err := r.finishTransaction(); err != nil {

@@ -30,7 +30,7 @@ func TestCascades(t *testing.T) {
 			}
 		}
 		var got []bool
-		err := Read(Position{File: filepath.Join(dir, "log.000001")}, func(tx *Transaction) (bool, error) {
+		err := Read(t.Context(), nil, Position{File: filepath.Join(dir, "log.000001")}, func(tx *Transaction) (bool, error) {
 			for _, change := range tx.Changes {
 				got = append(got, change.Table().Cascades)
 			}
@@ -46,7 +46,7 @@ func TestCascades(t *testing.T) {
 func TestPrepared(t *testing.T) {
 	for path, want := range map[string][]bool{"testdata/mysql-keys.000001": {false, false, false, true, false, false}, "testdata/mariadb-keys.000001": {false, true, false, false}} {
 		var got []bool
-		err := Read(Position{File: path}, func(tx *Transaction) (bool, error) {
+		err := Read(t.Context(), nil, Position{File: path}, func(tx *Transaction) (bool, error) {
 			if got = append(got, tx.Prepared); tx.TruncatedReason != "" && len(tx.Changes) > 0 {
 				t.Errorf("%s: %s", tx.GTID, tx.TruncatedReason)
 			}
@@ -67,7 +67,7 @@ func TestCompressed(t *testing.T) {
 		"testdata/mariadb-compressed.000001": {"a compressed statement (log_bin_compress)", rows, rows, rows},
 	} {
 		var got []string
-		err := Read(Position{File: path}, func(tx *Transaction) (bool, error) {
+		err := Read(t.Context(), nil, Position{File: path}, func(tx *Transaction) (bool, error) {
 			got = append(got, tx.TruncatedReason)
 			return true, nil
 		})

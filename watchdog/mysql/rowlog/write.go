@@ -1,8 +1,10 @@
 package rowlog
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/binary"
+	"fmt"
 	"slices"
 )
 
@@ -17,9 +19,9 @@ const (
 
 // FormatDescription returns a log's format description event in base64, for a BINLOG statement. The event is changed to
 // declare that later events have no checksums. A session must execute such an event, taken from the server that wrote
-// the row events, before it executes any of those.
-func FormatDescription(path string) (text string, err error) {
-	err = readFile(path, 0, func(e event) error {
+// the row events, before it executes any of those. An encrypted log is read through server; see [Open].
+func FormatDescription(ctx context.Context, server Server, path string) (text string, err error) {
+	err = readFile(ctx, server, path, 0, func(e event) error {
 		raw := e.bytes()
 		raw[flagsAt] = 0
 		raw[len(raw)-1] = 0                            // the following events have no checksums
@@ -27,6 +29,9 @@ func FormatDescription(path string) (text string, err error) {
 		text = encodeEvent(raw)
 		return errDone
 	})
+	if err == nil && text == "" {
+		err = fmt.Errorf("%s has no events", path)
+	}
 	return text, err
 }
 
