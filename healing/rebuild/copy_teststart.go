@@ -46,7 +46,7 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 	result, err := r.testStartAndCompare(ctx, opts)
 	finishBufferPoolDump()
 	if err != nil {
-		return r.withKeysHint(ctx, err)
+		return r.explainTestStartError(ctx, err)
 	}
 
 	if err := r.stageTablespaces(result.ExternalTablespaces, links); err != nil {

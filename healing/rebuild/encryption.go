@@ -6,8 +6,10 @@ import (
 	"fmt"
 
 	"resilver/healing/node/keystore"
+	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
+	"resilver/watchdog/mysql"
 )
 
 // An encrypted clone is received and test-started with this node's own keys. No key file leaves its node or enters a
@@ -70,12 +72,23 @@ func (r *Rebuild) keyFilesChange() string {
 	return ""
 }
 
-// withKeysHint adds to err, the failure to prepare or test-start a clone, that the keys may be the cause. The tools and
+// explainTestStartError relates the failure of a test-start to encryption, if that can be the cause.
+func (r *Rebuild) explainTestStartError(ctx context.Context, err error) error {
+	if applier, ok := errors.AsType[*mysql.ApplierError](err); ok && applier.Errno == mysql.ErrnoNoMasterKey {
+		// The clone replicated for verify.checksum, and may not add a key to the keyring. A newer clone is past that.
+		return outcomef(errInterrupted, "the clone cannot repeat a key rotation that the primary made meanwhile: %w", err)
+	}
+	if _, serverFailed := errors.AsType[*sandbox.ServerError](err); serverFailed || errors.Is(err, mysql.ErrUnreadable) {
+		return r.withKeysHint(ctx, err)
+	}
+	return err
+}
+
+// withKeysHint adds to err, the failure to prepare, start or read a clone, that the keys may be the cause. The tools and
 // servers report a wrong key as corrupt data.
 func (r *Rebuild) withKeysHint(ctx context.Context, err error) error {
-	isOwnOutcome := errors.As(err, new(outcomeError))
 	switch {
-	case err == nil || !r.methodFacts.Encrypted || ctx.Err() != nil || isOwnOutcome:
+	case !r.methodFacts.Encrypted || ctx.Err() != nil:
 		return err
 	case r.keys.File == "":
 		return fmt.Errorf("%w; the data of %s is encrypted, and %s has no usable keys", err, r.journal.Record.Donor, r.opts.Node)

@@ -19,11 +19,17 @@ func (s *Server) KeyStore(ctx context.Context) (string, error) {
 	})
 }
 
+// ErrUnreadable means that a server cannot read one of its tables.
+var ErrUnreadable = errors.New("unreadable")
+
+// ErrnoNoMasterKey is ER_CANNOT_FIND_KEY_IN_KEYRING. MySQL also reports it if it cannot add a key to its keyring.
+const ErrnoNoMasterKey = 3185
+
 // errnoTablespaceDiscarded is ER_TABLESPACE_DISCARDED. Such a table has no file, and so nothing to decrypt.
 const errnoTablespaceDiscarded = 1814
 
-// CheckTablesReadable reads one row from every InnoDB and Aria table, and from each of its partitions. It returns an
-// error that names the first table that cannot be read.
+// CheckTablesReadable reads one row from every InnoDB and Aria table, and from each of its partitions. It returns
+// ErrUnreadable, with the name of the first table that cannot be read.
 //
 // A server starts even if it lacks the key to an encrypted table, and notices only when the table is read. Unencrypted
 // tables are read too, because a server without a key store cannot tell which tables are encrypted.
@@ -53,7 +59,7 @@ func (s *Server) CheckTablesReadable(ctx context.Context) error {
 		case errno(err) == 0, errors.Is(err, ErrDenied): // the failure says nothing about the table
 			return err
 		default:
-			return fmt.Errorf("table %s.%s%s is unreadable: %w", table.Schema, table.Table, ss.describeKey(ctx, table), err)
+			return fmt.Errorf("table %s.%s%s is %w: %w", table.Schema, table.Table, ss.describeKey(ctx, table), ErrUnreadable, err)
 		}
 	}
 	return nil

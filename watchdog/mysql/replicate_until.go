@@ -203,7 +203,10 @@ var ErrStalled = errors.New("no progress")
 var ErrWrongPosition = errors.New("the server did not stop exactly at the requested replication position")
 
 // ApplierError is an error of the applier that keeps a server from replicating from its source.
-type ApplierError struct{ Reason string }
+type ApplierError struct {
+	Errno  int // 0 if unknown
+	Reason string
+}
 
 func (e *ApplierError) Error() string {
 	return "the server cannot replicate from the primary: " + e.Reason
@@ -227,7 +230,7 @@ func (ss *session) replicationProgress(ctx context.Context) (stopped bool, progr
 	source := sources[0]
 	stopped = source.Applier.Running == state.ThreadStopped
 	if source.Applier.Errno != 0 && stopped { // a running applier with an error is still stopping
-		return false, "", &ApplierError{fmt.Sprintf("error %d: %s", source.Applier.Errno, source.Applier.Message)}
+		return false, "", &ApplierError{Errno: source.Applier.Errno, Reason: fmt.Sprintf("error %d: %s", source.Applier.Errno, source.Applier.Message)}
 	}
 
 	if source.Receiver.Running != state.ThreadRunning && source.Receiver.Errno != 0 {
