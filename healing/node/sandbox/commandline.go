@@ -55,6 +55,22 @@ func (c CommandLine) command(ctx context.Context, options ...[]string) *exec.Cmd
 	return cmd
 }
 
+// runConfined runs a command from [CommandLine.command] until it exits. If Landlock is available, the command can change
+// files only in writableDirs. Even a run that starts no server loads MySQL's keyring, and creates it if it is missing.
+func (c CommandLine) runConfined(cmd *exec.Cmd, writableDirs ...string) (exitErr, err error) {
+	options := proc.ChildOptions{Credential: c.credential(), OnExit: func(err error) { exitErr = err }}
+	if CheckLandlock() == nil {
+		options.PrepareThread = func() error { return restrictWrites(writableDirs) }
+	}
+
+	child, err := proc.Start(cmd, options)
+	if err != nil {
+		return nil, err
+	}
+	<-child.Done
+	return exitErr, nil
+}
+
 // credential returns the user and group to run mysqld as, without supplementary groups. It returns nil, which keeps the
 // current user, unless the sidecar runs as root.
 func (c CommandLine) credential() *syscall.Credential {

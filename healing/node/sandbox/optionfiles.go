@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -26,11 +27,13 @@ func ReadOptionFiles(ctx context.Context, commandLine CommandLine) ([]string, er
 
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
-	output, err := commandLine.command(ctx, defaultsArgs, []string{"--print-defaults", "--help"}).Output()
-	if err != nil {
+	var output strings.Builder
+	cmd := commandLine.command(ctx, defaultsArgs, []string{"--print-defaults", "--help"})
+	cmd.Stdout = &output
+	if err := errors.Join(commandLine.runConfined(cmd)); err != nil {
 		return nil, fmt.Errorf("ask %s for its option files: %w", commandLine.binary(), err)
 	}
-	_, printed, found := strings.Cut(string(output), printDefaultsHeader)
+	_, printed, found := strings.Cut(output.String(), printDefaultsHeader)
 	if !found {
 		return nil, fmt.Errorf("ask %s for its option files: its output lists no options", commandLine.binary())
 	}

@@ -1,12 +1,12 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -41,19 +41,18 @@ func TryWrite(ctx context.Context, opts Options) error {
 
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	output, err := opts.CommandLine.command(ctx, opts.writeProbeOptions(work.paths)).CombinedOutput()
-	var exitErr *exec.ExitError
-	switch {
-	case ctx.Err() != nil:
-		return fmt.Errorf("test mysqld's write access: %w", context.Cause(ctx))
-	case err != nil && !errors.As(err, &exitErr):
+	var output strings.Builder
+	cmd := opts.CommandLine.command(ctx, opts.writeProbeOptions(work.paths))
+	cmd.Stdout, cmd.Stderr = &output, &output
+	_, err = opts.CommandLine.runConfined(cmd, work.writableDirs()...) // mysqld is meant to fail
+	if err := cmp.Or(context.Cause(ctx), err); err != nil {
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
 
 	if _, err := work.root.Stat(filepath.Base(work.paths.errorLog())); !errors.Is(err, fs.ErrNotExist) {
 		return err // nil if mysqld has created the log
 	}
-	for line := range strings.Lines(string(output)) {
+	for line := range strings.Lines(output.String()) {
 		if strings.Contains(line, work.paths.Work) && strings.Contains(line, "Permission denied") {
 			return &DeniedError{StagingArea: opts.StagingArea, Binary: opts.CommandLine.binary(), Output: strings.TrimSpace(line)}
 		}
@@ -61,7 +60,7 @@ func TryWrite(ctx context.Context, opts Options) error {
 
 	// mysqld exited for another reason, such as an option that it does not know. The test-start will show whether it can
 	// write.
-	opts.Logger.Warn("cannot determine whether mysqld can write to the staging area", "said", lastLine(output))
+	opts.Logger.Warn("cannot determine whether mysqld can write to the staging area", "said", lastLine(output.String()))
 	return nil
 }
 
@@ -83,8 +82,8 @@ func (o *Options) writeProbeOptions(paths WritablePaths) []string {
 	return append(options, formatOption("secure_file_priv", missingDir)) // MySQL checks it before it starts InnoDB
 }
 
-func lastLine(out []byte) string {
-	text := strings.TrimSpace(string(out))
+func lastLine(output string) string {
+	text := strings.TrimSpace(output)
 	return text[strings.LastIndexByte(text, '\n')+1:]
 }
 

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,8 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-
-	"resilver/watchdog/sys/proc"
 )
 
 const validateTimeout = 45 * time.Second
@@ -59,30 +58,11 @@ func ValidateOptions(ctx context.Context, commandLine CommandLine, flavor string
 	log := &tailBuffer{}
 	cmd.Stderr = log
 
-	var exitErr error
-	child, err := proc.Start(cmd, proc.ChildOptions{
-		Credential:    commandLine.credential(),
-		PrepareThread: forbidWrites,
-		OnExit:        func(err error) { exitErr = err },
-	})
-	if err != nil {
-		return fmt.Errorf("run mysqld to validate its options: %w", err)
-	}
-	<-child.Done
-
-	if err := ctx.Err(); err != nil {
+	exitErr, err := commandLine.runConfined(cmd)
+	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return fmt.Errorf("run mysqld to validate its options: %w", err)
 	}
 	return validationError(log.String(), exitErr)
-}
-
-// forbidWrites keeps the calling thread and its children from changing any file. It does nothing if Landlock is
-// unavailable.
-func forbidWrites() error {
-	if CheckLandlock() != nil {
-		return nil //nolint:nilerr // the options alone keep mysqld away from the live files
-	}
-	return restrictWrites(nil)
 }
 
 // validationError derives the result of [ValidateOptions] from mysqld's log and exit status. The error contains no
