@@ -28,7 +28,11 @@ func (f *Findings) checkEncryption(facts Facts) {
 			guardHint(id, facts.Node))
 	}
 
-	f.Warn("plain-text", "resilver does not encrypt the rows that it stores in "+encryption.StagingArea+
-		": those of row repairs (repairs/, only-here/), errant transactions (old/*.archive/) and, during a test-start with verify.checksum, MySQL's relay logs (rehearse/)",
+	ofEngine := "; with verify.checksum, so are those in a test-start's relay logs (rehearse/)"
+	if facts.Server.Flavor == "mariadb" {
+		ofEngine = "; so are those of Aria tables in the Aria log of each clone and backup"
+	}
+	f.Warn("plain-text", "in "+encryption.StagingArea+", the rows of row repairs (repairs/, only-here/) and errant transactions (old/*.archive/) "+
+		"are stored in plain text"+ofEngine,
 		"if that is not acceptable, put the directory on an encrypted volume, or see \"Rows in plain text\" in docs/encryption.md")
 }

@@ -247,18 +247,17 @@ func TestTestStartNamesTheTableThatTheKeysDoNotDecrypt(t *testing.T) {
 	}
 }
 
-// The rows are still in the donor's redo and Aria logs, so the backup tool has to recover them.
+// The row is still in the donor's redo log, so the backup tool has to recover it.
 func TestMariaDBCloneShowsNoRowsInPlainText(t *testing.T) {
 	keys := map[int]string{1: "a"}
-	options := []string{"innodb_encrypt_log=ON", "innodb_encrypt_tables=ON", "aria_encrypt_tables=ON", "read_only=ON"}
-	donor, node := newKeyFileServer(t, keys, options...).withBackupAccount(), newKeyFileServer(t, keys, options...)
-	donor.exec("CREATE DATABASE t", "CREATE TABLE t.innodb (v TEXT)", "CREATE TABLE t.aria (v TEXT) ENGINE=Aria",
-		"INSERT INTO t.innodb VALUES ('"+marker+"')", "INSERT INTO t.aria VALUES ('"+marker+"')")
+	options := []string{"innodb_encrypt_log=ON", "innodb_encrypt_tables=ON", "read_only=ON"}
+	donor := newKeyFileServer(t, keys, options...).withBackupAccount()
+	donor.exec("CREATE DATABASE t", "CREATE TABLE t.t (v TEXT)", "INSERT INTO t.t VALUES ('"+marker+"')")
 	if len(filesContaining(t, donor.data, marker)) == 0 {
-		t.Fatal("the search finds nothing even in the donor's unencrypted logs")
+		t.Fatal("the search finds nothing even in the donor's unencrypted binary log")
 	}
 
-	cloneDir, err := cloneEncryptedMariaDB(t, donor, node)
+	cloneDir, err := cloneEncryptedMariaDB(t, donor, newKeyFileServer(t, keys, options...))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -267,18 +266,6 @@ func TestMariaDBCloneShowsNoRowsInPlainText(t *testing.T) {
 		if found := filesContaining(t, cloneDir, text); len(found) > 0 {
 			t.Errorf("%q is in %v", text, found)
 		}
-	}
-
-	// Aria must work without the donor's logs, also in a crash.
-	node.kill()
-	if err := errors.Join(os.RemoveAll(node.data), os.Rename(cloneDir, node.data)); err != nil {
-		t.Fatal(err)
-	}
-	node.start().exec("INSERT INTO t.aria VALUES ('" + marker + "')")
-	node.kill()
-	const count = "SELECT COUNT(*) FROM (SELECT v FROM t.innodb UNION ALL SELECT v FROM t.aria) AS r WHERE v = '" + marker + "'"
-	if got := node.start().read(count); got != "3" {
-		t.Errorf("the rebuilt server has %s of 3 rows", got)
 	}
 }
 

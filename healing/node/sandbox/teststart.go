@@ -13,7 +13,6 @@ import (
 
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/sys/asuser"
 )
 
 // TestStartOptions describes a clone and the checks that it must pass.
@@ -83,11 +82,6 @@ func TestStart(ctx context.Context, opts TestStartOptions) (TestStartResult, err
 
 	if err := server.Shutdown(ctx); err != nil {
 		return TestStartResult{}, err
-	}
-	if opts.Encrypted {
-		if err := removeAriaLogs(opts.Datadir); err != nil {
-			return TestStartResult{}, err
-		}
 	}
 	if err := syncFS(opts.Datadir); err != nil {
 		return TestStartResult{}, err
@@ -262,19 +256,6 @@ func (o *TestStartOptions) resetReplication(ctx context.Context, db *mysql.Serve
 		return errors.New("the clone still has the donor's replication settings after a reset")
 	}
 	return err
-}
-
-// removeAriaLogs removes MariaDB's Aria logs from a clone that was shut down cleanly. They are never encrypted, and hold
-// the rows that the donor wrote to encrypted Aria tables. The control file stays, so the server continues with the next
-// log number.
-func removeAriaLogs(cloneDir string) error {
-	err := asuser.With(cloneDir, func(dir *asuser.Dir) error {
-		return removeMatching(dir, []string{"aria_log." + strings.Repeat("[0-9]", 8)})
-	})
-	if err != nil {
-		return fmt.Errorf("remove the clone's Aria logs: %w", err)
-	}
-	return nil
 }
 
 // syncFS flushes the file system that contains dir. The files that CLONE or a backup tool wrote have not been synced.
