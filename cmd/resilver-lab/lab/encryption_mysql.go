@@ -9,8 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-
-	"resilver/watchdog/sys/statedir"
 )
 
 // MySQL reads the manifest from the directory of its argv[0], without resolving links, and the keyring's configuration
@@ -68,7 +66,7 @@ func (n *Node) installKeyring(ctx context.Context) error {
 	if err := errors.Join(n.linkServer(), n.linkPlugins(ctx)); err != nil {
 		return fmt.Errorf("create a private MySQL installation: %w", err)
 	}
-	return n.ConfigureKeyring(false)
+	return n.resetKeyring()
 }
 
 // linkServer links the server into the node's private installation. An unpacked server runs through the dynamic loader,
@@ -134,12 +132,11 @@ func (c *Cluster) sharedPluginDir(ctx context.Context) (string, error) {
 	return "", fmt.Errorf("%s --verbose --help does not show plugin-dir", c.setup.Mysqld)
 }
 
-// ConfigureKeyring writes the manifest and the keyring configuration of a MySQL node. They take effect when its server is
-// next started. A new lab's keyrings are writable; a server with a read-only one can neither create nor rotate keys.
-func (n *Node) ConfigureKeyring(readOnly bool) error {
+// configureKeyring writes the manifest and the keyring configuration of a MySQL node.
+func (n *Node) configureKeyring() error {
 	type object = map[string]any
 	manifest := object{"components": "file://component_keyring_file"}
-	config := object{"path": n.KeyFile(), "read_only": readOnly}
+	config := object{"path": n.KeyFile(), "read_only": false}
 	globalManifest := n.privateServerPath("sbin", manifestFile)
 	globalConfig := n.privateServerPath("plugin", keyringConfigFile)
 
@@ -173,7 +170,8 @@ func (n *Node) resetKeyring() error {
 	if !n.cluster.usesKeyring() {
 		return nil
 	}
-	return errors.Join(statedir.Remove(n.KeyFile()), n.ConfigureKeyring(false))
+	// A mysqld that is started as root would create the file before it changes its user.
+	return errors.Join(os.WriteFile(n.KeyFile(), nil, 0o600), n.cluster.users.chownTree(n.KeyFile()), n.configureKeyring())
 }
 
 // rotateMasterKeys rotates the master keys of all MySQL nodes. Only the rotation of InnoDB's key replicates.
