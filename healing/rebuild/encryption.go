@@ -106,7 +106,10 @@ func (r *Rebuild) verifyEncryptedTables(ctx context.Context) error {
 	if r.facts.Primary == nil || len(r.facts.Primary.Contents.Encrypted) == 0 {
 		return nil
 	}
-	if err := r.opts.Server.CheckTablesReadable(ctx); err != nil {
+	err := r.opts.Server.CheckTablesReadable(ctx)
+	if errors.Is(err, mysql.ErrDenied) { // the old datadir has the privileges of its time
+		r.log.Warn("cannot check that the keys decrypt the old datadir", "error", err)
+	} else if err != nil {
 		return fmt.Errorf("check the encryption keys: %w", err)
 	}
 	return nil

@@ -1,31 +1,39 @@
 package doctor
 
-import "resilver/watchdog/model"
-
 // Encryption describes how a server encrypts data at rest.
 type Encryption struct {
-	// Encrypted lists some of the server's encrypted tablespaces and logs. It is empty if there are none.
+	// Encrypted lists some of what makes a clone of the server encrypted. On MySQL that excludes the binary logs.
 	Encrypted []string
 	KeyFile   string // empty if Problem is set
-	Problem   string // why a rebuild cannot use the server's keys
+	Problem   string // why the server could not be rebuilt or restarted with its keys
+	// DumpGrants are the GRANT statements that the sidecar's account needs to read encrypted binary logs.
+	DumpGrants []string
 	// StagingArea is the directory for clones and archives.
 	StagingArea string
 }
 
-// checkEncryption reports whether a server with encrypted data could be rebuilt, and where resilver stores rows
+// EncryptsBinlogs reports whether the node's server encrypts its binary logs.
+func (facts *Facts) EncryptsBinlogs() bool {
+	return facts.Settings["binlog_encryption"] == "ON" || facts.Settings["encrypt_binlog"] == "ON"
+}
+
+// checkEncryption reports whether a server with encrypted data could be healed, and where resilver stores rows
 // unencrypted. It also runs on the primary, which needs its keys once it has become a replica.
 func (f *Findings) checkEncryption(facts Facts) {
 	const id = "encryption"
 	encryption := facts.Encryption
-	if len(encryption.Encrypted) == 0 {
+	if len(encryption.Encrypted) == 0 && !facts.EncryptsBinlogs() {
 		return
 	}
 
-	if encryption.Problem == "" {
+	if encryption.Problem != "" {
+		f.Fail(id, facts.Node+" encrypts data at rest and cannot be rebuilt: "+encryption.Problem, guardHint(id, facts.Node))
+	} else if encryption.KeyFile != "" {
 		f.Pass(id, "encrypted clones use the keys in %s; resilver does not back up that file", encryption.KeyFile)
-	} else {
-		f.Fail(id, facts.Node+" encrypts data at rest ("+model.AbbreviateList(encryption.Encrypted)+") and cannot be rebuilt: "+encryption.Problem,
-			guardHint(id, facts.Node))
+	}
+	if len(encryption.DumpGrants) > 0 {
+		f.Warn(id, "after a failover, "+facts.Node+" could not rejoin: to read its encrypted binary logs, the sidecar's account needs "+formatPrivileges(encryption.DumpGrants),
+			"run as the database root user on "+facts.Node+": "+localGrantSQL(facts, encryption.DumpGrants))
 	}
 
 	ofEngine := "; with verify.checksum, so are those in a test-start's relay logs (rehearse/)"

@@ -23,6 +23,15 @@ func TestEncryptionFindingsNameTheKeyStoreAndThePlainTextFiles(t *testing.T) {
 		t.Errorf("with usable keys: %+v", f)
 	}
 
+	var ofBinlogs Findings
+	ofBinlogs.checkEncryption(Facts{
+		Settings:   map[string]string{"encrypt_binlog": "ON"},
+		Encryption: Encryption{DumpGrants: []string{"GRANT REPLICATION SLAVE ON *.* TO resilver"}},
+	})
+	if len(ofBinlogs) != 2 || !strings.Contains(ofBinlogs[0].Hint, "GRANT REPLICATION SLAVE") || ofBinlogs[1].ID != "plain-text" {
+		t.Errorf("with only the binary logs encrypted: %+v", ofBinlogs)
+	}
+
 	encryption.Problem = "the key store component_keyring_vault is not supported"
 	if f := check(encryption); f.OK() || !strings.Contains(f[0].Text, encryption.Problem) {
 		t.Errorf("with another key store: %+v", f)

@@ -139,12 +139,16 @@ func (s *Server) RotateMasterKey(ctx context.Context) error {
 	return errors.Join(err, restore())
 }
 
-// HasKey reports whether MySQL's keyring has a key of this name.
-func (s *Server) HasKey(ctx context.Context, name string) (bool, error) {
-	return inSession(ctx, s, func(ss *session) (bool, error) {
-		rows, err := ss.query(ctx, "look for a key", "SELECT 1 FROM performance_schema.keyring_keys WHERE KEY_ID = ?", name)
-		return len(rows) > 0, err
+// KeyNames returns the names of the keys that MySQL has loaded from its keyring.
+func (s *Server) KeyNames(ctx context.Context) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) ([]string, error) {
+		return ss.queryNames(ctx, "list keys", "SELECT KEY_ID AS name FROM performance_schema.keyring_keys")
 	})
+}
+
+// MissingBinlogDumpGrants returns the GRANT statements that the account needs to read encrypted binary logs.
+func (s *Server) MissingBinlogDumpGrants(ctx context.Context) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) ([]string, error) { return ss.missingGrantStatements(ctx, []grant{binlogDumpGrant}) })
 }
 
 // ReloadKeyring makes MySQL's keyring component read its configuration and its keys again.

@@ -43,14 +43,14 @@ func (e *evaluator) checkFacts() {
 }
 
 // checkEncryption refuses to clone encrypted data to a node without usable keys. If the node needs a clone only because a
-// crash may have damaged its tables, the hint explains how to make it a replica manually, without a clone.
+// crash may have damaged its tables, the hint also explains how to make it a replica manually, without a clone.
 func (e *evaluator) checkEncryption() {
 	facts := e.in.Facts
 	guard := e.fromResult("encryption", facts.Encrypted)
 
 	onlyCrashed := facts.Rejoin.Crash.Problem != "" && facts.Errant.Problem == "" && facts.Rejoin.Purged.Problem == ""
 	if guard.Verdict == model.Fail && onlyCrashed {
-		guard.Hint = withNode(manualRejoinHint, e.node())
+		guard.Hint += "; " + withNode(manualRejoinHint, e.node())
 	}
 }
 

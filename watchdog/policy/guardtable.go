@@ -288,8 +288,8 @@ var guardTable = []GuardSpec{
 		Want:        "a service manager that can stop and start mysqld",
 		OnlyForCopy: true,
 		CheckedAt:   atStart | BeforeOffline,
-		PassesIf:    "the [service manager](service.md) responds and will keep mysqld stopped during the swap, and no operator action on the service is in progress",
-		Hint:        "on {node}, finish any maintenance on the mysqld service, restart an older release's `resilver supervise`, or run `resilver install` to install the start guard",
+		PassesIf:    "the [service manager](service.md) responds and will keep mysqld stopped during the swap, no operator action on the service is in progress, and mysqld would find its [encryption keys](encryption.md) again",
+		Hint:        "on {node}, finish any maintenance on the mysqld service, restore the key file, restart an older release's `resilver supervise`, or run `resilver install` to install the start guard",
 	},
 	{
 		ID:          "server-id",

@@ -12,6 +12,7 @@ import (
 	"resilver/config"
 	"resilver/gossip/consensus"
 	"resilver/healing/node/datadir"
+	"resilver/healing/node/keystore"
 	"resilver/healing/node/service"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
@@ -227,22 +228,30 @@ func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 
 // gatherEncryptionFacts adds to facts what the server encrypts, and whether a rebuild could use its keys.
 func (s *Sidecar) gatherEncryptionFacts(ctx context.Context, facts *doctor.Facts) {
-	encrypted := s.contents.awaitLatest(ctx).Encrypted
-	if len(encrypted) == 0 {
+	found := &facts.Encryption
+	found.Encrypted = s.contents.awaitLatest(ctx).Encrypted
+
+	var err error
+	switch {
+	case len(found.Encrypted) > 0:
+		var keys keystore.Keys
+		keys, found.Problem, err = s.instance.FindKeys(ctx, facts.Server)
+		found.KeyFile = keys.File
+	case facts.EncryptsBinlogs():
+		found.Problem, err = s.instance.WhyRestartLosesKeys(ctx, facts.Server, false)
+	default:
 		return
 	}
-
-	keys, problem, err := s.instance.FindKeys(ctx, facts.Server)
 	if err != nil {
-		problem = "its keys could not be checked: " + err.Error()
+		found.Problem = "its keys could not be checked: " + err.Error()
 	}
-	area, _ := datadir.StagingAreaFor(facts.Server.Datadir, s.currentConfig().Rebuild.StagingDir) // another check reports an error
-	facts.Encryption = doctor.Encryption{
-		Encrypted:   encrypted,
-		KeyFile:     keys.File,
-		Problem:     problem,
-		StagingArea: cmp.Or(area.Root, "its staging area"),
+
+	// Other checks report the errors of these two.
+	if facts.EncryptsBinlogs() {
+		found.DumpGrants, _ = s.server.MissingBinlogDumpGrants(ctx)
 	}
+	area, _ := datadir.StagingAreaFor(facts.Server.Datadir, s.currentConfig().Rebuild.StagingDir)
+	found.StagingArea = cmp.Or(area.Root, "its staging area")
 }
 
 // gatherUnitFacts adds the problems of mysqld's systemd unit to facts, if systemd manages mysqld.

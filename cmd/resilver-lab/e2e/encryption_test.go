@@ -259,7 +259,20 @@ func wrongKeyring(t *testing.T) {
 	})
 	runStep(t, "restored", func(t *testing.T) {
 		must(t, os.Rename(saved, n.KeyFile()))
-		requireOperation(t, c, n, model.Healed, rebuildFromDB2...)
+		requireRebuildHeals(t, c, n)
+	})
+	runStep(t, "nothing-stops-the-server", func(t *testing.T) {
+		pid := n.PID(lab.Mysqld)
+		must(t, os.Rename(n.KeyFile(), saved))
+		for _, command := range []string{"rollback", "restart"} {
+			if code, output := runResilver(t, n, command); code != exitRefused || !strings.Contains(output, n.KeyFile()) {
+				t.Errorf("%s: exit code %d: %s", command, code, output)
+			}
+		}
+		if now := n.PID(lab.Mysqld); now != pid || exists(n.KeyFile()) {
+			t.Errorf("mysqld is process %d, it was %d; a keyring was created: %t", now, pid, exists(n.KeyFile()))
+		}
+		must(t, os.Rename(saved, n.KeyFile()))
 	})
 	stopLoad()
 	requireEqualData(t, c)
@@ -304,7 +317,7 @@ func wrongKeyFile(t *testing.T, redoOption string) {
 	runStep(t, "restored", func(t *testing.T) {
 		restartWithKeys(t, c, n, c.Keys())
 		recreateSecretTable(t, c, partlyWithSpareKey)
-		requireOperation(t, c, n, model.Healed, rebuildFromDB2...)
+		requireRebuildHeals(t, c, n)
 	})
 	stopLoad()
 	requireEqualData(t, c)
@@ -343,9 +356,8 @@ func requireRebuildFailsSafely(t *testing.T, c *lab.Cluster, n *lab.Node, named 
 	before, pid, ended := identityOf(t, n), n.PID(lab.Mysqld), recordCount(t, c, n)
 	requireSameKeyFile := watchKeyFile(t, n)
 
-	code, reason := runResilver(t, n, slices.Concat(rebuildFromDB2, []string{"--follow"})...)
-	const refused = 3
-	if code != refused {
+	code, reason := rebuildFromDB2(t, n, "--follow")
+	if code != exitRefused {
 		r := awaitRebuildEnd(t, n, ended+1, time.Minute)
 		if code == 0 || r.Outcome != model.Failed || r.OutageSeconds != nil {
 			t.Fatalf("rebuild: exit code %d, outcome %s, downtime %.1f s: %s", code, r.Outcome, outageSeconds(r), reason)
@@ -366,8 +378,8 @@ func requireRebuildFailsSafely(t *testing.T, c *lab.Cluster, n *lab.Node, named 
 	requireEqualData(t, c)
 }
 
-// TestEncryptedCopiesLeakNothing searches clones and backups for the rows of an encrypted table, and for keys. A
-// temporary mysqld may use a copy of the keyring, which must be gone afterwards, even if the sidecar was killed.
+// TestEncryptedCopiesLeakNothing searches clones and backups for the rows of an encrypted table, and for keys. No key may
+// be left behind, even if the sidecar was killed.
 func TestEncryptedCopiesLeakNothing(t *testing.T) { onEngines(t, encryptedCopiesLeakNothing) }
 
 func encryptedCopiesLeakNothing(t *testing.T, engine string) {
@@ -414,7 +426,7 @@ func setCloneRate(t *testing.T, c *lab.Cluster, donor *lab.Node, rate string) {
 func killSidecarDuringClone(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	t.Helper()
 	ended := recordCount(t, c, n)
-	requireExitCode(t, n, 0, rebuildFromDB2...)
+	startRebuildFromDB2(t, n)
 	awaitBytesCopied(t, n)
 	must(t, n.Kill(t.Context(), lab.Sidecar))
 	requireNoOrphans(t, n)
@@ -427,8 +439,33 @@ func killSidecarDuringClone(t *testing.T, c *lab.Cluster, n *lab.Node) {
 	must(t, c.WaitAllHealthy(t.Context(), time.Minute))
 }
 
-// rebuildFromDB2 requests a rebuild regardless of earlier ones.
-var rebuildFromDB2 = []string{"rebuild", "--from", "db2", "--override", "cooldown", "--override", "breaker"}
+const exitRefused = 3
+
+// rebuildFromDB2 requests a rebuild regardless of earlier ones. It repeats the request while db2 is behind the node, as
+// happens now and then if both replicate under writes.
+func rebuildFromDB2(t *testing.T, n *lab.Node, flags ...string) (code int, output string) {
+	t.Helper()
+	args := append([]string{"rebuild", "--from", "db2", "--override", "cooldown", "--override", "breaker"}, flags...)
+	must(t, lab.WaitFor(t.Context(), 5*time.Minute, "db2 to catch up with "+n.Name, func(context.Context) (bool, string) {
+		code, output = runResilver(t, n, args...)
+		return code != exitRefused || !strings.Contains(output, "refused by donor, donor-not-backuping\n"), output
+	}))
+	return code, output
+}
+
+func startRebuildFromDB2(t *testing.T, n *lab.Node) {
+	t.Helper()
+	if code, output := rebuildFromDB2(t, n); code != 0 {
+		t.Fatalf("rebuild: exit code %d: %s", code, output)
+	}
+}
+
+func requireRebuildHeals(t *testing.T, c *lab.Cluster, n *lab.Node) {
+	t.Helper()
+	ended := recordCount(t, c, n)
+	startRebuildFromDB2(t, n)
+	awaitOutcome(t, n, ended+1, model.Healed)
+}
 
 // upEncrypted starts a cluster that encrypts everything at rest, and whose nodes may be rebuilt in quick succession.
 func upEncrypted(t *testing.T, o lab.Options) *lab.Cluster {
@@ -548,7 +585,7 @@ func rebuildWithPauses(t *testing.T, c *lab.Cluster, n *lab.Node, check func(), 
 	must(t, c.WaitAllHealthy(t.Context(), time.Minute))
 
 	ended := recordCount(t, c, n)
-	requireExitCode(t, n, 0, rebuildFromDB2...)
+	startRebuildFromDB2(t, n)
 	for _, point := range points {
 		gate := filepath.Join(gates, point)
 		must(t, lab.WaitFor(t.Context(), 3*time.Minute, "the rebuild to reach "+point+" or end", func(ctx context.Context) (bool, string) {

@@ -29,20 +29,23 @@ func findKeyFile(server Server) (Keys, error) {
 		return Keys{}, err
 	}
 	options[keyFileOption] = file
-	keys := Keys{File: file, PluginOptions: options}
+	keys := Keys{File: file, PluginOptions: options, CloneProblem: server.insideDatadir(file)}
 	if options[passwordOption] == "" {
 		return keys, nil
 	}
 
 	passwordFile, isFile := strings.CutPrefix(options[passwordOption], passwordFilePrefix)
 	if !isFile {
-		return Keys{}, errors.New(passwordOption + " contains the key file's password, which mariadb-backup would copy: " +
-			"put the password into a file, set the option to FILE:PATH and restart mysqld")
+		delete(options, passwordOption)
+		keys.CloneProblem = passwordOption + " contains the key file's password, which mariadb-backup would copy: " +
+			"put the password into a file, set the option to FILE:PATH and restart mysqld"
+		return keys, nil
 	}
 	if passwordFile, err = server.locate("key file's password", passwordFile); err != nil {
 		return Keys{}, err
 	}
 	options[passwordOption] = passwordFilePrefix + passwordFile
 	keys.RelatedFiles = []string{passwordFile}
+	keys.CloneProblem = server.insideDatadir(file, passwordFile)
 	return keys, nil
 }

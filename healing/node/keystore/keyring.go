@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -36,8 +38,8 @@ func LocalConfigFiles(datadir string) (names []string) {
 	return names
 }
 
-// findKeyring returns the keys of a MySQL server. It fails if they do not decrypt the server's present data: the running
-// server may then hold the only copy of its keys, and could not be started again if a rebuild had to be reverted.
+// findKeyring returns the keys of a MySQL server. It fails if they do not decrypt the server's present data, or lack
+// one that the server has loaded. The running server may then hold the only copy, and must not be stopped.
 func findKeyring(server Server) (Keys, error) {
 	config, configFiles, err := readKeyringConfig(server)
 	if err != nil {
@@ -59,7 +61,30 @@ func findKeyring(server Server) (Keys, error) {
 	if masterKey.IsZero() {
 		masterKey = ring.newestMasterKey()
 	}
-	return Keys{File: file, RelatedFiles: configFiles, MasterKey: masterKey, ReadOnly: config.ReadOnly}, nil
+	for _, name := range server.LoadedKeys {
+		if !ring.names[name] {
+			return Keys{}, fmt.Errorf("the keyring %s lacks the key %s, which only the running mysqld still has: restore the keyring before mysqld "+
+				"is restarted; if nothing needs that key, run `ALTER INSTANCE RELOAD KEYRING`", file, name)
+		}
+	}
+	return Keys{File: file, RelatedFiles: configFiles, MasterKey: masterKey, CloneProblem: server.insideDatadir(file)}, nil
+}
+
+// CheckWritable returns an error if the system user uid is certain not to have write access to the keyring.
+func (k *Keys) CheckWritable(uid uint32) error {
+	var stat unix.Stat_t
+	if err := unix.Stat(k.File, &stat); err != nil {
+		return fmt.Errorf("examine the keyring %s: %w", k.File, err)
+	}
+
+	writeBits := uint32(0o022) // the group's bits also cover access control lists
+	if stat.Uid == uid {
+		writeBits = 0o200
+	}
+	if uid != 0 && stat.Mode&writeBits == 0 {
+		return fmt.Errorf("mysqld's user may not write to the keyring %s", k.File)
+	}
+	return nil
 }
 
 // CheckDecrypts returns an error unless the keys decrypt another datadir of the same server, such as an old one. It
@@ -95,10 +120,11 @@ func readKeyringConfig(server Server) (config KeyringConfig, files []string, err
 	return config, files, nil
 }
 
-// keyring holds the InnoDB master keys of a keyring file.
+// keyring is the content of a keyring file.
 type keyring struct {
-	path string
-	keys map[MasterKey][]byte
+	path  string
+	names map[string]bool // of all keys, including those for binary logs
+	keys  map[MasterKey][]byte
 }
 
 func readKeyring(path string) (*keyring, error) {
@@ -112,8 +138,9 @@ func readKeyring(path string) (*keyring, error) {
 		return nil, err
 	}
 
-	ring := &keyring{path: path, keys: map[MasterKey][]byte{}}
+	ring := &keyring{path: path, names: map[string]bool{}, keys: map[MasterKey][]byte{}}
 	for _, element := range content.Elements {
+		ring.names[element.Name] = true
 		if name, isMasterKey := parseMasterKey(element.Name); isMasterKey {
 			ring.keys[name], _ = hex.DecodeString(element.Hex) // a damaged key is reported if the data needs it
 		}

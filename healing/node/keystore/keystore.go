@@ -30,6 +30,8 @@ type Server struct {
 	Datadir   string
 	PluginDir string
 	Options   map[string]string // from the option files and the command line, by canonical name
+	// LoadedKeys are the names of the keys that a running MySQL has in memory.
+	LoadedKeys []string
 }
 
 // Keys says where a server's keys are. The zero value stands for a server without keys.
@@ -45,11 +47,12 @@ type Keys struct {
 
 	// MasterKey is the key that MySQL uses to encrypt its tablespace keys. It is zero if the keyring has none yet.
 	MasterKey MasterKey
-	// ReadOnly is set if MySQL is configured not to change its keyring.
-	ReadOnly bool
+
+	// CloneProblem says why a rebuild cannot use these keys, although the server can load them. It is usually empty.
+	CloneProblem string
 }
 
-// Find returns the keys that the server would load at its next start. An error says why resilver cannot use them.
+// Find returns the keys that the server would load at its next start. An error says why it could not.
 func Find(server Server) (Keys, error) {
 	if server.Flavor == "mariadb" {
 		return findKeyFile(server)
@@ -101,8 +104,7 @@ func Checksum(files []string) (string, error) {
 }
 
 // locate returns the absolute path of a file with keys or their password, and checks that it can be read. As for
-// mysqld, a relative path is relative to the datadir. A file in the datadir is refused, because a rebuild replaces that
-// directory, and a backup must not contain keys.
+// mysqld, a relative path is relative to the datadir.
 func (s *Server) locate(what, path string) (string, error) {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(s.Datadir, path)
@@ -110,13 +112,20 @@ func (s *Server) locate(what, path string) (string, error) {
 	if _, err := safefile.ReadConfigFile(path); err != nil {
 		return "", fmt.Errorf("cannot read the %s: %w; restore it before mysqld is restarted", what, err)
 	}
+	return path, nil
+}
 
-	for _, resolve := range []func(string) string{filepath.Clean, resolveLinks} {
-		if strings.HasPrefix(resolve(path), resolve(s.Datadir)+"/") {
-			return "", fmt.Errorf("the %s %s is inside the datadir, which a rebuild replaces: move it elsewhere and restart mysqld", what, path)
+// insideDatadir returns a message if one of the files is in the datadir. A rebuild replaces that directory, and a backup
+// must not contain keys.
+func (s *Server) insideDatadir(paths ...string) string {
+	for _, path := range paths {
+		for _, resolve := range []func(string) string{filepath.Clean, resolveLinks} {
+			if strings.HasPrefix(resolve(path), resolve(s.Datadir)+"/") {
+				return path + " is inside the datadir, which a rebuild replaces: move it elsewhere and restart mysqld"
+			}
 		}
 	}
-	return path, nil
+	return ""
 }
 
 // resolveLinks returns path without symbolic links, or unchanged if it does not exist.

@@ -116,6 +116,33 @@ func TestServerWithoutEncryptedDataUsesItsNewestKey(t *testing.T) {
 	}
 }
 
+func TestKeyringMustHaveTheKeysOfTheRunningServer(t *testing.T) {
+	server, path := newMySQL(t)
+	write(t, path, keyringText(nil))
+	server.LoadedKeys = []string{"MySQLReplicationKey_" + firstUUID + "_9"}
+	if _, err := Find(server); err != nil {
+		t.Error(err)
+	}
+
+	write(t, path, "")
+	if _, err := Find(server); err == nil || !strings.Contains(err.Error(), server.LoadedKeys[0]) {
+		t.Errorf("without the key for binary logs: %v", err)
+	}
+}
+
+func TestKeyringIsUnwritableOnlyIfItsModeSaysSo(t *testing.T) {
+	keys := Keys{File: write(t, t.TempDir()+"/keyring", "")}
+	otherUser := uint32(os.Getuid()) + 1
+	for mode, writable := range map[os.FileMode]bool{0o644: false, 0o660: true} {
+		if err := os.Chmod(keys.File, mode); err != nil {
+			t.Fatal(err)
+		}
+		if err := keys.CheckWritable(otherUser); (err == nil) != writable {
+			t.Errorf("mode %o: %v", mode, err)
+		}
+	}
+}
+
 func TestKeyringConfigurationInTheDatadir(t *testing.T) {
 	server, path := newMySQL(t)
 	write(t, path, "")
@@ -124,7 +151,7 @@ func TestKeyringConfigurationInTheDatadir(t *testing.T) {
 	local := write(t, server.Datadir+"/"+KeyringConfigName, `{"path": "../keyring", "read_only": true}`)
 
 	keys, err := Find(server)
-	if err != nil || keys.File != path || !keys.ReadOnly || !slices.Contains(keys.Files(), local) {
+	if err != nil || keys.File != path || !slices.Contains(keys.Files(), local) {
 		t.Errorf("got %+v, %v", keys, err)
 	}
 	if got := LocalConfigFiles(server.Datadir); !slices.Equal(got, []string{KeyringConfigName, ManifestName}) {
@@ -152,9 +179,13 @@ func TestUnusableKeyFilesAreRefused(t *testing.T) {
 		"password in the datadir": {keys, "FILE:keys", "inside the datadir"},
 	} {
 		options := map[string]string{keyFileOption: c.file, passwordOption: c.password}
-		_, err := Find(Server{Flavor: "mariadb", Datadir: dir + "/data/", Options: options})
-		if text := fmt.Sprint(err); (err == nil) != (c.want == "") || !strings.Contains(text, c.want) || strings.Contains(text, "secret") {
-			t.Errorf("%s: got %v, want %q", name, err, c.want)
+		found, err := Find(Server{Flavor: "mariadb", Datadir: dir + "/data/", Options: options})
+		problem := found.CloneProblem
+		if err != nil {
+			problem = err.Error()
+		}
+		if (problem == "") != (c.want == "") || !strings.Contains(problem, c.want) || strings.Contains(fmt.Sprint(found, err), "secret") {
+			t.Errorf("%s: got %q, want %q", name, problem, c.want)
 		}
 	}
 }

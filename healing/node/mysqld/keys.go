@@ -1,6 +1,7 @@
 package mysqld
 
 import (
+	"cmp"
 	"context"
 
 	"resilver/healing/node/datadir"
@@ -23,33 +24,66 @@ func (m *Instance) FindKeys(ctx context.Context, obs state.Observation) (keys ke
 		}
 	}
 
-	server, err := m.keyStoreServer(ctx, obs)
+	server, _, err := m.keyStoreServer(ctx, obs)
 	if err != nil {
 		return keys, "", err
 	}
-	keys, unusable := keystore.Find(server)
-	if unusable == nil {
-		unusable = sandbox.CheckKeyringIsolation(server.Flavor, keys)
-	}
-	if unusable != nil {
-		return keystore.Keys{}, unusable.Error(), nil //nolint:nilerr // reported as the problem
+	keys, findErr := keystore.Find(server)
+	problem = cmp.Or(messageOf(findErr), keys.CloneProblem, messageOf(sandbox.CheckKeyringIsolation(obs.Flavor)))
+	if problem != "" {
+		return keystore.Keys{}, problem, nil
 	}
 	return keys, "", nil
 }
 
-// keyStoreServer gathers the settings that determine where the server's keys are.
-func (m *Instance) keyStoreServer(ctx context.Context, obs state.Observation) (keystore.Server, error) {
+// WhyRestartLosesKeys returns why the running server would not get its encryption keys back if it were stopped, or "" if
+// it would. Such a server may hold the only copy of its keys. Only the supported key stores can be checked. withNewUUID
+// says that the server may restart with another server_uuid.
+func (m *Instance) WhyRestartLosesKeys(ctx context.Context, obs state.Observation, withNewUUID bool) (string, error) {
+	name, err := m.Server.KeyStore(ctx)
+	if err != nil || keystore.UnsupportedReason(obs.Flavor, name) != "" {
+		return "", err
+	}
+	server, uid, err := m.keyStoreServer(ctx, obs)
+	if err != nil || obs.Flavor == "mysql" && len(server.LoadedKeys) == 0 {
+		return "", err
+	}
+
+	keys, findErr := keystore.Find(server)
+	if findErr != nil || !withNewUUID {
+		return messageOf(findErr), nil
+	}
+	settings, err := m.Server.Variables(ctx, "binlog_encryption")
+	if writeErr := keys.CheckWritable(uid); settings["binlog_encryption"] == "ON" && writeErr != nil {
+		return writeErr.Error() + ", but with a new server_uuid it must add a key for its binary logs: correct the file's owner or mode", nil
+	}
+	return "", err
+}
+
+func messageOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+// keyStoreServer gathers the settings that determine where the server's keys are. It also returns mysqld's user.
+func (m *Instance) keyStoreServer(ctx context.Context, obs state.Observation) (server keystore.Server, uid uint32, err error) {
 	command, paths, err := m.commandLineAndPaths(ctx, obs)
 	if err != nil {
-		return keystore.Server{}, err
+		return server, 0, err
 	}
 	options, err := m.Machine.OptionFiles(ctx, command)
-	return keystore.Server{
+	server = keystore.Server{
 		Flavor:    obs.Flavor,
 		Datadir:   obs.Datadir,
 		PluginDir: paths["plugin_dir"],
 		Options:   sandbox.ParseOptions(append(options, command.Args...)),
-	}, err
+	}
+	if err == nil && obs.Reachable && obs.Flavor == "mysql" {
+		server.LoadedKeys, err = m.Server.KeyNames(ctx)
+	}
+	return server, command.UID, err
 }
 
 // commandLineAndPaths returns the command line and the path variables of the server, or the last known ones if it is

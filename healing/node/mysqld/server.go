@@ -22,6 +22,7 @@ type Server interface {
 	ObjectDefinition(ctx context.Context, object mysql.Object) (string, error)
 
 	KeyStore(ctx context.Context) (string, error)
+	KeyNames(ctx context.Context) ([]string, error)
 	RotateMasterKey(ctx context.Context) error
 	WhyCannotReadTables(ctx context.Context) (string, error)
 	CheckTablesReadable(ctx context.Context) error

@@ -1,6 +1,7 @@
 package mysqld
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -12,11 +13,15 @@ import (
 
 // ValidateOptions has the mysqld binary check the options of the live server's next start, without starting a server.
 // The binary may reject a valid option because the option's plugin or component is not loaded during the check. That is
-// no error. The result stoppedAt then names that option, and later options are unchecked.
+// no error. The result stoppedAt then names that option, and later options are unchecked. It also fails if the
+// next start would lack the encryption keys.
 func (m *Instance) ValidateOptions(ctx context.Context, obs state.Observation) (stoppedAt string, err error) {
 	command, _, err := m.commandLine(ctx, obs)
 	if err != nil {
 		return "", err
+	}
+	if problem, err := m.WhyRestartLosesKeys(ctx, obs, false); err != nil || problem != "" {
+		return "", cmp.Or(err, errors.New(problem))
 	}
 	return ValidateOptions(ctx, m.Server, command, obs.Flavor)
 }

@@ -213,11 +213,10 @@ func TestInvariant16KeyringIsProtectedWithoutLandlock(t *testing.T) {
 	}
 
 	checkBindMountErr = syscall.EPERM
-	if err := CheckKeyringIsolation("mysql", o.Keys); !errors.Is(err, ErrKeyringUnprotected) {
-		t.Errorf("a writable keyring: %v", err)
+	if err := CheckKeyringIsolation("mysql"); !errors.Is(err, ErrKeyringUnprotected) {
+		t.Errorf("without a sandbox: %v", err)
 	}
-	readOnly := keystore.Keys{File: o.Keys.File, ReadOnly: true}
-	if err := errors.Join(CheckKeyringIsolation("mysql", readOnly), CheckKeyringIsolation("mariadb", o.Keys)); err != nil {
+	if err := CheckKeyringIsolation("mariadb"); err != nil {
 		t.Error(err)
 	}
 }

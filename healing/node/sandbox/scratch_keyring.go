@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"resilver/healing/node/keystore"
@@ -19,7 +20,7 @@ import (
 // scratch server. That must be the live server's current key, but no statement selects a key. A server knows its key only
 // by name, though, and fetches it from the keyring at each use. So the scratch server gets the server_uuid in that name
 // and an empty keyring of its own, and rotates its key until the number matches. It then switches to the live keyring,
-// read-only. No real key is copied, and the live keyring is never written.
+// so no real key is copied. Only the kernel keeps it from writing there: MySQL 9.7 ignores the keyring's read_only.
 //
 // This relies on observed behaviour. If a release changes it, the test-start, which has only the live keyring, fails.
 
@@ -39,8 +40,8 @@ var ErrKeyringUnprotected = errors.New("the test-start of a clone could write to
 	"or give the sidecar CAP_SYS_ADMIN for a mount namespace (with systemd, run `sudo resilver install --grant-sys-admin`)")
 
 // CheckKeyringIsolation returns nil if no temporary mysqld can write to the keys. MariaDB never writes its key file.
-func CheckKeyringIsolation(flavor string, keys keystore.Keys) error {
-	if flavor == mariaDB.flavor || keys.ReadOnly || CheckLandlock() == nil || CheckBindMount() == nil {
+func CheckKeyringIsolation(flavor string) error {
+	if flavor == mariaDB.flavor || CheckLandlock() == nil || CheckBindMount() == nil {
 		return nil
 	}
 	return ErrKeyringUnprotected
@@ -106,8 +107,8 @@ func (o *Options) adoptMasterKey(ctx context.Context, scratch *Server) error {
 
 	masterKey := o.Keys.MasterKey
 	requireKey := func(keyring string) error {
-		found, err := db.HasKey(ctx, masterKey.String())
-		if err == nil && !found {
+		names, err := db.KeyNames(ctx)
+		if err == nil && !slices.Contains(names, masterKey.String()) {
 			err = fmt.Errorf("%s lacks the key %s", keyring, masterKey)
 		}
 		return err

@@ -266,6 +266,7 @@ func (l leaseClient) Release(_ context.Context, rec model.Record) error {
 // The simulated servers encrypt nothing.
 
 func (s serverClient) KeyStore(context.Context) (string, error)            { return "", nil }
+func (s serverClient) KeyNames(context.Context) ([]string, error)          { return nil, nil }
 func (s serverClient) RotateMasterKey(context.Context) error               { return errors.ErrUnsupported }
 func (s serverClient) WhyCannotReadTables(context.Context) (string, error) { return "", nil }
 func (s serverClient) CheckTablesReadable(context.Context) error           { return nil }

@@ -19,8 +19,8 @@ func (c *factCollector) checkKeys() policy.CheckResult {
 	}
 	c.keys = keys
 
-	if NeedsMasterKey(c.facts.Self.Flavor, keys) && (c.isDown() || keys.ReadOnly) {
-		return policy.CheckResultOf("the keyring "+keys.File+" has no InnoDB master key, and only a running mysqld with a writable keyring can create one", nil)
+	if NeedsMasterKey(c.facts.Self.Flavor, keys) && c.isDown() {
+		return policy.CheckResultOf("the keyring "+keys.File+" has no InnoDB master key, and only a running mysqld can create one", nil)
 	}
 	if c.isDown() {
 		return policy.CheckResultOf("", nil)

@@ -98,7 +98,8 @@ func (c *factCollector) checkService() {
 }
 
 // findServiceProblem returns why the service manager could not stop and start the local mysqld for a rebuild. It
-// returns "" if the service manager responds, can be used, and manages that mysqld's process.
+// returns "" if the service manager responds, can be used, and manages that mysqld's process, and if mysqld would find
+// its encryption keys again.
 func (c *factCollector) findServiceProblem() (problem string, err error) {
 	status, err := c.checker.Service.Status(c.ctx)
 	if err != nil {
@@ -122,7 +123,7 @@ func (c *factCollector) findServiceProblem() (problem string, err error) {
 		return fmt.Sprintf("the service manager (%s) does not manage the mysqld on %s (process %d): check whether mysql.socket points to a different instance",
 			status.Managed, c.facts.Self.Datadir, pid), nil
 	}
-	return "", nil
+	return c.checker.WhyRestartLosesKeys(c.ctx, c.facts.Self, c.rejoin)
 }
 
 // cachedBlockers is a recent list of the sessions that would block taking the server offline. It is cached because a
