@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 
 	"golang.org/x/sys/unix"
 
@@ -62,13 +63,19 @@ func findKeyring(server Server) (Keys, error) {
 		masterKey = ring.newestMasterKey()
 	}
 	for _, name := range server.LoadedKeys {
-		if !ring.names[name] {
+		if serverKeyName.MatchString(name) && !ring.names[truncateName(name)] {
 			return Keys{}, fmt.Errorf("the keyring %s lacks the key %s, which only the running mysqld still has: restore the keyring before mysqld "+
 				"is restarted; if nothing needs that key, run `ALTER INSTANCE RELOAD KEYRING`", file, name)
 		}
 	}
 	return Keys{File: file, RelatedFiles: configFiles, MasterKey: masterKey, CloneProblem: server.insideDatadir(file)}, nil
 }
+
+// serverKeyName matches the names of the keys that MySQL itself creates. Applications can store others.
+var serverKeyName = regexp.MustCompile(`^(INNODBKey-|MySQLReplicationKey_)`)
+
+// truncateName returns as much of a key's name as a running server shows.
+func truncateName(name string) string { return name[:min(len(name), 64)] }
 
 // CheckWritable returns an error if the system user uid is certain not to have write access to the keyring.
 func (k *Keys) CheckWritable(uid uint32) error {
@@ -123,7 +130,7 @@ func readKeyringConfig(server Server) (config KeyringConfig, files []string, err
 // keyring is the content of a keyring file.
 type keyring struct {
 	path  string
-	names map[string]bool // of all keys, including those for binary logs
+	names map[string]bool // of all keys, including those for binary logs; see truncateName
 	keys  map[MasterKey][]byte
 }
 
@@ -140,7 +147,7 @@ func readKeyring(path string) (*keyring, error) {
 
 	ring := &keyring{path: path, names: map[string]bool{}, keys: map[MasterKey][]byte{}}
 	for _, element := range content.Elements {
-		ring.names[element.Name] = true
+		ring.names[truncateName(element.Name)] = true
 		if name, isMasterKey := parseMasterKey(element.Name); isMasterKey {
 			ring.keys[name], _ = hex.DecodeString(element.Hex) // a damaged key is reported if the data needs it
 		}

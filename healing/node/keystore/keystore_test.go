@@ -36,7 +36,7 @@ func keyOf(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 
 // keyringText returns a keyring file with a key for binary logs and these master keys.
 func keyringText(keys map[MasterKey]byte) string {
-	elements := []string{`{"data_id": "MySQLReplicationKey_` + firstUUID + `_9", "data": "00"}`}
+	elements := []string{`{"data_id": "MySQLReplicationKey_` + firstUUID + `_last_purged", "data": "00"}`}
 	for name, b := range keys {
 		elements = append(elements, fmt.Sprintf(`{"user": "", "data_id": %q, "data_type": "AES", "data": "%X"}`, name, keyOf(b)))
 	}
@@ -119,7 +119,7 @@ func TestServerWithoutEncryptedDataUsesItsNewestKey(t *testing.T) {
 func TestKeyringMustHaveTheKeysOfTheRunningServer(t *testing.T) {
 	server, path := newMySQL(t)
 	write(t, path, keyringText(nil))
-	server.LoadedKeys = []string{"MySQLReplicationKey_" + firstUUID + "_9"}
+	server.LoadedKeys = []string{"MySQLReplicationKey_" + firstUUID + "_last_pu"} // as the server shows it
 	if _, err := Find(server); err != nil {
 		t.Error(err)
 	}
