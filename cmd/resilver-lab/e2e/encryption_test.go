@@ -95,7 +95,11 @@ func requireFailoverHeals(t *testing.T, c *lab.Cluster, mustClone bool) *lab.Nod
 		return err == nil, fmt.Sprint(err)
 	}))
 	must(t, c.RestoreNetwork(ctx))
-	bootHost(t, old)
+	if old.Engine() == lab.MySQL && !mustClone {
+		bootWithUnwritableKeyring(t, old)
+	} else {
+		bootHost(t, old)
+	}
 
 	r := awaitHealedUnattended(t, old, ended)[0]
 	awaitSettled(t, old)
@@ -109,6 +113,16 @@ func requireFailoverHeals(t *testing.T, c *lab.Cluster, mustClone bool) *lab.Nod
 	must(t, c.WaitAllHealthy(ctx, 2*time.Minute))
 	requireEqualData(t, c)
 	return old
+}
+
+// bootWithUnwritableKeyring checks that a former primary is not restarted for a flashback while it could not add the key
+// for its new server_uuid. It then corrects the keyring's mode.
+func bootWithUnwritableKeyring(t *testing.T, n *lab.Node) {
+	t.Helper()
+	must(t, os.Chmod(n.KeyFile(), 0o400))
+	bootHost(t, n)
+	awaitRefusalReason(t, n, "service", n.KeyFile(), time.Minute)
+	must(t, os.Chmod(n.KeyFile(), 0o600))
 }
 
 // killWithWaitingCommit isolates a semi-sync primary, and kills its programs once it has logged the statement.
