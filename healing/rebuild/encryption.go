@@ -76,7 +76,7 @@ func (r *Rebuild) keyFilesChange() string {
 func (r *Rebuild) explainTestStartError(ctx context.Context, err error) error {
 	if applier, ok := errors.AsType[*mysql.ApplierError](err); ok && applier.Errno == mysql.ErrnoNoMasterKey {
 		// The clone replicated for verify.checksum, and may not add a key to the keyring. A newer clone is past that.
-		return outcomef(errInterrupted, "the clone cannot repeat a key rotation that the primary made meanwhile: %w", err)
+		return outcomef(errInterrupted, "the primary rotated its master key during the clone, which verify.checksum cannot replay; a new clone is needed: %w", err)
 	}
 	if _, serverFailed := errors.AsType[*sandbox.ServerError](err); serverFailed || errors.Is(err, mysql.ErrUnreadable) {
 		return r.withKeysHint(ctx, err)
