@@ -59,7 +59,8 @@ func (s *Server) CheckTablesReadable(ctx context.Context) error {
 		case errno(err) == 0, errors.Is(err, ErrDenied): // the failure says nothing about the table
 			return err
 		default:
-			return fmt.Errorf("table %s.%s%s is %w: %w", table.Schema, table.Table, ss.describeKey(ctx, table), ErrUnreadable, err)
+			// The server's message is left out. For a wrong key, MariaDB's advises dropping the table.
+			return fmt.Errorf("table %s.%s%s is %w (server error %d)", table.Schema, table.Table, ss.describeKey(ctx, table), ErrUnreadable, errno(err))
 		}
 	}
 	return nil

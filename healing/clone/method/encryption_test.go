@@ -243,6 +243,9 @@ func TestTestStartNamesTheTableThatTheKeysDoNotDecrypt(t *testing.T) {
 			if c.want == "" && err != nil || c.want != "" && !strings.Contains(fmt.Sprint(err), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
+			if strings.Contains(fmt.Sprint(err), "drop the table") {
+				t.Errorf("the error advises dropping an intact table: %v", err)
+			}
 		})
 	}
 }
