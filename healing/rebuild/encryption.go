@@ -100,17 +100,17 @@ func (r *Rebuild) withKeysHint(ctx context.Context, err error) error {
 		err, r.keys.MasterKey, r.opts.Node, r.keys.File)
 }
 
-// verifyEncryptedTables checks that the live server can read its tables, if it encrypts any data. It is for a datadir that
-// had no test-start.
+// verifyEncryptedTables checks that the live server can read its tables, if it has a key store. It is for a datadir that
+// had no test-start. It asks the server, because r.facts is empty in a rollback that was resumed after a crash.
 func (r *Rebuild) verifyEncryptedTables(ctx context.Context) error {
-	if r.facts.Primary == nil || len(r.facts.Primary.Contents.Encrypted) == 0 {
-		return nil
+	keyStore, err := r.opts.Server.KeyStore(ctx)
+	if err == nil && keyStore != "" {
+		err = r.opts.Server.CheckTablesReadable(ctx)
 	}
-	err := r.opts.Server.CheckTablesReadable(ctx)
 	if errors.Is(err, mysql.ErrDenied) { // the old datadir has the privileges of its time
 		r.log.Warn("cannot check that the keys decrypt the old datadir", "error", err)
 	} else if err != nil {
-		return fmt.Errorf("check the encryption keys: %w", err)
+		return fmt.Errorf("%w: check that the key file still has the keys of the old datadir", err)
 	}
 	return nil
 }

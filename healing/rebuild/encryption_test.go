@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"resilver/healing/node/keystore"
+	"resilver/healing/node/mysqld"
 	"resilver/healing/node/sandbox"
 	"resilver/watchdog/mysql"
 )
@@ -62,5 +64,21 @@ func TestKeyFilesMustNotChangeAfterTheTestStart(t *testing.T) {
 	}
 	if removed := r.keyFilesChange(); !strings.Contains(changed, path) || !strings.Contains(removed, path) {
 		t.Errorf("changed: %q; removed: %q", changed, removed)
+	}
+}
+
+// wrongKeyServer cannot decrypt one of its tables.
+type wrongKeyServer struct{ mysqld.Server }
+
+func (wrongKeyServer) KeyStore(context.Context) (string, error) {
+	return keystore.FileKeyManagement, nil
+}
+func (wrongKeyServer) CheckTablesReadable(context.Context) error { return mysql.ErrUnreadable }
+
+func TestResumedRollbackStillReadsTheEncryptedTables(t *testing.T) {
+	resumed := &Rebuild{opts: &Options{}} // it has gathered no facts
+	resumed.opts.Server = wrongKeyServer{}
+	if err := resumed.verifyEncryptedTables(t.Context()); !errors.Is(err, mysql.ErrUnreadable) {
+		t.Errorf("got %v", err)
 	}
 }
