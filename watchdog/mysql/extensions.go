@@ -82,7 +82,7 @@ func (e Extensions) InitFileSQL() string {
 			var columns, values []string
 			for _, column := range slices.Sorted(maps.Keys(r)) {
 				columns = append(columns, quote.Identifier(column))
-				values = append(values, fmt.Sprintf("_utf8mb4 X'%X'", r[column]))
+				values = append(values, hexText(r[column]))
 			}
 			fmt.Fprintf(&script, "%s mysql.%s (%s) VALUES (%s);\n",
 				insert, quote.Identifier(table), strings.Join(columns, ", "), strings.Join(values, ", "))

@@ -18,6 +18,7 @@ type Server interface {
 	WhyNotReadOnlyAtStart(ctx context.Context) (string, error)
 	Objects(ctx context.Context) ([]mysql.Object, error)
 	Extensions(ctx context.Context) (mysql.Extensions, error)
+	AccountDefinitions(ctx context.Context, userNames []string) ([]mysql.AccountDefinition, error)
 	UserObjects(ctx context.Context, accounts []string) ([]mysql.Object, error)
 	ObjectDefinition(ctx context.Context, object mysql.Object) (string, error)
 

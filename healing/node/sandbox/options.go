@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/config/secret"
 	"resilver/healing/node/keystore"
 	"resilver/watchdog/mysql"
 )
@@ -37,6 +38,9 @@ type Options struct {
 	// SpareMemory, if set, lets a test-start use a larger buffer pool for crash recovery; see [RecoveryMemory].
 	SpareMemory func() int64
 	Logger      *slog.Logger
+
+	// firstSQL, if set, is run before the rest of the init file.
+	firstSQL secret.Secret
 }
 
 func (o *Options) validate() error {

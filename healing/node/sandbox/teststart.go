@@ -39,6 +39,8 @@ type TestStartOptions struct {
 	AllowNonInnoDB bool
 	// ReadOnlyByManager is set if the service manager will start the clone read-only, whatever the option files say.
 	ReadOnlyByManager bool
+	// Restore is set if Datadir is an unpacked backup. ReportedGTIDs and the donor's values are then ignored.
+	Restore *Restore
 }
 
 // TestStartResult describes a clone that has passed its test-start.
@@ -69,6 +71,11 @@ type TestStartResult struct {
 func TestStart(ctx context.Context, opts TestStartOptions) (TestStartResult, error) {
 	if opts.Connect == nil {
 		return TestStartResult{}, errors.New("test-start: Connect is required")
+	}
+	if opts.Restore != nil {
+		if err := opts.prepareRestore(); err != nil {
+			return TestStartResult{}, err
+		}
 	}
 
 	server, err := StartOnClone(ctx, opts.Options, opts.Datadir)
@@ -139,6 +146,11 @@ func (o *TestStartOptions) prepareAndVerify(ctx context.Context, server *Server)
 	}
 	defer func() { _ = db.Disconnect() }()
 
+	if o.Restore != nil {
+		if err := o.Restore.checkAccounts(ctx, server, db); err != nil {
+			return TestStartResult{}, err
+		}
+	}
 	result, err := o.prepareClone(ctx, db)
 	if err != nil {
 		return TestStartResult{}, err

@@ -143,6 +143,11 @@ func lastSequenceByDomain(set string) (map[uint32]uint64, error) {
 // necessary. On MySQL, a clone that lacks some of the GTIDs that the backup reported gets the reported set. On MariaDB,
 // the state is always overwritten. restoreGTIDs returns the resulting set, and whether it has overwritten the state.
 func (o *TestStartOptions) restoreGTIDs(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
+	if o.Restore != nil {
+		set, err = o.Restore.addMarker(ctx, db, executed)
+		return set, true, err
+	}
+
 	wanted := o.ReportedGTIDs
 	needsRestore := true
 	if detectEngine(o.Paths).alwaysRestoresGTIDs {

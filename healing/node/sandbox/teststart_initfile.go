@@ -19,7 +19,7 @@ const initFileName = "own.sql"
 // changes. writeInitFile returns the options that run the script, or nil if there is nothing to write. The options also
 // load the plugins first, because mysqld exits if an option file sets a variable of a plugin that is not loaded.
 func (o *Options) writeInitFile(work *workDir) ([]string, error) {
-	if len(o.Extensions) == 0 && o.Maintenance.IsZero() {
+	if len(o.Extensions) == 0 && o.Maintenance.IsZero() && o.firstSQL.IsZero() {
 		return nil, nil
 	}
 
@@ -28,7 +28,7 @@ func (o *Options) writeInitFile(work *workDir) ([]string, error) {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
 	// The option files may turn autocommit off, which would leave these changes in an open transaction.
-	_, err = file.WriteString("SET SESSION autocommit = 1;\n" + o.Extensions.InitFileSQL() + o.maintenanceScript())
+	_, err = file.WriteString("SET SESSION autocommit = 1;\n" + o.firstSQL.Reveal() + o.Extensions.InitFileSQL() + o.maintenanceScript())
 	if err := errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}

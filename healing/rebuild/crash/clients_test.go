@@ -51,6 +51,10 @@ func (s serverClient) Objects(context.Context) ([]mysql.Object, error) {
 
 func (s serverClient) Extensions(context.Context) (mysql.Extensions, error) { return nil, nil }
 
+func (s serverClient) AccountDefinitions(context.Context, []string) ([]mysql.AccountDefinition, error) {
+	return nil, nil
+}
+
 func (s serverClient) UserObjects(context.Context, []string) ([]mysql.Object, error) { return nil, nil }
 
 func (s serverClient) ObjectDefinition(context.Context, mysql.Object) (string, error) { return "", nil }
