@@ -48,6 +48,10 @@ func (d *decoder) decodeValue(n *yaml.Node, path string, v reflect.Value) {
 
 	switch p := v.Addr().Interface().(type) {
 	case *time.Duration:
+		if path == "backup.keep" {
+			decodeScalar(d, n, path, p, "a duration such as 14d", parseBackupWindow)
+			return
+		}
 		decodeScalar(d, n, path, p, "a duration such as 90s or 7d", ParseDuration)
 	case *Size:
 		decodeScalar(d, n, path, p, "a size such as 100M or 10GiB", ParseSize)

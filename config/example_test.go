@@ -46,7 +46,7 @@ func TestEveryDefaultIsInTheExample(t *testing.T) {
 	}
 	defer func() { _ = f.Close() }()
 	var keys, path []string
-	line := regexp.MustCompile(`^( *)([a-z_]+): *([^#]*?) *(#.*)?$`)
+	line := regexp.MustCompile(`^( *)([a-z0-9_]+): *([^#]*?) *(#.*)?$`)
 	for s := bufio.NewScanner(f); s.Scan(); {
 		m := line.FindStringSubmatch(s.Text())
 		if m == nil {

@@ -58,7 +58,8 @@ func (c *Config) validateValues() Problems {
 	c.checkRebuild(k)
 	c.checkRepairScanVerify(k)
 	c.checkDonor(k)
-	c.checkStorage(k)
+	k.requirePositive("quarantine.keep", c.Quarantine.Keep)
+	c.checkBackup(k)
 	c.checkSidecar(k)
 	return k.found
 }
@@ -227,14 +228,6 @@ func (c *Config) checkDonor(k *checker) {
 	k.requirePositive("donor.max_lag", c.Donor.MaxLag)
 	if c.Donor.OSUser == "" {
 		k.report("donor.os_user", "a system user is required", "set the dedicated user that connects to mysqld's socket for cloning")
-	}
-}
-
-// checkStorage checks the sections quarantine and backup.
-func (c *Config) checkStorage(k *checker) {
-	k.requirePositive("quarantine.keep", c.Quarantine.Keep)
-	for i, dir := range c.Backup.Dirs {
-		k.requirePath(fmt.Sprintf("backup.dirs[%d]", i), dir, true)
 	}
 }
 

@@ -49,6 +49,7 @@ func (c *Config) Warnings() Problems {
 
 	k.found = append(k.found, c.PasswordWarnings()...)
 	c.checkWebhookFileExists(k)
+	c.checkBackupFiles(k)
 	k.checkExecutable("node.on_role", c.Node.OnRole)
 	k.checkExecutable("mysql.service.start", c.MySQL.Service.Start)
 	k.checkExecutable("mysql.service.stop", c.MySQL.Service.Stop)

@@ -126,7 +126,20 @@ quarantine:
   min_free: 10%                 # if free disk space falls below this percentage or size, delete old datadirs early, oldest first; the newest is kept
 
 backup:
-  dirs: []                      # directories, including subdirectories, that `resilver backup --to` may write to; empty: backups are disabled
+  dirs: []                      # directories, including subdirectories, that `resilver backup --to` may write to; empty: that command is disabled
+  store: ""                     # where scheduled backups go: an existing directory that all nodes mount, or s3://BUCKET/PREFIX
+  schedule: ""                  # when one replica takes a backup, in the syntax of policy.drill, such as "0 2 * * *"; needs store; empty: never
+  keep: 7d                      # a time window, not a count: older scheduled backups expire, except the newest of them; at least two always stay
+  s3:                           # only for an s3:// store
+    endpoint: ""                # URL of the server, such as https://s3.example.com:9000; empty: Amazon S3
+    region: ""                  # region of the bucket; empty: ask the server
+    access_key_id: ""           # empty: use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or else the AWS credentials file
+    secret_access_key_file: ""  # file with the secret key of access_key_id, mode 0600
+    instance_role: false        # true: get credentials from the cloud's metadata service instead (untested)
+    ca_file: ""                 # PEM file with the CA of the endpoint; empty: the system's CAs
+  age:                          # encryption of the backups in the store
+    recipients: []              # public keys (age1...) from age-keygen; any one of their identities decrypts; empty: no encryption
+    identity_file: ""           # file with an identity (private key), mode 0600; needed only to restore
 
 admin:
   socket: /run/resilver/resilver.sock  # Unix socket through which commands reach the sidecar

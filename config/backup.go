@@ -1,0 +1,165 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+
+	"resilver/config/quote"
+	"resilver/config/secret"
+)
+
+// Backup configures where backups are stored, when they are taken and how long they stay.
+type Backup struct {
+	Dirs     []string      `yaml:"dirs"`     // for `resilver backup --to`, including their subdirectories
+	Store    string        `yaml:"store"`    // a directory, or s3://bucket/prefix; empty: none
+	Schedule string        `yaml:"schedule"` // see [Backup.CronSchedule]
+	Keep     time.Duration `yaml:"keep"`     // a time window
+	S3       S3            `yaml:"s3"`
+	Age      Age           `yaml:"age"`
+}
+
+// S3 configures the access to an s3:// store.
+type S3 struct {
+	Endpoint            string `yaml:"endpoint"` // a URL; empty: Amazon S3
+	Region              string `yaml:"region"`
+	AccessKeyID         string `yaml:"access_key_id"`
+	SecretAccessKeyFile string `yaml:"secret_access_key_file"` // secret
+	InstanceRole        bool   `yaml:"instance_role"`          // the cloud's metadata service provides the credentials
+	CAFile              string `yaml:"ca_file"`
+}
+
+// Age configures the encryption of the backups in the store.
+type Age struct {
+	Recipients   []string `yaml:"recipients"`    // public keys; empty: no encryption
+	IdentityFile string   `yaml:"identity_file"` // secret; needed only to restore
+}
+
+var (
+	bucketName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
+	keyPrefix  = regexp.MustCompile(`^([\w=+-][\w.=+-]*(/|$))*$`)
+)
+
+// minBackupWindow rejects values such as 6m, which means minutes and not months.
+const minBackupWindow = time.Hour
+
+// Bucket splits an s3:// store into its bucket and its prefix, which has no slash at either end. isS3 is false for any
+// other store.
+func (b Backup) Bucket() (bucket, prefix string, isS3 bool) {
+	rest, isS3 := strings.CutPrefix(b.Store, "s3://")
+	if !isS3 {
+		return "", "", false
+	}
+	bucket, prefix, _ = strings.Cut(rest, "/")
+	return bucket, strings.TrimSuffix(prefix, "/"), true
+}
+
+// parseBackupWindow parses backup.keep. Other tools take a count there, so a bare number gets an explanation.
+func parseBackupWindow(text string) (time.Duration, error) {
+	if _, err := strconv.ParseFloat(strings.TrimSpace(text), 64); err == nil {
+		return 0, errors.New("this is a time window, not a number of backups, so it needs a unit")
+	}
+	return ParseDuration(text)
+}
+
+// checkBackup checks the section backup. Messages omit values into which a secret may have been pasted.
+func (c *Config) checkBackup(k *checker) {
+	b := c.Backup
+	for i, dir := range b.Dirs {
+		k.requirePath(fmt.Sprintf("backup.dirs[%d]", i), dir, true)
+	}
+
+	bucket, prefix, isS3 := b.Bucket()
+	switch {
+	case isS3 && !bucketName.MatchString(bucket):
+		k.report("backup.store", "the bucket name is not valid", "use s3://BUCKET/PREFIX, with 3 to 63 lower-case letters, digits, dots and hyphens in BUCKET; set the server and the credentials in backup.s3")
+	case isS3 && !keyPrefix.MatchString(prefix):
+		k.report("backup.store", "the prefix is not valid", "use letters, digits and . _ - = +, with single slashes between names that do not begin with a dot")
+	case isS3:
+	case strings.Contains(b.Store, "://"):
+		k.report("backup.store", "this kind of URL is not supported", "use an absolute path or s3://BUCKET/PREFIX; set the URL of an S3 server in backup.s3.endpoint")
+	default:
+		k.requirePath("backup.store", b.Store, false)
+	}
+
+	if schedule, err := b.CronSchedule(); err != nil {
+		k.report("backup.schedule", err.Error(), "use a five-field cron expression, such as CRON_TZ=Europe/Berlin 0 2 * * *; the default time zone is UTC")
+	} else if schedule != nil && b.Store == "" {
+		k.report("backup.schedule", "scheduled backups need a store", "set backup.store to a directory that all nodes mount, or to s3://BUCKET/PREFIX")
+	}
+	if b.Keep < minBackupWindow {
+		k.report("backup.keep", fmt.Sprintf("%v is too short", b.Keep), "use at least 1h, such as 14d")
+	}
+
+	b.S3.check(k)
+	b.Age.check(k)
+}
+
+func (s S3) check(k *checker) {
+	if s.Endpoint != "" {
+		u, err := url.Parse(s.Endpoint)
+		if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || strings.TrimSuffix(s.Endpoint, "/") != u.Scheme+"://"+u.Host {
+			k.report("backup.s3.endpoint", "the value is not the URL of a server", "use https://HOST or https://HOST:PORT, without a bucket or credentials")
+		}
+	}
+	if (s.AccessKeyID == "") != (s.SecretAccessKeyFile == "") {
+		k.report("backup.s3", "only one of access_key_id and secret_access_key_file is set", "set both or neither")
+	}
+	if s.InstanceRole && s.AccessKeyID != "" {
+		k.report("backup.s3.instance_role", "conflicts with backup.s3.access_key_id", "keep one")
+	}
+	k.requireSecretPath("backup.s3.secret_access_key_file", s.SecretAccessKeyFile)
+	k.requirePath("backup.s3.ca_file", s.CAFile, false)
+}
+
+func (a Age) check(k *checker) {
+	for i, recipient := range a.Recipients {
+		path := fmt.Sprintf("backup.age.recipients[%d]", i)
+		if strings.Contains(recipient, "AGE-SECRET-KEY-") {
+			k.report(path, "this is a private key", "use its public key, which `age-keygen -y FILE` prints")
+		} else if _, err := age.ParseRecipients(strings.NewReader(recipient)); err != nil {
+			k.report(path, "the value is not an age public key", "use the key that `age-keygen -y FILE` prints, which begins with age1")
+		}
+	}
+	k.requireSecretPath("backup.age.identity_file", a.IdentityFile)
+}
+
+// requireSecretPath reports a problem unless file is empty or an absolute path. The message omits the value, which may
+// be the secret itself.
+func (k *checker) requireSecretPath(path, file string) {
+	if file != "" && !filepath.IsAbs(file) {
+		k.report(path, "the value is not an absolute path", "store the secret in a file with mode 0600, and set this key to that path")
+	}
+}
+
+// checkBackupFiles checks the files that the section backup names. The problems are only warnings, because broken
+// backups must not keep the sidecar down. It does not access the store, whose mount may hang.
+func (c *Config) checkBackupFiles(k *checker) {
+	b := c.Backup
+	for path, file := range map[string]string{"backup.s3.secret_access_key_file": b.S3.SecretAccessKeyFile, "backup.age.identity_file": b.Age.IdentityFile} {
+		switch err := secret.CheckFile(file); {
+		case file == "" || err == nil:
+		case errors.Is(err, fs.ErrNotExist):
+			k.report(path, "the file does not exist", "create it with mode 0600")
+		case errors.Is(err, secret.ErrExposed):
+			k.report(path, err.Error(), "chmod 600 "+quote.Shell(file))
+		default:
+			k.report(path, err.Error(), "store the secret in a file that the sidecar's user can read")
+		}
+	}
+	if _, err := os.Stat(b.S3.CAFile); b.S3.CAFile != "" && err != nil {
+		k.report("backup.s3.ca_file", fmt.Sprintf("%s is not accessible: %v", b.S3.CAFile, errors.Unwrap(err)), "use the path of the PEM file")
+	}
+	if _, _, isS3 := b.Bucket(); !isS3 && b.S3 != (S3{}) {
+		k.report("backup.s3", "has no effect, because backup.store is not an S3 bucket", "set backup.store to s3://BUCKET/PREFIX, or remove this section")
+	}
+}
