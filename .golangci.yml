@@ -20,7 +20,7 @@ linters:
     - wastedassign
   settings:
     # Imports run cmd -> {healing, gossip} -> watchdog -> config, and inside healing
-    # accounts -> rebuild -> {clone, rows} -> node <- topology. Tests are exempt.
+    # accounts -> rebuild -> {backup, clone, rows} -> node <- topology. Tests are exempt.
     # A name is a prefix unless it ends in $.
     depguard:
       rules:
@@ -98,13 +98,23 @@ linters:
           list-mode: lax
           files: ["${base-path}/healing/rebuild/**", "!$test"]
           allow:
+            - resilver/healing/backup
             - resilver/healing/clone
             - resilver/healing/node
             - resilver/healing/rebuild
             - resilver/healing/rows
           deny:
             - pkg: resilver/healing
-              desc: of healing, rebuild may import only clone, rows and node
+              desc: of healing, rebuild may import only backup, clone, rows and node
+        backup:
+          list-mode: lax
+          files: ["${base-path}/healing/backup/**", "!$test"]
+          allow:
+            - resilver/healing/backup
+            - resilver/healing/node
+          deny:
+            - pkg: resilver/healing
+              desc: of healing, backup may import only node
         clone:
           list-mode: lax
           files: ["${base-path}/healing/clone/**", "!$test"]

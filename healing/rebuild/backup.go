@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/healing/backup"
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/model"
@@ -92,34 +93,11 @@ func (r *Rebuild) removePartialBackup() {
 	r.log.Warn(message, "path", datadir.PartialBackupPath(r.journal.BackupDir, r.journal.Record.ID), "error", err)
 }
 
-// Manifest describes a backup. It is stored as manifest.json, next to data/.
-type Manifest struct {
-	Version       int                  `json:"version"`
-	ID            string               `json:"id"`
-	Cluster       string               `json:"cluster"`
-	Node          string               `json:"node"` // the node that made the backup
-	Donor         string               `json:"donor"`
-	DonorUUID     string               `json:"donor_server_uuid"` // on MariaDB, server-id:<server_id>
-	Method        string               `json:"method"`
-	Flavor        string               `json:"flavor"`
-	ServerVersion string               `json:"server_version"`
-	Executed      string               `json:"gtid_executed"`
-	Taken         state.Stamp          `json:"taken"` // when the clone had passed its test-start
-	Bytes         int64                `json:"bytes"`
-	FileCount     int                  `json:"file_count"`
-	FilesSHA256   string               `json:"files_sha256"` // checksum of Files, in the format that sha256sum -c reads
-	Files         []datadir.BackupFile `json:"files"`
-	Encryption    *BackupEncryption    `json:"encryption,omitempty"`
-	Restore       []string             `json:"restore"`
-}
-
-const manifestVersion = 1
-
 // manifest returns the contents of a backup's manifest.json, which lists the given files and explains how to restore
 // them.
 func (r *Rebuild) manifest(files []datadir.BackupFile) ([]byte, error) {
-	m := Manifest{
-		Version:       manifestVersion,
+	m := backup.Manifest{
+		Version:       backup.VersionDirectory,
 		ID:            r.journal.Record.ID,
 		Cluster:       r.opts.ClusterName,
 		Node:          r.opts.Node,

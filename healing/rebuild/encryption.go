@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"resilver/healing/backup"
 	"resilver/healing/node/keystore"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
@@ -115,24 +116,17 @@ func (r *Rebuild) verifyEncryptedTables(ctx context.Context) error {
 	return nil
 }
 
-// BackupEncryption says which keys a server needs to start on a backup. They are not part of the backup.
-type BackupEncryption struct {
-	KeyStore  string `json:"key_store"`
-	KeyFile   string `json:"key_file"`             // on the node that made the backup
-	MasterKey string `json:"master_key,omitempty"` // its name; only for MySQL
-}
-
 // backupEncryption returns the manifest's description of the keys and the matching restore instruction, or nil if the
 // backup is not encrypted.
-func (r *Rebuild) backupEncryption() (_ *BackupEncryption, advice string) {
+func (r *Rebuild) backupEncryption() (_ *backup.Encryption, advice string) {
 	if r.keys.File == "" {
 		return nil, ""
 	}
 	const intro = "The data is encrypted, and the backup contains no keys. "
 	if r.journal.Flavor == "mariadb" {
-		return &BackupEncryption{KeyStore: keystore.FileKeyManagement, KeyFile: r.keys.File},
+		return &backup.Encryption{KeyStore: keystore.FileKeyManagement, KeyFile: r.keys.File},
 			intro + "Configure " + keystore.FileKeyManagement + " with the key file of " + r.opts.Node + "."
 	}
-	return &BackupEncryption{KeyStore: keystore.KeyringFile, KeyFile: r.keys.File, MasterKey: r.keys.MasterKey.String()},
+	return &backup.Encryption{KeyStore: keystore.KeyringFile, KeyFile: r.keys.File, MasterKey: r.keys.MasterKey.String()},
 		intro + "Configure " + keystore.KeyringFile + " with a copy of the keyring of " + r.opts.Node + "; other nodes' keyrings lack its master key."
 }

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/healing/backup"
 	"resilver/healing/node/datadir"
-	"resilver/healing/rebuild"
 	"resilver/watchdog/model"
 )
 
@@ -59,7 +59,7 @@ func requireCompleteBackup(t *testing.T, c *lab.Cluster, n *lab.Node, dir string
 	if code != 0 || r.Outcome != model.Passed || r.Backup != filepath.Join(dir, r.ID) {
 		t.Fatalf("backup: exit code %d, %+v: %s", code, r, said)
 	}
-	var m rebuild.Manifest
+	var m backup.Manifest
 	b, err := os.ReadFile(filepath.Join(r.Backup, "manifest.json"))
 	must(t, err)
 	must(t, json.Unmarshal(b, &m))

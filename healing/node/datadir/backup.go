@@ -24,7 +24,7 @@ import (
 type BackupFile struct {
 	Path   string `json:"path"` // relative to the backup's data directory
 	Bytes  int64  `json:"bytes"`
-	SHA256 string `json:"sha256"`
+	SHA256 string `json:"sha256,omitempty"`
 }
 
 // BackupOptions are the arguments of SaveBackup. The backup is the directory Dir/ID, which contains data/ and

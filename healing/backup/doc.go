@@ -1,0 +1,16 @@
+// Package backup saves a datadir into a store, finds and unpacks backups, and deletes expired ones. It needs neither a
+// server nor a cluster. Of healing, it may import only node.
+//
+// Several clusters may share a store. Each backup is a directory in it, which stock tools open:
+//
+//	ID/data.tar.zst[.age]  manifest.json and data/
+//	ID/manifest.json       written last and deleted first; a backup without it does not exist
+//	ID/hold-*.json         keeps the backup from expiring
+//	ID/upload-*.json       names the cluster that is writing the backup
+//	ID/expire-*.json       names the cluster that is deleting the backup
+//
+// Where to start:
+//   - manifest.go, find.go: what a backup is, and how it is listed
+//   - save.go, unpack.go: the two directions of the data
+//   - expire.go, hold.go, marker.go: retention
+package backup

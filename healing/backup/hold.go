@@ -1,0 +1,102 @@
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync"
+	"time"
+)
+
+// expiryWait is how long a hold waits for the outcome of a concurrent Expire.
+const expiryWait = 30 * time.Second
+
+// Hold keeps the backup from expiring until an operator deletes the file hold-*.json in its directory. A second call
+// with the same reason adds nothing. If it returns nil, the backup exists and stays. Only scheduled backups expire, so
+// it does nothing for others.
+func (b *Backup) Hold(ctx context.Context, reason string) error {
+	if !b.Scheduled {
+		return nil
+	}
+
+	sum := sha256.Sum256([]byte(reason))
+	name := fmt.Sprintf("%s/%s%x.json", b.dir, holdPrefix, sum[:6])
+	err := b.repo.createJSON(ctx, name, marker{Reason: reason})
+	if err == nil || errors.Is(err, fs.ErrExist) {
+		if err = b.confirmHold(ctx); errors.Is(err, ErrNotFound) {
+			_ = b.repo.store.Delete(ctx, name) // it holds nothing
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("hold backup %s: %w", b.ID, err)
+	}
+	return nil
+}
+
+// HoldWhileRestoring keeps the backup from expiring until release is called. The hold lapses an hour after this process
+// has died. It fails if the backup is scheduled and its store is not writable.
+func (b *Backup) HoldWhileRestoring(ctx context.Context) (release func(), err error) {
+	if !b.Scheduled {
+		return func() {}, nil
+	}
+
+	hold, err := b.repo.keepMarker(ctx, b.dir, holdPrefix, marker{Reason: "a restore is reading this backup"}, holdLifetime)
+	if err != nil {
+		return nil, fmt.Errorf("hold backup %s: %w", b.ID, err)
+	}
+	release = sync.OnceFunc(func() {
+		hold.stopRenewing()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+		defer cancel()
+		hold.remove(ctx)
+	})
+	if err := b.confirmHold(ctx); err != nil {
+		release()
+		return nil, fmt.Errorf("hold backup %s: %w", b.ID, err)
+	}
+	return release, nil
+}
+
+// confirmHold returns nil if a hold that has just been created came in time.
+//
+// A hold is created and then looks for Expire's marker; Expire creates its marker and then looks for holds. At least
+// one of the two therefore sees the other. Expire removes its marker only after the manifest, so the manifest is checked
+// last.
+func (b *Backup) confirmHold(ctx context.Context) error {
+	deadline := time.Now().Add(expiryWait)
+	for {
+		expiring, err := b.hasLiveMarker(ctx, expirePrefix, time.Now())
+		if err != nil {
+			return err
+		}
+		if _, err := b.repo.load(ctx, b.dir); err != nil || !expiring {
+			return err
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("it has expired, and a node is deleting it: choose another backup, or try again in %s", expireLifetime)
+		}
+
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+}
+
+// hasLiveMarker reports whether the backup's directory has a live marker with this prefix.
+func (b *Backup) hasLiveMarker(ctx context.Context, prefix string, now time.Time) (bool, error) {
+	objects, err := b.repo.listDir(ctx, b.dir)
+	if err != nil {
+		return false, err
+	}
+	markers, err := b.repo.readMarkers(ctx, b.dir, objects, prefix)
+	for _, m := range markers {
+		if m.liveAt(now) {
+			return true, nil
+		}
+	}
+	return false, err
+}

@@ -1,0 +1,79 @@
+package backup
+
+import (
+	"resilver/healing/node/datadir"
+	"resilver/watchdog/state"
+)
+
+// The values of Manifest.Version.
+const (
+	VersionDirectory = 1 // the files are in ID/data/, as `resilver backup --to` writes them
+	VersionArchive   = 2 // the files are in the object that Manifest.Archive describes
+)
+
+// Names within a backup's directory. The archive also contains manifestName and dataDir.
+const (
+	manifestName  = "manifest.json"
+	dataDir       = "data"
+	archiveName   = "data.tar.zst"
+	encryptedName = archiveName + ".age"
+)
+
+// maxManifestBytes allows for about a million files.
+const maxManifestBytes = 256 << 20
+
+// Manifest describes a backup. It is stored as manifest.json, next to the data.
+//
+// An archive contains a second, full manifest, which [Backup.Unpack] returns. The one next to the archive lacks Files,
+// and also Events if the archive is encrypted, because both reveal the names of schemas.
+type Manifest struct {
+	Version       int         `json:"version"`
+	ID            string      `json:"id"`
+	Cluster       string      `json:"cluster"`
+	ClusterID     string      `json:"cluster_id,omitempty"`
+	Scheduled     bool        `json:"scheduled,omitempty"` // only such backups expire
+	Node          string      `json:"node"`                // the node that made the backup
+	Donor         string      `json:"donor"`
+	DonorUUID     string      `json:"donor_server_uuid"` // on MariaDB, server-id:<server_id>
+	Method        string      `json:"method"`
+	Flavor        string      `json:"flavor"`
+	ServerVersion string      `json:"server_version"`
+	Executed      string      `json:"gtid_executed"`
+	Taken         state.Stamp `json:"taken"` // when the clone had passed its test-start
+	Bytes         int64       `json:"bytes"` // of the files, uncompressed
+	FileCount     int         `json:"file_count"`
+	// FilesSHA256 is the checksum of Files, in the format that sha256sum -c reads. An archive has one checksum for
+	// everything instead, and none for each file.
+	FilesSHA256 string               `json:"files_sha256,omitempty"`
+	Files       []datadir.BackupFile `json:"files,omitempty"`
+	Archive     *Archive             `json:"archive,omitempty"`
+	Encryption  *Encryption          `json:"encryption,omitempty"`
+	// StartupOptions are the options without which mysqld cannot open the data, such as innodb_page_size.
+	StartupOptions map[string]string `json:"startup_options,omitempty"`
+	Plugins        []string          `json:"plugins,omitempty"`
+	Events         []state.Event     `json:"events,omitempty"` // those that were enabled on the primary
+	Restore        []string          `json:"restore"`
+}
+
+// Archive describes the object that holds a backup's files.
+type Archive struct {
+	Name      string `json:"name"`
+	Bytes     int64  `json:"bytes"`
+	SHA256    string `json:"sha256"`    // of the object as it is stored
+	Encrypted bool   `json:"encrypted"` // with age
+}
+
+// Encryption says which keys a server needs to start on a backup. They are not part of the backup.
+type Encryption struct {
+	KeyStore  string `json:"key_store"`
+	KeyFile   string `json:"key_file"`             // on the node that made the backup
+	MasterKey string `json:"master_key,omitempty"` // its name; only for MySQL
+}
+
+// archiveNameFor returns the name of a backup's archive.
+func archiveNameFor(encrypted bool) string {
+	if encrypted {
+		return encryptedName
+	}
+	return archiveName
+}

@@ -1,0 +1,270 @@
+package backup
+
+import (
+	"archive/tar"
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"path"
+	"slices"
+	"time"
+
+	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
+
+	"resilver/healing/node/datadir"
+	"resilver/watchdog/state"
+)
+
+const (
+	// windowBytes is how far back zstd looks. It determines the memory of both compression and decompression.
+	windowBytes = 2 << 20
+	// cleanupTimeout limits the clean-up after a failure or a cancellation. Expire removes what remains.
+	cleanupTimeout = 10 * time.Second
+)
+
+// Save stores everything in dir as the backup m.ID. dir is an absolute path without symbolic links, and must not change
+// meanwhile. Save fills in m's version, sizes, files and archive, and Taken if it is zero. It puts the commands that
+// open the archive before m.Restore. The error is fs.ErrExist if the ID is taken.
+//
+// progress may be nil. It gets uncompressed bytes, from another goroutine.
+func (r *Repository) Save(ctx context.Context, dir string, m Manifest, progress func(done, total int64)) (_ *Backup, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("save backup %s: %w", m.ID, err)
+		}
+	}()
+
+	if err := r.describe(ctx, dir, &m); err != nil {
+		return nil, err
+	}
+	// Expire runs only after a success, which never comes if killed uploads have filled the store.
+	if dirs, err := r.listDirs(ctx, ""); err != nil {
+		return nil, err
+	} else if dirs[m.ID].has(manifestName) {
+		return nil, fmt.Errorf("%s/%s: %w", r, m.ID, fs.ErrExist)
+	} else {
+		_ = r.removeLeftovers(ctx, dirs, m.ClusterID, time.Now()) // Expire tries again, and reports a failure
+	}
+
+	claim, err := r.keepMarker(ctx, m.ID, uploadPrefix, marker{ClusterID: m.ClusterID, Reason: "upload by " + m.Node}, uploadLifetime)
+	if err != nil {
+		return nil, err
+	}
+	b := &Backup{Manifest: m, repo: r, dir: m.ID}
+	err = b.upload(ctx, dir, progress)
+	claim.stopRenewing()
+
+	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	// The marker stays if anything else does, so that Expire knows whose it is.
+	if err == nil || b.discard(cleanupCtx) {
+		claim.remove(cleanupCtx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+// describe completes m with the files in dir.
+func (r *Repository) describe(ctx context.Context, dir string, m *Manifest) error {
+	if m.ID == "" || path.Base(m.ID) != m.ID {
+		return errors.New("the ID is not a valid directory name")
+	}
+	m.Version, m.Archive, m.Files, m.FilesSHA256, m.Bytes = VersionArchive, nil, nil, "", 0
+	if m.Taken.IsZero() {
+		m.Taken = state.StampOf(time.Now())
+	}
+
+	unpack := "zstd -dc " + archiveName + " | tar -x"
+	if len(r.recipients) > 0 {
+		unpack = "age -d -i IDENTITY_FILE " + encryptedName + " | zstd -dc | tar -x"
+	}
+	m.Restore = slices.Concat([]string{
+		"Verify the archive: jq -r '.archive | .sha256 + \"  \" + .name' manifest.json | sha256sum -c",
+		"Unpack data/ and the full manifest into an empty directory: " + unpack + " -C DIR",
+	}, m.Restore)
+
+	err := walk(ctx, dir, func(e entry) error {
+		if e.IsFile() {
+			m.Files = append(m.Files, datadir.BackupFile{Path: e.path, Bytes: e.Size})
+			m.Bytes += e.Size
+		}
+		return nil
+	})
+	if m.FileCount = len(m.Files); err == nil && m.FileCount == 0 {
+		return fmt.Errorf("%s contains no files", dir)
+	}
+	return err
+}
+
+// upload stores the archive and then the manifest. It sets b.Archive as soon as the archive exists.
+func (b *Backup) upload(ctx context.Context, dir string, progress func(done, total int64)) error {
+	r, full := b.repo, b.Manifest
+	encrypted := len(r.recipients) > 0
+	name := archiveNameFor(encrypted)
+
+	packCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	reader, writer := io.Pipe()
+	packed := make(chan struct{})
+	go func() {
+		defer close(packed)
+		writer.CloseWithError(r.pack(packCtx, writer, dir, full, progress))
+	}()
+
+	// Incompressible data grows slightly, and tar adds headers and padding to each file.
+	sizeHint := full.Bytes + full.Bytes/100 + int64(full.FileCount+1)*4096
+	stored := &hashingReader{from: reader, sum: sha256.New()}
+	if err := r.store.Create(ctx, b.dir+"/"+name, stored, sizeHint); err != nil {
+		cancel()
+		reader.CloseWithError(err)
+		select {
+		case <-packed:
+		case <-time.After(time.Second): // the local disk hangs
+		}
+		return err
+	}
+
+	b.Archive = &Archive{Name: name, Bytes: stored.bytes, SHA256: stored.checksum(), Encrypted: encrypted}
+	b.Files = nil
+	if encrypted {
+		b.Events = nil
+	}
+	objects, err := r.listDir(ctx, b.dir)
+	if err != nil {
+		return err
+	}
+	if err := b.checkSize(objects); err != nil {
+		return err
+	}
+	return r.createJSON(ctx, b.dir+"/"+manifestName, b.Manifest)
+}
+
+// discard removes what a failed upload has stored, and reports whether nothing of it remains.
+func (b *Backup) discard(ctx context.Context) bool {
+	r := b.repo
+	if b.Archive != nil {
+		// A request that has failed may still have created the manifest.
+		return r.store.Delete(ctx, b.dir+"/"+manifestName) == nil && r.deleteData(ctx, b.dir) == nil
+	}
+	if r.store.DeleteUnfinished(ctx, b.dir) != nil {
+		return false
+	}
+	// An archive that is there now may be another process's, so it is left to Expire.
+	objects, err := r.listDir(ctx, b.dir)
+	return err == nil && (objects.has(manifestName) || !objects.has(archiveName) && !objects.has(encryptedName))
+}
+
+// pack writes the archive of dir. Reading, the two halves of the compression, and the reader of out run concurrently.
+func (r *Repository) pack(ctx context.Context, out io.Writer, dir string, m Manifest, progress func(done, total int64)) error {
+	buffered := bufio.NewWriterSize(out, copyBytes)
+	var sink io.Writer = buffered
+	var encryptor io.WriteCloser
+	if len(r.recipients) > 0 {
+		var err error
+		if encryptor, err = age.Encrypt(buffered, r.recipients...); err != nil {
+			return fmt.Errorf("backup.age.recipients: %w", err)
+		}
+		sink = encryptor
+	}
+
+	compressor, err := zstd.NewWriter(sink, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes), zstd.WithEncoderConcurrency(2))
+	if err != nil {
+		return err
+	}
+	if err := writeTar(compressor, dir, m, newMeter(ctx, m.Bytes, progress)); err != nil {
+		return err
+	}
+	if err := compressor.Close(); err != nil {
+		return err
+	}
+	if encryptor != nil {
+		if err := encryptor.Close(); err != nil {
+			return err
+		}
+	}
+	return buffered.Flush()
+}
+
+// writeTar writes the manifest and then the tree in dir, which must still have exactly the files of the manifest.
+func writeTar(out io.Writer, dir string, m Manifest, meter *meter) error {
+	manifest, err := json.MarshalIndent(m, "", "  ")
+	if err != nil {
+		return err
+	}
+	if len(manifest) > maxManifestBytes {
+		return fmt.Errorf("%s has too many files (%d)", dir, m.FileCount)
+	}
+
+	archive := tar.NewWriter(out)
+	taken := m.Taken.Truncate(time.Second)
+	if err := archive.WriteHeader(&tar.Header{Name: manifestName, Size: int64(len(manifest)), Mode: 0o600, ModTime: taken}); err != nil {
+		return err
+	}
+	if _, err := archive.Write(manifest); err != nil {
+		return err
+	}
+	if err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dataDir + "/", Mode: 0o700, ModTime: taken}); err != nil {
+		return err
+	}
+
+	expected := m.Files
+	changed := fmt.Errorf("%s changed while it was being saved", dir)
+	err = walk(meter.ctx, dir, func(e entry) error {
+		header := &tar.Header{Name: dataDir + "/" + e.path, Mode: int64(e.Mode & 0o777), ModTime: time.Unix(e.Mtim.Sec, 0)}
+		if e.IsDir() {
+			header.Typeflag, header.Name = tar.TypeDir, header.Name+"/"
+			return archive.WriteHeader(header)
+		}
+
+		if len(expected) == 0 || expected[0].Path != e.path || expected[0].Bytes != e.Size {
+			return changed
+		}
+		expected, header.Size = expected[1:], e.Size
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
+		return e.read(func(file io.Reader) error {
+			if err := meter.copy(archive, file, e.Size); err != nil {
+				return fmt.Errorf("%s: %w", e.path, err)
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+	if len(expected) > 0 {
+		return changed
+	}
+	return archive.Close()
+}
+
+// hashingReader computes the size and the checksum of what is read through it.
+type hashingReader struct {
+	from  io.Reader
+	sum   hash.Hash
+	bytes int64
+	err   error // of from, other than io.EOF
+}
+
+func (h *hashingReader) Read(p []byte) (int, error) {
+	n, err := h.from.Read(p)
+	h.sum.Write(p[:n])
+	h.bytes += int64(n)
+	if err != nil && err != io.EOF {
+		h.err = err
+	}
+	return n, err
+}
+
+func (h *hashingReader) checksum() string { return hex.EncodeToString(h.sum.Sum(nil)) }

@@ -1,0 +1,239 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/safefile"
+)
+
+// tempPrefix begins the name of a file that is still being written.
+const tempPrefix = ".upload-"
+
+// syncBytes is how much is written between two flushes. The last flush shows no progress, so it must be short.
+const syncBytes = 256 << 20
+
+// dirStore is a store in the directory at this path. Other hosts and users may write there, so it follows no symbolic
+// link below that directory.
+type dirStore string
+
+func (d dirStore) String() string { return string(d) }
+
+// openRoot opens the store's directory. Its errors are never fs.ErrNotExist, which would mean a missing object.
+func (d dirStore) openRoot() (*os.File, error) {
+	root, err := os.OpenFile(string(d), os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("the directory %s does not exist: mount or create it", d)
+	}
+	return root, err
+}
+
+// inDir calls work with the directory dir of the store, which is "." for the store itself. With create, a missing
+// directory is created. With prune, it is removed afterwards if it is empty.
+func (d dirStore) inDir(dir string, create, prune bool, work func(*os.File) error) error {
+	root, err := d.openRoot()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if dir == "." {
+		return work(root)
+	}
+
+	if create {
+		if err := unix.Mkdirat(fd(root), dir, 0o700); err == nil {
+			if err := root.Sync(); err != nil {
+				return err
+			}
+		} else if !errors.Is(err, unix.EEXIST) {
+			return explain(err)
+		}
+	}
+	if prune {
+		defer func() { _ = unix.Unlinkat(fd(root), dir, unix.AT_REMOVEDIR) }()
+	}
+
+	sub, err := openAt(root, dir, unix.O_RDONLY|unix.O_DIRECTORY)
+	if err != nil {
+		return err
+	}
+	defer sub.Close()
+	return work(sub)
+}
+
+func (d dirStore) Create(ctx context.Context, name string, body io.Reader, _ int64) (err error) {
+	// A concurrent Delete may remove the directory while it is still empty.
+	started := false
+	for range 10 {
+		err = d.inDir(path.Dir(name), true, true, func(dir *os.File) error {
+			temp := tempPrefix + rand.Text()
+			file, err := openAt(dir, temp, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
+			if err != nil {
+				return explain(err)
+			}
+			started = true
+			defer func() { _ = unix.Unlinkat(fd(dir), temp, 0) }()
+
+			if err := errors.Join(writeSynced(file, body), file.Close()); err != nil {
+				return explain(err)
+			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := publish(dir, temp, path.Base(name)); err != nil {
+				return err
+			}
+			return dir.Sync()
+		})
+		if started || !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return err
+}
+
+// writeSynced copies body into file, and flushes it to disk.
+func writeSynced(file *os.File, body io.Reader) error {
+	buffer := make([]byte, chunkBytes)
+	for {
+		n, err := io.CopyBuffer(&Writeback{File: file}, io.LimitReader(body, syncBytes), buffer)
+		if err != nil {
+			return err
+		}
+		if err := file.Sync(); err != nil || n < syncBytes {
+			return err
+		}
+	}
+}
+
+// Writeback writes to File, and has the kernel start flushing every few megabytes. The disk then works while the next
+// data is produced, and the final sync is short.
+type Writeback struct {
+	File    *os.File
+	pending int
+}
+
+func (w *Writeback) Write(p []byte) (int, error) {
+	n, err := w.File.Write(p)
+	if w.pending += n; w.pending >= 8<<20 {
+		w.pending = 0
+		_ = unix.SyncFileRange(fd(w.File), 0, 0, unix.SYNC_FILE_RANGE_WRITE) // only a hint
+	}
+	return n, err
+}
+
+// publish gives the file temp its final name, unless that is taken. NFS has only hard links for this, and SMB only the
+// rename.
+func publish(dir *os.File, temp, name string) error {
+	err := unix.Renameat2(fd(dir), temp, fd(dir), name, unix.RENAME_NOREPLACE)
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		return unix.Linkat(fd(dir), temp, fd(dir), name, 0)
+	}
+	return err
+}
+
+func (d dirStore) Open(_ context.Context, name string) (object io.ReadCloser, err error) {
+	err = d.inDir(path.Dir(name), false, false, func(dir *os.File) (err error) {
+		object, err = safefile.OpenAt(dir, path.Base(name))
+		return err
+	})
+	return object, err
+}
+
+func (d dirStore) List(_ context.Context, prefix string) (objects []Object, err error) {
+	var list func(dir string) error
+	var denied error
+	list = func(dir string) error {
+		return d.inDir(dir, false, false, func(opened *os.File) error {
+			names, err := opened.Readdirnames(0)
+			if err != nil {
+				return err
+			}
+			for _, name := range names {
+				var stat unix.Stat_t
+				err := unix.Fstatat(fd(opened), name, &stat, unix.AT_SYMLINK_NOFOLLOW)
+				switch kind := stat.Mode & unix.S_IFMT; {
+				case err != nil:
+				case kind == unix.S_IFREG:
+					objects = append(objects, Object{Name: path.Join(dir, name), Size: stat.Size})
+				case kind == unix.S_IFDIR && dir == "." && isValidPart(name) && name != "lost+found":
+					if err = list(name); errors.Is(err, fs.ErrPermission) { // another user's directory
+						denied, err = err, nil
+					}
+				}
+				if err := ignoreMissing(err); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+
+	if dir, _, nested := strings.Cut(prefix, "/"); nested && isValidPart(dir) {
+		err = ignoreMissing(list(dir))
+	} else if err = list("."); err == nil && len(objects) == 0 {
+		err = denied // the store must not look empty to a user who may not read it
+	}
+	return objects, err
+}
+
+func (d dirStore) Delete(_ context.Context, name string) error {
+	return ignoreMissing(d.inDir(path.Dir(name), false, true, func(dir *os.File) error {
+		if err := unix.Unlinkat(fd(dir), path.Base(name), 0); err != nil {
+			return err
+		}
+		return dir.Sync() // callers rely on the order of deletions
+	}))
+}
+
+func (d dirStore) DeleteUnfinished(_ context.Context, dir string) error {
+	return ignoreMissing(d.inDir(dir, false, true, func(opened *os.File) error {
+		names, err := opened.Readdirnames(0)
+		for _, name := range names {
+			if err == nil && strings.HasPrefix(name, tempPrefix) {
+				err = ignoreMissing(unix.Unlinkat(fd(opened), name, 0))
+			}
+		}
+		return err
+	}))
+}
+
+// openAt opens the entry name in dir, unless it is a symbolic link.
+func openAt(dir *os.File, name string, flags int) (*os.File, error) {
+	full := filepath.Join(dir.Name(), name)
+	opened, err := unix.Openat(fd(dir), name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: full, Err: err}
+	}
+	return os.NewFile(uintptr(opened), full), nil
+}
+
+func fd(f *os.File) int { return int(f.Fd()) }
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// explain adds the fix to the usual errors of a write.
+func explain(err error) error {
+	switch {
+	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
+		return fmt.Errorf("%w: add space to the store, or delete old backups", err)
+	case errors.Is(err, unix.EROFS):
+		return fmt.Errorf("%w: mount the store read-write; under systemd, it must also be in ReadWritePaths of resilver.service", err)
+	}
+	return err
+}

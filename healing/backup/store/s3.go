@@ -1,0 +1,145 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"resilver/config"
+	"resilver/config/secret"
+	"resilver/watchdog/sys/safefile"
+)
+
+const amazonEndpoint = "https://s3.amazonaws.com"
+
+// s3Store is a store under a prefix of an S3 bucket.
+type s3Store struct {
+	client minio.Core
+	bucket string
+	prefix string // empty, or ending in a slash
+}
+
+func newS3(bucket, prefix string, cfg config.S3) (*s3Store, error) {
+	endpoint, err := url.Parse(cmp.Or(cfg.Endpoint, amazonEndpoint))
+	if err != nil {
+		return nil, errors.New("backup.s3.endpoint is not a URL")
+	}
+	creds, err := s3Credentials(cfg)
+	if err != nil {
+		return nil, err
+	}
+
+	secure := endpoint.Scheme != "http"
+	transport, err := minio.DefaultTransport(secure)
+	if err != nil {
+		return nil, err
+	}
+	if cfg.CAFile != "" {
+		pem, err := safefile.ReadConfigFile(cfg.CAFile)
+		if err != nil {
+			return nil, fmt.Errorf("backup.s3.ca_file: %w", err)
+		}
+		pool := x509.NewCertPool()
+		if !pool.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("backup.s3.ca_file: %s contains no PEM certificate", cfg.CAFile)
+		}
+		transport.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
+	}
+
+	client, err := minio.NewCore(endpoint.Host, &minio.Options{Creds: creds, Secure: secure, Region: cfg.Region, Transport: transport})
+	if err != nil {
+		return nil, err
+	}
+	if prefix != "" {
+		prefix += "/"
+	}
+	return &s3Store{client: *client, bucket: bucket, prefix: prefix}, nil
+}
+
+// s3Credentials returns the credentials of the configuration, or else those of the AWS environment variables or the AWS
+// credentials file. Only backup.s3.instance_role makes it use a metadata service.
+func s3Credentials(cfg config.S3) (*credentials.Credentials, error) {
+	switch {
+	case cfg.AccessKeyID != "":
+		key, err := secret.FromFile(cfg.SecretAccessKeyFile)
+		if err != nil {
+			return nil, fmt.Errorf("backup.s3.secret_access_key_file: %w", err)
+		}
+		return credentials.NewStaticV4(cfg.AccessKeyID, key.Reveal(), ""), nil
+	case cfg.InstanceRole:
+		return credentials.NewIAM(""), nil
+	}
+
+	creds := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
+	if value, err := creds.GetWithContext(nil); err != nil || value.AccessKeyID == "" || value.SecretAccessKey == "" {
+		return nil, errors.New("no S3 credentials are in the configuration, the AWS environment variables or the AWS credentials file: " +
+			"set backup.s3.access_key_id and backup.s3.secret_access_key_file")
+	}
+	return creds, nil
+}
+
+func (s *s3Store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
+
+func (s *s3Store) List(ctx context.Context, prefix string) (objects []Object, _ error) {
+	for object := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
+		if object.Err != nil {
+			return nil, s3Error(object.Err)
+		}
+		objects = append(objects, Object{Name: strings.TrimPrefix(object.Key, s.prefix), Size: object.Size})
+	}
+	return objects, ctx.Err() // the iterator ends silently when it is cancelled
+}
+
+func (s *s3Store) Delete(ctx context.Context, name string) error {
+	return ignoreMissing(s3Error(s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})))
+}
+
+func (s *s3Store) DeleteUnfinished(ctx context.Context, dir string) error {
+	prefix := s.prefix + dir + "/"
+	// One page is enough: a directory has one upload for each killed process.
+	found, err := s.client.ListMultipartUploads(ctx, s.bucket, prefix, "", "", "", 1000)
+	if err != nil {
+		return s3Error(err)
+	}
+	for _, upload := range found.Uploads {
+		// A deeper key belongs to a store whose prefix is inside this one.
+		if file, inDir := strings.CutPrefix(upload.Key, prefix); !inDir || !isValidPart(file) {
+			continue
+		}
+		err := s.client.AbortMultipartUpload(ctx, s.bucket, upload.Key, upload.UploadID)
+		if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
+			return s3Error(err)
+		}
+	}
+	return nil
+}
+
+// s3Error translates an error of the client into those of [Store], or adds the fix.
+func s3Error(err error) error {
+	switch response := minio.ToErrorResponse(err); {
+	case err == nil:
+		return nil
+	case response.Code == minio.NoSuchKey:
+		return fs.ErrNotExist
+	case response.Code == minio.NoSuchBucket:
+		return errors.New("the bucket does not exist: create it, or correct backup.store")
+	case response.StatusCode == http.StatusForbidden:
+		return fmt.Errorf("the server refuses access (%s): check the credentials in backup.s3 and their permissions: %w", response.Code, err)
+	case response.Code != "":
+		return fmt.Errorf("the server answers %s: %w", response.Code, err)
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return err
+	}
+	// Not wrapped, because io.EOF from a closed connection must not look like the end of an object.
+	return errors.New("the request failed: check backup.s3.endpoint and the network: " + err.Error())
+}

@@ -1,0 +1,82 @@
+// Package store keeps named objects in a directory or in an S3 bucket. An object appears completely or not at all, and
+// is never overwritten. The package does not know what the objects contain.
+//
+// Where to start:
+//   - store.go: the interface
+//   - dir.go, s3.go: the two backends
+//   - watched.go: the stall detection around both
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"resilver/config"
+)
+
+// Store holds objects. A name has the form FILE or DIR/FILE, and neither part begins with a dot. Every method returns
+// soon after its context has ended, even if the store hangs.
+type Store interface {
+	// Create stores body under name, all or nothing. The error is fs.ErrExist if the name is taken. sizeHint is about
+	// the most that body can yield.
+	Create(ctx context.Context, name string, body io.Reader, sizeHint int64) error
+	// Open reads an object until ctx ends. The error is fs.ErrNotExist only if the store exists and lacks the object.
+	Open(ctx context.Context, name string) (io.ReadCloser, error)
+	// List returns the complete objects whose names begin with prefix, sorted by name.
+	List(ctx context.Context, prefix string) ([]Object, error)
+	// Delete removes an object. A missing one is no error.
+	Delete(ctx context.Context, name string) error
+	// DeleteUnfinished removes what killed calls of Create have left in the directory dir. Calls that are still writing
+	// there fail.
+	DeleteUnfinished(ctx context.Context, dir string) error
+	// String returns the store's path or s3:// URL.
+	String() string
+}
+
+// Object describes a stored object.
+type Object struct {
+	Name string
+	Size int64
+}
+
+// StallTimeout is how long an operation may make no progress before it fails.
+const StallTimeout = 5 * time.Minute
+
+// ErrNotConfigured means that backup.store is empty.
+var ErrNotConfigured = errors.New("no backup store is configured: set backup.store to a directory or to s3://BUCKET/PREFIX")
+
+// Open returns the store that cfg names, without accessing it.
+func Open(cfg config.Backup) (Store, error) {
+	if cfg.Store == "" {
+		return nil, ErrNotConfigured
+	}
+	bucket, prefix, isS3 := cfg.Bucket()
+	if !isS3 {
+		return Dir(cfg.Store), nil
+	}
+
+	s, err := newS3(bucket, prefix, cfg.S3)
+	if err != nil {
+		return nil, fmt.Errorf("backup store %s: %w", cfg.Store, err)
+	}
+	return watched{s, StallTimeout}, nil
+}
+
+// Dir returns the store in the directory at path, without accessing it. The directory is never created, because a
+// missing one usually means that its file system is not mounted.
+func Dir(path string) Store { return watched{dirStore(filepath.Clean(path)), StallTimeout} }
+
+// isValidName reports whether name has the form FILE or DIR/FILE.
+func isValidName(name string) bool {
+	dir, file, nested := strings.Cut(name, "/")
+	return isValidPart(dir) && (!nested || isValidPart(file))
+}
+
+func isValidPart(part string) bool {
+	return part != "" && part[0] != '.' && !strings.ContainsAny(part, "/\x00")
+}

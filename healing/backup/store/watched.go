@@ -1,0 +1,129 @@
+package store
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/watchdog/sys/stall"
+)
+
+// chunkBytes is the size of reads and writes.
+const chunkBytes = 1 << 20
+
+// watched adds to a backend what both need: it checks names, names the object in errors, and ends operations that
+// stall or hang.
+type watched struct {
+	Store
+	timeout time.Duration
+}
+
+// call runs an operation on the object name. verb describes it in errors.
+func call[T any](ctx context.Context, w watched, verb, name string, work func(context.Context, func()) (T, error)) (T, error) {
+	if !isValidName(name) {
+		var zero T
+		return zero, fmt.Errorf("%q is not a valid name in a backup store", name)
+	}
+	return stall.Call(ctx, fmt.Sprintf("%s %s/%s", verb, w, name), w.timeout, work)
+}
+
+func (w watched) Create(ctx context.Context, name string, body io.Reader, sizeHint int64) error {
+	_, err := call(ctx, w, "write", name, func(ctx context.Context, advance func()) (any, error) {
+		return nil, w.Store.Create(ctx, name, readerFunc(func(p []byte) (int, error) {
+			if ctx.Err() != nil {
+				return 0, context.Cause(ctx)
+			}
+			n, err := body.Read(p)
+			if n > 0 {
+				advance()
+			}
+			if err != nil && err != io.EOF {
+				// Unwrapped, io.ErrUnexpectedEOF would look like a short last part, and a truncated object would be stored.
+				err = fmt.Errorf("read the data to store: %w", err)
+			}
+			return n, err
+		}), sizeHint)
+	})
+	return err
+}
+
+func (w watched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	// The object outlives each single call, but a call that stalls ends it.
+	objectCtx, cancel := context.WithCancel(ctx)
+	object, err := call(ctx, w, "read", name, func(ctx context.Context, _ func()) (io.ReadCloser, error) {
+		defer context.AfterFunc(ctx, cancel)()
+		return w.Store.Open(objectCtx, name)
+	})
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	context.AfterFunc(objectCtx, func() { _ = object.Close() }) // in the background, because it may hang too
+
+	// A read that hangs may complete later, so it must not have the caller's buffer.
+	buffer := make([]byte, chunkBytes)
+	var failure error
+	read := func(p []byte) (n int, _ error) {
+		if failure != nil {
+			return 0, failure
+		}
+		into := buffer[:min(len(p), len(buffer))]
+		n, failure = call(objectCtx, w, "read", name, func(ctx context.Context, _ func()) (int, error) {
+			defer context.AfterFunc(ctx, cancel)()
+			return object.Read(into)
+		})
+		if errors.Is(failure, io.EOF) {
+			failure = io.EOF
+		}
+		return copy(p, into[:n]), failure
+	}
+	return openObject{bufio.NewReaderSize(readerFunc(read), chunkBytes/4), cancel}, nil
+}
+
+func (w watched) List(ctx context.Context, prefix string) ([]Object, error) {
+	objects, err := stall.Call(ctx, "list "+w.String(), w.timeout, func(ctx context.Context, _ func()) ([]Object, error) {
+		return w.Store.List(ctx, prefix)
+	})
+	if err != nil {
+		return nil, err
+	}
+	objects = slices.DeleteFunc(objects, func(o Object) bool { return !isValidName(o.Name) || !strings.HasPrefix(o.Name, prefix) })
+	slices.SortFunc(objects, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
+	return objects, nil
+}
+
+func (w watched) Delete(ctx context.Context, name string) error {
+	_, err := call(ctx, w, "delete", name, func(ctx context.Context, _ func()) (any, error) {
+		return nil, w.Store.Delete(ctx, name)
+	})
+	return err
+}
+
+func (w watched) DeleteUnfinished(ctx context.Context, dir string) error {
+	if !isValidPart(dir) {
+		return fmt.Errorf("%q is not a valid directory in a backup store", dir)
+	}
+	_, err := call(ctx, w, "delete the unfinished uploads in", dir, func(ctx context.Context, _ func()) (any, error) {
+		return nil, w.Store.DeleteUnfinished(ctx, dir)
+	})
+	return err
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+type openObject struct {
+	io.Reader
+	cancel func()
+}
+
+func (o openObject) Close() error {
+	o.cancel()
+	return nil
+}
