@@ -33,7 +33,7 @@ func guardsTable(*testing.T) string {
 // configKey is one line of resilver.example.yaml. A key without a value starts a section.
 type configKey struct{ path, value, description string }
 
-var exampleLine = regexp.MustCompile(`^( *)([a-z_]+): *([^#]*?) *(?:# *(.*))?$`)
+var exampleLine = regexp.MustCompile(`^( *)([a-z0-9_]+): *([^#]*?) *(?:# *(.*))?$`)
 
 func configKeys(t *testing.T) []configKey {
 	t.Helper()

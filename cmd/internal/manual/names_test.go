@@ -15,7 +15,7 @@ import (
 
 var (
 	flagName   = regexp.MustCompile(`^--([a-z][a-z-]*)`)
-	keyName    = regexp.MustCompile(`^([a-z_]+)(\.[a-z_]+)+`)
+	keyName    = regexp.MustCompile(`^([a-z_]+)(\.[a-z0-9_]+)+`)
 	makeTarget = regexp.MustCompile(`^make ([a-z]+)`)
 	alertName  = regexp.MustCompile(`^Resilver[A-Z]\w+$`)
 	alertRule  = regexp.MustCompile(`(?m)^ +- alert: (\w+)$`)
