@@ -211,6 +211,15 @@ networks:
 clients:
 	$(call need,command -v haproxy && command -v chromium,haproxy chromium,some proof tests use a load balancer and a browser)
 
+# The tests start the same build, which stays in Go's cache.
+.PHONY: versitygw
+versitygw: ## build the S3 server for the backup tests, about 3 CPU minutes
+	@CGO_ENABLED=0 go tool -modfile=.tools/versitygw.mod -n versitygw >/dev/null
+
+.PHONY: archivers
+archivers:
+	$(call need,command -v age && command -v zstd && command -v jq,age zstd jq,the proof tests open backups with stock tools)
+
 PART ?=
 .PHONY: proof
 proof: ## run all tests with the build tag proof, as root, in parts of at most 15 minutes; PART=list names them, PART=upgrade or PART=2/3 selects, RACE=1 adds the race detector

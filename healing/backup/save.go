@@ -45,14 +45,16 @@ func (r *Repository) Save(ctx context.Context, dir string, m Manifest, progress 
 	if err := r.describe(ctx, dir, &m); err != nil {
 		return nil, err
 	}
-	// Expire runs only after a success, which never comes if killed uploads have filled the store.
-	if dirs, err := r.listDirs(ctx, ""); err != nil {
+	dirs, err := r.listDirs(ctx, "")
+	if err != nil {
 		return nil, err
-	} else if dirs[m.ID].has(manifestName) {
-		return nil, fmt.Errorf("%s/%s: %w", r, m.ID, fs.ErrExist)
-	} else {
-		_ = r.removeLeftovers(ctx, dirs, m.ClusterID, time.Now()) // Expire tries again, and reports a failure
 	}
+	if dirs[m.ID].has(manifestName) {
+		return nil, fmt.Errorf("%s/%s: %w", r, m.ID, fs.ErrExist)
+	}
+	// Expire runs only after a success, which never comes if killed uploads have filled the store. It reports a failure
+	// of this clean-up when it tries again.
+	_ = r.removeLeftovers(ctx, dirs, m.ClusterID, time.Now())
 
 	claim, err := r.keepMarker(ctx, m.ID, uploadPrefix, marker{ClusterID: m.ClusterID, Reason: "upload by " + m.Node}, uploadLifetime)
 	if err != nil {
@@ -65,7 +67,7 @@ func (r *Repository) Save(ctx context.Context, dir string, m Manifest, progress 
 	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	// The marker stays if anything else does, so that Expire knows whose it is.
-	if err == nil || b.discard(cleanupCtx) {
+	if err == nil || b.discard(cleanupCtx, err) {
 		claim.remove(cleanupCtx)
 	}
 	if err != nil {
@@ -150,13 +152,14 @@ func (b *Backup) upload(ctx context.Context, dir string, progress func(done, tot
 }
 
 // discard removes what a failed upload has stored, and reports whether nothing of it remains.
-func (b *Backup) discard(ctx context.Context) bool {
+func (b *Backup) discard(ctx context.Context, failure error) bool {
 	r := b.repo
 	if b.Archive != nil {
 		// A request that has failed may still have created the manifest.
 		return r.store.Delete(ctx, b.dir+"/"+manifestName) == nil && r.deleteData(ctx, b.dir) == nil
 	}
-	if r.store.DeleteUnfinished(ctx, b.dir) != nil {
+	// If the name was taken, what is unfinished belongs to the process that took it.
+	if !errors.Is(failure, fs.ErrExist) && r.store.DeleteUnfinished(ctx, b.dir) != nil {
 		return false
 	}
 	// An archive that is there now may be another process's, so it is left to Expire.

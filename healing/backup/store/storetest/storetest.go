@@ -1,0 +1,140 @@
+// Package storetest starts a real S3 server, versitygw, on loopback. Only tests import it.
+//
+// The first use builds the server, which takes about three CPU minutes; `make versitygw` does that in advance.
+package storetest
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/google/renameio/v2"
+
+	"resilver/config"
+	"resilver/watchdog/sys/testport"
+)
+
+// Bucket is the bucket that a Server has.
+const Bucket = "backups"
+
+// Options configures a Server.
+type Options struct {
+	Dir       string // holds the objects; empty: a temporary directory
+	Cert, Key string // PEM files for TLS; empty: plain HTTP
+}
+
+// Server is a running versitygw.
+type Server struct {
+	Address       string // 127.0.0.1:PORT
+	AccessKeyID   string
+	SecretKey     string
+	SecretKeyFile string
+
+	t    testing.TB
+	opts Options
+	stop func()
+}
+
+// binary builds the server unless it is in Go's cache, and returns its path.
+var binary = sync.OnceValues(func() (string, error) {
+	goMod, err := exec.Command("go", "env", "GOMOD").Output()
+	if err != nil {
+		return "", err
+	}
+	var stderr bytes.Buffer
+	build := exec.Command("go", "tool", "-modfile=.tools/versitygw.mod", "-n", "versitygw")
+	build.Dir, build.Env, build.Stderr = filepath.Dir(string(goMod)), append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="), &stderr
+	path, err := build.Output()
+	if err != nil {
+		return "", fmt.Errorf("%w: %s", err, &stderr)
+	}
+	return strings.TrimSpace(string(path)), nil
+})
+
+// Start starts a server with an empty bucket, and stops it at the end of the test.
+func Start(t testing.TB, opts Options) *Server {
+	t.Helper()
+	if opts.Dir == "" {
+		opts.Dir = t.TempDir()
+	}
+	s := &Server{Address: testport.Address(t), AccessKeyID: "resilver", SecretKey: rand.Text(), SecretKeyFile: t.TempDir() + "/s3.key",
+		t: t, opts: opts, stop: func() {}}
+	if err := renameio.WriteFile(s.SecretKeyFile, []byte(s.SecretKey+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(s.Path(""), 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(s.Stop)
+	s.Restart()
+	return s
+}
+
+// Config returns the configuration of the store under prefix in the bucket.
+func (s *Server) Config(prefix string) config.Backup {
+	scheme := "http://"
+	if s.opts.Cert != "" {
+		scheme = "https://"
+	}
+	cfg := config.Default().Backup
+	cfg.Store = strings.TrimSuffix("s3://"+Bucket+"/"+prefix, "/")
+	cfg.S3 = config.S3{Endpoint: scheme + s.Address, AccessKeyID: s.AccessKeyID, SecretAccessKeyFile: s.SecretKeyFile}
+	return cfg
+}
+
+// Path returns the file or directory in which the server keeps key, so that a test can inspect or damage it.
+func (s *Server) Path(key string) string { return filepath.Join(s.opts.Dir, Bucket, key) }
+
+// Stop kills the server. Its port stays reserved.
+func (s *Server) Stop() { s.stop() }
+
+// Restart starts the server again on the same port and objects, and waits until it accepts connections.
+func (s *Server) Restart() {
+	s.t.Helper()
+	s.Stop()
+	path, err := binary()
+	if err != nil {
+		s.t.Fatalf("build versitygw: %v", err)
+	}
+
+	var output bytes.Buffer
+	server := exec.Command(path, "--port", s.Address, "--quiet", "--keep-alive", "posix", s.opts.Dir)
+	server.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKeyID, "ROOT_SECRET_KEY=" + s.SecretKey, "VGW_CERT=" + s.opts.Cert, "VGW_KEY=" + s.opts.Key}
+	server.Stdout, server.Stderr = &output, &output
+	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := server.Start(); err != nil {
+		s.t.Fatal(err)
+	}
+
+	running, cancel := context.WithTimeout(context.Background(), time.Minute)
+	exited := make(chan struct{})
+	go func() {
+		_ = server.Wait()
+		cancel()
+		close(exited)
+	}()
+	s.stop = func() {
+		_ = server.Process.Kill()
+		<-exited
+	}
+
+	for ; running.Err() == nil; time.Sleep(20 * time.Millisecond) {
+		if conn, err := new(net.Dialer).DialContext(running, "tcp", s.Address); err == nil {
+			_ = conn.Close()
+			return
+		}
+	}
+	s.Stop()
+	s.t.Fatalf("versitygw did not start: %s", &output)
+}
