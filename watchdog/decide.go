@@ -26,7 +26,8 @@ type RebuildPlan struct {
 	Cause     state.Cause
 	Decision  model.Decision
 	Primary   string
-	BackupDir string // where a backup is stored
+	BackupDir string             // the directory of a backup with --to
+	Store     *model.StoreBackup // set for a backup into backup.store
 	policy.RebuildRequest
 }
 

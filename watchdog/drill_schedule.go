@@ -22,17 +22,45 @@ const (
 	drillRetryInterval = time.Minute
 )
 
-// Schedule says when the next drill (test rebuild) is due. The zero time means never.
+// Schedule says when the next drill (test rebuild) or backup is due. The zero time means never.
 type Schedule interface {
 	Next(after time.Time) time.Time
 }
 
-// DrillScheduler starts a drill (test rebuild) whenever one is due.
-type DrillScheduler struct {
-	Schedule Schedule
+// Starter starts the clones of [DrillScheduler] and [BackupScheduler].
+type Starter struct {
 	Evaluate func(ctx context.Context, req policy.RebuildRequest) (model.Decision, RebuildPlan)
 	Begin    func(ctx context.Context, plan RebuildPlan) (model.Record, error)
 	Logger   *slog.Logger
+}
+
+// start evaluates the safety checks for req. If they pass, it lets complete finish the plan, and starts it. It returns
+// the failing checks if this node or the Raft leader refuses.
+func (s Starter) start(
+	ctx context.Context, req policy.RebuildRequest, complete func(*RebuildPlan) error,
+) (record model.Record, failing []model.Guard, err error) {
+	decision, plan := s.Evaluate(ctx, req)
+	if !decision.WouldAct {
+		if failing = model.Failing(decision.Guards); len(failing) == 0 {
+			err = errors.New("the node cannot be cloned now")
+		}
+		return record, failing, err
+	}
+	if err := complete(&plan); err != nil {
+		return record, nil, err
+	}
+
+	record, err = s.Begin(ctx, plan)
+	if refusal, refused := errors.AsType[*model.Refusal](err); refused {
+		return record, []model.Guard{{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason}}, nil
+	}
+	return record, nil, err
+}
+
+// DrillScheduler starts a drill (test rebuild) whenever one is due.
+type DrillScheduler struct {
+	Starter
+	Schedule Schedule
 }
 
 // Run starts each drill (test rebuild) when it is due, until ctx ends. A drill that was due while this sidecar was not
@@ -77,29 +105,22 @@ func (d DrillScheduler) startWithRetries(ctx context.Context, due time.Time) {
 // succeed. A node that is broken or is not a replica skips this drill, so again is false. loggedGuards holds the
 // failing safety checks that were logged last, so that they are not logged on every try.
 func (d DrillScheduler) tryStart(ctx context.Context, loggedGuards *string) (again bool) {
-	decision, plan := d.Evaluate(ctx, policy.RebuildRequest{Drill: true})
-	failing := model.Failing(decision.Guards)
-
-	if decision.WouldAct {
-		plan.Trigger = state.TriggerDrill
-		plan.By = "policy.drill"
-		record, err := d.Begin(ctx, plan)
-		if err == nil {
-			d.Logger.Info("drill started", "id", record.ID, "donor", record.Donor, "token", record.Token)
-			return false
-		}
-
-		refusal, refused := errors.AsType[*model.Refusal](err)
-		if !refused {
-			d.Logger.Warn("could not start the drill", "error", err)
-			return ctx.Err() == nil
-		}
-		failing = []model.Guard{{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason}}
+	record, failing, err := d.start(ctx, policy.RebuildRequest{Drill: true}, func(plan *RebuildPlan) error {
+		plan.Trigger, plan.By = state.TriggerDrill, "policy.drill"
+		return nil
+	})
+	switch {
+	case err != nil:
+		d.Logger.Warn("could not start the drill", "error", err)
+		return ctx.Err() == nil
+	case len(failing) == 0:
+		d.Logger.Info("drill started", "id", record.ID, "donor", record.Donor, "token", record.Token)
+		return false
 	}
 
 	ids := policy.JoinGuardIDs(failing)
 	permanent := slices.ContainsFunc(failing, func(g model.Guard) bool { return !policy.WorthWaiting(g) })
-	if len(failing) > 0 && !permanent {
+	if !permanent {
 		if ids != *loggedGuards {
 			d.Logger.Info("drill is waiting for safety checks", "guards", ids, "reason", failing[0].Reason)
 			*loggedGuards = ids

@@ -36,8 +36,8 @@ func TestDrillsBySchedule(t *testing.T) {
 		var asked int
 		var failing []model.Guard
 		var refuse error
-		d := DrillScheduler{
-			Schedule: dailyAt(3 * time.Hour), Logger: slog.New(slog.DiscardHandler),
+		d := DrillScheduler{Schedule: dailyAt(3 * time.Hour), Starter: Starter{
+			Logger: slog.New(slog.DiscardHandler),
 			Evaluate: func(_ context.Context, w policy.RebuildRequest) (model.Decision, RebuildPlan) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -59,7 +59,7 @@ func TestDrillsBySchedule(t *testing.T) {
 				begun = append(begun, time.Now())
 				return model.Record{}, nil
 			},
-		}
+		}}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		done := make(chan error, 1)

@@ -226,6 +226,33 @@ tests:
               description: "A rebuild of this replica would probably fail, too. Run on db2: resilver history"
       - {alertname: ResilverDrillFailed, eval_time: 52m}
 
+  - name: backups fail from the first slot on, until one succeeds
+    interval: 1m
+    input_series:
+      - {series: 'resilver_backup_failing{job="resilver",instance="db1:7375",cluster="orders"}', values: '0x9 1x90 0x20'}
+      - {series: 'resilver_backup_failing{job="resilver",instance="db2:7375",cluster="orders"}', values: '0x9 1x90 0x20'}
+      - {series: 'resilver_backup_overdue{job="resilver",instance="db1:7375",cluster="orders"}', values: '0x69 1x30 0x20'}
+      - {series: 'resilver_backup_overdue{job="resilver",instance="db2:7375",cluster="orders"}', values: '0x69 1x30 0x20'}
+    alert_rule_test:
+      - {alertname: ResilverBackupFailed, eval_time: 39m}
+      - alertname: ResilverBackupFailed
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: the last backup failed"
+              description: "No backup has succeeded since. Run on any node: resilver status"
+      - {alertname: ResilverBackupOverdue, eval_time: 74m}
+      - alertname: ResilverBackupOverdue
+        eval_time: 76m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: a scheduled backup is overdue"
+              description: "No replica has taken the backup that was due more than an hour ago. Run on any node: resilver status"
+      - {alertname: ResilverBackupFailed, eval_time: 102m}
+      - {alertname: ResilverBackupOverdue, eval_time: 102m}
+
   - name: db2 has extra rows, and db3 lacks some for a moment
     interval: 1m
     input_series:

@@ -171,6 +171,27 @@ groups:
           summary: "{{ $labels.instance | stripPort }}: the last drill (test rebuild) or backup failed"
           description: "A rebuild of this replica would probably fail, too. Run on {{ $labels.instance | stripPort }}: resilver history"
 
+      # All nodes export the same values. A backup is overdue an hour after its scheduled
+      # time, whatever the schedule's period, and also if none has ever succeeded.
+      - alert: ResilverBackupOverdue
+        expr: max by (job, cluster) (resilver_backup_overdue) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: a scheduled backup is overdue"
+          description: "No replica has taken the backup that was due more than an hour ago. Run on any node: resilver status"
+
+      # The delay leaves time for another replica to take over.
+      - alert: ResilverBackupFailed
+        expr: max by (job, cluster) (resilver_backup_failing) == 1
+        for: 30m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: the last backup failed"
+          description: "No backup has succeeded since. Run on any node: resilver status"
+
       # Rows that are missing or different on only one replica are normally repaired within
       # minutes.
       - alert: ResilverRowsDiffer

@@ -13,6 +13,7 @@ import (
 const (
 	maxHistory       = 64
 	maxScanRecords   = 16 // how many of the history records may be row repairs by a scan
+	maxBackupRecords = 16 // scheduled backups, in addition to maxHistory
 	maxRecentResults = 64
 	maxPauses        = 64
 	maxTextBytes     = 1024
@@ -40,6 +41,7 @@ type clusterState struct {
 	// History lists the rebuilds, newest first, including those in progress.
 	History []model.Record `json:"history"`
 	model.Attempts
+	Backups model.Backups `json:"backups,omitzero"`
 	// RecentResults holds the results of the last commands, oldest first.
 	RecentResults []cachedResult   `json:"seen"`
 	Removed       []removal        `json:"removed,omitempty"`
@@ -70,6 +72,7 @@ var operations = map[op]func(s *clusterState, serial uint64, cmd command) comman
 	opRenew:          (*clusterState).renew,
 	opEnterCritical:  (*clusterState).enterCritical,
 	opRelease:        (*clusterState).release,
+	opBackups:        (*clusterState).updateBackups,
 	opExpire:         (*clusterState).expire,
 	opOverdue:        (*clusterState).markOverdue,
 	opPause:          (*clusterState).pause,

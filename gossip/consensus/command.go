@@ -24,6 +24,7 @@ const (
 	opRenew         op = "renew"
 	opEnterCritical op = "enter-critical"
 	opRelease       op = "release"
+	opBackups       op = "backups"
 	opPause         op = "pause"
 	opResume        op = "resume"
 	opAck           op = "ack"
@@ -72,6 +73,7 @@ type command struct {
 	Pause    *model.Pause        `json:"pause,omitempty"`
 	Removed  []removal           `json:"removed,omitempty"`
 	Primary  *primaryRecord      `json:"primary,omitempty"`
+	Backups  *model.BackupUpdate `json:"backups,omitempty"`
 	// Epoch is the expected version of the record that Primary or Set replaces.
 	Epoch uint64 `json:"was,omitempty"`
 	// Set holds the cluster-wide settings to change. A nil value unsets its key.

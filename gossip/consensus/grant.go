@@ -104,6 +104,10 @@ func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model
 		return nil // only an operator requests a restart, and may do so during a pause
 	}
 
+	if refusal := s.checkBackupSlot(req.Store); refusal != nil {
+		return refusal
+	}
+
 	isRollback := req.Trigger == state.TriggerRollback
 	if !isRollback && (req.Donor == "" || req.Donor == node) {
 		return refusalf("donor", "the donor must be another node")

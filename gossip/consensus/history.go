@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"slices"
+	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -21,6 +22,7 @@ func (s *clusterState) recordStart(lease *grant, req *model.LeaseRequest) {
 		Method:       req.Method,
 		Token:        lease.Token,
 		Started:      lease.Since,
+		Store:        req.Store,
 	}
 
 	var previous model.Record
@@ -44,26 +46,29 @@ func (s *clusterState) recordStart(lease *grant, req *model.LeaseRequest) {
 
 // trimHistory drops the oldest history records beyond maxHistory. It keeps only maxScanRecords of the records with
 // TriggerScan, which describe repairs of rows that a scan found to differ from the primary's. There can be many of
-// those, and they must not evict rebuilds, whose outcomes are looked up later.
+// those, and they must not evict rebuilds, whose outcomes are looked up later. Scheduled backups have a limit of
+// their own, so that they neither evict other records nor are evicted by them.
 func (s *clusterState) trimHistory() {
-	scans := 0
+	var backups, scans, others int
 	s.History = slices.DeleteFunc(s.History, func(rec model.Record) bool {
-		if rec.Trigger != state.TriggerScan {
-			return false
+		if rec.IsScheduledBackup() {
+			backups++
+			return backups > maxBackupRecords
 		}
-		scans++
-		return scans > maxScanRecords
+		if rec.Trigger == state.TriggerScan {
+			if scans++; scans > maxScanRecords {
+				return true
+			}
+		}
+		others++
+		return others > maxHistory
 	})
-
-	if len(s.History) > maxHistory {
-		s.History = slices.Delete(s.History, maxHistory, len(s.History))
-	}
 }
 
 // finishRecord stores rec in the history as a rebuild's outcome. It finds the rebuild's existing record by the lease
 // token, and overwrites it. The fields that were set when the lease was granted are kept. An existing end time is kept
-// too, unless the rebuild's finished clone was still waiting to be swapped in (CopyPending). It returns the stored
-// record, or rec if no record has the token.
+// too, unless the rebuild's finished clone was still waiting to be swapped in (CopyPending), or a backup was
+// still being uploaded. It returns the stored record, or rec if no record has the token.
 func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record {
 	i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.Token == token })
 	if i < 0 {
@@ -83,17 +88,21 @@ func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record
 	if rec.Method == "" {
 		rec.Method = existing.Method
 	}
+	if rec.Store == nil {
+		rec.Store = existing.Store
+	}
 
 	if !slices.Contains(model.Results(), rec.Outcome) {
 		rec.Outcome = model.Failed
 	}
 	rec.Error = truncateText(rec.Error)
 	rec.Ended = s.now()
-	if !existing.Ended.IsZero() && !existing.CopyPending {
+	if !existing.Ended.IsZero() && !existing.CopyPending && !existing.AwaitsUpload() {
 		rec.Ended = existing.Ended
 	}
 
 	s.History[i] = rec
+	s.Backups = s.Backups.WithOutcome(rec, time.UnixMilli(s.Clock))
 	return rec
 }
 

@@ -167,6 +167,9 @@ func (n *Node) submitRelease(
 		// That report needs a different request id, or it would be taken for a retry of this one.
 		cmd.RequestID += "/waits"
 	}
+	if rec.AwaitsUpload() { // likewise, the outcome follows the upload
+		cmd.RequestID += "/uploads"
+	}
 	return n.submit(ctx, cmd)
 }
 

@@ -235,7 +235,7 @@ func (m *stateMachine) lacksOperationLocked(operation op) bool {
 	}
 
 	switch operation {
-	case opUpdatePrimary:
+	case opUpdatePrimary, opBackups:
 		return true
 	case opSetPrimary, opConfigure:
 		return m.legacyProtocol < protocolLastLegacy

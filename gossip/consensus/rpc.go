@@ -28,7 +28,7 @@ const maxBodyBytes = 1 << 20
 // remoteOperations are the operations that another node may request. Those that concern a lease treat the sender as
 // the holder, so a node can act only for itself.
 var remoteOperations = []op{
-	opAcquire, opRenew, opEnterCritical, opRelease, opAdopt, opPause, opResume, opAck, opAccept, opRemove,
+	opAcquire, opRenew, opEnterCritical, opRelease, opAdopt, opPause, opResume, opAck, opAccept, opRemove, opBackups,
 	opSetPrimary, opUpdatePrimary, opConfigure, opCountLoss, opAckLoss,
 }
 

@@ -104,6 +104,7 @@ func (m *stateMachine) view(now time.Time) model.ConsensusState {
 		Breaker:              s.Breaker,
 		LastToken:            s.LastToken,
 		History:              slices.Clone(s.History),
+		Backups:              s.Backups,
 		Accepted:             s.Accepted,
 		Failovers:            s.Failovers,
 		Attempts:             s.Attempts.DeepCopy(),

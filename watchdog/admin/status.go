@@ -67,6 +67,8 @@ type Status struct {
 	Certificates []CertificateWarning `json:"certificates,omitempty" api:"public"`
 	// RecentFailovers are the last failover, for a day, and all with an unacknowledged data loss.
 	RecentFailovers []RecentFailover `json:"recent_failovers" api:"always,public"`
+	// Backups describes the backups in backup.store; absent if there is neither a backup nor a schedule.
+	Backups *BackupStatus `json:"backups,omitempty" api:"public"`
 	// Retry is set if the last clone that an operator requested on this node was interrupted.
 	Retry *model.Retry `json:"retry,omitempty"`
 	// Verdict sums up the other fields.

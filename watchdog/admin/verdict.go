@@ -121,6 +121,8 @@ func (s *Status) problems() []string {
 	add(s.Failover != nil && !s.Failover.Ready, "failover is not ready")
 	add(s.Breaker.Open, "the circuit breaker is open")
 	add(len(s.Pauses) > 0, "automatic recovery is paused for "+s.pausedNodes())
+	add(s.Backups.IsFailing(), "the last backup failed")
+	add(s.Backups.IsOverdue(), "a backup is overdue")
 	add(len(s.Secret) > 0, "the cluster secret needs attention")
 	return out
 }

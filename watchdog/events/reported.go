@@ -24,6 +24,7 @@ type ReportedState struct {
 	Pauses       []model.Pause       `json:"pauses"`
 	Accepted     *model.Acceptance   `json:"accepted,omitempty"`
 	Restarts     Restarts            `json:"restarts"`
+	Backups      reportedBackups     `json:"backups,omitzero"`
 	// LastRoleChange is the start epoch of the last switchover or failover that was reported.
 	LastRoleChange uint64 `json:"switched,omitempty"`
 	// HookRuns has, by node, the time of the last reported run of the node.on_role hook.
@@ -91,6 +92,7 @@ func (r *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
 	events = append(events, r.hookEvents(s.View, now)...)
 	events = append(events, r.primaryEvents(s, now)...)
 	events = append(events, r.connectivityEvents(s, now)...)
+	events = append(events, r.backupEvents(s, now)...)
 	events = append(events, r.raftEvents(s.Lease, now)...)
 	slices.SortStableFunc(events, func(a, b model.Event) int { return strings.Compare(a.Node, b.Node) })
 	return events

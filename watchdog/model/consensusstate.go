@@ -34,8 +34,9 @@ type ConsensusState struct {
 
 	Pauses   []Pause // latest end first
 	Breaker  Breaker
-	History  []Record    // newest first, of limited length
-	Attempts Attempts    // includes attempts that have left History
+	History  []Record // newest first, of limited length
+	Attempts Attempts // includes attempts that have left History
+	Backups  Backups
 	Accepted *Acceptance // the last decision after a [HistoryLoss], if any
 
 	Primary         *state.PrimaryRecord // the recorded primary; nil until there is one

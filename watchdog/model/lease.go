@@ -108,6 +108,8 @@ type LeaseRequest struct {
 	Flashback bool `json:"flashback,omitempty"`
 	Repair    bool `json:"repair,omitempty"`
 	CopyOnly  bool `json:"copy_only,omitempty"` // see [LeaseInfo.CopyOnly]
+	// Store is set for a backup into backup.store.
+	Store *StoreBackup `json:"store,omitempty"`
 }
 
 // Kind returns what the lease is requested for: a flashback (undoing errant transactions), a row repair or a clone. The

@@ -33,8 +33,10 @@ type Record struct {
 	Provisioning bool `json:"joins,omitempty"`
 	// Expired means that the lease expired and its holder has not reported the outcome since.
 	Expired bool `json:"expired,omitempty" api:"-"`
-	// Backup is the directory that a backup was written to.
+	// Backup is the directory or S3 URL that a backup was written to.
 	Backup string `json:"backup,omitempty" api:"always,public"`
+	// Store is set for a backup into backup.store.
+	Store *StoreBackup `json:"store,omitempty" api:"-"`
 	// Archive describes the data that existed only on the node; nil if there was none.
 	Archive *Archive `json:"archive,omitempty" api:"always,public"`
 	// ExtraRows describes the rows that scans had found only on this replica; nil if there were none.
@@ -141,10 +143,11 @@ func IsRebuildTrigger(trigger string) bool {
 	return !state.IsDrill(trigger) && trigger != state.TriggerRollback
 }
 
-// LastDrill returns the node's newest drill (test rebuild) that passed or failed, or nil if the history has none.
+// LastDrill returns the node's newest drill (test rebuild) that passed or failed, or nil if the history has none. It
+// omits failed backups into backup.store: [Backups] reports those, until any node has succeeded.
 func LastDrill(history []Record, node string) *Record {
 	i := slices.IndexFunc(history, func(r Record) bool {
-		return r.Node == node && r.IsDrill() && (r.Outcome == Passed || r.Outcome == Failed)
+		return r.Node == node && r.IsDrill() && (r.Outcome == Passed || r.Outcome == Failed && r.Store == nil)
 	})
 	if i < 0 {
 		return nil

@@ -125,7 +125,7 @@ func historyEvent(r model.Record) (event, bool) {
 			e.severity = Warning
 			e.text += " Data that existed only on " + r.Node + " was set aside for you to review." + seeHistory
 		}
-	case failed:
+	case failed && r.Store == nil: // see backupProblems
 		e.kind = KindHealFailed
 		if r.IsDrill() {
 			e.kind = KindDrillFailed

@@ -49,6 +49,8 @@ const (
 	KindBreakerOpen      Kind = "breaker-open"
 	KindPaused           Kind = "paused"
 	KindNodeProblem      Kind = "node-problem"
+	KindBackupFailed     Kind = "backup-failed"
+	KindBackupOverdue    Kind = "backup-overdue"
 
 	KindCertificateExpiring Kind = "certificate-expiring"
 	KindCAExpiring          Kind = "ca-expiring"

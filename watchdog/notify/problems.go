@@ -70,6 +70,8 @@ var problemKinds = map[Kind]struct {
 	KindFailoverNotReady: {Warning, "Automatic failover is ready again, or an operator has turned it off."},
 	KindBreakerOpen:      {Warning, "The circuit breaker is closed."},
 	KindPaused:           {Warning, "Automatic recovery is no longer paused."},
+	KindBackupFailed:     {Warning, "Backups work again."},
+	KindBackupOverdue:    {Warning, "No backup is overdue any more."},
 	KindNodeProblem:      {Warning, "no longer needs attention."}, // follows the node's name
 
 	KindCertificateExpiring: {Warning, "No node's certificate expires within 30 days."},
@@ -86,6 +88,7 @@ func Problems(s Snapshot) []Problem {
 	}
 
 	all := slices.Concat(primaryProblems(s.Status), semiSyncProblems(s), protectionProblems(s), certificateProblems(s.Status))
+	all = append(all, backupProblems(s.Status.Backups)...)
 	for _, name := range s.Raft.Members {
 		if p, ok := nodeProblem(s, name); ok {
 			all = append(all, p)

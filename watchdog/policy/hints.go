@@ -44,6 +44,8 @@ func (r RebuildRequest) QuotedCommand() string {
 	switch {
 	case r.BackupTo != "":
 		args = append(args, "backup", "--to", r.BackupTo)
+	case r.BackupToStore:
+		args = append(args, "backup")
 	case r.Drill:
 		args = append(args, "drill")
 	case r.Rollback:

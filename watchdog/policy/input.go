@@ -65,6 +65,8 @@ type RebuildRequest struct {
 	Method   string   // the requested clone method; empty for the first compatible one
 	Override []string // ids of overridable guards that are allowed to fail
 	BackupTo string   // the destination of a drill that is a backup
+	// BackupToStore means that the drill is a backup into backup.store.
+	BackupToStore bool
 }
 
 // Listings says how current the lists of external tablespaces and local objects must be. A rebuild always reads both

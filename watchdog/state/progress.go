@@ -21,7 +21,7 @@ const (
 	StepSettle     Step = "settle"     // quarantine the old datadir and release the lease
 )
 
-// StepKeep follows [StepTestStart] in a backup. It stores the clone in the backup directory.
+// StepKeep follows [StepTestStart] in a backup. It saves the clone in backup.store or in the directory of --to.
 const StepKeep Step = "keep"
 
 // Steps returns the steps of a full rebuild in order.

@@ -95,6 +95,9 @@ func printClusterVerdict(w io.Writer, status admin.Status) {
 	if status.SemiSync != nil {
 		safeFprintf(w, "%s\n", status.SemiSync.Summary)
 	}
+	if status.Backups != nil {
+		safeFprintf(w, "%s\n", status.Backups.Summary)
+	}
 	if status.FailoverSeconds != nil && status.Verdict.State == "" {
 		safeFprintf(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", status.Node)
 	}
@@ -257,6 +260,7 @@ func printClusterProblems(w io.Writer, status admin.Status) {
 		printStatusFix(w, "find the cause in `resilver history`, then run `resilver ack` on any node")
 	}
 
+	printBackupProblems(w, status.Backups)
 	printSecretFindings(w, status.Secret)
 	printCertificateWarnings(w, status, false)
 }

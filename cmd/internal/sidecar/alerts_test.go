@@ -43,6 +43,7 @@ func gatherAllMetrics(t *testing.T) (map[string]map[string][]string, []byte) {
 		state.Condition{ID: state.SemiSyncWait}, state.Condition{ID: state.DiskHung}, state.Condition{ID: state.CrashLoop}), model.Decision{})
 	s.metrics.setLastFailover([]state.RoleChange{{Failover: &state.Failover{}}})
 	s.metrics.setServesWrites(true)
+	s.metrics.backups.update(&admin.BackupStatus{Newest: &model.StoredBackup{}, Due: state.StampOf(now)})
 	s.metrics.setCertificateExpiry(s.peerPort.Expiry())
 	s.metrics.setReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})
 	s.metrics.setSemiSync(&admin.SemiSync{Mode: state.SemiSyncAuto})

@@ -8,6 +8,7 @@ import (
 
 	"resilver/watchdog/events"
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // RebuildHistory returns the cluster's past rebuilds and failovers, newest first. It includes the recovery actions that
@@ -28,12 +29,14 @@ func (s *member) raftHistory(ownRebuild *model.Record) []model.Record {
 
 	view := s.gossip.View()
 	for i, record := range history {
-		if record.Outcome != "" {
+		if record.IsUploading(view, s.maxReportAge()) {
+			history[i].Outcome, history[i].Error, history[i].Ended = "", "", state.Stamp{}
+		} else if record.Outcome != "" {
 			continue
 		}
 		if ownRebuild != nil && ownRebuild.ID == record.ID {
 			history[i] = *ownRebuild
-		} else if progress := view.Nodes[record.Node].Progress; progress != nil && progress.ID == record.ID {
+		} else if progress := view.Nodes[record.Node].Progress; progress != nil && progress.ID == record.ID && !record.AwaitsUpload() {
 			history[i].Bytes = progress.Bytes
 		}
 	}

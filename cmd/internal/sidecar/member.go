@@ -154,7 +154,9 @@ func (s *member) exportClusterMetrics() {
 	s.nodeMetrics.setIsolation(s.isolation())
 	s.nodeMetrics.setCertificateExpiry(s.peerPort.Expiry())
 	s.nodeMetrics.setExpectedNodes(s.expectedNodeCount())
-	s.nodeMetrics.setLastFailover(s.raft.State().Failovers)
+	cluster := s.raft.State()
+	s.nodeMetrics.setLastFailover(cluster.Failovers)
+	s.nodeMetrics.backups.update(admin.NewBackupStatus(cluster, s.gossip.View(), s.maxReportAge(), time.Now()))
 }
 
 func (s *member) buildPeerPort() error {

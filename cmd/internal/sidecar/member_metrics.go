@@ -27,6 +27,7 @@ type memberMetrics struct {
 	failoverLossless  *prometheus.GaugeVec
 	certificateExpiry *prometheus.GaugeVec
 	webhook           *prometheus.CounterVec
+	backups           backupMetrics
 }
 
 func newMemberMetrics(registry *prometheus.Registry, cluster, version string) *memberMetrics {
@@ -39,6 +40,7 @@ func newMemberMetrics(registry *prometheus.Registry, cluster, version string) *m
 	m.failoverDowntime = m.newGauge("resilver_failover_rested_seconds", "Write downtime of the last failover; absent before the first.")
 	m.failoverLossless = m.newGauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first.")
 	m.certificateExpiry = m.newGauge("resilver_certificate_expiry_timestamp_seconds", "When this node's certificate (`node`) and the CA that signed it (`ca`) expire.", "certificate")
+	m.backups = newBackupMetrics(m.newGauge)
 
 	m.webhook = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "resilver_webhook_total",

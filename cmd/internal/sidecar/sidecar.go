@@ -280,12 +280,8 @@ func (s *Sidecar) serve(ctx context.Context) error {
 
 // backgroundTasks returns the functions that each run in their own goroutine while the sidecar serves.
 func (s *Sidecar) backgroundTasks() []func(context.Context) error {
-	drills := watchdog.DrillScheduler{
-		Schedule: drillSchedule(s.currentConfig),
-		Evaluate: s.loop.Evaluate,
-		Begin:    s.healer.Begin,
-		Logger:   s.opts.Logger,
-	}
+	starter := watchdog.Starter{Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.opts.Logger}
+	drills := watchdog.DrillScheduler{Starter: starter, Schedule: drillSchedule(s.currentConfig)}
 
 	tasks := []func(context.Context) error{
 		s.loop.Run,

@@ -100,7 +100,7 @@ function detailList(record) {
     ["data", failover?.kept],
     [failover ? "write downtime" : "downtime", record.outage_seconds === null ? null : formatSeconds(record.outage_seconds)],
     ["error", record.error],
-    ["backup directory", record.backup],
+    ["backup location", record.backup],
     ["rows", repaired ? `${repaired.removed} removed, ${repaired.added} copied from ${repaired.from}` : null],
     ["old rows saved in", repaired?.file],
   ];

@@ -57,6 +57,7 @@ function renderStatus(status) {
   renderVerdict(severity(status), status.verdict.summary);
   update($("readiness"), [status.verdict.failover, status.failover], () => [status.verdict.failover, fixAdvice(status.failover?.fix) ?? ""]);
   update($("semi-sync"), [status.semi_sync], () => [status.semi_sync?.summary ?? ""]);
+  update($("backups"), [status.backups?.summary], () => [status.backups?.summary ?? ""]);
   update($("failovers"), status.recent_failovers, () => status.recent_failovers.map(failoverCard));
 
   const notices = collectNotices(status);
@@ -91,7 +92,8 @@ function severity(status) {
   const noWrites = status.verdict.state === "no-writes" || status.writes?.reason;
   const cannotHeal = status.breaker.open || !status.quorum || status.unheard.length
     || status.certificates?.some(certificate => certificate.expired);
-  return broken || lostData || noWrites || cannotHeal ? "bad" : "busy";
+  const noBackup = status.backups?.overdue || status.backups?.failure;
+  return broken || lostData || noWrites || cannotHeal || noBackup ? "bad" : "busy";
 }
 
 function failoverCard(failover) {
@@ -115,6 +117,12 @@ function collectNotices(status) {
     add(`${status.node} is isolated`, text, "start the unreachable sidecars, or restore the network", status.cut_off_since);
   }
   for (const pause of status.pauses) add("Paused", `${pause.node ?? "the cluster"}, by ${pause.by}: ${pause.reason}`, pause.cure);
+
+  const backups = status.backups;
+  if (backups?.failure) add("Backup failed", `on ${backups.failure.node}: ${backups.failure.reason}`, backups.fix, backups.failure.time);
+  if (backups?.overdue || backups?.waiting) {
+    add(backups.overdue ? "Backup overdue" : "Backup waiting", backups.waiting ?? "none has succeeded", backups.failure ? null : backups.fix, backups.due);
+  }
 
   for (const node of status.nodes) {
     if (node.detail) add(node.name, node.detail, node.cure);

@@ -8,7 +8,7 @@ export const steps = {
   prepare: ["makes the clone consistent", "copy"],
   own: ["sets the clone's file ownership and server identity", "copy"],
   rehearse: ["test-starts the clone with a temporary mysqld", "trial"],
-  keep: ["moves the clone to the backup directory", "copy"],
+  keep: ["saves the clone as a backup", "copy"],
   stop: ["stops mysqld", "away"],
   swap: ["swaps the clone with the live datadir", "away"],
   start: ["starts mysqld on the new datadir", "away"],

@@ -1,0 +1,28 @@
+package cli
+
+import (
+	"io"
+
+	"resilver/watchdog/admin"
+)
+
+// printBackupProblems prints the last failure of a backup, and why the backup that is due has not started.
+func printBackupProblems(w io.Writer, backups *admin.BackupStatus) {
+	if backups == nil {
+		return
+	}
+
+	if failure := backups.Failure; failure != nil {
+		safeFprintf(w, "backups: the last one failed on %s at %s: %s\n", failure.Node, stampText(failure.Time), failure.Reason)
+	}
+	waiting := ""
+	if backups.Waiting != "" {
+		waiting = ": " + backups.Waiting
+	}
+	if backups.Overdue {
+		safeFprintf(w, "backups: OVERDUE since %s%s\n", stampText(backups.Due), waiting)
+	} else if waiting != "" {
+		safeFprintf(w, "backups: the one due at %s is waiting%s\n", stampText(backups.Due), waiting)
+	}
+	printStatusFix(w, backups.Fix)
+}
