@@ -103,6 +103,9 @@ func (h *Healer) Begin(ctx context.Context, plan watchdog.RebuildPlan) (model.Re
 		return h.startPending(id, func(r *rebuild.Rebuild) error { return r.BeginSwap(ctx, plan.RebuildRequest) })
 	}
 
+	if !plan.Drill {
+		h.YieldUpload(ctx, h.opts.Node+" is being rebuilt")
+	}
 	r, err := rebuild.New(h.currentOptions(), h.checker, plan)
 	if err != nil {
 		return model.Record{}, err

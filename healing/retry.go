@@ -61,7 +61,8 @@ func (h *Healer) scheduleRetryLocked(plan watchdog.RebuildPlan, interrupted mode
 
 	// A wipe that has not happened yet needs a new decision by the operator.
 	wipeOutstanding := next.plan.WipeFirst && h.Wiped() == nil
-	if !next.plan.Manual || wipeOutstanding || next.count > maxRetries {
+	scheduled := interrupted.IsScheduledBackup() // the scheduler repeats it, possibly on another node
+	if !next.plan.Manual || scheduled || wipeOutstanding || next.count > maxRetries {
 		return
 	}
 	h.dropRetryLocked()
@@ -121,7 +122,7 @@ func (h *Healer) repeatRequest(ctx context.Context, original watchdog.RebuildPla
 		return fmt.Errorf("%s must replicate from the primary %s first", h.opts.Node, plan.Primary)
 	}
 
-	plan.Trigger, plan.By, plan.BackupDir = original.Trigger, original.By, original.BackupDir
+	plan.Trigger, plan.By, plan.BackupDir, plan.Store = original.Trigger, original.By, original.BackupDir, original.Store
 	record, err := h.Begin(ctx, plan)
 	if err != nil {
 		return err
@@ -150,10 +151,11 @@ func (h *Healer) updateRetryAfterStart(started watchdog.RebuildPlan, id string) 
 }
 
 // samePurpose reports whether the started rebuild makes the clone that was requested: both replace the node's data,
-// both are drills (test rebuilds), or both are backups into the same directory.
+// both are drills (test rebuilds), or both are backups to the same destination.
 func samePurpose(requested, started watchdog.RebuildPlan) bool {
 	clones := !started.Rollback && !started.Decision.RepairRows && !started.Decision.Flashback
-	return clones && requested.Drill == started.Drill && requested.BackupDir == started.BackupDir
+	return clones && requested.Drill == started.Drill && requested.BackupDir == started.BackupDir &&
+		requested.BackupToStore == started.BackupToStore
 }
 
 // cancelRetry cancels the scheduled retry of an interrupted rebuild, and returns that rebuild's id. It returns "" if no

@@ -162,7 +162,7 @@ func (l *Loop) claimAttempt(decision model.Decision, now time.Time) bool {
 	switch {
 	case !needed, backingOff:
 		return false
-	case l.attempting, l.opts.Healer.Progress() != nil:
+	case l.attempting, l.opts.Healer.Progress().BlocksRecovery():
 		return false
 	case len(failingCheapGuards(decision.Guards)) > 0:
 		return false

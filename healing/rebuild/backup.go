@@ -48,7 +48,11 @@ func (r *Rebuild) checkBackupPossible() error {
 		return outcomef(errCancelled, "the backup would lack %s, stored outside the donor's datadir: use the server's own backup tool instead",
 			model.AbbreviateList(external))
 	}
-	if err := r.staging.CheckBackupDir(r.journal.BackupDir); err != nil {
+	dir := r.journal.BackupDir
+	if r.journal.Record.Store != nil {
+		dir.Path = r.opts.BackupConfig.Store
+	}
+	if err := r.staging.CheckBackupDir(dir); err != nil {
 		return outcomef(errCancelled, "backup directory: %w", err)
 	}
 	return nil
@@ -60,13 +64,14 @@ func (r *Rebuild) saveBackup(ctx context.Context) error {
 	if err := r.checkBackupPossible(); err != nil {
 		return err
 	}
+	manifest := r.newManifest(ctx)
 	path, err := r.staging.SaveBackup(ctx, datadir.BackupOptions{
 		Dir:       r.journal.BackupDir,
 		ID:        r.journal.Record.ID,
 		Clone:     r.journal.Staged,
 		Exclude:   r.backupExclusions(),
 		MinFree:   r.opts.MinFree,
-		Manifest:  r.manifest,
+		Manifest:  func(files []datadir.BackupFile) ([]byte, error) { return directoryManifest(manifest, files) },
 		Failpoint: r.opts.Failpoint,
 	})
 	if err != nil {
@@ -93,13 +98,13 @@ func (r *Rebuild) removePartialBackup() {
 	r.log.Warn(message, "path", datadir.PartialBackupPath(r.journal.BackupDir, r.journal.Record.ID), "error", err)
 }
 
-// manifest returns the contents of a backup's manifest.json, which lists the given files and explains how to restore
-// them.
-func (r *Rebuild) manifest(files []datadir.BackupFile) ([]byte, error) {
+// newManifest describes the backup, apart from its files, and explains how to restore it.
+func (r *Rebuild) newManifest(ctx context.Context) backup.Manifest {
 	m := backup.Manifest{
-		Version:       backup.VersionDirectory,
 		ID:            r.journal.Record.ID,
 		Cluster:       r.opts.ClusterName,
+		ClusterID:     r.journal.ClusterID,
+		Scheduled:     r.journal.Record.IsScheduledBackup(),
 		Node:          r.opts.Node,
 		Donor:         r.journal.Record.Donor,
 		DonorUUID:     r.donor.ServerUUID,
@@ -108,10 +113,7 @@ func (r *Rebuild) manifest(files []datadir.BackupFile) ([]byte, error) {
 		ServerVersion: r.donor.Version,
 		Executed:      r.journal.Executed,
 		Taken:         state.StampOf(time.Now()),
-		FileCount:     len(files),
-		Files:         files,
 		Restore: []string{
-			"Verify the backup: jq -r '.files[] | .sha256 + \"  \" + .path' manifest.json | (cd data && sha256sum -c --quiet)",
 			"With mysqld stopped, copy the contents of data/ into an empty datadir that belongs to mysqld's user (cp -a data/. DATADIR; chown -R).",
 			"The backup excludes these node-specific files of the datadir: " + strings.Join(r.backupExclusions(), ", ") + ". Add any that mysqld or its packages need, such as keys and certificates.",
 			externalDirsAdvice(r.donor.Flavor),
@@ -122,8 +124,23 @@ func (r *Rebuild) manifest(files []datadir.BackupFile) ([]byte, error) {
 
 	if encryption, advice := r.backupEncryption(); encryption != nil {
 		m.Encryption = encryption
-		m.Restore = slices.Insert(m.Restore, 1, advice)
+		m.Restore = slices.Insert(m.Restore, 0, advice)
 	}
+
+	// A backup without these details is better than none, for example if the primary has just failed.
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	if err := r.opts.DescribeServers(ctx, &m); err != nil {
+		r.log.Warn("the backup's manifest may lack startup options, plugins or the primary's enabled events", "error", err)
+	}
+	return m
+}
+
+// directoryManifest returns the manifest.json of a backup with --to, which consists of the given files.
+func directoryManifest(m backup.Manifest, files []datadir.BackupFile) ([]byte, error) {
+	const verify = `Verify the backup: jq -r '.files[] | .sha256 + "  " + .path' manifest.json | (cd data && sha256sum -c --quiet)`
+	m.Version, m.Files, m.FileCount = backup.VersionDirectory, files, len(files)
+	m.Restore = append([]string{verify}, m.Restore...)
 
 	sum := sha256.New()
 	for _, file := range files {

@@ -45,6 +45,12 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 
 		view := r.opts.Cluster.View()
 		blocker := policy.DrillBlocker(view, r.opts.Policy().MaxReportAge)
+		if r.isUploading() { // it holds no lease, so only this node's own rebuild has to wait for it
+			blocker = ""
+			if view.NeedsClone(view.Self) {
+				blocker = view.Self + " needs a rebuild"
+			}
+		}
 		// A short network partition also disconnects replication. That is no reason to cancel while it reconnects.
 		partition := r.lastPartition.Load()
 		reconnecting := partition != nil && time.Since(*partition) < reconnectTime && view.Nodes[view.Self].Class == state.ClassTransient

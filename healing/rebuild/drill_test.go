@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"resilver/healing/backup"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/swap"
@@ -184,7 +185,8 @@ func TestManifestListsExcludedFilesAndFilesToMove(t *testing.T) {
 		if got := r.backupExclusions(); !slices.Equal(got, []string{"*.pem", "auto.cnf", "keyring", "mysqld-auto.cnf*"}) {
 			t.Errorf("left out: %q", got)
 		}
-		text, err := r.manifest(nil)
+		r.opts.DescribeServers = func(context.Context, *backup.Manifest) error { return nil }
+		text, err := directoryManifest(r.newManifest(t.Context()), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

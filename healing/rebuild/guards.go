@@ -220,6 +220,7 @@ func (r *Rebuild) request() policy.RebuildRequest {
 		Override:  r.journal.Override,
 
 		AfterRoleChange: r.journal.NewPrimaryAddress != "",
+		BackupToStore:   r.journal.Record.Store != nil,
 	}
 }
 

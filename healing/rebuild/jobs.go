@@ -62,8 +62,7 @@ func (r *Rebuild) jobs() (cancellable, critical job) {
 	rec := &r.journal.Record
 	switch {
 	case rec.Trigger == state.TriggerBackup:
-		keep := step{name: state.StepKeep, deadline: time.Hour, run: (*Rebuild).saveBackup}
-		return append(cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), keep), nil
+		return append(cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), r.keepStep()), nil
 
 	case rec.IsDrill(): // the live data stays, so nothing needs saving
 		return cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil

@@ -5,6 +5,8 @@ import (
 	"net"
 	"time"
 
+	"resilver/config"
+	"resilver/healing/backup"
 	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/scan"
@@ -50,6 +52,10 @@ type Options struct {
 	Sample       time.Duration                // time for sampling tables other than the one that failed
 	MaxLag       time.Duration                // checksumming pauses while a replica lags more than this
 	MaxRows      int                          // most rows to repair instead of cloning; 0 disables repair
+
+	// BackupConfig names backup.store. DescribeServers adds what the running servers know to a backup's manifest.
+	BackupConfig    config.Backup
+	DescribeServers func(context.Context, *backup.Manifest) error
 
 	// SaveExtraRows, if set, saves the rows that scans have found only on this node. It returns nil if there are
 	// none. reachable says whether mysqld responds, and checkSpace fails if that many bytes do not fit on disk.

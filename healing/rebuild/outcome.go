@@ -27,7 +27,7 @@ func (r *Rebuild) recordOutcome(err error) {
 	}
 
 	rec := r.journal.Record
-	if rec.IsDrill() && rec.Outcome == model.Failed {
+	if rec.IsDrill() && rec.Outcome == model.Failed && !r.journal.At(state.StepKeep) {
 		r.log.Warn("drill failed: a rebuild of this node would currently fail", "error", rec.Error, "step", r.journal.Step)
 	}
 	r.log.Info("rebuild ended", "trigger", rec.Trigger, "outcome", rec.Outcome, "error", rec.Error, "step", r.journal.Step)
@@ -60,6 +60,11 @@ func (r *Rebuild) completeRecord(err error) {
 		rec.Outcome = model.Passed
 	case rec.IsRollback():
 		rec.Outcome = rollbackOutcome(rec.Outcome)
+	}
+
+	if rec.Store != nil {
+		rec.Store = new(*rec.Store)
+		rec.Store.CancelledBy = r.journal.CancelledBy
 	}
 
 	rec.Error = r.outcomeMessage(err, partitioned)

@@ -46,6 +46,9 @@ func (r *Rebuild) Progress() *state.Progress {
 	if r.activity.Elapsed >= activityShownAfter {
 		p.Activity = r.activity.String()
 	}
+	if r.journal.Step == state.StepKeep && r.uploaded.total > 0 {
+		r.uploaded.describe(p, time.Now())
+	}
 	if r.journal.Step != state.StepStage {
 		return p
 	}

@@ -64,6 +64,7 @@ type Rebuild struct {
 	bytesCopied  int64
 	bytesTotal   int64
 	rate         rateMeter
+	uploaded     uploadProgress
 }
 
 // jobState is the in-memory state that the steps of one job share. Whatever the next job needs must be in the
@@ -120,6 +121,7 @@ func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (
 		Donor:   plan.Decision.Donor,
 		Method:  plan.Decision.Method,
 		Guards:  plan.Decision.Guards,
+		Store:   plan.Store,
 	}
 	r.journal.Request = journal.Request{
 		Manual:        plan.Manual,
@@ -187,6 +189,7 @@ func (r *Rebuild) requestLease(ctx context.Context) error {
 		Flashback:    r.journal.Flashback != nil,
 		Repair:       r.repairFirst,
 		CopyOnly:     r.keepsDataUntilSwap(),
+		Store:        rec.Store,
 	})
 	if err != nil {
 		return fmt.Errorf("acquire the rebuild lease: %w", err)

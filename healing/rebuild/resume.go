@@ -93,6 +93,8 @@ func (r *Rebuild) recoverJob() error {
 	switch {
 	case r.journal.At(state.StepWipe) && !r.journal.Done:
 		return r.recoverWipe(interrupted)
+	case r.journal.Record.Store != nil:
+		return r.recoverUpload()
 	case r.recovery == journal.DropCopy:
 		if r.journal.At(state.StepRepair) {
 			r.threads = r.opts.Threads.Adopt(threads.Repair, threads.Both)

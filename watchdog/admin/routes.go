@@ -214,10 +214,9 @@ func (s *Server) rebuildHandler(trigger string) handler {
 // validate returns an error if the request's options exclude each other, or do not apply to the operation. trigger
 // names that operation, such as a manual rebuild, a backup or a rollback.
 func (r RebuildRequest) validate(trigger string) error {
-	isBackup := trigger == state.TriggerBackup
 	switch {
-	case isBackup != (r.To != ""):
-		return UsageErrorf("a target directory is required for a backup, and allowed only for a backup")
+	case trigger != state.TriggerBackup && r.To != "":
+		return UsageErrorf("only a backup takes a target directory")
 	case trigger == state.TriggerRollback && (r.From != "" || r.Method != ""):
 		return UsageErrorf("a rollback takes no donor or method, because it clones nothing")
 	case (r.WipeFirst || r.Provision) && trigger != state.TriggerManual:

@@ -93,6 +93,10 @@ func IsDrill(trigger string) bool { return trigger == TriggerDrill || trigger ==
 // may be nil.
 func (p *Progress) IsDrill() bool { return p != nil && IsDrill(p.Trigger) }
 
+// BlocksRecovery reports whether the node's other recovery actions must wait for this rebuild. They need not wait for a
+// backup that only saves its clone, which can take hours. p may be nil.
+func (p *Progress) BlocksRecovery() bool { return p != nil && p.Step != StepKeep }
+
 // TriggerRollback restores the datadir that the last rebuild quarantined. Only an operator requests it.
 const TriggerRollback = "rollback"
 

@@ -308,7 +308,7 @@ func TestCommands(t *testing.T) {
 		"rollback from":               {args: "rollback --from db3", code: 2, stderr: "resilver: unknown flag: --from; see `resilver --help`\n"},
 		"drill has no --to":           {args: "drill --to /srv", code: 2, stderr: "resilver: unknown flag: --to; see `resilver --help`\n"},
 		"backup":                      {args: "backup --to /srv", request: "backup/srv from= method= override=[]", stdout: "backup r1 started (lease token 9): cloning from db3, method clone\n"},
-		"backup without --to":         {args: "backup", code: 2, stderr: "resilver: required flag(s) \"to\" not set; see `resilver --help`\n"},
+		"backup without --to":         {args: "backup", request: "backup from= method= override=[]", stdout: "backup r1 started (lease token 9): cloning from db3, method clone\n"},
 		"lease":                       {args: "lease", stdout: "leader      db1\n"},
 		"history":                     {args: "history", stdout: "purged  db3    clone   5.0 MiB  12s    1.2s"},
 		"events":                      {args: "events", stdout: "2026-01-02T03:04:01Z  db2  broken: purged\n"},

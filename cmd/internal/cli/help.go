@@ -135,8 +135,10 @@ A drill cannot run on the primary, and a real rebuild cancels it. Use
 policy.drill to run drills on a schedule.`
 
 const backupHelp = `Clone a healthy node and test-start the clone, as "resilver drill" does, then
-keep it in a subdirectory of --to. Its manifest.json describes how to restore
-it. resilver never deletes backups.`
+save it in backup.store. Run this on a replica. Unlike the backups of
+backup.schedule, this one never expires.
+
+With --to, the backup is an uncompressed subdirectory of that directory instead.`
 
 const rollbackHelp = `Swap this node's datadir with the old datadir kept by its last rebuild or
 rollback, and start mysqld. The replaced datadir is kept, so a second rollback

@@ -14,7 +14,8 @@ const barWidth = 28
 // waiting for.
 func progressText(progress state.Progress) string {
 	text := fmt.Sprintf("%-10s", progress.Step)
-	if progress.Step == state.StepStage && (progress.Bytes > 0 || progress.BytesTotal > 0) {
+	transfers := progress.Step == state.StepStage || progress.Step == state.StepKeep && progress.Rate > 0
+	if transfers && (progress.Bytes > 0 || progress.BytesTotal > 0) {
 		text += " " + progressBarText(progress)
 	}
 	if progress.Activity != "" {

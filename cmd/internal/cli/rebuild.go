@@ -46,10 +46,9 @@ func (a *app) drillCommand() *cobra.Command {
 // and keeps the clone as a backup.
 func (a *app) backupCommand() *cobra.Command {
 	var req admin.RebuildRequest
-	c := a.newCloneCommand("backup", "Save a tested clone of a healthy node in a backup directory", &req, (*admin.Client).Backup)
+	c := a.newCloneCommand("backup", "Save a tested clone of a healthy node as a backup", &req, (*admin.Client).Backup)
 	c.Long = backupHelp
-	c.Flags().StringVar(&req.To, "to", "", "destination directory on this node; must be in or below one of backup.dirs")
-	_ = c.MarkFlagRequired("to")
+	c.Flags().StringVar(&req.To, "to", "", "save uncompressed in this directory instead of backup.store; must be in or below one of backup.dirs")
 	return c
 }
 

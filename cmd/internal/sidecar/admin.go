@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/boot"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
@@ -113,7 +112,7 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 	if err := d.validateRebuild(req); err != nil {
 		return admin.RebuildResponse{}, err
 	}
-	backupDir, err := d.resolveBackupDir(req)
+	backupDir, err := d.checkBackupDestination(ctx, d.currentConfig().Backup, req)
 	if err != nil {
 		return admin.RebuildResponse{}, err
 	}
@@ -131,6 +130,9 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 	plan.Trigger = req.Trigger
 	plan.By = d.rebuildRequester(req)
 	plan.BackupDir = backupDir
+	if policyReq.BackupToStore {
+		plan.Store = &model.StoreBackup{}
+	}
 	if decision.Remedy == state.RemedyRepoint {
 		return admin.RebuildResponse{Donor: plan.Primary, Method: string(state.RemedyRepoint)}, d.loop.Repoint(ctx, plan)
 	}
@@ -193,6 +195,8 @@ func manualRebuildRequest(req admin.RebuildRequest, backupDir string) policy.Reb
 		Rejoin:    req.Rejoin,
 		Archive:   req.Rejoin,
 		BackupTo:  backupDir,
+
+		BackupToStore: req.Trigger == state.TriggerBackup && backupDir == "",
 	}
 	if req.Method == "auto" {
 		converted.Method = ""
@@ -218,23 +222,6 @@ func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
 		return verdict.Primary
 	}
 	return ""
-}
-
-// resolveBackupDir returns the directory in which to store the requested backup. The configuration key backup.dirs must
-// allow that directory. It returns "" if the request is not for a backup.
-func (d *daemon) resolveBackupDir(req admin.RebuildRequest) (string, error) {
-	if req.Trigger != state.TriggerBackup {
-		return "", nil
-	}
-	if len(d.cfg.Backup.Dirs) == 0 {
-		return "", admin.UsageErrorf("no backup directory is configured: add one to backup.dirs, and run `systemctl reload resilver`")
-	}
-
-	dir, err := datadir.ResolveBackupDir(req.To, d.cfg.Backup.Dirs)
-	if err != nil {
-		return "", admin.UsageErrorf("--to: %v; it must be an existing directory in backup.dirs that is not world-writable", err)
-	}
-	return dir.Path, nil
 }
 
 // explainLeaseRefusal returns the error to show to an operator when the Raft leader has refused the rebuild lease.

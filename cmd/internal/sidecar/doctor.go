@@ -94,6 +94,7 @@ func (s *Sidecar) evaluateDoctorFacts(
 	findings = append(findings, s.secret.findingsNow(ctx)...)
 	findings = append(findings, s.certificateFindings()...)
 	findings = append(findings, s.webhookFindings()...)
+	findings = append(findings, s.backupFindings(ctx)...)
 
 	result.OK = findings.OK() && !awaitsFirstStart
 	result.Findings = findings

@@ -31,11 +31,12 @@ func TestBackupsAreLimitedToConfiguredDirectories(t *testing.T) {
 	}{
 		{state.TriggerDrill, "", nil, "", ""},
 		{state.TriggerBackup, dir, nil, "", "backup.dirs"},
+		{state.TriggerBackup, "", []string{dir}, "", "backup.store is not set"},
 		{state.TriggerBackup, dir, []string{filepath.Join(dir, "weekly")}, "", "is outside the allowed directories"},
 		{state.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
 	} {
 		d := &daemon{&Sidecar{member: member{cfg: &config.Config{Backup: config.Backup{Dirs: c.dirs}}}}}
-		got, err := d.resolveBackupDir(admin.RebuildRequest{Trigger: c.trigger, To: c.to})
+		got, err := d.checkBackupDestination(t.Context(), d.cfg.Backup, admin.RebuildRequest{Trigger: c.trigger, To: c.to})
 		var no *admin.Error
 		if got != c.want || (c.no == "") != (err == nil) || err != nil && (!errors.As(err, &no) || no.Code != admin.CodeUsage || !strings.Contains(no.Message, c.no)) {
 			t.Errorf("%+v: %q, %v", c, got, err)

@@ -126,7 +126,8 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 		Evaluate: func(ctx context.Context, req policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan) {
 			return s.loop.Evaluate(ctx, req)
 		},
-		BufferPoolDump: s.peerPort.Client().BufferPoolDump,
+		BufferPoolDump:  s.peerPort.Client().BufferPoolDump,
+		DescribeServers: s.describeServers,
 		CompareCopy: func(ctx context.Context, clone scan.Clone) (model.ChecksumSummary, error) {
 			return s.scanner.CompareClone(ctx, clone)
 		},
@@ -155,11 +156,14 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 }
 
 // afterRebuild runs after each rebuild. It discards what was cached about the old data, counts the outcome in the
-// metrics, and triggers a new probe of mysqld.
+// metrics, and triggers a new probe of mysqld. After a scheduled backup, it lets old backups expire.
 func (s *Sidecar) afterRebuild(rec model.Record) {
 	s.contents.invalidate()
 	s.errantDetector.Reset()
 	s.metrics.recordOutcome(rec)
+	if rec.IsScheduledBackup() && rec.Outcome == model.Passed {
+		s.backupStore.expiryDue.Store(true)
+	}
 	s.loop.TriggerProbe()
 }
 

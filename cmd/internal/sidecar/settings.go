@@ -163,6 +163,7 @@ func (s *Sidecar) refreshRebuildOptions(opts *rebuild.Options) {
 	opts.VerifyStall = verify.Stall
 	opts.Exclude = verify.Exclude
 	opts.MaxRows = s.currentConfig().Repair.MaxRows
+	opts.BackupConfig = s.currentConfig().Backup
 }
 
 // Reload applies the settings in a newly loaded configuration file that can change at run time. It reports whether that

@@ -15,6 +15,7 @@
 //   - secret*.go: the cluster secret of nodes in containers; gossipkey.go: rotation of the gossip key
 //   - admin.go: the commands that plan and start rebuilds; accept.go, status.go, history.go, nodes.go, restart.go and
 //     doctor*.go serve the commands of those names
+//   - backup.go: wiring of scheduled backups, and the checks and upkeep of their store
 //   - shutdown.go: the switchover before a planned stop of mysqld
 //   - peerapi.go, checksums.go, contents.go: requests from other sidecars
 //   - metrics.go: the components' metrics, except those of gossip and Raft, which have their own
@@ -129,6 +130,7 @@ type Sidecar struct {
 	donor             *donor.Donor
 	donorServer       *donor.Mysqld // the local mysqld, as package donor sees it
 	donorRate         *rate.Limiter // limits the bytes per second that this node sends as a donor
+	backupStore       backupStoreState
 
 	// Checks of the data.
 	historyLoss     *historyloss.Detector
@@ -286,6 +288,8 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 	tasks := []func(context.Context) error{
 		s.loop.Run,
 		drills.Run,
+		s.newBackupScheduler(starter).Run,
+		s.maintainBackupStore,
 		s.healGate.run,
 		s.recorder.Run,
 		s.remediator.Run,

@@ -85,19 +85,10 @@ func PartialBackupPath(backupDir Ref, id string) string {
 func (s StagingArea) SaveBackup(ctx context.Context, opts BackupOptions) (_ string, err error) {
 	defer wrapError(&err, "save the backup")
 
-	live, err := RefOf(s.Live.Path)
-	if err != nil || live.Same(opts.Clone) || opts.Clone.Path != s.Path(NameNew) {
-		return "", errors.Join(fmt.Errorf("%s is not a staged clone", opts.Clone.Path), err)
-	}
 	if err := errors.Join(CheckID(opts.ID), s.CheckBackupDir(opts.Dir)); err != nil {
 		return "", err
 	}
-	if err := opts.Clone.With(checkNotInUse); err != nil {
-		return "", err
-	}
-
-	err = opts.Clone.With(func(clone *asuser.Dir) error { return removeMatching(clone, opts.Exclude) })
-	if err != nil {
+	if err := s.ExcludeFromBackup(opts.Clone, opts.Exclude); err != nil {
 		return "", err
 	}
 
@@ -118,6 +109,18 @@ func (s StagingArea) SaveBackup(ctx context.Context, opts BackupOptions) (_ stri
 		return errors.Join(backupDir.Rename(partialBackupName(opts.ID), backupDir, opts.ID), backupDir.Sync())
 	})
 	return filepath.Join(opts.Dir.Path, opts.ID), err
+}
+
+// ExcludeFromBackup deletes the files that match patterns from the clone in the staging area, which must not be in use.
+func (s StagingArea) ExcludeFromBackup(clone Ref, patterns []string) error {
+	live, err := RefOf(s.Live.Path)
+	if err != nil || live.Same(clone) || clone.Path != s.Path(NameNew) {
+		return errors.Join(fmt.Errorf("%s is not a staged clone", clone.Path), err)
+	}
+	if err := clone.With(checkNotInUse); err != nil {
+		return err
+	}
+	return clone.With(func(dir *asuser.Dir) error { return removeMatching(dir, patterns) })
 }
 
 // writeContents moves the clone from the staging area to data/ in the backup, or copies it if the backup is on

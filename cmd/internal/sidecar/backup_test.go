@@ -1,0 +1,56 @@
+package sidecar
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/config"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+func TestUnusableStoreIsRefusedWithItsFix(t *testing.T) {
+	s := &Sidecar{member: member{cfg: &config.Config{Node: config.Node{Name: "db2"}}}}
+	request := admin.RebuildRequest{Trigger: state.TriggerBackup}
+	dir := t.TempDir()
+
+	if _, err := s.checkBackupDestination(t.Context(), config.Backup{Store: dir}, request); err != nil {
+		t.Errorf("a writable store: %v", err)
+	}
+	_, err := s.checkBackupDestination(t.Context(), config.Backup{Store: filepath.Join(dir, "missing")}, request)
+	if err == nil || !strings.Contains(err.Error(), "`resilver install` on db2") {
+		t.Errorf("a missing store: %v", err)
+	}
+}
+
+// TestWhoCorrectsTheNewestBackup checks that a node with another local store does not deny a backup that it cannot see.
+func TestWhoCorrectsTheNewestBackup(t *testing.T) {
+	now := time.Now()
+	taken := func(id, node string, age time.Duration) *model.StoredBackup {
+		return &model.StoredBackup{ID: id, Node: node, Taken: state.StampOf(now.Add(-age))}
+	}
+	own, others := taken("b2", "db2", time.Hour), taken("b2", "db3", time.Hour)
+	older, newer := taken("b1", "db2", 2*time.Hour), taken("b3", "db3", 0)
+
+	for name, c := range map[string]struct {
+		recorded, found *model.StoredBackup
+		want            bool
+	}{
+		"no backups":                     {nil, nil, false},
+		"the store is back":              {nil, older, true},
+		"unchanged":                      {own, own, false},
+		"its own is gone":                {own, older, true},
+		"all are gone":                   {own, nil, true},
+		"another node's is not here":     {others, older, false},
+		"a newer one is here":            {others, newer, true},
+		"that of a removed node is lost": {taken("b2", "db9", time.Hour), older, true},
+	} {
+		cluster := model.ConsensusState{Members: []string{"db2", "db3"}, Backups: model.Backups{Newest: c.recorded}}
+		if got := replacesNewestBackup(c.found, cluster, "db2"); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}

@@ -1,0 +1,23 @@
+package mysql
+
+import "context"
+
+// StartupOptions returns the options that a server must share with this one in order to open a copy of its data.
+func (s *Server) StartupOptions(ctx context.Context) (map[string]string, error) {
+	return s.Variables(ctx, "innodb_page_size", "lower_case_table_names", "innodb_data_file_path")
+}
+
+// LoadedPlugins returns the active plugins that come from a library, each as NAME=LIBRARY, the form of plugin_load_add.
+func (s *Server) LoadedPlugins(ctx context.Context) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) (plugins []string, _ error) {
+		rows, err := ss.query(ctx, "read plugins", `SELECT PLUGIN_NAME AS name, PLUGIN_LIBRARY AS file FROM information_schema.PLUGINS
+			WHERE PLUGIN_STATUS = 'ACTIVE' AND PLUGIN_LIBRARY IS NOT NULL ORDER BY PLUGIN_NAME`)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range rows {
+			plugins = append(plugins, r.text("name")+"="+r.text("file"))
+		}
+		return plugins, rows.err()
+	})
+}
