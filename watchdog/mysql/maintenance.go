@@ -87,10 +87,15 @@ func (l MaintenanceLogin) Statements(flavor string) []string {
 // contains only the password's hash, which keeps the password out of files and logs. A hash also bypasses password
 // validation, which would reject the passwords that Debian packages generate: they have no special characters.
 func (l MaintenanceLogin) definition(flavor string) string {
+	return maintenanceSQL + identifiedByHashClause(flavor, l.Password)
+}
+
+// identifiedByHashClause returns the IDENTIFIED clause that sets a password by its hash, with a leading space.
+func identifiedByHashClause(flavor string, password secret.Secret) string {
 	if flavor == flavorMariaDB {
-		return maintenanceSQL + identifiedByHash + quote.Literal(nativePasswordHash(l.Password))
+		return identifiedByHash + quote.Literal(nativePasswordHash(password))
 	}
-	return maintenanceSQL + " IDENTIFIED WITH caching_sha2_password AS " + quote.Literal(cachingSHA2Hash(l.Password))
+	return " IDENTIFIED WITH caching_sha2_password AS " + quote.Literal(cachingSHA2Hash(password))
 }
 
 // RepairStatements returns SQL with which an operator sets the password of the debian-sys-maint account on a live

@@ -181,6 +181,12 @@ func initializeDatadir(ctx context.Context, name string, opts Options, pageSize 
 // VersionOf returns the version of the mysqld binary on disk, from mysqld --version. The next start runs that binary,
 // which may differ from the running server's.
 func VersionOf(ctx context.Context, commandLine CommandLine) (string, error) {
+	_, version, err := Identify(ctx, commandLine)
+	return version, err
+}
+
+// Identify returns the flavor (mysql or mariadb) and the version of a mysqld binary.
+func Identify(ctx context.Context, commandLine CommandLine) (flavor, version string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
 
@@ -188,15 +194,18 @@ func VersionOf(ctx context.Context, commandLine CommandLine) (string, error) {
 	output := &tailBuffer{}
 	cmd.Stdout, cmd.Stderr = output, output
 	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("ask %s for its version: %w: %s", commandLine.binary(), err, FailureSummary(output.String()))
+		return "", "", fmt.Errorf("ask %s for its version: %w: %s", commandLine.binary(), err, FailureSummary(output.String()))
 	}
 
 	match := versionPattern.FindStringSubmatch(output.String())
 	if match == nil {
-		return "", fmt.Errorf("ask %s for its version: unexpected output %q",
+		return "", "", fmt.Errorf("ask %s for its version: unexpected output %q",
 			commandLine.binary(), FailureSummary(output.String()))
 	}
-	return match[1], nil
+	if strings.Contains(match[1], "MariaDB") {
+		return mariaDB.flavor, match[1], nil
+	}
+	return mySQL.flavor, match[1], nil
 }
 
 // VersionNumber converts a version such as 8.0.43-1 to 80043. It returns 0, which is older than any release, if it

@@ -31,6 +31,9 @@ const (
 	// throwawayKeyring is in scratchPluginDir. Its keys encrypt nothing.
 	throwawayKeyring = "keyring"
 
+	// keyringManifest makes MySQL load the keyring component.
+	keyringManifest = `{"components": "file://` + keystore.KeyringFile + `"}`
+
 	keyringStatementTimeout = 10 * time.Second
 )
 
@@ -62,7 +65,7 @@ func (o Options) withThrowawayKeyring(datadir string) (Options, error) {
 			writeKeyringConfig(plugins, keystore.KeyringConfig{Path: plugins.Join(throwawayKeyring)}),
 			dir.Write("auto.cnf", []byte("[auto]\nserver-uuid="+o.Keys.MasterKey.UUID+"\n"), 0o600),
 			// MySQL reads this manifest only if the one next to its binary says so.
-			dir.Write(keystore.ManifestName, []byte(`{"components": "file://`+keystore.KeyringFile+`"}`), 0o400),
+			dir.Write(keystore.ManifestName, []byte(keyringManifest), 0o400),
 		)
 	})
 

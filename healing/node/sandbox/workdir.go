@@ -39,6 +39,8 @@ type workDir struct {
 	root        *asuser.Dir // paths.Work, opened
 	socketDir   string      // a separate directory for the socket, if its path in paths.Work would be too long
 	commandLine CommandLine
+	// outerDatadir is the datadir if that is outside the staging area, as a restored backup is.
+	outerDatadir string
 }
 
 // openWorkDir opens the directory for the logs, socket and temporary files of a temporary mysqld. It creates the
@@ -168,10 +170,14 @@ func (w *workDir) close() {
 }
 
 // writableDirs returns the directories to which the temporary mysqld may write: the staging area, and the socket's
-// directory if it has a separate one.
+// directory and the datadir if they are elsewhere.
 func (w *workDir) writableDirs() []string {
-	if w.socketDir == "" {
-		return []string{w.area}
+	dirs := []string{w.area}
+	if w.socketDir != "" {
+		dirs = append(dirs, w.socketDir)
 	}
-	return []string{w.area, w.socketDir}
+	if w.outerDatadir != "" {
+		dirs = append(dirs, w.outerDatadir)
+	}
+	return dirs
 }

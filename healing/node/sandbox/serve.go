@@ -1,0 +1,186 @@
+package sandbox
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"resilver/config/secret"
+	"resilver/watchdog/mysql"
+)
+
+const (
+	roleServe = "restore"
+
+	serveStallTimeout     = 5 * time.Minute
+	serveStatementTimeout = 30 * time.Second
+)
+
+// ServeOptions describes a temporary mysqld from which an operator reads a restored backup. It needs no live server.
+type ServeOptions struct {
+	Flavor string // mysql or mariadb
+	// CommandLine names the binary and the datadir's owner. Its Args are the options that the data needs, such as its page
+	// size. No option file is read.
+	CommandLine CommandLine
+	// Paths may name the directories of the installation, such as plugin_dir. The binary's defaults apply otherwise.
+	Paths map[string]string
+	// KeyFile, if set, is MySQL's keyring or MariaDB's key file. KeyPasswordFile holds the password of the latter, if it has
+	// one. The server gets copies, which are deleted as soon as it has started.
+	KeyFile, KeyPasswordFile string
+	Logger                   *slog.Logger
+}
+
+// Served is a running, read-only mysqld on a restored backup. It listens only on a socket that other users cannot reach.
+type Served struct {
+	*Server
+	// ClientFile is an option file with the login. Only the user of this process can read it.
+	ClientFile string
+	home       *serveHome
+}
+
+// ErrUnreadable means that a server has started, but cannot decrypt all tables with the given keys.
+var ErrUnreadable = errors.New("the keys do not decrypt the data")
+
+// Serve starts a read-only mysqld on datadir, with a login that needs none of the data's passwords. If the data is
+// encrypted, it checks that every table can be read. The caller must call [Served.Stop]. After a [ServerError], the log
+// that it names is kept.
+func Serve(ctx context.Context, opts ServeOptions, datadir string) (*Served, error) {
+	home, err := newServeHome(opts)
+	if err != nil {
+		return nil, err
+	}
+	password := secret.New(rand.Text())
+
+	server, err := home.start(ctx, datadir, password)
+	err = errors.Join(err, home.removeKeys())
+	if _, hasLog := errors.AsType[*ServerError](err); hasLog && ctx.Err() == nil {
+		return nil, err
+	}
+
+	served := &Served{Server: server, ClientFile: filepath.Join(home.path, "client.cnf"), home: home}
+	if err == nil {
+		err = server.whileRunning(ctx, func(ctx context.Context) error { return served.check(ctx, password) })
+	}
+	if err == nil {
+		// The protocol keeps a host in ~/.mylogin.cnf from sending the client to another server.
+		login := fmt.Sprintf("[client]\nprotocol=socket\nsocket=\"%s\"\nuser=%s\npassword=%s\n", server.Socket(), mysql.ReaderUser, password.Reveal())
+		err = os.WriteFile(served.ClientFile, []byte(login), 0o600)
+	}
+	if err != nil {
+		return nil, errors.Join(err, served.Stop(context.WithoutCancel(ctx)))
+	}
+	return served, nil
+}
+
+// start starts the server on datadir, with a login for the password.
+func (h *serveHome) start(ctx context.Context, datadir string, password secret.Secret) (*Server, error) {
+	spec, err := h.launchSpec(ctx, datadir)
+	if err != nil {
+		return nil, err
+	}
+	spec.work.outerDatadir = datadir
+
+	if err := spec.work.root.Write(initFileName, []byte(mysql.ReaderAccountSQL(h.Flavor, password).Reveal()), 0o600); err != nil {
+		spec.work.close()
+		return nil, err
+	}
+	spec.argv = append(spec.argv, "--init-file="+spec.work.root.Join(initFileName))
+	return startAndWait(ctx, spec)
+}
+
+// launchSpec returns how to start an isolated server on datadir.
+func (h *serveHome) launchSpec(ctx context.Context, datadir string) (launchSpec, error) {
+	engine := &mySQL
+	options := []string{"--persisted-globals-load=OFF", "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--secure-file-priv=NULL"}
+	install := h.installMySQL
+	if h.Flavor == mariaDB.flavor {
+		engine, install = &mariaDB, h.installMariaDB
+		options = []string{"--skip-log-bin"}
+	}
+	keyOptions, err := install(ctx)
+	if err != nil {
+		return launchSpec{}, fmt.Errorf("prepare the temporary mysqld: %w", err)
+	}
+
+	work, err := openWorkDir(h.area(), roleServe, datadir, h.CommandLine)
+	if err != nil {
+		return launchSpec{}, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(engine.outputPaths)) {
+		options = append(options, formatOption(name, work.paths.resolve(engine.outputPaths[name])))
+	}
+
+	// A dump needs the largest packets, and may wait long for a slow reader.
+	argv := h.CommandLine.argv((&Options{Paths: h.Paths}).minimalOptions(),
+		[]string{"--max-allowed-packet=1G", "--net-write-timeout=86400"},
+		withoutDroppedOptions(h.CommandLine.Args), keyOptions, options, engine.isolationOptions())
+	return launchSpec{role: roleServe, work: work, argv: argv, stallTimeout: serveStallTimeout, logger: h.Logger}, nil
+}
+
+// check fails unless the login works and the keys, if any, decrypt every table. A server starts in either case.
+func (s *Served) check(ctx context.Context, password secret.Secret) error {
+	db, err := mysql.Open(mysql.Options{Socket: s.Socket(), User: mysql.ReaderUser, Password: password, Timeout: serveStatementTimeout, Logger: s.logger})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = db.Disconnect() }()
+
+	settings, err := db.Variables(ctx, "read_only")
+	if err != nil {
+		return fmt.Errorf("log in to the temporary mysqld: %w; it logged: %s", err, FailureSummary(s.logTail()))
+	}
+	if settings["read_only"] == "OFF" {
+		return fmt.Errorf("the temporary mysqld is not read-only; it logged: %s", FailureSummary(s.logTail()))
+	}
+
+	if s.home.KeyFile == "" {
+		return nil
+	}
+	err = db.CheckTablesReadable(ctx)
+	if err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%w: %w", ErrUnreadable, err)
+	}
+	return err
+}
+
+// Stop shuts the server down, and removes its socket, login and log. If the server has failed, the log is kept.
+func (s *Served) Stop(ctx context.Context) error {
+	if s.Server != nil {
+		if err := s.Shutdown(ctx); err != nil {
+			_ = os.Remove(s.ClientFile)
+			return err
+		}
+	}
+	return os.RemoveAll(s.home.path)
+}
+
+// CheckKeyFile fails unless MariaDB can load opts.KeyFile, which needs the right password. It needs no data, and so cannot
+// tell whether these are the right keys.
+func CheckKeyFile(ctx context.Context, opts ServeOptions) error {
+	home, err := newServeHome(opts)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(home.path) }()
+
+	spec, err := home.launchSpec(ctx, home.area())
+	if err != nil {
+		return err
+	}
+	spec.argv = append(spec.argv, "--bootstrap", "--skip-innodb", "--default-storage-engine=Aria")
+	server, err := runUntilExit(ctx, spec, "load the key file in")
+	if err != nil {
+		return err
+	}
+	if server.Wait() != nil {
+		return errors.New(home.withOriginalPaths(FailureSummary(server.finalLog)))
+	}
+	return nil
+}
