@@ -104,12 +104,18 @@ func (c *Config) checkBackup(k *checker) {
 	b.Age.check(k)
 }
 
+// EndpointProblem says why Endpoint is invalid, without quoting it. It returns "" for a valid or empty one.
+func (s S3) EndpointProblem() string {
+	u, err := url.Parse(s.Endpoint)
+	if s.Endpoint != "" && (err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || strings.TrimSuffix(s.Endpoint, "/") != u.Scheme+"://"+u.Host) {
+		return "use https://HOST or https://HOST:PORT, without a bucket or credentials"
+	}
+	return ""
+}
+
 func (s S3) check(k *checker) {
-	if s.Endpoint != "" {
-		u, err := url.Parse(s.Endpoint)
-		if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || strings.TrimSuffix(s.Endpoint, "/") != u.Scheme+"://"+u.Host {
-			k.report("backup.s3.endpoint", "the value is not the URL of a server", "use https://HOST or https://HOST:PORT, without a bucket or credentials")
-		}
+	if fix := s.EndpointProblem(); fix != "" {
+		k.report("backup.s3.endpoint", "the value is not the URL of a server", fix)
 	}
 	if (s.AccessKeyID == "") != (s.SecretAccessKeyFile == "") {
 		k.report("backup.s3", "only one of access_key_id and secret_access_key_file is set", "set both or neither")

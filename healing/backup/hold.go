@@ -100,3 +100,11 @@ func (b *Backup) hasLiveMarker(ctx context.Context, prefix string, now time.Time
 	}
 	return false, err
 }
+
+// IsHeld reports whether a hold keeps the backup from expiring.
+func (b *Backup) IsHeld(ctx context.Context) (bool, error) {
+	if !b.Scheduled {
+		return false, nil
+	}
+	return b.hasLiveMarker(ctx, holdPrefix, time.Now())
+}

@@ -49,6 +49,7 @@ func (a *app) backupCommand() *cobra.Command {
 	c := a.newCloneCommand("backup", "Save a tested clone of a healthy node as a backup", &req, (*admin.Client).Backup)
 	c.Long = backupHelp
 	c.Flags().StringVar(&req.To, "to", "", "save uncompressed in this directory instead of backup.store; must be in or below one of backup.dirs")
+	c.AddCommand(a.backupListCommand())
 	return c
 }
 

@@ -156,7 +156,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		a.statusCommand(), a.planCommand(), a.historyCommand(), a.eventsCommand(), a.leaseCommand(), a.doctorCommand(),
 
 		a.switchCommand(), a.restartCommand(), a.openCommand(), a.rebuildCommand(), a.rejoinCommand(), a.scanCommand(),
-		a.cancelCommand(), a.rollbackCommand(), a.drillCommand(), a.backupCommand(), a.acceptCommand(),
+		a.cancelCommand(), a.rollbackCommand(), a.drillCommand(), a.backupCommand(), a.restoreCommand(), a.acceptCommand(),
 
 		a.modeCommand(), a.pauseCommand(), a.resumeCommand(), a.ackCommand(),
 

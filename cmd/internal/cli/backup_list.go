@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"resilver/config"
+	"resilver/config/size"
+	"resilver/healing/backup"
+	"resilver/watchdog/series"
+	"resilver/watchdog/state"
+)
+
+const backupListHelp = `List the complete backups in backup.store and backup.dirs, newest first. It reads
+the configuration file and the store, and needs no sidecar. With --from it needs
+no configuration file either.
+
+SIZE is the space that a restore needs. ENCRYPTED is "age" if a restore needs an
+identity, and "tables" if a server needs a keyring to read the data. A backup
+that is HELD does not expire.`
+
+func (a *app) backupListCommand() *cobra.Command {
+	var source backupSource
+	var asJSON bool
+	c := &cobra.Command{
+		Use:   "list",
+		Args:  cobra.NoArgs,
+		Short: "List the backups",
+		Long:  backupListHelp,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if asJSON {
+				a.output = "json"
+			}
+			cfg, err := a.loadBackupConfig(c, &source, false)
+			if err != nil {
+				return err
+			}
+			return a.printBackups(c.Context(), cfg.Backup)
+		},
+	}
+	source.addFlags(c)
+	c.Flags().BoolVar(&asJSON, "json", false, "same as -o json")
+	return c
+}
+
+// listedBackup is the JSON of a backup in `backup list`.
+type listedBackup struct {
+	ID              string      `json:"id"`
+	Location        string      `json:"location"`
+	Taken           state.Stamp `json:"taken"`
+	AgeSeconds      int64       `json:"age_seconds"`
+	Bytes           int64       `json:"bytes"`
+	StoredBytes     int64       `json:"stored_bytes"`
+	Cluster         string      `json:"cluster"`
+	ClusterID       string      `json:"cluster_id"`
+	Node            string      `json:"node"`
+	Flavor          string      `json:"flavor"`
+	ServerVersion   string      `json:"server_version"`
+	Executed        string      `json:"gtid_executed"`
+	Scheduled       bool        `json:"scheduled"`
+	AgeEncrypted    bool        `json:"age_encrypted"`
+	TablesEncrypted bool        `json:"tables_encrypted"`
+	Held            bool        `json:"held"`
+}
+
+func listedBackupOf(b *backup.Backup) listedBackup {
+	listed := listedBackup{
+		ID: b.ID, Location: b.Location(), Taken: b.Taken, AgeSeconds: int64(time.Since(b.Taken.Time).Seconds()),
+		Bytes: b.Bytes, StoredBytes: b.Bytes, Cluster: b.Cluster, ClusterID: b.ClusterID, Node: b.Node,
+		Flavor: b.Flavor, ServerVersion: b.ServerVersion, Executed: b.Executed,
+		Scheduled: b.Scheduled, TablesEncrypted: b.Encryption != nil,
+	}
+	if b.Archive != nil {
+		listed.StoredBytes, listed.AgeEncrypted = b.Archive.Bytes, b.Archive.Encrypted
+	}
+	return listed
+}
+
+// printBackups prints the backups. If a place is unreadable, it prints those of the others and returns the error.
+func (a *app) printBackups(ctx context.Context, cfg config.Backup) error {
+	backups, err := listBackups(ctx, cfg)
+	if err != nil && len(backups) == 0 {
+		return err
+	}
+
+	list := []listedBackup{}
+	for _, b := range backups {
+		listed := listedBackupOf(b)
+		held, heldErr := b.IsHeld(ctx)
+		listed.Held, err = held, errors.Join(err, heldErr)
+		list = append(list, listed)
+	}
+
+	switch {
+	case a.wantsJSON():
+		return errors.Join(err, a.printJSON(list))
+	case len(list) == 0:
+		a.printf("There is no backup in %s.\n", backupPlaces(cfg))
+		return nil
+	}
+	rows := [][]string{{"ID", "TAKEN", "AGE", "SIZE", "CLUSTER", "NODE", "SERVER", "KIND", "ENCRYPTED", "HELD"}}
+	for _, listed := range list {
+		rows = append(rows, listed.row())
+	}
+	printTable(a.Stdout, rows)
+	return err
+}
+
+func (b *listedBackup) row() []string {
+	kind, held := "manual", "no"
+	if b.Scheduled {
+		kind = "scheduled"
+	}
+	if b.Held {
+		held = "yes"
+	}
+
+	encrypted := "no"
+	switch {
+	case b.AgeEncrypted && b.TablesEncrypted:
+		encrypted = "age,tables"
+	case b.AgeEncrypted:
+		encrypted = "age"
+	case b.TablesEncrypted:
+		encrypted = "tables"
+	}
+	return []string{b.ID, takenText(b.Taken), takenAgoText(b.Taken), size.Text(b.Bytes), b.Cluster, b.Node,
+		serverVersionText(b.Flavor, b.ServerVersion), kind, encrypted, held}
+}
+
+func takenText(taken state.Stamp) string { return taken.UTC().Format("2006-01-02 15:04:05 UTC") }
+
+// takenAgoText formats a backup's age, such as 2h05m or 3d04h.
+func takenAgoText(taken state.Stamp) string {
+	age := time.Since(taken.Time)
+	if hours := int(age.Hours()); hours >= 48 {
+		return fmt.Sprintf("%dd%02dh", hours/24, hours%24)
+	}
+	return secondsText(age.Seconds())
+}
+
+// serverVersionText returns a text such as "MariaDB 10.11.18".
+func serverVersionText(flavor, version string) string {
+	number, _, _ := strings.Cut(version, "-")
+	return series.Engine(flavor) + " " + number
+}

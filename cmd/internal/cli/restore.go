@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"resilver/healing/backup/restoredir"
+)
+
+const restoreHelp = `Verify a backup and unpack it into --to, a directory that is empty or new. The
+backup is an ID from "resilver backup list" or the path of a backup's directory;
+the default is this cluster's newest. No sidecar or cluster is needed, and the
+live server is not touched.
+
+--serve then starts a temporary, read-only mysqld on the directory, and prints
+the commands that read and dump from it. It runs until Ctrl-C. On a directory
+that was restored earlier, it starts the server without downloading again.`
+
+// restoreFlags are the flags of `resilver restore`.
+type restoreFlags struct {
+	backupSource
+	to            string
+	user          string
+	serve         bool
+	keys          restoredir.Keys
+	mysqld        string
+	mysqldOptions []string
+}
+
+func (a *app) restoreCommand() *cobra.Command {
+	var flags restoreFlags
+	c := &cobra.Command{
+		Use:     "restore [ID|PATH]",
+		GroupID: "operations",
+		Args:    cobra.MaximumNArgs(1),
+		Short:   "Restore a backup",
+		Long:    restoreHelp,
+		RunE: func(c *cobra.Command, args []string) error {
+			ref := ""
+			if len(args) > 0 {
+				ref = args[0]
+			}
+			if err := flags.checkForDirectory(); err != nil {
+				return &usageError{err}
+			}
+			return a.restoreToDirectory(c, ref, &flags)
+		},
+	}
+
+	flags.addFlags(c)
+	f := c.Flags()
+	f.StringVar(&flags.to, "to", "", "empty or new directory to restore into")
+	f.StringVar(&flags.identity, "identity", "", "age identity file, instead of backup.age.identity_file")
+	f.StringVar(&flags.user, "user", "", "system user to own the data (default: mysqld's user, if run as root)")
+	f.BoolVar(&flags.serve, "serve", false, "run a temporary read-only mysqld on the directory until Ctrl-C")
+	f.StringVar(&flags.keys.File, "keyring", "", "MySQL keyring or MariaDB key file for encrypted tables (default: this node's)")
+	f.StringVar(&flags.keys.PasswordFile, "keyring-password-file", "", "file with the password of MariaDB's key file")
+	f.StringVar(&flags.mysqld, "mysqld", "", "server binary for --serve (default: this node's, or an installed one)")
+	f.StringArrayVar(&flags.mysqldOptions, "mysqld-option", nil, "further option for --serve, such as innodb_page_size=8192 (repeatable)")
+	return c
+}
+
+// checkForDirectory fails unless the flags describe a restore into a directory.
+func (f *restoreFlags) checkForDirectory() error {
+	switch {
+	case f.to == "":
+		return errors.New("name an empty or new directory with --to DIR")
+	case !f.serve && (f.mysqld != "" || len(f.mysqldOptions) > 0):
+		return errors.New("--mysqld and --mysqld-option need --serve")
+	case f.keys.PasswordFile != "" && f.keys.File == "":
+		return errors.New("--keyring-password-file needs --keyring")
+	}
+	return nil
+}

@@ -1,0 +1,280 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"path"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"resilver/config"
+	"resilver/config/quote"
+	"resilver/config/size"
+	"resilver/healing/backup"
+	"resilver/healing/backup/restoredir"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog/series"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/asuser"
+)
+
+// directoryRestore is one run of `resilver restore --to`.
+type directoryRestore struct {
+	*app
+	flags  *restoreFlags
+	host   restoredir.Host
+	target *restoredir.Target
+	owner  asuser.Owner
+}
+
+// restoreOutput is the JSON of `restore --to`. With --serve, it is printed once the server is ready.
+type restoreOutput struct {
+	ID        string       `json:"id"`
+	Taken     state.Stamp  `json:"taken"`
+	Directory string       `json:"directory"`
+	Server    *serveOutput `json:"server"`
+}
+
+// restoreToDirectory restores the backup that ref names, or the newest if ref is empty.
+func (a *app) restoreToDirectory(c *cobra.Command, ref string, flags *restoreFlags) error {
+	ctx := c.Context()
+	needsNoStore := strings.Contains(ref, "/") || ref == "." || restoredir.IsRestored(flags.to)
+	cfg, err := a.loadBackupConfig(c, &flags.backupSource, needsNoStore)
+	if err != nil {
+		return err
+	}
+
+	r := &directoryRestore{app: a, flags: flags}
+	if cfg.StateDir != "" {
+		r.host.Last, _ = mysqld.LoadLastSeen(cfg.StateDir) // it provides only defaults
+	}
+	if r.owner, err = r.host.Owner(flags.user); err != nil {
+		return &usageError{fmt.Errorf("--user: %w", err)}
+	}
+	if r.target, err = restoredir.Open(flags.to, r.host.Last.Datadir); err != nil {
+		return err
+	}
+	defer r.target.Close()
+
+	if r.target.Restored != nil {
+		return r.serveAgain(ctx, ref)
+	}
+	b, err := r.choose(ctx, cfg, ref)
+	if err != nil {
+		return err
+	}
+	if flags.serve {
+		return r.unpackAndServe(ctx, b)
+	}
+
+	if b.Encryption != nil && flags.keys.File != "" {
+		if err := flags.keys.Check(&b.Manifest, ""); err != nil {
+			return err
+		}
+	}
+	if err := r.unpack(ctx, b); err != nil {
+		return err
+	}
+	return r.printUsage()
+}
+
+// say prints a line for the operator. With -o json it goes to stderr.
+func (r *directoryRestore) say(format string, args ...any) {
+	out := r.Stdout
+	if r.wantsJSON() {
+		out = r.Stderr
+	}
+	safeFprintf(out, format+"\n", args...)
+}
+
+// choose finds the backup, and says which it is.
+func (r *directoryRestore) choose(ctx context.Context, cfg *config.Config, ref string) (b *backup.Backup, err error) {
+	title := "Backup"
+	if ref == "" {
+		title = "Newest backup"
+		b, err = newestBackup(ctx, cfg)
+	} else {
+		b, err = backup.Find(ctx, cfg.Backup, ref)
+	}
+	if err == nil {
+		r.say("%s: %s", title, describeManifest(&b.Manifest))
+	}
+	return b, err
+}
+
+func describeManifest(m *backup.Manifest) string {
+	return fmt.Sprintf("%s of cluster %s, taken %s (%s ago) on %s, %s, %s", m.ID, m.Cluster, takenText(m.Taken), takenAgoText(m.Taken),
+		m.Node, serverVersionText(m.Flavor, m.ServerVersion), size.Text(m.Bytes))
+}
+
+// unpack makes the checks that need no download, and then unpacks the backup while it is held.
+func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup) error {
+	if err := r.target.Prepare(b); err != nil {
+		return err
+	}
+	if err := b.CheckReadable(ctx); errors.Is(err, backup.ErrIdentity) {
+		return fmt.Errorf("%w, or pass such a file with --identity FILE", err)
+	} else if err != nil {
+		return withOtherBackupHint(err)
+	}
+
+	release, err := b.HoldWhileRestoring(ctx)
+	switch {
+	case err == nil:
+		defer release()
+	case errors.Is(err, backup.ErrNotFound) || ctx.Err() != nil:
+		return err
+	default:
+		r.warnf("the backup may expire during the restore: %v", err)
+	}
+
+	r.say("Verifying and unpacking %s", b.Location())
+	started := time.Now()
+	progress := &unpackProgress{app: r.app, started: started, shown: started, width: terminalWidth(r.Stderr)}
+	err = r.target.Unpack(ctx, b, r.owner, progress.update)
+	progress.end()
+	if err != nil && ctx.Err() != nil {
+		return errors.New("interrupted, and nothing was restored: repeat the command to start again")
+	}
+	if err != nil {
+		return withOtherBackupHint(err)
+	}
+	r.say("Restored into %s in %s. All checksums match, and the files belong to %s.",
+		r.target.Path, secondsText(time.Since(started).Seconds()), ownerName(r.owner))
+	return nil
+}
+
+func withOtherBackupHint(err error) error {
+	if errors.Is(err, backup.ErrDamaged) {
+		return fmt.Errorf("%w; nothing was restored: choose another from `resilver backup list`", err)
+	}
+	return err
+}
+
+func ownerName(owner asuser.Owner) string {
+	uid := strconv.FormatUint(uint64(owner.UID), 10)
+	if account, err := user.LookupId(uid); err == nil {
+		return account.Username
+	}
+	return "uid " + uid
+}
+
+// sudoPrefix returns "sudo " if the operator has run this command with sudo, and so needs it for the printed ones too.
+func (r *directoryRestore) sudoPrefix() string {
+	if os.Geteuid() == 0 && r.getenv("SUDO_USER") != "" {
+		return "sudo "
+	}
+	return ""
+}
+
+// serveCommand returns the command that serves the restored directory.
+func (r *directoryRestore) serveCommand() string {
+	words := []string{"resilver", "restore", "--to", r.target.Path, "--serve"}
+	if r.flags.configFile != defaultConfig {
+		words = append(words, "--config", r.flags.configFile)
+	}
+	for _, flag := range [][]string{{"--keyring", r.flags.keys.File}, {"--keyring-password-file", r.flags.keys.PasswordFile}, {"--mysqld", r.flags.mysqld}} {
+		if flag[1] != "" {
+			words = append(words, flag...)
+		}
+	}
+	for _, option := range r.flags.mysqldOptions {
+		words = append(words, "--mysqld-option="+option)
+	}
+	return r.sudoPrefix() + quote.Shell(words...)
+}
+
+// printUsage says what the operator can do with the restored directory.
+func (r *directoryRestore) printUsage() error {
+	m := r.target.Restored
+	if r.wantsJSON() {
+		return r.printJSON(restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path})
+	}
+
+	r.say("\nTo read or dump the data, start a temporary server on it:\n  %s", r.serveCommand())
+	if m.Encryption != nil && r.flags.keys.File == "" {
+		r.say("The tables are encrypted. Unless this node's keys fit, %s.", restoredir.KeysHint(m))
+	}
+	r.say("The directory can also be the datadir of a %s server. It has the backup's accounts and no replication source.", series.Engine(m.Flavor))
+	r.say("Do not put it under a node of a running cluster, because resilver would rebuild that node.")
+	return nil
+}
+
+// serveAgain serves a directory that holds a restored backup, unless the operator has asked for something else.
+func (r *directoryRestore) serveAgain(ctx context.Context, ref string) error {
+	m := r.target.Restored
+	if !r.flags.serve || ref != "" && path.Base(ref) != m.ID {
+		return fmt.Errorf("%s already holds backup %s, and resilver never restores over data: serve that one with `%s`, or choose another directory with --to",
+			r.target.Path, m.ID, r.serveCommand())
+	}
+	r.say("%s already holds backup %s", r.target.Path, describeManifest(m))
+	if err := r.target.CheckUnused(); err != nil {
+		return err
+	}
+
+	present := r.target.Owner()
+	if r.flags.user == "" && present.UID != 0 {
+		r.owner = present
+	}
+	server, err := r.planServer(ctx, m)
+	if err == nil && r.owner.UID != present.UID {
+		err = r.target.GiveTo(ctx, r.owner)
+	}
+	if err != nil {
+		return err
+	}
+	return r.serve(ctx, server)
+}
+
+// unpackProgress shows how far a restore is, on stderr. It redraws one line on a terminal, and prints a line now and then
+// otherwise.
+type unpackProgress struct {
+	app   *app
+	width int // of the terminal, or 0
+
+	mu             sync.Mutex
+	started, shown time.Time
+	drawn, ended   bool
+}
+
+func (p *unpackProgress) update(done, total int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	interval := 5 * time.Second
+	if p.width > 0 {
+		interval = 200 * time.Millisecond
+	}
+	if p.ended || done <= 0 || done < total && time.Since(p.shown) < interval {
+		return
+	}
+	p.shown, p.ended = time.Now(), done >= total
+
+	progress := state.Progress{Bytes: done, BytesTotal: total, Rate: float64(done) / time.Since(p.started).Seconds()}
+	if done < total {
+		progress.ETASeconds = new(float64(total-done) / progress.Rate)
+	}
+	line := progressBarText(progress)
+	if p.width == 0 {
+		safeFprintf(p.app.Stderr, "%s\n", line)
+		return
+	}
+	redrawLine(p.app.Stderr, line[:min(len(line), p.width-1)])
+	p.drawn = true
+}
+
+// end finishes the terminal's line. Later updates are ignored; a read that has hung may still cause one.
+func (p *unpackProgress) end() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.drawn {
+		safeFprintf(p.app.Stderr, "\n")
+	}
+	p.ended = true
+}

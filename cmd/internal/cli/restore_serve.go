@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/healing/backup"
+	"resilver/healing/backup/restoredir"
+	"resilver/healing/node/sandbox"
+)
+
+// serveOutput is the JSON that describes the server of `restore --serve`.
+type serveOutput struct {
+	Socket       string `json:"socket"`
+	DefaultsFile string `json:"defaults_file"`
+	Client       string `json:"client"` // a shell command
+	Dump         string `json:"dump"`   // a shell command, to which a database and its tables are appended
+}
+
+func (r *directoryRestore) unpackAndServe(ctx context.Context, b *backup.Backup) error {
+	server, err := r.planServer(ctx, &b.Manifest)
+	if err != nil {
+		return err
+	}
+	if err := r.unpack(ctx, b); err != nil {
+		return err
+	}
+	return r.serve(ctx, server)
+}
+
+// planServer chooses the binary and the keys for a backup. It needs only the manifest, and so precedes the download.
+func (r *directoryRestore) planServer(ctx context.Context, m *backup.Manifest) (sandbox.ServeOptions, error) {
+	if err := r.target.CheckReachable(r.owner); err != nil {
+		return sandbox.ServeOptions{}, err
+	}
+	server, err := r.host.FindServer(ctx, m, r.flags.mysqld, r.owner)
+	if err != nil {
+		return server, err
+	}
+	server.Logger = slog.New(slog.DiscardHandler)
+	for _, option := range r.flags.mysqldOptions {
+		server.CommandLine.Args = append(server.CommandLine.Args, "--"+strings.TrimLeft(option, "-"))
+	}
+
+	if m.Encryption != nil {
+		err = r.host.AddKeys(ctx, &server, m, restoredir.Keys{File: absolute(r.flags.keys.File), PasswordFile: absolute(r.flags.keys.PasswordFile)})
+	} else if r.flags.keys.File != "" {
+		r.warnf("--keyring is ignored, because the backup's tables are not encrypted")
+	}
+	return server, err
+}
+
+// serve runs the temporary mysqld until ctx is cancelled.
+func (r *directoryRestore) serve(ctx context.Context, server sandbox.ServeOptions) error {
+	m := r.target.Restored
+	if m.Encryption != nil {
+		if err := (restoredir.Keys{File: server.KeyFile, PasswordFile: server.KeyPasswordFile}).Check(m, r.target.Path); err != nil {
+			return r.explainServeFailure(err, server)
+		}
+		r.say("Using the keys in %s, which is not changed.", server.KeyFile)
+	}
+
+	r.say("Starting a temporary mysqld on %s", r.target.Path)
+	served, err := sandbox.Serve(ctx, server, r.target.Path)
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("interrupted: `%s` starts the server again", r.serveCommand())
+	}
+	if err != nil {
+		return r.explainServeFailure(err, server)
+	}
+
+	if err = r.printServed(server, served); err == nil {
+		select {
+		case <-ctx.Done():
+			r.say("\nStopping the temporary mysqld")
+		case <-served.Done():
+		}
+	}
+	if err := errors.Join(err, served.Stop(context.WithoutCancel(ctx))); err != nil {
+		return err
+	}
+	r.say("Stopped. %s stays until you delete it. To serve it again:\n  %s", r.target.Path, r.serveCommand())
+	return nil
+}
+
+// explainServeFailure adds the likely fix to the failure of a start, and says that the download is not lost.
+func (r *directoryRestore) explainServeFailure(err error, server sandbox.ServeOptions) error {
+	failures := []error{err}
+	failure, failedToStart := errors.AsType[*sandbox.ServerError](err)
+	switch {
+	case failedToStart && strings.Contains(failure.Tail, "Permission denied"):
+		failures = append(failures, errors.New("if AppArmor or SELinux confines mysqld, allow it to use "+r.target.Path+" and /tmp"))
+	case server.KeyFile != "" && (failedToStart || errors.Is(err, sandbox.ErrUnreadable)):
+		failures = append(failures, fmt.Errorf("if %s has other keys than the backup's, %s", server.KeyFile, restoredir.KeysHint(r.target.Restored)))
+	case failedToStart:
+		failures = append(failures, errors.New("if the data needs an option, add it with --mysqld-option NAME=VALUE"))
+	}
+	return errors.Join(append(failures, fmt.Errorf("the data stays in %s, so another --serve does not download it again", r.target.Path))...)
+}
+
+// printServed prints the commands that read from the server.
+func (r *directoryRestore) printServed(server sandbox.ServeOptions, served *sandbox.Served) error {
+	client, dump := restoredir.ClientPrograms(server)
+	login := " " + quote.Shell("--defaults-file="+served.ClientFile)
+	// Without DROP TABLE, loading a dump cannot replace a table by mistake.
+	dumpOptions := " --single-transaction --skip-add-drop-table"
+	if server.Flavor != "mariadb" {
+		dumpOptions += " --set-gtid-purged=OFF" // the dump would otherwise turn off the binary log, and not replicate
+	}
+	out := serveOutput{
+		Socket:       served.Socket(),
+		DefaultsFile: served.ClientFile,
+		Client:       r.sudoPrefix() + client + login,
+		Dump:         r.sudoPrefix() + dump + login + dumpOptions,
+	}
+
+	if m := r.target.Restored; r.wantsJSON() {
+		return r.printJSON(restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path, Server: &out})
+	}
+	r.say("\nThe server is ready. It is read-only, and listens only on a private socket. In another terminal:")
+	r.say("\nBrowse the data:\n  %s", out.Client)
+	r.say("Dump a table:\n  %s DATABASE TABLE > dump.sql", out.Dump)
+	r.say("Dump a database:\n  %s --routines --events DATABASE > dump.sql", out.Dump)
+	r.say("Load the dump on the primary, with your own login:\n  %s DATABASE < dump.sql", client)
+	r.say("\nPress Ctrl-C to stop the server (or run `%skill %d`).", r.sudoPrefix(), os.Getpid())
+	return nil
+}
