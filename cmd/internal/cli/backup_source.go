@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"resilver/cmd/internal/container"
 	"resilver/config"
 	"resilver/healing/backup"
 )
@@ -36,6 +37,11 @@ func (s *backupSource) addFlags(c *cobra.Command) {
 // --from or if optional is set. Without it, only the section backup of the result is filled in.
 func (a *app) loadBackupConfig(c *cobra.Command, s *backupSource, optional bool) (*config.Config, error) {
 	cfg, err := config.LoadFile(s.configFile)
+	if errors.Is(err, fs.ErrNotExist) && !c.Flags().Changed("config") {
+		if generated, containerErr := config.LoadFile(container.ConfigPath); containerErr == nil {
+			cfg, err = generated, nil
+		}
+	}
 	if err != nil {
 		if c.Flags().Changed("config") || !optional && s.from == "" {
 			return nil, &usageError{hintIfNotExist(err, "name the backups' place with --from DIR or --from s3://BUCKET/PREFIX, or a file with --config FILE")}

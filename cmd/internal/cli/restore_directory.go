@@ -211,7 +211,7 @@ func (r *directoryRestore) printUsage() error {
 func (r *directoryRestore) serveAgain(ctx context.Context, ref string) error {
 	m := r.target.Restored
 	if !r.flags.serve || ref != "" && path.Base(ref) != m.ID {
-		return fmt.Errorf("%s already holds backup %s, and resilver never restores over data: serve that one with `%s`, or choose another directory with --to",
+		return fmt.Errorf("%s already holds backup %s, and resilver never restores over data: choose another directory with --to, or serve that backup with: %s",
 			r.target.Path, m.ID, r.serveCommand())
 	}
 	r.say("%s already holds backup %s", r.target.Path, describeManifest(m))

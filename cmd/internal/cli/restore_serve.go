@@ -68,7 +68,7 @@ func (r *directoryRestore) serve(ctx context.Context, server sandbox.ServeOption
 	r.say("Starting a temporary mysqld on %s", r.target.Path)
 	served, err := sandbox.Serve(ctx, server, r.target.Path)
 	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("interrupted: `%s` starts the server again", r.serveCommand())
+		return fmt.Errorf("interrupted; to start the server again, run: %s", r.serveCommand())
 	}
 	if err != nil {
 		return r.explainServeFailure(err, server)
@@ -127,6 +127,6 @@ func (r *directoryRestore) printServed(server sandbox.ServeOptions, served *sand
 	r.say("Dump a table:\n  %s DATABASE TABLE > dump.sql", out.Dump)
 	r.say("Dump a database:\n  %s --routines --events DATABASE > dump.sql", out.Dump)
 	r.say("Load the dump on the primary, with your own login:\n  %s DATABASE < dump.sql", client)
-	r.say("\nPress Ctrl-C to stop the server (or run `%skill %d`).", r.sudoPrefix(), os.Getpid())
+	r.say("\nPress Ctrl-C to stop the server (or send SIGTERM to process %d).", os.Getpid())
 	return nil
 }

@@ -43,7 +43,7 @@ func RunArbiter(ctx context.Context, environ []string, run func(ring *clustersec
 	defer cancel()
 	reaper.Go(func() { reapOrphans(ctx) })
 
-	return run(ring, configPath)
+	return run(ring, ConfigPath)
 }
 
 // refuseArbiterPasswords returns an error if an arbiter's container has a database password, in its environment or in

@@ -121,13 +121,14 @@ func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Conf
 	if err := writeConfig(n.opts.Environ, defaults); err != nil {
 		return nil, err
 	}
-	return config.LoadFile(configPath)
+	return config.LoadFile(ConfigPath)
 }
 
-const configPath = runDir + "/" + bundle.ConfigFile
+// ConfigPath is the configuration file that a container generates.
+const ConfigPath = runDir + "/" + bundle.ConfigFile
 
 // writeConfig generates the sidecar's configuration file from the RESILVER_* environment variables, and writes it to
-// configPath. The map defaults provides values, by configuration key, for variables that are not set.
+// ConfigPath. The map defaults provides values, by configuration key, for variables that are not set.
 func writeConfig(environ []string, defaults map[string]string) error {
 	environ, err := copyMountedSecrets(environ, keysDir)
 	if err != nil {
@@ -137,7 +138,7 @@ func writeConfig(environ []string, defaults map[string]string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(configPath, []byte(text), 0o644) //nolint:gosec // it contains no secret
+	return os.WriteFile(ConfigPath, []byte(text), 0o644) //nolint:gosec // it contains no secret
 }
 
 const httpPort = "7375"

@@ -25,7 +25,7 @@ const (
 // cannot affect mysqld.
 func (n *node) runSidecar(ctx context.Context) {
 	for ctx.Err() == nil {
-		cmd := exec.CommandContext(ctx, n.opts.Binary, "run", "--container", "--config", configPath)
+		cmd := exec.CommandContext(ctx, n.opts.Binary, "run", "--container", "--config", ConfigPath)
 		cmd.Env = n.opts.Environ
 		cmd.Stdout, cmd.Stderr = n.opts.Stdout, n.opts.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

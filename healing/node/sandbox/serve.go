@@ -14,10 +14,12 @@ import (
 
 	"resilver/config/secret"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/asuser"
 )
 
 const (
-	roleServe = "restore"
+	roleServe      = "restore"
+	clientFileName = "client.cnf"
 
 	serveStallTimeout     = 5 * time.Minute
 	serveStatementTimeout = 30 * time.Second
@@ -64,14 +66,14 @@ func Serve(ctx context.Context, opts ServeOptions, datadir string) (*Served, err
 		return nil, err
 	}
 
-	served := &Served{Server: server, ClientFile: filepath.Join(home.path, "client.cnf"), home: home}
+	served := &Served{Server: server, ClientFile: filepath.Join(home.path, clientFileName), home: home}
 	if err == nil {
 		err = server.whileRunning(ctx, func(ctx context.Context) error { return served.check(ctx, password) })
 	}
 	if err == nil {
 		// The protocol keeps a host in ~/.mylogin.cnf from sending the client to another server.
 		login := fmt.Sprintf("[client]\nprotocol=socket\nsocket=\"%s\"\nuser=%s\npassword=%s\n", server.Socket(), mysql.ReaderUser, password.Reveal())
-		err = os.WriteFile(served.ClientFile, []byte(login), 0o600)
+		err = asuser.With(home.path, func(dir *asuser.Dir) error { return dir.Write(clientFileName, []byte(login), 0o600) })
 	}
 	if err != nil {
 		return nil, errors.Join(err, served.Stop(context.WithoutCancel(ctx)))

@@ -67,7 +67,8 @@ func (h *serveHome) giveToMysqld(path string) error {
 // write creates a file that only mysqld's user can read, and returns its path.
 func (h *serveHome) write(name string, data []byte) (string, error) {
 	path := filepath.Join(h.path, name)
-	return path, errors.Join(os.WriteFile(path, data, 0o400), h.giveToMysqld(path))
+	err := asuser.With(h.path, func(dir *asuser.Dir) error { return dir.Write(name, data, 0o400) })
+	return path, errors.Join(err, h.giveToMysqld(path))
 }
 
 // copyKeys copies a key file, and returns the copy's path. mysqld then cannot change the original, and need not be able to
