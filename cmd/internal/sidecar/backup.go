@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -20,6 +22,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/stall"
 )
 
 const (
@@ -108,21 +111,24 @@ func (s *Sidecar) checkWritable(ctx context.Context, cfg config.Backup) error {
 		return nil
 	}
 
+	_, _, isS3 := cfg.Bucket()
+	for !isS3 && errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err) // the name of the probe file is of no interest
+	}
+
 	node := s.cfg.Node.Name
 	fix := "mount the directory read-write if it is a mount, then run `resilver install` on " + node + ", which creates it and lets the sidecar write to it"
-	switch _, _, isS3 := cfg.Bucket(); {
+	switch {
 	case isS3:
 		fix = "check the bucket and the keys of backup.s3 on " + node + ", then run `systemctl reload resilver`"
-	case errors.Is(err, syscall.EROFS):
-		err = errors.New("the file system is read-only for the sidecar") // without the store's more general advice
 	case errors.Is(err, fs.ErrPermission):
 		fix = "let the sidecar's user on " + node + " write to the directory; an NFS export may need no_root_squash"
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		err, fix = errors.New("no space is left"), "add space, or delete old backups"
+		fix = "add space, or delete old backups"
 	case ctx.Err() != nil:
 		fix = "check the mount on " + node
 	}
-	return &unwritableError{problem: fmt.Sprintf("%s: %v", cfg.Store, err), fix: fix}
+	return &unwritableError{problem: fmt.Sprintf("cannot write to %s: %v", cfg.Store, err), fix: fix}
 }
 
 // unwritableError says why a backup's destination is unusable, and how to fix that.
@@ -213,7 +219,7 @@ func (s *Sidecar) correctNewestBackup(ctx context.Context, cfg config.Backup) er
 		return err
 	}
 	listed, err := repo.List(ctx)
-	if err != nil {
+	if err != nil && !isMissingDir(ctx, cfg.Store) {
 		return err
 	}
 
@@ -226,6 +232,12 @@ func (s *Sidecar) correctNewestBackup(ctx context.Context, cfg config.Backup) er
 		return nil
 	}
 	return s.raft.UpdateBackups(ctx, model.BackupUpdate{Found: &model.FoundBackup{Newest: newest, Replaces: cluster.Backups.NewestID()}})
+}
+
+// isMissingDir reports whether store names a directory that does not exist, and so holds no backup. Its mount may hang.
+func isMissingDir(ctx context.Context, store string) bool {
+	_, err := stall.Call(ctx, "inspect "+store, storeProbeTimeout, func(context.Context, func()) (fs.FileInfo, error) { return os.Stat(store) })
+	return filepath.IsAbs(store) && errors.Is(err, fs.ErrNotExist)
 }
 
 // replacesNewestBackup reports whether found, the newest backup that the node self sees in its store or nil, should

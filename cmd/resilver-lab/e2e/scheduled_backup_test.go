@@ -126,6 +126,7 @@ func uploadLetsOthersHeal(t *testing.T, c *lab.Cluster, repo *backup.Repository)
 		t.Fatalf("the backup: %+v; the store: %v, %v", r, listed, err)
 	}
 	b := listed[0]
+	t.Logf("startup options %v, plugins %v", b.StartupOptions, b.Plugins)
 	if b.Scheduled || b.ClusterID == "" || b.StartupOptions["innodb_page_size"] != "16384" || len(b.Events) != 1 {
 		t.Errorf("the manifest: %+v", b.Manifest)
 	}
@@ -170,7 +171,10 @@ func killedUploadIsTakenOver(t *testing.T, c *lab.Cluster, store string) model.R
 		return s.Failure != nil && s.Failure.ID == killed.ID && s.Newest.ID != killed.ID
 	})
 	requireOutput(t, primary, "the sidecar was killed", "status")
-	requireDrillCleanedUp(t, db2)
+	must(t, lab.WaitFor(t.Context(), time.Minute, "the clone to be deleted", func(context.Context) (bool, string) {
+		_, err := os.Stat(filepath.Join(stagingArea(t, db2), "new"))
+		return os.IsNotExist(err), fmt.Sprint(err)
+	}))
 
 	awaitBackupStatus(t, c, "another replica to succeed", func(s *admin.BackupStatus) bool {
 		return s.Failure == nil && s.Newest.Node == c.Node(3).Name && s.Due.After(at.Add(time.Hour))
