@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -127,14 +128,35 @@ func (s S3) check(k *checker) {
 	k.requirePath("backup.s3.ca_file", s.CAFile, false)
 }
 
+// ParseRecipients returns the public keys, or nil if there are none. Its errors do not quote them, because one may be a
+// private key.
+func (a Age) ParseRecipients() ([]age.Recipient, error) {
+	if len(a.Recipients) == 0 {
+		return nil, nil
+	}
+	//nolint:staticcheck // age 1.1, which distributions ship, has only the deprecated X25519 keys
+	recipients, err := age.ParseRecipients(strings.NewReader(strings.Join(a.Recipients, "\n")))
+	if err != nil {
+		return nil, errors.New("the value is not an age public key")
+	}
+	if _, err := age.Encrypt(io.Discard, recipients...); err != nil {
+		return nil, fmt.Errorf("age cannot encrypt to these keys: %w", err)
+	}
+	return recipients, nil
+}
+
 func (a Age) check(k *checker) {
+	before := len(k.found)
 	for i, recipient := range a.Recipients {
 		path := fmt.Sprintf("backup.age.recipients[%d]", i)
 		if strings.Contains(recipient, "AGE-SECRET-KEY-") {
 			k.report(path, "this is a private key", "use its public key, which `age-keygen -y FILE` prints")
-		} else if _, err := age.ParseRecipients(strings.NewReader(recipient)); err != nil {
-			k.report(path, "the value is not an age public key", "use the key that `age-keygen -y FILE` prints, which begins with age1")
+		} else if _, err := (Age{Recipients: []string{recipient}}).ParseRecipients(); err != nil {
+			k.report(path, err.Error(), "use the key that `age-keygen -y FILE` prints, which begins with age1")
 		}
+	}
+	if _, err := a.ParseRecipients(); err != nil && len(k.found) == before {
+		k.report("backup.age.recipients", err.Error(), "use either only post-quantum keys (age1pq1...) or none")
 	}
 	k.requireSecretPath("backup.age.identity_file", a.IdentityFile)
 }

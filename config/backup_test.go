@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"filippo.io/age"
 )
 
 const ageRecipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
@@ -33,7 +35,13 @@ func TestBackupSection(t *testing.T) {
 }
 
 func TestBackupSectionMistakes(t *testing.T) {
+	postQuantum, err := age.GenerateHybridIdentity()
+	if err != nil {
+		t.Fatal(err)
+	}
 	for section, want := range map[string]string{
+		"age: {recipients: [" + ageRecipient + ", " + postQuantum.Recipient().String() + "]}": "only post-quantum keys",
+
 		"keep: 14":                        "a time window, not a number of backups",
 		`keep: "0"`:                       "a time window, not a number of backups",
 		"keep: 6m":                        "6m0s is too short",

@@ -101,7 +101,7 @@ func listed(t testing.TB, r *Repository) string {
 // withAge returns cfg with a new recipient and its identity.
 func withAge(t testing.TB, cfg config.Backup) config.Backup {
 	t.Helper()
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // the stock age 1.1 must open it
 	must(t, err)
 	cfg.Age = config.Age{Recipients: []string{identity.Recipient().String()}, IdentityFile: t.TempDir() + "/identity"}
 	must(t, os.WriteFile(cfg.Age.IdentityFile, []byte("# a comment\n"+identity.String()+"\n"), 0o600))

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -28,13 +27,11 @@ func Open(cfg config.Backup) (*Repository, error) {
 		return nil, err
 	}
 
-	r := &Repository{store: s, identityFile: cfg.Age.IdentityFile}
-	if len(cfg.Age.Recipients) > 0 {
-		if r.recipients, err = age.ParseRecipients(strings.NewReader(strings.Join(cfg.Age.Recipients, "\n"))); err != nil {
-			return nil, errors.New("backup.age.recipients has an invalid key: run `resilver check-config`") // err may quote a private key
-		}
+	recipients, err := cfg.Age.ParseRecipients()
+	if err != nil {
+		return nil, fmt.Errorf("backup.age.recipients: %w: run `resilver check-config`", err)
 	}
-	return r, nil
+	return &Repository{store: s, recipients: recipients, identityFile: cfg.Age.IdentityFile}, nil
 }
 
 // inDir returns the repository in a directory other than backup.store, for reading.

@@ -182,7 +182,7 @@ func (b *Backup) extractArchive(tree *treeWriter, meter *meter) (full Manifest, 
 		// Only the padding of tar's last record can follow.
 		if _, err := io.CopyN(io.Discard, decoder, copyBytes); err == nil {
 			return damaged("%s has data after its end", b.Archive.Name)
-		} else if err != io.EOF {
+		} else if !errors.Is(err, io.EOF) {
 			return readError{err}
 		}
 		if sum := stored.checksum(); sum != b.Archive.SHA256 {
@@ -215,11 +215,12 @@ func (b *Backup) extractTar(archive *tar.Reader, tree *treeWriter, meter *meter)
 	expected := full.Files
 	for {
 		header, err := archive.Next()
-		if err == io.EOF && len(expected) > 0 {
+		switch {
+		case errors.Is(err, io.EOF) && len(expected) > 0:
 			return full, damaged("the archive lacks %s", expected[0].Path)
-		} else if err == io.EOF {
+		case errors.Is(err, io.EOF):
 			return full, nil
-		} else if err != nil {
+		case err != nil:
 			return full, readError{err}
 		}
 

@@ -44,6 +44,8 @@ func newS3(bucket, prefix string, cfg config.S3) (*s3Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The default of a minute is too short for servers that copy all parts when an upload is completed.
+	transport.ResponseHeaderTimeout = StallTimeout * 4 / 5
 	if cfg.CAFile != "" {
 		pem, err := safefile.ReadConfigFile(cfg.CAFile)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"runtime"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -62,10 +63,10 @@ func (s *s3Store) Create(ctx context.Context, name string, body io.Reader, sizeH
 	return err
 }
 
-// sendParts sends first, which is a full part, and then the rest of body. It reads a part while others are being sent.
+// sendParts sends first, which is a full part, and then the rest of body. It reads a part while the previous one is being sent.
 func (s *s3Store) sendParts(ctx context.Context, key, upload string, first []byte, body io.Reader) ([]minio.CompletePart, error) {
 	size := int64(len(first))
-	free := make(chan []byte, max(1, bufferBytes/size))
+	free := make(chan []byte, min(max(1, bufferBytes/size), 2))
 	for range cap(free) - 1 {
 		free <- nil
 	}
@@ -98,6 +99,8 @@ func (s *s3Store) sendParts(ctx context.Context, key, upload string, first []byt
 			case <-ctx.Done():
 				return ctx.Err()
 			}
+			// Otherwise garbage may grow to the size of the buffers, which doubles the memory. The rest of the heap is small.
+			runtime.GC()
 			if data, err = readPart(body, data, size); err != nil {
 				return err
 			}

@@ -42,7 +42,7 @@ func (w watched) Create(ctx context.Context, name string, body io.Reader, sizeHi
 			if n > 0 {
 				advance()
 			}
-			if err != nil && err != io.EOF {
+			if err != nil && err != io.EOF { //nolint:errorlint // a wrapped io.EOF is a failure, not the end
 				// Unwrapped, io.ErrUnexpectedEOF would look like a short last part, and a truncated object would be stored.
 				err = fmt.Errorf("read the data to store: %w", err)
 			}
