@@ -72,7 +72,11 @@ func (b *BackupScheduler) tick(ctx context.Context, now time.Time) error {
 	entry := cluster.Backups.Schedules[b.Node]
 	if due := nextDue(entry, cron, schedule, cluster.Backups.ServedUntil(now), now); cron != entry.Cron || !due.Equal(entry.Due.Time) {
 		b.blockedBy = ""
-		return b.Update(ctx, model.BackupUpdate{Schedule: &model.BackupSchedule{Cron: cron, Due: state.StampOf(due)}})
+		entry = model.BackupSchedule{Cron: cron, Due: state.StampOf(due)}
+		if !due.IsZero() {
+			entry.Next = state.StampOf(schedule.Next(due))
+		}
+		return b.Update(ctx, model.BackupUpdate{Schedule: &entry})
 	}
 	if entry.Due.IsZero() || now.Before(entry.Due.Time) {
 		return nil
@@ -83,9 +87,10 @@ func (b *BackupScheduler) tick(ctx context.Context, now time.Time) error {
 	}
 
 	slot := latestSlot(schedule, entry.Due.Time, now)
+	entry.Next = state.StampOf(schedule.Next(slot))
 	attempts := model.BackupAttempts(cluster.History, slot)
 	if reason := whyGivenUp(attempts); reason != "" {
-		reason += "; the next attempt is at " + state.StampOf(schedule.Next(slot)).String()
+		reason += "; the next attempt is at " + entry.Next.String()
 		return b.publishBlocker(ctx, entry, reason, reason)
 	}
 	if now.Before(b.notBefore) || now.Before(b.turn(cluster.Backups, slot, attempts)) {

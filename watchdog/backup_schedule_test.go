@@ -113,6 +113,12 @@ func TestBackupScheduler(t *testing.T) {
 				t.Errorf("status: %+v", s)
 			}
 		},
+		"the next slot is known as soon as a backup has passed": func(t *testing.T, c *backupCluster) {
+			c.schedulers = c.schedulers[:1]
+			if s := c.requireAttempts(time.Second, "db2"); !s.Due.Equal(c.slot.Add(day)) {
+				t.Errorf("status: %+v", s)
+			}
+		},
 		"slots missed in a pause are visible, and get one backup": func(t *testing.T, c *backupCluster) {
 			c.failing = []model.Guard{{ID: "paused", Verdict: model.Fail, Reason: "paused by ann"}}
 			if s := c.requireAttempts(time.Minute); s.Overdue || s.Waiting != "db2, db3: safety check paused: paused by ann" {

@@ -90,6 +90,9 @@ func TestLostMajorityGetsNoLeaseWhenItReturns(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		l := tc.mustAcquireEventually(other, "a", by)
+		if l.ClusterID() != before.ClusterID { // or the cluster's backups would never expire
+			t.Errorf("the cluster ID has changed from %q to %q", before.ClusterID, l.ClusterID())
+		}
 		if l.Token() < before.LastToken+recoveryTokenGap {
 			t.Errorf("token %d after %d", l.Token(), before.LastToken)
 		}

@@ -96,6 +96,8 @@ type BackupSchedule struct {
 	Cron string `json:"cron"`
 	// Due is the first slot that had no backup when the node wrote this entry.
 	Due state.Stamp `json:"due"`
+	// Next is the slot after that backup. It stands in for Due until the node has noticed the backup.
+	Next state.Stamp `json:"next"`
 	// Blocker says why the node cannot take that backup; empty if nothing is known to prevent it.
 	Blocker string `json:"blocker,omitempty"`
 }
@@ -138,6 +140,9 @@ func (b Backups) ServedUntil(now time.Time) time.Time {
 func (b Backups) Due(members []string, now time.Time) (due state.Stamp) {
 	for _, name := range members {
 		next := b.Schedules[name].Due
+		if !next.After(b.ServedUntil(now)) {
+			next = b.Schedules[name].Next
+		}
 		if next.After(b.ServedUntil(now)) && (due.IsZero() || next.Before(due.Time)) {
 			due = next
 		}

@@ -124,7 +124,11 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 		return admin.RebuildResponse{}, admin.UsageErrorf("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
 	}
 	if !decision.WouldAct {
-		return admin.RebuildResponse{}, admin.Refuse(model.Failing(decision.Guards))
+		failing := model.Failing(decision.Guards)
+		if i := slices.IndexFunc(failing, func(g model.Guard) bool { return g.ID == "not-primary" }); i >= 0 && policyReq.Drill {
+			failing[i].Hint = "run `" + policyReq.QuotedCommand() + "` on a replica"
+		}
+		return admin.RebuildResponse{}, admin.Refuse(failing)
 	}
 
 	plan.Trigger = req.Trigger
