@@ -75,3 +75,24 @@ func TestKeyFileIsCheckedWithoutData(t *testing.T) {
 		t.Errorf("a file without the key 1: %v", err)
 	}
 }
+
+// TestWrongKeysAreNoticedAndDoNoHarm uses a plain redo log, with which MariaDB starts whatever its keys are.
+func TestWrongKeysAreNoticedAndDoNoHarm(t *testing.T) {
+	options, _ := stageMariaDBClone(t)
+	right, wrong := filepath.Join(options.StagingArea, "right"), filepath.Join(options.StagingArea, "wrong")
+	check(t, os.WriteFile(right, []byte("1;"+strings.Repeat("ab", 32)+"\n"), 0o644))
+	check(t, os.WriteFile(wrong, []byte("1;"+strings.Repeat("cd", 32)+"\n"), 0o644))
+	donor := bootMaria(t, options.Options, options.Datadir, "--plugin-load-add=file_key_management", "--file-key-management-filename="+right)
+	donor.exec("CREATE DATABASE shop", "CREATE TABLE shop.t (i INT PRIMARY KEY) ENCRYPTED=YES", "INSERT INTO shop.t VALUES (7)", "SET GLOBAL innodb_fast_shutdown = 0")
+	donor.shutdown()
+
+	o := maintenanceCase{options: options}.serveOptions(t)
+	o.KeyFile = wrong
+	if _, err := Serve(t.Context(), o, options.Datadir); !errors.Is(err, ErrUnreadable) {
+		t.Fatalf("with the wrong keys: %v", err)
+	}
+	o.KeyFile = right
+	served, err := Serve(t.Context(), o, options.Datadir)
+	check(t, err)
+	check(t, served.Stop(t.Context()))
+}
