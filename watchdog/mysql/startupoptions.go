@@ -4,7 +4,7 @@ import "context"
 
 // StartupOptions returns the options that a server must share with this one in order to open a copy of its data.
 func (s *Server) StartupOptions(ctx context.Context) (map[string]string, error) {
-	return s.Variables(ctx, "innodb_page_size", "lower_case_table_names", "innodb_data_file_path")
+	return s.Variables(ctx, "innodb_page_size", "lower_case_table_names", "innodb_data_file_path", "file_key_management_encryption_algorithm")
 }
 
 // LoadedPlugins returns the active plugins that come from a library, each as NAME=LIBRARY, the form of plugin_load_add.

@@ -210,7 +210,7 @@ func (r *directoryRestore) printUsage() error {
 // serveAgain serves a directory that holds a restored backup, unless the operator has asked for something else.
 func (r *directoryRestore) serveAgain(ctx context.Context, ref string) error {
 	m := r.target.Restored
-	if !r.flags.serve || ref != "" && path.Base(ref) != m.ID {
+	if !r.flags.serve || ref != "" && path.Base(absolute(ref)) != m.ID {
 		return fmt.Errorf("%s already holds backup %s, and resilver never restores over data: choose another directory with --to, or serve that backup with: %s",
 			r.target.Path, m.ID, r.serveCommand())
 	}
@@ -264,6 +264,10 @@ func (p *unpackProgress) update(done, total int64) {
 	if p.width == 0 {
 		safeFprintf(p.app.Stderr, "%s\n", line)
 		return
+	}
+	if len(line) >= p.width {
+		progress.Rate = 0 // makes room for the remaining time
+		line = progressBarText(progress)
 	}
 	redrawLine(p.app.Stderr, line[:min(len(line), p.width-1)])
 	p.drawn = true

@@ -95,6 +95,8 @@ func (r *directoryRestore) explainServeFailure(err error, server sandbox.ServeOp
 	switch {
 	case failedToStart && strings.Contains(failure.Tail, "Permission denied"):
 		failures = append(failures, errors.New("if AppArmor or SELinux confines mysqld, allow it to use "+r.target.Path+" and /tmp"))
+	case failedToStart && server.KeyFile != "" && strings.Contains(failure.Tail, "keyring is not loaded"):
+		failures = append(failures, errors.New("MySQL has not loaded the keyring component: name the binary itself with --mysqld, not a wrapper script"))
 	case server.KeyFile != "" && (failedToStart || errors.Is(err, sandbox.ErrUnreadable)):
 		failures = append(failures, fmt.Errorf("if %s has other keys than the backup's, %s", server.KeyFile, restoredir.KeysHint(r.target.Restored)))
 	case failedToStart:
@@ -126,7 +128,7 @@ func (r *directoryRestore) printServed(server sandbox.ServeOptions, served *sand
 	r.say("\nBrowse the data:\n  %s", out.Client)
 	r.say("Dump a table:\n  %s DATABASE TABLE > dump.sql", out.Dump)
 	r.say("Dump a database:\n  %s --routines --events DATABASE > dump.sql", out.Dump)
-	r.say("Load the dump on the primary, with your own login:\n  %s DATABASE < dump.sql", client)
+	r.say("Load the dump on the primary, with your own login (first create DATABASE if it was dropped):\n  %s DATABASE < dump.sql", client)
 	r.say("\nPress Ctrl-C to stop the server (or send SIGTERM to process %d).", os.Getpid())
 	return nil
 }

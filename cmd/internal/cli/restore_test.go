@@ -189,7 +189,7 @@ func TestRestoreReadsVersion1AndAge(t *testing.T) {
 	f.run(0, `"directory": "`+f.to, "restore", f.dir+"/elsewhere/v1", "--to", f.to, "-o", "json")
 	f.requireRestored("v1")
 
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateHybridIdentity()
 	f.must(err)
 	f.save(testManifest("secret", "a", time.Hour), identity.Recipient().String())
 	f.to = f.dir + "/second"

@@ -16,6 +16,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
+var serveHomePattern = regexp.MustCompile(`/tmp/resilver-restore-\d+`)
+
 // clientEnv returns an environment in which the lab's client programs are installed.
 func clientEnv(c *lab.Cluster) []string {
 	server, _, _ := c.MysqldBinaryAndOwner()
@@ -39,7 +41,7 @@ func serveRestored(t *testing.T, c *lab.Cluster, n *lab.Node, args ...string) (o
 		return strings.Contains(output, "Press Ctrl-C") || strings.Contains(output, "resilver: "), output
 	}))
 	t.Log(output)
-	home := regexp.MustCompile(`/tmp/resilver-restore-\d+`).FindString(output)
+	home := serveHomePattern.FindString(output)
 	if !strings.Contains(output, "Press Ctrl-C") {
 		t.Fatalf("restore --serve: %v", cmd.Wait())
 	}
@@ -131,6 +133,7 @@ func checkWrongKeysAreRefused(t *testing.T, c *lab.Cluster, n *lab.Node, dir str
 		t.Helper()
 		code, said := runResilver(t, n, append([]string{"restore", "--config", n.Config, "--to", dir, "--serve"}, flags...)...)
 		t.Log(said)
+		must(t, os.RemoveAll(serveHomePattern.FindString(said))) // a failed start keeps its log
 		if code != 1 || !strings.Contains(said, want) || exists(dir) != downloads {
 			t.Errorf("%v: exit code %d, downloaded: %v; want %q", flags, code, exists(dir), want)
 		}

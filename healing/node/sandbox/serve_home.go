@@ -141,8 +141,7 @@ func (h *serveHome) installMySQL(ctx context.Context) ([]string, error) {
 	_, configErr := h.write(keystore.KeyringConfigName, config)
 	_, manifestErr := h.write(keystore.ManifestName, []byte(keyringManifest))
 	linkErr := asuser.With(h.path, func(dir *asuser.Dir) error { return linkPlugins(dir, h.Paths["plugin_dir"]) })
-	h.Paths["plugin_dir"] = h.path
-	return nil, errors.Join(configErr, manifestErr, linkErr)
+	return []string{formatOption("plugin_dir", h.path)}, errors.Join(configErr, manifestErr, linkErr)
 }
 
 func isScript(path string) bool {
@@ -163,6 +162,9 @@ func (h *serveHome) fillInstallDirs(ctx context.Context) error {
 	paths := map[string]string{}
 	maps.Copy(paths, h.Paths)
 	h.Paths = paths
+	if dir := ParseOptions(h.CommandLine.Args)["plugin_dir"]; dir != "" {
+		paths["plugin_dir"] = dir
+	}
 	if paths["plugin_dir"] != "" {
 		return nil
 	}
