@@ -113,18 +113,8 @@ func (r *Rebuild) newManifest(ctx context.Context) backup.Manifest {
 		ServerVersion: r.donor.Version,
 		Executed:      r.journal.Executed,
 		Taken:         state.StampOf(time.Now()),
-		Restore: []string{
-			"With mysqld stopped, copy the contents of data/ into an empty datadir that belongs to mysqld's user (cp -a data/. DATADIR; chown -R).",
-			"The backup excludes these node-specific files of the datadir: " + strings.Join(r.backupExclusions(), ", ") + ". Add any that mysqld or its packages need, such as keys and certificates.",
-			externalDirsAdvice(r.donor.Flavor),
-			"Start a mysqld of the same release series. It gets a new server_uuid and has no replication source. Scheduled events that ran on the primary are disabled.",
-			"gtid_executed above is the backup's GTID set. To make the server a replica, configure its source with auto-position (MariaDB: slave_pos) and start replication.",
-		},
-	}
-
-	if encryption, advice := r.backupEncryption(); encryption != nil {
-		m.Encryption = encryption
-		m.Restore = slices.Insert(m.Restore, 0, advice)
+		Encryption:    r.backupEncryption(),
+		Restore:       []string{"To verify and unpack this backup, run `resilver restore . --to DIR` in its directory; add --serve to read from it. See `resilver restore --help` for S3 and for restoring the cluster."},
 	}
 
 	// A backup without these details is better than none, for example if the primary has just failed.
@@ -154,14 +144,4 @@ func directoryManifest(m backup.Manifest, files []datadir.BackupFile) ([]byte, e
 		return nil, fmt.Errorf("write the manifest: %w", err)
 	}
 	return append(encoded, '\n'), nil
-}
-
-// externalDirsAdvice returns the restore instruction for files that mysqld may expect outside its datadir.
-func externalDirsAdvice(flavor string) string {
-	const common = "All files are stored in data/. If the option files set any of these options to another directory, move the matching files there before the first start, or remove the options: " +
-		"innodb_data_home_dir (ibdata*), innodb_log_group_home_dir (#innodb_redo or ib_logfile*), innodb_undo_directory (undo*)"
-	if flavor == "mariadb" {
-		return common + ", aria_log_dir_path (aria_log*), log_bin (the binary log with its .index and .state; update the paths in .index). Otherwise mysqld fails to start, or creates new files and loses its gtid_binlog_state."
-	}
-	return common + ". Otherwise mysqld fails to start, or creates new files."
 }

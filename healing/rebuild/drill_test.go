@@ -173,30 +173,15 @@ func TestImpossibleBackupIsRefusedBeforeStaging(t *testing.T) {
 	}
 }
 
-// TestManifestListsExcludedFilesAndFilesToMove checks that a backup excludes the files that this node preserves, and
-// that its manifest lists them and the files that a restore must move.
-func TestManifestListsExcludedFilesAndFilesToMove(t *testing.T) {
-	for flavor, moved := range map[string][]string{
-		"mysql":   {"innodb_data_home_dir (ibdata*)", "#innodb_redo or ib_logfile*", "undo*"},
-		"mariadb": {"innodb_data_home_dir (ibdata*)", "ib_logfile*", "undo*", "aria_log_dir_path (aria_log*)", "log_bin", ".state"},
-	} {
-		r := &Rebuild{opts: &Options{Options: preflight.Options{Preserve: []string{"auto.cnf", "*.pem", "keyring"}}}}
-		r.donor.Flavor = flavor
-		if got := r.backupExclusions(); !slices.Equal(got, []string{"*.pem", "auto.cnf", "keyring", "mysqld-auto.cnf*"}) {
-			t.Errorf("left out: %q", got)
-		}
-		r.opts.DescribeServers = func(context.Context, *backup.Manifest) error { return nil }
-		text, err := directoryManifest(r.newManifest(t.Context()), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, want := range append(moved, "auto.cnf, keyring, mysqld-auto.cnf*") {
-			if !strings.Contains(string(text), want) {
-				t.Errorf("%s: the manifest does not say %q: %s", flavor, want, text)
-			}
-		}
-		if strings.Contains(string(text), "aria_log") != (flavor == "mariadb") {
-			t.Errorf("%s: %s", flavor, text)
-		}
+func TestBackupExcludesNodeFilesAndNamesTheRestoreCommand(t *testing.T) {
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Preserve: []string{"auto.cnf", "*.pem", "keyring"}}}}
+	if got := r.backupExclusions(); !slices.Equal(got, []string{"*.pem", "auto.cnf", "keyring", "mysqld-auto.cnf*"}) {
+		t.Errorf("left out: %q", got)
+	}
+
+	r.opts.DescribeServers = func(context.Context, *backup.Manifest) error { return nil }
+	text, err := directoryManifest(r.newManifest(t.Context()), nil)
+	if err != nil || !strings.Contains(string(text), "resilver restore . --to DIR") || !strings.Contains(string(text), "sha256sum -c") {
+		t.Errorf("%s, %v", text, err)
 	}
 }

@@ -116,17 +116,13 @@ func (r *Rebuild) verifyEncryptedTables(ctx context.Context) error {
 	return nil
 }
 
-// backupEncryption returns the manifest's description of the keys and the matching restore instruction, or nil if the
-// backup is not encrypted.
-func (r *Rebuild) backupEncryption() (_ *backup.Encryption, advice string) {
+// backupEncryption returns the manifest's description of the keys, or nil if the backup is not encrypted.
+func (r *Rebuild) backupEncryption() *backup.Encryption {
 	if r.keys.File == "" {
-		return nil, ""
+		return nil
 	}
-	const intro = "The data is encrypted, and the backup contains no keys. "
 	if r.journal.Flavor == "mariadb" {
-		return &backup.Encryption{KeyStore: keystore.FileKeyManagement, KeyFile: r.keys.File},
-			intro + "Configure " + keystore.FileKeyManagement + " with the key file of " + r.opts.Node + "."
+		return &backup.Encryption{KeyStore: keystore.FileKeyManagement, KeyFile: r.keys.File}
 	}
-	return &backup.Encryption{KeyStore: keystore.KeyringFile, KeyFile: r.keys.File, MasterKey: r.keys.MasterKey.String()},
-		intro + "Configure " + keystore.KeyringFile + " with a copy of the keyring of " + r.opts.Node + "; other nodes' keyrings lack its master key."
+	return &backup.Encryption{KeyStore: keystore.KeyringFile, KeyFile: r.keys.File, MasterKey: r.keys.MasterKey.String()}
 }
