@@ -43,6 +43,8 @@ type Server struct {
 	t    testing.TB
 	opts Options
 	stop func()
+	// metadata replaces extended attributes, in which ext4 has room for only about 750 parts of an object.
+	metadata string
 }
 
 // binary builds the server unless it is in Go's cache, and returns its path.
@@ -68,7 +70,7 @@ func Start(t testing.TB, opts Options) *Server {
 		opts.Dir = t.TempDir()
 	}
 	s := &Server{Address: testport.Address(t), AccessKeyID: "resilver", SecretKey: rand.Text(), SecretKeyFile: t.TempDir() + "/s3.key",
-		t: t, opts: opts, stop: func() {}}
+		t: t, opts: opts, stop: func() {}, metadata: t.TempDir()}
 	if err := renameio.WriteFile(s.SecretKeyFile, []byte(s.SecretKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +111,7 @@ func (s *Server) Restart() {
 	}
 
 	var output bytes.Buffer
-	server := exec.Command(path, "--port", s.Address, "--quiet", "--keep-alive", "posix", s.opts.Dir)
+	server := exec.Command(path, "--port", s.Address, "--quiet", "--keep-alive", "posix", "--sidecar", s.metadata, s.opts.Dir)
 	server.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKeyID, "ROOT_SECRET_KEY=" + s.SecretKey, "VGW_CERT=" + s.opts.Cert, "VGW_KEY=" + s.opts.Key}
 	server.Stdout, server.Stderr = &output, &output
 	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -127,6 +129,9 @@ func (s *Server) Restart() {
 	s.stop = func() {
 		_ = server.Process.Kill()
 		<-exited
+		if s.t.Failed() {
+			s.t.Logf("versitygw: %s", &output)
+		}
 	}
 
 	for ; running.Err() == nil; time.Sleep(20 * time.Millisecond) {
@@ -135,6 +140,5 @@ func (s *Server) Restart() {
 			return
 		}
 	}
-	s.Stop()
-	s.t.Fatalf("versitygw did not start: %s", &output)
+	s.t.Fatal("versitygw did not start")
 }
