@@ -153,7 +153,7 @@ func (h *Healer) updateRetryAfterStart(started watchdog.RebuildPlan, id string) 
 // samePurpose reports whether the started rebuild makes the clone that was requested: both replace the node's data,
 // both are drills (test rebuilds), or both are backups to the same destination.
 func samePurpose(requested, started watchdog.RebuildPlan) bool {
-	clones := !started.Rollback && !started.Decision.RepairRows && !started.Decision.Flashback
+	clones := !started.Rollback && started.Restore == nil && !started.Decision.RepairRows && !started.Decision.Flashback
 	return clones && requested.Drill == started.Drill && requested.BackupDir == started.BackupDir &&
 		requested.BackupToStore == started.BackupToStore
 }

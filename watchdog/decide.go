@@ -28,6 +28,7 @@ type RebuildPlan struct {
 	Primary   string
 	BackupDir string             // the directory of a backup with --to
 	Store     *model.StoreBackup // set for a backup into backup.store
+	BackupRef string             // the ID or path by which an operator has named the backup to restore
 	policy.RebuildRequest
 }
 
@@ -75,13 +76,13 @@ func (l *Loop) decideWithoutQueries(now time.Time) model.Decision {
 // repointed, repaired or rebuilt. If an earlier rebuild's clone is waiting to be swapped in, it decides only about that
 // swap. The plan can be carried out if the decision's WouldAct is set.
 func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.Decision, RebuildPlan) {
-	if id := l.opts.Healer.PendingCopyID(); id != "" {
+	if id := l.opts.Healer.PendingCopyID(); id != "" && req.Restore == nil {
 		decision := l.opts.Healer.EvaluatePendingCopy(ctx, id, req, l.State())
 		return decision, RebuildPlan{Decision: decision, RebuildRequest: req}
 	}
 
 	needsRepoint := l.State().Escalation.RepointTo != ""
-	if needsRepoint && !req.Rollback && !req.WipeFirst && !req.Provision {
+	if needsRepoint && !req.Rollback && req.Restore == nil && !req.WipeFirst && !req.Provision {
 		req.Rejoin = true
 	}
 

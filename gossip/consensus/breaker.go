@@ -56,6 +56,8 @@ func (s *clusterState) openBreakerForOutcome(lease *grant, rec *model.Record) {
 		s.openBreaker(fmt.Sprintf("%s was rolled back by an operator: %s", node, detail))
 	case isOperatorRollback && failedWhileCritical:
 		s.openBreaker(fmt.Sprintf("the rollback of %s failed: %s", node, detail))
+	case lease.Trigger == state.TriggerRestore && rec.Outcome == model.RolledBack:
+		// The backup is at fault, which says nothing about rebuilds.
 	case rec.Outcome == model.RolledBack:
 		s.openBreaker(fmt.Sprintf("the rebuild of %s was rolled back: %s", node, detail))
 	case failedWhileCritical && !rec.NotAttempted:

@@ -38,6 +38,8 @@ type clusterState struct {
 	// BreakerOpenedFor identifies the rebuild whose overdue lease opened the breaker, if that is why it is open.
 	BreakerOpenedFor rebuildRef        `json:"open_for,omitzero"`
 	Accepted         *model.Acceptance `json:"accepted,omitempty"`
+	// Restore is the last restore. It has its own key, so that a leader of an older release preserves it.
+	Restore *state.Restore `json:"restore,omitempty"`
 	// History lists the rebuilds, newest first, including those in progress.
 	History []model.Record `json:"history"`
 	model.Attempts
@@ -67,27 +69,30 @@ type cachedResult struct {
 
 // operations maps each operation to its handler. serial is the number of the command.
 var operations = map[op]func(s *clusterState, serial uint64, cmd command) commandResult{
-	opInit:           (*clusterState).initCluster,
-	opAcquire:        (*clusterState).acquire,
-	opRenew:          (*clusterState).renew,
-	opEnterCritical:  (*clusterState).enterCritical,
-	opRelease:        (*clusterState).release,
-	opBackups:        (*clusterState).updateBackups,
-	opExpire:         (*clusterState).expire,
-	opOverdue:        (*clusterState).markOverdue,
-	opPause:          (*clusterState).pause,
-	opResume:         (*clusterState).resume,
-	opAck:            (*clusterState).ack,
-	opAccept:         (*clusterState).accept,
-	opRemove:         (*clusterState).remove,
-	opSetPrimary:     (*clusterState).setPrimary,
-	opUpdatePrimary:  (*clusterState).updatePrimary,
-	opRemoveLost:     (*clusterState).removeLost,
-	opConfigure:      (*clusterState).configure,
-	opTick:           (*clusterState).tick,
-	opCountLoss:      (*clusterState).recordLoss,
-	opAckLoss:        (*clusterState).ackLoss,
-	opOldestProtocol: (*clusterState).setOldestProtocol,
+	opInit:            (*clusterState).initCluster,
+	opAcquire:         (*clusterState).acquire,
+	opRenew:           (*clusterState).renew,
+	opEnterCritical:   (*clusterState).enterCritical,
+	opRelease:         (*clusterState).release,
+	opExpire:          (*clusterState).expire,
+	opOverdue:         (*clusterState).markOverdue,
+	opPause:           (*clusterState).pause,
+	opResume:          (*clusterState).resume,
+	opAck:             (*clusterState).ack,
+	opAccept:          (*clusterState).accept,
+	opRemove:          (*clusterState).remove,
+	opSetPrimary:      (*clusterState).setPrimary,
+	opUpdatePrimary:   (*clusterState).updatePrimary,
+	opRemoveLost:      (*clusterState).removeLost,
+	opConfigure:       (*clusterState).configure,
+	opTick:            (*clusterState).tick,
+	opCountLoss:       (*clusterState).recordLoss,
+	opAckLoss:         (*clusterState).ackLoss,
+	opBeginRestore:    (*clusterState).beginRestore,
+	opCancelRestore:   (*clusterState).cancelRestore,
+	opCompleteRestore: (*clusterState).completeRestore,
+	opOldestProtocol:  (*clusterState).setOldestProtocol,
+	opBackups:         (*clusterState).updateBackups,
 }
 
 func newClusterState() *clusterState {

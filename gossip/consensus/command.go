@@ -35,6 +35,10 @@ const (
 	opConfigure     op = "configure"
 	opCountLoss     op = "count-loss"
 	opAckLoss       op = "ack-loss"
+
+	opBeginRestore    op = "begin-restore"
+	opCancelRestore   op = "cancel-restore"
+	opCompleteRestore op = "complete-restore"
 )
 
 // Operations that only the leader proposes. It never accepts them from another node.
@@ -83,6 +87,9 @@ type command struct {
 	Missing *state.Missing `json:"missing,omitempty"`
 	// Accepted has the details of opAccept. Older releases neither send nor read it.
 	Accepted *model.Acceptance `json:"accepted,omitempty"`
+	// Restore and Restored are the details of opBeginRestore and opCompleteRestore.
+	Restore  *state.Restore        `json:"restore,omitempty"`
+	Restored *model.RestoredServer `json:"restored,omitempty"`
 	// EndRepair makes opRenew end the row repair. An older leader only renews, and has no repair lease.
 	EndRepair bool `json:"end_repair,omitempty"`
 

@@ -40,6 +40,7 @@
 //   - operator.go: pause, resume, ack and accept
 //   - repairlease.go, switchover.go: a row repair or a switchover during another node's rebuild
 //   - primary.go, failovers.go: the primary record; past failovers and their data loss
+//   - restore.go: the return of the whole cluster to a backup
 //   - settings.go, removed.go: cluster-wide settings; removed nodes
 //   - recordcache.go: the primary, settings and removed nodes as known without a leader
 //   - clock.go: how long a lease lasts, and how wrong wall clocks are corrected

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -108,15 +109,19 @@ func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model
 		return refusal
 	}
 
-	isRollback := req.Trigger == state.TriggerRollback
-	if !isRollback && (req.Donor == "" || req.Donor == node) {
+	if req.Cause.Reason == state.PredatesRestore && !s.Restore.Replaces(node) {
+		return refusalf("lease", "%s has already been rebuilt since the restore", node) // its copy of the state is behind
+	}
+
+	needsDonor := state.NeedsDonor(req.Trigger)
+	if needsDonor && (req.Donor == "" || req.Donor == node) {
 		return refusalf("donor", "the donor must be another node")
 	}
 	if pause := s.activePause(node); pause != nil {
 		return refusalf("paused", "by %s: %s", pause.By, pause.Reason)
 	}
-	if isRollback {
-		return nil // a rollback takes no clone, and only an operator requests it
+	if !needsDonor {
+		return nil // a rollback or restore takes no clone, and only an operator requests it
 	}
 
 	if !slices.Contains(req.Override, "breaker") {
@@ -149,7 +154,7 @@ func (s *clusterState) checkLeaseAvailable(node string, req *model.LeaseRequest)
 	case s.Lease != nil && (!req.Repair || !s.admitsRepair(node)):
 		return refusalf("lease", "held by %s for rebuild %s from %s, %s",
 			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
-	case s.Primary != nil && s.Primary.ChangeInProgress():
+	case s.Primary != nil && s.Primary.BlocksRebuilds():
 		return refusalf("lease", "%s", s.Primary.RoleChange.Condition().Message())
 	case slices.ContainsFunc(s.History, hasEnded):
 		return refusalf("lease", "rebuild %s has already ended", req.ID)
@@ -301,6 +306,13 @@ func (s *clusterState) endLease(lease *grant, rec model.Record) {
 	}
 	rec = s.finishRecord(lease.Token, rec)
 	rec.Token = lease.Token
+	if lease.Trigger == state.TriggerRestore {
+		s.abortRestore(cmp.Or(rec.Error, "its rebuild lease has ended"))
+	}
+	if s.noteRebuiltAfterRestore(rec) {
+		s.Attempts = s.Without(rec.Token) // it is part of the restore, and no sign of a fault
+		return
+	}
 	s.Refund(rec)
 	s.ChargeFallback(rec)
 	s.RecordOutcome(rec, s.Clock)

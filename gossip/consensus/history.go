@@ -120,6 +120,7 @@ func (s *clusterState) recordLateOutcome(cmd command) {
 	}
 
 	rec := s.finishRecord(cmd.Token, *cmd.Record)
+	s.noteRebuiltAfterRestore(rec)
 	s.Refund(rec)
 	s.ChargeFallback(rec)
 	if rec.Outcome == model.Healed {

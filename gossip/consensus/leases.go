@@ -22,8 +22,7 @@ func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
 	}
-	needsDonor := req.Trigger != state.TriggerRollback && req.Trigger != state.TriggerRestart
-	if needsDonor && (req.Donor == "" || req.Donor == n.opts.Name) {
+	if state.NeedsDonor(req.Trigger) && (req.Donor == "" || req.Donor == n.opts.Name) {
 		return nil, &model.Refusal{Guard: "donor", Reason: "the donor must be another node"}
 	}
 	if lease := n.findHeldLease(req.ID); lease != nil && lease.isUsable() {

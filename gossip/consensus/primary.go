@@ -41,6 +41,12 @@ func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
 	}
 
 	next := cmd.Primary.PrimaryRecord
+	if s.Restore.Replaces(next.Node) {
+		if cmd.Op != opSetPrimary || next.By == "" {
+			return refused("candidate", next.Node+" has data from before the restore of backup "+s.Restore.Backup)
+		}
+		s.Restore = nil // an operator has chosen the old data
+	}
 	next.Node = truncateText(next.Node)
 	next.ServerUUID = truncateText(next.ServerUUID)
 	next.By = truncateText(next.By)
@@ -115,6 +121,10 @@ func (s *clusterState) updatePrimary(serial uint64, cmd command) commandResult {
 	}
 	if current.Node != cmd.Node && !current.isFailoverStep(next) {
 		return commandResult{Code: codeStale}
+	}
+
+	if (current.Stage() == state.StageRestoring) != (next.Stage() == state.StageRestoring) {
+		return refused("lease", "a restore is in progress, or has just ended") // only restore.go begins and ends that stage
 	}
 
 	// A sidecar of an older release does not know the SemiSync field, and so cannot tell whether a failover is

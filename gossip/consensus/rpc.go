@@ -29,7 +29,7 @@ const maxBodyBytes = 1 << 20
 // the holder, so a node can act only for itself.
 var remoteOperations = []op{
 	opAcquire, opRenew, opEnterCritical, opRelease, opAdopt, opPause, opResume, opAck, opAccept, opRemove, opBackups,
-	opSetPrimary, opUpdatePrimary, opConfigure, opCountLoss, opAckLoss,
+	opSetPrimary, opUpdatePrimary, opConfigure, opCountLoss, opAckLoss, opBeginRestore, opCancelRestore, opCompleteRestore,
 }
 
 // rpcRequest is a request from one sidecar to another.

@@ -24,7 +24,7 @@ func (s *clusterState) switchoverBlocker(change *state.RoleChange) string {
 	return s.Lease.SwitchoverBlocker(forShutdown)
 }
 
-// switchoverInProgress reports whether a switchover, as opposed to a failover, has begun and not ended.
+// switchoverInProgress reports whether a switchover, as opposed to a failover or a restore, has begun and not ended.
 func (s *clusterState) switchoverInProgress() bool {
-	return s.Primary != nil && s.Primary.ChangeInProgress() && s.Primary.LastFailover() == nil
+	return s.Primary != nil && s.Primary.ChangeInProgress() && s.Primary.LastFailover() == nil && s.Primary.RoleChange.Restore == nil
 }

@@ -106,6 +106,7 @@ func (m *stateMachine) view(now time.Time) model.ConsensusState {
 		History:              slices.Clone(s.History),
 		Backups:              s.Backups,
 		Accepted:             s.Accepted,
+		Restore:              s.Restore,
 		Failovers:            s.Failovers,
 		Attempts:             s.Attempts.DeepCopy(),
 		RepairLeaseSupported: s.OldestProtocol >= protocolRepairLease,

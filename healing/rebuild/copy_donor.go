@@ -113,7 +113,7 @@ func (r *Rebuild) wasInterrupted(err error, donorErr *transfer.DonorError) bool 
 // cancelOnDonorRepair returns a child of ctx that is cancelled when the donor turns out to have wrong rows that need a
 // repair. The clone is then discarded. The attempt does not count towards the limit on this node's rebuild attempts.
 func (r *Rebuild) cancelOnDonorRepair(ctx context.Context) (_ context.Context, stop func()) {
-	if r.journal.Record.IsDrill() {
+	if r.journal.Record.IsDrill() || r.journal.Record.Donor == "" {
 		return ctx, func() {} // for a drill (test rebuild), cancelOnDrillBlocker watches the donor
 	}
 

@@ -36,12 +36,27 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 		return outcomef(errCancelled, policy.ReasonReplicationResumed)
 	}
 
-	var err error
+	if err := r.recordLiveServer(); err != nil {
+		return err
+	}
+
+	switch {
+	case r.journal.Flashback != nil:
+		return r.recordServerConfig(ctx)
+	case r.repairFirst:
+		return nil // a row repair needs nothing else
+	}
+	return r.preflightClone(ctx)
+}
+
+// recordLiveServer journals the server's datadir, identity and primary.
+func (r *Rebuild) recordLiveServer() (err error) {
+	facts := r.facts
 	r.staging, err = datadir.StagingAreaFor(facts.Self.Datadir, r.opts.StagingDir)
 	if err != nil {
 		return err
 	}
-	err = r.updateJournal(func(j *journal.Journal) {
+	return r.updateJournal(func(j *journal.Journal) {
 		j.Live = r.staging.Live.Ref
 		j.DatadirInfo = r.staging.Live
 		j.StagingDir = r.opts.StagingDir
@@ -54,17 +69,6 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 			j.OwnGTIDs = new(state.WrittenOn(facts.Self.Executed, j.UUID))
 		}
 	})
-	if err != nil {
-		return err
-	}
-
-	switch {
-	case r.journal.Flashback != nil:
-		return r.recordServerConfig(ctx)
-	case r.repairFirst:
-		return nil // a row repair needs nothing else
-	}
-	return r.preflightClone(ctx)
 }
 
 // preflightClone makes the preparations that only a rebuild by cloning needs. If this node is the Raft leader, it hands
@@ -82,6 +86,24 @@ func (r *Rebuild) preflightClone(ctx context.Context) error {
 		r.donor = facts.Donors[i].State.Observation
 		encrypted = encrypted || len(facts.Donors[i].State.Contents.Encrypted) > 0
 	}
+	if err := r.recordLayout(ctx, encrypted); err != nil {
+		return err
+	}
+	err := r.updateJournal(func(j *journal.Journal) { j.ExternalTablespaces = donorTablespaces(facts, j.Record.Donor) })
+	if err != nil {
+		return err
+	}
+
+	if err := r.checkComparable(ctx, r.journal.Source); err != nil {
+		return err
+	}
+	return r.snapshotPrimarySchema(ctx)
+}
+
+// recordLayout records what new data needs in order to replace the live server's: mysqld's configuration, its keys if the
+// data is encrypted, its plugins, and its directories outside the datadir.
+func (r *Rebuild) recordLayout(ctx context.Context, encrypted bool) error {
+	facts := r.facts
 	r.methodFacts = method.Facts{Flavor: facts.Self.Flavor, VersionNumber: facts.Self.VersionNumber, Encrypted: encrypted}
 
 	if err := r.recordServerConfig(ctx); err != nil {
@@ -102,17 +124,6 @@ func (r *Rebuild) preflightClone(ctx context.Context) error {
 	}
 	externalDirs, err := layout.ExternalDirs(r.staging, r.journal.Paths, layout.ChannelOf(facts.Self))
 	if err != nil {
-		return err
-	}
-	err = r.updateJournal(func(j *journal.Journal) { j.ExternalTablespaces = donorTablespaces(facts, j.Record.Donor) })
-	if err != nil {
-		return err
-	}
-
-	if err := r.checkComparable(ctx, r.journal.Source); err != nil {
-		return err
-	}
-	if err := r.snapshotPrimarySchema(ctx); err != nil {
 		return err
 	}
 	return r.updateJournal(func(j *journal.Journal) {
@@ -156,7 +167,7 @@ func (r *Rebuild) recordServerConfig(ctx context.Context) error {
 		j.OldSource = source
 		j.OldSource.Password = secret.Secret{} // match what a later process would read from disk
 	})
-	if err != nil {
+	if err != nil || r.journal.Restore != nil { // a restored server has no source
 		return err
 	}
 	return r.recordNextSource(ctx, source)
@@ -198,8 +209,8 @@ func (r *Rebuild) readServerConfig(ctx context.Context) (paths map[string]string
 	}
 
 	paths, err = r.opts.Server.PathVariables(ctx)
-	if err != nil {
-		return nil, source, err
+	if err != nil || r.journal.Restore != nil {
+		return paths, source, err
 	}
 
 	source, err = r.opts.Server.SourceConfig(ctx)

@@ -84,7 +84,7 @@ func (r *Rebuild) clearStaging() error {
 // datadir is eventually deleted. If the rows cannot be saved, the rebuild normally continues, because they remain in
 // the old datadir. A --wipe-first rebuild keeps no old datadir, so it is cancelled instead.
 func (r *Rebuild) saveExtraRows(ctx context.Context) error {
-	if r.opts.SaveExtraRows == nil || r.journal.Provision {
+	if r.opts.SaveExtraRows == nil || r.journal.Provision || r.facts.PredatesRestore {
 		return nil
 	}
 
@@ -183,6 +183,8 @@ func (r *Rebuild) uniqueData() string {
 	facts := r.facts
 	cause := r.journal.Record.Cause
 	switch {
+	case r.facts.PredatesRestore || r.journal.Restore != nil:
+		return r.uniqueDataBeforeRestore()
 	case !r.isOrdinaryRebuild() || !facts.LocalObjects.Checked:
 		return "it was not checked for unique data"
 	case r.discardsErrant():

@@ -40,6 +40,11 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 		return err
 	}
 	opts := r.testStartOptions(ctx)
+	if r.journal.Restore != nil {
+		if err := r.adaptToRestore(ctx, &opts); err != nil {
+			return err
+		}
+	}
 	var loginErr error
 	opts.Maintenance, loginErr = r.maintenanceLogin()
 	finishBufferPoolDump := r.fetchBufferPoolDump(ctx)
@@ -153,7 +158,7 @@ func (r *Rebuild) managerStartsReadOnly(ctx context.Context) bool {
 // testStartAndCompare validates the clone in a temporary mysqld. If checksums are enabled, it also compares the clone's
 // rows with the primary's. The step's deadline is paused during the comparison, which times out only if it stalls.
 func (r *Rebuild) testStartAndCompare(ctx context.Context, opts sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
-	if !r.checksumEnabled() {
+	if !r.checksumEnabled() || opts.Restore != nil {
 		return r.opts.Machine.TestStart(ctx, opts)
 	}
 

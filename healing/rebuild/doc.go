@@ -40,6 +40,7 @@
 //	drill.go      the copy job only; the clone is discarded
 //	backup.go     step keep: a drill that saves its clone
 //	rollback.go   swap the previous datadir back in
+//	restore.go    swap a backup in and become the primary; restore_promote.go has the steps fence and verify
 //	wipe.go       step wipe: remove the live data before cloning
 //	flashback.go  step rewind: roll back a former primary's errant transactions, then attach and verify
 //

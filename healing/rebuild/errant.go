@@ -45,11 +45,11 @@ func (r *Rebuild) archivesErrant() bool {
 }
 
 // isOrdinaryRebuild reports whether the rebuild swaps in a clone and keeps the old datadir. It is false for a rollback,
-// a flashback (undoing errant transactions in place) and the first clone of an empty server (--provision). It is also
+// a restore, a flashback (undoing errant transactions in place) and the first clone of an empty server (--provision). It is also
 // false for a --wipe-first rebuild that has not deleted the data yet. Only an ordinary rebuild can still archive errant
 // transactions that it finds when it stops mysqld.
 func (r *Rebuild) isOrdinaryRebuild() bool {
-	return !r.journal.Record.IsRollback() && !r.journal.Wiping() && !r.journal.Provision && r.journal.Flashback == nil
+	return !r.journal.Record.IsRollback() && r.journal.Restore == nil && !r.journal.Wiping() && !r.journal.Provision && r.journal.Flashback == nil
 }
 
 // newErrantFinder returns a finder that locates this node's errant transactions in its logs.
@@ -88,6 +88,9 @@ func (r *Rebuild) findErrant(
 func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	if r.journal.Provision {
 		return nil
+	}
+	if r.facts.PredatesRestore {
+		return r.assignNewUUID() // the clone lacks the GTIDs that this server wrote after the backup
 	}
 
 	if r.facts.Errant.Problem == "" {

@@ -207,7 +207,12 @@ func (r *Rebuild) policyInput(facts *policy.Facts) policy.Input {
 // request reconstructs, from the journal, the request that started this rebuild. Its field From always names the donor
 // that was chosen, because no other donor is reserved for this rebuild.
 func (r *Rebuild) request() policy.RebuildRequest {
+	var restore *model.BackupSummary
+	if r.journal.Restore != nil {
+		restore = &r.journal.Restore.Backup
+	}
 	return policy.RebuildRequest{
+		Restore:   restore,
 		Manual:    r.journal.Manual,
 		Drill:     r.journal.Record.IsDrill(),
 		Rollback:  r.journal.Record.IsRollback(),
@@ -235,13 +240,13 @@ func (r *Rebuild) continuesIfReplicating() bool {
 }
 
 // checkSourceLogin tests the replication login that the rebuilt server will use. The result is valid even if the
-// account was changed, or the live server has died. No login is attempted for a rollback. To spare the source, none is
-// attempted at stage [policy.AtResume] either, which is the periodic check of a clone that is waiting to be swapped in.
+// account was changed, or the live server has died. No login is attempted for a rollback or restore. To spare the source,
+// none is attempted at stage [policy.AtResume] either, which is the periodic check of a clone that is waiting to be swapped in.
 func (r *Rebuild) checkSourceLogin(ctx context.Context, stage policy.GuardStage) policy.CheckResult {
 	dead := r.facts.Down != nil
 	pending := stage&policy.AtResume != 0
 	switch {
-	case r.journal.Record.IsRollback(), pending && dead: // a rollback uses the old datadir's password
+	case r.journal.Record.IsRollback(), r.journal.Record.IsRestore(), pending && dead: // a rollback uses the old datadir's password
 		return policy.CheckResultOf("", nil)
 	case pending && r.roleChanged(): // the live server's source may be a former primary
 		return policy.CheckResultOf("", nil)

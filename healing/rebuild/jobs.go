@@ -67,6 +67,9 @@ func (r *Rebuild) jobs() (cancellable, critical job) {
 	case rec.IsDrill(): // the live data stays, so nothing needs saving
 		return cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil
 
+	case rec.IsRestore():
+		return restoreJobs()
+
 	case rec.IsRollback(): // no attach step: the old datadir has its own replication configuration
 		return cancellableJob.before(state.StepQuarantine).with(state.StepPreflight, (*Rebuild).preflightRollback),
 			swapJob.before(state.StepAttach).with(state.StepStart, (*Rebuild).startRolledBack)
@@ -100,6 +103,9 @@ func (j job) with(name state.Step, runFunc func(*Rebuild, context.Context) error
 	j[j.index(name)].run = runFunc
 	return j
 }
+
+// without returns a copy of the job that lacks the named step.
+func (j job) without(name state.Step) job { return slices.Concat(j.before(name), j.from(name)[1:]) }
 
 // insert returns a copy of the job with step s inserted directly before nextStep.
 func (j job) insert(nextStep state.Step, s step) job {
@@ -189,7 +195,7 @@ func (r *Rebuild) runSwapJob(steps job) error {
 		return err
 	case !r.committed:
 		return outcomef(errCancelled, "%w", err) // the live server is untouched
-	case r.journal.At(state.StepStop, state.StepSwap, state.StepStart):
+	case r.journal.At(state.StepStop, state.StepSwap, state.StepStart), errors.Is(err, errNotPromoted):
 		return r.revert(err)
 	}
 
@@ -218,7 +224,7 @@ func (r *Rebuild) runSteps(ctx context.Context, steps job) error {
 // not. Some steps are also cancelled if the primary changes, or if the donor turns out to have wrong rows.
 func (r *Rebuild) runWatchedStep(ctx context.Context, s step) error {
 	switch s.name {
-	case state.StepPreflight, state.StepRepair, state.StepQuarantine, state.StepWipe, state.StepStage:
+	case state.StepPreflight, state.StepRepair, state.StepQuarantine, state.StepWipe, state.StepStage, state.StepFence:
 		var stop func()
 		ctx, stop = r.cancelOnLeaseLoss(ctx)
 		defer stop()

@@ -2,10 +2,12 @@ package rebuild
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
@@ -67,6 +69,9 @@ func (r *Rebuild) completeRecord(err error) {
 		rec.Store.CancelledBy = r.journal.CancelledBy
 	}
 
+	if final := r.journal.FinalState; err == nil && final != nil && final.KeepForever {
+		rec.KeptDatadir = filepath.Join(r.staging.Path(datadir.NameOld), rec.ID)
+	}
 	rec.Error = r.outcomeMessage(err, partitioned)
 	rec.NotAttempted = r.exemptFromBudget(err)
 	rec.CopyPending = r.keepsClone(err)
@@ -118,6 +123,8 @@ func (r *Rebuild) outcomeMessage(err error, partitioned bool) string {
 		message = err.Error()
 	} else if rec.IsRollback() {
 		message = r.rollbackSummary()
+	} else if rec.IsRestore() {
+		message = r.restoreSummary()
 	}
 	if partitioned {
 		message = "network partition: " + message
@@ -138,6 +145,8 @@ func (r *Rebuild) outcomeMessage(err error, partitioned bool) string {
 func failureAdvice(j *journal.Journal, err error) string {
 	node := j.Record.Node
 	switch {
+	case j.Restore != nil && !errors.Is(err, errInUse):
+		return "; the cluster keeps its data"
 	case j.Flashback != nil && j.Flashback.Undone:
 		return "; the errant transactions were archived and rolled back: fix the cause, then run `resilver ack` and `resilver rejoin` on " + node
 	case j.Flashback != nil && j.Flashback.Begun:
@@ -194,7 +203,7 @@ func (r *Rebuild) keepsClone(err error) bool {
 	beforeSwap := j.At(state.StepTestStart) || (j.At(state.StepStop) && !j.Done)
 	cancelledAutomatically := j.Record.Outcome == model.Cancelled && j.CancelledBy == ""
 	withinLimits := j.OfflineCount < maxOfflineCount && j.SwapAttempts < maxSwapAttempts
-	if !j.Finished() || !beforeSwap || !cancelledAutomatically || !withinLimits {
+	if !j.Finished() || j.Restore != nil || !beforeSwap || !cancelledAutomatically || !withinLimits {
 		return false
 	}
 	return !errors.Is(err, errCloneUnusable) && !errors.Is(err, errClusterChanged) && !statedir.IsDiskFull(err)

@@ -28,6 +28,9 @@ func (r *Rebuild) localRole() state.RoleVerdict {
 // writablePrimaries lists the nodes that currently act as primary. It omits this node if that is an empty server that
 // is getting its first clone (--provision), because an empty server may be writable.
 func (r *Rebuild) writablePrimaries(view state.View) []string {
+	if view.RestoredPrimaryWaits(r.opts.Policy().MaxReportAge) {
+		return []string{view.Primary.Node}
+	}
 	return slices.DeleteFunc(view.WritablePrimaries(r.opts.Policy().MaxReportAge), func(name string) bool {
 		return name == r.opts.Node && r.journal.Provision
 	})
@@ -100,7 +103,7 @@ func (r *Rebuild) findPrimary(ctx context.Context) (model.PeerState, error) {
 	}
 
 	primary, err := preflight.FetchPeerState(ctx, r.opts.Peers, others[0])
-	if err == nil && !primary.Observation.Writable() {
+	if err == nil && !view.Primary.AcceptsReplicas(&primary.Observation) {
 		err = fmt.Errorf("%s is not writable", others[0])
 	}
 	return primary, err
@@ -154,7 +157,7 @@ func (r *Rebuild) checkSamePrimary(ctx context.Context) (model.PeerState, policy
 	primary, err := preflight.FetchPeerState(ctx, r.opts.Peers, r.journal.Primary)
 	if err != nil {
 		err = fmt.Errorf("the primary %s is unreachable from %s: %w", r.journal.Primary, r.opts.Node, err)
-	} else if !primary.Observation.Writable() {
+	} else if !r.opts.Cluster.View().Primary.AcceptsReplicas(&primary.Observation) {
 		err = fmt.Errorf("the primary %s is not writable", r.journal.Primary)
 	}
 	return primary, policy.CheckResultOf("", err)

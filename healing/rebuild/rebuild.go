@@ -135,6 +135,10 @@ func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (
 	if reason := plan.Decision.CopyReason; reason != "" {
 		r.journal.Record.Repaired = &model.RepairSummary{Tables: []string{}, FallbackReason: reason}
 	}
+	if plan.Restore != nil {
+		r.journal.Restore = &journal.Restore{Ref: plan.BackupRef, Backup: *plan.Restore}
+		r.journal.Record.Backup = plan.Restore.Location
+	}
 	if plan.Decision.Flashback {
 		r.journal.Flashback = &journal.Flashback{}
 	}
@@ -273,6 +277,9 @@ func (r *Rebuild) commit() error {
 func (r *Rebuild) overridden(guardID string) bool {
 	if r.journal.Provision && guardID == "no-replicas-attached" {
 		return false // the safety check "provision" includes this one, and cannot be overridden
+	}
+	if r.journal.Restore != nil && guardID == "no-replicas-attached" {
+		return true // replicas may connect to restored data, but mysqld sends them nothing
 	}
 	return slices.Contains(r.journal.Override, guardID)
 }

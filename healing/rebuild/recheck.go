@@ -29,6 +29,9 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage, gatherAl
 		Unnecessary: r.unnecessary,
 		Copy:        r.checkCloneUsable(),
 	}
+	if r.journal.Restore != nil {
+		return r.recheckRestore(ctx, result)
+	}
 	if !r.journal.NoSource {
 		result.Source = r.journal.OldSource.Address()
 	}
@@ -68,14 +71,38 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage, gatherAl
 		result.LostTransactions = policy.CheckResultOf(
 			r.lostGTIDs(localGTIDs, self.ServerID, primary.Observation))
 		r.errantFinder = r.newErrantFinder(self, primary)
-		r.finalState = datadir.ServerState{
-			Executed: self.Executed,
-			UUID:     self.ServerUUID,
-			Source:   result.Source,
-			Version:  self.Version,
-		}
+		r.finalState = serverStateOf(&self, result.Source)
 	}
 	return result
+}
+
+// recheckRestore completes result for a restore, to which neither the server's source nor its transactions matter.
+func (r *Rebuild) recheckRestore(ctx context.Context, result *policy.Recheck) *policy.Recheck {
+	result.Self, _, result.ObserveErr = r.liveServerState(ctx, policy.BeforeOffline)
+	if result.ObserveErr != nil {
+		return result
+	}
+	r.finalState = serverStateOf(&result.Self, "")
+
+	paths, err := r.opts.Server.PathVariables(ctx)
+	if err != nil {
+		result.Changed = policy.CheckResultOf("", err)
+		return result
+	}
+	result.Changed = policy.CheckResultOf(r.filesChange(paths), nil)
+	return result
+}
+
+func serverStateOf(self *state.Observation, source string) datadir.ServerState {
+	return datadir.ServerState{Executed: self.Executed, UUID: self.ServerUUID, Source: source, Version: self.Version}
+}
+
+// filesChange describes how the server's paths or key files have changed since the preflight step, or returns "".
+func (r *Rebuild) filesChange(paths map[string]string) string {
+	if change := layout.ChangedPath(r.journal.Paths, paths); change != "" {
+		return "mysqld was restarted with a different file layout: " + change
+	}
+	return r.keyFilesChange()
 }
 
 // liveServerState observes the live server, and fails if it is unreachable. At stage [policy.AfterOffline], localGTIDs
@@ -154,11 +181,7 @@ func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage, rep
 	if err != nil {
 		return "", fmt.Errorf("check for configuration changes: %w", err)
 	}
-	if change := layout.ChangedPath(r.journal.Paths, paths); change != "" {
-		return "mysqld was restarted with a different file layout: " + change, nil
-	}
-
-	if change := r.keyFilesChange(); change != "" {
+	if change := r.filesChange(paths); change != "" {
 		return change, nil
 	}
 
@@ -222,6 +245,9 @@ func (r *Rebuild) withoutDepartedReplicas(ctx context.Context, obs state.Observa
 func (r *Rebuild) lostGTIDs(
 	localGTIDs string, serverID uint32, primary state.Observation,
 ) (lost string, err error) {
+	if r.facts.PredatesRestore {
+		return "", nil
+	}
 	if localGTIDs != "" { // empty for a wiped server
 		lost, err = state.ErrantGTIDs(localGTIDs, serverID, primary)
 	}

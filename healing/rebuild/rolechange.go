@@ -81,7 +81,7 @@ func (r *Rebuild) adoptNewPrimary(ctx context.Context) error {
 	if successor == "" && r.roleChanged() && r.journal.NewPrimaryAddress == "" {
 		successor = r.journal.Primary // the role has moved back, but the live server may still use another source
 	}
-	if successor == "" || successor == r.opts.Node || !r.survivesRoleChange() {
+	if successor == "" || successor == r.opts.Node || !r.survivesRoleChange() || r.journal.Restore != nil {
 		return nil
 	}
 
@@ -89,7 +89,7 @@ func (r *Rebuild) adoptNewPrimary(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !primary.Observation.Writable() {
+	if !r.opts.Cluster.View().Primary.AcceptsReplicas(&primary.Observation) {
 		return fmt.Errorf("the new primary %s is not writable yet", successor)
 	}
 	source, err := withAddress(r.journal.Source, primary.Observation.Address)
@@ -143,7 +143,7 @@ func (r *Rebuild) awaitAndAdoptPrimary(ctx context.Context) error {
 
 // roleChangeInProgress returns an error that describes a running switchover or failover, or nil if there is none.
 func (r *Rebuild) roleChangeInProgress() error {
-	if record := r.opts.Cluster.View().Primary; record.ChangeInProgress() {
+	if record := r.opts.Cluster.View().Primary; record.BlocksRebuilds() {
 		return errors.New(record.RoleChange.Condition().Message())
 	}
 	return nil

@@ -6,7 +6,7 @@ import "context"
 // Stopping the node's I/O thread then neither blocks the primary's commits nor misleads a failover. After an error the
 // server is unchanged.
 func (r *Rebuild) leaveSemiSync(ctx context.Context) (err error) {
-	if r.opts.LeaveSemiSync == nil || r.rejoinSemiSync != nil {
+	if r.opts.LeaveSemiSync == nil || r.rejoinSemiSync != nil || r.journal.Restore != nil { // a restore has stopped all commits
 		return nil
 	}
 

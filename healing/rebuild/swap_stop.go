@@ -35,15 +35,21 @@ func (r *Rebuild) stop(ctx context.Context) error {
 		return err
 	}
 
-	r.finalState.UniqueDataChecked = true
-	r.finalState.UniqueData = r.uniqueData()
-	if err := r.updateJournal(func(j *journal.Journal) { j.FinalState = &r.finalState }); err != nil {
+	if err := r.recordFinalState(); err != nil {
 		return err
 	}
 
 	// Every check has passed, so the server may be stopped.
 	r.opts.Failpoint("stop.ending")
 	return r.stopOldServer(ctx)
+}
+
+// recordFinalState journals the live server's state once it accepts no more writes, for the old datadir's metadata.
+func (r *Rebuild) recordFinalState() error {
+	r.finalState.UniqueDataChecked = true
+	r.finalState.UniqueData = r.uniqueData()
+	r.finalState.KeepForever = r.keptForRestore()
+	return r.updateJournal(func(j *journal.Journal) { j.FinalState = &r.finalState })
 }
 
 // enterCritical takes the rebuild past its point of no return, after which an operator can no longer cancel it. It
@@ -266,6 +272,12 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 	r.opts.Failpoint("stop.closed")
 	if err := r.requireNothingLost(ctx); err != nil {
 		return err
+	}
+
+	if r.keptForRestore() {
+		if err := r.recordFinalState(); err != nil {
+			return err
+		}
 	}
 
 	// OfflineSince stays unset, because it is not known when the server went down.

@@ -221,15 +221,7 @@ func restartMayHelp(obs state.Observation) bool {
 // no errant transactions.
 func (r *Rebuild) verifyIdentity(ctx context.Context) error {
 	obs := r.observeUntilReachable(ctx, r.opts.VerifyStall)
-	switch {
-	case !obs.Reachable:
-		return fmt.Errorf("the new server is unreachable: %s", obs.Err)
-	case obs.ServerUUID != r.journal.RebuiltUUID():
-		return fmt.Errorf("server_uuid is %s, expected %s", obs.ServerUUID, r.journal.RebuiltUUID())
-	case obs.Writable():
-		return fmt.Errorf("%w: it is writable", errInUse)
-	}
-	if err := r.verifyOwnership(); err != nil {
+	if err := r.checkRebuiltServer(obs); err != nil {
 		return err
 	}
 
@@ -246,6 +238,19 @@ func (r *Rebuild) verifyIdentity(ctx context.Context) error {
 		return fmt.Errorf("the new server has errant transactions: %s", check.Errant)
 	}
 	return check.Err
+}
+
+// checkRebuiltServer checks that the new server is read-only, and has the expected server_uuid and file ownership.
+func (r *Rebuild) checkRebuiltServer(obs state.Observation) error {
+	switch {
+	case !obs.Reachable:
+		return fmt.Errorf("the new server is unreachable: %s", obs.Err)
+	case obs.ServerUUID != r.journal.RebuiltUUID():
+		return fmt.Errorf("server_uuid is %s, expected %s", obs.ServerUUID, r.journal.RebuiltUUID())
+	case obs.Writable():
+		return fmt.Errorf("%w: it is writable", errInUse)
+	}
+	return r.verifyOwnership()
 }
 
 // verifyOwnership checks that the new datadir has the owner and mode of the old one.

@@ -31,6 +31,9 @@ type Daemon interface {
 	// Rebuild starts a rebuild, drill, backup or rollback, depending on r.Trigger. It returns when the rebuild lease is
 	// granted or a safety check refuses.
 	Rebuild(ctx context.Context, r RebuildRequest) (RebuildResponse, error)
+	// Restore takes the whole cluster back to a backup. It returns when the rebuild lease is granted. With r.DryRun it only
+	// returns the plan.
+	Restore(ctx context.Context, r RestoreRequest, by string) (RestorePlan, error)
 	// Cancel cancels this node's rebuild, unless the rebuild has already stopped mysqld.
 	Cancel(ctx context.Context, by string) (CancelResponse, error)
 	Pause(ctx context.Context, p model.Pause) error
@@ -116,6 +119,8 @@ type CancelResponse struct {
 	ID         string `json:"id" api:"always"` // of the rebuild
 	// Restart means that the cancelled operation was a `resilver restart`.
 	Restart bool `json:"restart,omitempty"`
+	// Restore means that a restore of the cluster was aborted.
+	Restore bool `json:"restore,omitempty"`
 }
 
 // AckResponse says what `resilver ack` has reset.

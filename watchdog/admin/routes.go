@@ -47,6 +47,7 @@ func (s *Server) routes() http.Handler {
 	post("/v1/drill", longTimeout, s.rebuildHandler(state.TriggerDrill))
 	post("/v1/backup", longTimeout, s.rebuildHandler(state.TriggerBackup))
 	post("/v1/rollback", longTimeout, s.rebuildHandler(state.TriggerRollback))
+	post("/v1/restore", longTimeout, withBody(daemon.Restore))
 	post("/v1/cancel", shortTimeout, withCaller(daemon.Cancel))
 	post("/v1/pause", shortTimeout, withBodyNoResponse(s.pause))
 	post("/v1/resume", shortTimeout, withBodyNoResponse(s.resume))

@@ -88,6 +88,9 @@ func (d *fakeDaemon) Rebuild(_ context.Context, r RebuildRequest) (RebuildRespon
 func (d *fakeDaemon) Cancel(_ context.Context, by string) (CancelResponse, error) {
 	return CancelResponse{InProgress: new(true), ID: "r1"}, d.record("cancel by %s", by)
 }
+func (d *fakeDaemon) Restore(_ context.Context, r RestoreRequest, by string) (RestorePlan, error) {
+	return RestorePlan{Node: "db2"}, d.record("restore %s by %s", r.Backup, by)
+}
 func (d *fakeDaemon) Pause(_ context.Context, p model.Pause) error {
 	return d.record("pause %s %q %q until %v", p.By, p.Reason, p.Node, !p.Until.IsZero())
 }

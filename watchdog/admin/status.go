@@ -71,6 +71,8 @@ type Status struct {
 	Backups *BackupStatus `json:"backups,omitempty" api:"public"`
 	// Retry is set if the last clone that an operator requested on this node was interrupted.
 	Retry *model.Retry `json:"retry,omitempty"`
+	// Restore is the last time that the cluster went back to a backup, if it ever has.
+	Restore *state.Restore `json:"restore,omitempty"`
 	// Verdict sums up the other fields.
 	Verdict Verdict `json:"verdict" api:"public"`
 }

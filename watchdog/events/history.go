@@ -52,7 +52,7 @@ func failoverEvents(r model.Record) []model.Event {
 
 // operationName names the kind of operation in a history record, such as "rebuild" or "drill".
 func operationName(r model.Record) string {
-	if r.IsDrill() || r.IsRollback() {
+	if !model.IsRebuildTrigger(r.Trigger) {
 		return r.Trigger
 	}
 	if r.Trigger == state.TriggerScan {
@@ -115,6 +115,8 @@ func endEvent(r model.Record) model.Event {
 		if r.Repaired != nil {
 			text += ": " + r.Repaired.String()
 		}
+	case r.Outcome == model.Healed && r.IsRestore():
+		text = "restored in " + elapsed + ": " + r.Error
 	case r.Outcome == model.Healed && r.Provisioning:
 		text = "is a replica now, after " + elapsed
 	case r.Outcome == model.Healed:

@@ -37,7 +37,8 @@ type ConsensusState struct {
 	History  []Record // newest first, of limited length
 	Attempts Attempts // includes attempts that have left History
 	Backups  Backups
-	Accepted *Acceptance // the last decision after a [HistoryLoss], if any
+	Accepted *Acceptance    // the last decision after a [HistoryLoss], if any
+	Restore  *state.Restore // the last one, if any
 
 	Primary         *state.PrimaryRecord // the recorded primary; nil until there is one
 	FormerPrimaries []string             // the ServerUUIDs of all earlier primaries
@@ -111,6 +112,7 @@ func (s ConsensusState) PausedOn(node string) bool {
 func (s ConsensusState) ClusterRecord(node string) state.ClusterRecord {
 	replacesNodeData := func(r Record) bool { return r.Node == node && r.ReplacesData() }
 	record := state.ClusterRecord{Quorum: s.Quorum, Primary: s.Primary, FormerPrimaries: s.FormerPrimaries, Members: s.Members}
+	record.Restore = s.Restore
 	record.Removed = s.Refused != ""
 	record.Paused = s.Primary != nil && s.PausedOn(s.Primary.Node)
 	record.Rejoined = slices.ContainsFunc(s.History, func(r Record) bool {

@@ -34,6 +34,10 @@ type Leases interface {
 	// SetPrimary records next as the primary, in preference to the servers whose ids are in otherWritable. It
 	// returns [ErrStateChanged] if the current record is not the expected one.
 	SetPrimary(ctx context.Context, expected *state.PrimaryRecord, next state.PrimaryRecord, otherWritable []string) error
+	// BeginRestore records that this node, which holds the lease with this token, is about to restore a backup.
+	BeginRestore(ctx context.Context, token uint64, restore state.Restore) error
+	// CompleteRestore records this node's restored server as the primary. A [*Refusal] means that it never will be.
+	CompleteRestore(ctx context.Context, token uint64, restore state.Restore, server RestoredServer) error
 	// ReadBarrier returns nil once the local copy has everything that was committed before the call.
 	ReadBarrier(ctx context.Context) error
 }

@@ -15,7 +15,7 @@ import (
 type Record struct {
 	ID            string      `json:"id" api:"public"`
 	Node          string      `json:"node" api:"public"`
-	Trigger       string      `json:"trigger" api:"public"` // auto | manual | drill | backup | rollback | scan | failover
+	Trigger       string      `json:"trigger" api:"public"` // auto | manual | drill | backup | restore | rollback | scan | failover
 	By            string      `json:"by" api:"always,public"`
 	Cause         state.Cause `json:"cause" api:"public"`
 	Donor         string      `json:"donor" api:"always,public"`
@@ -33,10 +33,12 @@ type Record struct {
 	Provisioning bool `json:"joins,omitempty"`
 	// Expired means that the lease expired and its holder has not reported the outcome since.
 	Expired bool `json:"expired,omitempty" api:"-"`
-	// Backup is the directory or S3 URL that a backup was written to.
+	// Backup is the directory or S3 URL that a backup was written to, or restored from.
 	Backup string `json:"backup,omitempty" api:"always,public"`
 	// Store is set for a backup into backup.store.
 	Store *StoreBackup `json:"store,omitempty" api:"-"`
+	// KeptDatadir is the node's data from before a restore, which stays until an operator deletes it.
+	KeptDatadir string `json:"kept_datadir,omitempty" api:"public"`
 	// Archive describes the data that existed only on the node; nil if there was none.
 	Archive *Archive `json:"archive,omitempty" api:"always,public"`
 	// ExtraRows describes the rows that scans had found only on this replica; nil if there were none.
@@ -122,6 +124,9 @@ func (r *Record) IsDrill() bool { return state.IsDrill(r.Trigger) }
 // IsRollback reports whether the record describes a rollback: a return to the old datadir that a rebuild set aside.
 func (r *Record) IsRollback() bool { return r.Trigger == state.TriggerRollback }
 
+// IsRestore reports whether the record describes the return of the whole cluster to a backup.
+func (r *Record) IsRestore() bool { return r.Trigger == state.TriggerRestore }
+
 // IsHealAttempt reports whether the record describes a rebuild that was meant to fix a node. It is false for a drill (a
 // test rebuild), for a rollback to the old datadir, and for the first clone into an empty server (provisioning).
 func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
@@ -136,11 +141,11 @@ func (r *Record) ReplacesData() bool {
 	return !r.IsDrill() && r.Trigger != state.TriggerScan && r.Failover == nil
 }
 
-// IsRebuildTrigger reports whether the trigger starts a real rebuild, as opposed to a drill (a test rebuild) or a
-// rollback to the old datadir. A real rebuild takes a donor and counts against the rate limits, and its failures are
-// counted.
+// IsRebuildTrigger reports whether the trigger starts a real rebuild, as opposed to a drill (a test rebuild), a
+// restore or a rollback to the old datadir. A real rebuild takes a donor and counts against the rate limits, and its
+// failures are counted.
 func IsRebuildTrigger(trigger string) bool {
-	return !state.IsDrill(trigger) && trigger != state.TriggerRollback
+	return !state.IsDrill(trigger) && trigger != state.TriggerRollback && trigger != state.TriggerRestore
 }
 
 // LastDrill returns the node's newest drill (test rebuild) that passed or failed, or nil if the history has none. It

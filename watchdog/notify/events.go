@@ -95,7 +95,7 @@ func switchoverEvent(raft model.ConsensusState) (event, bool) {
 		return event{}, false
 	}
 	change := record.RoleChange
-	if change.Failover != nil || change.AbortReason != "" || change.To != record.Node {
+	if change.Failover != nil || change.Restore != nil || change.AbortReason != "" || change.To != record.Node {
 		return event{}, false
 	}
 
@@ -118,6 +118,9 @@ func historyEvent(r model.Record) (event, bool) {
 	failed := r.Outcome == model.Failed || r.Outcome == model.RolledBack && !r.IsRollback()
 
 	switch {
+	case r.IsRestore() && r.Outcome == model.Healed:
+		e.kind = KindRestored
+		e.text = fmt.Sprintf("%s is the primary after a restore requested by %s: %s.", r.Node, r.By, r.Error)
 	case r.Result() == model.Healed:
 		e.kind, e.severity = KindHealed, Info
 		e.text = fmt.Sprintf("The %s of %s succeeded in %s%s.", operationName(r), r.Node, state.FormatDuration(r.Ended.Sub(r.Started.Time)), causeSuffix(r))
@@ -143,7 +146,7 @@ func historyEvent(r model.Record) (event, bool) {
 // repair".
 func operationName(r model.Record) string {
 	switch {
-	case r.IsDrill(), r.IsRollback():
+	case !model.IsRebuildTrigger(r.Trigger):
 		return r.Trigger
 	case r.Provisioning:
 		return "provisioning"

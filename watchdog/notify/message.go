@@ -31,6 +31,7 @@ const (
 	KindFailover       Kind = "failover"
 	KindFailoverUpdate Kind = "failover-update"
 	KindSwitchover     Kind = "switchover"
+	KindRestored       Kind = "restored"
 	KindHealed         Kind = "healed"
 	KindHealFailed     Kind = "heal-failed"
 	KindDrillFailed    Kind = "drill-failed"

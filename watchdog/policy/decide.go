@@ -17,6 +17,9 @@ func Decide(in Input, now time.Time) model.Decision {
 	if in.Rollback {
 		return decideRollback(in, now)
 	}
+	if in.Restore != nil {
+		return decideRestore(in, now)
+	}
 
 	localRole := in.LocalRole()
 	d := model.Decision{Remedy: chooseRemedy(in)}

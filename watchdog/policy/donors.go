@@ -59,6 +59,11 @@ func evaluateDonors(in Input, localRole state.RoleVerdict, now time.Time, applyB
 // replica is eligible, or while resilver still waits for one to become eligible. An operator's choice of donor
 // overrides "last-resort".
 func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary string) {
+	rule := in.Policy.Donor.Primary
+	if rule == config.PrimaryNever && in.predatesRestore() {
+		rule = config.PrimaryLastResort // at first no other node has the restored data
+	}
+
 	replica := ""
 	for _, c := range candidates {
 		worthWaiting := c.TemporarilyIneligible && !in.DonorWaitExpired
@@ -72,11 +77,11 @@ func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary str
 			continue
 		}
 		switch {
-		case in.Policy.Donor.Primary == config.PrimaryNever:
+		case rule == config.PrimaryNever:
 			candidates[i].Eligible = false
 			candidates[i].TemporarilyIneligible = false
 			candidates[i].Reasons = append(candidates[i].Reasons, "is the primary (donor.primary: never)")
-		case in.Policy.Donor.Primary == config.PrimaryLastResort && replica != "" && in.From == "":
+		case rule == config.PrimaryLastResort && replica != "" && in.From == "":
 			candidates[i].Eligible = false
 			candidates[i].Reasons = append(candidates[i].Reasons,
 				fmt.Sprintf("is the primary, which is the donor of last resort; %s is preferred", replica))

@@ -28,6 +28,10 @@ func (e *evaluator) checkErrant() {
 	const id = "errant"
 	facts := e.in.Facts
 	errant := facts.describeErrant()
+	if facts.PredatesRestore {
+		e.pass(id, "not compared: a restore has replaced this data")
+		return
+	}
 	if e.in.State.MainCondition().ID == state.DiscardedHistory && facts.Errant.UnknownReason() == "" {
 		e.pass(id, textOrNone(errant)+", discarded by an operator")
 		return

@@ -29,6 +29,9 @@ type Facts struct {
 	Wipe        WipeFacts          // only for --wipe-first
 	Provision   ProvisionFacts     // only for --provision
 	Rejoin      RejoinFacts        // only for a rejoin
+	Backup      CheckResult        // why this server cannot use the backup; only for a restore
+	// PredatesRestore means that a restore has replaced the local data, which is therefore not compared with the primary's.
+	PredatesRestore bool
 
 	FreeBytes     int64  // free space in the staging directory
 	RequiredBytes int64  // the donor's data plus the reserve

@@ -24,14 +24,12 @@ type evaluator struct {
 // node returns the name of the node being checked.
 func (e *evaluator) node() string { return e.in.View.Self }
 
-// request returns the rebuild request as an operator would type it, for use in hints. After --wipe-first has removed a
-// node's data, some safety checks are overridden automatically. The result omits those from its Override list.
+// request returns the rebuild request as an operator would type it, for use in hints. Its Override list omits the safety
+// checks that are overridden automatically.
 func (e *evaluator) request() RebuildRequest {
 	req := e.in.RebuildRequest
-	if e.in.Wiped != nil {
-		automatic := func(id string) bool { return slices.Contains(overriddenIfWiped, id) }
-		req.Override = slices.DeleteFunc(slices.Clone(req.Override), automatic)
-	}
+	automatic := e.in.automaticOverrides()
+	req.Override = slices.DeleteFunc(slices.Clone(req.Override), func(id string) bool { return slices.Contains(automatic, id) })
 	return req
 }
 

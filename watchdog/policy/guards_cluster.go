@@ -32,7 +32,7 @@ func (e *evaluator) checkMode() {
 		reason = "heal mode was requested, but takes effect on " + e.node() + " only once `resilver doctor` passes: " + blocker
 	}
 
-	guard := e.require("mode", !e.in.Policy.ObserveOnly() || e.in.Manual, mode, reason)
+	guard := e.require("mode", !e.in.Policy.ObserveOnly() || e.in.Manual || e.in.predatesRestore(), mode, reason)
 	if guard.Verdict == model.Fail && e.in.Policy.ObserveReason != "" {
 		guard.Hint = "on " + e.node() + ", fix what `resilver doctor` reports, or run `resilver rebuild` to rebuild now"
 	}
@@ -88,7 +88,7 @@ func (e *evaluator) checkLease() {
 		raft.RepairLease != nil && raft.RepairLease.ID == e.in.OwnRebuildID
 	if !free {
 		status = fmt.Sprintf("rebuild lease held by %s since %s", raft.Lease.Holder, raft.Lease.Since)
-		if state.IsDrill(raft.Lease.Trigger) || raft.Lease.Trigger == state.TriggerRestart {
+		if state.IsDrill(raft.Lease.Trigger) || raft.Lease.Trigger == state.TriggerRestart || raft.Lease.Trigger == state.TriggerRestore {
 			status += ", for a " + raft.Lease.Trigger
 		}
 		if e.in.mayRepairRows() {
@@ -97,7 +97,7 @@ func (e *evaluator) checkLease() {
 			status += "; " + cmp.Or(blocker, "the repair lease is free")
 		}
 	}
-	if raft.Primary.ChangeInProgress() {
+	if raft.Primary.BlocksRebuilds() && !e.ownRestoreRecorded() {
 		status = raft.Primary.RoleChange.Condition().Message()
 		free = false
 	}

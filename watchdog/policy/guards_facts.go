@@ -127,7 +127,7 @@ func (e *evaluator) checkPrimaryAlive() {
 		e.record(id, model.Fail, string(state.RepairUnfinished), c.Detail()).Hint = c.HintOn(primary)
 	case facts.Primary != nil:
 		obs := facts.Primary.Observation
-		e.require(id, obs.Writable(), fmt.Sprintf("reachable %t, writable %t", obs.Reachable, obs.Writable()),
+		e.require(id, e.in.Lease.Primary.AcceptsReplicas(&obs), fmt.Sprintf("reachable %t, writable %t", obs.Reachable, obs.Writable()),
 			"the primary's sidecar reports that it is not writable")
 	default:
 		e.unknown(id, "the primary is unknown")

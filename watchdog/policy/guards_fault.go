@@ -137,7 +137,7 @@ func (e *evaluator) checkBrokenLongEnough() {
 	}
 
 	required := e.in.Policy.BrokenFor
-	ok := brokenFor >= required || e.in.Manual || e.in.Wiped != nil
+	ok := brokenFor >= required || e.in.Manual || e.in.Wiped != nil || e.in.predatesRestore()
 	guard := e.require("broken-long-enough", ok, formatDuration(brokenFor), "the fault may be transient")
 	guard.Want = formatDuration(required)
 	if guard.Verdict != model.Pass {

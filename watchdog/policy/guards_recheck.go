@@ -44,6 +44,8 @@ func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 	switch {
 	case in.Facts != nil, stages&AtResume != 0:
 		e.results = append(e.results, Decide(in, now).Guards...)
+	case in.Restore != nil:
+		e.checkRestoreRole()
 	case !in.Provision: // an empty server has no role
 		e.checkRole()
 	}
@@ -65,6 +67,11 @@ func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 func (e *evaluator) recheck() {
 	latest := e.in.Recheck
 	e.fromResult("copy", latest.Copy)
+	if e.in.Restore != nil {
+		e.recheckRestore()
+		return
+	}
+
 	primary := latest.PrimaryChanged
 	if primary == CheckResultOf("", nil) && e.localRole.Primary != latest.Primary {
 		primary.Err = "cannot tell which node " + e.node() + " should replicate from: " +

@@ -352,6 +352,22 @@ var guardTable = []GuardSpec{
 		Hint:        "on {node}, add another method to `rebuild.methods` or install the method's tool",
 	},
 	{
+		ID:        "restore",
+		Want:      "a primary that can be fenced",
+		Cheap:     true,
+		Clears:    sometimesSoon,
+		CheckedAt: atStart | BeforeOffline,
+		PassesIf:  "[restores](restore.md) only: the primary's sidecar is reachable, all reachable sidecars run the same release, and the node may be a donor",
+		Hint:      "start resilver on the primary, or fail over with `resilver switch` if that node is lost",
+	},
+	{
+		ID:        "backup",
+		Want:      "the same release series and startup options",
+		CheckedAt: atStart,
+		PassesIf:  "restores only: the node's mysqld can be the primary on the backup's data",
+		Hint:      "change the option files on all nodes, or choose another backup; to get at single tables, use `resilver restore --to DIR --serve`",
+	},
+	{
 		ID:        "wipe-first",
 		Want:      "a replica with no replicas and no local-only data, two other healthy nodes, and a donor",
 		CheckedAt: atStart | BeforeOffline | AfterOffline,

@@ -48,6 +48,8 @@ func (r RebuildRequest) QuotedCommand() string {
 		args = append(args, "backup")
 	case r.Drill:
 		args = append(args, "drill")
+	case r.Restore != nil:
+		args = append(args, "restore", r.Restore.ID, "--cluster")
 	case r.Rollback:
 		args = append(args, "rollback")
 	case r.WipeFirst:

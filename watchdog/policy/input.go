@@ -43,6 +43,8 @@ type RebuildRequest struct {
 	Drill bool
 	// Rollback restores the datadir that the last rebuild quarantined, instead of cloning.
 	Rollback bool
+	// Restore takes the whole cluster back to this backup, instead of cloning.
+	Restore *model.BackupSummary
 	// WipeFirst removes the live data before cloning. It is never automatic, and adds the wipe-first guard.
 	WipeFirst bool
 	// Provision turns an empty server into a replica. It is never automatic, and the provision guard replaces the
@@ -85,11 +87,17 @@ const (
 // Overrides returns the ids of the safety checks that are overridden. If --wipe-first has removed the node's data, it
 // adds the checks in overriddenIfWiped, because they protect data that the node no longer has. The circuit breaker,
 // which blocks rebuilds after a failure, is not among them. It can be open only because of a failure after the wipe.
-func (in Input) Overrides() []string {
-	if in.Wiped == nil {
-		return in.Override
+func (in Input) Overrides() []string { return slices.Concat(in.Override, in.automaticOverrides()) }
+
+// automaticOverrides returns the ids of the safety checks that are overridden without an operator naming them.
+func (in Input) automaticOverrides() (ids []string) {
+	if in.Wiped != nil {
+		ids = append(ids, overriddenIfWiped...)
 	}
-	return slices.Concat(in.Override, overriddenIfWiped)
+	if in.predatesRestore() {
+		ids = append(ids, overriddenAfterRestore...)
+	}
+	return ids
 }
 
 var overriddenIfWiped = []string{"keep-serving", "budget-node", "budget-cluster", "cooldown", "size"}

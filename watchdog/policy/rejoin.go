@@ -25,6 +25,9 @@ func (r RebuildRequest) AvoidsClone() bool { return r.Rejoin && (!r.Manual || r.
 // unknown, the remedy is to repoint it.
 func (in Input) rejoinRemedy() state.Remedy {
 	facts := in.Facts
+	if in.predatesRestore() {
+		return state.RemedyRebuild
+	}
 	if facts == nil || facts.Errant.UnknownReason() != "" {
 		return state.RemedyRepoint
 	}
@@ -41,7 +44,7 @@ func (in Input) rejoinRemedy() state.Remedy {
 // there is nothing to roll back.
 func (in Input) canFlashback() (ok bool, whyNot string) {
 	facts := in.Facts
-	if facts == nil || !in.AvoidsClone() || facts.Errant.UnknownReason() != "" {
+	if facts == nil || !in.AvoidsClone() || in.predatesRestore() || facts.Errant.UnknownReason() != "" {
 		return false, ""
 	}
 

@@ -64,6 +64,7 @@ type ClusterRecord struct {
 	// RewindUnfinished means that the last rebuild rolled back errant transactions but did not finish. The server has
 	// had no source since, and its UUID may have changed.
 	RewindUnfinished bool
+	Restore          *Restore // the last one; nil if there has been none
 }
 
 // Memory is what [Assess] carries from one pass to the next. The zero value suits a server never seen before.
@@ -121,6 +122,10 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 	m.promotion.update(in.View, in.Cluster.FormerPrimaries, &in.Current, in.MaxReportAge)
 	m.evidence = m.evidence.next(&in.LastReachable, &in.Current)
 	m.stranded = m.stranded.next(&in)
+
+	if replaced := in.restoreConditions(); replaced != nil {
+		in.DataConditions = replaced // how else the discarded data differs from the primary's is of no interest
+	}
 
 	s := m.assessReplication(&in, now)
 	s = s.With(in.sidecarConditions(s.Role)...)

@@ -198,6 +198,17 @@ var (
 		message: "a switchover[ from {source} to {node}] is in progress",
 		hint:    "[resilver keeps retrying; if that fails, finish the promotion manually and run `resilver accept --role-only {object}` on any node]",
 	})
+	Restoring = register(conditionSpec{
+		id:      "restoring",
+		traits:  replacesReason | Temporary,
+		message: "the cluster is being restored[ from backup {source}][, with {node} as its primary]",
+	})
+	AwaitingReplica = register(conditionSpec{
+		id:      "awaiting-replica",
+		traits:  replacesReason | Temporary,
+		message: "it was restored from a backup, and becomes writable once a replica has been rebuilt, because semi-sync needs one",
+		hint:    "wait, and check that a replica is being rebuilt; to accept writes without one, run `resilver config set policy.semi_sync=auto` if resilver manages semi-sync, or else `resilver open` on {self}",
+	})
 	AwaitingQuorum = register(conditionSpec{
 		id:      "unopened",
 		traits:  replacesReason | Temporary,
@@ -1098,6 +1109,15 @@ var (
 		traits:  DataFault,
 		message: "its GTID history has diverged from the primary's; resilver rebuilds nothing until you choose the source of truth",
 		hint:    "run `resilver accept {node}` on any node to rebuild the others from {node}; to keep another node's data, promote that node first and accept it",
+	})
+	PredatesRestore = register(conditionSpec{
+		id:       "predates-restore",
+		reason:   sameAsID,
+		class:    ClassDivergent,
+		forbids:  allUses,
+		remedies: rebuildOnly,
+		traits:   DataFault | NeedsCopy,
+		message:  "its data is from before the restore[ of backup {object}], and must be replaced with a clone",
 	})
 
 	// mysqld does not answer the sidecar. Unless it is down, it may still be serving clients.

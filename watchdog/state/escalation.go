@@ -145,6 +145,9 @@ func (m *faultMemory) withEscalation(s State, in *Inputs) State {
 		s.Since = c.Since
 		s.Escalation.Remedies = remedies
 		s.Escalation.Remedy, _ = Attempts{}.nextRemedy(remedies, c.Since.Time)
+		if c.ID == PredatesRestore {
+			s.Escalation.RepointTo = c.Node // its source, if it has one, is the old primary
+		}
 
 	case c.Is(betweenRoles) && !in.AutoRepoint:
 		s.Since = c.Since
@@ -257,6 +260,8 @@ const (
 	RemedyRebuild Remedy = "rebuild"
 	// RemedyRollback is never automatic. Only an operator requests it.
 	RemedyRollback Remedy = "rollback"
+	// RemedyRestore is never automatic either.
+	RemedyRestore Remedy = "restore"
 )
 
 // Descriptions of remedies, shared with the condition table.

@@ -42,9 +42,13 @@ func (l *PrimaryLease) RequiredAcks() int { return requiredAcks(l.SemiSync) }
 // connected. Otherwise it may fall back to asynchronous replication, and confirm commits that no replica has. The
 // parameter waited is how much of the timeout a commit has already used up.
 func (l *PrimaryLease) SemiSyncOutlasts(waited time.Duration) bool {
-	timeoutMillis, _ := strconv.ParseFloat(l.SemiSync["timeout"], 64)
-	outlastsLease := timeoutMillis > float64((l.TTL() + waited).Milliseconds())
-	return outlastsLease && l.SemiSync["wait_no_replica"] != "OFF"
+	return semiSyncWaitsLongerThan(l.SemiSync, l.TTL()+waited)
+}
+
+// semiSyncWaitsLongerThan reports whether, under these settings, a commit waits longer than d if no replica is connected.
+func semiSyncWaitsLongerThan(settings map[string]string, d time.Duration) bool {
+	timeoutMillis, _ := strconv.ParseFloat(settings["timeout"], 64)
+	return timeoutMillis > float64(d.Milliseconds()) && settings["wait_no_replica"] != "OFF"
 }
 
 // ExposesWaitingCommits reports whether other sessions see a commit before a replica has it. A client that

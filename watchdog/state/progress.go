@@ -24,6 +24,9 @@ const (
 // StepKeep follows [StepTestStart] in a backup. It saves the clone in backup.store or in the directory of --to.
 const StepKeep Step = "keep"
 
+// StepFence follows [StepTestStart] in a restore. It stops the cluster's writes and replication.
+const StepFence Step = "fence"
+
 // Steps returns the steps of a full rebuild in order.
 func Steps() []Step {
 	return []Step{StepPreflight, StepQuarantine, StepStage, StepPrepare, StepChown, StepTestStart,
@@ -99,6 +102,14 @@ func (p *Progress) BlocksRecovery() bool { return p != nil && p.Step != StepKeep
 
 // TriggerRollback restores the datadir that the last rebuild quarantined. Only an operator requests it.
 const TriggerRollback = "rollback"
+
+// TriggerRestore takes the whole cluster back to a backup. Only an operator requests it.
+const TriggerRestore = "restore"
+
+// NeedsDonor reports whether an operation with this trigger reserves another node to clone from.
+func NeedsDonor(trigger string) bool {
+	return trigger != TriggerRollback && trigger != TriggerRestore && trigger != TriggerRestart
+}
 
 // TriggerRestart holds the rebuild lease while `resilver restart` restarts a replica. It has no donor, no budget charge
 // and no history record.

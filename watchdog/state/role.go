@@ -224,7 +224,7 @@ func (v View) RoleForRejoin(verdict RoleVerdict, maxAge time.Duration) RoleVerdi
 		return primaryRole(n.Node, "the recorded primary since "+v.Primary.Since.String())
 	case n.Writable:
 		return unknownRole("it is writable, but the primary is " + v.Primary.Node)
-	case !v.PrimaryAvailable(maxAge):
+	case !v.PrimaryAvailable(maxAge) && !v.RestoredPrimaryWaits(maxAge):
 		return unknownRole(fmt.Sprintf("the primary %s is unreachable or read-only", v.Primary.Node))
 	}
 	return replicaRole(v.Primary.Node, fmt.Sprintf("it should replicate from %s, the recorded primary since %s", v.Primary.Node, v.Primary.Since))

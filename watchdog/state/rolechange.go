@@ -16,13 +16,16 @@ const (
 	// StageLeaseExpiring starts a failover. The record names the old primary, whose lease is no longer renewed. Any
 	// node may propose the next record, including the old primary if it returns.
 	StageLeaseExpiring Stage = "ending"
+	// StageRestoring starts a restore. The record names the old primary, whose sidecar fences it and records that. Only
+	// the Raft leader ends this stage: for the node that has received the backup, or when that node's rebuild lease ends.
+	StageRestoring Stage = "restoring"
 	// StagePromoting means that the old primary accepts no more writes, or that the change was aborted. The
 	// sidecar of the node in the record makes its server writable.
 	StagePromoting Stage = "opening"
 	StageDone      Stage = "done"
 )
 
-// RoleChange is a switchover or failover performed by resilver. It is part of the [PrimaryRecord], and holds
+// RoleChange is a switchover, failover or restore performed by resilver. It is part of the [PrimaryRecord], and holds
 // everything that a sidecar needs to resume after a crash.
 type RoleChange struct {
 	// StartEpoch is the epoch of the preceding record, and identifies this role change.
@@ -49,6 +52,8 @@ type RoleChange struct {
 	// StepDown is set at [StageLeaseExpiring] if the old primary has fenced itself and started the failover. To is
 	// then the operator's choice, if any.
 	StepDown *StepDown `json:"step_down,omitempty"`
+	// Restore is set if To gets its data from a backup. Position and Events then end up being the backup's.
+	Restore *RestoreStep `json:"restore,omitempty"`
 }
 
 // ByShutdown is [RoleChange.By] of a switchover before a planned stop of the primary.
@@ -79,9 +84,12 @@ func (p *PrimaryRecord) PromotedByResilver() bool {
 	return p.Stage() != "" && (p.RoleChange.To == p.Node || p.RoleChange.FromWasPromoted)
 }
 
-// Condition returns [FailingOver] or [SwitchingOver], with the names of the old and the new primary. A node has that
-// condition while it still has work to do in the role change.
+// Condition returns [FailingOver], [SwitchingOver] or [Restoring], with the names of the old and the new primary. A node
+// has that condition while it still has work to do in the role change.
 func (s *RoleChange) Condition() Condition {
+	if s.Restore != nil {
+		return Condition{ID: Restoring, Source: s.Restore.Backup, Node: s.To}
+	}
 	if s.Failover != nil {
 		return Condition{ID: FailingOver, Source: s.From, Node: s.To}
 	}
@@ -101,6 +109,12 @@ func requiredAcks(semiSync map[string]string) int {
 func (s *RoleChange) Outcome() string {
 	if s.Failover != nil && s.AbortReason != "" {
 		return "stays the primary: it recovered before a replica was promoted"
+	}
+	if s.Restore != nil && s.AbortReason != "" {
+		return fmt.Sprintf("stays the primary: the restore of backup %s was aborted: %s", s.Restore.Backup, s.AbortReason)
+	}
+	if s.Restore != nil {
+		return fmt.Sprintf("is the primary now: restored from backup %s in place of %s, requested by %s", s.Restore.Backup, s.From, s.By)
 	}
 	if s.AbortReason != "" {
 		return fmt.Sprintf("stays the primary: the switchover to %s requested by %s was aborted: %s", s.To, s.By, s.AbortReason)

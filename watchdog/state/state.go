@@ -179,7 +179,7 @@ func (s State) DataDamage() Condition {
 // cause may lie with the source rather than with this node. The result is also zero if an operator has decided to
 // discard the node's GTID history.
 func (s State) Divergence() Condition {
-	if s.Has(DiscardedHistory) {
+	if s.Has(DiscardedHistory) || s.Has(PredatesRestore) {
 		return Condition{}
 	}
 	return s.first(func(c Condition) bool { return c.Is(Diverged) && !s.ignoresAsFault(c) })

@@ -209,7 +209,7 @@ func (v View) explainPrimaryNotYetWritable(maxAge time.Duration) Writes {
 	n := v.Nodes[v.Primary.Node]
 	if n.Fresh(maxAge) {
 		reported := n.ReportedState()
-		for _, id := range []ID{PrimaryBehind, CrashCheck, KeptReadOnly, Fenced, AwaitingQuorum} {
+		for _, id := range []ID{PrimaryBehind, CrashCheck, AwaitingReplica, KeptReadOnly, Fenced, AwaitingQuorum} {
 			if c := reported.Get(id); c.ID != "" {
 				return Writes{Reason: "the primary " + n.Node + " is read-only: " + c.Message(), Hint: c.HintOn(n.Node)}
 			}
@@ -222,7 +222,10 @@ func (v View) explainPrimaryNotYetWritable(maxAge time.Duration) Writes {
 	}
 
 	w := Writes{Reason: v.Primary.RoleChange.Condition().Message()}
-	if v.Primary.Stage() == StageLeaseExpiring {
+	if v.Primary.Restoring() != nil {
+		w.Hint = fmt.Sprintf("wait: writes resume on %[1]s once it has started on the backup; if that node is lost, run `resilver cancel` on another "+
+			"data node, which aborts the restore", v.Primary.RoleChange.To)
+	} else if v.Primary.Stage() == StageLeaseExpiring {
 		self := v.Nodes[v.Self]
 		if progress := self.ReportedState().Get(FailingOver); progress.ID != "" {
 			w.Reason = progress.Message()

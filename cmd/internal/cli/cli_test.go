@@ -97,6 +97,10 @@ func (d *fakeDaemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.R
 func (d *fakeDaemon) Cancel(context.Context, string) (admin.CancelResponse, error) {
 	return admin.CancelResponse{InProgress: new(true), ID: "r1"}, d.recordRequest("cancel")
 }
+func (d *fakeDaemon) Restore(_ context.Context, r admin.RestoreRequest, _ string) (admin.RestorePlan, error) {
+	plan := admin.RestorePlan{Cluster: "orders", Node: "db2", Primary: "db1", Backup: model.BackupSummary{ID: r.Backup, Cluster: "other"}}
+	return plan, d.recordRequest("restore %s plan=%v", r.Backup, r.DryRun)
+}
 func (d *fakeDaemon) Pause(_ context.Context, p model.Pause) error {
 	return d.recordRequest("pause node=%s reason=%s until=%v", p.Node, p.Reason, !p.Until.IsZero())
 }

@@ -82,6 +82,9 @@ func printHistory(w io.Writer, records []model.Record) {
 		if r.Failover != nil && !r.Failover.Lossless {
 			remark = r.Failover.DataLossMessage
 		}
+		if r.KeptDatadir != "" {
+			remark = keptDatadirText(r)
+		}
 
 		rows = append(rows, []string{
 			r.ID, stampText(r.Started), r.Node, triggerText(r), outcomeText(r), cause, orDash(r.Donor),
@@ -89,6 +92,10 @@ func printHistory(w io.Writer, records []model.Record) {
 		})
 	}
 	printTable(w, rows)
+}
+
+func keptDatadirText(r model.Record) string {
+	return "the data from before the restore stays in " + r.KeptDatadir + " on " + r.Node + " until you delete it"
 }
 
 // printRecord prints one history entry in full: its fields, the duration of each step, and the safety checks.
@@ -118,9 +125,9 @@ func historySummaryRows(record model.Record) [][]string {
 		cause += ": " + mainCondition.Message()
 	}
 
-	// After a rollback that the operator asked for, record.Error holds no error, but a note on where the data is stored.
+	// After a rollback or restore, record.Error holds no error, but a note on where the data is stored.
 	errorLabel := "error"
-	if record.IsRollback() && record.Outcome == model.RolledBack {
+	if record.IsRollback() && record.Outcome == model.RolledBack || record.IsRestore() && record.Outcome == model.Healed {
 		errorLabel = "remark"
 	}
 
@@ -170,6 +177,9 @@ func historyDataRows(record model.Record) [][]string {
 	var rows [][]string
 	addRow := func(label, value string) { rows = append(rows, []string{label, value}) }
 
+	if record.KeptDatadir != "" {
+		addRow("old data", keptDatadirText(record))
+	}
 	if archive := record.Archive; archive != nil {
 		addRow("archive", fmt.Sprintf("%d errant transactions (%s, %s) and the definitions of %d local-only objects, in %s",
 			archive.Transactions, orDash(archive.GTIDs), size.Text(archive.Bytes), archive.Objects, archive.Path))
@@ -223,6 +233,9 @@ func outcomeText(r model.Record) string {
 	}
 	if r.Failover != nil {
 		return failoverOutcome(r.Failover)
+	}
+	if r.IsRestore() && r.Outcome == model.Healed {
+		return "restored"
 	}
 	return cmp.Or(string(r.Outcome), "running")
 }

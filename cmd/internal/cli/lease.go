@@ -88,6 +88,8 @@ func rebuildLeaseText(status admin.Status) string {
 		operation = "runs a " + lease.Trigger
 	case state.TriggerRollback:
 		operation = "restores its old datadir"
+	case state.TriggerRestore:
+		operation = "restores a backup"
 	case state.TriggerRestart:
 		operation = "restarts its mysqld"
 	case state.TriggerScan:

@@ -247,6 +247,10 @@ func (w *progressWatcher) printOutcome(record model.Record) {
 	case record.IsDrill():
 		effect = "the live server was not changed"
 	}
+	if record.IsRestore() {
+		safeFprintf(w.out, "%s: %s in %s\n", outcomeText(record), size.Text(record.Bytes), totalDurationText(record))
+		return
+	}
 	if record.IsRollback() {
 		safeFprintf(w.out, "%s in %s, %s: %s\n", record.Outcome, totalDurationText(record), effect, record.Error)
 		return

@@ -12,7 +12,6 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
-	"resilver/watchdog/state"
 )
 
 func (a *app) rebuildCommand() *cobra.Command {
@@ -212,9 +211,9 @@ func outcomeError(record model.Record) error {
 }
 
 // commandForTrigger returns the name of the resilver command that matches an operation's trigger. The triggers "drill"
-// (a test rebuild), "backup" and "rollback" are command names themselves. Any other trigger gives "rebuild".
+// (a test rebuild), "backup", "restore" and "rollback" are command names themselves. Any other trigger gives "rebuild".
 func commandForTrigger(trigger string) string {
-	if state.IsDrill(trigger) || trigger == state.TriggerRollback {
+	if !model.IsRebuildTrigger(trigger) {
 		return trigger
 	}
 	return "rebuild"
@@ -225,7 +224,7 @@ func (a *app) cancelCommand() *cobra.Command {
 		Use:     "cancel",
 		GroupID: "operations",
 		Args:    cobra.NoArgs,
-		Short:   "Cancel this node's restart, or its rebuild before the swap, or discard a waiting clone",
+		Short:   "Cancel this node's restart, backup, waiting clone or rebuild before the swap, or a restore",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return callAndPrint(a, c, (*admin.Client).Cancel, cancelText)
 		},
@@ -237,6 +236,9 @@ func (a *app) cancelCommand() *cobra.Command {
 func cancelText(response admin.CancelResponse) string {
 	if response.InProgress != nil && !*response.InProgress { // an older sidecar leaves InProgress nil
 		return "nothing to cancel: no rebuild of this node is in progress"
+	}
+	if response.Restore {
+		return "the restore is aborted; the cluster keeps its primary and its data"
 	}
 	if response.Restart {
 		return "the restart of this node is cancelled; if mysqld is already being stopped, it is still started again"

@@ -4,8 +4,10 @@ import (
 	"errors"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"resilver/healing/backup/restoredir"
+	"resilver/watchdog/admin"
 )
 
 const restoreHelp = `Verify a backup and unpack it into --to, a directory that is empty or new. The
@@ -15,7 +17,12 @@ live server is not touched.
 
 --serve then starts a temporary, read-only mysqld on the directory, and prints
 the commands that read and dump from it. It runs until Ctrl-C. On a directory
-that was restored earlier, it starts the server without downloading again.`
+that was restored earlier, it starts the server without downloading again.
+
+--cluster takes the whole cluster back to the backup, and discards all later
+data. Run it on a replica, which becomes the primary; the other nodes are then
+rebuilt from it. It shows its plan and asks first. The cluster is not touched
+until the backup has been unpacked and test-started. See docs/restore.md.`
 
 // restoreFlags are the flags of `resilver restore`.
 type restoreFlags struct {
@@ -30,16 +37,28 @@ type restoreFlags struct {
 
 func (a *app) restoreCommand() *cobra.Command {
 	var flags restoreFlags
+	var cluster, yes bool
+	var req admin.RestoreRequest
 	c := &cobra.Command{
 		Use:     "restore [ID|PATH]",
 		GroupID: "operations",
 		Args:    cobra.MaximumNArgs(1),
-		Short:   "Restore a backup",
+		Short:   "Restore a backup into a directory, or take the whole cluster back to it",
+		Example: "  resilver restore --to /var/tmp/restore --serve\n  resilver restore 20270101-020000-ABCDEF --cluster",
 		Long:    restoreHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			ref := ""
 			if len(args) > 0 {
 				ref = args[0]
+			}
+			switch {
+			case cluster && ref == "":
+				return &usageError{errors.New("--cluster needs the ID of a backup from `resilver backup list`; the newest may already contain the mistake")}
+			case cluster:
+				req.Backup = ref
+				return a.restoreCluster(c.Context(), req, yes)
+			case yes || req.DryRun || len(req.Override) > 0:
+				return &usageError{errors.New("--plan, --yes and --override need --cluster")}
 			}
 			if err := flags.checkForDirectory(); err != nil {
 				return &usageError{err}
@@ -58,6 +77,16 @@ func (a *app) restoreCommand() *cobra.Command {
 	f.StringVar(&flags.keys.PasswordFile, "keyring-password-file", "", "file with the password of MariaDB's key file")
 	f.StringVar(&flags.mysqld, "mysqld", "", "server binary for --serve (default: this node's, or an installed one)")
 	f.StringArrayVar(&flags.mysqldOptions, "mysqld-option", nil, "further option for --serve, such as innodb_page_size=8192 (repeatable)")
+
+	var directoryFlags []string
+	f.VisitAll(func(flag *pflag.Flag) { directoryFlags = append(directoryFlags, flag.Name) })
+	f.BoolVar(&cluster, "cluster", false, "take the whole cluster back to the backup, with this replica as its primary")
+	f.BoolVar(&req.DryRun, "plan", false, "with --cluster: show the plan without changing anything")
+	f.BoolVar(&yes, "yes", false, "with --cluster: do not ask for confirmation")
+	f.StringSliceVar(&req.Override, "override", nil, "with --cluster: ID of a safety check to ignore if it fails (repeatable)")
+	for _, name := range directoryFlags {
+		c.MarkFlagsMutuallyExclusive("cluster", name)
+	}
 	return c
 }
 
@@ -65,7 +94,7 @@ func (a *app) restoreCommand() *cobra.Command {
 func (f *restoreFlags) checkForDirectory() error {
 	switch {
 	case f.to == "":
-		return errors.New("name an empty or new directory with --to DIR")
+		return errors.New("name an empty or new directory with --to DIR, or restore the whole cluster with --cluster")
 	case !f.serve && (f.mysqld != "" || len(f.mysqldOptions) > 0):
 		return errors.New("--mysqld and --mysqld-option need --serve")
 	case f.keys.PasswordFile != "" && f.keys.File == "":

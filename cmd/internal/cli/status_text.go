@@ -300,8 +300,8 @@ func nodeNoteText(node admin.NodeStatus) string {
 	if rebuild := node.Rebuild; rebuild != nil {
 		progress := progressText(*rebuild)
 		switch {
-		case rebuild.Trigger == state.TriggerRollback:
-			return "rollback: " + progress
+		case !state.NeedsDonor(rebuild.Trigger):
+			return rebuild.Trigger + ": " + progress
 		case rebuild.IsDrill():
 			return rebuild.Trigger + " from " + rebuild.Donor + ": " + progress
 		default:

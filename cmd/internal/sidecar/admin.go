@@ -246,8 +246,11 @@ func explainLeaseRefusal(decision model.Decision, refusal *model.Refusal, hint s
 }
 
 // Cancel cancels this node's restart, or its rebuild if that has not yet stopped mysqld. The response says which of the
-// two it cancelled.
-func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, error) {
+// two it cancelled. A restore that stops the cluster's writes comes first, on whichever node it runs.
+func (d *daemon) Cancel(ctx context.Context, by string) (admin.CancelResponse, error) {
+	if step := d.raft.Primary().Restoring(); step != nil {
+		return d.cancelRestore(ctx, step.ID, by)
+	}
 	if id := d.restarts.Cancel(by); id != "" {
 		return admin.CancelResponse{InProgress: new(true), ID: id, Restart: true}, nil
 	}

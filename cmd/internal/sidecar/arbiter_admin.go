@@ -97,6 +97,10 @@ func (a arbiterAPI) Rebuild(context.Context, admin.RebuildRequest) (admin.Rebuil
 	return admin.RebuildResponse{}, a.dataNodeRequiredError()
 }
 
+func (a arbiterAPI) Restore(context.Context, admin.RestoreRequest, string) (admin.RestorePlan, error) {
+	return admin.RestorePlan{}, a.dataNodeRequiredError()
+}
+
 func (a arbiterAPI) Cancel(context.Context, string) (admin.CancelResponse, error) {
 	return admin.CancelResponse{}, a.dataNodeRequiredError()
 }

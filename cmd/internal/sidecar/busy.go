@@ -18,7 +18,7 @@ func (s *Sidecar) Busy() string {
 	if s.role.StopPlanned() {
 		return "mysqld is being stopped"
 	}
-	if record := s.raft.Primary(); record.Stage() == state.StageDemoting {
+	if record := s.raft.Primary(); record.Stage() == state.StageDemoting || record.Restoring() != nil {
 		return record.RoleChange.Condition().Message()
 	}
 	return operationInProgress(s.raft.State())

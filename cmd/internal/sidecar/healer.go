@@ -78,6 +78,7 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 		FetchOrigin:       s.peerPort.Client().TransactionOrigin,
 		Dataless:          s.datalessGTIDs,
 		NeverAcknowledged: s.wasNeverAcknowledged,
+		LastRestore:       func() *state.Restore { return s.raft.State().Restore },
 		DebianConfig:      s.opts.DebianConfig,
 	}
 }

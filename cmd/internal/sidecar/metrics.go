@@ -183,7 +183,7 @@ func (m *metrics) recordOutcome(r model.Record) {
 		m.drills.WithLabelValues(r.Trigger, string(r.Outcome)).Inc()
 		return
 	}
-	if !r.IsRollback() {
+	if model.IsRebuildTrigger(r.Trigger) {
 		m.rebuilds.WithLabelValues(string(r.Outcome)).Inc()
 	}
 	if r.OutageSeconds != nil {

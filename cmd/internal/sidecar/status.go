@@ -52,6 +52,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 		}
 	}
 	status.Retry = d.healer.Retry()
+	status.Restore = d.raft.State().Restore
 	status.Secret = d.secret.findings()
 	status.Verdict = admin.VerdictOf(status)
 	return status, nil

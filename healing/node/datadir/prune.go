@@ -27,7 +27,7 @@ type PruneLimits struct {
 // Prune deletes old datadirs from the quarantine, where rebuilds keep the datadirs that they have replaced. It first
 // completes the deletions that have already begun. It then goes through the others, oldest first. It deletes one if it
 // is older than limits.Retention, or if its file system has less free space than limits.MinFree requires. The newest
-// datadir is kept, unless MarkForDeletion was called for it. Prune returns what it has deleted, even with an error.
+// datadir is kept, unless MarkForDeletion was called for it. So is one that is marked KeepForever. Prune returns what it has deleted, even with an error.
 func (s StagingArea) Prune(limits PruneLimits) ([]Quarantined, error) {
 	all, unfinished, err := s.listQuarantine()
 	if err != nil {
@@ -46,6 +46,8 @@ func (s StagingArea) Prune(limits PruneLimits) ([]Quarantined, error) {
 	if len(candidates) > 0 {
 		candidates = candidates[1:] // keep the newest
 	}
+
+	candidates = slices.DeleteFunc(candidates, func(old Quarantined) bool { return old.ServerState != nil && old.ServerState.KeepForever })
 
 	var deleted []Quarantined
 	var failures []error

@@ -110,3 +110,16 @@ func TestMetadataOwnedByRootIsReadable(t *testing.T) {
 		t.Errorf("kept %+v, %v", kept, err)
 	}
 }
+
+func TestPruneSparesADatadirThatIsKeptForever(t *testing.T) {
+	p, _ := setUp(t)
+	now, day := time.Now(), 24*time.Hour
+	quarantineLiveDatadir(t, p, "r1", &ServerState{KeepForever: true}, now.Add(-30*day))
+	quarantineLiveDatadir(t, p, "r2", &ServerState{}, now.Add(-20*day))
+	quarantineLiveDatadir(t, p, "r3", &ServerState{}, now.Add(-10*day))
+	removed, err := p.Prune(PruneLimits{Now: now, Retention: time.Hour, MinFree: func(total int64) int64 { return total }})
+	must(t, err)
+	if len(removed) != 1 || removed[0].ID != "r2" || !exists(p.Path("old/r1/ibdata1")) {
+		t.Errorf("removed %+v", removed)
+	}
+}

@@ -48,6 +48,8 @@ type ServerState struct {
 	UniqueDataChecked bool `json:"judged,omitempty"`
 	// UniqueData describes such data, as far as it could be determined. It is empty if none was found.
 	UniqueData string `json:"only,omitempty"`
+	// KeepForever means that only an operator deletes the datadir.
+	KeepForever bool `json:"keep_forever,omitempty"`
 }
 
 // QuarantineRequest describes a datadir that a swap has replaced.

@@ -127,6 +127,12 @@ func readKeyringConfig(server Server) (config KeyringConfig, files []string, err
 	return config, files, nil
 }
 
+// HasKey reports whether a MySQL keyring contains the key with this name.
+func (k *Keys) HasKey(name string) (bool, error) {
+	ring, err := readKeyring(k.File)
+	return err == nil && ring.names[truncateName(name)], err
+}
+
 // keyring is the content of a keyring file.
 type keyring struct {
 	path  string

@@ -65,6 +65,19 @@ type CopyInfo struct {
 	RollbackState *datadir.ServerState `json:"then,omitempty"`
 	// Flashback is set if nothing is cloned, and the live server rolls back its errant transactions instead.
 	Flashback *Flashback `json:"rewind,omitempty"`
+	// Restore is set if the clone comes from a backup, and makes this node the primary.
+	Restore *Restore `json:"restore,omitempty"`
+}
+
+// Restore is the progress of taking the cluster back to a backup.
+type Restore struct {
+	Ref    string              `json:"ref"` // the ID or path that the operator gave
+	Backup model.BackupSummary `json:"backup"`
+	Events []state.Event       `json:"events,omitempty"` // the scheduled events to enable
+	Marker string              `json:"marker,omitempty"` // see [state.Restore]
+	Keeper string              `json:"keeper,omitempty"` // the node whose old datadir is kept
+	// Proposed means that this node may have been recorded as the primary.
+	Proposed bool `json:"proposed,omitempty"`
 }
 
 // Request holds the parameters with which the rebuild was started.

@@ -41,6 +41,8 @@ type Options struct {
 	// at each use, because it may change. It may be nil.
 	User     string
 	Password func() secret.Secret
+	// LastRestore returns the cluster's last restore, or nil. It may be nil.
+	LastRestore func() *state.Restore
 	// DebianConfig is the path of debian.cnf. If it is empty, the host has no maintenance login.
 	DebianConfig string
 }
@@ -106,18 +108,29 @@ func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.R
 		mayArchive: c.Policy().ArchivesErrant() || req.Archive,
 		listings:   req.Listings,
 	}
-	collector.collect(req.From)
+	collector.observeSelf()
+	if req.Restore != nil {
+		collector.collectForRestore(req.Restore)
+	} else {
+		collector.collect(req.From)
+	}
 	return collector.facts
+}
+
+// observeSelf stores the state of the local server, or its last known state, in c.facts.
+func (c *factCollector) observeSelf() {
+	c.facts.Self = c.checker.Server.Observe(c.ctx)
+	if !c.facts.Self.Reachable {
+		c.checkDownServer()
+	}
+	if c.checker.LastRestore != nil {
+		c.facts.PredatesRestore = c.checker.LastRestore().Replaces(c.checker.Node)
+	}
 }
 
 // collect runs the checks that apply to the requested operation, and stores their results in c.facts. requestedDonor is
 // the only donor candidate to query, or "" for all.
 func (c *factCollector) collect(requestedDonor string) {
-	c.facts.Self = c.checker.Server.Observe(c.ctx)
-	if !c.facts.Self.Reachable {
-		c.checkDownServer()
-	}
-
 	// Confirming errant GTIDs can take long. The local checks run concurrently, so that they do not run out of time.
 	var localChecks sync.WaitGroup
 	localChecks.Go(c.checkLocalNode)
@@ -135,19 +148,18 @@ func (c *factCollector) collect(requestedDonor string) {
 		c.facts.Self.Executed = executed
 	}
 
-	c.analyzeErrant()
-	c.checkUnlogged()
-	if c.rejoin {
-		c.checkRejoin()
+	if c.facts.PredatesRestore {
+		c.discardLocalData()
+	} else {
+		c.checkLocalHistory()
 	}
-	c.checkAlternativeFix()
 	if c.rowsOnly {
 		return
 	}
 
 	if c.provision {
 		c.checkUserObjects()
-	} else {
+	} else if !c.facts.PredatesRestore {
 		c.checkLocalObjects()
 	}
 	c.checkDonorTablespaces()
@@ -159,6 +171,16 @@ func (c *factCollector) collect(requestedDonor string) {
 	if c.wipeFirst {
 		c.checkWipe()
 	}
+}
+
+// checkLocalHistory finds out what this node's transactions mean for its rebuild, and whether it can do without one.
+func (c *factCollector) checkLocalHistory() {
+	c.analyzeErrant()
+	c.checkUnlogged()
+	if c.rejoin {
+		c.checkRejoin()
+	}
+	c.checkAlternativeFix()
 }
 
 // checkLocalNode runs the checks of this node's mysqld, disks and service manager, and stores the results in c.facts.
@@ -231,6 +253,9 @@ func (c *factCollector) isServerKnown() bool { return c.facts.Self.Reachable || 
 
 // isDown reports whether the local mysqld is known to be down. The checks then use its last known state.
 func (c *factCollector) isDown() bool { return c.lastSeen != nil }
+
+// hasNothingToLose reports whether this node's transactions are gone, or have been discarded by a restore.
+func (c *factCollector) hasNothingToLose() bool { return c.isWiped() || c.facts.PredatesRestore }
 
 // isWiped reports whether an earlier rebuild has wiped this node's data.
 func (c *factCollector) isWiped() bool { return c.isDown() && c.lastSeen.Wiped }

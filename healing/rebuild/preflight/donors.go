@@ -79,9 +79,9 @@ func (c *factCollector) compareGTIDs() (executed string) {
 
 	executed, executedOrReceived, err := c.localGTIDs()
 	switch {
-	case err != nil:
+	case err != nil && !c.facts.PredatesRestore:
 		c.facts.Errant.Err = err.Error()
-	case c.isWiped():
+	case c.hasNothingToLose():
 		c.facts.Errant = policy.CheckResultOf("", nil)
 	default:
 		addCheck(executedOrReceived, c.facts.Self.ServerID, &c.facts.Errant)
@@ -101,7 +101,7 @@ func (c *factCollector) compareGTIDs() (executed string) {
 		*results[i] = policy.CheckResultOf(check.Errant, check.Err)
 	}
 
-	if c.facts.Errant.UnknownReason() == "" && !c.isWiped() {
+	if c.facts.Errant.UnknownReason() == "" && !c.hasNothingToLose() {
 		errant, err := c.checker.mergeAndRecordErrant(c.facts.Errant.Problem, c.facts.Primary.Observation)
 		c.facts.Errant = policy.CheckResultOf(errant, err)
 	}
@@ -163,7 +163,7 @@ func (c *factCollector) checkDonorGTIDs(donor *policy.DonorFacts, localExecuted 
 	donorExecuted := donor.State.Observation.Executed
 	donor.Purged = policy.CheckResultOf(c.facts.Primary.Observation.PurgedBeyond(donorExecuted))
 
-	if c.isWiped() { // an earlier rebuild has deleted this node's data, so it has no transactions to lose
+	if c.hasNothingToLose() {
 		donor.Missing = policy.CheckResultOf("", nil)
 		return
 	}

@@ -13,9 +13,20 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// checkSpace records how much disk space a clone needs, and how much is free. If space is short, it also lists the old
-// datadirs on that file system.
+// checkSpace records how much disk space a clone of the largest donor candidate needs, and how much is free.
 func (c *factCollector) checkSpace() {
+	var dataBytes int64
+	for _, donor := range c.facts.Donors {
+		if donor.State != nil {
+			dataBytes = max(dataBytes, donor.State.Contents.Bytes)
+		}
+	}
+	c.checkSpaceFor(dataBytes)
+}
+
+// checkSpaceFor records how much disk space it takes to stage that much data, and how much is free. If space is short, it
+// also lists the old datadirs on that file system.
+func (c *factCollector) checkSpaceFor(dataBytes int64) {
 	if c.datadirPath == "" {
 		return // checkStaging has recorded the reason
 	}
@@ -25,12 +36,6 @@ func (c *factCollector) checkSpace() {
 		return
 	}
 
-	var dataBytes int64 // of the largest candidate
-	for _, donor := range c.facts.Donors {
-		if donor.State != nil {
-			dataBytes = max(dataBytes, donor.State.Contents.Bytes)
-		}
-	}
 	if dataBytes == 0 {
 		c.facts.SpaceErr = "no donor candidate reported its data size"
 		return

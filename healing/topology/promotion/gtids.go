@@ -171,7 +171,7 @@ func (p *planner) cannotServeReason(c *Candidate) string {
 	obs := &c.Observation
 	accepted := p.Request.To == c.Name && slices.Contains(p.Request.Override, GuardErrant)
 	switch {
-	case c.state.Has(state.DiscardedHistory), c.state.Has(state.HistoryLost):
+	case c.state.Has(state.DiscardedHistory), c.state.Has(state.HistoryLost), c.state.Has(state.PredatesRestore):
 		return "its GTID history has diverged from the primary's"
 	case p.hasErrantData(c) && !accepted:
 		return "it also has errant transactions"

@@ -82,7 +82,7 @@ func (f *switchoverFacts) rankingInput(
 		case name != f.self && err != nil:
 			cluster.Replicas = append(cluster.Replicas, promotion.Node{Name: name, UnreachableReason: err.Error()})
 		case name != f.self:
-			cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(node, f.consensus.Accepted))
+			cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(node, &f.consensus))
 		case err == nil:
 			cluster.Primary.Node = &node
 		}
@@ -131,7 +131,7 @@ func (p *failoverPlan) rankingInput() promotion.Cluster {
 		if pause, paused := p.pauseFor(name); paused && pause.Node != "" {
 			node.PausedBy = cmp.Or(pause.By, "an operator")
 		}
-		cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(node, p.consensus.Accepted))
+		cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(node, &p.consensus))
 	}
 	return cluster
 }
@@ -206,7 +206,7 @@ func (r *Reconciler) Advise(ctx context.Context) Advice {
 	})
 	for name, answer := range answers {
 		if answer.err == nil {
-			cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(nodeOf(name, &answer.value), r.opts.Consensus.State().Accepted))
+			cluster.Replicas = append(cluster.Replicas, withDiscardedCondition(nodeOf(name, &answer.value), new(r.opts.Consensus.State())))
 		}
 	}
 

@@ -76,6 +76,8 @@
 //
 // # Other files
 //
+// restore.go fences the primary and stops the replicas for a restore, which package rebuild coordinates.
+//
 // restart.go checks a restarted primary, and promotes a replica if the primary has lost transactions or keeps
 // crashing. dataloss.go, stale.go and diverged.go determine what a failover would lose. readiness.go forecasts whether one would succeed.
 // candidates.go builds the input of package promotion, and hook.go runs node.on_role.

@@ -113,7 +113,7 @@ func (r *Reconciler) reportFailoverError(ctx context.Context, failed *state.Prim
 
 // failoverDue reports whether this node should try to fail the recorded primary over.
 func (r *Reconciler) failoverDue(record *state.PrimaryRecord, liveness model.Liveness) bool {
-	if record.CurrentLease() == nil || record.Node == r.opts.Node {
+	if record.CurrentLease() == nil || record.Node == r.opts.Node || record.Restoring() != nil {
 		return false
 	}
 	if down := record.StepDown(); down != nil && time.Since(down.At.Time).Abs() < stepDownHeadStart {

@@ -32,6 +32,7 @@ type Server interface {
 	WaitForPosition(ctx context.Context, position string, within time.Duration) error
 
 	Demote(ctx context.Context) (model.DemotedPrimary, error)
+	SetReadOnly(ctx context.Context, force bool) error
 	SetWritable(ctx context.Context, semiSync map[string]string, precondition func() error) error
 	SetEventsEnabled(ctx context.Context, events []state.Event, run bool) error
 	StartScheduler(ctx context.Context) error

@@ -133,7 +133,7 @@ func (c *restartCheck) findAhead() error {
 			continue // the primary was serving without these transactions before its restart
 		}
 		condition := accepted.ConditionOf(name, status.History, status.Observation.StartedAt)
-		if condition == state.DiscardedHistory || accepted.StillRuns(c.primary) {
+		if condition == state.DiscardedHistory || accepted.StillRuns(c.primary) || c.consensus.Restore.Replaces(name) {
 			continue // an operator has discarded them
 		}
 

@@ -110,6 +110,13 @@ func (s *sidecar) Demote(context.Context) (model.DemotedPrimary, error) {
 	return session, err
 }
 
+func (s *sidecar) SetReadOnly(context.Context, bool) error {
+	return s.simpleSQLStep("sets read_only", func() {
+		s.writable = false
+		s.readOnlyChanged = true
+	})
+}
+
 func (d demotedSession) Position(context.Context) (position string, err error) {
 	err = d.sqlStep("reads its last position", func() error {
 		position = d.rows.String()

@@ -25,6 +25,7 @@ const (
 	taskFence                // old primary: stop writes, because it is being failed over or was replaced
 	taskStopReceiver         // replica: stop receiving from a primary that is being failed over
 	taskDisableEvents        // old primary: disable its scheduled events after a failover
+	taskFenceForRestore      // old primary: stop writes, and record that
 )
 
 // nextTask returns what must be done next to bring the observed server into the role that the primary record gives it,
@@ -38,6 +39,8 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 	holder := r.opts.LeaseHolder
 
 	switch {
+	case record.Restoring() != nil:
+		return r.nextRestoreTask(record, obs)
 	case isPrimary && record.Stage() == state.StageDemoting:
 		// A running switchover holds actionLock, so this one was interrupted.
 		return taskAbort
@@ -47,6 +50,8 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 		return taskFence
 	case !obs.Reachable, r.opts.OutOfService():
 		return taskNone
+	case otherIsPrimary && r.opts.Consensus.State().Restore.Replaces(r.opts.Node):
+		return r.stopReceiverTask(obs) // only a rebuild can make it a replica again
 	case failingOver:
 		if otherIsPrimary && r.mustTakeReceiver(record, obs) {
 			return taskStopReceiver
@@ -139,7 +144,7 @@ func (r *Reconciler) reportWaiting(pendingTask task, record *state.PrimaryRecord
 		condition.ID = state.Fenced
 	case pendingTask == taskRestoreWritable:
 		condition.ID = state.AwaitingQuorum
-	case pendingTask == taskStopReceiver:
+	case pendingTask == taskStopReceiver && record.ChangeInProgress(), pendingTask == taskFenceForRestore:
 		condition = record.RoleChange.Condition()
 	case pendingTask == taskAbort, pendingTask == taskPromote:
 		condition = record.RoleChange.Condition()
@@ -214,6 +219,8 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 		err = r.configureReplicaSide(ctx, record, &obs)
 	case pending == taskStopReceiver:
 		err = r.opts.Threads.StopForFailover(ctx)
+	case pending == taskFenceForRestore:
+		err = r.fenceForRestore(ctx, record, &obs)
 	case pending == taskDisableEvents:
 		err = r.disableOldEvents(ctx, record, &obs)
 	}

@@ -36,6 +36,9 @@ func (r *Reconciler) promote(
 	if obs.ServerUUID != record.ServerUUID {
 		return writableAt, fmt.Errorf("mysqld was replaced during the switchover: make the old primary writable, then run `resilver accept --role-only %s`", quote.Shell(change.From))
 	}
+	if !obs.Writable() && r.awaitsFirstReplica(record) {
+		return writableAt, keepReadOnlyError{state.Condition{ID: state.AwaitingReplica}}
+	}
 	if !obs.Writable() && !prompted {
 		if err := r.checkSplitBrain(ctx); err != nil {
 			return writableAt, err
@@ -92,6 +95,10 @@ func (r *Reconciler) promote(
 // logPromotion puts the role change into the new primary's log: another node may have coordinated it.
 func (r *Reconciler) logPromotion(change state.RoleChange) {
 	if change.AbortReason != "" {
+		return
+	}
+	if change.Restore != nil {
+		r.opts.Logger.Warn("promoted to primary by a restore", "backup", change.Restore.Backup, "from", change.From, "by", change.By)
 		return
 	}
 	if change.Failover == nil {
@@ -186,7 +193,7 @@ func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]
 	return r.opts.LeaseHolder.SetWritable(ctx, func(checkLease func() error) error {
 		return r.opts.Server.SetWritable(ctx, semiSync, func() error {
 			record := r.record()
-			if record != nil && (record.Node != r.opts.Node || record.Stage() == state.StageLeaseExpiring) {
+			if record != nil && (record.Node != r.opts.Node || record.Stage() == state.StageLeaseExpiring || record.Restoring() != nil) {
 				return model.ErrStateChanged
 			}
 			return checkLease()
@@ -349,6 +356,8 @@ func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 			return refuse("this server has a source; if it should be the primary, first run `STOP REPLICA; RESET REPLICA ALL` on it")
 		case quorumErr != nil && !noMajority:
 			return refuse("there is no quorum to confirm the primary: start the unreachable sidecars; if you are sure that no other node was promoted, run `resilver open --no-majority`")
+		case record.Restoring() != nil:
+			return refuse("%s: to abort that, run `resilver cancel`", record.RoleChange.Condition().Message())
 		case record.Stage() == state.StageDemoting, record.Stage() == state.StageLeaseExpiring:
 			return refuse("%s, and its result is unknown without quorum: start the unreachable sidecars, or remove lost nodes with `resilver node remove NODE... --majority-lost`", record.RoleChange.Condition().Message())
 		}

@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/config/size"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// restoreCluster carries out `resilver restore ID --cluster`. It shows the plan, and asks before it starts unless confirmed
+// is true. It returns once the cluster accepts writes and every reachable node has the backup's data.
+func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, confirmed bool) error {
+	client, err := admin.Dial(a.socket)
+	if err != nil {
+		return err
+	}
+	out := a.Stdout
+	if a.wantsJSON() {
+		out = io.Discard
+	}
+	request := func(dryRun bool) (admin.RestorePlan, error) {
+		ctx, cancel := context.WithTimeout(ctx, planTimeout)
+		defer cancel()
+		return client.Restore(ctx, admin.RestoreRequest{Backup: req.Backup, Override: req.Override, DryRun: dryRun})
+	}
+
+	plan, err := request(true)
+	switch failing := model.Failing(plan.Guards); {
+	case err != nil:
+		return err
+	case req.DryRun && a.wantsJSON():
+		return a.printJSON(plan)
+	case len(failing) > 0:
+		return a.reportRefusal("restore", admin.Refuse(failing))
+	}
+	printRestorePlan(out, plan, time.Now())
+	if req.DryRun {
+		return nil
+	}
+	if err := confirmRestore(confirmed); err != nil {
+		return err
+	}
+
+	if plan, err = request(false); err != nil {
+		return a.reportRefusal("restore", err)
+	}
+	safeFprintf(out, "restore %s started; it continues if this command ends. `resilver cancel` aborts it.\n", plan.ID)
+	if err := a.followOperation(ctx, client, admin.RebuildResponse{ID: plan.ID, Token: plan.Token}); err != nil {
+		return err
+	}
+	return awaitRestoredNodes(ctx, client, out, plan)
+}
+
+// confirmRestore returns nil if the operator has agreed to discard the current data. A script must say so with --yes.
+func confirmRestore(confirmed bool) error {
+	if confirmed {
+		return nil
+	}
+	if !stdinIsTerminal() {
+		return admin.UsageErrorf("nothing was changed: there is no terminal to confirm the restore on; add --yes")
+	}
+	agreed, err := confirm("Restore the cluster?")
+	if err == nil && !agreed {
+		return errors.New("nothing was changed")
+	}
+	return err
+}
+
+func printRestorePlan(w io.Writer, plan admin.RestorePlan, now time.Time) {
+	b := plan.Backup
+	safeFprintf(w, "Cluster %s goes back to backup %s of %s (%s ago, %s).\n",
+		plan.Cluster, b.ID, b.Taken, state.FormatDuration(now.Sub(b.Taken.Time).Round(time.Second)), size.Text(b.Bytes))
+	if b.Cluster != plan.Cluster {
+		safeFprintf(w, "WARNING: the backup is of another cluster, %s.\n", b.Cluster)
+	}
+
+	writable := "and becomes the primary."
+	if plan.AwaitsReplica {
+		writable = "and becomes the primary. Because of semi-sync, writes resume only once one replica is rebuilt."
+	}
+	safeFprintf(w, "  1. %s unpacks and test-starts the backup. The cluster keeps serving, and stays untouched if that fails.\n", plan.Node)
+	safeFprintf(w, "  2. The primary %s is fenced and replication stops. Write downtime begins.\n", plan.Primary)
+	safeFprintf(w, "  3. %s swaps the backup in, %s\n", plan.Node, writable)
+	safeFprintf(w, "  4. The other nodes are rebuilt, one at a time: %s.\n", strings.Join(plan.Others, ", "))
+	if len(plan.Unreachable) > 0 {
+		safeFprintf(w, "     Down now, and rebuilt on return: %s.\n", strings.Join(plan.Unreachable, ", "))
+	}
+
+	discarded := "all transactions since the backup"
+	if plan.Discards != nil {
+		discarded = state.TransactionCount(*plan.Discards) + " that the backup lacks"
+	}
+	keeper := plan.Primary
+	if slices.Contains(plan.Unreachable, keeper) {
+		keeper = plan.Node
+	}
+	safeFprintf(w, "DATA LOSS: this discards %s, and whatever clients write until step 2.\n", discarded)
+	safeFprintf(w, "%s keeps its present datadir until you delete it. Accounts and passwords go back too, except resilver's and replication's.\n", keeper)
+}
+
+// stuckAfter is how long a restore may show no rebuild before the command stops waiting for the remaining nodes.
+const stuckAfter = time.Minute
+
+// awaitRestoredNodes shows the progress of the rebuilds that follow a restore, until the primary is writable and no
+// reachable node has data from before.
+func awaitRestoredNodes(ctx context.Context, client statusClient, out io.Writer, plan admin.RestorePlan) error {
+	var lastLine string
+	activeAt := time.Now()
+	for retry.Wait(ctx, followPollInterval) == nil {
+		statusCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		status, err := client.Status(statusCtx)
+		cancel()
+
+		progress := restoreProgressOf(status, plan.ID)
+		if err == nil && progress.done {
+			printRestoreResult(out, status, progress.down)
+			return nil
+		}
+		if progress.rebuilding != "" {
+			activeAt = time.Now()
+			if quote.Changed(&lastLine, progress.rebuilding) {
+				safeFprintf(out, "%s\n", lastLine)
+			}
+		}
+		if time.Since(activeAt) > stuckAfter {
+			reason := cmp.Or(progress.waiting, status.Writes.Reason)
+			return errors.Join(fmt.Errorf("%s has the backup's data, but the restore is not complete: %s; see `resilver status`", plan.Node, reason), err)
+		}
+	}
+	return errors.New("stopped showing progress; the other nodes are still being rebuilt, see `resilver status --watch`")
+}
+
+// restoreProgress is how far the rebuilds after a restore have got.
+type restoreProgress struct {
+	done       bool
+	rebuilding string   // describes the running rebuild, if any
+	waiting    string   // describes a reachable node that is not being rebuilt yet, if any
+	down       []string // the nodes that cannot be rebuilt until they return
+}
+
+func restoreProgressOf(status admin.Status, id string) (p restoreProgress) {
+	if status.Restore == nil || status.Restore.ID != id {
+		return p
+	}
+	for _, node := range status.Nodes {
+		conditions := state.State{Conditions: node.Conditions}
+		switch {
+		case !status.Restore.Replaces(node.Name):
+		case node.Rebuild != nil:
+			p.rebuilding = fmt.Sprintf("rebuilding %s from %s: %s", node.Name, node.Rebuild.Donor, cmp.Or(node.Rebuild.Step, state.StepPreflight))
+		case conditions.Has(state.SidecarUnreachable), conditions.Is(state.Dead):
+			p.down = append(p.down, node.Name)
+		default:
+			p.waiting = node.Name + ": " + node.Detail
+		}
+	}
+	p.done = p.rebuilding == "" && p.waiting == "" && status.Writes.Node != ""
+	return p
+}
+
+func printRestoreResult(w io.Writer, status admin.Status, down []string) {
+	safeFprintf(w, "The cluster is restored, and %s accepts writes.\n", status.Writes.Node)
+	if len(down) > 0 {
+		safeFprintf(w, "Not rebuilt yet, because they are down: %s. Start their sidecars and mysqld.\n", strings.Join(down, ", "))
+	}
+	safeFprintf(w, "The data from before stays on %s until you delete it; `resilver history` shows where.\n", strings.Join(status.Restore.Keepers, ", "))
+}

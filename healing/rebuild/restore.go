@@ -1,0 +1,182 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"resilver/healing/backup"
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/sandbox"
+	"resilver/healing/rebuild/journal"
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+)
+
+// A restore takes the whole cluster back to a backup. It runs on a replica, as a rebuild whose data comes from the backup.
+// The cluster keeps serving until that data has passed its test-start. Then the primary is fenced, the data is swapped
+// in, and this node is recorded as the primary (restore_promote.go). It never replicates, which would replay the mistake.
+// The other nodes then find state.PredatesRestore, and rebuild themselves.
+
+// restoreJobs returns the steps of a restore; see [Rebuild.jobs].
+func restoreJobs() (cancellable, critical job) {
+	cancellable = cancellableJob.without(state.StepPrepare).
+		with(state.StepPreflight, (*Rebuild).preflightRestore).
+		with(state.StepQuarantine, (*Rebuild).prepareStaging).
+		with(state.StepStage, (*Rebuild).unpackBackup)
+	fence := step{name: state.StepFence, deadline: fenceTimeout, run: (*Rebuild).fenceCluster}
+	return append(cancellable, fence), swapJob.without(state.StepAttach).with(state.StepVerify, (*Rebuild).promoteRestored)
+}
+
+// preflightRestore evaluates the safety checks again under the lease, and journals the live server's configuration.
+func (r *Rebuild) preflightRestore(ctx context.Context) error {
+	if err := journal.ReserveSpace(r.opts.StateDir); err != nil {
+		return err
+	}
+	if err := r.requireGuards(ctx, policy.AtPreflight, allFacts); err != nil {
+		return err
+	}
+	if err := r.recordLiveServer(); err != nil {
+		return err
+	}
+	if err := r.recordLayout(ctx, r.journal.Restore.Backup.Encrypted); err != nil {
+		return err
+	}
+	return r.assignNewUUID() // MySQL would otherwise reuse the GTIDs that this server wrote after the backup
+}
+
+// unpackBackup downloads the backup into the staging area, and verifies it.
+func (r *Rebuild) unpackBackup(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer r.watchFreeSpace(ctx, cancel)()
+
+	b, err := backup.Find(ctx, r.opts.BackupConfig, r.journal.Restore.Ref)
+	if err != nil {
+		return err
+	}
+	if release, err := b.HoldWhileRestoring(ctx); err == nil {
+		defer release()
+	} else {
+		r.log.Warn("cannot protect the backup from expiry while it is restored", "error", err)
+	}
+
+	if err := os.Mkdir(r.staging.Path(datadir.NameNew), 0o700); err != nil {
+		return err
+	}
+	staged, err := r.staging.FindUnjournaled(datadir.NameNew, r.journal.Live)
+	if err != nil {
+		return err
+	}
+	if err := r.updateJournal(func(j *journal.Journal) { j.Staged = staged }); err != nil {
+		return err
+	}
+	manifest, err := b.Unpack(ctx, r.staging.Path(datadir.NameNew), r.reportProgress)
+	if err != nil {
+		return err
+	}
+	return r.updateJournal(func(j *journal.Journal) {
+		j.Record.Bytes = manifest.Bytes
+		j.DonorPosition = &journal.DonorPosition{}
+		j.Restore.Events = manifest.Events
+	})
+}
+
+// adaptToRestore changes the options of a test-start, so that it makes the backup's data fit for this cluster. The data
+// gets the live server's accounts for resilver and for replication, and the restore's marker GTIDs.
+func (r *Rebuild) adaptToRestore(ctx context.Context, opts *sandbox.TestStartOptions) error {
+	restore := r.journal.Restore
+	nodes := r.observedNodes()
+	accounts, err := r.opts.Server.AccountDefinitions(ctx, r.currentAccountNames(nodes))
+	if err != nil {
+		return fmt.Errorf("read resilver's current accounts: %w", err)
+	}
+	marker, err := r.restoreMarker(ctx, nodes)
+	if err != nil {
+		return err
+	}
+
+	opts.CheckSchema = nil // the primary's schema is what the restore is to change
+	opts.Restore = &sandbox.Restore{Executed: restore.Backup.Executed, Marker: marker, Accounts: accounts}
+	return r.updateJournal(func(j *journal.Journal) { j.Restore.Marker = marker })
+}
+
+// observedNodes returns the servers that answered in the preflight step, including this node's.
+func (r *Rebuild) observedNodes() []state.Observation {
+	nodes := []state.Observation{r.facts.Self}
+	for _, peer := range r.facts.Donors {
+		if peer.State != nil && peer.State.Observation.Reachable {
+			nodes = append(nodes, peer.State.Observation)
+		}
+	}
+	return nodes
+}
+
+// currentAccountNames returns the users with which the sidecars and the replicas log in.
+func (r *Rebuild) currentAccountNames(nodes []state.Observation) []string {
+	names := append(r.opts.OwnAccountNames(r.facts.Self), r.opts.User)
+	for _, node := range nodes {
+		for _, source := range node.Sources {
+			names = append(names, source.User)
+		}
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}
+
+// holdNewestBackup keeps this cluster's newest backup from ever expiring, because it may have data that the restore
+// discards. A failure is only logged: what cannot be written to cannot be expired either.
+func (r *Rebuild) holdNewestBackup(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+
+	backups, err := backup.List(ctx, r.opts.BackupConfig)
+	i := slices.IndexFunc(backups, func(b *backup.Backup) bool { return b.Scheduled && b.ClusterID == r.journal.ClusterID })
+	if i >= 0 {
+		err = errors.Join(err, backups[i].Hold(ctx, "the last backup before restore "+r.ID()))
+	}
+	if err != nil {
+		r.log.Warn("cannot protect the last backup before the restore from expiry", "error", err)
+	}
+}
+
+// keptForRestore reports whether the live data must stay on disk until an operator deletes it, as the cluster's copy of
+// what it had before a restore.
+func (r *Rebuild) keptForRestore() bool {
+	if restore := r.journal.Restore; restore != nil && restore.Keeper == r.opts.Node {
+		return true
+	}
+	return r.opts.Leases.State().Restore.Keeps(r.opts.Node)
+}
+
+// uniqueDataBeforeRestore describes what only this node's data may have, given that a restore discards it. Whatever the old
+// primary had stays in its datadir, so a replica's copy can expire as usual.
+func (r *Rebuild) uniqueDataBeforeRestore() string {
+	if r.keptForRestore() {
+		return "the cluster's data from before a restore"
+	}
+
+	cluster := r.opts.Leases.State()
+	var kept string
+	switch {
+	case r.journal.Restore != nil && cluster.Primary.Restoring() != nil:
+		kept = cluster.Primary.RoleChange.Position
+	case cluster.Restore != nil:
+		kept = cluster.Restore.OldGTIDs
+	}
+	if covered, _ := gtidset.Subset(r.finalState.Executed, kept); !covered {
+		return "transactions from before a restore that the old primary lacked"
+	}
+	return ""
+}
+
+// restoreSummary returns the history text of a successful restore.
+func (r *Rebuild) restoreSummary() string {
+	restore := r.journal.Restore
+	return fmt.Sprintf("the cluster went back to backup %s of %s; %s keeps its data from before as an old datadir until you delete it",
+		restore.Backup.ID, restore.Backup.Taken, restore.Keeper)
+}

@@ -1,0 +1,40 @@
+package admin
+
+import (
+	"context"
+
+	"resilver/watchdog/model"
+)
+
+// RestoreRequest asks for the whole cluster to go back to a backup, through this node.
+type RestoreRequest struct {
+	Backup   string   `json:"backup"`   // an ID, or a path in backup.dirs
+	Override []string `json:"override"` // IDs of safety checks that may fail
+	DryRun   bool     `json:"plan"`     // only return the plan
+}
+
+// RestorePlan describes what a restore does to the cluster.
+type RestorePlan struct {
+	Cluster string              `json:"cluster"`
+	Backup  model.BackupSummary `json:"backup"`
+	Node    string              `json:"node"`    // receives the backup, and becomes the primary
+	Primary string              `json:"primary"` // the current one, which is fenced
+	// Others are the nodes that are rebuilt afterwards. Unreachable lists those of them that are down now.
+	Others      []string `json:"others" api:"always"`
+	Unreachable []string `json:"unreachable" api:"always"`
+	// Discards is how many transactions the primary has that the backup lacks, or nil if that is unknown.
+	Discards *int64 `json:"discards"`
+	// AwaitsReplica means that writes resume only after the first of Others has been rebuilt.
+	AwaitsReplica bool          `json:"awaits_replica"`
+	Guards        []model.Guard `json:"guards" api:"always"`
+
+	// ID and Token identify the operation and its rebuild lease, once it has started.
+	ID    string `json:"id,omitempty"`
+	Token uint64 `json:"token,omitempty"`
+}
+
+// Restore plans or starts the return of the whole cluster to a backup.
+func (c *Client) Restore(ctx context.Context, r RestoreRequest) (out RestorePlan, err error) {
+	err = c.post(ctx, "restore", r, &out)
+	return out, err
+}
