@@ -49,6 +49,9 @@ func New(opts rebuild.Options) (*Healer, error) {
 	if opts.Failpoint == nil {
 		opts.Failpoint = func(string) {}
 	}
+	if opts.UseAllCores == nil {
+		opts.UseAllCores = func() func() { return func() {} }
+	}
 	if opts.OnStep == nil {
 		opts.OnStep = func(state.Step, time.Duration) {}
 	}

@@ -50,6 +50,7 @@ func (r *Rebuild) upload(ctx context.Context) error {
 	r.releaseLeaseForUpload(ctx)
 	r.opts.Failpoint("keep.released")
 
+	defer r.opts.UseAllCores()()
 	saved, err := repo.Save(ctx, r.journal.Staged.Path, manifest, r.uploadReporter(ctx))
 	if err != nil {
 		return err

@@ -56,6 +56,8 @@ type Options struct {
 	// BackupConfig names backup.store. DescribeServers adds what the running servers know to a backup's manifest.
 	BackupConfig    config.Backup
 	DescribeServers func(context.Context, *backup.Manifest) error
+	// UseAllCores, if set, lets the process use all CPU cores until release is called.
+	UseAllCores func() (release func())
 
 	// SaveExtraRows, if set, saves the rows that scans have found only on this node. It returns nil if there are
 	// none. reachable says whether mysqld responds, and checkSpace fails if that many bytes do not fit on disk.

@@ -75,6 +75,8 @@ func (r *Rebuild) unpackBackup(ctx context.Context) error {
 	if err := r.updateJournal(func(j *journal.Journal) { j.Staged = staged }); err != nil {
 		return err
 	}
+
+	defer r.opts.UseAllCores()()
 	manifest, err := b.Unpack(ctx, r.staging.Path(datadir.NameNew), r.reportProgress)
 	if err != nil {
 		return err

@@ -129,6 +129,7 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 		},
 		BufferPoolDump:  s.peerPort.Client().BufferPoolDump,
 		DescribeServers: s.describeServers,
+		UseAllCores:     s.procLimiter.useAllCores,
 		CompareCopy: func(ctx context.Context, clone scan.Clone) (model.ChecksumSummary, error) {
 			return s.scanner.CompareClone(ctx, clone)
 		},
