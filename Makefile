@@ -311,6 +311,8 @@ images_hand              = bookworm
 images_containers        = (trixie|mysql)
 images_maintenance       = (bookworm-ssh|trixie)
 images_maintenance-mysql = (mysql-ssh|mysql)
+images_restore           = bookworm-ssh
+images_restore-mysql     = mysql-ssh
 images_secret            = trixie
 images_secret-mysql      = mysql
 suite_images = $(or $(images_$(SUITE)),$(SUITE))
@@ -321,7 +323,7 @@ images: docker debootstrap ## prebuild the container images for make systemd
 	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(suite_images)$$)' ./cmd/resilver-lab/e2e/systemd
 
 .PHONY: systemd
-systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql, hand, stock-mariadb, stock-mysql, maintenance or maintenance-mysql, or a Docker Compose suite: containers, containers-arbiter, secret or secret-mysql
+systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql, hand, stock-mariadb, stock-mysql, maintenance, maintenance-mysql, restore or restore-mysql, or a Docker Compose suite: containers, containers-arbiter, secret or secret-mysql
 	@RACE=1 .ci/proof $(or $(SUITE),bookworm trixie mysql hand)
 
 .PHONY: lint

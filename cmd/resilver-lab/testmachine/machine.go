@@ -135,6 +135,9 @@ func (m *Machine) Remove() error {
 type Network struct {
 	// MissingSyscalls fail with ENOSYS on machines that are started later, as they do on an older kernel.
 	MissingSyscalls []string
+	// SharedDirs maps a mount point to a directory of the host. Machines that are started later mount it, as they would
+	// an NFS export.
+	SharedDirs map[string]string
 
 	name   string
 	subnet int // the third octet of 10.197.x.0/24
@@ -179,6 +182,9 @@ func (n *Network) Start(ctx context.Context, image, host string) (*Machine, erro
 	args := []string{"--network", n.name, "--ip", n.Address(host)}
 	for _, peer := range n.hosts {
 		args = append(args, "--add-host", peer+":"+n.Address(peer))
+	}
+	for mountPoint, dir := range n.SharedDirs {
+		args = append(args, "--volume", dir+":"+mountPoint)
 	}
 	if len(n.MissingSyscalls) == 0 {
 		return startContainer(ctx, image, host, append(args, "--security-opt", seccompUnconfined)...)

@@ -19,13 +19,39 @@ func manual(t *testing.T, page string) string {
 	return string(text)
 }
 
+// manualBlocks returns the code blocks between a heading of a page and the next heading, each as its lines.
+func manualBlocks(t *testing.T, page, heading string) (blocks [][]string) {
+	t.Helper()
+	_, section, _ := strings.Cut(manual(t, page), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
+	for _, block := range codeBlock.FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, strings.Split(strings.TrimSpace(block[1]), "\n"))
+	}
+	if len(blocks) == 0 {
+		t.Fatalf("docs/%s has no code under %q", page, heading)
+	}
+	return blocks
+}
+
+// manualCommand returns the first command in a paragraph or list item of a page that starts with prefix.
+func manualCommand(t *testing.T, page, prefix string) string {
+	t.Helper()
+	match := regexp.MustCompile("(?m)^" + regexp.QuoteMeta(prefix) + ".*?`(sudo [^`]+)`").FindStringSubmatch(manual(t, page))
+	if match == nil {
+		t.Fatalf("docs/%s has no command after %q", page, prefix)
+	}
+	return match[1]
+}
+
+var codeBlock = regexp.MustCompile("(?ms)^```[a-z]*\n(.*?)^```$")
+
 // manualCommands are the code blocks of docs/install.md, with which the tests install resilver.
 type manualCommands []string
 
 func readManualCommands(t *testing.T) manualCommands {
 	t.Helper()
 	var r manualCommands
-	for _, block := range regexp.MustCompile("(?ms)^```[a-z]*\n(.*?)^```$").FindAllStringSubmatch(manual(t, "install.md"), -1) {
+	for _, block := range codeBlock.FindAllStringSubmatch(manual(t, "install.md"), -1) {
 		r = append(r, block[1])
 	}
 	return r

@@ -37,6 +37,15 @@ type site struct {
 
 func newSite(t *testing.T, suite string, e engine, missingSyscalls ...string) *site {
 	t.Helper()
+	s := newEmptySite(t, suite, e)
+	s.net.MissingSyscalls = missingSyscalls
+	s.startMachines()
+	return s
+}
+
+// newEmptySite returns a site whose machines are not started yet.
+func newEmptySite(t *testing.T, suite string, e engine) *site {
+	t.Helper()
 	s := &site{t: t, engine: e, bin: buildPrograms(t), dir: t.TempDir()}
 	var err error
 	s.image, err = testmachine.SSHImage(t.Context(), suite, t.Logf)
@@ -45,10 +54,13 @@ func newSite(t *testing.T, suite string, e engine, missingSyscalls ...string) *s
 	s.must(err)
 	t.Cleanup(func() { s.must(s.net.Remove()) })
 
-	s.net.MissingSyscalls = missingSyscalls
 	s.createSSHClient()
-	s.db1, s.db2, s.arb = s.start("db1"), s.start("db2"), s.start("arb")
 	return s
+}
+
+func (s *site) startMachines() {
+	s.t.Helper()
+	s.db1, s.db2, s.arb = s.start("db1"), s.start("db2"), s.start("arb")
 }
 
 func (s *site) must(err error) {
