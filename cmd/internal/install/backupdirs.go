@@ -18,6 +18,28 @@ const backupDropIn = unitDir + SidecarUnit + ".d/backup-paths.conf"
 // hiddenDirs are the directories that the sidecar's unit hides (ProtectHome) or replaces (PrivateTmp, PrivateDevices).
 var hiddenDirs = []string{"/home", "/root", "/run/user", "/tmp", "/var/tmp", "/dev"}
 
+func hiddenFromSidecar(path string) bool {
+	return slices.ContainsFunc(hiddenDirs, func(parent string) bool { return datadir.IsWithin(path, parent) })
+}
+
+// checkBackupFiles refuses files that root can read, but the sidecar would not find under systemd.
+func checkBackupFiles(cfg config.Backup) error {
+	var problems []error
+	for _, file := range []struct{ key, path string }{
+		{"backup.s3.secret_access_key_file", cfg.S3.SecretAccessKeyFile},
+		{"backup.s3.ca_file", cfg.S3.CAFile},
+		{"backup.age.identity_file", cfg.Age.IdentityFile},
+	} {
+		if file.path != "" && hiddenFromSidecar(file.path) {
+			problems = append(problems, fmt.Errorf("under systemd, the sidecar cannot read %s. Fix: move it to /etc/resilver, and change %s", file.path, file.key))
+		}
+	}
+	if len(problems) > 0 {
+		return &checkError{problems}
+	}
+	return nil
+}
+
 // backupDirs returns the directories that backups are written to.
 func backupDirs(cfg config.Backup) (dirs []string) {
 	for _, dir := range append([]string{cfg.Store}, cfg.Dirs...) {
@@ -32,10 +54,13 @@ func backupDirs(cfg config.Backup) (dirs []string) {
 // them.
 func (p *planner) planBackupDirs(ctx context.Context) error {
 	cfg := p.Config.Backup
+	if err := checkBackupFiles(cfg); err != nil && !p.NoSystemd {
+		return err
+	}
+
 	var writable []string
 	for _, dir := range backupDirs(cfg) {
-		hidden := slices.ContainsFunc(hiddenDirs, func(parent string) bool { return datadir.IsWithin(dir, parent) })
-		if hidden && !p.NoSystemd {
+		if hiddenFromSidecar(dir) && !p.NoSystemd {
 			problem := fmt.Errorf("under systemd, the sidecar cannot keep backups in %s. Fix: use a directory such as /var/backups/resilver", dir)
 			if dir == filepath.Clean(cfg.Store) {
 				return &checkError{[]error{problem}}

@@ -55,6 +55,15 @@ func TestBackupDirsAreCreatedAndMadeWritable(t *testing.T) {
 	if _, err := install(config.Backup{Store: "/tmp/backups"}); err == nil {
 		t.Error("a store in the sidecar's private /tmp was accepted")
 	}
+	for _, hidden := range []config.Backup{
+		{Store: cfg.Store, Age: config.Age{IdentityFile: "/root/backup.key"}},
+		{Store: "s3://backups", S3: config.S3{SecretAccessKeyFile: "/home/admin/s3.secret"}},
+		{Store: "s3://backups", S3: config.S3{CAFile: "/tmp/ca.pem"}},
+	} {
+		if _, err := install(hidden); err == nil || !strings.Contains(err.Error(), "move it to /etc/resilver") {
+			t.Errorf("a file that the sidecar cannot see: %+v: %v", hidden, err)
+		}
+	}
 	if p, err := install(config.Backup{}); err != nil || p.exists(backupDropIn) {
 		t.Errorf("the drop-in outlives the settings: %v", err)
 	}
