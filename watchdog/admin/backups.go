@@ -39,7 +39,7 @@ func NewBackupStatus(cluster model.ConsensusState, view state.View, maxAge time.
 	}
 	s.Overdue = model.BackupOverdue(s.Due, running, now)
 
-	s.Summary = "backups: none in the store"
+	s.Summary = "backups: the store has none of this cluster"
 	if s.Newest != nil {
 		age := max(0, now.Sub(s.Newest.Taken.Time)).Round(time.Second)
 		s.AgeSeconds = new(age.Seconds())

@@ -22,6 +22,8 @@ type RestorePlan struct {
 	// Others are the nodes that are rebuilt afterwards. Unreachable lists those of them that are down now.
 	Others      []string `json:"others" api:"always"`
 	Unreachable []string `json:"unreachable" api:"always"`
+	// OtherCluster means that another cluster made the backup. That may be a predecessor of the same name.
+	OtherCluster bool `json:"other_cluster"`
 	// Discards is how many transactions the primary has that the backup lacks, or nil if that is unknown.
 	Discards *int64 `json:"discards"`
 	// AwaitsReplica means that writes resume only after the first of Others has been rebuilt.

@@ -83,6 +83,8 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, now time.Time) {
 		plan.Cluster, b.ID, b.Taken, state.FormatDuration(now.Sub(b.Taken.Time).Round(time.Second)), size.Text(b.Bytes))
 	if b.Cluster != plan.Cluster {
 		safeFprintf(w, "WARNING: the backup is of another cluster, %s.\n", b.Cluster)
+	} else if plan.OtherCluster {
+		safeFprintf(w, "The backup is of another cluster with the same name, such as one that this cluster replaces.\n")
 	}
 
 	writable := "and becomes the primary."
@@ -98,7 +100,9 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, now time.Time) {
 	}
 
 	discarded := "all transactions since the backup"
-	if plan.Discards != nil {
+	if plan.OtherCluster {
+		discarded = "all the data that this cluster has now"
+	} else if plan.Discards != nil {
 		discarded = state.TransactionCount(*plan.Discards) + " that the backup lacks"
 	}
 	keeper := plan.Primary
@@ -112,6 +116,10 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, now time.Time) {
 // stuckAfter is how long a restore may show no rebuild before the command stops waiting for the remaining nodes.
 const stuckAfter = time.Minute
 
+// failoverReadyWithin is how long the command waits, after the last rebuild, for automatic failover to become ready.
+// Semi-sync needs a few seconds for that, in which `resilver status` would ask the operator to fix a healthy cluster.
+const failoverReadyWithin = 10 * time.Second
+
 // awaitRestoredNodes shows the progress of the rebuilds that follow a restore, until the primary is writable and no
 // reachable node has data from before.
 func awaitRestoredNodes(ctx context.Context, client statusClient, out io.Writer, plan admin.RestorePlan) error {
@@ -124,6 +132,9 @@ func awaitRestoredNodes(ctx context.Context, client statusClient, out io.Writer,
 
 		progress := restoreProgressOf(status, plan.ID)
 		if err == nil && progress.done {
+			if len(progress.down) == 0 {
+				awaitFailoverReady(ctx, client, status)
+			}
 			printRestoreResult(out, status, progress.down)
 			return nil
 		}
@@ -139,6 +150,15 @@ func awaitRestoredNodes(ctx context.Context, client statusClient, out io.Writer,
 		}
 	}
 	return errors.New("stopped showing progress; the other nodes are still being rebuilt, see `resilver status --watch`")
+}
+
+// awaitFailoverReady waits while the status says that automatic failover is not ready, for at most failoverReadyWithin.
+func awaitFailoverReady(ctx context.Context, client statusClient, status admin.Status) {
+	ctx, cancel := context.WithTimeout(ctx, failoverReadyWithin)
+	defer cancel()
+	for status.Failover != nil && !status.Failover.Ready && retry.Wait(ctx, followPollInterval) == nil {
+		status, _ = client.Status(ctx) // an error ends the wait
+	}
 }
 
 // restoreProgress is how far the rebuilds after a restore have got.

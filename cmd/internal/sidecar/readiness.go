@@ -87,7 +87,7 @@ func (s *Sidecar) rankingKey() string {
 	var b strings.Builder
 	view := s.gossip.View()
 	if view.Primary != nil {
-		fmt.Fprint(&b, view.Primary.Epoch, " ", len(s.raft.State().Pauses), s.role.SemiSyncObstacle())
+		fmt.Fprint(&b, view.Primary.Epoch, " ", len(s.raft.State().Pauses), s.role.SemiSyncObstacle(), view.Primary.SemiSync.Protected())
 	}
 	fmt.Fprint(&b, s.raft.State().Voters)
 	for _, name := range slices.Sorted(maps.Keys(view.Members())) {

@@ -110,6 +110,7 @@ func (d *daemon) findBackupToRestore(ctx context.Context, ref string) (model.Bac
 func (d *daemon) describeRestore(b model.BackupSummary, decision model.Decision) admin.RestorePlan {
 	view, cluster := d.gossip.View(), d.raft.State()
 	plan := admin.RestorePlan{Cluster: d.cfg.Cluster.Name, Node: d.cfg.Node.Name, Backup: b, Guards: decision.Guards}
+	plan.OtherCluster = b.Cluster != plan.Cluster || b.ClusterID != "" && b.ClusterID != cluster.ClusterID
 
 	plan.Others = slices.DeleteFunc(cluster.DataNodes(), func(node string) bool { return node == plan.Node })
 	for _, name := range plan.Others {
