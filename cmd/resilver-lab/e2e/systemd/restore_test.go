@@ -4,9 +4,7 @@ package systemd
 
 import (
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/backup"
 	"resilver/watchdog/admin"
 )
 
@@ -25,6 +22,7 @@ func TestRestoreMySQL(t *testing.T) { followRestorePages(t, "mysql", mysql) }
 const (
 	backupsPage = "backups.md"
 	restorePage = "restore.md"
+	configFile  = "/etc/resilver/resilver.yaml"
 	// storeMount is the mount point above the manual's backup.store.
 	storeMount = "/mnt/backups"
 	// ordersDigest summarizes the table that is dropped and restored.
@@ -37,24 +35,26 @@ type recovery struct {
 	store string // backup.store, as the test's host sees it
 }
 
-// followRestorePages drops a database, and gets it back from a scheduled backup in both ways. It then recovers from the
-// loss of every machine, with nothing but the store.
-func followRestorePages(t *testing.T, suite string, e engine) {
-	mount := t.TempDir()
-	var backupID, orders string
-
-	// The end of a subtest destroys its machines, its network and its CA directory.
-	if !t.Run("dropped-database", func(t *testing.T) {
-		backupID, orders = newRecovery(t, suite, e, mount).recoversDroppedDatabase()
-	}) {
-		return
-	}
-	t.Run("loss-of-every-machine", func(t *testing.T) {
-		newRecovery(t, suite, e, mount).recoversOntoFreshMachines(backupID, orders)
-	})
+// lastBackup is what the operator knows of the backup that outlives the machines.
+type lastBackup struct {
+	id       string
+	orders   string // the result of ordersDigest
+	identity string // age's private key
 }
 
-// newRecovery sets up an empty cluster, with db1 as its primary, on machines that share the host's directory mount.
+// followRestorePages drops a database, and gets it back from a scheduled backup in both ways. It then recovers from the
+// loss of every machine, with nothing but the store and an age identity.
+func followRestorePages(t *testing.T, suite string, e engine) {
+	mount := t.TempDir()
+	var last lastBackup
+
+	// The end of a subtest destroys its machines, its network and its CA directory.
+	if t.Run("dropped-database", func(t *testing.T) { last = newRecovery(t, suite, e, mount).recoversDroppedDatabase() }) {
+		t.Run("loss-of-every-machine", func(t *testing.T) { newRecovery(t, suite, e, mount).recoversOntoFreshMachines(last) })
+	}
+}
+
+// newRecovery starts stock machines that share the host's directory mount.
 func newRecovery(t *testing.T, suite string, e engine, mount string) *recovery {
 	t.Helper()
 	r := &recovery{site: newEmptySite(t, suite, e), store: filepath.Join(mount, "orders")}
@@ -62,38 +62,39 @@ func newRecovery(t *testing.T, suite string, e engine, mount string) *recovery {
 	r.startMachines()
 
 	r.arb.sh("systemctl disable --now " + e.unit + " 2>&1") // it would only take CPU time
-	for _, m := range r.dataNodes() {
-		if e.client == mariadb.client { // only the image enables the socket, which would bypass bind-address
+	if e.client == mariadb.client {
+		for _, m := range r.dataNodes() { // only the image enables the socket, which would bypass bind-address
 			m.sh("systemctl disable --now mariadb.socket 2>&1; systemctl restart mariadb.service")
 		}
-		m.changeMaintenancePassword()
 	}
+	return r
+}
 
+// setUpCluster creates an empty cluster with the primary db1.
+func (r *recovery) setUpCluster() {
+	r.t.Helper()
 	r.setup(0, overSSH, "cluster orders is ready")
 	r.awaitProtection()
-	return r
 }
 
 func (r *recovery) dataNodes() []*machine { return []*machine{r.db1, r.db2} }
 
-// changeMaintenancePassword gives debian-sys-maint a password of its own, as the package does on a real machine. All
-// machines from one image would otherwise share it. MariaDB's package uses root without a password instead.
-func (m *machine) changeMaintenancePassword() {
+// setMaintenancePassword gives MySQL's debian-sys-maint a password that only this machine has, as older packages do. The
+// image's package authenticates it by the socket, which works with any backup.
+func (m *machine) setMaintenancePassword() {
 	m.t.Helper()
-	if _, code := m.try("grep -q '^user *= *debian-sys-maint' /etc/mysql/debian.cnf"); code != 0 {
-		return
-	}
 	password := rand.Text()
-	m.sql("SET sql_log_bin=0; ALTER USER 'debian-sys-maint'@localhost IDENTIFIED BY '" + password + "'")
-	m.sh("sed -i 's/^password *=.*/password = " + password + "/' /etc/mysql/debian.cnf")
+	m.sql("SET sql_log_bin=0; ALTER USER 'debian-sys-maint'@localhost IDENTIFIED WITH caching_sha2_password BY '" + password + "'")
+	m.sh("sed -i '/^user/a password = " + password + "' /etc/mysql/debian.cnf")
 }
 
-// recoversDroppedDatabase returns the ID of a backup from after the restore, and the digest of the table in it.
-func (r *recovery) recoversDroppedDatabase() (backupID, orders string) {
+// recoversDroppedDatabase returns a backup from after the restore and the failover, which is encrypted with age.
+func (r *recovery) recoversDroppedDatabase() lastBackup {
+	r.setUpCluster()
 	r.db1.sql("CREATE DATABASE shop; CREATE TABLE shop.orders (id INT AUTO_INCREMENT PRIMARY KEY, body TEXT);" +
 		"INSERT INTO shop.orders (body) VALUES (UUID());" +
 		strings.Repeat("INSERT INTO shop.orders (body) SELECT REPEAT(UUID(), 10) FROM shop.orders;", 12))
-	orders = r.db1.sql(ordersDigest)
+	orders := r.db1.sql(ordersDigest)
 	scheduled := r.awaitScheduledBackup()
 
 	r.dropShop()
@@ -102,7 +103,7 @@ func (r *recovery) recoversDroppedDatabase() (backupID, orders string) {
 
 	r.dropShop()
 	r.db1.sql("CREATE DATABASE later")
-	r.restoreCluster(scheduled)
+	r.restoreCluster(scheduled, "that the backup lacks")
 	r.requireRestored(r.db2, orders)
 	r.restartPrimary(r.db2)
 	r.requireRestored(r.db2, orders)
@@ -113,22 +114,34 @@ func (r *recovery) recoversDroppedDatabase() (backupID, orders string) {
 	r.db1.sql("INSERT INTO shop.orders (body) VALUES ('after the failover')")
 	orders = r.db1.sql(ordersDigest)
 	r.requireOrders(orders)
+
+	identity := r.encryptBackups(r.db2)
 	r.enter(r.db2, manualCommand(r.t, restorePage, "- Take a new backup"))
-	return r.awaitBackupAfter(scheduled), orders
+	id := r.awaitBackupAfter(scheduled)
+	if !r.readManifest(id).Archive.Encrypted {
+		r.t.Errorf("backup %s is not encrypted", id)
+	}
+	return lastBackup{id: id, orders: orders, identity: identity}
 }
 
-func (r *recovery) recoversOntoFreshMachines(backupID, orders string) {
+func (r *recovery) recoversOntoFreshMachines(last lastBackup) {
+	if r.engine.client == mysql.client {
+		r.db1.setMaintenancePassword()
+		r.db2.setMaintenancePassword()
+	}
 	r.addAgedBackups()
 	before := r.storedFiles()
 
+	r.setUpCluster()
 	r.configureBackups(manualCommand(r.t, restorePage, "2. Add `backup.store`"), time.Now().Add(12*time.Hour))
-	r.restoreCluster(backupID)
-	r.requireRestored(r.db2, orders)
+	r.addIdentity(r.db2, last.identity)
+	r.restoreCluster(last.id, "all the data that this cluster has now")
+	r.requireRestored(r.db2, last.orders)
 
 	// Backups expire only after a scheduled one.
 	r.awaitScheduledBackup()
 	r.restartPrimary(r.db2)
-	r.requireRestored(r.db2, orders)
+	r.requireRestored(r.db2, last.orders)
 
 	after := r.storedFiles()
 	for _, file := range before {
@@ -136,58 +149,6 @@ func (r *recovery) recoversOntoFreshMachines(backupID, orders string) {
 			r.t.Errorf("the fresh cluster has deleted %s", file)
 		}
 	}
-}
-
-// configureBackups adds the manual's keys on every data node, with a daily schedule at the time of day of due, and runs
-// the command install.
-func (r *recovery) configureBackups(install string, due time.Time) {
-	r.t.Helper()
-	const file = "/etc/resilver/resilver.yaml"
-	keys := strings.Join(manualBlocks(r.t, backupsPage, "Set up nightly backups")[0], "\n")
-	keys = strings.Replace(keys, "0 2 * * *", due.UTC().Format("4 15 * * *"), 1)
-
-	for _, m := range r.dataNodes() {
-		pid := m.show(r.engine.unit, "MainPID")
-		others, _, _ := strings.Cut(m.sh("cat "+file), "\nbackup:")
-		m.must(m.WriteFile(r.t.Context(), file, m.sh("stat --format %a "+file), others+"\n"+keys+"\n"))
-
-		r.enter(m, install)
-		if m.show(r.engine.unit, "MainPID") != pid {
-			r.t.Errorf("install has restarted mysqld on %s", m.name)
-		}
-	}
-}
-
-// awaitScheduledBackup schedules a backup for the near future, and returns its ID once every node reports it.
-func (r *recovery) awaitScheduledBackup() string {
-	r.t.Helper()
-	const timeToInstall = 30 * time.Second
-	r.configureBackups(manualCommand(r.t, backupsPage, "Then run"), time.Now().Add(timeToInstall+time.Minute))
-
-	id := r.awaitBackupAfter("")
-	if !r.readManifest(id).Scheduled {
-		r.t.Fatalf("backup %s is not a scheduled one", id)
-	}
-	for _, line := range manualBlocks(r.t, backupsPage, "Set up nightly backups")[1][1:] { // the first would take a backup
-		r.enter(r.db1, line, id)
-	}
-	return id
-}
-
-// awaitBackupAfter waits until every node reports a newest backup other than previous, and returns its ID.
-func (r *recovery) awaitBackupAfter(previous string) (id string) {
-	r.t.Helper()
-	for _, m := range r.machines() {
-		backups := r.await(m, m.name+" reports a new backup", func(status admin.Status) bool {
-			b := status.Backups
-			return b.IsFailing() || b != nil && b.Newest != nil && b.Newest.ID != previous && b.Running == ""
-		}).Backups
-		if backups.IsFailing() {
-			r.t.Fatalf("the backup failed: %+v", backups.Failure)
-		}
-		id = backups.Newest.ID
-	}
-	return id
 }
 
 func (r *recovery) dropShop() {
@@ -225,8 +186,8 @@ func (r *recovery) restoreTable(id string) {
 	server.finish()
 }
 
-// restoreCluster follows "Restore the cluster" on the replica db2.
-func (r *recovery) restoreCluster(id string) {
+// restoreCluster follows "Restore the cluster" on the replica db2. The plan must describe the data loss with discards.
+func (r *recovery) restoreCluster(id, discards string) {
 	r.t.Helper()
 	commands := manualBlocks(r.t, restorePage, "Restore the cluster")[0]
 	if len(commands) != 3 {
@@ -235,12 +196,12 @@ func (r *recovery) restoreCluster(id string) {
 
 	r.enter(r.db2, commands[0], id)
 	restore := r.openTerminal(r.db2, strings.Replace(commands[1], " ID ", " "+id+" ", 1))
-	restore.await("DATA LOSS")
+	restore.await(discards)
 	restore.await("[y/N] ")
 	restore.press("y\n")
 	restore.await("The cluster is restored, and db2 accepts writes")
 	restore.finish()
-	r.enter(r.db2, commands[2])
+	r.enter(r.db2, commands[2], "HEALTHY: the primary db2")
 
 	// The old primary's datadir is where the history says.
 	history := r.enter(r.db1, "sudo resilver history")
@@ -295,48 +256,7 @@ func (r *recovery) requireRestored(primary *machine, orders string) {
 		m.sh(r.engine.client + " --defaults-file=/etc/mysql/debian.cnf -e 'SELECT COUNT(*) FROM mysql.user'")
 	}
 	for _, m := range r.machines() {
-		r.enter(m, "sudo resilver doctor")
+		r.enter(m, "sudo resilver doctor", "nothing to fix")
 	}
 	r.enter(primary, "sudo resilver status")
-}
-
-func (r *recovery) readManifest(id string) (manifest backup.Manifest) {
-	r.t.Helper()
-	text, err := os.ReadFile(filepath.Join(r.store, id, "manifest.json"))
-	r.must(err)
-	r.must(json.Unmarshal(text, &manifest))
-	return manifest
-}
-
-// storedFiles returns the paths of all files in the store.
-func (r *recovery) storedFiles() []string {
-	r.t.Helper()
-	files, err := filepath.Glob(filepath.Join(r.store, "*", "*"))
-	r.must(err)
-	return files
-}
-
-// addAgedBackups adds copies of the old cluster's scheduled backup, without its hold. They are so many and so old that
-// their own cluster would delete some.
-func (r *recovery) addAgedBackups() {
-	r.t.Helper()
-	var original backup.Manifest
-	for _, file := range r.storedFiles() {
-		if manifest := r.readManifest(filepath.Base(filepath.Dir(file))); manifest.Scheduled {
-			original = manifest
-		}
-	}
-
-	for months := 1; months <= 4; months++ {
-		aged := original
-		aged.ID = fmt.Sprintf("%s-aged-%d", original.ID, months)
-		aged.Taken.Time = original.Taken.AddDate(0, -months, 0)
-		text, err := json.Marshal(aged)
-		r.must(err)
-
-		dir := filepath.Join(r.store, aged.ID)
-		r.must(os.Mkdir(dir, 0o700))
-		r.must(os.Link(filepath.Join(r.store, original.ID, original.Archive.Name), filepath.Join(dir, original.Archive.Name)))
-		r.must(os.WriteFile(filepath.Join(dir, "manifest.json"), text, 0o600))
-	}
 }
