@@ -168,9 +168,13 @@ func (c *restoreLab) crashRestore(t *testing.T, target *lab.Node, crash restoreC
 	victim.SetSidecarEnv()
 	if crash.withHost {
 		must(t, victim.KillAll())
-		must(t, victim.Start(t.Context()))
-	} else {
-		must(t, victim.StartSidecar())
+		must(t, lab.WaitFor(t.Context(), time.Minute, "the processes to exit", func(context.Context) (bool, string) {
+			return victim.PID(lab.Supervisor) == 0 && victim.PID(lab.Mysqld) == 0, "they run"
+		}))
+	}
+	must(t, victim.StartSidecar()) // first, because mysqld may not start until the swap is finished or reverted
+	if crash.withHost {
+		must(t, victim.StartServer(t.Context()))
 	}
 
 	must(t, lab.WaitFor(t.Context(), 3*time.Minute, "the restore to end", func(ctx context.Context) (bool, string) {
