@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"resilver/config/secret"
@@ -269,6 +270,12 @@ func (r *Rebuild) saveRuntimeSettings(ctx context.Context) error {
 	if err != nil {
 		r.log.Warn("cannot read the variables set at runtime; their values will be lost", "error", err)
 		return r.updateJournal(func(j *journal.Journal) { j.Record.LostSettings = []string{"unknown"} })
+	}
+
+	if semiSync := r.facts.Self.SemiSync; r.journal.NoSource && semiSync.On {
+		// As a replica, this former primary would wait for an acknowledgement of each transaction that it applies.
+		settings = slices.DeleteFunc(settings, func(s mysql.Setting) bool { return s.Name == semiSync.SourceVariable })
+		settings = append(settings, mysql.Setting{Name: semiSync.SourceVariable, Value: "OFF"})
 	}
 	return r.updateJournal(func(j *journal.Journal) { j.RuntimeSettings = settings })
 }
