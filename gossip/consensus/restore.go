@@ -95,6 +95,8 @@ func (s *clusterState) completeRestore(serial uint64, cmd command) commandResult
 	restore.Node = cmd.Node
 	restore.By = s.Primary.RoleChange.By
 	restore.At = s.now()
+	restore.Token = cmd.Token
+	restore.KeptBackups = s.backupsToKeep()
 	restore.OldGTIDs = s.Primary.RoleChange.Position
 	for _, node := range restore.Pending { // an earlier restore's promise still holds
 		if s.Restore.Keeps(node) && !slices.Contains(restore.Keepers, node) {
@@ -107,6 +109,20 @@ func (s *clusterState) completeRestore(serial uint64, cmd command) commandResult
 	s.Attempts = newClusterState().Attempts
 	s.closeBreaker()
 	return s.replacePrimary(serial, s.restoredPrimary(cmd.Node, cmd.Restored))
+}
+
+// maxKeptBackups limits the length of state.Restore.KeptBackups. Those that drop out have usually been marked in the store.
+const maxKeptBackups = 16
+
+// backupsToKeep returns the newest backup, which may have data that a restore discards, after those of earlier restores.
+func (s *clusterState) backupsToKeep() (ids []string) {
+	if s.Restore != nil {
+		ids = slices.Clone(s.Restore.KeptBackups)
+	}
+	if newest := s.Backups.Newest; newest != nil && !slices.Contains(ids, newest.ID) {
+		ids = append(ids, newest.ID)
+	}
+	return ids[max(0, len(ids)-maxKeptBackups):]
 }
 
 // restoredPrimary returns the primary record that promotes a restored server. It has no replica yet, so none can
@@ -166,7 +182,7 @@ func (s *clusterState) replacePrimary(serial uint64, next state.PrimaryRecord) c
 // successful clone. It reports whether the node was on that list.
 func (s *clusterState) noteRebuiltAfterRestore(rec model.Record) bool {
 	cloned := rec.Outcome == model.Healed && model.IsRebuildTrigger(rec.Trigger) && !rec.ClonesNothing()
-	if !cloned || !s.Restore.Replaces(rec.Node) {
+	if !cloned || !s.Restore.Replaces(rec.Node) || rec.Token < s.Restore.Token {
 		return false
 	}
 	s.Restore = new(*s.Restore)

@@ -177,3 +177,28 @@ func TestSecondRestoreStillKeepsTheFirstPrimarysData(t *testing.T) {
 		t.Errorf("keepers: %v", fx.state.Restore.Keepers)
 	}
 }
+
+func TestLateReportOfAnEarlierRebuildDoesNotCountForARestore(t *testing.T) {
+	fx := newRestoreFixture(t)
+	fx.release(fx.node, fx.token, model.Record{Outcome: model.Cancelled})
+	earlier := fx.grantAndExpire("db3", "earlier")
+	fx.takeLease("db2", "second")
+	fx.finish()
+
+	fx.release("db3", earlier, model.Record{Outcome: model.Healed})
+	if !fx.state.Restore.Replaces("db3") {
+		t.Error("db3 counts as having the restored data")
+	}
+}
+
+func TestRestoresKeepTheLastBackupBeforeEach(t *testing.T) {
+	fx := newRestoreFixture(t)
+	fx.state.Backups.Newest = &model.StoredBackup{ID: "monday"}
+	fx.finish()
+	fx.state.Backups.Newest = &model.StoredBackup{ID: "tuesday"}
+	fx.takeLease("db3", "second")
+	fx.finish()
+	if kept := fx.state.Restore.KeptBackups; !slices.Equal(kept, []string{"monday", "tuesday"}) {
+		t.Errorf("kept: %v", kept)
+	}
+}

@@ -2,11 +2,9 @@ package rebuild
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"time"
 
 	"resilver/healing/backup"
 	"resilver/healing/node/datadir"
@@ -128,22 +126,6 @@ func (r *Rebuild) currentAccountNames(nodes []state.Observation) []string {
 	}
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
-}
-
-// holdNewestBackup keeps this cluster's newest backup from ever expiring, because it may have data that the restore
-// discards. A failure is only logged: what cannot be written to cannot be expired either.
-func (r *Rebuild) holdNewestBackup(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-
-	backups, err := backup.List(ctx, r.opts.BackupConfig)
-	i := slices.IndexFunc(backups, func(b *backup.Backup) bool { return b.Scheduled && b.ClusterID == r.journal.ClusterID })
-	if i >= 0 {
-		err = errors.Join(err, backups[i].Hold(ctx, "the last backup before restore "+r.ID()))
-	}
-	if err != nil {
-		r.log.Warn("cannot protect the last backup before the restore from expiry", "error", err)
-	}
 }
 
 // keptForRestore reports whether the live data must stay on disk until an operator deletes it, as the cluster's copy of

@@ -33,7 +33,6 @@ func (r *Rebuild) fenceCluster(ctx context.Context) error {
 	if err := r.requireGuards(ctx, policy.BeforeOffline, allFacts); err != nil {
 		return err
 	}
-	r.holdNewestBackup(ctx)
 
 	defer r.setWaiting("", "")
 	for {

@@ -12,6 +12,8 @@ type Restore struct {
 	Node   string `json:"node" api:"public"`   // received the backup, and became the primary
 	By     string `json:"by" api:"public"`
 	At     Stamp  `json:"at"`
+	// Token is that of the restore's rebuild lease. Only a rebuild with a higher one can have the restored data.
+	Token uint64 `json:"token" api:"-"`
 	// Marker holds GTIDs that were added to the restored data as purged. The data from before lacks them, so mysqld
 	// refuses it as a replica even while its sidecar is down.
 	Marker string `json:"marker" api:"-"`
@@ -21,6 +23,8 @@ type Restore struct {
 	Pending []string `json:"pending" api:"always,public"`
 	// Keepers lists the nodes whose data from before the restore stays on disk until an operator deletes it.
 	Keepers []string `json:"keepers" api:"always,public"`
+	// KeptBackups are the IDs of the last backups before this restore and earlier ones, which never expire.
+	KeptBackups []string `json:"kept_backups,omitempty" api:"public"`
 }
 
 // Replaces reports whether the node still has data from before the restore. Such data is discarded, whatever it contains.

@@ -201,6 +201,9 @@ func (s *Sidecar) expireBackups(ctx context.Context, cfg config.Backup) error {
 	if err != nil {
 		return err
 	}
+	if err := s.holdBackupsBeforeRestores(ctx, repo); err != nil {
+		return err
+	}
 	deleted, err := repo.Expire(ctx, s.raft.State().ClusterID, cfg.Keep, time.Now())
 	if len(deleted) > 0 {
 		s.opts.Logger.Info("deleted expired backups", "ids", deleted)

@@ -62,6 +62,22 @@ func (d *daemon) cancelRestore(ctx context.Context, id, by string) (admin.Cancel
 	return admin.CancelResponse{InProgress: new(true), ID: id, Restore: true}, nil
 }
 
+// holdBackupsBeforeRestores marks in the store that the last backup before each restore stays. It runs before every expiry,
+// so a store that was unreachable during the restore, or is local to this node, loses nothing.
+func (s *Sidecar) holdBackupsBeforeRestores(ctx context.Context, repo *backup.Repository) error {
+	restore := s.raft.State().Restore
+	if restore == nil {
+		return nil
+	}
+	backups, err := repo.List(ctx)
+	for _, b := range backups {
+		if slices.Contains(restore.KeptBackups, b.ID) {
+			err = errors.Join(err, b.Hold(ctx, "the last backup before a restore"))
+		}
+	}
+	return err
+}
+
 // findBackupToRestore returns the backup with this ID or path, if it can be read. A path must be in backup.dirs, because
 // an operator need not be root, and must not make the sidecar use any other files as a datadir.
 func (d *daemon) findBackupToRestore(ctx context.Context, ref string) (model.BackupSummary, error) {
