@@ -220,5 +220,5 @@ func (r *Rebuild) causedByPartition(err error) bool {
 	case errors.Is(err, model.ErrLeaseLost), errors.Is(err, model.ErrNoQuorum):
 		return true
 	}
-	return r.journal.At(state.StepStage) && r.recentlyPartitioned()
+	return r.journal.At(state.StepStage) && r.journal.Restore == nil && r.recentlyPartitioned() // a restore reads from no node
 }

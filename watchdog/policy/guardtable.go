@@ -357,7 +357,7 @@ var guardTable = []GuardSpec{
 		Cheap:     true,
 		Clears:    sometimesSoon,
 		CheckedAt: atStart | BeforeOffline,
-		PassesIf:  "[restores](restore.md) only: the primary's sidecar is reachable, all reachable sidecars run the same release, and the node may be a donor",
+		PassesIf:  "[restores](restore.md) only: the primary's sidecar is reachable, all sidecars run the same release, the last restore has finished, and the node may be a donor",
 		Hint:      "start resilver on the primary, or fail over with `resilver switch` if that node is lost",
 	},
 	{

@@ -122,11 +122,16 @@ func (in Input) LocalRole() state.RoleVerdict {
 }
 
 // LocalRoleOf returns the local node's role and its primary, for a rebuild request. The request changes the usual
-// result in three cases. If the node is to rejoin (req.Rejoin), being read-only is enough to count as a replica. The
+// result in four cases. If the node is to rejoin (req.Rejoin), being read-only is enough to count as a replica. The
 // same holds if its role is unknown because the primary changed during its rebuild (req.AfterRoleChange). An empty
-// server that is to be cloned into a replica (req.Provision) has no role, and its primary is its future source.
+// server that is to be cloned into a replica (req.Provision) has no role, and its primary is its future source. For
+// a restore, the primary is the recorded one, even if that is read-only or down.
 func LocalRoleOf(view state.View, req RebuildRequest, p Policy) state.RoleVerdict {
 	role := state.RoleOf(view, view.Self, p.MaxReportAge)
+	if req.Restore != nil && view.Primary != nil {
+		role.Primary = view.Primary.Node
+		return role
+	}
 	if req.Rejoin {
 		return view.RoleForRejoin(role, p.MaxReportAge)
 	}

@@ -66,7 +66,7 @@ func (e *evaluator) checkRestoreCluster() {
 	view := e.in.View
 	var otherRelease []string
 	for name, n := range view.Members() {
-		if n.Alive && !n.SameConditionTable() {
+		if n.HasReport && !n.SameConditionTable() { // even one that is down may become the Raft leader
 			otherRelease = append(otherRelease, name)
 		}
 	}
@@ -79,10 +79,13 @@ func (e *evaluator) checkRestoreCluster() {
 	primary := view.Nodes[view.Primary.Node]
 	switch {
 	case len(otherRelease) > 0:
-		refuse("these sidecars run another release of resilver: "+listOrNone(otherRelease), "install the same release on all nodes")
+		refuse("these sidecars run another release of resilver: "+listOrNone(otherRelease), "install the same release on all nodes, or remove one that is lost with `resilver node remove`")
 	case !primary.Fresh(e.in.Policy.MaxReportAge) && !e.fencedForOwnRestore():
 		refuse("the sidecar of the primary "+view.Primary.Node+" is unreachable, so the primary cannot be fenced",
 			fmt.Sprintf("run `systemctl start resilver` on %s; if that node is lost, first fail over with `resilver switch`", view.Primary.Node))
+	case view.Primary.AwaitsReplica():
+		refuse("the last restore is not finished, because "+view.Primary.Node+" has no replica yet",
+			"wait for the first rebuild; `resilver status` shows how to do without it")
 	case !view.Nodes[view.Self].MayDonate:
 		refuse("node.donor is false on "+e.node()+", so the other nodes could not be rebuilt from it",
 			"run `"+e.request().QuotedCommand()+"` on another replica")

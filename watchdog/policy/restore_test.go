@@ -40,9 +40,13 @@ func TestRestoreGuards(t *testing.T) {
 		{"broken replication", func(*policy.Input) {}, ""},
 		{"open breaker", func(in *policy.Input) { in.Lease.Breaker.Open = true }, ""},
 		{"the primary's mysqld is down", node("db1", func(n *state.NodeView) { n.Reachable, n.Writable = false, false }), ""},
-		{"a replica is down", node("db3", func(n *state.NodeView) { n.Alive, n.TableChecksum = false, 0 }), ""},
+		{"a replica is down", node("db3", func(n *state.NodeView) { n.Alive = false }), ""},
 		{"the primary's sidecar is down", node("db1", func(n *state.NodeView) { n.Alive = false }), "restore"},
 		{"another release", node("db3", func(n *state.NodeView) { n.TableChecksum++ }), "restore"},
+		{"the last restore waits for a replica", func(in *policy.Input) {
+			in.View.Primary.RoleChange = &state.RoleChange{Stage: state.StagePromoting, Restore: &state.RestoreStep{}}
+			in.View.Primary.SemiSync = &state.ManagedSemiSync{Mode: state.SemiSyncStrict}
+		}, "restore"},
 		{"never a donor", node("db2", func(n *state.NodeView) { n.MayDonate = false }), "restore"},
 		{"writable", node("db2", func(n *state.NodeView) { n.Writable = true }), "not-primary"},
 		{"on the primary", func(in *policy.Input) { in.View.Self = "db1" }, "not-primary"},
@@ -76,5 +80,17 @@ func TestRebuildAfterRestoreIgnoresPolicyForFaults(t *testing.T) {
 	in.Lease.Pauses = []model.Pause{{Node: "db2"}}
 	if got := failingGuards(in); got != "paused" {
 		t.Errorf("failing %q", got)
+	}
+}
+
+func TestWipeFirstSparesTheDataThatARestoreKeeps(t *testing.T) {
+	in := wipeFirstInput()
+	in.Lease.Restore = &state.Restore{Pending: []string{"db2"}, Keepers: []string{"db2"}}
+	if got := failingGuards(in); got != "wipe-first" {
+		t.Errorf("failing %q", got)
+	}
+	in.Override = []string{"local-objects"}
+	if got := failingGuards(in); got != "" {
+		t.Errorf("with the override: failing %q", got)
 	}
 }

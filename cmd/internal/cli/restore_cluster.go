@@ -145,8 +145,8 @@ func awaitRestoredNodes(ctx context.Context, client statusClient, out io.Writer,
 			}
 		}
 		if time.Since(activeAt) > stuckAfter {
-			reason := cmp.Or(progress.waiting, status.Writes.Reason)
-			return errors.Join(fmt.Errorf("%s has the backup's data, but the restore is not complete: %s; see `resilver status`", plan.Node, reason), err)
+			reason := cmp.Or(progress.waiting, status.Writes.Reason+"; see `resilver status`")
+			return errors.Join(fmt.Errorf("%s has the backup's data, but the restore is not complete: %s", plan.Node, reason), err)
 		}
 	}
 	return errors.New("stopped showing progress; the other nodes are still being rebuilt, see `resilver status --watch`")
@@ -182,7 +182,7 @@ func restoreProgressOf(status admin.Status, id string) (p restoreProgress) {
 		case conditions.Has(state.SidecarUnreachable), conditions.Is(state.Dead):
 			p.down = append(p.down, node.Name)
 		default:
-			p.waiting = node.Name + ": " + node.Detail
+			p.waiting = node.Name + " is not being rebuilt; `resilver plan` on " + node.Name + " says why"
 		}
 	}
 	p.done = p.rebuilding == "" && p.waiting == "" && status.Writes.Node != ""

@@ -25,6 +25,12 @@ func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string)
 		return admin.AcceptResponse{}, err
 	}
 
+	if restore := s.raft.State().Restore; restore.Replaces(req.Node) && req.RoleOnly {
+		return admin.AcceptResponse{}, refusedError(fmt.Sprintf("%s has data from before the restore of backup %s; "+
+			"start the primary again, or undo the restore with `resilver accept %[1]s`",
+			req.Node, restore.Backup))
+	}
+
 	err := s.recordAsPrimary(ctx, req, by)
 	if errors.Is(err, model.ErrStateChanged) { // the Raft leader may have just recorded the same promotion
 		err = s.recordAsPrimary(ctx, req, by)

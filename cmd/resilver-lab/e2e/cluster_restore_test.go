@@ -95,14 +95,21 @@ func (c *restoreLab) dropShop(t *testing.T) string {
 
 func (c *restoreLab) restoreOn(t *testing.T, n *lab.Node) string {
 	t.Helper()
+	said, code := c.tryRestoreOn(t, n)
+	if code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	return said
+}
+
+func (c *restoreLab) tryRestoreOn(t *testing.T, n *lab.Node) (said string, code int) {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	defer cancel()
 	stdout, stderr, code, err := n.RunResilverOutput(ctx, "restore", c.backup, "--cluster", "--yes")
 	t.Logf("restore on %s:\n%s%s", n.Name, stdout, stderr)
-	if err != nil || code != 0 {
-		t.Fatalf("exit code %d, %v", code, err)
-	}
-	return stdout
+	must(t, err)
+	return stdout + stderr, code
 }
 
 func orderCount(t *testing.T, n *lab.Node) string {
@@ -272,6 +279,7 @@ func clusterRestoreStrict(t *testing.T, engine string) {
 	must(t, db2.KillAll())
 	time.Sleep(25 * time.Second) // policy.failover_after is 10 s
 	requireExitCode(t, db3, 3, "switch", db3.Name, "--lose")
+	requireOutput(t, db3, "undo the restore", "accept", "--role-only", db3.Name)
 	if readOnly, err := db3.QueryValue(t.Context(), "SELECT @@read_only + 0"); err != nil || readOnly != "1" {
 		t.Fatalf("read_only on db3 is %s, %v", readOnly, err)
 	}
@@ -310,4 +318,61 @@ func clusterRestoreEncrypted(t *testing.T, engine string) {
 	c.restoreOn(t, c.Node(2))
 	c.requireOrders(t, backedUpOrders, c.Nodes...)
 	must(t, c.WaitAllHealthy(t.Context(), 2*time.Minute))
+}
+
+// TestClusterRestoreWithoutWritablePrimary restores after an operator has stopped the writes: first by setting the primary
+// read-only, and then by stopping its mysqld. The cluster has the operator's own semi-sync, and its files in several
+// directories.
+func TestClusterRestoreWithoutWritablePrimary(t *testing.T) {
+	onEngines(t, clusterRestoreWithoutWritablePrimary)
+}
+
+func clusterRestoreWithoutWritablePrimary(t *testing.T, engine string) {
+	semiSync := semiSyncs[engine]
+	c := upWithBackup(t, lab.Options{Engine: engine, Layout: lab.LayoutSplit, MysqldOptions: semiSync.lines},
+		map[string]string{"policy.failover": "never", "policy.semi_sync": "manual", "policy.switchover_on_shutdown": "false"})
+	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
+	must(t, db1.ExecSQL(t.Context(), "SET GLOBAL "+semiSync.source+"_timeout = 600000", "SET GLOBAL "+semiSync.source+"_enabled = ON"))
+	c.dropShop(t)
+
+	must(t, db1.ExecSQL(t.Context(), "SET GLOBAL read_only = ON"))
+	requireExitCode(t, db1, 0, "pause", "--node", db1.Name, "--reason", "so that the command has to give up on it")
+	if said, code := c.tryRestoreOn(t, db2); code != 1 || !strings.Contains(said, "not complete: db1") {
+		t.Errorf("exit code %d", code)
+	}
+	c.requireOrders(t, backedUpOrders, db2, db3)
+	if on, err := db2.QueryValue(t.Context(), "SELECT @@"+semiSync.source+"_enabled + 0"); err != nil || on != "1" {
+		t.Errorf("semi-sync on the restored primary is %s, %v", on, err)
+	}
+	requireExitCode(t, db1, 0, "resume", "--node", db1.Name)
+	c.requireOrders(t, backedUpOrders, c.Nodes...)
+
+	c.dropShop(t)
+	must(t, db2.StopServer(t.Context()))
+	must(t, lab.WaitFor(t.Context(), time.Minute, "db3 to see that db2 is down", func(context.Context) (bool, string) {
+		_, said := runResilver(t, db3, "restore", c.backup, "--cluster", "--plan")
+		return strings.Contains(said, "db3 keeps its present datadir"), said
+	}))
+	c.restoreOn(t, db3)
+	must(t, db2.StartServer(t.Context()))
+	c.requireOrders(t, backedUpOrders, c.Nodes...)
+	if kept := keptDatadirs(t, db3); len(kept) != 2 || kept[0].Node != db3.Name || kept[1].Node != db1.Name {
+		t.Errorf("kept: %+v", kept)
+	}
+	must(t, c.WaitAllHealthy(t.Context(), 2*time.Minute))
+}
+
+// TestClusterRestoreWithArbiter restores twice in a row on two data nodes, so that each of them receives the backup once.
+func TestClusterRestoreWithArbiter(t *testing.T) { onEngines(t, clusterRestoreWithArbiter) }
+
+func clusterRestoreWithArbiter(t *testing.T, engine string) {
+	c := upWithBackup(t, lab.Options{Engine: engine, Nodes: 2, Arbiter: true, Layout: lab.LayoutMount}, nil)
+	for _, target := range []*lab.Node{c.Node(2), c.Node(1)} {
+		c.dropShop(t)
+		c.restoreOn(t, target)
+		c.requireOrders(t, backedUpOrders, c.Nodes...)
+	}
+	must(t, c.Node(1).WaitReadyForLosslessFailover(t.Context(), 2*time.Minute))
+	must(t, c.Node(1).KillAll())
+	c.requireOrders(t, backedUpOrders, c.Node(2))
 }

@@ -115,6 +115,7 @@ func (r *Reconciler) markBusy() (done func()) {
 func (r *Reconciler) Conditions() (out []state.Condition) {
 	all := []*state.Condition{
 		r.waitingFor.Load(),
+		r.restoreCondition(),
 		r.noLeaseReason.Load(),
 		r.failoverCondition.Load(),
 		r.stepDownBlocked.Load(),

@@ -26,6 +26,16 @@ func (r *Reconciler) nextRestoreTask(record *state.PrimaryRecord, obs *state.Obs
 	return taskNone
 }
 
+// restoreCondition returns [state.Restoring] while a restore has stopped the cluster, and otherwise nil. It explains why
+// the primary is read-only and the replicas are stopped.
+func (r *Reconciler) restoreCondition() *state.Condition {
+	record := r.record()
+	if record.Restoring() == nil || r.waitingFor.Load() != nil {
+		return nil
+	}
+	return new(record.RoleChange.Condition())
+}
+
 // stopReceiverTask returns taskStopReceiver if this replica's I/O thread runs, and can be stopped.
 func (r *Reconciler) stopReceiverTask(obs *state.Observation) task {
 	if src := obs.Source(); src != nil && src.Receiver.Running != state.ThreadStopped && threads.CanStopReceiver(obs) {
@@ -58,12 +68,21 @@ func (r *Reconciler) fenceForRestore(ctx context.Context, record *state.PrimaryR
 	change.Restore.Fenced = true
 	change.Position = r.opts.Server.Observe(ctx).Executed
 	if !change.Restore.Demoted {
-		change.SemiSync = r.semiSyncOf(record)
+		change.SemiSync = r.semiSyncOfReadOnly(ctx, record)
 	}
 	if change.SemiSync != nil && !slices.Contains(change.SemiSyncReplicas, r.opts.Node) {
 		change.SemiSyncReplicas = append(slices.Clone(change.SemiSyncReplicas), r.opts.Node)
 	}
 	return r.proposeStage(ctx, record, change)
+}
+
+// semiSyncOfReadOnly returns the semi-sync settings of this primary, which was already read-only or down. If fencing or a
+// restart has turned semi-sync off, only the record has them.
+func (r *Reconciler) semiSyncOfReadOnly(ctx context.Context, record *state.PrimaryRecord) map[string]string {
+	if settings, err := r.opts.Server.InheritedSettings(ctx); err == nil && settings.SemiSync != nil {
+		return settings.SemiSync
+	}
+	return r.semiSyncOf(record)
 }
 
 // recordDemotion records the settings that an aborted restore must put back, before fenceForRestore changes any.
