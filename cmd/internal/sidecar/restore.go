@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -97,6 +98,9 @@ func (d *daemon) findBackupToRestore(ctx context.Context, ref string) (model.Bac
 	}
 	if err == nil {
 		err = b.CheckReadable(ctx)
+	}
+	if errors.Is(err, backup.ErrDamaged) {
+		return model.BackupSummary{}, fmt.Errorf("%w; the cluster keeps its data: choose another from `resilver backup list`", err)
 	}
 	if err != nil {
 		return model.BackupSummary{}, err
