@@ -38,15 +38,16 @@ const benchPartsHelp = "run only one part: " +
 	bench.PartRejoin + " (former primaries), " +
 	bench.PartScan + " (checksums), " +
 	bench.PartTables + " (many small tables), " +
-	bench.PartSwitch + " (switchover and failover) or " +
-	bench.PartCommit + " (semi-sync)"
+	bench.PartSwitch + " (switchover and failover), " +
+	bench.PartCommit + " (semi-sync) or " +
+	bench.PartBackup + " (backup and restore)"
 
 func benchCmd() *cobra.Command {
 	opts := bench.Options{Out: os.Stderr}
 	var f benchFlags
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Benchmark rebuilds, row repair, rejoin, scans, switchover, failover and semi-sync",
+		Short: "Benchmark rebuilds, row repair, rejoin, scans, switchover, failover, semi-sync and backups",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.applyTo(&opts); err != nil {

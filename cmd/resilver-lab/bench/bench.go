@@ -13,6 +13,7 @@
 //   - part_tables.go: scans and switchovers with many small tables
 //   - part_switch.go: switchover, compared with a restart of the primary
 //   - part_commit.go: commits with managed semi-sync, compared with manually configured semi-sync and with none
+//   - part_backup.go: backup and restore, compared with the engine's own tool piped through zstd
 //
 // All parts start their labs with testbed.go and time their rounds with rounds.go. They measure healing by resilver
 // (heal.go), manual procedures (baselines.go), the effect on clients (clients.go), busy servers (dirtypages.go) and
@@ -91,6 +92,7 @@ const (
 	PartTables = "tables"
 	PartSwitch = "switch"
 	PartCommit = "commit"
+	PartBackup = "backup"
 )
 
 // part defines one benchmark that can be run separately.
@@ -172,6 +174,13 @@ var parts = []part{
 		pageRows:        commitPageRows,
 		goals:           commitGoals,
 		run:             (*bench).runCommitPart,
+	},
+	{
+		name:     PartBackup,
+		figures:  backupFigures,
+		pageRows: backupPageRows,
+		goals:    backupGoals,
+		run:      (*bench).runBackupPart,
 	},
 }
 

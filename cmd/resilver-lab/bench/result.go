@@ -28,6 +28,7 @@ type Result struct {
 	Rate            int       `json:"rate"`
 	Soak            float64   `json:"soak_seconds"`
 	Idle            float64   `json:"idle_seconds"`
+	Baseline        string    `json:"baseline,omitempty"` // the tool that the backup part has compared resilver with
 	Figures         []Figure  `json:"figures"`
 	Verdicts        []Verdict `json:"verdicts"`
 }
