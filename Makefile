@@ -277,6 +277,11 @@ proxysql: networks lab ## test resilver proxysql with switchovers and failures, 
 	@SHOW='through ProxySQL' \
 		.ci/gotest proxysql -tags proxysql -timeout 30m -run '^TestProxySQL$$/$(ENGINES)' $(e2e)
 
+.PHONY: memory
+memory: lab versitygw ## measure the sidecars' peak memory in a backup to S3 and a restore of the cluster; DATA_MB=10737 needs 65 GB of disk
+	@SHOW='peak memory' \
+		.ci/gotest memory -tags proof -timeout 0 -run '^TestBackupMemory$$' $(e2e) -backup.mb $(or $(DATA_MB),10737)
+
 .PHONY: model
 model: ## simulate managed semi-sync and the holds on the replication threads, with faults between any two steps, for SEEDS=4000, 15 to 20 minutes; accepts SEED=7
 	@SHOW=' seeds: ' RESILVER_SEED=$(SEED) \
