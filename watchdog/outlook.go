@@ -93,6 +93,9 @@ func remedyOutlook(current state.State, decision model.Decision, brokenFor time.
 	case isPrimary && mainCondition == state.RepairUnfinished:
 		return state.Condition{ID: state.RepairAtPrimary, Node: node}
 
+	case current.Has(state.PredatesRestore) && decision.Remedy == state.RemedyRebuild: // a former primary too
+		return rebuildOutlook(current, decision, brokenFor)
+
 	case current.Replicates(), current.WasPrimary(), current.Has(state.NotProbedYet), mainCondition == state.HistoryLost:
 		return state.Condition{}
 

@@ -66,6 +66,9 @@ func TestOutlook(t *testing.T) {
 			in.View.Self, in.State = "db1", InState(state.FormerPrimary)
 			in.State.Escalation = state.Escalation{Remedy: state.RemedyWait}
 		}, "…not replicating -> run `resilver rejoin` on db1…"},
+		{"the primary from before a restore, without room", func(in *policy.Input) {
+			in.State, in.Facts.FreeBytes = InState(state.PredatesRestore).With(state.Condition{ID: state.FormerPrimary}), 0
+		}, "…the rebuild is blocked by safety check disk-space: …"},
 		{"a dead former primary", func(in *policy.Input) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			dies(in, state.Observation{Reachable: true})
