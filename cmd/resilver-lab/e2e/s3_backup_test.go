@@ -303,6 +303,7 @@ func TestBackupMemory(t *testing.T) {
 	must(t, c.WaitAllHealthy(t.Context(), 2*time.Minute))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	must(t, db2.RunResilver(ctx, "restore", c.backup, "--cluster", "--yes"))
+	err := db2.RunResilver(ctx, "restore", c.backup, "--cluster", "--yes")
 	logPeaks("restore")
+	must(t, err)
 }
