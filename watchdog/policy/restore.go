@@ -114,7 +114,9 @@ func (e *evaluator) checkRestoreFacts() {
 	e.fromResult("backup", facts.Backup)
 	e.fromResult("staging-place", facts.Staging)
 	e.fromResult("starts-read-only", facts.StartsReadOnly)
-	e.fromResult("encryption", facts.Encrypted)
+	if guard := e.fromResult("encryption", facts.Encrypted); guard.Verdict != model.Pass {
+		guard.Hint = "run the restore on " + e.in.Restore.Node + ", which made the backup, or on a new node that was given its key file (docs/restore.md)"
+	}
 	e.fromResult("service", facts.Service)
 	e.checkServerID()
 	e.checkOfflineBlockers()

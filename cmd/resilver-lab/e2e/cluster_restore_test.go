@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -268,11 +269,10 @@ func clusterRestoreStrict(t *testing.T, engine string) {
 	}
 
 	must(t, db3.Start(t.Context()))
-	must(t, lab.WaitFor(t.Context(), time.Minute, "db3 to know of the restore", func(ctx context.Context) (bool, string) {
-		self, err := db3.OwnStatus(ctx)
-		return err == nil && self.Reason == state.PredatesRestore, describeNode(ctx, db3)
+	must(t, lab.WaitFor(t.Context(), time.Minute, "status to explain db3", func(context.Context) (bool, string) {
+		_, said := runResilver(t, db2, "status")
+		return strings.Contains(said, "db3: its data is from before the restore"), said
 	}))
-	requireOutput(t, db2, "from before the restore", "status")
 	requireExitCode(t, db2, 3, "switch", db3.Name)
 
 	must(t, db1.StopServer(t.Context()))
@@ -375,4 +375,48 @@ func clusterRestoreWithArbiter(t *testing.T, engine string) {
 	must(t, c.Node(1).WaitReadyForLosslessFailover(t.Context(), 2*time.Minute))
 	must(t, c.Node(1).KillAll())
 	c.requireOrders(t, backedUpOrders, c.Node(2))
+}
+
+// TestClusterRestoreEncryptedOntoNewMachines restores an encrypted MySQL backup into another cluster, in which one replica
+// has the keys of the node that made the backup.
+func TestClusterRestoreEncryptedOntoNewMachines(t *testing.T) {
+	t.Parallel()
+	lost := upWithBackup(t, lab.Options{Engine: lab.MySQL, Encrypted: true}, nil)
+	must(t, lost.Stop(t.Context()))
+
+	c := upWithStore(t, lab.Options{Engine: lab.MySQL, Encrypted: true}, lost.store, nil)
+	c.backup = lost.backup
+	target := c.Node(3)
+	must(t, target.StopServer(t.Context()))
+	addKeys(t, target.KeyFile(), lost.Node(2).KeyFile())
+	must(t, target.StartServer(t.Context()))
+	must(t, c.WaitAllHealthy(t.Context(), 2*time.Minute))
+
+	c.restoreOn(t, target)
+	c.requireOrders(t, backedUpOrders, c.Nodes...)
+	must(t, target.ExecSQL(t.Context(), "ALTER INSTANCE ROTATE INNODB MASTER KEY"))
+	requireExitCode(t, c.Node(1), 0, "switch", "db1")
+	requireExitCode(t, target, 0, "rebuild", "--follow")
+	c.requireOrders(t, backedUpOrders, c.Nodes...)
+}
+
+// addKeys makes a MySQL keyring what it would be if its server had been initialised with a copy of the keyring from.
+func addKeys(t *testing.T, keyring, from string) {
+	t.Helper()
+	var merged struct {
+		Version  string            `json:"version"`
+		Elements []json.RawMessage `json:"elements"`
+	}
+	var all []json.RawMessage
+	for _, path := range []string{from, keyring} {
+		content, err := os.ReadFile(path)
+		must(t, err)
+		merged.Elements = nil
+		must(t, json.Unmarshal(content, &merged))
+		all = append(all, merged.Elements...)
+	}
+	merged.Elements = all
+	content, err := json.Marshal(merged)
+	must(t, err)
+	must(t, os.WriteFile(keyring, content, 0o600))
 }

@@ -69,7 +69,7 @@ func (c *factCollector) checkBackupKeys(b *model.BackupSummary) policy.CheckResu
 	if has || err != nil {
 		return policy.CheckResultOf("", err)
 	}
-	return policy.CheckResultOf(fmt.Sprintf("the keyring %s lacks the key %s; the backup needs the keyring of %s, the node that made it (see docs/restore.md)",
+	return policy.CheckResultOf(fmt.Sprintf("the keyring %s lacks the key %s; the backup needs the keyring of %s",
 		c.keys.File, b.MasterKey, b.Node), nil)
 }
 
