@@ -136,7 +136,7 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 	m.ackWait = m.ackWait.next(&in.Current, now)
 	s = s.With(m.ackWait.conditions(&in.Current, s.Role, now)...)
 
-	m.catchingUp = m.catchingUp && !s.CaughtUp()
+	m.catchingUp = m.catchingUp && !s.CaughtUp() && s.Role != RolePrimary
 	if m.catchingUp && (s.Replicates() || s.class() == ClassUnknown) {
 		s = s.With(Condition{ID: CatchingUp})
 	}

@@ -420,3 +420,42 @@ func addKeys(t *testing.T, keyring, from string) {
 	must(t, err)
 	must(t, os.WriteFile(keyring, content, 0o600))
 }
+
+// TestClusterRestoreStrictWithoutReplica checks the advice for a restored primary whose first replica does not come. The
+// primary is then lost, and the operator goes back to the old data.
+func TestClusterRestoreStrictWithoutReplica(t *testing.T) {
+	t.Parallel()
+	c := upWithBackup(t, lab.Options{Engine: lab.MariaDB}, map[string]string{"policy.semi_sync": string(state.SemiSyncStrict)})
+	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
+	must(t, db1.WaitReadyForLosslessFailover(t.Context(), 2*time.Minute))
+	c.dropShop(t)
+	for _, n := range []*lab.Node{db1, db3} {
+		requireExitCode(t, n, 0, "pause", "--node", n.Name, "--reason", "so that it keeps its data")
+	}
+
+	c.startRestore(t, db2)
+	must(t, lab.WaitFor(t.Context(), 2*time.Minute, "status to explain the wait", func(context.Context) (bool, string) {
+		_, said := runResilver(t, db3, "status")
+		return strings.Contains(said, "`resilver config set policy.semi_sync=auto`"), said
+	}))
+	requireExitCode(t, db3, 0, "config", "set", "policy.semi_sync=auto")
+	c.requireOrders(t, backedUpOrders, db2)
+
+	must(t, db2.KillAll())
+	must(t, db1.ExecSQL(t.Context(), "SET GLOBAL read_only = OFF"))
+	must(t, lab.WaitFor(t.Context(), time.Minute, "the old primary to be accepted", func(context.Context) (bool, string) {
+		code, said := runResilver(t, db1, "accept", db1.Name)
+		return code == 0, said
+	}))
+	for _, n := range []*lab.Node{db1, db3} {
+		requireExitCode(t, n, 0, "resume", "--node", n.Name)
+	}
+	c.requireOrders(t, "dropped", db1, db3)
+
+	must(t, db2.Start(t.Context()))
+	must(t, lab.WaitFor(t.Context(), 4*time.Minute, "db2 to be rebuilt", func(ctx context.Context) (bool, string) {
+		replicating, _ := db2.IsReplicating(ctx)
+		return replicating, describeNode(ctx, db2)
+	}))
+	c.requireOrders(t, "dropped", c.Nodes...)
+}

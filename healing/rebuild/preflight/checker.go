@@ -124,8 +124,9 @@ func (c *factCollector) observeSelf() {
 		c.checkDownServer()
 	}
 	if c.checker.LastRestore != nil {
-		c.facts.PredatesRestore = c.checker.LastRestore().Replaces(c.checker.Node)
+		c.restore = c.checker.LastRestore()
 	}
+	c.facts.PredatesRestore = c.restore.Replaces(c.checker.Node)
 }
 
 // collect runs the checks that apply to the requested operation, and stores their results in c.facts. requestedDonor is
@@ -223,6 +224,7 @@ type factCollector struct {
 	ctx      context.Context
 	view     state.View
 	role     state.RoleVerdict
+	restore  *state.Restore   // the cluster's last one, or nil
 	lastSeen *mysqld.LastSeen // set only if the local mysqld is known to be down
 
 	// checkStaging sets these.

@@ -88,10 +88,15 @@ func (c *factCollector) compareGTIDs() (executed string) {
 	}
 	for i := range c.facts.Donors {
 		donor := &c.facts.Donors[i]
-		if donor.State != nil && donor.State.Observation.Reachable {
-			c.checkDonorGTIDs(donor, executed)
-			addCheck(donor.State.Observation.Executed, donor.State.Observation.ServerID, &donor.Errant)
+		if donor.State == nil || !donor.State.Observation.Reachable {
+			continue
 		}
+		c.checkDonorGTIDs(donor, executed)
+		if c.restore.Replaces(donor.Node) { // confirming that would delay the first replica of a restored primary
+			donor.Errant = policy.CheckResultOf("those from before the restore", nil)
+			continue
+		}
+		addCheck(donor.State.Observation.Executed, donor.State.Observation.ServerID, &donor.Errant)
 	}
 
 	c.runErrantChecks(checks, func(check *gtids.ErrantCheck) bool {

@@ -123,6 +123,10 @@ func (r *Reconciler) awaitsFirstReplica(record *state.PrimaryRecord) bool {
 	if !record.AwaitsReplica() {
 		return false
 	}
+	if record.SemiSync != nil && r.opts.SemiSyncPolicy().Mode.MinWaitFor() == 0 {
+		return false // an operator has ended strict mode, which the record shows only once the primary is writable
+	}
+
 	cluster := r.opts.Consensus.State()
 	if cluster.Restore == nil || cluster.Restore.ID != record.RoleChange.Restore.ID {
 		return true // the primary record can arrive before the Raft log
