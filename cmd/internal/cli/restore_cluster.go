@@ -94,7 +94,7 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, now time.Time) {
 	safeFprintf(w, "  1. %s unpacks and test-starts the backup. The cluster keeps serving, and stays untouched if that fails.\n", plan.Node)
 	safeFprintf(w, "  2. The primary %s is fenced and replication stops. Write downtime begins.\n", plan.Primary)
 	safeFprintf(w, "  3. %s swaps the backup in, %s\n", plan.Node, writable)
-	safeFprintf(w, "  4. The other nodes are rebuilt, one at a time: %s.\n", strings.Join(plan.Others, ", "))
+	safeFprintf(w, "  4. The other nodes are rebuilt one at a time, unless they are paused, delayed or filtered: %s.\n", strings.Join(plan.Others, ", "))
 	if len(plan.Unreachable) > 0 {
 		safeFprintf(w, "     Down now, and rebuilt on return: %s.\n", strings.Join(plan.Unreachable, ", "))
 	}

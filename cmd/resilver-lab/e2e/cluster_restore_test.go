@@ -422,7 +422,7 @@ func addKeys(t *testing.T, keyring, from string) {
 }
 
 // TestClusterRestoreStrictWithoutReplica checks the advice for a restored primary whose first replica does not come. The
-// primary is then lost, and the operator goes back to the old data.
+// primary is then lost, so the operator goes back to the old data and restores again.
 func TestClusterRestoreStrictWithoutReplica(t *testing.T) {
 	t.Parallel()
 	c := upWithBackup(t, lab.Options{Engine: lab.MariaDB}, map[string]string{"policy.semi_sync": string(state.SemiSyncStrict)})
@@ -452,10 +452,7 @@ func TestClusterRestoreStrictWithoutReplica(t *testing.T) {
 	}
 	c.requireOrders(t, "dropped", db1, db3)
 
+	c.restoreOn(t, db3)
 	must(t, db2.Start(t.Context()))
-	must(t, lab.WaitFor(t.Context(), 4*time.Minute, "db2 to be rebuilt", func(ctx context.Context) (bool, string) {
-		replicating, _ := db2.IsReplicating(ctx)
-		return replicating, describeNode(ctx, db2)
-	}))
-	c.requireOrders(t, "dropped", c.Nodes...)
+	c.requireOrders(t, backedUpOrders, c.Nodes...)
 }
