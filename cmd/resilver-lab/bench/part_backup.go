@@ -217,7 +217,9 @@ func (tb *testbed) backUpAndRestoreWith(tool baselineTool) measurement {
 		ctx, cancel := context.WithTimeout(ctx, 2*cloneTimeout)
 		defer cancel()
 		archive, dir := filepath.Join(tb.workDir, "backup.zst"), filepath.Join(tb.workDir, "restored")
-		defer func() { err = errors.Join(err, os.RemoveAll(archive), os.RemoveAll(dir), os.RemoveAll(tb.localCloneDir())) }()
+		defer func() {
+			err = errors.Join(err, os.RemoveAll(archive), os.RemoveAll(dir), os.RemoveAll(tb.localCloneDir()))
+		}()
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			return err
 		}
