@@ -44,7 +44,7 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 		}
 
 		view := r.opts.Cluster.View()
-		blocker := policy.DrillBlocker(view, r.opts.Policy().MaxReportAge)
+		blocker := policy.DrillBlocker(view, r.opts.Policy().MaxReportAge, r.journal.Record.Trigger == state.TriggerBackup)
 		if r.isUploading() { // it holds no lease, so only this node's own rebuild has to wait for it
 			blocker = ""
 			if view.NeedsClone(view.Self) {

@@ -225,6 +225,7 @@ func (r *Rebuild) request() policy.RebuildRequest {
 		Override:  r.journal.Override,
 
 		AfterRoleChange: r.journal.NewPrimaryAddress != "",
+		BackupTo:        r.journal.BackupDir.Path,
 		BackupToStore:   r.journal.Record.Store != nil,
 	}
 }

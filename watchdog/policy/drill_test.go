@@ -132,3 +132,21 @@ func TestDrillIsNotCharged(t *testing.T) {
 		t.Errorf("db3 had a drill: %+v", last)
 	}
 }
+
+func TestBackupStopsYieldingToANodeThatIsNeverRebuilt(t *testing.T) {
+	for _, c := range []struct {
+		backup    bool
+		brokenFor time.Duration
+		allowed   bool
+	}{{true, time.Minute, false}, {true, time.Hour, true}, {false, time.Hour, false}} {
+		in := drillInput()
+		in.BackupToStore = c.backup
+		Change(in.View, "db3", func(n *state.NodeView) {
+			n.Health, n.Class, n.Reason = state.HealthBroken, state.ClassDivergent, state.PredatesRestore
+			n.Time, n.Since = state.StampOf(Now), state.StampOf(Now.Add(-c.brokenFor))
+		})
+		if d := policy.Decide(in, Now); d.WouldAct != c.allowed {
+			t.Errorf("%+v: failing %+v", c, model.Failing(d.Guards))
+		}
+	}
+}

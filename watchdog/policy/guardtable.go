@@ -60,7 +60,7 @@ var guardTable = []GuardSpec{
 		Want:      "none",
 		Cheap:     true,
 		CheckedAt: atStart,
-		PassesIf:  "drills only: the replica is healthy or lagging, and no other node is waiting for a rebuild",
+		PassesIf:  "drills only: the replica is healthy or lagging, and no other node is waiting for a rebuild; a backup ignores a node that has waited for 15 minutes",
 		Hint:      "fix replication on {node}, or wait until the other nodes are healed; resilver never runs a drill on the primary",
 	},
 	{
