@@ -236,9 +236,16 @@ func (a *app) startServer(ctx context.Context, configFile string) error {
 	return nil
 }
 
-// mysqldEnviron returns environ without resilver's own variables.
+// mysqldEnviron returns environ without resilver's own variables. With a backup store in S3 those include the AWS secrets,
+// because an account with the FILE privilege can read mysqld's environment.
 func mysqldEnviron(environ []string) []string {
-	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool { return strings.HasPrefix(e, "RESILVER_") })
+	own := []string{"RESILVER_"}
+	if slices.ContainsFunc(environ, func(e string) bool { return strings.HasPrefix(e, "RESILVER_BACKUP_STORE=s3://") }) {
+		own = append(own, "AWS_SECRET_", "AWS_SESSION_TOKEN=")
+	}
+	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool {
+		return slices.ContainsFunc(own, func(prefix string) bool { return strings.HasPrefix(e, prefix) })
+	})
 }
 
 // underlyingFile returns the file that w writes to, or nil if it is not a file.

@@ -96,6 +96,8 @@ func ensureSidecarPasswordFile(ring *clustersecret.Keyring, stateDir string) (pa
 
 // secretFileVariables are the environment variables that set a configuration key to the path of a secret.
 var secretFileVariables = []string{
+	"RESILVER_BACKUP_AGE_IDENTITY_FILE",
+	"RESILVER_BACKUP_S3_SECRET_ACCESS_KEY_FILE",
 	"RESILVER_CLUSTER_GOSSIP_KEY_FILE",
 	"RESILVER_CLUSTER_TLS_KEY",
 	"RESILVER_MYSQL_PASSWORD_FILE",
@@ -113,6 +115,9 @@ func copyMountedSecrets(environ []string, dir string) ([]string, error) {
 		}
 
 		text, err := os.ReadFile(path)
+		if err != nil && strings.HasPrefix(name, "RESILVER_BACKUP_") {
+			continue // the database must start all the same; the backup or restore reports it
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
