@@ -35,7 +35,12 @@ func upWithStore(t *testing.T, o lab.Options, store string, set map[string]strin
 	for key, value := range set {
 		o.SidecarConfig[key] = value
 	}
-	return &restoreLab{Cluster: upWith(t, o), store: store}
+	c := upWith(t, o)
+
+	// A new cluster may hold a second election while the others join. A backup is refused during it.
+	must(t, c.WaitRecordedAsPrimary(t.Context(), c.Node(1), 2*time.Minute))
+	awaitMembership(t, c)
+	return &restoreLab{Cluster: c, store: store}
 }
 
 // upWithBackup starts a cluster, and has db2 take a backup.
