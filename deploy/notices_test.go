@@ -17,7 +17,7 @@ var notLinked = []string{
 	"github.com/anishathalye/porcupine", "go.uber.org/goleak", "pgregory.net/rapid",
 	"github.com/inconshreveable/mousetrap",
 	// Only the man page generator uses these.
-	"github.com/cpuguy83/go-md2man/v2", "github.com/russross/blackfriday/v2", "go.yaml.in/yaml/v3",
+	"github.com/cpuguy83/go-md2man/v2", "github.com/russross/blackfriday/v2",
 }
 
 // TestNotices: the packages carry the licence of every module that is linked in.
