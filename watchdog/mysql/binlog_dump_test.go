@@ -121,7 +121,7 @@ func (e encryptedLogs) testWholeHistory(t *testing.T) {
 		var extracted bytes.Buffer
 		path := filepath.Join(t.TempDir(), "extracted")
 		err := errors.Join(binlog.Extract(&extracted, found[i:i+1]), os.WriteFile(path, extracted.Bytes(), 0o600))
-		set, _, checkErr := binlog.CheckExtracted(map[bool]string{true: flavorMariaDB, false: flavorMySQL}[e.isMariaDB], path)
+		set, _, checkErr := binlog.CheckExtracted(path)
 		if err != nil || checkErr != nil || set != tx.GTID || !bytes.Contains(extracted.Bytes(), marker) {
 			t.Errorf("extracted %s as %q: %v, %v", tx.GTID, set, err, checkErr)
 		}

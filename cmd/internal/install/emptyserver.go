@@ -49,7 +49,7 @@ func (s *Server) hasOnlySetupGTIDs(ctx context.Context) bool {
 		}
 	}
 
-	logged, err := binlog.SetOf(obs.Flavor, found)
+	logged, err := binlog.SetOf(found)
 	if err != nil {
 		return false
 	}

@@ -212,7 +212,7 @@ func (f *Finder) checkComplete(errantGTIDs, knownGTIDs string, list []binlog.Tra
 
 // notInList returns the GTIDs of set that no transaction in list has.
 func (f *Finder) notInList(set string, list []binlog.Transaction) (string, error) {
-	have, err := binlog.SetOf(f.Self.Flavor, list)
+	have, err := binlog.SetOf(list)
 	if err != nil {
 		return "", err
 	}

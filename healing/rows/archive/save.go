@@ -136,12 +136,11 @@ func (e *ErrantTransactions) writeSegment(dir datadir.Archive, name string, segm
 	}
 	file.SHA256 = hex.EncodeToString(hash.Sum(nil))
 
-	flavor := e.finder.Self.Flavor
-	want, err := binlog.SetOf(flavor, segment.transactions)
+	want, err := binlog.SetOf(segment.transactions)
 	if err != nil {
 		return file, err
 	}
-	file.GTIDs, file.Transactions, err = binlog.CheckExtracted(flavor, filepath.Join(dir.Ref.Path, name))
+	file.GTIDs, file.Transactions, err = binlog.CheckExtracted(filepath.Join(dir.Ref.Path, name))
 	if err == nil && file.Transactions != len(segment.transactions) {
 		err = fmt.Errorf("it contains %d transactions, expected %d", file.Transactions, len(segment.transactions))
 	}

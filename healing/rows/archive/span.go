@@ -49,6 +49,6 @@ func (e *ErrantTransactions) Span(ctx context.Context) (span state.WriteSpan, er
 	if span.ShutdownAt, err = binlog.ShutdownAfter(withData[len(withData)-1]); err != nil {
 		return state.WriteSpan{}, err
 	}
-	span.GTIDs, err = binlog.SetOf(e.finder.Self.Flavor, withData)
+	span.GTIDs, err = binlog.SetOf(withData)
 	return span, err
 }

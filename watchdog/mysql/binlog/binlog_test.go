@@ -50,11 +50,11 @@ var expectedSets = []struct {
 	relay  bool
 	set    string
 }{
-	{"mysql", false, tagged + ":9:tagged:7," + own + ":1-16," + tagged + ":tagged:8," + own + ":17-20"},
-	{"mysql", true, tagged + ":9:tagged:7," + own + ":1-16," + tagged + ":tagged:8," + own + ":17-20"},
-	{"mariadb", false, "3-77-1,0-1-11,0-1-13,3-78-2"},
+	{"mysql", false, tagged + ":9:tagged:7-8," + own + ":1-20"},
+	{"mysql", true, tagged + ":9:tagged:7-8," + own + ":1-20"},
+	{"mariadb", false, "0-1-13,3-77-1,3-78-2"},
 	{"mariadb", true, "0-1-13,3-78-2"},
-	{"mariadb-11.8", false, "0-1-4,0-1-7,3-77-1,3-78-3"},
+	{"mariadb-11.8", false, "0-1-7,3-77-1,3-78-3"},
 	{"mariadb-11.8", true, "0-1-8,3-77-1,3-78-3,3-79-4"},
 }
 
@@ -197,30 +197,6 @@ func TestChannels(t *testing.T) {
 	got, err := Channels(logsIn(dir, true))
 	if err != nil || len(got) != 2 || got[1].Basename != filepath.Join(dir, "relay-east") {
 		t.Errorf("channels %+v, %v", got, err)
-	}
-}
-
-func TestSetBuilderMergesIntervals(t *testing.T) {
-	s := &gtidSetBuilder{}
-	for _, gtid := range []string{"a:1", "a:2", "a:4", "a:3", "a:t:1", "b:7"} {
-		if err := s.add(gtid); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got := s.String(); got != "a:1-2:4:3,a:t:1,b:7" {
-		t.Errorf("%s", got)
-	}
-	if err := s.add("ANONYMOUS"); err == nil {
-		t.Error("a transaction without an id was taken")
-	}
-	m := &gtidSetBuilder{mariadb: true}
-	for _, gtid := range []string{"0-1-9", "0-1-3", "1-1-1"} {
-		if err := m.add(gtid); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got := m.String(); got != "0-1-9,1-1-1" {
-		t.Errorf("%s", got)
 	}
 }
 

@@ -68,7 +68,7 @@ func assembleTransactions(o opener, summaries []fileSummary, relay bool) ([]Tran
 }
 
 // CheckExtracted verifies that every transaction in a file from [Extract] is complete, and returns their GTID set and number.
-func CheckExtracted(flavor, path string) (set string, n int, err error) {
+func CheckExtracted(path string) (set string, n int, err error) {
 	summary, err := summarizeFile(opener{}, path, true, nil, func(string) bool { return true })
 	if err != nil {
 		return "", 0, err
@@ -84,6 +84,6 @@ func CheckExtracted(flavor, path string) (set string, n int, err error) {
 		return "", 0, errors.New(path + " contains no transactions")
 	}
 
-	set, err = SetOf(flavor, complete)
+	set, err = SetOf(complete)
 	return set, len(complete), err
 }

@@ -40,17 +40,17 @@ func requireExtractReadsBack(t *testing.T, flavor, path string, list []Transacti
 		t.Fatal(err)
 	}
 	write(t, path, out.Bytes())
-	want, err := SetOf(flavor, list)
+	want, err := SetOf(list)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if set, n, err := CheckExtracted(flavor, path); err != nil || set != want || n != len(list) {
+	if set, n, err := CheckExtracted(path); err != nil || set != want || n != len(list) {
 		t.Errorf("%d transactions, %q, %v, want %d, %q", n, set, err, len(list), want)
 	}
 	// Not a byte less, and nothing that is not a transaction of its own.
 	for _, less := range []int{1, 31, out.Len() - 4, out.Len()} {
 		write(t, path, out.Bytes()[:out.Len()-less])
-		if set, n, err := CheckExtracted(flavor, path); err == nil {
+		if set, n, err := CheckExtracted(path); err == nil {
 			t.Errorf("%d bytes less: %d transactions, %q", less, n, set)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"resilver/config/quote"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/sys/safefile"
 )
@@ -51,12 +52,14 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 		return "", fmt.Errorf("list logs: %w", err)
 	}
 
-	set := &gtidSetBuilder{mariadb: flavor == "mariadb"}
+	var logged gtidset.Builder
 	var next *fileSummary
 	for _, path := range slices.Backward(files) {
 		var parseErr error
-		summary, err := summarizeFile(l.opener(ctx), path, l.Relay, next, func(gtid string) bool {
-			parseErr = cmp.Or(parseErr, set.add(gtid))
+		summary, err := summarizeFile(l.opener(ctx), path, l.Relay, next, func(text string) bool {
+			gtid, err := gtidset.ParseGTID(text)
+			parseErr = cmp.Or(parseErr, err)
+			logged.Add(gtid)
 			return false // a log may have millions of transactions, too many to keep individually
 		})
 		if err := cmp.Or(err, parseErr, ctx.Err()); err != nil {
@@ -64,16 +67,15 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 		}
 
 		if summary.previousGTIDs != nil {
-			set.addSet(*summary.previousGTIDs)
-			return set.String(), nil
+			return gtidset.Union(logged.Set().String(), *summary.previousGTIDs)
 		}
 		next = &summary
 	}
 
-	if !set.mariadb || !l.Relay {
+	if flavor != "mariadb" || !l.Relay {
 		return "", fmt.Errorf("read the logs in %s: none begins with the GTID set of the previous logs", l.Index)
 	}
-	return set.String(), nil
+	return logged.Set().String(), nil
 }
 
 // maxIndexBytes limits the size of an index file.

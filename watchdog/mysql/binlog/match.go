@@ -9,15 +9,17 @@ import (
 	"resilver/watchdog/gtidset"
 )
 
-// SetOf returns the GTID set of transactions, in the flavor's format.
-func SetOf(flavor string, list []Transaction) (string, error) {
-	s := &gtidSetBuilder{mariadb: flavor == "mariadb"}
+// SetOf returns the GTID set of transactions.
+func SetOf(list []Transaction) (string, error) {
+	var set gtidset.Builder
 	for _, t := range list {
-		if err := s.add(t.GTID); err != nil {
+		gtid, err := gtidset.ParseGTID(t.GTID)
+		if err != nil {
 			return "", err
 		}
+		set.Add(gtid)
 	}
-	return s.String(), nil
+	return set.Set().String(), nil
 }
 
 // SetMatcher returns a function that reports whether a GTID is in gtidSet. afterGTIDs is used only for MariaDB, where a
