@@ -58,7 +58,7 @@ func digestOf(p FileRange) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
-var errStopReading = errors.New("the previous GTIDs were read")
+var errStopReading = errors.New("the wanted event was read")
 
 // Purged returns the set of all transactions before the oldest log. It reads only that log's first events.
 func (l Logs) Purged(ctx context.Context) (string, error) {

@@ -40,25 +40,30 @@ const maxBodyBytes = 1 << 20
 // event that a crash cut off. In a relay log, the end positions of the source's events refer to the source's log.
 // MariaDB 11.4 and later record no end position inside a transaction (binlog_legacy_event_pos).
 func walk(o opener, path string, relay bool, limit int64, visit func(event) error) (extent, error) {
-	log, err := o.open(path, 0)
+	return walkFrom(o, rowlog.Position{File: path, Offset: int64(len(rowlog.Magic))}, relay, limit, visit)
+}
+
+// walkFrom is like walk, but begins with the event at a given position.
+func walkFrom(o opener, from rowlog.Position, relay bool, limit int64, visit func(event) error) (extent, error) {
+	log, err := o.open(from.File, from.Offset)
 	if err != nil {
 		return extent{}, err
 	}
 	defer log.Close()
 
-	e, err := readEvents(log, min(log.Size, limit), relay, visit)
+	e, err := readEvents(log, from.Offset, min(log.Size, limit), relay, visit)
 	e.encrypted = log.Encrypted
 	if err != nil {
-		return extent{}, fmt.Errorf("%s: %w", path, err)
+		return extent{}, fmt.Errorf("%s: %w", from.File, err)
 	}
 	return e, nil
 }
 
-// readEvents passes each complete event in the first size bytes of a log to visit. file must stand at the first event.
+// readEvents passes each complete event in the first size bytes of a log to visit. file must stand at the event at start.
 // The result has the offset at which the last complete event ends, and says whether a partial event follows. relay says
 // that the log is a relay log. It is an error if an event's length or end position shows damage; see walk for the rules.
-func readEvents(file io.Reader, size int64, relay bool, visit func(event) error) (extent, error) {
-	e := extent{end: int64(len(rowlog.Magic))}
+func readEvents(file io.Reader, start, size int64, relay bool, visit func(event) error) (extent, error) {
+	e := extent{end: start}
 	if size < e.end {
 		return extent{truncated: true}, nil // created, but not written yet
 	}
@@ -89,7 +94,7 @@ func readEvents(file io.Reader, size int64, relay bool, visit func(event) error)
 		case header.StartsEncryption():
 			return e, rowlog.ErrEncrypted
 		case !header.ValidLength(), header.Type == 0,
-			e.last == 0 && header.Type != rowlog.FormatEvent,
+			e.end == int64(len(rowlog.Magic)) && header.Type != rowlog.FormatEvent,
 			!endMatches && (!relay || incomplete):
 			return e, fmt.Errorf("no valid event at position %d", e.end)
 		case incomplete && omitsEnd && laterEventExists(r, previousEnd):

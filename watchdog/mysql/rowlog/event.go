@@ -36,6 +36,7 @@ const (
 	writeRowsV1        = 23
 	updateRowsV1       = 24
 	deleteRowsV1       = 25
+	IncidentEvent      = 26
 	HeartbeatEvent     = 27
 	rowsQueryEvent     = 29
 	writeRowsV2        = 30

@@ -21,7 +21,7 @@ func Origins(ctx context.Context, server Server, path string, visit func(Origin)
 	return readFile(ctx, server, path, 0, func(e event) error {
 		switch e.kind {
 		case GTIDEvent:
-			pending = Origin{gtidOf(e), originalCommitTime(e.body)}
+			pending = Origin{gtidOf(e), OriginalCommitTime(e.body)}
 			return nil
 		case MariaDBGTIDEvent: // this event has the replica's time, so the next event's time is used
 			pending = Origin{gtidOf(e), 0}
@@ -44,9 +44,9 @@ func Origins(ctx context.Context, server Server, path string, visit func(Origin)
 	}, GTIDEvent, MariaDBGTIDEvent, annotateRowsEvent, rowsQueryEvent, TableMapEvent, PayloadEvent, QueryEvent, QueryCompressedEvent)
 }
 
-// originalCommitTime returns the original_commit_timestamp from the body of a MySQL GTID event, or 0 if it has none. The
+// OriginalCommitTime returns the original_commit_timestamp from the body of a MySQL GTID event, or 0 if it has none. The
 // immediate timestamp follows the GTID and the logical clock. If its top bit is set, a different original one follows.
-func originalCommitTime(body []byte) int64 {
+func OriginalCommitTime(body []byte) int64 {
 	const immediateOffset, size, hasOriginal = 42, 7, 1 << 55
 	timestampAt := func(offset int) int64 {
 		if len(body) < offset+size {

@@ -48,7 +48,7 @@ func (h Header) StartsEncryption() bool {
 }
 
 // EventReader splits a binary log or relay log into events. For each event, call Peek and then one of
-// Read, Verify and Skip. In between, check Header.ValidLength and Remaining: only the caller knows
+// Read, Verify, CopyTo and Skip. In between, check Header.ValidLength and Remaining: only the caller knows
 // whether an incomplete event means damage, a crash, or a write in progress.
 type EventReader struct {
 	r         *bufio.Reader
@@ -93,6 +93,13 @@ func (r *EventReader) Verify(h Header) (hasChecksum bool, err error) {
 	if h.Length < HeaderSize+checksumSize {
 		return false, r.Skip(h.Length)
 	}
+	if h.Length <= int64(r.r.Size()) {
+		event, err := r.r.Peek(int(h.Length))
+		if err != nil {
+			return false, err
+		}
+		return HasChecksum(event), r.Skip(h.Length)
+	}
 	r.remaining -= h.Length
 
 	sum := crc32.NewIEEE()
@@ -104,6 +111,22 @@ func (r *EventReader) Verify(h Header) (hasChecksum bool, err error) {
 		return false, err
 	}
 	return sum.Sum32() == binary.LittleEndian.Uint32(stored[:]), nil
+}
+
+// CopyTo consumes the event and writes it to w, without keeping it in memory.
+func (r *EventReader) CopyTo(w io.Writer, h Header) error {
+	for left := h.Length; left > 0; {
+		part, err := r.r.Peek(int(min(left, int64(r.r.Size()))))
+		if err != nil {
+			return err
+		}
+		if _, err := w.Write(part); err != nil {
+			return err
+		}
+		left -= int64(len(part))
+		_ = r.Skip(int64(len(part))) // it is buffered
+	}
+	return nil
 }
 
 // Skip consumes n bytes: the length of an event, or fewer when searching a damaged log.
