@@ -9,8 +9,17 @@
 //	ID/upload-*.json       names the cluster that is writing the backup
 //	ID/expire-*.json       names the cluster that is deleting the backup
 //
+// The binary log archive consists of timelines, each in a directory binlogs-CLUSTER_ID-NUMBER:
+//
+//	timeline.json                 where the timeline begins
+//	NUMBER-RANDOM.binlog.zst[.age] the transactions of a segment, as a binary log
+//	NUMBER.json                   describes them, and is written last; only one writer can create it
+//	hold-*.json                   keeps the segments from expiring
+//
 // Where to start:
 //   - manifest.go, find.go: what a backup is, and how it is listed
 //   - save.go, unpack.go: the two directions of the data
 //   - expire.go, hold.go, marker.go: retention
+//   - timeline.go, segment.go: the binary log archive; package archiver writes it
+//   - recovery_plan.go, recovery.go: a point-in-time restore
 package backup

@@ -68,7 +68,7 @@ func (r *Repository) Expire(ctx context.Context, clusterID string, keep time.Dur
 // confirmHold for the race between the two.
 func (b *Backup) deleteUnlessHeld(ctx context.Context, now time.Time) (bool, error) {
 	r := b.repo
-	if held, err := b.hasLiveMarker(ctx, holdPrefix, now); held || err != nil {
+	if held, err := b.repo.hasLiveMarker(ctx, b.dir, holdPrefix, now); held || err != nil {
 		return false, err
 	}
 
@@ -79,7 +79,7 @@ func (b *Backup) deleteUnlessHeld(ctx context.Context, now time.Time) (bool, err
 	if err != nil {
 		return false, err
 	}
-	if held, err := b.hasLiveMarker(markedCtx, holdPrefix, now); held || err != nil {
+	if held, err := b.repo.hasLiveMarker(markedCtx, b.dir, holdPrefix, now); held || err != nil {
 		return false, errors.Join(err, r.store.Delete(ctx, mark))
 	}
 	if err := r.store.Delete(markedCtx, b.dir+"/"+manifestName); err != nil {

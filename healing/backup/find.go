@@ -141,6 +141,11 @@ func (r *Repository) List(ctx context.Context) ([]*Backup, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.listIn(ctx, dirs)
+}
+
+// listIn is like [Repository.List], for directories that have already been listed.
+func (r *Repository) listIn(ctx context.Context, dirs map[string]contents) ([]*Backup, error) {
 	backups, err := r.loadAll(ctx, dirs)
 	return slices.DeleteFunc(backups, func(b *Backup) bool { return b.checkSize(dirs[b.dir]) != nil }), err
 }

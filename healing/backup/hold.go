@@ -42,21 +42,28 @@ func (b *Backup) HoldWhileRestoring(ctx context.Context) (release func(), err er
 		return func() {}, nil
 	}
 
-	hold, err := b.repo.keepMarker(ctx, b.dir, holdPrefix, marker{Reason: "a restore is reading this backup"}, holdLifetime)
-	if err != nil {
+	if release, err = b.repo.holdUntilReleased(ctx, b.dir); err != nil {
 		return nil, fmt.Errorf("hold backup %s: %w", b.ID, err)
 	}
-	release = sync.OnceFunc(func() {
-		hold.stopRenewing()
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-		defer cancel()
-		hold.remove(ctx)
-	})
 	if err := b.confirmHold(ctx); err != nil {
 		release()
 		return nil, fmt.Errorf("hold backup %s: %w", b.ID, err)
 	}
 	return release, nil
+}
+
+// holdUntilReleased keeps a live hold in dir until release is called.
+func (r *Repository) holdUntilReleased(ctx context.Context, dir string) (release func(), err error) {
+	hold, err := r.keepMarker(ctx, dir, holdPrefix, marker{Reason: "a restore is reading this directory"}, holdLifetime)
+	if err != nil {
+		return nil, err
+	}
+	return sync.OnceFunc(func() {
+		hold.stopRenewing()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+		defer cancel()
+		hold.remove(ctx)
+	}), nil
 }
 
 // confirmHold returns nil if a hold that has just been created came in time.
@@ -67,7 +74,7 @@ func (b *Backup) HoldWhileRestoring(ctx context.Context) (release func(), err er
 func (b *Backup) confirmHold(ctx context.Context) error {
 	deadline := time.Now().Add(expiryWait)
 	for {
-		expiring, err := b.hasLiveMarker(ctx, expirePrefix, time.Now())
+		expiring, err := b.repo.hasLiveMarker(ctx, b.dir, expirePrefix, time.Now())
 		if err != nil {
 			return err
 		}
@@ -86,13 +93,13 @@ func (b *Backup) confirmHold(ctx context.Context) error {
 	}
 }
 
-// hasLiveMarker reports whether the backup's directory has a live marker with this prefix.
-func (b *Backup) hasLiveMarker(ctx context.Context, prefix string, now time.Time) (bool, error) {
-	objects, err := b.repo.listDir(ctx, b.dir)
+// hasLiveMarker reports whether dir has a live marker with this prefix.
+func (r *Repository) hasLiveMarker(ctx context.Context, dir, prefix string, now time.Time) (bool, error) {
+	objects, err := r.listDir(ctx, dir)
 	if err != nil {
 		return false, err
 	}
-	markers, err := b.repo.readMarkers(ctx, b.dir, objects, prefix)
+	markers, err := r.readMarkers(ctx, dir, objects, prefix)
 	for _, m := range markers {
 		if m.liveAt(now) {
 			return true, nil
@@ -106,5 +113,5 @@ func (b *Backup) IsHeld(ctx context.Context) (bool, error) {
 	if !b.Scheduled {
 		return false, nil
 	}
-	return b.hasLiveMarker(ctx, holdPrefix, time.Now())
+	return b.repo.hasLiveMarker(ctx, b.dir, holdPrefix, time.Now())
 }

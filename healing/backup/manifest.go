@@ -55,7 +55,7 @@ type Manifest struct {
 	Restore        []string          `json:"restore"`
 }
 
-// Archive describes the object that holds a backup's files.
+// Archive describes the object that holds a backup's files, or a segment's transactions.
 type Archive struct {
 	Name      string `json:"name"`
 	Bytes     int64  `json:"bytes"`

@@ -42,6 +42,9 @@ func inDir(cfg config.Backup, dir string) *Repository {
 // String returns the store's path or s3:// URL.
 func (r *Repository) String() string { return r.store.String() }
 
+// Encrypts reports whether what the repository stores is encrypted with age.
+func (r *Repository) Encrypts() bool { return len(r.recipients) > 0 }
+
 // CheckWritable writes and deletes a small object, so that an unusable store is found before anything is cloned.
 func (r *Repository) CheckWritable(ctx context.Context) error {
 	const text = "resilver checks that it can write here. This file can be deleted.\n"

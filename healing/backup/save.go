@@ -87,7 +87,7 @@ func (r *Repository) describe(ctx context.Context, dir string, m *Manifest) erro
 	}
 
 	unpack := "zstd -dc " + archiveName + " | tar -x"
-	if len(r.recipients) > 0 {
+	if r.Encrypts() {
 		unpack = "age -d -i IDENTITY_FILE " + encryptedName + " | zstd -dc | tar -x"
 	}
 	m.Restore = slices.Concat([]string{
@@ -111,32 +111,18 @@ func (r *Repository) describe(ctx context.Context, dir string, m *Manifest) erro
 // upload stores the archive and then the manifest. It sets b.Archive as soon as the archive exists.
 func (b *Backup) upload(ctx context.Context, dir string, progress func(done, total int64)) error {
 	r, full := b.repo, b.Manifest
-	encrypted := len(r.recipients) > 0
-	name := archiveNameFor(encrypted)
-
-	packCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	reader, writer := io.Pipe()
-	packed := make(chan struct{})
-	go func() {
-		defer close(packed)
-		writer.CloseWithError(r.pack(packCtx, writer, dir, full, progress))
-	}()
+	encrypted := r.Encrypts()
 
 	// Incompressible data grows slightly, and tar adds headers and padding to each file.
 	sizeHint := full.Bytes + full.Bytes/100 + int64(full.FileCount+1)*4096
-	stored := &hashingReader{from: reader, sum: sha256.New()}
-	if err := r.store.Create(ctx, b.dir+"/"+name, stored, sizeHint); err != nil {
-		cancel()
-		reader.CloseWithError(err)
-		select {
-		case <-packed:
-		case <-time.After(time.Second): // the local disk hangs
-		}
+	archive, err := r.createArchive(ctx, b.dir, archiveNameFor(encrypted), sizeHint, func(ctx context.Context, w io.Writer) error {
+		return r.pack(ctx, w, dir, full, progress)
+	})
+	if err != nil {
 		return err
 	}
 
-	b.Archive = &Archive{Name: name, Bytes: stored.bytes, SHA256: stored.checksum(), Encrypted: encrypted}
+	b.Archive = archive
 	b.Files = nil
 	if encrypted {
 		b.Events = nil
@@ -149,6 +135,30 @@ func (b *Backup) upload(ctx context.Context, dir string, progress func(done, tot
 		return err
 	}
 	return r.createJSON(ctx, b.dir+"/"+manifestName, b.Manifest)
+}
+
+// createArchive stores what write yields as the object name in dir, and describes it.
+func (r *Repository) createArchive(ctx context.Context, dir, name string, sizeHint int64, write func(context.Context, io.Writer) error) (*Archive, error) {
+	writeCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	reader, writer := io.Pipe()
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		writer.CloseWithError(write(writeCtx, writer))
+	}()
+
+	stored := &hashingReader{from: reader, sum: sha256.New()}
+	if err := r.store.Create(ctx, dir+"/"+name, stored, sizeHint); err != nil {
+		cancel()
+		reader.CloseWithError(err)
+		select {
+		case <-written:
+		case <-time.After(time.Second): // the local disk hangs
+		}
+		return nil, err
+	}
+	return &Archive{Name: name, Bytes: stored.bytes, SHA256: stored.checksum(), Encrypted: r.Encrypts()}, nil
 }
 
 // discard removes what a failed upload has stored, and reports whether nothing of it remains.
@@ -169,10 +179,15 @@ func (b *Backup) discard(ctx context.Context, failure error) bool {
 
 // pack writes the archive of dir. Reading, the two halves of the compression, and the reader of out run concurrently.
 func (r *Repository) pack(ctx context.Context, out io.Writer, dir string, m Manifest, progress func(done, total int64)) error {
+	return r.compress(out, 2, func(w io.Writer) error { return writeTar(w, dir, m, newMeter(ctx, m.Bytes, progress)) })
+}
+
+// compress writes to out what write yields, compressed by this many goroutines, and encrypted if there are recipients.
+func (r *Repository) compress(out io.Writer, concurrency int, write func(io.Writer) error) error {
 	buffered := bufio.NewWriterSize(out, copyBytes)
 	var sink io.Writer = buffered
 	var encryptor io.WriteCloser
-	if len(r.recipients) > 0 {
+	if r.Encrypts() {
 		var err error
 		if encryptor, err = age.Encrypt(buffered, r.recipients...); err != nil {
 			return fmt.Errorf("backup.age.recipients: %w", err)
@@ -180,11 +195,11 @@ func (r *Repository) pack(ctx context.Context, out io.Writer, dir string, m Mani
 		sink = encryptor
 	}
 
-	compressor, err := zstd.NewWriter(sink, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes), zstd.WithEncoderConcurrency(2))
+	compressor, err := zstd.NewWriter(sink, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes), zstd.WithEncoderConcurrency(concurrency))
 	if err != nil {
 		return err
 	}
-	if err := writeTar(compressor, dir, m, newMeter(ctx, m.Bytes, progress)); err != nil {
+	if err := write(compressor); err != nil {
 		return err
 	}
 	if err := compressor.Close(); err != nil {

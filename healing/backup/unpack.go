@@ -117,7 +117,12 @@ func (b *Backup) readArchive(ctx context.Context, use func(compressed io.Reader,
 	if err := b.checkSize(objects); err != nil {
 		return err
 	}
-	object, err := b.repo.store.Open(ctx, b.dir+"/"+b.Archive.Name)
+	return b.repo.readArchive(ctx, b.dir, b.Archive, use)
+}
+
+// readArchive is like [Backup.readArchive], for any object in dir.
+func (r *Repository) readArchive(ctx context.Context, dir string, archive *Archive, use func(compressed io.Reader, stored *hashingReader) error) error {
+	object, err := r.store.Open(ctx, dir+"/"+archive.Name)
 	if err != nil {
 		return err
 	}
@@ -125,8 +130,8 @@ func (b *Backup) readArchive(ctx context.Context, use func(compressed io.Reader,
 
 	stored := &hashingReader{from: object, sum: sha256.New()}
 	var compressed io.Reader = stored
-	if b.Archive.Encrypted {
-		compressed, err = b.repo.decrypt(stored)
+	if archive.Encrypted {
+		compressed, err = r.decrypt(stored)
 	}
 	if err == nil {
 		err = use(compressed, stored)
@@ -138,7 +143,7 @@ func (b *Backup) readArchive(ctx context.Context, use func(compressed io.Reader,
 	if stored.err != nil {
 		return stored.err
 	}
-	return damaged("%s: %w", b.Archive.Name, err)
+	return damaged("%s: %w", archive.Name, err)
 }
 
 // decrypt reads the age header from encrypted, and returns a reader of the plain text.

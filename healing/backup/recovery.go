@@ -1,0 +1,120 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+)
+
+// Recovery is the plan of a point-in-time restore: a backup, and the archived transactions to apply to it.
+type Recovery struct {
+	Backup   *Backup
+	Timeline *Timeline
+	// Executed is the archive's GTID set at the target, and Time is when the cluster had it.
+	Executed gtidset.Set
+	Time     state.Stamp
+	// LastIncluded and FirstExcluded are the transactions on either side of the target. Each is nil unless it is in the
+	// same segment as the target.
+	LastIncluded, FirstExcluded *Transaction
+
+	firstSegment int
+	lastSegment  Segment
+	lastCount    int // how many transactions of lastSegment precede the target
+}
+
+// Segments returns how many segments the restore reads.
+func (rec *Recovery) Segments() int { return max(0, rec.lastSegment.Number-rec.firstSegment+1) }
+
+// Hold keeps the segments from expiring until release is called. The backup needs [Backup.HoldWhileRestoring].
+func (rec *Recovery) Hold(ctx context.Context) (release func(), err error) {
+	if release, err = rec.Timeline.repo.holdUntilReleased(ctx, rec.Timeline.dir()); err != nil {
+		return nil, fmt.Errorf("hold timeline %d: %w", rec.Timeline.Number, err)
+	}
+	return release, nil
+}
+
+// Source returns the transactions between the backup and the target. It verifies each segment, and that they form a chain
+// up to the target. Its errors name the segment. progress may be nil; it gets the number of segments that have been read.
+func (rec *Recovery) Source(progress func(done, total int64)) binlog.ReplaySource {
+	executed, _ := rec.Backup.executed()
+	return &replaySource{Recovery: rec, progress: progress, next: rec.firstSegment, inBackup: executed, executed: executed}
+}
+
+type replaySource struct {
+	*Recovery
+	progress func(done, total int64)
+
+	next     int
+	previous *Segment
+	inBackup gtidset.Set
+	executed gtidset.Set // the backup's transactions, and those yielded so far
+}
+
+// Next implements [binlog.ReplaySource].
+func (r *replaySource) Next(ctx context.Context, w io.Writer) (binlog.Piece, error) {
+	for r.next <= r.lastSegment.Number {
+		piece, err := r.copySegment(ctx, w)
+		r.next++
+		if err == nil && r.progress != nil {
+			r.progress(int64(r.next-r.firstSegment), int64(r.Segments()))
+		}
+		if err != nil || piece.Transactions > 0 {
+			return piece, err
+		}
+	}
+
+	if !r.executed.Reaches(r.Executed) {
+		return binlog.Piece{}, archiveDamage{fmt.Errorf("the segments in %s lead to %s instead of %s", r.Timeline.Location(), r.executed, r.Executed)}
+	}
+	return binlog.Piece{}, io.EOF
+}
+
+// copySegment writes those transactions of the next segment that the backup lacks, and that precede the target.
+func (r *replaySource) copySegment(ctx context.Context, w io.Writer) (binlog.Piece, error) {
+	t := r.Timeline
+	s, err := t.Segment(ctx, r.next)
+	if err != nil {
+		return binlog.Piece{}, err
+	}
+	if r.previous != nil && !s.Before.Equal(r.previous.After) || !r.executed.Reaches(s.Before) {
+		return binlog.Piece{}, t.damagedError(s.Number, "it begins at %s, but what precedes it ends at %s", s.Before, r.executed)
+	}
+	r.previous = &s
+
+	wanted := s.Transactions
+	if s.Number == r.lastSegment.Number {
+		wanted = r.lastCount
+	}
+	piece := binlog.Piece{Name: t.segmentName(s.Number)}
+	if wanted == 0 {
+		return piece, nil
+	}
+
+	var all, copied gtidset.Builder
+	count := 0
+	err = t.Read(ctx, s, func(log io.Reader) error {
+		return binlog.Filter(w, log, func(gtid gtidset.GTID) bool {
+			all.Add(gtid)
+			if count++; count > wanted || r.inBackup.HasReached(gtid) {
+				return false
+			}
+			copied.Add(gtid)
+			piece.Transactions++
+			return true
+		})
+	})
+	if err != nil {
+		return binlog.Piece{}, err
+	}
+	if after := s.Before.Union(all.Set()); count != s.Transactions || !after.Equal(s.After) {
+		return binlog.Piece{}, t.damagedError(s.Number, "it has %d transactions up to %s, but should have %d up to %s", count, after, s.Transactions, s.After)
+	}
+
+	r.executed = r.executed.Union(copied.Set())
+	piece.Executed = r.executed
+	return piece, nil
+}

@@ -1,0 +1,257 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+)
+
+const (
+	segmentDigits       = 9
+	segmentSuffix       = ".binlog.zst"
+	maxSegmentJSONBytes = 16 << 20
+)
+
+// Segment describes the next transactions of a timeline. It is stored in plain text, and so names no schema or table.
+type Segment struct {
+	Number int         `json:"number"`
+	Node   string      `json:"node"` // wrote the segment
+	Before gtidset.Set `json:"gtids_before"`
+	After  gtidset.Set `json:"gtids_after"`
+	// Until is a time before which every committed transaction is in this segment or an earlier one. From is the Until of
+	// the previous segment.
+	From         state.Stamp `json:"from"`
+	Until        state.Stamp `json:"until"`
+	Transactions int         `json:"transactions"`
+	Bytes        int64       `json:"bytes"` // of the transactions, uncompressed
+	// Commits says when the transactions were committed, in their order. The times never go back within a timeline.
+	Commits []Commits `json:"commits,omitempty"`
+	// TemporaryTables means that a transaction creates a temporary table.
+	TemporaryTables bool     `json:"temporary_tables,omitempty"`
+	Archive         *Archive `json:"archive"`
+	// Checkpoint lets the primary verify that its binary log still has what it has archived.
+	Checkpoint *Checkpoint `json:"checkpoint,omitempty"`
+}
+
+// Commits counts the transactions that were committed in one second.
+type Commits struct {
+	Second int64 `json:"second"` // Unix time
+	Count  int   `json:"count"`
+}
+
+// Checkpoint identifies the last transaction that a primary has archived from its own binary log.
+type Checkpoint struct {
+	Node string `json:"node"`
+	// PrimarySince is when the node became the primary. Once it has been a replica, it may have other logs.
+	PrimarySince state.Stamp        `json:"primary_since"`
+	Transaction  binlog.Fingerprint `json:"transaction"`
+}
+
+// CountBefore returns how many of the segment's transactions were committed before t, which is a whole second.
+func (s *Segment) CountBefore(t time.Time) (count int) {
+	for _, commits := range s.Commits {
+		if commits.Second < t.Unix() {
+			count += commits.Count
+		}
+	}
+	return count
+}
+
+// CommitTime returns the second in which the segment's transaction with this index was committed.
+func (s *Segment) CommitTime(index int) time.Time {
+	for _, commits := range s.Commits {
+		if index -= commits.Count; index < 0 {
+			return time.Unix(commits.Second, 0)
+		}
+	}
+	return s.Until.Time
+}
+
+func (t *Timeline) segmentJSON(number int) string {
+	return fmt.Sprintf("%s/%0*d.json", t.dir(), segmentDigits, number)
+}
+
+// segmentName names a segment in messages.
+func (t *Timeline) segmentName(number int) string {
+	return fmt.Sprintf("segment %d in %s", number, t.Location())
+}
+
+// archiveDamage is an error in the binary log archive. It is also [ErrDamaged].
+type archiveDamage struct{ error }
+
+func (archiveDamage) Is(target error) bool { return target == ErrDamaged }
+
+func (t *Timeline) missingError(number int) error {
+	return archiveDamage{fmt.Errorf("%s is missing", t.segmentName(number))}
+}
+
+func (t *Timeline) damagedError(number int, format string, args ...any) error {
+	return archiveDamage{fmt.Errorf("%s is damaged: %s", t.segmentName(number), fmt.Sprintf(format, args...))}
+}
+
+// Segment reads the description of a segment. The error is [ErrDamaged] if it is missing or invalid.
+func (t *Timeline) Segment(ctx context.Context, number int) (Segment, error) {
+	s, err := t.readSegment(ctx, number)
+	if errors.Is(err, fs.ErrNotExist) {
+		return s, t.missingError(number)
+	}
+	return s, err
+}
+
+func (t *Timeline) readSegment(ctx context.Context, number int) (s Segment, err error) {
+	err = t.repo.readJSON(ctx, t.segmentJSON(number), maxSegmentJSONBytes, &s)
+	if errors.Is(err, errUnparsable) {
+		return s, t.damagedError(number, "its description is %v", err)
+	}
+	if err != nil {
+		return s, err
+	}
+
+	counted := 0
+	for _, commits := range s.Commits {
+		counted += commits.Count
+	}
+	if s.Number != number || s.Until.IsZero() || counted != s.Transactions || s.Archive == nil || path.Base(s.Archive.Name) != s.Archive.Name {
+		return s, t.damagedError(number, "its description is inconsistent")
+	}
+	return s, nil
+}
+
+// Refresh moves Last to the newest segment, which another node may have written. Unlike a listing, it costs little.
+func (t *Timeline) Refresh(ctx context.Context) error {
+	for {
+		next, err := t.readSegment(ctx, t.Last.Number+1)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		t.Last = next
+	}
+}
+
+// Append stores the segment that follows Last. write yields its transactions as a binary log. Append fills in the number,
+// Before, From and Archive. The error is fs.ErrExist if another writer was first.
+func (t *Timeline) Append(ctx context.Context, s Segment, write func(io.Writer) error) (err error) {
+	r := t.repo
+	s.Number, s.Before, s.From = t.Last.Number+1, t.Last.After, t.Last.Until
+
+	name := fmt.Sprintf("%0*d-%s%s", segmentDigits, s.Number, rand.Text()[:8], segmentSuffix)
+	if r.Encrypts() {
+		name += ".age"
+	}
+	s.Archive, err = r.createArchive(ctx, t.dir(), name, s.Bytes+s.Bytes/100+1<<20, func(_ context.Context, w io.Writer) error {
+		return r.compress(w, 1, write)
+	})
+	if err != nil {
+		return err
+	}
+
+	// After any other error the description may exist. If not, the transactions stay until their number expires.
+	if err = r.createJSON(ctx, t.segmentJSON(s.Number), s); errors.Is(err, fs.ErrExist) {
+		// A repeated request finds its own first attempt.
+		if stored, readErr := t.Segment(ctx, s.Number); readErr == nil && stored.Archive.Name != name {
+			_ = r.store.Delete(ctx, t.dir()+"/"+name)
+		}
+	}
+	if err == nil {
+		t.Last = s
+	}
+	return err
+}
+
+// RemoveUnfinished removes what killed uploads have left. Uploads that are still running fail.
+func (t *Timeline) RemoveUnfinished(ctx context.Context) error {
+	return t.repo.store.DeleteUnfinished(ctx, t.dir())
+}
+
+// Read calls use with the segment's binary log, and then verifies its checksum. So what use has read is valid only if the
+// result is nil. The error is [ErrDamaged] if the object is missing or damaged, and [ErrIdentity] without the key.
+func (t *Timeline) Read(ctx context.Context, s Segment, use func(log io.Reader) error) error {
+	var useErr error
+	err := t.repo.readArchive(ctx, t.dir(), s.Archive, func(compressed io.Reader, stored *hashingReader) error {
+		decoder, err := zstd.NewReader(compressed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes))
+		if err != nil {
+			return err
+		}
+		defer decoder.Close()
+
+		// use cannot tell damage from its own failures, such as a full disk. The checksum can.
+		useErr = use(decoder)
+		if _, err := io.Copy(io.Discard, stored); err != nil {
+			return err
+		}
+		if stored.checksum() != s.Archive.SHA256 {
+			return readError{errors.New("its checksum is wrong")}
+		}
+		return nil
+	})
+
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return t.missingError(s.Number)
+	case errors.Is(err, ErrDamaged):
+		return t.damagedError(s.Number, "%s does not match its checksum", s.Archive.Name)
+	case err == nil:
+		err = useErr
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", t.segmentName(s.Number), err)
+	}
+	return nil
+}
+
+// search returns the number of the first segment for which isAtOrAfter holds, or Last.Number+1 if there is none. It must
+// hold for all later ones too, and may use only After and Until. The result may be a missing or damaged segment.
+func (t *Timeline) search(ctx context.Context, isAtOrAfter func(Segment) bool) (int, error) {
+	low, high := t.first, t.Last.Number+1
+	for low < high {
+		middle := (low + high) / 2
+
+		// Damage must not keep a restore from using the other segments. The next intact one says how the damaged ones end.
+		next := middle
+		segment, err := t.Segment(ctx, next)
+		for errors.Is(err, ErrDamaged) && next < t.Last.Number {
+			next++
+			segment, err = t.Segment(ctx, next)
+		}
+		if err != nil {
+			return 0, err
+		}
+		if next > middle {
+			segment = Segment{After: segment.Before, Until: segment.From}
+		}
+
+		if isAtOrAfter(segment) {
+			high = middle
+		} else {
+			low = middle + 1
+		}
+	}
+	return low, nil
+}
+
+// Segments calls visit for each segment that may have transactions from between two times, oldest first.
+func (t *Timeline) Segments(ctx context.Context, from, until time.Time, visit func(Segment) error) error {
+	number, err := t.search(ctx, func(s Segment) bool { return !s.Until.Before(from) })
+	for ; err == nil && number <= t.Last.Number; number++ {
+		var segment Segment
+		if segment, err = t.Segment(ctx, number); err != nil || segment.From.After(until) {
+			break
+		}
+		err = visit(segment)
+	}
+	return err
+}

@@ -1,0 +1,286 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/state"
+)
+
+const (
+	timelineVersion = 1
+	timelinePrefix  = "binlogs-"
+	timelineName    = "timeline.json"
+)
+
+// TimelineInfo is the content of timeline.json.
+type TimelineInfo struct {
+	Version   int    `json:"version"`
+	Cluster   string `json:"cluster"`
+	ClusterID string `json:"cluster_id"`
+	Number    int    `json:"number"`
+	// Started is when the primary had the transactions of Start. The first segment continues from there.
+	Started state.Stamp `json:"started"`
+	Start   gtidset.Set `json:"gtid_executed"`
+	Reason  string      `json:"reason"` // why the previous timeline could not continue
+	// History identifies the last restore and the last `resilver accept`. After either, a GTID may name another
+	// transaction than before.
+	History string `json:"history,omitempty"`
+}
+
+// Timeline is one gapless series of segments in the binary log archive, as of the time when it was listed.
+type Timeline struct {
+	TimelineInfo
+	// Last is the newest segment. If there is none, it has the number 0 and describes the timeline's start.
+	Last Segment
+	// Damage is why the newest segment in the store cannot be read, if so. Last is then an earlier one.
+	Damage error
+
+	repo    *Repository
+	first   int       // the number of the oldest segment that has not expired
+	missing []int     // the segments that lack an object, in ascending order
+	backups []*Backup // those that may belong to it, oldest first
+}
+
+func (t *TimelineInfo) dir() string {
+	return fmt.Sprintf("%s%s-%04d", timelinePrefix, t.ClusterID, t.Number)
+}
+
+// Location returns the timeline's directory.
+func (t *Timeline) Location() string { return strings.TrimSuffix(t.repo.String(), "/") + "/" + t.dir() }
+
+// start returns the segment that stands for the timeline's start.
+func (t *TimelineInfo) start() Segment {
+	return Segment{Before: t.Start, After: t.Start, Until: t.Started}
+}
+
+// StartTimeline creates a timeline without segments. The error is fs.ErrExist if its number is taken.
+func (r *Repository) StartTimeline(ctx context.Context, info TimelineInfo) (*Timeline, error) {
+	info.Version = timelineVersion
+	if err := r.createJSON(ctx, info.dir()+"/"+timelineName, info); err != nil {
+		return nil, fmt.Errorf("start timeline %d: %w", info.Number, err)
+	}
+	return &Timeline{TimelineInfo: info, Last: info.start(), repo: r, first: 1}, nil
+}
+
+// Timelines returns the timelines of all clusters in the store, oldest first. It leaves out those whose timeline.json is
+// damaged or of a later release.
+func (r *Repository) Timelines(ctx context.Context) ([]*Timeline, error) {
+	dirs, err := r.listDirs(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	backups, err := r.listIn(ctx, dirs)
+	if err != nil {
+		return nil, err
+	}
+
+	var timelines []*Timeline
+	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
+		if !strings.HasPrefix(dir, timelinePrefix) || !dirs[dir].has(timelineName) {
+			continue
+		}
+		t := &Timeline{repo: r}
+		err := r.readJSON(ctx, dir+"/"+timelineName, maxSegmentJSONBytes, &t.TimelineInfo)
+		if errors.Is(err, errUnparsable) || errors.Is(err, fs.ErrNotExist) || err == nil && (t.Version != timelineVersion || t.dir() != dir) {
+			continue
+		}
+		if err == nil {
+			err = t.load(ctx, dirs[dir], backups)
+		}
+		if err != nil {
+			return nil, err
+		}
+		timelines = append(timelines, t)
+	}
+
+	slices.SortStableFunc(timelines, func(a, b *Timeline) int { return a.Started.Compare(b.Started.Time) })
+	return timelines, nil
+}
+
+// load finds the timeline's segments among objects, and its backups among all.
+func (t *Timeline) load(ctx context.Context, objects contents, all []*Backup) error {
+	described, stored := map[int]bool{}, map[int]bool{}
+	for name := range objects {
+		if number, isJSON, ok := parseSegmentName(name); ok && isJSON {
+			described[number] = true
+		} else if ok {
+			stored[number] = true
+		}
+	}
+
+	t.first, t.Last = 1, t.start()
+	numbers := slices.Sorted(maps.Keys(described))
+	for _, number := range slices.Backward(numbers) {
+		segment, err := t.Segment(ctx, number)
+		if err == nil {
+			t.first, t.Last = numbers[0], segment
+			break
+		}
+		if !errors.Is(err, ErrDamaged) {
+			return err
+		}
+		t.Damage = cmp.Or(t.Damage, err)
+	}
+	for number := t.first; number <= t.Last.Number; number++ {
+		if !described[number] || !stored[number] {
+			t.missing = append(t.missing, number)
+		}
+	}
+
+	for _, b := range slices.Backward(all) {
+		if executed, err := b.executed(); err == nil && b.ClusterID == t.ClusterID && b.Taken.After(t.Started.Time) && executed.Reaches(t.Start) {
+			t.backups = append(t.backups, b)
+		}
+	}
+	return nil
+}
+
+// parseSegmentName returns the number of the segment to which an object belongs.
+func parseSegmentName(name string) (number int, isJSON, ok bool) {
+	if len(name) <= segmentDigits {
+		return 0, false, false
+	}
+	number, err := strconv.Atoi(name[:segmentDigits])
+	rest := name[segmentDigits:]
+	return number, rest == ".json", err == nil && number > 0 && (rest == ".json" || strings.Contains(rest, segmentSuffix))
+}
+
+func (b *Backup) executed() (gtidset.Set, error) { return gtidset.Parse(b.Executed) }
+
+// HasBackup reports whether a backup has been taken since the timeline began. The archive may not have reached it yet.
+func (t *Timeline) HasBackup() bool { return len(t.backups) > 0 }
+
+// Backups returns the backups from which the timeline continues, oldest first.
+//
+// GTIDs alone cannot show that, because MariaDB may use them again. So a backup must also have been taken between the
+// timeline's start and its end.
+func (t *Timeline) Backups() []*Backup {
+	return slices.DeleteFunc(slices.Clone(t.backups), func(b *Backup) bool {
+		executed, _ := b.executed()
+		return b.Taken.After(t.Last.Until.Time) || !executed.Position().Subset(t.Last.After)
+	})
+}
+
+// Window is the period to which a timeline can restore.
+type Window struct {
+	// Oldest is the oldest backup after which no segment is missing. It is nil if there is none.
+	Oldest      *Backup
+	From, Until state.Stamp
+	// Broken names a missing segment that a backup in the store would need.
+	Broken error
+}
+
+// Window returns the timeline's restorable window. It judges by the listing, and reads no transactions.
+func (t *Timeline) Window(ctx context.Context) (Window, error) {
+	var window Window
+	gapless := t.first // from this segment on
+	if len(t.missing) > 0 {
+		gapless = t.missing[len(t.missing)-1] + 1
+	}
+	start := t.Last.After
+	if gapless <= t.Last.Number {
+		segment, err := t.Segment(ctx, gapless)
+		if err != nil {
+			return window, err
+		}
+		start = segment.Before
+	}
+
+	for _, b := range t.Backups() {
+		if executed, _ := b.executed(); executed.Reaches(start) {
+			window.Oldest, window.From, window.Until = b, b.Taken, t.Last.Until
+			break
+		}
+		if len(t.missing) > 0 {
+			window.Broken = t.missingError(gapless - 1)
+		}
+	}
+	return window, nil
+}
+
+// ExpireTimelines deletes the segments of this cluster that are not needed to restore to any time within keep. Call it
+// after [Repository.Expire]. It leaves a timeline alone while a restore holds it.
+//
+// Manual and held backups stay for ever, and so do not keep segments beyond that window.
+func (r *Repository) ExpireTimelines(ctx context.Context, clusterID string, keep time.Duration, now time.Time) error {
+	timelines, err := r.Timelines(ctx)
+	if err != nil || clusterID == "" || keep <= 0 {
+		return err
+	}
+	timelines = slices.DeleteFunc(timelines, func(t *Timeline) bool { return t.ClusterID != clusterID })
+
+	for i, t := range timelines {
+		// The newest timeline stays even if archiving was turned off, but loses its segments.
+		if expireErr := t.expire(ctx, now.Add(-keep), i == len(timelines)-1, now); expireErr != nil {
+			err = errors.Join(err, fmt.Errorf("delete expired segments in %s: %w", t.Location(), expireErr))
+		}
+	}
+	return err
+}
+
+// expire deletes the segments that no restore to a time after windowStart needs, oldest first.
+func (t *Timeline) expire(ctx context.Context, windowStart time.Time, isNewest bool, now time.Time) error {
+	if held, err := t.repo.hasLiveMarker(ctx, t.dir(), holdPrefix, now); held || err != nil {
+		return err
+	}
+	firstKept, err := t.firstNeeded(ctx, windowStart)
+	if err != nil {
+		return err
+	}
+	whole := firstKept > t.Last.Number && !isNewest
+
+	objects, err := t.repo.listDir(ctx, t.dir())
+	if err != nil {
+		return err
+	}
+	// Descriptions go first, so that an interrupted run leaves no segment that seems to lack its transactions.
+	names := slices.Sorted(maps.Keys(objects))
+	for _, descriptions := range []bool{true, false} {
+		for _, name := range names {
+			number, isJSON, ok := parseSegmentName(name)
+			if ok && isJSON == descriptions && (whole || number < min(firstKept, t.Last.Number)) {
+				if err := t.repo.store.Delete(ctx, t.dir()+"/"+name); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	if !whole {
+		return nil
+	}
+
+	lapsed, err := t.repo.readMarkers(ctx, t.dir(), objects, holdPrefix)
+	if err != nil {
+		return err
+	}
+	return errors.Join(t.repo.deleteMarkers(ctx, lapsed), t.repo.store.DeleteUnfinished(ctx, t.dir()), t.repo.store.Delete(ctx, t.dir()+"/"+timelineName))
+}
+
+// firstNeeded returns the oldest segment that a restore to a time after windowStart may need.
+func (t *Timeline) firstNeeded(ctx context.Context, windowStart time.Time) (int, error) {
+	if t.Last.Until.Before(windowStart) {
+		return t.Last.Number + 1, nil
+	}
+
+	var base *Backup
+	for _, b := range t.Backups() {
+		if base == nil || b.Taken.Before(windowStart) {
+			base = b
+		}
+	}
+	if base == nil {
+		return t.first, nil
+	}
+	executed, _ := base.executed()
+	return t.search(ctx, func(s Segment) bool { return !executed.Reaches(s.After) || !s.Until.Before(windowStart) })
+}
