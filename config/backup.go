@@ -25,8 +25,11 @@ type Backup struct {
 	Store    string        `yaml:"store"`    // a directory, or s3://bucket/prefix; empty: none
 	Schedule string        `yaml:"schedule"` // see [Backup.CronSchedule]
 	Keep     time.Duration `yaml:"keep"`     // a time window
-	S3       S3            `yaml:"s3"`
-	Age      Age           `yaml:"age"`
+	// ArchiveBinlogs makes the primary store its transactions once per ArchiveInterval.
+	ArchiveBinlogs  bool          `yaml:"archive_binlogs"`
+	ArchiveInterval time.Duration `yaml:"archive_interval"`
+	S3              S3            `yaml:"s3"`
+	Age             Age           `yaml:"age"`
 }
 
 // S3 configures the access to an s3:// store.
@@ -99,6 +102,12 @@ func (c *Config) checkBackup(k *checker) {
 	}
 	if b.Keep < minBackupWindow {
 		k.report("backup.keep", fmt.Sprintf("%v is too short", b.Keep), "use at least 1h, such as 14d")
+	}
+	if b.ArchiveBinlogs && strings.TrimSpace(b.Schedule) == "" {
+		k.report("backup.archive_binlogs", "binary logs are replayed onto scheduled backups, and expire with them", "set backup.schedule, such as \"0 2 * * *\"")
+	}
+	if b.ArchiveInterval < time.Second || b.ArchiveInterval > time.Hour {
+		k.report("backup.archive_interval", fmt.Sprintf("%v is out of range", b.ArchiveInterval), "use between 1s and 1h")
 	}
 
 	b.S3.check(k)

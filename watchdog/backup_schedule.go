@@ -33,7 +33,7 @@ const (
 
 // BackupScheduler takes the backups of backup.schedule. It runs on every data node, and the Raft leader lets one
 // replica make each attempt. Unlike a drill, a backup that was missed is made up for as soon as possible. Several
-// missed slots get one backup.
+// missed slots get one backup. A new timeline of the binary log archive adds a slot.
 type BackupScheduler struct {
 	Starter
 	Node string
@@ -70,7 +70,12 @@ func (b *BackupScheduler) tick(ctx context.Context, now time.Time) error {
 
 	cron, schedule := b.Schedule()
 	entry := cluster.Backups.Schedules[b.Node]
-	if due := nextDue(entry, cron, schedule, cluster.Backups.ServedUntil(now), now); cron != entry.Cron || !due.Equal(entry.Due.Time) {
+	served := cluster.Backups.ServedUntil(now)
+	due := nextDue(entry, cron, schedule, served, now)
+	if wanted := cluster.Backups.BackupWanted(); wanted.After(served) && wanted.Before(due) {
+		due = wanted
+	}
+	if cron != entry.Cron || !due.Equal(entry.Due.Time) {
 		b.blockedBy = ""
 		entry = model.BackupSchedule{Cron: cron, Due: state.StampOf(due)}
 		if !due.IsZero() {

@@ -37,6 +37,9 @@ func (s *clusterState) updateBackups(_ uint64, cmd command) commandResult {
 		update.Schedule = new(*update.Schedule)
 		update.Schedule.Blocker = truncateText(update.Schedule.Blocker)
 	}
+	if update.Archive != nil && (s.Primary == nil || s.Primary.Node != cmd.Node) {
+		return refused("not-primary", "only the primary reports on the binary log archive")
+	}
 	s.Backups = s.Backups.WithUpdate(cmd.Node, update, time.UnixMilli(s.Clock))
 	return commandResult{Code: codeOK}
 }

@@ -73,6 +73,10 @@ type Backups struct {
 	Served state.Stamp `json:"served,omitzero"`
 	// Schedules has an entry for each node on which backup.schedule is set.
 	Schedules map[string]BackupSchedule `json:"schedules,omitempty"`
+	// Archivers has an entry for each node on which backup.archive_binlogs is set: since when.
+	Archivers map[string]state.Stamp `json:"archivers,omitempty"`
+	// Archive is nil until a primary has reported on the binary log archive.
+	Archive *BinlogArchive `json:"archive,omitempty"`
 }
 
 // StoredBackup identifies a complete backup.
@@ -110,6 +114,10 @@ type BackupUpdate struct {
 	Failure string `json:"failure,omitempty"`
 	// Found corrects the newest backup.
 	Found *FoundBackup `json:"found,omitempty"`
+	// Archiver is the sender's value of backup.archive_binlogs.
+	Archiver *bool `json:"archiver,omitempty"`
+	// Archive replaces the report on the binary log archive. Only the recorded primary may send it.
+	Archive *BinlogArchive `json:"archive,omitempty"`
 }
 
 // FoundBackup is the result of listing the store.
@@ -177,6 +185,15 @@ func (b Backups) WithUpdate(node string, update BackupUpdate, now time.Time) Bac
 		b.Failure = &BackupFailure{Node: node, Time: state.StampOf(now), Reason: update.Failure}
 	case update.Found != nil && update.Found.Replaces == b.NewestID():
 		b.Newest = update.Found.Newest
+	case update.Archiver != nil:
+		archivers := map[string]state.Stamp{node: state.StampOf(now)}
+		maps.Copy(archivers, b.Archivers)
+		if !*update.Archiver {
+			delete(archivers, node)
+		}
+		b.Archivers = archivers
+	case update.Archive != nil:
+		b.Archive = update.Archive
 	}
 	return b
 }

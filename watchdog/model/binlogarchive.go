@@ -1,0 +1,45 @@
+package model
+
+import (
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// BinlogArchive is what the primary last reported about the binary log archive in backup.store.
+type BinlogArchive struct {
+	Node     string        `json:"node"`     // the primary
+	Interval time.Duration `json:"interval"` // its backup.archive_interval
+	Timeline int           `json:"timeline"` // the current one; 0 if none could be started yet
+	// Until is the end of the archive. From is the start of the timeline's restorable window, or zero while it has none.
+	From  state.Stamp `json:"from,omitzero"`
+	Until state.Stamp `json:"until,omitzero"`
+	// Problem says why the archive does not advance, and how to fix that. It is empty after a success.
+	Problem string `json:"problem,omitempty"`
+	// Caveat says which of the archived transactions may not restore correctly.
+	Caveat string `json:"caveat,omitempty"`
+	// Gap is the last time that a timeline could not continue, other than after an operator's restore or accept.
+	Gap *ArchiveGap `json:"gap,omitempty"`
+
+	// BackupWanted is when the primary last asked for a backup, because the timeline had none. It counts as a slot of
+	// backup.schedule.
+	BackupWanted state.Stamp `json:"backup_wanted,omitzero"`
+	// Wanted asks the replicas to archive up to these GTIDs, because the primary's binary logs lack some of them.
+	Wanted string `json:"wanted,omitempty"`
+}
+
+// ArchiveGap describes the forced end of a timeline.
+type ArchiveGap struct {
+	// From is the end of the old timeline, if that is known. Time is the start of the new one.
+	From   state.Stamp `json:"from"`
+	Time   state.Stamp `json:"time"`
+	Reason string      `json:"reason" api:"status"`
+}
+
+// BackupWanted returns when the binary log archive last asked for a backup, or zero.
+func (b Backups) BackupWanted() time.Time {
+	if b.Archive == nil {
+		return time.Time{}
+	}
+	return b.Archive.BackupWanted.Time
+}
