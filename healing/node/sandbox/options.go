@@ -41,6 +41,8 @@ type Options struct {
 
 	// firstSQL, if set, is run before the rest of the init file.
 	firstSQL secret.Secret
+	// replayOptions, if set, make the server one that replays archived transactions. They override all other options.
+	replayOptions []string
 }
 
 func (o *Options) validate() error {

@@ -60,7 +60,7 @@ func Serve(ctx context.Context, opts ServeOptions, datadir string) (*Served, err
 	}
 	password := secret.New(rand.Text())
 
-	server, err := home.start(ctx, datadir, password)
+	server, err := home.start(ctx, datadir, mysql.ReaderAccountSQL(opts.Flavor, password))
 	err = errors.Join(err, home.removeKeys())
 	if _, hasLog := errors.AsType[*ServerError](err); hasLog && ctx.Err() == nil {
 		return nil, err
@@ -81,29 +81,36 @@ func Serve(ctx context.Context, opts ServeOptions, datadir string) (*Served, err
 	return served, nil
 }
 
-// start starts the server on datadir, with a login for the password.
-func (h *serveHome) start(ctx context.Context, datadir string, password secret.Secret) (*Server, error) {
+// start starts the server on datadir, with initSQL as its init file. The options override all others.
+func (h *serveHome) start(ctx context.Context, datadir string, initSQL secret.Secret, options ...string) (*Server, error) {
 	spec, err := h.launchSpec(ctx, datadir)
 	if err != nil {
 		return nil, err
 	}
 	spec.work.outerDatadir = datadir
 
-	if err := spec.work.root.Write(initFileName, []byte(mysql.ReaderAccountSQL(h.Flavor, password).Reveal()), 0o600); err != nil {
+	if err := spec.work.root.Write(initFileName, []byte(initSQL.Reveal()), 0o600); err != nil {
 		spec.work.close()
 		return nil, err
 	}
-	spec.argv = append(spec.argv, "--init-file="+spec.work.root.Join(initFileName))
+	spec.argv = slices.Concat(spec.argv, options, []string{"--init-file=" + spec.work.root.Join(initFileName)})
 	return startAndWait(ctx, spec)
+}
+
+func (h *serveHome) engine() *engine {
+	if h.Flavor == mariaDB.flavor {
+		return &mariaDB
+	}
+	return &mySQL
 }
 
 // launchSpec returns how to start an isolated server on datadir.
 func (h *serveHome) launchSpec(ctx context.Context, datadir string) (launchSpec, error) {
-	engine := &mySQL
+	engine := h.engine()
 	options := []string{"--persisted-globals-load=OFF", "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--secure-file-priv=NULL"}
 	install := h.installMySQL
 	if h.Flavor == mariaDB.flavor {
-		engine, install = &mariaDB, h.installMariaDB
+		install = h.installMariaDB
 		options = []string{"--skip-log-bin"}
 	}
 	keyOptions, err := install(ctx)

@@ -98,8 +98,9 @@ func (s *Server) isolateThread() error {
 	writableDirs := s.work.writableDirs()
 
 	// The donor decides where CLONE writes, so mysqld options cannot restrict the server that receives a CLONE
-	// (roleScratch). Neither can they protect a keyring. Without Landlock, such servers get a mount namespace instead.
-	needsKernel := s.role == roleScratch || s.loadsKeys
+	// (roleScratch). Neither can they protect a keyring, or rule out every path in a replayed statement. Without Landlock,
+	// such servers get a mount namespace instead.
+	needsKernel := s.role == roleScratch || s.role == roleReplay || s.loadsKeys
 	needsNamespace := len(s.bindMounts) > 0 || needsKernel && CheckLandlock() != nil && CheckBindMount() == nil
 	if needsNamespace {
 		if err := enterMountNamespace(s.bindMounts, writableDirs); err != nil {

@@ -19,7 +19,7 @@ const (
 
 // ServerError is the failure of a temporary mysqld, with what it logged.
 type ServerError struct {
-	Role   string // scratch, rehearsal (a test-start) or template
+	Role   string // scratch, rehearsal (a test-start), replay, restore or template
 	Action string // what failed, such as boot, run or shut down
 	Reason string // the first [ERROR] lines of its log, joined into one
 	Tail   string // the end of its log

@@ -151,19 +151,24 @@ func (r *Restore) checkAccounts(ctx context.Context, server *Server, db *mysql.S
 	return nil
 }
 
-// addMarker checks that the data has the manifest's GTIDs, and adds the marker. It returns the resulting set.
-func (r *Restore) addMarker(ctx context.Context, db *mysql.Server, executed string) (string, error) {
+// checkData returns the manifest's GTID set, and fails unless it agrees with executed, which the server reports.
+func (r *Restore) checkData(executed string) (gtidset.Set, error) {
 	manifest, err := gtidset.Parse(r.Executed)
 	if err != nil {
-		return "", err
+		return manifest, err
 	}
 	// Without its binary logs, MariaDB knows only the last GTID of each domain.
 	equal, err := gtidset.Equal(executed, manifest.Position().String())
-	if err != nil {
-		return "", err
+	if err == nil && !equal {
+		err = r.mismatchError(executed)
 	}
-	if !equal {
-		return "", r.mismatchError(executed)
+	return manifest, err
+}
+
+// addMarker checks that the data has the manifest's GTIDs, and adds the marker. It returns the resulting set.
+func (r *Restore) addMarker(ctx context.Context, db *mysql.Server, executed string) (string, error) {
+	if _, err := r.checkData(executed); err != nil {
+		return "", err
 	}
 
 	marked, err := r.markedGTIDs()

@@ -72,7 +72,11 @@ func (o *Options) startOnCloneOnce(ctx context.Context, engine *engine, datadir 
 // testStartSpec returns how to launch the temporary mysqld that validates the clone in datadir (a test-start). It also
 // prepares the directory for that server's logs, socket and temporary files.
 func (o *Options) testStartSpec(engine *engine, datadir string, extraOptions ...string) (launchSpec, error) {
-	work, err := openWorkDir(o.StagingArea, roleTestStart, datadir, o.CommandLine)
+	role := roleTestStart
+	if o.replayOptions != nil {
+		role = roleReplay
+	}
+	work, err := openWorkDir(o.StagingArea, role, datadir, o.CommandLine)
 	if err != nil {
 		return launchSpec{}, fmt.Errorf("test-start: %w", err)
 	}
@@ -83,7 +87,7 @@ func (o *Options) testStartSpec(engine *engine, datadir string, extraOptions ...
 	}
 
 	return launchSpec{
-		role:         roleTestStart,
+		role:         role,
 		work:         work,
 		argv:         argv,
 		stallTimeout: o.BootTimeout,
@@ -124,6 +128,7 @@ func (o *Options) testStartArgv(engine *engine, work *workDir, extraOptions []st
 		engine.testStartOptions(),
 		[]string{"--innodb-buffer-pool-size=" + strconv.FormatInt(poolSize, 10)},
 		innodbDirectoriesOption(o.BindMounts),
+		o.replayOptions,
 		extraOptions,
 	), nil
 }

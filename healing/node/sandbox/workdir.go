@@ -18,15 +18,17 @@ const (
 	templatePrefix = "template-"
 )
 
-// A role is the purpose of a temporary mysqld: to receive a CLONE (scratch), to test-start a clone, or to initialise the
-// template datadir. Each role has a work directory of that name under workDirName.
+// A role is the purpose of a temporary mysqld: to receive a CLONE (scratch), to test-start a clone, to replay
+// archived transactions, or to initialise the template datadir. Each role has a work directory of that name
+// under workDirName.
 const (
 	roleScratch   = "scratch"
 	roleTestStart = "rehearsal"
+	roleReplay    = "replay"
 	roleTemplate  = "template"
 )
 
-var roles = []string{roleScratch, roleTestStart, roleTemplate}
+var roles = []string{roleScratch, roleTestStart, roleReplay, roleTemplate}
 
 // maxSocketPath is the length of sun_path without its terminating NUL; see unix(7).
 const maxSocketPath = 107

@@ -1,0 +1,178 @@
+package sandbox
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+
+	"resilver/config/secret"
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/asuser"
+)
+
+// Replay describes the archived transactions to apply to an unpacked backup.
+type Replay struct {
+	// Executed is the GTID set in the backup's manifest. The data must have exactly that.
+	Executed string
+	// Events are the scheduled events that were enabled on the primary, according to the manifest.
+	Events []state.Event
+	Source binlog.ReplaySource
+	// Progress, if set, is told how many transactions have been applied so far.
+	Progress func(applied int)
+}
+
+// ReplayResult describes the data after a replay.
+type ReplayResult struct {
+	// Executed is its GTID set, as a manifest would have it.
+	Executed     string
+	Transactions int
+	// Events are the scheduled events that were enabled on the primary at that point. All are disabled in the data.
+	Events []state.Event
+	// PreparedXA is how many XA transactions are left prepared. They keep their locks.
+	PreparedXA int
+}
+
+// ReplayOnClone applies transactions to a backup that is unpacked in the staging area. The temporary mysqld gets the live
+// server's options, as in a test-start.
+//
+// On success the data has been shut down cleanly and synced, and is like a backup that was taken after the last
+// transaction. After an error it must be discarded. No process and no relay log is left.
+func ReplayOnClone(ctx context.Context, opts Options, datadir string, replay Replay) (ReplayResult, error) {
+	engine := detectEngine(opts.Paths)
+	return replay.run(ctx, engine, datadir, func(accountSQL secret.Secret) (*Server, error) {
+		opts.firstSQL, opts.Maintenance, opts.ReplicaServerID = accountSQL, mysql.MaintenanceLogin{}, 0
+		opts.replayOptions = engine.replayOptions(replayMemory(datadir, opts.SpareMemory))
+		return StartOnClone(ctx, opts, datadir)
+	})
+}
+
+// ReplayInDirectory is [ReplayOnClone] for a backup in any directory. Like [Serve], it reads no option file and needs no
+// live server. After a [ServerError], the log that it names is kept.
+func ReplayInDirectory(ctx context.Context, opts ServeOptions, datadir string, replay Replay) (ReplayResult, error) {
+	home, err := newServeHome(opts)
+	if err != nil {
+		return ReplayResult{}, err
+	}
+	options, err := home.replayOptions(datadir)
+	if err != nil {
+		return ReplayResult{}, errors.Join(err, os.RemoveAll(home.path))
+	}
+
+	result, err := replay.run(ctx, home.engine(), datadir, func(accountSQL secret.Secret) (*Server, error) {
+		return home.start(ctx, datadir, accountSQL, options...)
+	})
+	if err == nil {
+		err = home.checkKeysUnchanged()
+	}
+	if _, hasLog := errors.AsType[*ServerError](err); hasLog && ctx.Err() == nil {
+		return ReplayResult{}, errors.Join(err, home.removeKeys())
+	}
+	return result, errors.Join(err, os.RemoveAll(home.path))
+}
+
+// run replays in the server that start starts. accountSQL must be in that server's init file.
+func (r Replay) run(ctx context.Context, engine *engine, datadir string, start func(accountSQL secret.Secret) (*Server, error)) (ReplayResult, error) {
+	// The replay writes no binary log, so MariaDB would later take an outdated GTID state from those of the backup.
+	if engine.alwaysRestoresGTIDs {
+		if err := asuser.With(datadir, (&Restore{Executed: r.Executed}).removeBinlogs); err != nil {
+			return ReplayResult{}, fmt.Errorf("remove the backup's binary logs: %w", err)
+		}
+	}
+
+	password := secret.New(rand.Text())
+	server, err := start(mysql.ReplayAccountSQL(engine.flavor, password))
+	if err != nil {
+		return ReplayResult{}, err
+	}
+
+	var result ReplayResult
+	err = server.whileRunning(ctx, func(ctx context.Context) (err error) {
+		result, err = r.applyIn(ctx, server, password)
+		return err
+	})
+	if err == nil {
+		err = server.Shutdown(ctx)
+	}
+	err = errors.Join(err, server.Kill(), asuser.With(server.work.paths.Work, func(work *asuser.Dir) error {
+		return removeMatching(work, serverFilePatterns)
+	}))
+	if err != nil {
+		return ReplayResult{}, err
+	}
+	return result, syncFS(datadir)
+}
+
+// applyIn checks the backup's GTIDs, applies all transactions, and leaves the server without replication settings and
+// enabled events.
+func (r Replay) applyIn(ctx context.Context, server *Server, password secret.Secret) (result ReplayResult, err error) {
+	db, err := mysql.Open(mysql.Options{Socket: server.Socket(), User: mysql.ReplayUser, Password: password, Timeout: server.stallTimeout, Logger: server.logger})
+	if err != nil {
+		return result, err
+	}
+	defer func() { _ = db.Disconnect() }()
+
+	executed, err := r.checkBackup(ctx, server, db)
+	if err != nil {
+		return result, err
+	}
+	events, err := r.trackEvents(ctx, db)
+	if err != nil {
+		return result, err
+	}
+	replayer, err := db.NewReplayer(ctx)
+	if err != nil {
+		return result, err
+	}
+	defer replayer.Close()
+
+	feed := relayFeed{server: server, replayer: replayer, writer: &binlog.RelayWriter{Source: r.Source, Events: events},
+		progress: r.Progress, backup: executed, executed: executed}
+	if err := feed.applyAll(ctx); err != nil {
+		return result, err
+	}
+	if err := server.unlessStalled(ctx, replayer.Finish); err != nil {
+		return result, err
+	}
+
+	result = ReplayResult{Executed: feed.executed.String(), Transactions: feed.applied}
+	if result.PreparedXA, err = db.CountPreparedXA(ctx); err != nil {
+		return result, err
+	}
+	existing, err := disableAllEvents(ctx, db)
+	result.Events = events.Enabled(existing)
+	return result, err
+}
+
+// checkBackup returns the GTID set of the manifest, and fails unless the data has it.
+func (r Replay) checkBackup(ctx context.Context, server *Server, db *mysql.Server) (gtidset.Set, error) {
+	executed, err := db.ExecutedGTIDs(ctx)
+	if errors.Is(err, mysql.ErrDenied) {
+		err = server.newError("log in to", err)
+	}
+	if err != nil {
+		return gtidset.Set{}, err
+	}
+	return (&Restore{Executed: r.Executed}).checkData(executed)
+}
+
+func (r Replay) trackEvents(ctx context.Context, db *mysql.Server) (*binlog.EventTracker, error) {
+	existing, err := disableAllEvents(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := db.Variables(ctx, "lower_case_table_names")
+	return binlog.NewEventTracker(existing, r.Events, settings["lower_case_table_names"] != "0"), err
+}
+
+// disableAllEvents disables the scheduled events that are enabled, and returns all that exist.
+func disableAllEvents(ctx context.Context, db *mysql.Server) ([]state.Event, error) {
+	if _, err := db.DisableEvents(ctx); err != nil {
+		return nil, err
+	}
+	return db.DisabledEvents(ctx)
+}
