@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -51,17 +52,23 @@ func (a *app) restoreCommand() *cobra.Command {
 			if len(args) > 0 {
 				ref = args[0]
 			}
+			target, err := parseTarget(c, "before", time.Now())
 			switch {
-			case cluster && ref == "":
-				return &usageError{errors.New("--cluster needs the ID of a backup from `resilver backup list`; the newest may already contain the mistake")}
+			case err != nil:
+				return err
+			case cluster && ref == "" && target == nil:
+				return &usageError{errors.New("--cluster needs the ID of a backup from `resilver backup list`, --time or --before; the newest backup may already contain the mistake")}
 			case cluster:
 				req.Backup = ref
-				return a.restoreCluster(c.Context(), req, yes)
+				return a.restoreCluster(c.Context(), req, target, yes)
 			case yes || req.DryRun || len(req.Override) > 0:
 				return &usageError{errors.New("--plan, --yes and --override need --cluster")}
 			}
 			if err := flags.checkForDirectory(); err != nil {
 				return &usageError{err}
+			}
+			if target != nil {
+				return errors.New("--time and --before are not supported with --to yet")
 			}
 			return a.restoreToDirectory(c, ref, &flags)
 		},
@@ -80,6 +87,8 @@ func (a *app) restoreCommand() *cobra.Command {
 
 	var directoryFlags []string
 	f.VisitAll(func(flag *pflag.Flag) { directoryFlags = append(directoryFlags, flag.Name) })
+	f.String("time", "", `restore the transactions committed before this time, such as "2027-01-01 14:03", or "latest" for all archived ones`)
+	f.String("before", "", "restore the transactions that precede this GTID")
 	f.BoolVar(&cluster, "cluster", false, "take the whole cluster back to the backup, with this replica as its primary")
 	f.BoolVar(&req.DryRun, "plan", false, "with --cluster: show the plan without changing anything")
 	f.BoolVar(&yes, "yes", false, "with --cluster: do not ask for confirmation")

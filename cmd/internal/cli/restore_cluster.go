@@ -12,6 +12,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/size"
+	"resilver/healing/backup"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -20,7 +21,10 @@ import (
 
 // restoreCluster carries out `resilver restore ID --cluster`. It shows the plan, and asks before it starts unless confirmed
 // is true. It returns once the cluster accepts writes and every reachable node has the backup's data.
-func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, confirmed bool) error {
+func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, target *backup.Target, confirmed bool) error {
+	if target != nil {
+		return errors.New("--cluster cannot restore to " + targetText(*target) + " yet")
+	}
 	client, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
