@@ -37,6 +37,10 @@ func (s *clusterState) updateBackups(_ uint64, cmd command) commandResult {
 		update.Schedule = new(*update.Schedule)
 		update.Schedule.Blocker = truncateText(update.Schedule.Blocker)
 	}
+	if update.TestSchedule != nil {
+		update.TestSchedule = new(*update.TestSchedule)
+		update.TestSchedule.Blocker = truncateText(update.TestSchedule.Blocker)
+	}
 	if update.Archive != nil && (s.Primary == nil || s.Primary.Node != cmd.Node) {
 		return refused("not-primary", "only the primary reports on the binary log archive")
 	}

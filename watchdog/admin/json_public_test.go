@@ -85,7 +85,7 @@ func TestPublicStringsAreAllowListed(t *testing.T) {
 		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Checksum.Mode Checksum.Position Checksum.Primary Donor
 		Failover.AckedBy Failover.DataLoss Failover.CauseMessage Failover.From Failover.DataLossMessage Failover.MissingGTIDs
 		Guards.Hint Guards.ID Guards.Verdict Guards.Want SchemaCheck.Primary ID KeptDatadir Method Node ExtraRows.File Outcome Repaired.File Repaired.Replicas Repaired.From Repaired.Unlogged
-		Steps.Name Trigger`)); !slices.Equal(got, want) {
+		Steps.Name Test.Backup Test.CancelledBy Trigger`)); !slices.Equal(got, want) {
 		t.Errorf("the open history has\n%s\nwant\n%s", got, want)
 	}
 }

@@ -77,6 +77,10 @@ type Backups struct {
 	Archivers map[string]state.Stamp `json:"archivers,omitempty"`
 	// Archive is nil until a primary has reported on the binary log archive.
 	Archive *BinlogArchive `json:"archive,omitempty"`
+	// Test is the last restore test that has passed or failed, or nil.
+	Test *RestoreTest `json:"test,omitempty"`
+	// TestSchedules has an entry for each node on which backup.test_schedule is in effect.
+	TestSchedules map[string]TestSchedule `json:"test_schedules,omitempty"`
 }
 
 // StoredBackup identifies a complete backup.
@@ -110,6 +114,8 @@ type BackupSchedule struct {
 type BackupUpdate struct {
 	// Schedule replaces the sender's entry. One without Cron removes it.
 	Schedule *BackupSchedule `json:"schedule,omitempty"`
+	// TestSchedule does the same for restore tests.
+	TestSchedule *TestSchedule `json:"test_schedule,omitempty"`
 	// Failure is why the sender could not use the store for a scheduled backup.
 	Failure string `json:"failure,omitempty"`
 	// Found corrects the newest backup.
@@ -161,6 +167,8 @@ func (b Backups) Due(members []string, now time.Time) (due state.Stamp) {
 // WithOutcome returns b after the operation in rec has ended.
 func (b Backups) WithOutcome(rec Record, now time.Time) Backups {
 	switch {
+	case rec.IsRestoreTest():
+		return b.withTestOutcome(rec)
 	case rec.Store == nil:
 	case rec.Outcome == Passed:
 		b.Newest = &StoredBackup{ID: rec.ID, Node: rec.Node, Taken: rec.Store.Taken, Location: rec.Backup}
@@ -181,6 +189,8 @@ func (b Backups) WithUpdate(node string, update BackupUpdate, now time.Time) Bac
 		schedules[node] = *update.Schedule
 		maps.DeleteFunc(schedules, func(_ string, s BackupSchedule) bool { return s.Cron == "" })
 		b.Schedules = schedules
+	case update.TestSchedule != nil:
+		return b.withTestSchedule(node, *update.TestSchedule)
 	case update.Failure != "":
 		b.Failure = &BackupFailure{Node: node, Time: state.StampOf(now), Reason: update.Failure}
 	case update.Found != nil && update.Found.Replaces == b.NewestID():

@@ -15,7 +15,7 @@ import (
 type Record struct {
 	ID            string      `json:"id" api:"public"`
 	Node          string      `json:"node" api:"public"`
-	Trigger       string      `json:"trigger" api:"public"` // auto | manual | drill | backup | restore | rollback | scan | failover
+	Trigger       string      `json:"trigger" api:"public"` // auto | manual | drill | backup | restore | restore-test | rollback | scan | failover
 	By            string      `json:"by" api:"always,public"`
 	Cause         state.Cause `json:"cause" api:"public"`
 	Donor         string      `json:"donor" api:"always,public"`
@@ -37,6 +37,8 @@ type Record struct {
 	Backup string `json:"backup,omitempty" api:"always,public"`
 	// Store is set for a backup into backup.store.
 	Store *StoreBackup `json:"store,omitempty" api:"-"`
+	// Test is set for a restore test that has ended.
+	Test *TestRun `json:"test,omitempty" api:"public"`
 	// KeptDatadir is the node's data from before a restore, which stays until an operator deletes it.
 	KeptDatadir string `json:"kept_datadir,omitempty" api:"public"`
 	// Archive describes the data that existed only on the node; nil if there was none.
@@ -149,10 +151,10 @@ func IsRebuildTrigger(trigger string) bool {
 }
 
 // LastDrill returns the node's newest drill (test rebuild) that passed or failed, or nil if the history has none. It
-// omits failed backups into backup.store: [Backups] reports those, until any node has succeeded.
+// omits restore tests, and failed backups into backup.store: [Backups] reports those, until any node has succeeded.
 func LastDrill(history []Record, node string) *Record {
 	i := slices.IndexFunc(history, func(r Record) bool {
-		return r.Node == node && r.IsDrill() && (r.Outcome == Passed || r.Outcome == Failed && r.Store == nil)
+		return r.Node == node && r.IsDrill() && !r.IsRestoreTest() && (r.Outcome == Passed || r.Outcome == Failed && r.Store == nil)
 	})
 	if i < 0 {
 		return nil

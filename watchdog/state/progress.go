@@ -90,7 +90,10 @@ const (
 
 // IsDrill reports whether a rebuild with this trigger is only a drill (test rebuild). A drill takes a clone, starts a
 // temporary mysqld on it to validate it, and does not touch the live server. A backup is a drill that keeps its clone.
-func IsDrill(trigger string) bool { return trigger == TriggerDrill || trigger == TriggerBackup }
+// A restore test is a drill whose data comes from backup.store.
+func IsDrill(trigger string) bool {
+	return trigger == TriggerDrill || trigger == TriggerBackup || trigger == TriggerRestoreTest
+}
 
 // IsDrill reports whether the running rebuild is only a drill (test rebuild), during which the node keeps serving. p
 // may be nil.
@@ -106,9 +109,12 @@ const TriggerRollback = "rollback"
 // TriggerRestore takes the whole cluster back to a backup. Only an operator requests it.
 const TriggerRestore = "restore"
 
+// TriggerRestoreTest replays the binary log archive onto a backup, and discards the result.
+const TriggerRestoreTest = "restore-test"
+
 // NeedsDonor reports whether an operation with this trigger reserves another node to clone from.
 func NeedsDonor(trigger string) bool {
-	return trigger != TriggerRollback && trigger != TriggerRestore && trigger != TriggerRestart
+	return trigger != TriggerRollback && trigger != TriggerRestore && trigger != TriggerRestoreTest && trigger != TriggerRestart
 }
 
 // TriggerRestart holds the rebuild lease while `resilver restart` restarts a replica. It has no donor, no budget charge
