@@ -31,7 +31,8 @@ type TimelineInfo struct {
 	// Started is when the primary had the transactions of Start. The first segment continues from there.
 	Started state.Stamp `json:"started"`
 	Start   gtidset.Set `json:"gtid_executed"`
-	Reason  string      `json:"reason"` // why the previous timeline could not continue
+	Reason  string      `json:"reason"`        // why the previous timeline could not continue
+	IsGap   bool        `json:"gap,omitempty"` // no operator has caused that
 	// History identifies the last restore and the last `resilver accept`. After either, a GTID may name another
 	// transaction than before.
 	History string `json:"history,omitempty"`

@@ -15,7 +15,8 @@ type BinlogArchive struct {
 	From  state.Stamp `json:"from,omitzero"`
 	Until state.Stamp `json:"until,omitzero"`
 	// Problem says why the archive does not advance, and how to fix that. It is empty after a success.
-	Problem string `json:"problem,omitempty"`
+	Problem      string      `json:"problem,omitempty"`
+	ProblemSince state.Stamp `json:"problem_since,omitzero"`
 	// Caveat says which of the archived transactions may not restore correctly.
 	Caveat string `json:"caveat,omitempty"`
 	// Gap is the last time that a timeline could not continue, other than after an operator's restore or accept.

@@ -204,11 +204,12 @@ func (s *Sidecar) expireBackups(ctx context.Context, cfg config.Backup) error {
 	if err := s.holdBackupsBeforeRestores(ctx, repo); err != nil {
 		return err
 	}
-	deleted, err := repo.Expire(ctx, s.raft.State().ClusterID, cfg.Keep, time.Now())
+	clusterID := s.raft.State().ClusterID
+	deleted, err := repo.Expire(ctx, clusterID, cfg.Keep, time.Now())
 	if len(deleted) > 0 {
 		s.opts.Logger.Info("deleted expired backups", "ids", deleted)
 	}
-	return err
+	return errors.Join(err, repo.ExpireTimelines(ctx, clusterID, cfg.Keep, time.Now()))
 }
 
 // correctNewestBackup lists the store, and updates Raft if that names the wrong backup as the newest.

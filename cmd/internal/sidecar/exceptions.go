@@ -52,6 +52,12 @@ func (w *exceptionWatcher) Last() state.Exceptions {
 	return state.Exceptions{Unknown: true}
 }
 
+// logsEverything reports whether the server is known to have no binary log filters.
+func (w *exceptionWatcher) logsEverything() bool {
+	last := w.last.Load()
+	return last != nil && len(last.filters.Do) == 0 && len(last.filters.Ignore) == 0
+}
+
 // Read queries the server for its unlogged schemas and the routines that bypass read_only, and returns them. It returns
 // the previous result if the query fails, the server is unreachable or the host has a fault.
 func (w *exceptionWatcher) Read(ctx context.Context) state.Exceptions {

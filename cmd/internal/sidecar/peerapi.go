@@ -12,7 +12,6 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 )
 
@@ -142,11 +141,10 @@ func (s *Sidecar) handleReplicationAccount(ctx context.Context) (model.Replicati
 // the oldest log was created at the time of the commit. The answer then also has a digest of the transaction, to tell
 // the two apart.
 func (s *Sidecar) handleTransactionOrigin(ctx context.Context, gtid string) (model.TransactionOrigin, error) {
-	last, err := s.recorder.LastSeen()
+	logs, err := s.binaryLogs()
 	if err != nil {
 		return model.TransactionOrigin{}, err
 	}
-	logs := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Through(s.server)
 	found, err := logs.Origin(ctx, gtid)
 	origin := model.TransactionOrigin{GTID: found.GTID, At: found.At}
 	if err == nil && logs.OldestCreatedAt(found.At) {

@@ -290,6 +290,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		drills.Run,
 		s.newBackupScheduler(starter).Run,
 		s.maintainBackupStore,
+		s.newArchiver().Run,
 		s.healGate.run,
 		s.recorder.Run,
 		s.remediator.Run,

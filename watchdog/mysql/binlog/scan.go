@@ -30,11 +30,6 @@ type Scanned struct {
 	headLength     int64 // of the GTID event
 }
 
-// Start returns the position of the transaction's first event.
-func (t Scanned) Start() rowlog.Position {
-	return rowlog.Position{File: t.events.File, Offset: t.events.Offset}
-}
-
 // End returns the position after the transaction's last event.
 func (t Scanned) End() rowlog.Position {
 	return rowlog.Position{File: t.events.File, Offset: t.events.Offset + t.events.Length}

@@ -1,0 +1,208 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"resilver/config"
+	"resilver/healing/backup"
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	sampleInterval = time.Second
+	// idleTick is how often a node checks whether it has work, and retryInterval how soon it repeats a failed round.
+	idleTick      = 5 * time.Second
+	retryInterval = 10 * time.Second
+	queryTimeout  = 10 * time.Second
+)
+
+// Options configures an Archiver.
+type Options struct {
+	Node, Cluster string
+	Config        func() config.Backup
+	Server        Server
+	Logs          func() (binlog.Logs, error)
+	// LastObservation returns the last probe of this node's server.
+	LastObservation func() state.Observation
+	// Unlogged describes the schemas that binary log filters exclude, or returns "".
+	Unlogged func() string
+	// MaySupply reports whether this node is a sound replica, whose binary logs can stand in for the primary's.
+	MaySupply func() bool
+	PeerState func(ctx context.Context, node string) (model.PeerState, error)
+	State     func() model.ConsensusState
+	Update    func(context.Context, model.BackupUpdate) error
+	Logger    *slog.Logger
+}
+
+// Server is this node's mysqld.
+type Server interface {
+	ExecutedGTIDs(ctx context.Context) (string, error)
+	// KeyStore returns the name of the key store that the server has loaded, or "".
+	KeyStore(ctx context.Context) (string, error)
+	RotateBinlog(ctx context.Context) error
+}
+
+// Archiver does one data node's part in the binary log archive.
+type Archiver struct {
+	opts    Options
+	samples sampleLog
+
+	// The rest is used only by the goroutine that archives.
+	nextRound time.Time
+	settings  string // from which repo was opened
+	repo      *backup.Repository
+	timeline  *backup.Timeline // the current one; nil if the store has none, or has not been listed
+	listedAt  time.Time
+	cursor    cursor
+	primaryState
+}
+
+// New returns an Archiver.
+func New(opts Options) *Archiver { return &Archiver{opts: opts} }
+
+// Run archives whenever backup.archive_binlogs is set and it is this node's turn, until ctx ends.
+func (a *Archiver) Run(ctx context.Context) error {
+	var sampler sync.WaitGroup
+	defer sampler.Wait()
+	sampler.Go(func() {
+		for next := sampleInterval; retry.Wait(ctx, retry.UntilNextTick(next)) == nil; {
+			next = a.takeSample(ctx)
+		}
+	})
+
+	// The delay lets a round use the sample of its own second.
+	for retry.Wait(ctx, retry.UntilNextTick(min(idleTick, a.opts.Config().ArchiveInterval))+a.sampleDelay()) == nil {
+		a.tick(ctx, time.Now())
+	}
+	return nil
+}
+
+func (a *Archiver) sampleDelay() time.Duration {
+	if !a.opts.Config().ArchiveBinlogs {
+		return 0 // an idle sidecar's loops wake up together
+	}
+	return sampleInterval / 10
+}
+
+// isPrimary reports whether this node's server is the recorded primary, and no other is about to be.
+func (a *Archiver) isPrimary(cluster model.ConsensusState) bool {
+	record := cluster.Primary
+	return record != nil && record.Node == a.opts.Node && !record.ChangeInProgress()
+}
+
+// takeSample notes the GTID set if this node archives as the primary, and returns when to call it again.
+func (a *Archiver) takeSample(ctx context.Context) time.Duration {
+	enabled := a.opts.Config().ArchiveBinlogs
+	if !enabled || !a.isPrimary(a.opts.State()) {
+		a.samples.clear()
+		if !enabled {
+			return idleTick
+		}
+		return sampleInterval
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	if text, err := a.opts.Server.ExecutedGTIDs(ctx); err == nil {
+		if executed, err := gtidset.Parse(text); err == nil {
+			a.samples.add(executed, time.Now())
+		}
+	}
+	return sampleInterval
+}
+
+func (a *Archiver) tick(ctx context.Context, now time.Time) {
+	cfg, cluster := a.opts.Config(), a.opts.State()
+	if !cluster.Quorum || cluster.ClusterID == "" || now.Before(a.nextRound) {
+		return
+	}
+
+	var err error
+	_, registered := cluster.Backups.Archivers[a.opts.Node]
+	report := cluster.Backups.Archive
+	switch {
+	case registered != cfg.ArchiveBinlogs:
+		err = a.opts.Update(ctx, model.BackupUpdate{Archiver: &cfg.ArchiveBinlogs})
+	case cfg.ArchiveBinlogs && a.isPrimary(cluster):
+		err = a.runAsPrimary(ctx, cfg, cluster, now)
+	case cfg.ArchiveBinlogs && report != nil && report.Wanted != "" && a.opts.MaySupply():
+		err = a.supply(ctx, cfg, cluster)
+	default:
+		a.timeline, a.listedAt, a.primaryState = nil, time.Time{}, primaryState{}
+	}
+
+	if err != nil && ctx.Err() == nil {
+		a.opts.Logger.Warn("cannot archive binary logs", "error", err)
+		a.nextRound = time.Now().Add(retryInterval)
+	}
+}
+
+// supply archives the transactions that the primary's logs lack, as far as this replica's logs have them.
+func (a *Archiver) supply(ctx context.Context, cfg config.Backup, cluster model.ConsensusState) error {
+	report := cluster.Backups.Archive
+	wanted, err := gtidset.Parse(report.Wanted)
+	if err != nil || cluster.Primary == nil || report.Node != cluster.Primary.Node || cluster.Primary.ChangeInProgress() {
+		return err
+	}
+
+	if err := a.open(ctx, cfg); err != nil {
+		return err
+	}
+	if err := a.list(ctx, cluster.ClusterID); err != nil {
+		return err
+	}
+	t := a.timeline
+	if t == nil || t.Number != report.Timeline || t.History != historyOf(cluster) || t.Damage != nil || t.Last.After.Reaches(wanted) {
+		return nil
+	}
+	return a.appendUpTo(ctx, []sample{{executed: wanted, from: time.Now()}}, nil)
+}
+
+// open makes a.repo the configured store. It fails if that would hold an encrypted cluster's rows in plain text.
+func (a *Archiver) open(ctx context.Context, cfg config.Backup) error {
+	// A new repository has a new S3 client, and so rereads its credentials.
+	if settings := fmt.Sprint(cfg.Store, cfg.S3, cfg.Age); settings != a.settings {
+		repo, err := backup.Open(cfg)
+		if err != nil {
+			return err
+		}
+		a.settings, a.repo, a.timeline, a.listedAt = settings, repo, nil, time.Time{}
+	}
+	if a.repo.Encrypts() {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	keyStore, err := a.opts.Server.KeyStore(ctx)
+	if err == nil && keyStore != "" {
+		return errors.New("mysqld has loaded " + keyStore + ", and the archive would hold its encrypted rows in plain text. " +
+			"Fix: set backup.age.recipients on every data node, and run `systemctl reload resilver`")
+	}
+	return err
+}
+
+// list makes a.timeline this cluster's newest timeline in the store.
+func (a *Archiver) list(ctx context.Context, clusterID string) error {
+	timelines, err := a.repo.Timelines(ctx)
+	if err != nil {
+		return err
+	}
+
+	a.timeline, a.listedAt = nil, time.Now()
+	timelines = slices.DeleteFunc(timelines, func(t *backup.Timeline) bool { return t.ClusterID != clusterID })
+	if len(timelines) > 0 {
+		a.timeline = slices.MaxFunc(timelines, func(a, b *backup.Timeline) int { return a.Number - b.Number })
+	}
+	return nil
+}

@@ -1,0 +1,275 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"time"
+
+	"resilver/healing/backup"
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/state"
+)
+
+// maxSegmentBytes ends a segment at the next transaction. A backlog is then stored in steps that survive an interruption.
+const maxSegmentBytes = 64 << 20
+
+var errReusedGTID = errors.New("a GTID was used twice, or out of order")
+
+// lackError means that this node's binary logs cannot supply the next transactions. Another node's may.
+type lackError struct {
+	error
+	damaged bool // they may be there, but cannot be read
+}
+
+func (e *lackError) Unwrap() error { return e.error }
+
+func lacks(format string, args ...any) error { return &lackError{error: fmt.Errorf(format, args...)} }
+
+// cursor is where this node's logs continue after a segment that this process has written.
+type cursor struct {
+	after string // the name of that segment's object, which is unique
+	next  rowlog.Position
+	last  binlog.Fingerprint // of the transaction before next
+}
+
+// continues reports whether the timeline still ends at the cursor, and the logs have not been replaced.
+func (c cursor) continues(timeline *backup.Timeline, logs binlog.Logs) bool {
+	if timeline.Last.Archive == nil || timeline.Last.Archive.Name != c.after || c.next.File == "" {
+		return false
+	}
+	matches, _, _ := logs.Matches(c.last)
+	return matches
+}
+
+// collector selects the transactions of the next segment while the logs are scanned.
+type collector struct {
+	archived, target gtidset.Set
+	clock            commitClock
+
+	// anchored means that no transaction can be missing between the archive's end and the scan. A MariaDB that was set up
+	// from a dump does not list what precedes its first log, so the start of that log proves nothing.
+	anchored bool
+	resumed  bool // the scan began where the last segment ended
+
+	selection binlog.Selection
+	selected  gtidset.Builder
+	segment   backup.Segment
+	last      binlog.Scanned // the last selected one
+
+	postponed  bool // a transaction beyond the target has been skipped
+	outOfOrder bool // a later one has been selected
+	checkedAt  int  // selection.Count when the target was last found not to be reached
+}
+
+func (c *collector) after() gtidset.Set { return c.archived.Union(c.selected.Set()) }
+
+// enterFile fails if a wanted transaction precedes a log, but has not been found.
+func (c *collector) enterFile(previous gtidset.Set) error {
+	after := c.after()
+	if after.Reaches(c.target) {
+		return binlog.ErrStopScan
+	}
+	if !after.Reaches(wantedOf(previous, c.target)) {
+		return lacks("some of %s are in no binary log", wantedOf(previous, c.target).Subtract(after))
+	}
+	c.anchored = c.anchored || !previous.IsEmpty()
+	return nil
+}
+
+// wantedOf returns the part of set that matters for reaching target. On MySQL that leaves out errant transactions, and on
+// MariaDB deleted domains.
+func wantedOf(set, target gtidset.Set) gtidset.Set {
+	if len(set.MariaDB()) > 0 {
+		return set.InDomainsOf(target)
+	}
+	return set.Intersect(target)
+}
+
+func (c *collector) visit(t binlog.Scanned) error {
+	switch {
+	case c.isArchived(t.GTID) && t.GTID.IsMariaDB() && c.resumed:
+		return lacks("%w: %s", errReusedGTID, t.GTID)
+	case c.isArchived(t.GTID):
+		c.anchored = true
+		return nil
+	case !c.target.HasReached(t.GTID):
+		return c.postpone()
+	case !c.anchored && t.GTID.IsMariaDB() && !c.followsArchive(t.GTID.MariaDB()):
+		return lacks("the binary logs begin at %s", t.GTID)
+	}
+
+	c.anchored = true
+	c.add(t)
+	if c.selection.Bytes >= maxSegmentBytes {
+		return binlog.ErrStopScan
+	}
+	return nil
+}
+
+// isArchived reports whether a transaction is in the archive, or precedes its timeline.
+func (c *collector) isArchived(gtid gtidset.GTID) bool {
+	if !gtid.IsMariaDB() {
+		return c.archived.Contains(gtid)
+	}
+	// The primary that began the timeline may not have listed the servers that wrote before it was cloned.
+	if _, listed := c.archived.LastOf(gtid.MariaDB().Domain, gtid.MariaDB().ServerID); !listed {
+		return !c.resumed && c.selection.Count == 0 && c.archived.HasReached(gtid)
+	}
+	return c.archived.Contains(gtid)
+}
+
+func (c *collector) followsArchive(gtid gtidset.MariaDBGTID) bool {
+	last, _ := c.archived.LastInDomain(gtid.Domain)
+	return gtid.Sequence == last+1
+}
+
+// postpone leaves a transaction to a later segment. Wanted ones may still follow, because servers can log concurrent
+// commits in different orders.
+func (c *collector) postpone() error {
+	if c.postponed && c.checkedAt == c.selection.Count {
+		return nil
+	}
+
+	c.postponed, c.checkedAt = true, c.selection.Count
+	if c.after().Reaches(c.target) {
+		return binlog.ErrStopScan
+	}
+	return nil
+}
+
+func (c *collector) add(t binlog.Scanned) {
+	c.selection.Add(t)
+	c.selected.Add(t.GTID)
+	c.last = t
+	if t.CreatesTemporaryTable {
+		c.segment.TemporaryTables = true
+	}
+	c.outOfOrder = c.postponed
+
+	second := c.clock.timeOf(t.GTID, t.Time).Unix()
+	if n := len(c.segment.Commits); n == 0 || c.segment.Commits[n-1].Second != second {
+		c.segment.Commits = append(c.segment.Commits, backup.Commits{Second: second})
+	}
+	c.segment.Commits[len(c.segment.Commits)-1].Count++
+}
+
+// scan selects transactions until the segment is full or reaches the target. Otherwise it returns an error, but what it
+// has selected is still valid.
+func (c *collector) scan(ctx context.Context, logs binlog.Logs, resumeAt rowlog.Position) error {
+	if c.archived.Reaches(c.target) {
+		return nil
+	}
+
+	start, found := resumeAt, resumeAt.File != ""
+	c.resumed, c.anchored = found, found
+	var err error
+	if !found {
+		start, found, err = logs.NewestAfter(ctx, func(previous gtidset.Set) bool { return c.archived.Reaches(wantedOf(previous, c.target)) })
+	}
+	if err == nil && !found {
+		return lacks("the binary logs with the transactions after %s have been purged", c.archived)
+	}
+	if err == nil {
+		err = logs.Scan(ctx, start, binlog.Visitor{File: c.enterFile, Transaction: c.visit})
+	}
+
+	_, lacking := errors.AsType[*lackError](err)
+	switch {
+	case lacking, ctx.Err() != nil, errors.Is(err, rowlog.ErrEncrypted), errors.Is(err, fs.ErrPermission):
+		return err
+	case err != nil:
+		return &lackError{error: err, damaged: !errors.Is(err, fs.ErrNotExist)}
+	case c.selection.Bytes < maxSegmentBytes && !c.after().Reaches(c.target):
+		return lacks("some of %s are in no binary log", c.target.Subtract(c.after()))
+	}
+	return nil
+}
+
+// appendUpTo adds segments from this node's logs until the timeline has the last of samples. checkpoint is nil on a
+// replica.
+func (a *Archiver) appendUpTo(ctx context.Context, samples []sample, checkpoint *backup.Checkpoint) error {
+	for {
+		reached, err := a.appendSegment(ctx, samples, checkpoint)
+		if errors.Is(err, fs.ErrExist) {
+			return a.timeline.Refresh(ctx) // the next round checks whether this node can continue from there
+		}
+		if err != nil || reached {
+			return err
+		}
+	}
+}
+
+// appendSegment adds one segment. If the logs end early, it stores what they have, and fails at the next call.
+func (a *Archiver) appendSegment(ctx context.Context, samples []sample, checkpoint *backup.Checkpoint) (reached bool, err error) {
+	logs, err := a.opts.Logs()
+	if err != nil {
+		return false, err
+	}
+	previous, target := a.timeline.Last, samples[len(samples)-1]
+	c := &collector{archived: previous.After, target: target.executed, clock: commitClock{samples, previous.Until.Time}}
+
+	if !a.cursor.continues(a.timeline, logs) {
+		a.cursor = cursor{}
+	}
+	if err := c.scan(ctx, logs, a.cursor.next); err != nil && c.selection.Count == 0 {
+		if ctx.Err() == nil && a.cursor.next.File != "" && !errors.Is(err, errReusedGTID) {
+			a.cursor = cursor{}
+			return false, nil // search the logs before concluding anything
+		}
+		return false, err
+	}
+
+	segment := c.segment
+	segment.Node, segment.After = a.opts.Node, c.after()
+	segment.Transactions, segment.Bytes = c.selection.Count, c.selection.Bytes
+	segment.Until = state.StampOf(later(previous.Until.Time, c.clock.earliest.Truncate(time.Second)))
+	if reached = segment.After.Reaches(target.executed); reached {
+		segment.Until = state.StampOf(later(segment.Until.Time, target.until))
+	}
+
+	next := a.cursor
+	segment.Checkpoint = previous.Checkpoint
+	if c.selection.Count > 0 {
+		if next, err = c.cursor(); err != nil {
+			return false, err
+		}
+		if checkpoint != nil {
+			segment.Checkpoint = &backup.Checkpoint{Node: checkpoint.Node, PrimarySince: checkpoint.PrimarySince, Transaction: next.last}
+		}
+	}
+
+	err = a.timeline.Append(ctx, segment, func(w io.Writer) error {
+		if err := c.selection.Write(w); err != nil || c.selection.Count == 0 {
+			return err
+		}
+		if unchanged, _, err := logs.Matches(next.last); !unchanged {
+			return errors.Join(errors.New("the binary logs were purged or reset while they were copied"), err)
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+
+	next.after = a.timeline.Last.Archive.Name
+	a.cursor = next
+	if segment.TemporaryTables {
+		a.temporaryTablesAt = time.Now()
+	}
+	return reached, nil
+}
+
+// cursor returns where the scan for the next segment can begin. Its position is zero if this scan has skipped a transaction
+// that precedes a selected one.
+func (c *collector) cursor() (next cursor, err error) {
+	if !c.outOfOrder {
+		next.next = c.last.End()
+	}
+	next.last, err = c.last.Fingerprint()
+	return next, err
+}

@@ -1,0 +1,316 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"reflect"
+	"slices"
+	"time"
+
+	"resilver/config"
+	"resilver/healing/backup"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/state"
+)
+
+const (
+	// listRounds is how many intervals pass between two listings of the store, which find missing segments.
+	listRounds = 5
+	// supplyTimeout is how long the replicas may store nothing of what the primary lacks, before that counts as a gap.
+	supplyTimeout = 2 * time.Minute
+	// backupRetryDelay is the least time between two requests for a backup of the same timeline.
+	backupRetryDelay = 5 * time.Minute
+	// caveatPeriod is how long the status mentions temporary tables.
+	caveatPeriod    = 24 * time.Hour
+	maxProblemBytes = 1000
+)
+
+// primaryState is what the primary remembers from one round to the next.
+type primaryState struct {
+	window       backup.Window
+	listedBackup string // the newest backup in Raft when the store was listed
+	broken       string // window.Broken at the previous listing
+	cleaned      bool   // the remains of killed uploads have been removed
+
+	lackingSince   time.Time // zero unless this node's logs lack what follows lackingSegment
+	lackingSegment int
+
+	temporaryTablesAt time.Time
+}
+
+// round is one attempt of the primary to extend the archive.
+type round struct {
+	*Archiver
+	cfg     config.Backup
+	cluster model.ConsensusState
+	self    state.Observation
+	now     time.Time
+	report  model.BinlogArchive
+}
+
+// runAsPrimary runs a round and records its outcome in Raft.
+func (a *Archiver) runAsPrimary(ctx context.Context, cfg config.Backup, cluster model.ConsensusState, now time.Time) error {
+	r := &round{Archiver: a, cfg: cfg, cluster: cluster, self: a.opts.LastObservation(), now: now}
+	if len(a.samples.list()) == 0 || !r.self.Reachable || r.self.ServerUUID != cluster.Primary.ServerUUID {
+		return nil
+	}
+	if previous := cluster.Backups.Archive; previous != nil {
+		r.report = *previous
+	}
+	r.report.Node, r.report.Interval, r.report.Wanted = a.opts.Node, cfg.ArchiveInterval, ""
+
+	err := r.extend(ctx)
+	if t := a.timeline; t != nil && t.Number == r.report.Timeline {
+		r.report.Until = t.Last.Until
+		a.samples.dropBefore(t.Last.Until.Time)
+		err = errors.Join(err, r.checkWindow(ctx))
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+
+	a.nextRound = now.Truncate(cfg.ArchiveInterval).Add(cfg.ArchiveInterval)
+	if err != nil {
+		a.nextRound = time.Now().Add(min(retryInterval, cfg.ArchiveInterval/2))
+	}
+	r.noteProblem(err)
+	r.report.Caveat = r.caveat()
+
+	if previous := cluster.Backups.Archive; previous != nil && reflect.DeepEqual(*previous, r.report) {
+		return nil
+	}
+	return a.opts.Update(ctx, model.BackupUpdate{Archive: &r.report})
+}
+
+func (r *round) noteProblem(err error) {
+	if err == nil {
+		r.report.Problem, r.report.ProblemSince = "", state.Stamp{}
+		return
+	}
+
+	if r.report.Problem == "" {
+		r.opts.Logger.Warn("the binary log archive does not advance", "error", err)
+		r.report.ProblemSince = state.StampOf(r.now)
+	}
+	text := []rune(state.OneLine(err.Error()))
+	r.report.Problem = string(text[:min(len(text), maxProblemBytes)])
+}
+
+// extend archives what is durable, in the current timeline if that can continue.
+func (r *round) extend(ctx context.Context) error {
+	if err := r.open(ctx, r.cfg); err != nil {
+		return err
+	}
+	if err := r.refresh(ctx); err != nil {
+		return r.storeError(err)
+	}
+
+	// A primary that has lost nothing has the whole timeline, which only earlier samples and primaries have extended.
+	samples := r.samples.list()
+	if len(samples) == 0 {
+		return nil
+	}
+	end, err := r.whyTimelineEnds(samples[len(samples)-1])
+	if err != nil {
+		return err
+	}
+	if end.reason != "" {
+		return r.startTimeline(ctx, end)
+	}
+	r.adoptTimeline()
+
+	last := r.timeline.Last
+	samples = slices.DeleteFunc(samples, func(s sample) bool { return !state.StampOf(s.until).After(last.Until.Time) })
+	if len(samples) == 0 {
+		return nil
+	}
+	if samples, err = r.queryAcknowledgers(ctx, r.cluster, r.self).durable(samples, last.After); err != nil {
+		return err
+	}
+	target := samples[len(samples)-1]
+
+	err = r.appendUpTo(ctx, samples, &backup.Checkpoint{Node: r.opts.Node, PrimarySince: r.cluster.Primary.Since})
+	if lack, lacking := errors.AsType[*lackError](err); lacking {
+		return r.askReplicas(ctx, target, lack)
+	}
+	r.lackingSince = time.Time{}
+	if err != nil {
+		return r.storeError(err)
+	}
+	return nil
+}
+
+// storeError makes the next round open the store again, in case its credentials have changed.
+func (r *round) storeError(err error) error {
+	r.settings = ""
+	return fmt.Errorf("%w. Fix: run `resilver doctor` on %s", err, r.opts.Node)
+}
+
+// refresh brings the timeline up to date. It lists the store only now and then.
+func (r *round) refresh(ctx context.Context) error {
+	newest := r.cluster.Backups.NewestID()
+	unconfirmed := r.window.Broken != nil && r.window.Broken.Error() != r.broken
+	if r.timeline != nil && r.now.Sub(r.listedAt) < listRounds*r.cfg.ArchiveInterval && newest == r.listedBackup && !unconfirmed {
+		if err := r.timeline.Refresh(ctx); !errors.Is(err, backup.ErrDamaged) {
+			return err
+		}
+	}
+
+	if err := r.list(ctx, r.cluster.ClusterID); err != nil {
+		return err
+	}
+	r.listedBackup, r.broken = newest, ""
+	if r.window.Broken != nil {
+		r.broken = r.window.Broken.Error()
+	}
+	r.window = backup.Window{}
+
+	if r.timeline != nil && !r.cleaned && r.cluster.Backups.Archive != nil && r.cluster.Backups.Archive.Wanted == "" {
+		r.cleaned = r.timeline.RemoveUnfinished(ctx) == nil
+	}
+	return nil
+}
+
+func (r *round) whyTimelineEnds(newest sample) (timelineEnd, error) {
+	if end := checkContinuity(r.timeline, r.cluster, r.self, newest); end.reason != "" {
+		return end, nil
+	}
+	logs, err := r.opts.Logs()
+	if err != nil {
+		return timelineEnd{}, err
+	}
+	return checkCheckpoint(r.timeline, r.cluster.Primary, logs)
+}
+
+// askReplicas asks the replicas for what this node's logs lack. It ends the timeline if they do not supply it.
+func (r *round) askReplicas(ctx context.Context, target sample, lack *lackError) error {
+	if r.lackingSince.IsZero() || r.lackingSegment != r.timeline.Last.Number {
+		r.lackingSince, r.lackingSegment = r.now, r.timeline.Last.Number
+	}
+	if r.now.Sub(r.lackingSince) < supplyTimeout {
+		r.report.Wanted = target.executed.String()
+		return fmt.Errorf("waiting for a replica to supply transactions, because on %s %w", r.opts.Node, lack)
+	}
+
+	if lack.damaged { // the new timeline would begin in the same file
+		rotateCtx, cancel := context.WithTimeout(ctx, queryTimeout)
+		defer cancel()
+		if err := r.opts.Server.RotateBinlog(rotateCtx); err != nil {
+			return errors.Join(lack, err)
+		}
+		r.takeSample(ctx)
+	}
+	return r.startTimeline(ctx, gap("no node could supply the next transactions; on %s %s", r.opts.Node, gtids.Abbreviate(lack.Error())))
+}
+
+// startTimeline begins the next timeline at the primary's present state.
+func (r *round) startTimeline(ctx context.Context, end timelineEnd) error {
+	// resilver keeps a primary read-only that may have lost data. A failover can then still continue the timeline.
+	samples := r.samples.list()
+	if len(samples) == 0 || end.isGap && !r.self.Writable() {
+		return fmt.Errorf("%s; a new timeline begins once the primary is writable. Fix: see `resilver status`", end.reason)
+	}
+
+	newest := samples[len(samples)-1]
+	info := backup.TimelineInfo{
+		Cluster:   r.opts.Cluster,
+		ClusterID: r.cluster.ClusterID,
+		Number:    r.report.Timeline + 1,
+		Started:   state.StampOf(newest.until),
+		Start:     newest.executed,
+		Reason:    end.reason,
+		IsGap:     end.isGap,
+		History:   historyOf(r.cluster),
+	}
+	if r.timeline != nil {
+		info.Number = max(info.Number, r.timeline.Number+1)
+	}
+
+	timeline, err := r.repo.StartTimeline(ctx, info)
+	for errors.Is(err, fs.ErrExist) && ctx.Err() == nil { // the listing has left out a damaged one
+		info.Number++
+		timeline, err = r.repo.StartTimeline(ctx, info)
+	}
+	if err != nil {
+		return r.storeError(err)
+	}
+
+	r.opts.Logger.Info("new timeline in the binary log archive", "timeline", info.Number, "reason", end.reason)
+	r.timeline, r.window, r.lackingSince = timeline, backup.Window{}, time.Time{}
+	r.adoptTimeline()
+	return nil
+}
+
+// adoptTimeline puts the current timeline into the report. The round that began it may not have reached Raft.
+func (r *round) adoptTimeline() {
+	t := r.timeline
+	if t.Number == r.report.Timeline {
+		return
+	}
+	if t.IsGap {
+		r.report.Gap = &model.ArchiveGap{From: r.report.Until, Time: t.Started, Reason: t.Reason}
+	}
+	r.report.Timeline, r.report.From = t.Number, state.Stamp{}
+	r.report.BackupWanted = state.StampOf(r.now)
+}
+
+// checkWindow reports the restorable window, and asks for a backup if there is none.
+func (r *round) checkWindow(ctx context.Context) (err error) {
+	if r.window.Oldest == nil {
+		if r.window, err = r.timeline.Window(ctx); err != nil {
+			return err
+		}
+	}
+	r.report.From = r.window.From
+
+	// A listing that overlaps an upload or an expiry may miss objects, so it takes two.
+	if broken := r.window.Broken; broken != nil && broken.Error() != r.broken {
+		return nil
+	} else if broken != nil && (r.report.Gap == nil || r.report.Gap.Reason != r.broken) {
+		r.report.Gap = &model.ArchiveGap{Time: state.StampOf(r.now), Reason: r.broken}
+	}
+	if r.window.Oldest != nil {
+		return nil
+	}
+	return r.askForBackup(ctx)
+}
+
+// askForBackup asks for a backup, unless one is under way or the last one may yet become usable.
+func (r *round) askForBackup(ctx context.Context) error {
+	backups, wanted := r.cluster.Backups, r.report.BackupWanted.Time
+	newest := backups.Newest
+	if wanted.After(backups.ServedUntil(r.now)) || newest != nil && newest.Taken.After(r.timeline.Last.Until.Time) {
+		return nil
+	}
+
+	if newest != nil {
+		if _, err := backup.Find(ctx, config.Backup{Store: r.cfg.Store, S3: r.cfg.S3}, newest.ID); errors.Is(err, backup.ErrNotFound) {
+			return fmt.Errorf("backup %s of %s is not in backup.store on %s, so the archive has nothing to restore onto. "+
+				"Fix: set backup.store to a mount or a bucket that all nodes share", newest.ID, newest.Node, r.opts.Node)
+		}
+	}
+
+	// A lagging donor gives a backup from before the timeline. The delay doubles, because each attempt is a full clone.
+	delay := min(max(backupRetryDelay, wanted.Sub(r.timeline.Started.Time)), time.Hour)
+	if r.now.Sub(wanted) >= delay || r.report.Gap != nil && r.report.Gap.Time.After(wanted) {
+		r.report.BackupWanted = state.StampOf(r.now)
+	}
+	return nil
+}
+
+// caveat says which archived transactions may not restore correctly.
+func (r *round) caveat() string {
+	switch unlogged := r.opts.Unlogged(); {
+	case unlogged != "":
+		return "binary log filters on " + r.opts.Node + " exclude schemas (" + unlogged + "), so a restore has only the backup's state of those. " +
+			"Fix: remove binlog_do_db and binlog_ignore_db"
+	case r.self.LogFormat == "STATEMENT":
+		return "binlog_format is STATEMENT on " + r.opts.Node + ", so statements that are not deterministic may restore to other rows. Fix: use ROW"
+	case r.now.Sub(r.temporaryTablesAt) < caveatPeriod:
+		return "the binary log has statements that use temporary tables, so a restore fails if its backup was taken while one existed. Fix: use binlog_format=ROW"
+	}
+	return ""
+}
