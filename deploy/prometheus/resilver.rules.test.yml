@@ -253,6 +253,41 @@ tests:
       - {alertname: ResilverBackupFailed, eval_time: 102m}
       - {alertname: ResilverBackupOverdue, eval_time: 102m}
 
+  - name: the binary log archive has every problem for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'resilver_binlog_archive_stuck{job="resilver",instance="db1:7375",cluster="orders"}', values: '0x9 1x10 0x10'}
+      - {series: 'resilver_binlog_archive_gap{job="resilver",instance="db1:7375",cluster="orders"}', values: '0x9 1x10 0x10'}
+      - {series: 'resilver_restore_test_failing{job="resilver",instance="db1:7375",cluster="orders"}', values: '0x9 1x10 0x10'}
+    alert_rule_test:
+      - {alertname: ResilverBinlogArchiveStuck, eval_time: 9m}
+      - alertname: ResilverBinlogArchiveStuck
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: the binary log archive is stuck"
+              description: "Recent transactions cannot be restored. Run on any node: resilver status"
+      - {alertname: ResilverBinlogArchiveStuck, eval_time: 25m}
+      - {alertname: ResilverBinlogArchiveGap, eval_time: 9m}
+      - alertname: ResilverBinlogArchiveGap
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: the binary log archive has a gap"
+              description: "Some past times cannot be restored. Run on any node: resilver status"
+      - {alertname: ResilverBinlogArchiveGap, eval_time: 25m}
+      - {alertname: ResilverRestoreTestFailed, eval_time: 9m}
+      - alertname: ResilverRestoreTestFailed
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: the last restore test failed"
+              description: "A point-in-time restore would probably fail, too. Run on any node: resilver status"
+      - {alertname: ResilverRestoreTestFailed, eval_time: 25m}
+
   - name: db2 has extra rows, and db3 lacks some for a moment
     interval: 1m
     input_series:

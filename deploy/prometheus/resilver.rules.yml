@@ -192,6 +192,33 @@ groups:
           summary: "{{ $labels.cluster }}: the last backup failed"
           description: "No backup has succeeded since. Run on any node: resilver status"
 
+      - alert: ResilverBinlogArchiveStuck
+        expr: max by (job, cluster) (resilver_binlog_archive_stuck) == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: the binary log archive is stuck"
+          description: "Recent transactions cannot be restored. Run on any node: resilver status"
+
+      - alert: ResilverBinlogArchiveGap
+        expr: max by (job, cluster) (resilver_binlog_archive_gap) == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: the binary log archive has a gap"
+          description: "Some past times cannot be restored. Run on any node: resilver status"
+
+      - alert: ResilverRestoreTestFailed
+        expr: max by (job, cluster) (resilver_restore_test_failing) == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: the last restore test failed"
+          description: "A point-in-time restore would probably fail, too. Run on any node: resilver status"
+
       # Rows that are missing or different on only one replica are normally repaired within
       # minutes.
       - alert: ResilverRowsDiffer

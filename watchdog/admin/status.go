@@ -69,6 +69,8 @@ type Status struct {
 	RecentFailovers []RecentFailover `json:"recent_failovers" api:"always,public"`
 	// Backups describes the backups in backup.store; absent if there is neither a backup nor a schedule.
 	Backups *BackupStatus `json:"backups,omitempty" api:"public"`
+	// BinlogArchive is absent unless backup.archive_binlogs is set.
+	BinlogArchive *ArchiveStatus `json:"binlog_archive,omitempty" api:"public"`
 	// Retry is set if the last clone that an operator requested on this node was interrupted.
 	Retry *model.Retry `json:"retry,omitempty"`
 	// Restore is the last time that the cluster went back to a backup, if it ever has.

@@ -123,6 +123,9 @@ func (s *Status) problems() []string {
 	add(len(s.Pauses) > 0, "automatic recovery is paused for "+s.pausedNodes())
 	add(s.Backups.IsFailing(), "the last backup failed")
 	add(s.Backups.IsOverdue(), "a backup is overdue")
+	add(s.BinlogArchive.IsStuck(), "the binary log archive is stuck")
+	add(s.BinlogArchive.HasOpenGap(), "the binary log archive has a gap")
+	add(s.BinlogArchive.TestFailed(), "the last restore test failed")
 	add(len(s.Secret) > 0, "the cluster secret needs attention")
 	return out
 }

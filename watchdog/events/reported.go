@@ -25,6 +25,7 @@ type ReportedState struct {
 	Accepted     *model.Acceptance   `json:"accepted,omitempty"`
 	Restarts     Restarts            `json:"restarts"`
 	Backups      reportedBackups     `json:"backups,omitzero"`
+	Archive      reportedArchive     `json:"binlog_archive,omitzero"`
 	// LastRoleChange is the start epoch of the last switchover or failover that was reported.
 	LastRoleChange uint64 `json:"switched,omitempty"`
 	// HookRuns has, by node, the time of the last reported run of the node.on_role hook.
@@ -93,6 +94,7 @@ func (r *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
 	events = append(events, r.primaryEvents(s, now)...)
 	events = append(events, r.connectivityEvents(s, now)...)
 	events = append(events, r.backupEvents(s, now)...)
+	events = append(events, r.archiveEvents(s, now)...)
 	events = append(events, r.raftEvents(s.Lease, now)...)
 	slices.SortStableFunc(events, func(a, b model.Event) int { return strings.Compare(a.Node, b.Node) })
 	return events

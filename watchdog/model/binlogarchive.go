@@ -44,3 +44,33 @@ func (b Backups) BackupWanted() time.Time {
 	}
 	return b.Archive.BackupWanted.Time
 }
+
+// archiveGrace is how long the archive may fall behind, or have a problem, before it counts as stuck. It covers a failover,
+// and a short outage of the store.
+const archiveGrace = 10 * time.Minute
+
+// BinlogArchive returns the primary's last report, and whether any member has backup.archive_binlogs.
+func (s ConsensusState) BinlogArchive() (report BinlogArchive, enabled bool) {
+	if s.Backups.Archive != nil {
+		report = *s.Backups.Archive
+	}
+	return report, !s.archivingSince().IsZero()
+}
+
+func (s ConsensusState) archivingSince() (since time.Time) {
+	for _, name := range s.Members {
+		if at := s.Backups.Archivers[name]; !at.IsZero() && (since.IsZero() || at.Before(since)) {
+			since = at.Time
+		}
+	}
+	return since
+}
+
+// ArchiveStuck reports whether the binary log archive is on, but has not worked for too long.
+func (s ConsensusState) ArchiveStuck(now time.Time) bool {
+	report, enabled := s.BinlogArchive()
+	if !enabled || now.Sub(s.archivingSince()) < archiveGrace {
+		return false
+	}
+	return now.Sub(report.Until.Time) > archiveGrace+report.Interval || report.Problem != "" && now.Sub(report.ProblemSince.Time) > archiveGrace
+}

@@ -15,7 +15,7 @@ const (
 	EventSemiSync EventKind = "semi-sync" // managed semi-sync starts or stops protecting writes
 	EventBreaker  EventKind = "breaker"
 	EventPause    EventKind = "pause"
-	EventBackup   EventKind = "backup" // scheduled backups are overdue, cannot start, or work again
+	EventBackup   EventKind = "backup" // scheduled backups are overdue, cannot start, or work again; the binary log archive
 	EventAccept   EventKind = "accept"
 	EventRebuild  EventKind = "rebuild" // a rebuild, drill, backup, rollback or other remedy started or ended
 )

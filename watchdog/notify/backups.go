@@ -1,6 +1,9 @@
 package notify
 
-import "resilver/watchdog/admin"
+import (
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+)
 
 // backupProblems returns the problems of the backups in backup.store: the last one has failed, or one is overdue.
 func backupProblems(backups *admin.BackupStatus) (all []Problem) {
@@ -19,4 +22,30 @@ func backupProblems(backups *admin.BackupStatus) (all []Problem) {
 		all = append(all, Problem{Kind: KindBackupOverdue, After: afterOutage, Text: "The backup that was due at " + backups.Due.String() + " is overdue." + newest + seeStatus})
 	}
 	return all
+}
+
+// archiveProblems returns the problems of the binary log archive: it is stuck, or its last restore test has failed.
+func archiveProblems(archive *admin.ArchiveStatus) (all []Problem) {
+	if archive.IsStuck() {
+		all = append(all, Problem{Kind: KindArchiveStuck, After: afterOutage, Text: "The binary log archive is stuck, so recent transactions cannot be restored." + seeStatus})
+	}
+	if archive.TestFailed() {
+		all = append(all, Problem{Kind: KindRestoreTestFailed, After: afterGossip, Text: "The restore test on " + archive.Test.Node + " failed." + seeStatus})
+	}
+	return all
+}
+
+// archiveGapEvent returns the event for the last gap in the binary log archive, and false if there was none.
+func archiveGapEvent(raft model.ConsensusState) (event, bool) {
+	report, _ := raft.BinlogArchive()
+	if report.Gap == nil {
+		return event{}, false
+	}
+	return event{
+		key:      string(KindArchiveGap) + ":" + report.Gap.Time.String(),
+		kind:     KindArchiveGap,
+		severity: Warning,
+		at:       report.Gap.Time.Time,
+		text:     "The binary log archive has a gap, so some past times cannot be restored." + seeStatus,
+	}, true
 }

@@ -35,6 +35,9 @@ func eventsOf(raft model.ConsensusState) []event {
 	if e, ok := switchoverEvent(raft); ok {
 		all = append(all, e)
 	}
+	if e, ok := archiveGapEvent(raft); ok {
+		all = append(all, e)
+	}
 	for _, record := range raft.History {
 		if e, ok := historyEvent(record); ok {
 			all = append(all, e)
@@ -128,7 +131,7 @@ func historyEvent(r model.Record) (event, bool) {
 			e.severity = Warning
 			e.text += " Data that existed only on " + r.Node + " was set aside for you to review." + seeHistory
 		}
-	case failed && r.Store == nil: // see backupProblems
+	case failed && r.Store == nil && !r.IsRestoreTest(): // see backupProblems and archiveProblems
 		e.kind = KindHealFailed
 		if r.IsDrill() {
 			e.kind = KindDrillFailed

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"io"
+	"strings"
 
 	"resilver/watchdog/admin"
 )
@@ -25,4 +26,16 @@ func printBackupProblems(w io.Writer, backups *admin.BackupStatus) {
 		safeFprintf(w, "backups: the one due at %s is waiting%s\n", stampText(backups.Due), waiting)
 	}
 	printStatusFix(w, backups.Fix)
+}
+
+// printArchiveNotices prints the problems and warnings of the binary log archive.
+func printArchiveNotices(w io.Writer, archive *admin.ArchiveStatus) {
+	if archive == nil {
+		return
+	}
+	for _, notice := range archive.Notices {
+		text, fix, _ := strings.Cut(notice.Text, ". Fix: ")
+		safeFprintf(w, "binary logs: %s: %s\n", notice.Title, text)
+		printStatusFix(w, fix)
+	}
 }

@@ -98,6 +98,9 @@ func printClusterVerdict(w io.Writer, status admin.Status) {
 	if status.Backups != nil {
 		safeFprintf(w, "%s\n", status.Backups.Summary)
 	}
+	if status.BinlogArchive != nil {
+		safeFprintf(w, "%s\n", status.BinlogArchive.Summary)
+	}
 	if status.FailoverSeconds != nil && status.Verdict.State == "" {
 		safeFprintf(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", status.Node)
 	}
@@ -261,6 +264,7 @@ func printClusterProblems(w io.Writer, status admin.Status) {
 	}
 
 	printBackupProblems(w, status.Backups)
+	printArchiveNotices(w, status.BinlogArchive)
 	printSecretFindings(w, status.Secret)
 	printCertificateWarnings(w, status, false)
 }

@@ -22,17 +22,46 @@ func newBackupMetrics(gauge func(name, help string, labels ...string) *prometheu
 
 // update exports s, which may be nil.
 func (m backupMetrics) update(s *admin.BackupStatus) {
-	export := func(gauge *prometheus.GaugeVec, known bool, value func() float64) {
-		if known {
-			gauge.WithLabelValues().Set(value())
-		} else {
-			gauge.DeleteLabelValues()
-		}
-	}
-
 	scheduled := s != nil && !s.Due.IsZero()
-	export(m.newest, s != nil && s.Newest != nil, func() float64 { return float64(s.Newest.Taken.Unix()) })
-	export(m.due, scheduled, func() float64 { return float64(s.Due.Unix()) })
-	export(m.overdue, scheduled, func() float64 { return boolToFloat(s.Overdue) })
-	export(m.failing, s != nil, func() float64 { return boolToFloat(s.IsFailing()) })
+	exportIf(m.newest, s != nil && s.Newest != nil, func() float64 { return float64(s.Newest.Taken.Unix()) })
+	exportIf(m.due, scheduled, func() float64 { return float64(s.Due.Unix()) })
+	exportIf(m.overdue, scheduled, func() float64 { return boolToFloat(s.Overdue) })
+	exportIf(m.failing, s != nil, func() float64 { return boolToFloat(s.IsFailing()) })
+}
+
+// archiveMetrics describe the binary log archive. All are absent without backup.archive_binlogs.
+type archiveMetrics struct {
+	from, until, stuck, gap, tested, testFailing *prometheus.GaugeVec
+}
+
+func newArchiveMetrics(gauge func(name, help string, labels ...string) *prometheus.GaugeVec) archiveMetrics {
+	return archiveMetrics{
+		from:        gauge("resilver_binlog_archive_start_timestamp_seconds", "The start of the current timeline's restorable window; absent while it has none."),
+		until:       gauge("resilver_binlog_archive_end_timestamp_seconds", "The end of the binary log archive; absent if nothing is archived."),
+		stuck:       gauge("resilver_binlog_archive_stuck", "1 if the binary log archive has not worked for ten minutes, 0 if not; absent without backup.archive_binlogs."),
+		gap:         gauge("resilver_binlog_archive_gap", "1 for a day after a gap in the binary log archive, and until it is restorable again, 0 otherwise; absent without backup.archive_binlogs."),
+		tested:      gauge("resilver_restore_test_timestamp_seconds", "When the last restore test ended; absent before the first."),
+		testFailing: gauge("resilver_restore_test_failing", "1 if the last restore test failed, 0 if it passed; absent before the first."),
+	}
+}
+
+// update exports s, which may be nil.
+func (m archiveMetrics) update(s *admin.ArchiveStatus) {
+	exportIf(m.from, s != nil && !s.From.IsZero(), func() float64 { return float64(s.From.Unix()) })
+	exportIf(m.until, s != nil && !s.Until.IsZero(), func() float64 { return float64(s.Until.Unix()) })
+	exportIf(m.stuck, s != nil, func() float64 { return boolToFloat(s.Stuck) })
+	exportIf(m.gap, s != nil, func() float64 { return boolToFloat(s.Gap != nil) })
+
+	tested := s != nil && s.Test != nil
+	exportIf(m.tested, tested, func() float64 { return float64(s.Test.Time.Unix()) })
+	exportIf(m.testFailing, tested, func() float64 { return boolToFloat(s.TestFailed()) })
+}
+
+// exportIf sets a gauge without labels if its value is known, and removes it otherwise.
+func exportIf(gauge *prometheus.GaugeVec, known bool, value func() float64) {
+	if known {
+		gauge.WithLabelValues().Set(value())
+	} else {
+		gauge.DeleteLabelValues()
+	}
 }

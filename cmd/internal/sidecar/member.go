@@ -157,6 +157,7 @@ func (s *member) exportClusterMetrics() {
 	cluster := s.raft.State()
 	s.nodeMetrics.setLastFailover(cluster.Failovers)
 	s.nodeMetrics.backups.update(admin.NewBackupStatus(cluster, s.gossip.View(), s.maxReportAge(), time.Now()))
+	s.nodeMetrics.archive.update(admin.NewArchiveStatus(cluster, time.Now()))
 }
 
 func (s *member) buildPeerPort() error {

@@ -28,6 +28,7 @@ type memberMetrics struct {
 	certificateExpiry *prometheus.GaugeVec
 	webhook           *prometheus.CounterVec
 	backups           backupMetrics
+	archive           archiveMetrics
 }
 
 func newMemberMetrics(registry *prometheus.Registry, cluster, version string) *memberMetrics {
@@ -41,6 +42,7 @@ func newMemberMetrics(registry *prometheus.Registry, cluster, version string) *m
 	m.failoverLossless = m.newGauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first.")
 	m.certificateExpiry = m.newGauge("resilver_certificate_expiry_timestamp_seconds", "When this node's certificate (`node`) and the CA that signed it (`ca`) expire.", "certificate")
 	m.backups = newBackupMetrics(m.newGauge)
+	m.archive = newArchiveMetrics(m.newGauge)
 
 	m.webhook = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "resilver_webhook_total",

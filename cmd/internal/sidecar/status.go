@@ -87,6 +87,7 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 
 	status.Certificates = admin.CertificateWarnings(certificateExpiries(view), s.certificateRenewal(), now)
 	status.Backups = admin.NewBackupStatus(cluster, view, s.maxReportAge(), now)
+	status.BinlogArchive = admin.NewArchiveStatus(cluster, now)
 	status.NeverSeen = s.neverSeenAddresses()
 	if writes.Starting && len(status.NeverSeen) > 0 {
 		// This looks like a new cluster, but may be an existing one in which only nodes that lost their data are up.

@@ -58,6 +58,7 @@ function renderStatus(status) {
   update($("readiness"), [status.verdict.failover, status.failover], () => [status.verdict.failover, fixAdvice(status.failover?.fix) ?? ""]);
   update($("semi-sync"), [status.semi_sync], () => [status.semi_sync?.summary ?? ""]);
   update($("backups"), [status.backups?.summary], () => [status.backups?.summary ?? ""]);
+  update($("binlog-archive"), [status.binlog_archive?.summary], () => [status.binlog_archive?.summary ?? ""]);
   update($("failovers"), status.recent_failovers, () => status.recent_failovers.map(failoverCard));
 
   const notices = collectNotices(status);
@@ -92,7 +93,8 @@ function severity(status) {
   const noWrites = status.verdict.state === "no-writes" || status.writes?.reason;
   const cannotHeal = status.breaker.open || !status.quorum || status.unheard.length
     || status.certificates?.some(certificate => certificate.expired);
-  const noBackup = status.backups?.overdue || status.backups?.failure;
+  const noBackup = status.backups?.overdue || status.backups?.failure
+    || status.binlog_archive?.stuck || status.binlog_archive?.test?.outcome === "failed";
   return broken || lostData || noWrites || cannotHeal || noBackup ? "bad" : "busy";
 }
 
@@ -123,6 +125,8 @@ function collectNotices(status) {
   if (backups?.overdue || backups?.waiting) {
     add(backups.overdue ? "Backup overdue" : "Backup waiting", backups.waiting ?? "none has succeeded", backups.failure ? null : backups.fix, backups.due);
   }
+
+  for (const notice of status.binlog_archive?.notices ?? []) add(`Binary logs, ${notice.title.toLowerCase()}`, notice.text);
 
   for (const node of status.nodes) {
     if (node.detail) add(node.name, node.detail, node.cure);
