@@ -44,6 +44,11 @@ type ReplayResult struct {
 // transaction. After an error it must be discarded. No process and no relay log is left.
 func ReplayOnClone(ctx context.Context, opts Options, datadir string, replay Replay) (ReplayResult, error) {
 	engine := detectEngine(opts.Paths)
+	if engine.flavor == mariaDB.flavor {
+		if err := checkNoFixedRewrite(ctx, opts.CommandLine); err != nil {
+			return ReplayResult{}, err
+		}
+	}
 	return replay.run(ctx, engine, datadir, func(accountSQL secret.Secret) (*Server, error) {
 		opts.firstSQL, opts.Maintenance, opts.ReplicaServerID = accountSQL, mysql.MaintenanceLogin{}, 0
 		opts.replayOptions = engine.replayOptions(replayMemory(datadir, opts.SpareMemory))
@@ -72,7 +77,10 @@ func ReplayInDirectory(ctx context.Context, opts ServeOptions, datadir string, r
 	if _, hasLog := errors.AsType[*ServerError](err); hasLog && ctx.Err() == nil {
 		return ReplayResult{}, errors.Join(err, home.removeKeys())
 	}
-	return result, errors.Join(err, os.RemoveAll(home.path))
+	if err := errors.Join(err, os.RemoveAll(home.path)); err != nil {
+		return ReplayResult{}, err
+	}
+	return result, nil
 }
 
 // run replays in the server that start starts. accountSQL must be in that server's init file.

@@ -26,7 +26,7 @@ const (
 	// nextBatchName is the file in the work directory that is being filled while the server applies the previous batch.
 	nextBatchName = "relay-next"
 
-	// The interval between two looks at the applier grows, so that they do not count as progress of a stalled server.
+	// The interval between two probes of the applier grows, so that they do not count as progress of a stalled server.
 	minReplayPoll = 5 * time.Millisecond
 	maxReplayPoll = 500 * time.Millisecond
 )
@@ -39,7 +39,8 @@ type relayFeed struct {
 	progress func(applied int)
 	backup   gtidset.Set
 
-	exhausted bool // the source has no further piece
+	exhausted bool        // the source has no further piece
+	lastSeen  gtidset.Set // the server's GTIDs at the last probe
 
 	// These are verified.
 	executed gtidset.Set
@@ -63,7 +64,11 @@ func (f *relayFeed) applyAll(ctx context.Context) error {
 
 		both, ctx := errgroup.WithContext(ctx)
 		both.Go(func() error {
-			return f.server.unlessStalled(ctx, func(ctx context.Context) error { return f.apply(ctx, current) })
+			err := f.server.unlessStalled(ctx, func(ctx context.Context) error { return f.apply(ctx, current) })
+			if errors.Is(err, stall.ErrStalled) {
+				return f.applierError(current, err)
+			}
+			return err
 		})
 		both.Go(func() (err error) {
 			next, err = f.fetch(ctx)
@@ -154,8 +159,7 @@ func (f *relayFeed) apply(ctx context.Context, b batch) error {
 		return err
 	}
 
-	first, last := b.pieces[0], b.pieces[len(b.pieces)-1]
-	name := first.Name
+	name, last := b.pieces[0].Name, b.pieces[len(b.pieces)-1]
 	if len(b.pieces) > 1 {
 		name += " to " + last.Name
 	}
@@ -177,12 +181,13 @@ func (f *relayFeed) waitForEnd(ctx context.Context, b batch) error {
 		if err != nil {
 			return err
 		}
-		executed, applied, err := f.readProgress(status)
+		var applied int
+		f.lastSeen, applied, err = f.readProgress(status)
 		switch {
 		case err != nil:
 			return err
 		case status.Failure != nil:
-			return f.applierError(b, executed, status.Failure)
+			return f.applierError(b, status.Failure)
 		case status.RelayLog == b.nextLog, status.RelayLog == b.log && status.Offset >= b.size:
 			return nil
 		case applied > reported:
@@ -218,14 +223,14 @@ func (f *relayFeed) readProgress(status mysql.ReplayStatus) (executed gtidset.Se
 }
 
 // applierError adds the failed transaction and its piece to the applier's error.
-func (f *relayFeed) applierError(b batch, executed gtidset.Set, failure error) error {
+func (f *relayFeed) applierError(b batch, failure error) error {
 	gtid, before, _ := binlog.FirstInRelayLog(f.server.work.root.Join(b.log), func(gtid string) bool {
 		if list, ok := gtidset.ParseMariaDB(gtid); ok && len(list) == 1 {
-			last, _ := executed.LastInDomain(list[0].Domain)
+			last, _ := f.lastSeen.LastInDomain(list[0].Domain)
 			return list[0].Sequence > last
 		}
 		set, err := gtidset.Parse(gtid)
-		return err != nil || !set.Subset(executed)
+		return err != nil || !set.Subset(f.lastSeen)
 	})
 
 	piece := b.pieces[0]

@@ -64,7 +64,7 @@ func (c *replayCase) start() {
 		args = append(args, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--mysqlx=OFF")
 	}
 
-	m.cmd = exec.Command(line.Prefix[0], args...)
+	m.cmd = exec.Command(line.Prefix[0], line.argv(args)[1:]...)
 	m.cmd.Dir = "/"
 	runtime.LockOSThread() // Pdeathsig fires when the forking thread exits
 	t.Cleanup(runtime.UnlockOSThread)

@@ -2,6 +2,8 @@ package sandbox
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -19,7 +21,8 @@ func (e *engine) replayOptions(poolSize int64) []string {
 		"--server-id=4294967295", "--replicate-same-server-id", "--skip-log-bin",
 		"--relay-log-purge=ON", "--relay-log-recovery=OFF", "--relay-log-space-limit=0",
 		"--read-only=OFF", "--transaction-read-only=OFF", "--max-allowed-packet=1G",
-		// The primary has accepted every statement, perhaps in a session with laxer settings.
+		// The primary has accepted every statement, perhaps in a session with laxer settings. MySQL now also ignores a
+		// DATA DIRECTORY that it does not know, as MariaDB does without symbolic links.
 		"--innodb-strict-mode=OFF",
 		// Gap locks of a prepared XA transaction could block a later transaction that they did not block on the primary.
 		"--transaction-isolation=READ-COMMITTED",
@@ -46,6 +49,23 @@ func (e *engine) replayOptions(poolSize int64) []string {
 		"--replica-max-allowed-packet=1G", "--replica-sql-verify-checksum=ON", "--disabled-storage-engines=",
 		"--loose-mysql-native-password=ON", "--loose-restrict-fk-on-non-standard-key=OFF",
 	)
+}
+
+// firstMariaDBWithRewriteVariable is the first version in which a statement can remove replicate_rewrite_db.
+const firstMariaDBWithRewriteVariable = 101100
+
+// checkNoFixedRewrite fails if MariaDB's options would make the replay change other schemas than the primary did.
+func checkNoFixedRewrite(ctx context.Context, commandLine CommandLine) error {
+	version, err := VersionOf(ctx, commandLine)
+	if err != nil || VersionNumber(version) >= firstMariaDBWithRewriteVariable {
+		return err
+	}
+	options, err := ReadOptionFiles(ctx, commandLine)
+	if err == nil && ParseOptions(slices.Concat(options, commandLine.Args))["replicate_rewrite_db"] != "" {
+		return errors.New("replicate_rewrite_db would redirect the replayed transactions, and MariaDB before 10.11 cannot turn it off: " +
+			"remove it from this node's option files, or restore with `resilver restore --to DIR`")
+	}
+	return err
 }
 
 // replayOptions returns the options of a replay without option files. Those would size the redo log, and make MariaDB

@@ -12,15 +12,18 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/stall"
 )
 
 // harmfulOptions would make a replica skip, change or refuse transactions.
 func (c *replayCase) harmfulOptions() []string {
 	return append(strings.Fields(c.pick(
-		"--replica-skip-errors=all --replica-exec-mode=IDEMPOTENT --sql-require-primary-key=ON --replica-parallel-workers=4 --password-history=3",
+		"--replica-skip-errors=all --replica-exec-mode=IDEMPOTENT --sql-require-primary-key=ON --replica-parallel-workers=4 --password-history=3 "+
+			"--replicate-ignore-db=:shop",
 		"--slave-skip-errors=all --slave-exec-mode=IDEMPOTENT --replicate-events-marked-for-skip=FILTER_ON_SLAVE --slave-parallel-threads=4 --log-slave-updates")),
 		"--server-id=7", "--replicate-do-db=other", "--replicate-wild-ignore-table=shop.%", "--replicate-ignore-table=shop.t",
 		"--replicate-rewrite-db=shop->other", "--max-allowed-packet=1M", "--autocommit=0", "--sql-mode=ANSI,NO_BACKSLASH_ESCAPES,TRADITIONAL")
@@ -103,13 +106,15 @@ func TestReplayKeepsXATransactionsPrepared(t *testing.T) {
 		c.primary.exec(prepare("open")...)
 		c.newSession()
 		c.primary.exec("INSERT INTO t (v) VALUES ('later')", "FLUSH PRIVILEGES")
+		c.primary.exec(prepare("last")...)
+		c.newSession()
 
 		oneBatchPerPiece(t)
 		datadir := c.unpack()
 		result, err := ReplayOnClone(t.Context(), c.options.Options, datadir, Replay{Executed: c.backup, Source: &pieces{list: c.archive(2)}})
 		check(t, err)
-		if result.PreparedXA != 1 {
-			t.Errorf("%+v, want one prepared transaction", result)
+		if result.PreparedXA != 2 {
+			t.Errorf("%+v, want two prepared transactions", result)
 		}
 		c.checkServed(c.serveOptions(t), datadir, rowsOf(t, c.primary.db, shopRows), shopRows)
 		c.checkTestStart(datadir, result)
@@ -196,5 +201,22 @@ func TestReplayStaysInsideTheDatadir(t *testing.T) {
 		}
 		check(t, err)
 		c.checkServed(c.serveOptions(t), datadir, "7|\n", "SELECT * FROM shop.far")
+	})
+}
+
+func TestReplayEndsIfTheApplierIsStuck(t *testing.T) {
+	onBothPrimaries(t, func(t *testing.T, c *replayCase) {
+		c.takeBackup("INSERT INTO t VALUES (1, '')", "XA START 'x'", "UPDATE t SET v = 'locked'", "XA END 'x'", "XA PREPARE 'x'")
+		c.primary.exec("XA COMMIT 'x'", "UPDATE t SET v = 'later'")
+		update := c.archive(1)[1:] // it waits for the lock of the prepared transaction
+		c.primary.kill()
+
+		o := c.options.Options
+		o.BootTimeout = 8 * time.Second
+		_, err := ReplayOnClone(t.Context(), o, c.unpack(), Replay{Executed: c.backup, Source: &pieces{list: update}})
+		if !errors.Is(err, stall.ErrStalled) || !strings.Contains(err.Error(), "piece 2") {
+			t.Errorf("got %v", err)
+		}
+		c.checkNothingLeft()
 	})
 }

@@ -1,0 +1,67 @@
+package binlog
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"resilver/watchdog/mysql/rowlog"
+)
+
+// chunkedPiece is a source of one transaction, which it writes in chunks of a size.
+type chunkedPiece struct {
+	data []byte
+	size int
+}
+
+func (p chunkedPiece) Next(_ context.Context, w io.Writer) (Piece, error) {
+	for chunk := range slices.Chunk(p.data, p.size) {
+		if _, err := w.Write(chunk); err != nil {
+			return Piece{}, err
+		}
+	}
+	return Piece{Name: "the piece", Transactions: 1}, nil
+}
+
+func TestRelayWriterChangesOnlyRotationsAndRepeatedStarts(t *testing.T) {
+	build := func(kind byte, body []byte) []byte {
+		e := append(make([]byte, rowlog.HeaderSize), body...)
+		e[rowlog.TypeOffset] = kind
+		binary.LittleEndian.PutUint32(e[rowlog.LengthOffset:], uint32(len(e)+crc32.Size))
+		return binary.LittleEndian.AppendUint32(e, crc32.ChecksumIEEE(e))
+	}
+	format := func(started byte) []byte {
+		return build(rowlog.FormatEvent, append(make([]byte, 52), started, 0, 0, 0, rowlog.HeaderSize, 1))
+	}
+	query := func(text string) []byte {
+		return build(rowlog.QueryEvent, append(make([]byte, queryFixedSize+1), text...))
+	}
+	gtid, long := build(rowlog.GTIDEvent, make([]byte, 42)), query("DO '"+strings.Repeat("x", maxBodyBytes)+"'")
+
+	piece := slices.Concat(format(1), format(1), format(2), gtid, long, query("ALTER INSTANCE ROTATE INNODB MASTER KEY"))
+	want := slices.Concat(format(1), format(0), format(2), gtid, long, query("BEGIN"), query("COMMIT"))
+	write := func(data []byte, size int) ([]byte, error) {
+		var log bytes.Buffer
+		w := RelayWriter{Source: chunkedPiece{data, size}, Events: NewEventTracker(nil, nil, false)}
+		_, err := w.WritePiece(t.Context(), &log)
+		return log.Bytes(), err
+	}
+
+	for _, size := range []int{1, 7, rowlog.HeaderSize, len(piece)} {
+		if got, err := write(piece, size); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("in chunks of %d: %d bytes, %v; want %d bytes", size, len(got), err, len(want))
+		}
+	}
+	for problem, data := range map[string][]byte{
+		"ends within an event": piece[:len(piece)-1], "has 0 transactions": format(1), "invalid event size": make([]byte, 100),
+	} {
+		if _, err := write(data, 7); err == nil || !strings.Contains(err.Error(), problem) {
+			t.Errorf("got %v, want %q", err, problem)
+		}
+	}
+}
