@@ -66,7 +66,7 @@ func TestPublicStringsAreAllowListed(t *testing.T) {
 		Arbiters.Address Arbiters.Health Arbiters.Hint Arbiters.Name Arbiters.Plain
 		Backups.Failure.ID Backups.Failure.Node Backups.Fix Backups.Newest.ID Backups.Newest.Node Backups.Running Backups.Summary
 		BinlogArchive.Notices.Title BinlogArchive.Summary
-		BinlogArchive.Test.ID BinlogArchive.Test.Node BinlogArchive.Test.Outcome BinlogArchive.Test.TestedPeriod.Backup
+		BinlogArchive.Test.ID BinlogArchive.Test.Node BinlogArchive.Test.Outcome BinlogArchive.Test.Backup
 		Certificates.Fix Certificates.Kind Certificates.Nodes Certificates.Text
 		Cluster Failover.Candidates Failover.Fix Failover.Reason Leader Lease.Donor Lease.Holder Lease.ID Lease.Phase Lease.Trigger Node
 		Nodes.Address Nodes.Hint Nodes.DonorState Nodes.Drill.Hint Nodes.Drill.ID Nodes.Drill.Outcome Nodes.Drill.Trigger
