@@ -28,6 +28,7 @@ type Backup struct {
 	// ArchiveBinlogs makes the primary store its transactions once per ArchiveInterval.
 	ArchiveBinlogs  bool          `yaml:"archive_binlogs"`
 	ArchiveInterval time.Duration `yaml:"archive_interval"`
+	TestSchedule    string        `yaml:"test_schedule"` // of restore tests; has an effect only with ArchiveBinlogs
 	S3              S3            `yaml:"s3"`
 	Age             Age           `yaml:"age"`
 }
@@ -105,6 +106,9 @@ func (c *Config) checkBackup(k *checker) {
 	}
 	if b.ArchiveBinlogs && strings.TrimSpace(b.Schedule) == "" {
 		k.report("backup.archive_binlogs", "binary logs are replayed onto scheduled backups, and expire with them", "set backup.schedule, such as \"0 2 * * *\"")
+	}
+	if _, err := b.TestCronSchedule(); err != nil {
+		k.report("backup.test_schedule", err.Error(), "use a five-field cron expression, such as CRON_TZ=Europe/Berlin 0 5 * * 0; the default time zone is UTC")
 	}
 	if b.ArchiveInterval < time.Second || b.ArchiveInterval > time.Hour {
 		k.report("backup.archive_interval", fmt.Sprintf("%v is out of range", b.ArchiveInterval), "use between 1s and 1h")

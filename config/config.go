@@ -300,7 +300,7 @@ func Default() *Config {
 		},
 		Donor:      Donor{Primary: PrimaryLastResort, MaxLag: 30 * time.Second, OSUser: "resilver-donor"},
 		Quarantine: Quarantine{Keep: 7 * 24 * time.Hour, KeepLast: true, MinFree: Space{Percent: 10}},
-		Backup:     Backup{Dirs: []string{}, Keep: 7 * 24 * time.Hour, ArchiveInterval: time.Minute, Age: Age{Recipients: []string{}}},
+		Backup:     Backup{Dirs: []string{}, Keep: 7 * 24 * time.Hour, ArchiveInterval: time.Minute, TestSchedule: "0 5 * * 0", Age: Age{Recipients: []string{}}},
 		Admin:      Admin{Socket: "/run/resilver/resilver.sock", Readers: []string{}, Writers: []string{"root"}},
 		HTTP:       HTTP{Listen: "127.0.0.1:7375"},
 		Log:        Log{Level: "info", Format: FormatText},

@@ -20,6 +20,11 @@ func (p *Policy) DrillSchedule() (cron.Schedule, error) { return parseSchedule(p
 // CronSchedule parses backup.schedule, and returns nil if it is empty.
 func (b Backup) CronSchedule() (cron.Schedule, error) { return parseSchedule(b.Schedule, "backups") }
 
+// TestCronSchedule parses backup.test_schedule, and returns nil if it is empty.
+func (b Backup) TestCronSchedule() (cron.Schedule, error) {
+	return parseSchedule(b.TestSchedule, "restore tests")
+}
+
 // parseSchedule accepts five cron fields or a word such as @weekly, in UTC unless CRON_TZ=ZONE precedes them. It
 // rejects a schedule that never matches, or that repeats within an hour. jobs names what is scheduled, for messages.
 func parseSchedule(value, jobs string) (cron.Schedule, error) {
@@ -52,7 +57,7 @@ func parseSchedule(value, jobs string) (cron.Schedule, error) {
 			break
 		}
 		if next.Sub(last) < minDrillInterval {
-			return nil, fmt.Errorf("%q repeats after %s; %s must be at least an hour apart, because each makes a full clone", value, next.Sub(last), jobs)
+			return nil, fmt.Errorf("%q repeats after %s; %s must be at least an hour apart, because each copies all the data", value, next.Sub(last), jobs)
 		}
 		last = next
 	}

@@ -61,7 +61,7 @@ func (h *Healer) scheduleRetryLocked(plan watchdog.RebuildPlan, interrupted mode
 
 	// A wipe that has not happened yet needs a new decision by the operator.
 	wipeOutstanding := next.plan.WipeFirst && h.Wiped() == nil
-	scheduled := interrupted.IsScheduledBackup() // the scheduler repeats it, possibly on another node
+	scheduled := interrupted.IsScheduledBackup() || interrupted.By == model.ByTestSchedule // the scheduler repeats it, possibly on another node
 	if !next.plan.Manual || scheduled || wipeOutstanding || next.count > maxRetries {
 		return
 	}

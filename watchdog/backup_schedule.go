@@ -143,8 +143,8 @@ func latestSlot(schedule Schedule, first, now time.Time) time.Time {
 func whyGivenUp(attempts []model.Record) string {
 	failures := 0
 	for _, r := range attempts {
-		if r.Store.CancelledBy != "" {
-			return r.Store.CancelledBy + " cancelled backup " + r.ID
+		if operator := r.CancelledBy(); operator != "" {
+			return operator + " cancelled " + r.Trigger + " " + r.ID
 		}
 		if r.Outcome == model.Failed {
 			failures++

@@ -27,7 +27,7 @@ type Schedule interface {
 	Next(after time.Time) time.Time
 }
 
-// Starter starts the clones of [DrillScheduler] and [BackupScheduler].
+// Starter starts the operations of [DrillScheduler], [BackupScheduler] and [TestScheduler].
 type Starter struct {
 	Evaluate func(ctx context.Context, req policy.RebuildRequest) (model.Decision, RebuildPlan)
 	Begin    func(ctx context.Context, plan RebuildPlan) (model.Record, error)

@@ -122,20 +122,25 @@ func (r *Rebuild) serveIfSlow() (drain func(context.Context)) {
 	}
 }
 
+// sandboxOptions returns the options of a temporary mysqld that runs on the clone.
+func (r *Rebuild) sandboxOptions() sandbox.Options {
+	return sandbox.Options{
+		CommandLine: r.sandboxCommandLine(),
+		Paths:       r.journal.Paths,
+		StagingArea: r.staging.Root,
+		BindMounts:  r.tablespaceMounts(),
+		Extensions:  r.extensions,
+		Keys:        r.keys,
+		BootTimeout: r.opts.StallTimeout,
+		SpareMemory: r.spareMemory,
+		Logger:      r.log,
+	}
+}
+
 // testStartOptions returns the options for starting the clone in a temporary mysqld to validate it.
 func (r *Rebuild) testStartOptions(ctx context.Context) sandbox.TestStartOptions {
 	return sandbox.TestStartOptions{
-		Options: sandbox.Options{
-			CommandLine: r.sandboxCommandLine(),
-			Paths:       r.journal.Paths,
-			StagingArea: r.staging.Root,
-			BindMounts:  r.tablespaceMounts(),
-			Extensions:  r.extensions,
-			Keys:        r.keys,
-			BootTimeout: r.opts.StallTimeout,
-			SpareMemory: r.spareMemory,
-			Logger:      r.log,
-		},
+		Options:           r.sandboxOptions(),
 		Datadir:           r.journal.Staged.Path,
 		Connect:           r.opts.Connect,
 		DonorExecuted:     r.donorGTIDsAfter,

@@ -36,6 +36,10 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 	ticker := time.NewTicker(drillPollInterval)
 	defer ticker.Stop()
 	var blockedSince time.Time
+	name := "drill"
+	if r.journal.Record.IsRestoreTest() {
+		name = "restore test"
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -44,6 +48,12 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 		}
 
 		view := r.opts.Cluster.View()
+		if r.journal.Record.IsRestoreTest() {
+			if work := policy.RestoreTestYields(view, r.opts.Leases.State(), time.Now()); work != "" {
+				cancel(outcomef(errCancelled, "%s cancelled for higher-priority work: %s", name, work))
+				return
+			}
+		}
 		blocker := policy.DrillBlocker(view, r.opts.Policy().MaxReportAge, r.journal.Record.Trigger == state.TriggerBackup)
 		if r.isUploading() { // it holds no lease, so only this node's own rebuild has to wait for it
 			blocker = ""
@@ -62,7 +72,7 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 			blockedSince = time.Now()
 		case time.Since(blockedSince) >= drillBlockerGrace:
 			r.log.Info("cancelling the drill for higher-priority work", "reason", blocker)
-			cancel(outcomef(errCancelled, "drill cancelled for higher-priority work: %s", blocker))
+			cancel(outcomef(errCancelled, "%s cancelled for higher-priority work: %s", name, blocker))
 			return
 		}
 	}

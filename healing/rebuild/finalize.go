@@ -98,7 +98,7 @@ func (r *Rebuild) runUntilDone(tasks ...func(context.Context) error) bool {
 // (StepTestStart).
 func (r *Rebuild) markSeriesVerified() {
 	rec := r.journal.Record
-	succeeded := (rec.Outcome == model.Passed || rec.Outcome == model.Healed) && !rec.IsRollback()
+	succeeded := (rec.Outcome == model.Passed || rec.Outcome == model.Healed) && !rec.IsRollback() && !rec.IsRestoreTest()
 	cloned := slices.ContainsFunc(rec.Steps, func(s model.StepTime) bool { return s.Name == state.StepTestStart })
 	if succeeded && cloned {
 		r.opts.MarkSeriesVerified(rec.ID)

@@ -64,11 +64,14 @@ func (r *Rebuild) jobs() (cancellable, critical job) {
 	case rec.Trigger == state.TriggerBackup:
 		return append(cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), r.keepStep()), nil
 
+	case rec.IsRestoreTest():
+		return r.stageBackupJob(), nil
+
 	case rec.IsDrill(): // the live data stays, so nothing needs saving
 		return cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil
 
 	case rec.IsRestore():
-		return restoreJobs()
+		return r.restoreJobs()
 
 	case rec.IsRollback(): // no attach step: the old datadir has its own replication configuration
 		return cancellableJob.before(state.StepQuarantine).with(state.StepPreflight, (*Rebuild).preflightRollback),
@@ -145,6 +148,7 @@ func (r *Rebuild) Run() (ended bool) {
 // flashback turns out to be impossible, it starts again with a clone. If a clone method cannot prepare its clone, it
 // tries the next method. If the wipe step fails, it either restores the old data or completes the wipe.
 func (r *Rebuild) runCancellableJob() error {
+	defer r.releaseSegments()
 	ctx := r.ctx
 	if r.journal.Record.IsDrill() {
 		var stop func()
@@ -235,7 +239,7 @@ func (r *Rebuild) runWatchedStep(ctx context.Context, s step) error {
 		var stop func()
 		ctx, stop = r.cancelOnPrimaryChange(ctx)
 		defer stop()
-	case state.StepStage, state.StepPrepare, state.StepChown, state.StepTestStart:
+	case state.StepStage, state.StepPrepare, state.StepChown, state.StepReplay, state.StepTestStart:
 		var stop func()
 		ctx, stop = r.cancelOnFatalRoleChange(ctx)
 		defer stop()

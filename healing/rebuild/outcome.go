@@ -29,7 +29,7 @@ func (r *Rebuild) recordOutcome(err error) {
 	}
 
 	rec := r.journal.Record
-	if rec.IsDrill() && rec.Outcome == model.Failed && !r.journal.At(state.StepKeep) {
+	if rec.IsDrill() && !rec.IsRestoreTest() && rec.Outcome == model.Failed && !r.journal.At(state.StepKeep) {
 		r.log.Warn("drill failed: a rebuild of this node would currently fail", "error", rec.Error, "step", r.journal.Step)
 	}
 	r.log.Info("rebuild ended", "trigger", rec.Trigger, "outcome", rec.Outcome, "error", rec.Error, "step", r.journal.Step)
@@ -60,10 +60,15 @@ func (r *Rebuild) completeRecord(err error) {
 	switch {
 	case rec.IsDrill() && rec.Outcome == model.Healed:
 		rec.Outcome = model.Passed
+	case rec.IsRestoreTest() && leavesUntested(err):
+		rec.Outcome = model.Cancelled
 	case rec.IsRollback():
 		rec.Outcome = rollbackOutcome(rec.Outcome)
 	}
 
+	if rec.IsRestoreTest() {
+		rec.Test = r.testRun()
+	}
 	if rec.Store != nil {
 		rec.Store = new(*rec.Store)
 		rec.Store.CancelledBy = r.journal.CancelledBy
@@ -145,6 +150,8 @@ func (r *Rebuild) outcomeMessage(err error, partitioned bool) string {
 func failureAdvice(j *journal.Journal, err error) string {
 	node := j.Record.Node
 	switch {
+	case j.Record.IsRestoreTest():
+		return ""
 	case j.Restore != nil && !errors.Is(err, errInUse):
 		return "; the cluster keeps its data"
 	case j.Flashback != nil && j.Flashback.Undone:

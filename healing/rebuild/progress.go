@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -49,12 +50,15 @@ func (r *Rebuild) Progress() *state.Progress {
 	if r.journal.Step == state.StepKeep && r.uploaded.total > 0 {
 		r.uploaded.describe(p, time.Now())
 	}
+	if r.journal.Step == state.StepReplay {
+		p.Activity = r.replayed.String()
+	}
 	if r.journal.Step != state.StepStage {
 		return p
 	}
 
 	if idle := r.rate.idleFor(time.Now()); idle >= meterWindow && p.WaitingFor == "" {
-		p.WaitingFor = fmt.Sprintf("no data received from %s for %s", p.Donor, idle.Round(time.Second))
+		p.WaitingFor = fmt.Sprintf("no data received from %s for %s", cmp.Or(p.Donor, "the backup"), idle.Round(time.Second))
 		p.Hint = ""
 	}
 

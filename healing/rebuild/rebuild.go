@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"resilver/config/secret"
+	"resilver/healing/backup"
 	"resilver/healing/clone/method"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/keystore"
@@ -65,6 +66,7 @@ type Rebuild struct {
 	bytesTotal   int64
 	rate         rateMeter
 	uploaded     uploadProgress
+	replayed     replayProgress
 }
 
 // jobState is the in-memory state that the steps of one job share. Whatever the next job needs must be in the
@@ -87,6 +89,10 @@ type jobState struct {
 	donor           state.Observation     // the donor before cloning
 	donorGTIDsAfter string                // the donor's executed GTIDs after cloning
 	primarySchema   *model.SchemaSnapshot // before cloning; nil if the primary's sidecar cannot provide it
+
+	// Used by a point-in-time restore and a restore test.
+	archived       *backup.Recovery
+	endSegmentHold func() // nil unless the segments are held; may be called repeatedly
 
 	// Used by the swap job.
 	unnecessary        bool                // see [policy.Recheck.Unnecessary]
@@ -137,6 +143,8 @@ func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (
 	}
 	if plan.Restore != nil {
 		r.journal.Restore = &journal.Restore{Ref: plan.BackupRef, Backup: *plan.Restore}
+	}
+	if plan.Restore != nil && !plan.Drill {
 		r.journal.Record.Backup = plan.Restore.Location
 	}
 	if plan.Decision.Flashback {

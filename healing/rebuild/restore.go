@@ -21,13 +21,21 @@ import (
 // The other nodes then find state.PredatesRestore, and rebuild themselves.
 
 // restoreJobs returns the steps of a restore; see [Rebuild.jobs].
-func restoreJobs() (cancellable, critical job) {
-	cancellable = cancellableJob.without(state.StepPrepare).
+func (r *Rebuild) restoreJobs() (cancellable, critical job) {
+	fence := step{name: state.StepFence, deadline: fenceTimeout, run: (*Rebuild).fenceCluster}
+	return append(r.stageBackupJob(), fence), swapJob.without(state.StepAttach).with(state.StepVerify, (*Rebuild).promoteRestored)
+}
+
+// stageBackupJob returns the steps that make test-started data from a backup. They are all that a restore test does.
+func (r *Rebuild) stageBackupJob() job {
+	steps := cancellableJob.without(state.StepPrepare).
 		with(state.StepPreflight, (*Rebuild).preflightRestore).
 		with(state.StepQuarantine, (*Rebuild).prepareStaging).
 		with(state.StepStage, (*Rebuild).unpackBackup)
-	fence := step{name: state.StepFence, deadline: fenceTimeout, run: (*Rebuild).fenceCluster}
-	return append(cancellable, fence), swapJob.without(state.StepAttach).with(state.StepVerify, (*Rebuild).promoteRestored)
+	if r.journal.Restore.Backup.Replay != nil {
+		return steps.insert(state.StepTestStart, step{name: state.StepReplay, run: (*Rebuild).replay})
+	}
+	return steps
 }
 
 // preflightRestore evaluates the safety checks again under the lease, and journals the live server's configuration.
@@ -53,7 +61,7 @@ func (r *Rebuild) unpackBackup(ctx context.Context) error {
 	defer cancel(nil)
 	defer r.watchFreeSpace(ctx, cancel)()
 
-	b, err := backup.Find(ctx, r.opts.BackupConfig, r.journal.Restore.Ref)
+	b, err := r.findBackup(ctx)
 	if err != nil {
 		return err
 	}
@@ -86,6 +94,17 @@ func (r *Rebuild) unpackBackup(ctx context.Context) error {
 	})
 }
 
+// findBackup returns the backup to unpack. For a replay, it also finds and holds the segments.
+func (r *Rebuild) findBackup(ctx context.Context) (*backup.Backup, error) {
+	if r.journal.Restore.Backup.Replay == nil {
+		return backup.Find(ctx, r.opts.BackupConfig, r.journal.Restore.Ref)
+	}
+	if err := r.planReplay(ctx); err != nil {
+		return nil, err
+	}
+	return r.archived.Backup, nil
+}
+
 // adaptToRestore changes the options of a test-start, so that it makes the backup's data fit for this cluster. The data
 // gets the live server's accounts for resilver and for replication, and the restore's marker GTIDs.
 func (r *Rebuild) adaptToRestore(ctx context.Context, opts *sandbox.TestStartOptions) error {
@@ -101,7 +120,7 @@ func (r *Rebuild) adaptToRestore(ctx context.Context, opts *sandbox.TestStartOpt
 	}
 
 	opts.CheckSchema = nil // the primary's schema is what the restore is to change
-	opts.Restore = &sandbox.Restore{Executed: restore.Backup.Executed, Marker: marker, Accounts: accounts}
+	opts.Restore = &sandbox.Restore{Executed: restore.Executed(), Marker: marker, Accounts: accounts}
 	return r.updateJournal(func(j *journal.Journal) { j.Restore.Marker = marker })
 }
 
@@ -161,6 +180,9 @@ func (r *Rebuild) uniqueDataBeforeRestore() string {
 // restoreSummary returns the history text of a successful restore.
 func (r *Rebuild) restoreSummary() string {
 	restore := r.journal.Restore
-	return fmt.Sprintf("the cluster went back to backup %s of %s; %s keeps its data from before as an old datadir until you delete it",
-		restore.Backup.ID, restore.Backup.Taken, restore.Keeper)
+	data := fmt.Sprintf("backup %s of %s", restore.Backup.ID, restore.Backup.Taken)
+	if restore.Replayed != nil {
+		data = replaySummary(restore)
+	}
+	return fmt.Sprintf("the cluster went back to %s; %s keeps its data from before as an old datadir until you delete it", data, restore.Keeper)
 }

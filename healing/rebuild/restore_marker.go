@@ -29,7 +29,7 @@ func (r *Rebuild) restoreMarker(ctx context.Context, nodes []state.Observation) 
 		return "", fmt.Errorf("read gtid_domain_id: %w", err)
 	}
 
-	used := []string{r.journal.Restore.Backup.Executed}
+	used := []string{r.journal.Restore.Executed()}
 	for _, node := range nodes {
 		used = append(used, node.Executed)
 	}

@@ -11,6 +11,10 @@ type RestoreRequest struct {
 	Backup   string   `json:"backup"`   // an ID, or a path in backup.dirs
 	Override []string `json:"override"` // IDs of safety checks that may fail
 	DryRun   bool     `json:"plan"`     // only return the plan
+	// Target asks for a point-in-time restore, for which Backup may be empty. Confirmed takes its place to restore exactly
+	// what an earlier plan with that backup has shown. A sidecar of an earlier release refuses both as unknown fields.
+	Target    *model.RestoreTarget `json:"target,omitempty"`
+	Confirmed *model.Replay        `json:"confirmed,omitempty"`
 }
 
 // RestorePlan describes what a restore does to the cluster.
@@ -24,7 +28,7 @@ type RestorePlan struct {
 	Unreachable []string `json:"unreachable" api:"always"`
 	// OtherCluster means that another cluster made the backup. That may be a predecessor of the same name.
 	OtherCluster bool `json:"other_cluster"`
-	// Discards is how many transactions the primary has that the backup lacks, or nil if that is unknown.
+	// Discards is how many transactions the primary has that the restored data lacks, or nil if that is unknown.
 	Discards *int64 `json:"discards"`
 	// AwaitsReplica means that writes resume only after the first of Others has been rebuilt.
 	AwaitsReplica bool          `json:"awaits_replica"`
@@ -39,4 +43,9 @@ type RestorePlan struct {
 func (c *Client) Restore(ctx context.Context, r RestoreRequest) (out RestorePlan, err error) {
 	err = c.post(ctx, "restore", r, &out)
 	return out, err
+}
+
+// TestRestore starts a restore test. It returns once the node has been granted the cluster's rebuild lease.
+func (c *Client) TestRestore(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
+	return c.requestRebuild(ctx, "backup/test", r)
 }

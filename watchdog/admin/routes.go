@@ -46,6 +46,7 @@ func (s *Server) routes() http.Handler {
 	post("/v1/rejoin", longTimeout, s.rebuildHandler(triggerRejoin))
 	post("/v1/drill", longTimeout, s.rebuildHandler(state.TriggerDrill))
 	post("/v1/backup", longTimeout, s.rebuildHandler(state.TriggerBackup))
+	post("/v1/backup/test", longTimeout, s.rebuildHandler(state.TriggerRestoreTest))
 	post("/v1/rollback", longTimeout, s.rebuildHandler(state.TriggerRollback))
 	post("/v1/restore", longTimeout, withBody(daemon.Restore))
 	post("/v1/cancel", shortTimeout, withCaller(daemon.Cancel))
@@ -220,6 +221,8 @@ func (r RebuildRequest) validate(trigger string) error {
 		return UsageErrorf("only a backup takes a target directory")
 	case trigger == state.TriggerRollback && (r.From != "" || r.Method != ""):
 		return UsageErrorf("a rollback takes no donor or method, because it clones nothing")
+	case trigger == state.TriggerRestoreTest && (r.From != "" || r.Method != ""):
+		return UsageErrorf("a restore test takes no donor or method, because its data comes from backup.store")
 	case (r.WipeFirst || r.Provision) && trigger != state.TriggerManual:
 		return UsageErrorf("only a rebuild can wipe first or provision")
 	case r.Provision && r.WipeFirst:

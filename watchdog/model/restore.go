@@ -19,6 +19,44 @@ type BackupSummary struct {
 	MasterKey string `json:"master_key,omitempty" api:"-"`
 	// StartupOptions are the options without which mysqld cannot use the data.
 	StartupOptions map[string]string `json:"startup_options,omitempty" api:"-"`
+	// Replay is set if archived transactions are applied to the backup.
+	Replay *Replay `json:"replay,omitempty" api:"public"`
+}
+
+// Restored returns the GTID set that the restored data is to have.
+func (b *BackupSummary) Restored() string {
+	if b.Replay != nil {
+		return b.Replay.Executed
+	}
+	return b.Executed
+}
+
+// RestoreTarget is the point at which a point-in-time restore ends. The zero value is the end of the binary log archive.
+type RestoreTarget struct {
+	Time   state.Stamp `json:"time,omitzero"`                 // includes the transactions that were committed before it
+	Before string      `json:"before,omitempty" api:"public"` // includes the transactions that precede this GTID
+}
+
+// Replay describes the archived transactions that lead from a backup to a target.
+type Replay struct {
+	Target RestoreTarget `json:"target" api:"public"`
+	// Executed is the GTID set at the target, and Time is when the cluster had it.
+	Executed string      `json:"gtid_executed" api:"public"`
+	Time     state.Stamp `json:"time"`
+	// LastIncluded and FirstExcluded are the transactions on either side of the target, if the archive has them.
+	LastIncluded  *ArchivedTransaction `json:"last_included" api:"public"`
+	FirstExcluded *ArchivedTransaction `json:"first_excluded" api:"public"`
+
+	Timeline    int   `json:"timeline"`
+	LastSegment int   `json:"last_segment"`
+	Segments    int   `json:"segments"` // how many are read
+	Bytes       int64 `json:"bytes"`    // of those segments, uncompressed; an estimate
+}
+
+// ArchivedTransaction identifies a transaction in the binary log archive.
+type ArchivedTransaction struct {
+	GTID      string      `json:"gtid" api:"public"`
+	Committed state.Stamp `json:"committed"`
 }
 
 // RestoredServer describes the server that a restore promotes.

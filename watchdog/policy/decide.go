@@ -17,6 +17,9 @@ func Decide(in Input, now time.Time) model.Decision {
 	if in.Rollback {
 		return decideRollback(in, now)
 	}
+	if in.IsRestoreTest() {
+		return decideRestoreTest(in, now)
+	}
 	if in.Restore != nil {
 		return decideRestore(in, now)
 	}

@@ -105,6 +105,9 @@ func (e *evaluator) checkLease() {
 	guard := e.require("lease", free, status, status)
 	if guard.Verdict != model.Pass {
 		guard.Hint = "wait: this clears automatically when that operation finishes"
+		if raft.Lease != nil && raft.Lease.Trigger == state.TriggerRestoreTest {
+			guard.Hint = "wait for the restore test, or run `resilver cancel` on " + raft.Lease.Holder
+		}
 	}
 }
 

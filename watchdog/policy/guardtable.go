@@ -60,7 +60,7 @@ var guardTable = []GuardSpec{
 		Want:      "none",
 		Cheap:     true,
 		CheckedAt: atStart,
-		PassesIf:  "drills only: the replica is healthy or lagging, and no other node is waiting for a rebuild; a backup ignores a node that has waited for 15 minutes",
+		PassesIf:  "drills, backups and restore tests only: the replica is healthy or lagging, and no other node is waiting for a rebuild; a backup ignores a node that has waited for 15 minutes",
 		Hint:      "fix replication on {node}, or wait until the other nodes are healed; resilver never runs a drill on the primary",
 	},
 	{
@@ -361,10 +361,18 @@ var guardTable = []GuardSpec{
 		Hint:      "start resilver on the primary, or fail over with `resilver switch` if that node is lost",
 	},
 	{
+		ID:        "restore-test",
+		Want:      "none",
+		Cheap:     true,
+		CheckedAt: atStart,
+		PassesIf:  "[restore tests](backups.md) only: no backup is due, no node is waiting for a rebuild, and all sidecars run the same release",
+		Hint:      "wait for that work; `resilver status` shows it",
+	},
+	{
 		ID:        "backup",
 		Want:      "the same release series and startup options",
 		CheckedAt: atStart,
-		PassesIf:  "restores only: the node's mysqld can be the primary on the backup's data",
+		PassesIf:  "restores and restore tests only: the node's mysqld can be the primary on the backup's data",
 		Hint:      "change the option files on all nodes, or choose another backup; to get at single tables, use `resilver restore --to DIR --serve`",
 	},
 	{

@@ -16,7 +16,7 @@ func TestGuardTableIsComplete(t *testing.T) {
 		t.Errorf("a guard has two rows: %v", ids)
 	}
 	weighed, looked := map[string]bool{}, map[string]bool{"donor": false, "donor-not-backuping": false}
-	for _, in := range []policy.Input{Broken(), drillInput(), rollbackInput(), restoreInput(), wipeFirstInput(), provisionInput()} {
+	for _, in := range []policy.Input{Broken(), drillInput(), rollbackInput(), restoreInput(), restoreTestInput(), wipeFirstInput(), provisionInput()} {
 		in.Policy.MaxBytes = 1
 		for _, g := range policy.Decide(in, Now).Guards {
 			weighed[g.ID] = true

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"resilver/config/quote"
 	"resilver/watchdog/model"
@@ -46,10 +47,13 @@ func (r RebuildRequest) QuotedCommand() string {
 		args = append(args, "backup", "--to", r.BackupTo)
 	case r.BackupToStore:
 		args = append(args, "backup")
+	case r.IsRestoreTest():
+		args = append(args, "backup", "test")
 	case r.Drill:
 		args = append(args, "drill")
 	case r.Restore != nil:
 		args = append(args, "restore", r.Restore.ID, "--cluster")
+		args = append(args, targetFlags(r.Restore.Replay)...)
 	case r.Rollback:
 		args = append(args, "rollback")
 	case r.WipeFirst:
@@ -72,6 +76,19 @@ func (r RebuildRequest) QuotedCommand() string {
 		args = append(args, "--override", id)
 	}
 	return quote.Shell(args...)
+}
+
+// targetFlags returns the flags of `resilver restore` that ask for the replay, which may be nil.
+func targetFlags(replay *model.Replay) []string {
+	switch {
+	case replay == nil:
+		return nil
+	case replay.Target.Before != "":
+		return []string{"--before", replay.Target.Before}
+	case replay.Target.Time.IsZero():
+		return []string{"--time", "latest"}
+	}
+	return []string{"--time", replay.Target.Time.UTC().Format(time.RFC3339)}
 }
 
 // withNode fills in the {node} placeholder of a hint.

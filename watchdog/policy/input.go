@@ -43,7 +43,7 @@ type RebuildRequest struct {
 	Drill bool
 	// Rollback restores the datadir that the last rebuild quarantined, instead of cloning.
 	Rollback bool
-	// Restore takes the whole cluster back to this backup, instead of cloning.
+	// Restore takes the whole cluster back to this backup, instead of cloning. With Drill, it only tests that.
 	Restore *model.BackupSummary
 	// WipeFirst removes the live data before cloning. It is never automatic, and adds the wipe-first guard.
 	WipeFirst bool

@@ -64,13 +64,7 @@ func (e *evaluator) checkRestoreRole() {
 func (e *evaluator) checkRestoreCluster() {
 	const id = "restore"
 	view := e.in.View
-	var otherRelease []string
-	for name, n := range view.Members() {
-		if n.HasReport && !n.SameConditionTable() { // even one that is down may become the Raft leader
-			otherRelease = append(otherRelease, name)
-		}
-	}
-	slices.Sort(otherRelease)
+	otherRelease := e.onOtherRelease()
 	refuse := func(reason, hint string) { e.require(id, false, "refused", reason).Hint = hint }
 
 	if view.Primary == nil {
@@ -79,7 +73,7 @@ func (e *evaluator) checkRestoreCluster() {
 	primary := view.Nodes[view.Primary.Node]
 	switch {
 	case len(otherRelease) > 0:
-		refuse("these sidecars run another release of resilver: "+listOrNone(otherRelease), "install the same release on all nodes, or remove one that is lost with `resilver node remove`")
+		refuse("these sidecars run another release of resilver: "+listOrNone(otherRelease), sameReleaseHint)
 	case !primary.Fresh(e.in.Policy.MaxReportAge) && !e.fencedForOwnRestore():
 		refuse("the sidecar of the primary "+view.Primary.Node+" is unreachable, so the primary cannot be fenced",
 			fmt.Sprintf("run `systemctl start resilver` on %s; if that node is lost, first fail over with `resilver switch`", view.Primary.Node))
@@ -92,6 +86,19 @@ func (e *evaluator) checkRestoreCluster() {
 	default:
 		e.pass(id, "the sidecar of "+view.Primary.Node+" fences the primary")
 	}
+}
+
+const sameReleaseHint = "install the same release on all nodes, or remove one that is lost with `resilver node remove`"
+
+// onOtherRelease returns the members whose sidecars run another release than this one.
+func (e *evaluator) onOtherRelease() (names []string) {
+	for name, n := range e.in.View.Members() {
+		if n.HasReport && !n.SameConditionTable() { // even one that is down may become the Raft leader
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // ownRestoreRecorded reports whether the role change in progress is the restore that is being evaluated.

@@ -75,6 +75,11 @@ var (
 		traits:  Temporary,
 		message: "a drill (test rebuild) is running on it",
 	})
+	TestingRestore = register(conditionSpec{
+		id:      "testing-restore",
+		traits:  Temporary,
+		message: "a restore test is running on it",
+	})
 	ExternallyPromoted = register(conditionSpec{
 		id:      "heir",
 		forbids: forbiddenOutsideTopology,

@@ -24,6 +24,9 @@ const (
 // StepKeep follows [StepTestStart] in a backup. It saves the clone in backup.store or in the directory of --to.
 const StepKeep Step = "keep"
 
+// StepReplay precedes [StepTestStart] in a point-in-time restore and a restore test. It applies archived transactions.
+const StepReplay Step = "replay"
+
 // StepFence follows [StepTestStart] in a restore. It stops the cluster's writes and replication.
 const StepFence Step = "fence"
 
@@ -100,8 +103,10 @@ func IsDrill(trigger string) bool {
 func (p *Progress) IsDrill() bool { return p != nil && IsDrill(p.Trigger) }
 
 // BlocksRecovery reports whether the node's other recovery actions must wait for this rebuild. They need not wait for a
-// backup that only saves its clone, which can take hours. p may be nil.
-func (p *Progress) BlocksRecovery() bool { return p != nil && p.Step != StepKeep }
+// backup that only saves its clone, which can take hours, or for a restore test. p may be nil.
+func (p *Progress) BlocksRecovery() bool {
+	return p != nil && p.Step != StepKeep && p.Trigger != TriggerRestoreTest
+}
 
 // TriggerRollback restores the datadir that the last rebuild quarantined. Only an operator requests it.
 const TriggerRollback = "rollback"

@@ -97,6 +97,9 @@ func (s State) WithProgress(p *Progress) State {
 	if p == nil || p.IsDrill() && (p.Step == StepKeep || p.Step == StepSettle) { // it only saves or deletes its clone
 		return s
 	}
+	if p.Trigger == TriggerRestoreTest {
+		return s.With(Condition{ID: TestingRestore})
+	}
 	if p.IsDrill() {
 		return s.With(Condition{ID: Drilling})
 	}

@@ -131,6 +131,11 @@ func historySummaryRows(record model.Record) [][]string {
 		errorLabel = "remark"
 	}
 
+	backup := record.Backup
+	if record.Test != nil {
+		backup = testedText(record.Test.TestedPeriod)
+	}
+
 	return [][]string{
 		{"id", record.ID},
 		{"node", record.Node},
@@ -147,8 +152,17 @@ func historySummaryRows(record model.Record) [][]string {
 		{"total", totalDurationText(record)},
 		{"downtime", secondsOrDash(record.OutageSeconds)},
 		{"bytes", size.Text(record.Bytes)},
-		{"backup", orDash(record.Backup)},
+		{"backup", orDash(backup)},
 	}
+}
+
+// testedText describes what a restore test has restored.
+func testedText(tested model.TestedPeriod) string {
+	text := "backup " + tested.Backup + " of " + stampText(tested.From)
+	if tested.Transactions > 0 {
+		text += fmt.Sprintf(", and %s up to %s", state.TransactionCount(int64(tested.Transactions)), stampText(tested.Until))
+	}
+	return text
 }
 
 // failoverRows returns the table rows with a failover's cause and data loss. It returns nil if failover is nil.

@@ -90,6 +90,8 @@ func rebuildLeaseText(status admin.Status) string {
 		operation = "restores its old datadir"
 	case state.TriggerRestore:
 		operation = "restores a backup"
+	case state.TriggerRestoreTest:
+		operation = "runs a restore test"
 	case state.TriggerRestart:
 		operation = "restarts its mysqld"
 	case state.TriggerScan:

@@ -247,6 +247,10 @@ func (w *progressWatcher) printOutcome(record model.Record) {
 	case record.IsDrill():
 		effect = "the live server was not changed"
 	}
+	if record.Test != nil {
+		safeFprintf(w.out, "%s in %s: %s\n", outcomeText(record), totalDurationText(record), testedText(record.Test.TestedPeriod))
+		return
+	}
 	if record.IsRestore() {
 		safeFprintf(w.out, "%s: %s in %s\n", outcomeText(record), size.Text(record.Bytes), totalDurationText(record))
 		return

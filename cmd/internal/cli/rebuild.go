@@ -12,6 +12,7 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 func (a *app) rebuildCommand() *cobra.Command {
@@ -48,7 +49,25 @@ func (a *app) backupCommand() *cobra.Command {
 	c := a.newCloneCommand("backup", "Save a tested clone of a healthy node as a backup", &req, (*admin.Client).Backup)
 	c.Long = backupHelp
 	c.Flags().StringVar(&req.To, "to", "", "save uncompressed in this directory instead of backup.store; must be in or below one of backup.dirs")
+	c.AddCommand(a.backupTestCommand())
 	c.AddCommand(a.backupListCommand())
+	return c
+}
+
+const backupTestHelp = `Test the restorable window on this replica: unpack its oldest backup from
+backup.store, replay the binary log archive to its end, test-start the result and
+delete it. No server is changed. The test needs disk space for a second copy of
+the data, and the keys if the backups are encrypted.
+
+The test is cancelled if a node needs a rebuild or a backup is due. The status
+shows the last result. Set backup.test_schedule to run tests on a schedule.`
+
+// backupTestCommand returns the command `resilver backup test`.
+func (a *app) backupTestCommand() *cobra.Command {
+	c := a.newOperationCommand("test", "Test a restore from the backup store and the binary log archive",
+		new(admin.RebuildRequest), (*admin.Client).TestRestore)
+	c.GroupID = ""
+	c.Long = backupTestHelp
 	return c
 }
 
@@ -134,6 +153,8 @@ func (a *app) printOperationStarted(command string, started admin.RebuildRespons
 	case started.UsesPendingCopy:
 		a.printf("%s %s resumed (lease token %d): swapping in the existing clone from %s\n",
 			command, started.ID, started.Token, started.Donor)
+	case command == "test":
+		a.printf("restore test %s started (lease token %d): replaying the binary log archive onto its oldest backup\n", started.ID, started.Token)
 	case started.Donor == "":
 		a.printf("%s %s started (lease token %d): restoring the datadir from before the last rebuild\n",
 			command, started.ID, started.Token)
@@ -213,6 +234,9 @@ func outcomeError(record model.Record) error {
 // commandForTrigger returns the name of the resilver command that matches an operation's trigger. The triggers "drill"
 // (a test rebuild), "backup", "restore" and "rollback" are command names themselves. Any other trigger gives "rebuild".
 func commandForTrigger(trigger string) string {
+	if trigger == state.TriggerRestoreTest {
+		return "backup test"
+	}
 	if !model.IsRebuildTrigger(trigger) {
 		return trigger
 	}
@@ -224,7 +248,7 @@ func (a *app) cancelCommand() *cobra.Command {
 		Use:     "cancel",
 		GroupID: "operations",
 		Args:    cobra.NoArgs,
-		Short:   "Cancel this node's restart, backup, waiting clone or rebuild before the swap, or a restore",
+		Short:   "Cancel this node's restart, backup, restore test, waiting clone or rebuild before the swap, or a restore",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return callAndPrint(a, c, (*admin.Client).Cancel, cancelText)
 		},

@@ -19,12 +19,9 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// restoreCluster carries out `resilver restore ID --cluster`. It shows the plan, and asks before it starts unless confirmed
+// restoreCluster carries out `resilver restore --cluster`. target is nil for a backup alone. It shows the plan, and asks before it starts unless confirmed
 // is true. It returns once the cluster accepts writes and every reachable node has the backup's data.
 func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, target *backup.Target, confirmed bool) error {
-	if target != nil {
-		return errors.New("--cluster cannot restore to " + targetText(*target) + " yet")
-	}
 	client, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
@@ -36,11 +33,17 @@ func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, targ
 	request := func(dryRun bool) (admin.RestorePlan, error) {
 		ctx, cancel := context.WithTimeout(ctx, planTimeout)
 		defer cancel()
-		return client.Restore(ctx, admin.RestoreRequest{Backup: req.Backup, Override: req.Override, DryRun: dryRun})
+		r := req
+		r.DryRun = dryRun
+		return client.Restore(ctx, r)
 	}
 
+	// An earlier release refuses a target as an unknown field. Its message only chooses the words of ours.
+	req.Target = apiTarget(target)
 	plan, err := request(true)
 	switch failing := model.Failing(plan.Guards); {
+	case target != nil && (err == nil && plan.Backup.Replay == nil || err != nil && strings.Contains(err.Error(), `unknown field "target"`)):
+		return errors.New("nothing was changed: the sidecar runs an earlier release, which cannot restore to a time or GTID; upgrade resilver on all nodes")
 	case err != nil:
 		return err
 	case req.DryRun && a.wantsJSON():
@@ -48,7 +51,7 @@ func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, targ
 	case len(failing) > 0:
 		return a.reportRefusal("restore", admin.Refuse(failing))
 	}
-	printRestorePlan(out, plan, time.Now())
+	printRestorePlan(out, plan, target, time.Now())
 	if req.DryRun {
 		return nil
 	}
@@ -56,6 +59,9 @@ func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, targ
 		return err
 	}
 
+	if target != nil { // a newer backup or segment must not change what the operator has confirmed
+		req.Backup, req.Target, req.Confirmed = plan.Backup.ID, nil, plan.Backup.Replay
+	}
 	if plan, err = request(false); err != nil {
 		return a.reportRefusal("restore", err)
 	}
@@ -64,6 +70,17 @@ func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, targ
 		return err
 	}
 	return awaitRestoredNodes(ctx, client, out, plan)
+}
+
+// apiTarget converts a target, which may be nil, for the admin API.
+func apiTarget(target *backup.Target) *model.RestoreTarget {
+	switch {
+	case target == nil:
+		return nil
+	case !target.Before.IsZero():
+		return &model.RestoreTarget{Before: target.Before.String()}
+	}
+	return &model.RestoreTarget{Time: state.StampOf(target.Time)}
 }
 
 // confirmRestore returns nil if the operator has agreed to discard the current data. A script must say so with --yes.
@@ -81,10 +98,37 @@ func confirmRestore(confirmed bool) error {
 	return err
 }
 
-func printRestorePlan(w io.Writer, plan admin.RestorePlan, now time.Time) {
+// printReplayPlan prints where a point-in-time restore ends. Times are in the zone of the target, or else in that of now.
+func printReplayPlan(w io.Writer, plan admin.RestorePlan, target backup.Target, now time.Time) {
+	b, replay := plan.Backup, plan.Backup.Replay
+	zone := cmp.Or(target.Time, now).Location()
+	moment := targetText(target)
+	if target.Time.IsZero() {
+		moment += ", " + timeText(replay.Time.In(zone))
+	}
+
+	safeFprintf(w, "Cluster %s goes back to %s, %s ago.\n", plan.Cluster, moment, state.FormatDuration(now.Sub(replay.Time.Time).Round(time.Second)))
+	safeFprintf(w, "  From backup:    %s of %s, %s\n", b.ID, timeText(b.Taken.In(zone)), size.Text(b.Bytes))
+	safeFprintf(w, "  Binary logs:    about %s from timeline %d\n", size.Text(replay.Bytes), replay.Timeline)
+	if t := replay.LastIncluded; t != nil {
+		safeFprintf(w, "  Last restored:  %s, committed %s\n", t.GTID, timeText(t.Committed.In(zone)))
+	}
+	if t := replay.FirstExcluded; t != nil {
+		safeFprintf(w, "  First left out: %s, committed %s\n", t.GTID, timeText(t.Committed.In(zone)))
+	}
+}
+
+// printRestorePlan prints what a restore does. target is nil unless it is a point-in-time restore.
+func printRestorePlan(w io.Writer, plan admin.RestorePlan, target *backup.Target, now time.Time) {
 	b := plan.Backup
-	safeFprintf(w, "Cluster %s goes back to backup %s of %s (%s ago, %s).\n",
-		plan.Cluster, b.ID, b.Taken, state.FormatDuration(now.Sub(b.Taken.Time).Round(time.Second)), size.Text(b.Bytes))
+	prepares, since, lacking := "unpacks and test-starts the backup", "the backup", "that the backup lacks"
+	if target != nil {
+		prepares, since, lacking = "unpacks the backup, replays the binary logs and test-starts the result", "that point", "after that point"
+		printReplayPlan(w, plan, *target, now)
+	} else {
+		safeFprintf(w, "Cluster %s goes back to backup %s of %s (%s ago, %s).\n",
+			plan.Cluster, b.ID, b.Taken, state.FormatDuration(now.Sub(b.Taken.Time).Round(time.Second)), size.Text(b.Bytes))
+	}
 	if b.Cluster != plan.Cluster {
 		safeFprintf(w, "WARNING: the backup is of another cluster, %s.\n", b.Cluster)
 	} else if plan.OtherCluster {
@@ -95,7 +139,7 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, now time.Time) {
 	if plan.AwaitsReplica {
 		writable = "and becomes the primary. Because of semi-sync, writes resume only once one replica is rebuilt."
 	}
-	safeFprintf(w, "  1. %s unpacks and test-starts the backup. The cluster keeps serving, and stays untouched if that fails.\n", plan.Node)
+	safeFprintf(w, "  1. %s %s. The cluster keeps serving, and stays untouched if that fails.\n", plan.Node, prepares)
 	safeFprintf(w, "  2. The primary %s is fenced and replication stops. Write downtime begins.\n", plan.Primary)
 	safeFprintf(w, "  3. %s swaps the backup in, %s\n", plan.Node, writable)
 	safeFprintf(w, "  4. The other nodes are rebuilt one at a time, unless they are paused, delayed or filtered: %s.\n", strings.Join(plan.Others, ", "))
@@ -103,11 +147,11 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, now time.Time) {
 		safeFprintf(w, "     Down now, and rebuilt on return: %s.\n", strings.Join(plan.Unreachable, ", "))
 	}
 
-	discarded := "all transactions since the backup"
+	discarded := "all transactions since " + since
 	if plan.OtherCluster {
 		discarded = "all the data that this cluster has now"
 	} else if plan.Discards != nil {
-		discarded = state.TransactionCount(*plan.Discards) + " that the backup lacks"
+		discarded = state.TransactionCount(*plan.Discards) + " " + lacking
 	}
 	keeper := plan.Primary
 	if slices.Contains(plan.Unreachable, keeper) {

@@ -15,7 +15,7 @@ import (
 func TestRestorePlanTellsClustersOfTheSameNameApart(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		var out strings.Builder
-		printRestorePlan(&out, admin.RestorePlan{Cluster: "orders", Backup: model.BackupSummary{Cluster: "orders"}, OtherCluster: other}, time.Now())
+		printRestorePlan(&out, admin.RestorePlan{Cluster: "orders", Backup: model.BackupSummary{Cluster: "orders"}, OtherCluster: other}, nil, time.Now())
 		for _, text := range []string{"another cluster with the same name", "discards all the data that this cluster has now"} {
 			if strings.Contains(out.String(), text) != other {
 				t.Errorf("other cluster: %t; looked for %q in:\n%s", other, text, &out)

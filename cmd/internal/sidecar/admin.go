@@ -98,6 +98,9 @@ func estimateCloneSeconds(earlier model.Record, bytes int64) *float64 {
 // Rebuild starts a manual rebuild, drill (test rebuild) or backup of this node. The safety checks of an automatic
 // rebuild apply, but the operator can override some of them individually. A rollback has its own safety checks.
 func (d *daemon) Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.RebuildResponse, error) {
+	if req.Trigger == state.TriggerRestoreTest {
+		return d.startRestoreTest(ctx, req)
+	}
 	response, err := d.startRebuild(ctx, req)
 	if req.Provision {
 		d.recordProvisionBlocker(err)
@@ -124,11 +127,7 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 		return admin.RebuildResponse{}, admin.UsageErrorf("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
 	}
 	if !decision.WouldAct {
-		failing := model.Failing(decision.Guards)
-		if i := slices.IndexFunc(failing, func(g model.Guard) bool { return g.ID == "not-primary" }); i >= 0 && policyReq.Drill {
-			failing[i].Hint = "run `" + policyReq.QuotedCommand() + "` on a replica"
-		}
-		return admin.RebuildResponse{}, admin.Refuse(failing)
+		return admin.RebuildResponse{}, refuseManual(decision, policyReq)
 	}
 
 	plan.Trigger = req.Trigger
@@ -161,6 +160,15 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 		response.Method = model.MethodFlashback
 	}
 	return response, nil
+}
+
+// refuseManual returns the error for an operator's request whose safety checks have failed.
+func refuseManual(decision model.Decision, req policy.RebuildRequest) error {
+	failing := model.Failing(decision.Guards)
+	if i := slices.IndexFunc(failing, func(g model.Guard) bool { return g.ID == "not-primary" }); i >= 0 && req.Drill {
+		failing[i].Hint = "run `" + req.QuotedCommand() + "` on a replica"
+	}
+	return admin.Refuse(failing)
 }
 
 // validateRebuild returns a usage error if the request names an invalid clone method, safety check or donor.

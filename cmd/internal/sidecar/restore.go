@@ -22,7 +22,7 @@ func (d *daemon) Restore(ctx context.Context, req admin.RestoreRequest, by strin
 	if err := d.validateRebuild(admin.RebuildRequest{Override: req.Override}); err != nil {
 		return admin.RestorePlan{}, err
 	}
-	summary, err := d.findBackupToRestore(ctx, req.Backup)
+	summary, err := d.findDataToRestore(ctx, req)
 	if err != nil {
 		return admin.RestorePlan{}, err
 	}
@@ -79,6 +79,46 @@ func (s *Sidecar) holdBackupsBeforeRestores(ctx context.Context, repo *backup.Re
 	return err
 }
 
+// findDataToRestore returns the backup that the request names, or the backup and the replay that reach its target.
+func (d *daemon) findDataToRestore(ctx context.Context, req admin.RestoreRequest) (model.BackupSummary, error) {
+	if req.Target == nil && req.Confirmed == nil {
+		return d.findBackupToRestore(ctx, req.Backup)
+	}
+	cfg := d.currentConfig().Backup
+	if cfg.Store == "" {
+		return model.BackupSummary{}, admin.UsageErrorf("backup.store is not set: set it to the store with the binary log archive in %s, and run `resilver install`", d.configPath())
+	}
+	repo, err := backup.Open(cfg)
+	if err != nil {
+		return model.BackupSummary{}, err
+	}
+
+	var rec *backup.Recovery
+	replay := req.Confirmed
+	if replay != nil {
+		rec, err = repo.PlanAgain(ctx, req.Backup, *replay)
+	} else if request, invalid := backup.RecoveryRequestFor(*req.Target, d.cfg.Cluster.Name, req.Backup); invalid != nil {
+		return model.BackupSummary{}, admin.UsageErrorf("%v", invalid)
+	} else if rec, err = repo.PlanRecovery(ctx, request); err == nil {
+		replay, err = rec.Summary(ctx, *req.Target)
+	}
+	if err == nil {
+		err = rec.Backup.CheckReadable(ctx)
+	}
+
+	switch {
+	case errors.Is(err, backup.ErrUnreachable):
+		return model.BackupSummary{}, admin.UsageErrorf("%v", err)
+	case errors.Is(err, backup.ErrDamaged):
+		return model.BackupSummary{}, fmt.Errorf("%w; the cluster keeps its data: choose another target or backup from `resilver backup list`", err)
+	case err != nil:
+		return model.BackupSummary{}, err
+	}
+	summary := summarizeBackup(rec.Backup)
+	summary.Replay = replay
+	return summary, nil
+}
+
 // findBackupToRestore returns the backup with this ID or path, if it can be read. A path must be in backup.dirs, because
 // an operator need not be root, and must not make the sidecar use any other files as a datadir.
 func (d *daemon) findBackupToRestore(ctx context.Context, ref string) (model.BackupSummary, error) {
@@ -105,7 +145,10 @@ func (d *daemon) findBackupToRestore(ctx context.Context, ref string) (model.Bac
 	if err != nil {
 		return model.BackupSummary{}, err
 	}
+	return summarizeBackup(b), nil
+}
 
+func summarizeBackup(b *backup.Backup) model.BackupSummary {
 	summary := model.BackupSummary{
 		ID:             b.ID,
 		Location:       b.Location(),
@@ -123,7 +166,7 @@ func (d *daemon) findBackupToRestore(ctx context.Context, ref string) (model.Bac
 	if b.Encryption != nil {
 		summary.MasterKey = b.Encryption.MasterKey
 	}
-	return summary, nil
+	return summary
 }
 
 // describeRestore returns what restoring the backup through this node would do to the cluster.
@@ -145,7 +188,7 @@ func (d *daemon) describeRestore(b model.BackupSummary, decision model.Decision)
 		// MariaDB's sequence numbers count transactions only within one history, and a restore starts another.
 		countable := b.ClusterID == cluster.ClusterID && (cluster.Restore == nil || b.Taken.After(cluster.Restore.At.Time))
 		if executed := view.Nodes[primary.Node].Executed; executed != "" && countable {
-			plan.Discards = new(state.CountBeyond(executed, b.Executed))
+			plan.Discards = new(state.CountBeyond(executed, b.Restored()))
 		}
 	}
 	return plan

@@ -289,6 +289,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.loop.Run,
 		drills.Run,
 		s.newBackupScheduler(starter).Run,
+		s.newTestScheduler(starter).Run,
 		s.maintainBackupStore,
 		s.newArchiver().Run,
 		s.healGate.run,

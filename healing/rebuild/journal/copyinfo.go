@@ -65,7 +65,7 @@ type CopyInfo struct {
 	RollbackState *datadir.ServerState `json:"then,omitempty"`
 	// Flashback is set if nothing is cloned, and the live server rolls back its errant transactions instead.
 	Flashback *Flashback `json:"rewind,omitempty"`
-	// Restore is set if the clone comes from a backup, and makes this node the primary.
+	// Restore is set if the clone comes from a backup. Unless that is a restore test, it makes this node the primary.
 	Restore *Restore `json:"restore,omitempty"`
 }
 
@@ -78,6 +78,24 @@ type Restore struct {
 	Keeper string              `json:"keeper,omitempty"` // the node whose old datadir is kept
 	// Proposed means that this node may have been recorded as the primary.
 	Proposed bool `json:"proposed,omitempty"`
+	// Reached is the time up to which archived transactions are applied. Replayed is set once they have been.
+	Reached  state.Stamp `json:"reached,omitzero"`
+	Replayed *Replayed   `json:"replayed,omitempty"`
+}
+
+// Replayed describes a backup's data after archived transactions have been applied to it.
+type Replayed struct {
+	Executed     string `json:"executed"`
+	Transactions int    `json:"transactions"`
+	PreparedXA   int    `json:"prepared_xa,omitempty"`
+}
+
+// Executed returns the GTID set of the staged data, without the marker.
+func (r *Restore) Executed() string {
+	if r.Replayed != nil {
+		return r.Replayed.Executed
+	}
+	return r.Backup.Executed
 }
 
 // Request holds the parameters with which the rebuild was started.

@@ -26,7 +26,17 @@ func (c *factCollector) collectForRestore(b *model.BackupSummary) {
 	if b.Encrypted {
 		c.facts.Encrypted = c.checkBackupKeys(b)
 	}
-	c.checkSpaceFor(b.Bytes)
+	c.checkSpaceFor(restoredBytes(b, c.largestPeerBytes()))
+}
+
+// restoredBytes estimates the size of the backup's data after its replay. The size of the transactions alone would be far
+// too high if they mostly update rows, so the cluster's present size limits it. If the data was larger at the target, the
+// replay stops at rebuild.min_free.
+func restoredBytes(b *model.BackupSummary, presentBytes int64) int64 {
+	if b.Replay == nil {
+		return b.Bytes
+	}
+	return max(b.Bytes, min(b.Bytes+b.Replay.Bytes, presentBytes))
 }
 
 // whyCannotRestore returns why this node's mysqld cannot be the primary on the backup's data, or "".

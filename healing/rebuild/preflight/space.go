@@ -14,14 +14,16 @@ import (
 )
 
 // checkSpace records how much disk space a clone of the largest donor candidate needs, and how much is free.
-func (c *factCollector) checkSpace() {
-	var dataBytes int64
+func (c *factCollector) checkSpace() { c.checkSpaceFor(c.largestPeerBytes()) }
+
+// largestPeerBytes returns the size of the data on the largest donor candidate, or 0 if none has reported it.
+func (c *factCollector) largestPeerBytes() (dataBytes int64) {
 	for _, donor := range c.facts.Donors {
 		if donor.State != nil {
 			dataBytes = max(dataBytes, donor.State.Contents.Bytes)
 		}
 	}
-	c.checkSpaceFor(dataBytes)
+	return dataBytes
 }
 
 // checkSpaceFor records how much disk space it takes to stage that much data, and how much is free. If space is short, it

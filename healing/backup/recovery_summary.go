@@ -1,0 +1,119 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/state"
+)
+
+// sizeSamples is how many segments are read to estimate the size of a replay, which may have thousands.
+const sizeSamples = 64
+
+// RecoveryRequestFor returns the request for a target that has come through the admin API or the journal.
+func RecoveryRequestFor(target model.RestoreTarget, cluster, backupID string) (req RecoveryRequest, err error) {
+	req = RecoveryRequest{Target: Target{Time: target.Time.Time}, Cluster: cluster, Backup: backupID}
+	switch {
+	case target.Before == "":
+	case !target.Time.IsZero():
+		err = errors.New("a restore ends at a time or before a GTID, not both")
+	default:
+		if req.Before, err = gtidset.ParseGTID(target.Before); err != nil || req.Before.IsZero() {
+			err = fmt.Errorf("%q is not a single GTID", target.Before)
+		}
+	}
+	return req, err
+}
+
+// Summary describes the plan for an operator, and lets [Repository.PlanAgain] repeat it.
+func (rec *Recovery) Summary(ctx context.Context, target model.RestoreTarget) (*model.Replay, error) {
+	replay := &model.Replay{
+		Target:      target,
+		Timeline:    rec.Timeline.Number,
+		LastSegment: rec.lastSegment.Number,
+		Segments:    rec.Segments(),
+		Executed:    rec.Executed.String(),
+		Time:        rec.Time,
+	}
+	replay.LastIncluded, replay.FirstExcluded = rec.neighbours(ctx)
+
+	stride := replay.Segments/sizeSamples + 1
+	for number := rec.firstSegment; number <= replay.LastSegment; number += stride {
+		s, err := rec.Timeline.Segment(ctx, number)
+		if err != nil {
+			return nil, err
+		}
+		replay.Bytes += s.Bytes * int64(min(stride, replay.LastSegment-number+1))
+	}
+	return replay, nil
+}
+
+// neighbours returns the transactions on either side of the target, also if they are in other segments. They are only
+// shown, so one that cannot be read is nil.
+func (rec *Recovery) neighbours(ctx context.Context) (before, after *model.ArchivedTransaction) {
+	before, after = (*model.ArchivedTransaction)(rec.LastIncluded), (*model.ArchivedTransaction)(rec.FirstExcluded)
+	if before == nil {
+		_, before = rec.Timeline.edgesOfFirst(ctx, func(s Segment) bool { return s.After.Reaches(rec.Executed) })
+	}
+	if after == nil {
+		after, _ = rec.Timeline.edgesOfFirst(ctx, func(s Segment) bool { return !rec.Executed.Reaches(s.After) })
+	}
+	return before, after
+}
+
+// edgesOfFirst returns the first and the last transaction of the first segment that matches, or nil for both.
+func (t *Timeline) edgesOfFirst(ctx context.Context, matches func(Segment) bool) (first, last *model.ArchivedTransaction) {
+	number, err := t.search(ctx, matches)
+	if err != nil || number > t.Last.Number {
+		return nil, nil
+	}
+	s, err := t.Segment(ctx, number)
+	if err != nil || !matches(s) {
+		return nil, nil
+	}
+
+	var firstGTID, lastGTID gtidset.GTID
+	err = t.Read(ctx, s, func(log io.Reader) error {
+		return binlog.Filter(io.Discard, log, func(gtid gtidset.GTID) bool {
+			firstGTID, lastGTID = cmp.Or(firstGTID, gtid), gtid
+			return false
+		})
+	})
+	if err != nil || firstGTID.IsZero() {
+		return nil, nil
+	}
+	return &model.ArchivedTransaction{GTID: firstGTID.String(), Committed: state.StampOf(s.CommitTime(0))},
+		&model.ArchivedTransaction{GTID: lastGTID.String(), Committed: state.StampOf(s.CommitTime(s.Transactions - 1))}
+}
+
+// PlanAgain returns the plan that replay summarizes, even if the archive has grown since. It fails with [ErrUnreachable]
+// rather than restore anything else.
+func (r *Repository) PlanAgain(ctx context.Context, backupID string, replay model.Replay) (*Recovery, error) {
+	req, err := RecoveryRequestFor(replay.Target, "", backupID)
+	if err != nil {
+		return nil, err
+	}
+	rec, err := r.PlanRecovery(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+
+	if req.Target == (Target{}) && replay.LastSegment < rec.lastSegment.Number {
+		s, err := rec.Timeline.Segment(ctx, replay.LastSegment)
+		if err != nil {
+			return nil, err
+		}
+		rec.lastSegment, rec.lastCount, rec.Executed, rec.Time = s, s.Transactions, s.After, s.Until
+	}
+	if rec.Timeline.Number != replay.Timeline || rec.Executed.String() != replay.Executed {
+		return nil, fmt.Errorf("%w: it has changed since the plan was made, and now leads to %s instead of %s; run the command again",
+			ErrUnreachable, rec.Executed, replay.Executed)
+	}
+	return rec, nil
+}

@@ -1,0 +1,188 @@
+package watchdog
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// testRetryInterval separates a node's tries while a test is due. Each lists the store.
+	testRetryInterval = time.Minute
+	// keyCheckInterval is how soon the status shows that a node has gained or lost the keys for a test.
+	keyCheckInterval = 5 * time.Minute
+)
+
+// MissingKeysError says why a node cannot decrypt what a restore test needs.
+type MissingKeysError struct{ Reason string }
+
+func (e *MissingKeysError) Error() string { return e.Reason }
+
+// TestScheduler runs the restore tests of backup.test_schedule. It runs on every data node, and the rebuild lease lets one
+// replica make each attempt. Slots are served, made up for and given up like those of [BackupScheduler].
+type TestScheduler struct {
+	Starter
+	Node string
+	// Schedule returns the current value of backup.test_schedule and its meaning, or "" if it is not in effect.
+	Schedule func() (cron string, schedule Schedule)
+	// Request returns the request for a test of the present restorable window. The error may be a [MissingKeysError].
+	Request func(context.Context) (policy.RebuildRequest, error)
+	State   func() model.ConsensusState
+	Update  func(context.Context, model.BackupUpdate) error
+
+	notBefore     time.Time // of this node's next try
+	keysCheckedAt time.Time
+	keysCheckedOn keyCheckSubject
+	blockedBy     string // identifies the blocker that was last published, whose text may change at every try
+}
+
+// keyCheckSubject is what decides which keys are needed, and by whom.
+type keyCheckSubject struct {
+	windowStart int64
+	primary     string
+}
+
+// Run runs the scheduled tests that fall to this node, until ctx ends.
+func (s *TestScheduler) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(backupTick)) == nil {
+		if err := s.tick(ctx, time.Now()); err != nil && ctx.Err() == nil {
+			s.Logger.Warn("scheduled restore tests need a Raft leader that runs this release", "error", err)
+			_ = retry.Wait(ctx, testRetryInterval)
+		}
+	}
+	return nil
+}
+
+// tick keeps this node's schedule in Raft up to date, and starts a test if one is due.
+func (s *TestScheduler) tick(ctx context.Context, now time.Time) error {
+	cluster := s.State()
+	if !cluster.Quorum {
+		return nil
+	}
+
+	cron, schedule := s.Schedule()
+	entry := cluster.Backups.TestSchedules[s.Node]
+	due := nextDue(model.BackupSchedule{Cron: entry.Cron, Due: entry.Due}, cron, schedule, lastPassed(cluster.Backups.Test, now), now)
+	if cron != entry.Cron || !due.Equal(entry.Due.Time) {
+		s.blockedBy, s.keysCheckedAt = "", time.Time{}
+		return s.Update(ctx, model.BackupUpdate{TestSchedule: &model.TestSchedule{Cron: cron, Due: state.StampOf(due)}})
+	}
+
+	switch {
+	case cron == "", cluster.Primary == nil:
+		return nil
+	case cluster.Primary.Node == s.Node:
+		s.keysCheckedAt = time.Time{}
+		return s.publishBlocker(ctx, entry, "", "")
+	case cluster.RunningRestoreTest() != nil:
+		s.notBefore = now.Add(takeoverDelay)
+		return s.publishBlocker(ctx, entry, "", "")
+	case due.IsZero() || now.Before(due):
+		return s.checkKeys(ctx, cluster, entry, now)
+	}
+
+	slot := latestSlot(schedule, due, now)
+	attempts := slices.DeleteFunc(slices.Clone(cluster.History), func(r model.Record) bool {
+		return r.By != model.ByTestSchedule || r.Started.Before(slot)
+	})
+	if reason := whyGivenUp(attempts); reason != "" {
+		reason += "; the next attempt is at " + state.StampOf(schedule.Next(slot)).String()
+		return s.publishBlocker(ctx, entry, reason, reason)
+	}
+	own := slices.IndexFunc(attempts, func(r model.Record) bool { return r.Node == s.Node })
+	if now.Before(s.notBefore) || own >= 0 && now.Before(attempts[own].Ended.Add(ownRetryDelay)) {
+		return nil
+	}
+
+	s.notBefore = now.Add(testRetryInterval + rand.N(testRetryInterval/4))
+	return s.try(ctx, entry)
+}
+
+// lastPassed returns when the last test has passed, or zero if it has failed. It disregards a time from a wrong clock.
+func lastPassed(test *model.RestoreTest, now time.Time) time.Time {
+	if test == nil || test.Outcome != model.Passed || test.Time.After(now.Add(model.BackupGrace)) {
+		return time.Time{}
+	}
+	return test.Time.Time
+}
+
+// checkKeys publishes whether this node lacks the keys, so that an operator need not wait for the slot to learn that.
+func (s *TestScheduler) checkKeys(ctx context.Context, cluster model.ConsensusState, entry model.TestSchedule, now time.Time) error {
+	archive := cluster.Backups.Archive
+	if archive == nil || archive.From.IsZero() {
+		return nil
+	}
+	subject := keyCheckSubject{archive.From.Unix(), cluster.Primary.Node}
+	if subject == s.keysCheckedOn && now.Sub(s.keysCheckedAt) < keyCheckInterval {
+		return nil
+	}
+	s.keysCheckedAt, s.keysCheckedOn = now, subject
+
+	request, err := s.Request(ctx)
+	if missing, ok := errors.AsType[*MissingKeysError](err); ok {
+		return s.publishBlocker(ctx, entry, missing.Reason, missing.Reason)
+	}
+	if err != nil {
+		return nil // reported once a test is due
+	}
+
+	var reason string
+	if request.Restore.Encrypted {
+		decision, _ := s.Evaluate(ctx, request)
+		for _, g := range decision.Guards {
+			if g.ID == "encryption" && g.Verdict == model.Fail {
+				reason = g.Reason
+			}
+		}
+	}
+	return s.publishBlocker(ctx, entry, reason, reason)
+}
+
+// try makes one attempt to start the test, and records what prevents it.
+func (s *TestScheduler) try(ctx context.Context, entry model.TestSchedule) error {
+	var record model.Record
+	var failing []model.Guard
+	request, err := s.Request(ctx)
+	if err == nil {
+		record, failing, err = s.start(ctx, request, func(plan *RebuildPlan) error {
+			plan.Trigger, plan.By = state.TriggerRestoreTest, model.ByTestSchedule
+			return nil
+		})
+	}
+
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case err != nil:
+		return s.publishBlocker(ctx, entry, err.Error(), err.Error())
+	case len(failing) > 0:
+		return s.publishBlocker(ctx, entry, policy.JoinGuardIDs(failing), "safety check "+failing[0].ID+": "+failing[0].Reason)
+	}
+	s.Logger.Info("scheduled restore test started", "id", record.ID, "backup", request.Restore.ID)
+	return s.publishBlocker(ctx, entry, "", "")
+}
+
+// publishBlocker records in Raft why this node cannot run the test, unless the last reason had the same id. An empty
+// reason removes the blocker.
+func (s *TestScheduler) publishBlocker(ctx context.Context, entry model.TestSchedule, id, reason string) error {
+	if reason == entry.Blocker || reason != "" && entry.Blocker != "" && id == s.blockedBy {
+		return nil
+	}
+
+	if reason != "" {
+		s.Logger.Info("this node cannot run the restore test", "reason", reason)
+	}
+	entry.Blocker = reason
+	err := s.Update(ctx, model.BackupUpdate{TestSchedule: &entry})
+	if err == nil {
+		s.blockedBy = id
+	}
+	return err
+}
