@@ -113,6 +113,11 @@ func TestBackupScheduler(t *testing.T) {
 				t.Errorf("status: %+v", s)
 			}
 		},
+		"a new timeline gets one backup at once, and the schedule goes on": func(_ *testing.T, c *backupCluster) {
+			c.raft.Backups.Archive = &model.BinlogArchive{BackupWanted: state.StampOf(time.Now())}
+			c.requireAttempts(-time.Hour, "db2")
+			c.requireAttempts(time.Hour, "db2", "db2")
+		},
 		"the next slot is known as soon as a backup has passed": func(t *testing.T, c *backupCluster) {
 			c.schedulers = c.schedulers[:1]
 			if s := c.requireAttempts(time.Second, "db2"); !s.Due.Equal(c.slot.Add(day)) {
