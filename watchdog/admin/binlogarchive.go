@@ -95,8 +95,8 @@ func (s *ArchiveStatus) describeTest(cluster model.ConsensusState, now time.Time
 	switch running := cluster.RunningRestoreTest(); {
 	case running != nil:
 		return running.Node + " is running a restore test"
-	case s.Test == nil:
-		return "not tested"
+	case s.Test == nil, s.Test.Outcome == model.Passed && (s.From.IsZero() || s.Test.Until.Before(s.From.Time)):
+		return "not tested" // a test of an earlier window says nothing about this one
 	}
 	return fmt.Sprintf("the last restore test %s %s ago", s.Test.Outcome, ageText(s.Test.Time, now))
 }

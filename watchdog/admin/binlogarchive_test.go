@@ -48,6 +48,12 @@ func TestArchiveStatus(t *testing.T) {
 		"an old gap": {
 			change: func(b *model.Backups) { b.Archive.Gap = &model.ArchiveGap{Time: ago(48 * time.Hour)} },
 		},
+		"a test of an earlier window": {
+			change: func(b *model.Backups) {
+				b.Test = &model.RestoreTest{Outcome: model.Passed, TestedPeriod: model.TestedPeriod{Until: ago(25 * time.Hour)}}
+			},
+			summary: "not tested",
+		},
 		"a failed test": {
 			change:  func(b *model.Backups) { b.Test = &model.RestoreTest{Outcome: model.Failed, Time: ago(time.Minute)} },
 			summary: "the last restore test failed", notices: []string{"RESTORE TEST FAILED"}, degraded: true,

@@ -40,7 +40,7 @@ func TestArchivesEachTransactionOnceWithItsTime(t *testing.T) {
 	})
 }
 
-func TestNeverArchivesWhatLosslessFailoverDiscards(t *testing.T) {
+func TestInvariant21NeverArchivesWhatLosslessFailoverDiscards(t *testing.T) {
 	onEngines(t, func(t *testing.T, c *testCluster, db1, db2, db3 *testNode) {
 		acknowledged := db1.commit(db2)
 		c.run(time.Second)
@@ -161,7 +161,7 @@ func TestReplicaSuppliesWhatRebuiltPrimaryLacks(t *testing.T) {
 	})
 }
 
-func TestTransactionsInNoLogAreAGap(t *testing.T) {
+func TestInvariant21TransactionsInNoLogAreAGap(t *testing.T) {
 	for name, lose := range map[string]func(*testCluster){
 		"purged everywhere": func(c *testCluster) {
 			c.nodes[0].commit(c.nodes[1:]...)
