@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -65,24 +64,32 @@ func (w watched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	}
 	context.AfterFunc(objectCtx, func() { _ = object.Close() }) // in the background, because it may hang too
 
-	// A read that hangs may complete later, so it must not have the caller's buffer.
-	buffer := make([]byte, chunkBytes)
+	// A read that hangs may complete later, so it must not have the caller's buffer. Most objects need only a small one.
+	buffer, filled := make([]byte, 4<<10), 0
+	var unread []byte
 	var failure error
-	read := func(p []byte) (n int, _ error) {
-		if failure != nil {
-			return 0, failure
+	read := func(p []byte) (int, error) {
+		if len(unread) == 0 && failure == nil {
+			if filled == len(buffer) && filled < chunkBytes {
+				buffer = make([]byte, 4*filled)
+			}
+			into := buffer
+			filled, failure = call(objectCtx, w, "read", name, func(ctx context.Context, _ func()) (int, error) {
+				defer context.AfterFunc(ctx, cancel)()
+				return object.Read(into)
+			})
+			if unread = into[:filled]; errors.Is(failure, io.EOF) {
+				failure = io.EOF
+			}
 		}
-		into := buffer[:min(len(p), len(buffer))]
-		n, failure = call(objectCtx, w, "read", name, func(ctx context.Context, _ func()) (int, error) {
-			defer context.AfterFunc(ctx, cancel)()
-			return object.Read(into)
-		})
-		if errors.Is(failure, io.EOF) {
-			failure = io.EOF
+
+		n := copy(p, unread)
+		if unread = unread[n:]; len(unread) > 0 {
+			return n, nil
 		}
-		return copy(p, into[:n]), failure
+		return n, failure
 	}
-	return openObject{bufio.NewReaderSize(readerFunc(read), chunkBytes/4), cancel}, nil
+	return openObject{readerFunc(read), cancel}, nil
 }
 
 func (w watched) List(ctx context.Context, prefix string) ([]Object, error) {
