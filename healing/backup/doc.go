@@ -21,5 +21,5 @@
 //   - save.go, unpack.go: the two directions of the data
 //   - expire.go, hold.go, marker.go: retention
 //   - timeline.go, segment.go: the binary log archive; package archiver writes it
-//   - recovery_plan.go, recovery.go: a point-in-time restore
+//   - recovery_plan.go, recovery_point.go, recovery.go: a point-in-time restore
 package backup

@@ -44,6 +44,9 @@ type Backup struct {
 // Location returns the backup's directory, such as /mnt/backups/ID or s3://bucket/prefix/ID.
 func (b *Backup) Location() string { return strings.TrimSuffix(b.repo.String(), "/") + "/" + b.dir }
 
+// Repository returns the store or directory that holds the backup.
+func (b *Backup) Repository() *Repository { return b.repo }
+
 // damaged returns an error that wraps ErrDamaged.
 func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, fmt.Errorf(format, args...))

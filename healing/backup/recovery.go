@@ -7,27 +7,27 @@ import (
 
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/state"
 )
 
 // Recovery is the plan of a point-in-time restore: a backup, and the archived transactions to apply to it.
 type Recovery struct {
 	Backup   *Backup
 	Timeline *Timeline
-	// Executed is the archive's GTID set at the target, and Time is when the cluster had it.
-	Executed gtidset.Set
-	Time     state.Stamp
-	// LastIncluded and FirstExcluded are the transactions on either side of the target. Each is nil unless it is in the
-	// same segment as the target.
-	LastIncluded, FirstExcluded *Transaction
+	Point
 
 	firstSegment int
-	lastSegment  Segment
-	lastCount    int // how many transactions of lastSegment precede the target
+}
+
+// lastNeeded returns the number of the last segment that the restore reads.
+func (rec *Recovery) lastNeeded() int {
+	if rec.lastCount == 0 {
+		return rec.lastSegment.Number - 1
+	}
+	return rec.lastSegment.Number
 }
 
 // Segments returns how many segments the restore reads.
-func (rec *Recovery) Segments() int { return max(0, rec.lastSegment.Number-rec.firstSegment+1) }
+func (rec *Recovery) Segments() int { return max(0, rec.lastNeeded()-rec.firstSegment+1) }
 
 // Hold keeps the segments from expiring until release is called. The backup needs [Backup.HoldWhileRestoring].
 func (rec *Recovery) Hold(ctx context.Context) (release func(), err error) {
@@ -56,7 +56,7 @@ type replaySource struct {
 
 // Next implements [binlog.ReplaySource].
 func (r *replaySource) Next(ctx context.Context, w io.Writer) (binlog.Piece, error) {
-	for r.next <= r.lastSegment.Number {
+	for r.next <= r.lastNeeded() {
 		piece, err := r.copySegment(ctx, w)
 		r.next++
 		if err == nil && r.progress != nil {

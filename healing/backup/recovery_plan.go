@@ -1,17 +1,15 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
 
 	"resilver/watchdog/gtidset"
-	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/state"
 )
 
 // ErrUnreachable means that the binary log archive cannot reach the target of a restore.
@@ -34,24 +32,17 @@ type RecoveryRequest struct {
 	Backup string
 }
 
-// Transaction identifies an archived transaction.
-type Transaction struct {
-	GTID      string      `json:"gtid"`
-	Committed state.Stamp `json:"committed"`
-}
-
 // PlanRecovery finds the backup and the segments that reach a target, and checks that none is missing from the listing. It
 // reads the segment with the target, and so needs the age identity. The error is [ErrUnreachable], [ErrDamaged] or
 // [ErrIdentity] if the store is not at fault.
 func (r *Repository) PlanRecovery(ctx context.Context, req RecoveryRequest) (*Recovery, error) {
-	req.Time = req.Time.Truncate(time.Second)
 	t, err := r.FindTimeline(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 
 	rec := &Recovery{Timeline: t}
-	if err := rec.findEnd(ctx, req.Target); err != nil {
+	if rec.Point, err = t.Locate(ctx, req.Target); err != nil {
 		return nil, err
 	}
 	if err := rec.chooseBackup(ctx, req.Backup); err != nil {
@@ -62,13 +53,14 @@ func (r *Repository) PlanRecovery(ctx context.Context, req RecoveryRequest) (*Re
 	if rec.firstSegment, err = t.search(ctx, func(s Segment) bool { return !executed.Reaches(s.After) }); err != nil {
 		return nil, err
 	}
+	if executed.Reaches(rec.Executed) {
+		rec.firstSegment = rec.lastSegment.Number + 1
+		return rec, nil
+	}
 	for _, number := range t.missing {
-		if rec.firstSegment <= number && number <= rec.lastSegment.Number {
+		if rec.firstSegment <= number && number <= rec.lastNeeded() {
 			return nil, t.missingError(number)
 		}
-	}
-	if rec.firstSegment > rec.lastSegment.Number {
-		return rec, nil
 	}
 
 	first, err := t.Segment(ctx, rec.firstSegment)
@@ -76,15 +68,16 @@ func (r *Repository) PlanRecovery(ctx context.Context, req RecoveryRequest) (*Re
 		return nil, err
 	}
 	if !executed.Reaches(first.Before) {
-		return nil, fmt.Errorf("%w: the segments after backup %s have expired or were deleted, up to segment %d in %s; %s",
-			ErrUnreachable, rec.Backup.ID, first.Number-1, t.Location(), describeWindows(ctx, []*Timeline{t}))
+		return nil, t.expiredError(ctx, first.Number-1)
 	}
 	return rec, nil
 }
 
-// FindTimeline returns the timeline that has the request's target. The error is [ErrUnreachable] if none or several have it.
+// FindTimeline returns the timeline that has the request's target. The error is [ErrUnreachable] if none or several have it,
+// and [ErrDamaged] if damage may hide it.
 func (r *Repository) FindTimeline(ctx context.Context, req RecoveryRequest) (*Timeline, error) {
-	timelines, err := r.Timelines(ctx)
+	req.Time = req.Time.Truncate(time.Second)
+	timelines, unreadable, err := r.readTimelines(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -94,32 +87,61 @@ func (r *Repository) FindTimeline(ctx context.Context, req RecoveryRequest) (*Ti
 		}
 		return req.Cluster != "" && t.Cluster != req.Cluster
 	})
-	switch {
-	case len(timelines) == 0 && req.Backup != "":
-		return nil, fmt.Errorf("%w: no timeline in %s continues from backup %s; omit the ID, or see `resilver backup list`", ErrUnreachable, r, req.Backup)
-	case len(timelines) == 0:
-		return nil, fmt.Errorf("%w: %s has no archived binary logs of this cluster; restore a backup from `resilver backup list` instead", ErrUnreachable, r)
+
+	matching := slices.DeleteFunc(slices.Clone(timelines), func(t *Timeline) bool { return !t.Has(req.Target) })
+	if len(matching) == 0 {
+		return nil, r.noTimelineError(ctx, req, timelines, unreadable)
 	}
 
-	matching := slices.DeleteFunc(slices.Clone(timelines), func(t *Timeline) bool { return !t.has(req.Target) })
 	// The end of the archive is that of one cluster's last timeline.
-	if req.Target == (Target{}) && len(matching) > 0 {
-		last := matching[len(matching)-1]
+	if last := matching[len(matching)-1]; req.Target == (Target{}) {
 		matching = slices.DeleteFunc(matching, func(t *Timeline) bool { return t != last && t.ClusterID == last.ClusterID })
+		for _, dir := range unreadable {
+			if req.Backup == "" && strings.HasPrefix(dir, timelinePrefix+last.ClusterID+"-") && dir > last.dir() {
+				return nil, r.unreadableTimelineError(dir)
+			}
+		}
 	}
-
-	switch len(matching) {
-	case 0:
-		return nil, fmt.Errorf("%w: %s", ErrUnreachable, describeWindows(ctx, timelines))
-	case 1:
-		return matching[0], nil
+	if len(matching) > 1 {
+		return nil, fmt.Errorf("%w: %d timelines match it, so add the ID of a backup of the right one; %s",
+			ErrUnreachable, len(matching), describeWindows(ctx, matching))
 	}
-	return nil, fmt.Errorf("%w: %d timelines match it, so add the ID of one of their backups from `resilver backup list`; %s",
-		ErrUnreachable, len(matching), describeWindows(ctx, matching))
+	return matching[0], nil
 }
 
-// has reports whether the target lies between the timeline's start and its end.
-func (t *Timeline) has(target Target) bool {
+// noTimelineError says why none of the timelines has the request's target.
+func (r *Repository) noTimelineError(ctx context.Context, req RecoveryRequest, timelines []*Timeline, unreadable []string) error {
+	var err error
+	switch {
+	case len(timelines) > 0:
+		err = fmt.Errorf("%w: %s", ErrUnreachable, describeWindows(ctx, timelines))
+	case req.Backup != "":
+		err = fmt.Errorf("%w: no timeline in %s continues from backup %s; omit the ID, or see `resilver backup list`", ErrUnreachable, r, req.Backup)
+	default:
+		err = fmt.Errorf("%w: %s has no archived binary logs of this cluster; restore a backup from `resilver backup list` instead", ErrUnreachable, r)
+	}
+
+	for _, t := range timelines {
+		switch {
+		case !req.Time.IsZero() && req.Time.Before(t.Started.Time):
+		case t.Damage != nil:
+			err = errors.Join(err, t.Damage)
+		case t.undescribed:
+			err = errors.Join(err, fmt.Errorf("%s has no description: it is being written, or that was deleted", t.segmentName(t.Last.Number+1)))
+		}
+	}
+	for _, dir := range unreadable {
+		err = errors.Join(err, r.unreadableTimelineError(dir))
+	}
+	return err
+}
+
+func (r *Repository) unreadableTimelineError(dir string) error {
+	return archiveDamage{fmt.Errorf("%s/%s/%s is missing, damaged or of a later release", strings.TrimSuffix(r.String(), "/"), dir, timelineName)}
+}
+
+// Has reports whether the target lies between the timeline's start and its end.
+func (t *Timeline) Has(target Target) bool {
 	switch {
 	case !target.Before.IsZero():
 		return t.Last.After.Contains(target.Before) && !t.Start.HasReached(target.Before)
@@ -132,98 +154,35 @@ func (t *Timeline) has(target Target) bool {
 // describeWindows says what the timelines can restore, for an operator whose target is elsewhere.
 func describeWindows(ctx context.Context, timelines []*Timeline) string {
 	var windows []string
+	why := "no backup has been taken since its timeline began"
 	for _, t := range timelines {
-		if w, err := t.Window(ctx); err == nil && w.Oldest != nil {
-			// Only whole seconds can be targets.
-			from := w.From.Add(time.Second - 1).Truncate(time.Second)
-			windows = append(windows, fmt.Sprintf("%s to %s UTC (timeline %d)", from.Format(time.DateTime), w.Until.Format(time.DateTime), t.Number))
+		w, err := t.Window(ctx)
+		if err = cmp.Or(err, w.Broken); w.Oldest != nil {
+			windows = append(windows, fmt.Sprintf("%s (timeline %d, which begins with backup %s)", w, t.Number, w.Oldest.ID))
+		} else if err != nil {
+			why = err.Error()
 		}
 	}
 	if len(windows) == 0 {
-		return "it has no restorable window, because no backup has been taken since its timeline began; see `resilver status`"
+		return "it has no restorable window, because " + why + "; see `resilver status`"
 	}
 	return "it can restore from " + strings.Join(windows, ", and from ") + "; see `resilver backup list`"
 }
 
-// findEnd finds the segment with the target, and how many of its transactions precede the target.
-func (rec *Recovery) findEnd(ctx context.Context, target Target) (err error) {
-	t := rec.Timeline
-	if target == (Target{}) {
-		rec.lastSegment, rec.lastCount = t.Last, t.Last.Transactions
-		rec.Executed, rec.Time = t.Last.After, t.Last.Until
-		return t.Damage
-	}
-
-	number, err := t.search(ctx, func(s Segment) bool {
-		if target.Before.IsZero() {
-			return !s.Until.Before(target.Time)
-		}
-		return s.After.Contains(target.Before)
-	})
-	if err != nil {
-		return err
-	}
-	if rec.lastSegment, err = t.Segment(ctx, number); err != nil {
-		return err
-	}
-
-	s := &rec.lastSegment
-	if target.Before.IsZero() && target.Time.Before(s.From.Time) || !target.Before.IsZero() && s.Before.Contains(target.Before) {
-		return fmt.Errorf("%w: its segment has expired; %s", ErrUnreachable, describeWindows(ctx, []*Timeline{t}))
-	}
-	if err := rec.cutLastSegment(ctx, target); err != nil {
-		return err
-	}
-
-	rec.Time = state.StampOf(target.Time)
-	if !target.Before.IsZero() {
-		if rec.FirstExcluded == nil {
-			return fmt.Errorf("%w: it has no transaction %s; see `resilver backup transactions`", ErrUnreachable, target.Before)
-		}
-		rec.Time = rec.FirstExcluded.Committed
-	}
-	return nil
-}
-
-// cutLastSegment reads the segment with the target, and notes what precedes the target.
-func (rec *Recovery) cutLastSegment(ctx context.Context, target Target) error {
-	s := &rec.lastSegment
-	beforeTime := s.CountBefore(target.Time)
-
-	var included gtidset.Builder
-	var last gtidset.GTID
-	err := rec.Timeline.Read(ctx, *s, func(log io.Reader) error {
-		return binlog.Filter(io.Discard, log, func(gtid gtidset.GTID) bool {
-			switch {
-			case rec.FirstExcluded != nil:
-			case gtid == target.Before, target.Before.IsZero() && rec.lastCount == beforeTime:
-				rec.FirstExcluded = &Transaction{gtid.String(), state.StampOf(s.CommitTime(rec.lastCount))}
-			default:
-				included.Add(gtid)
-				last = gtid
-				rec.lastCount++
-			}
-			return false
-		})
-	})
-
-	rec.Executed = s.Before.Union(included.Set())
-	if rec.lastCount > 0 {
-		rec.LastIncluded = &Transaction{last.String(), state.StampOf(s.CommitTime(rec.lastCount - 1))}
-	}
-	return err
-}
-
 // chooseBackup takes the backup with this ID, or the newest if id is empty, provided that it has nothing after the target.
 func (rec *Recovery) chooseBackup(ctx context.Context, id string) error {
-	for _, b := range slices.Backward(rec.Timeline.Backups()) {
-		if executed, _ := b.executed(); (id == "" || b.ID == id) && rec.Executed.Reaches(executed) {
+	backups := slices.DeleteFunc(rec.Timeline.Backups(), func(b *Backup) bool {
+		executed, _ := b.executed()
+		return !rec.Executed.Reaches(executed)
+	})
+	if len(backups) == 0 {
+		return fmt.Errorf("%w: no backup precedes it in its timeline; %s", ErrUnreachable, describeWindows(ctx, []*Timeline{rec.Timeline}))
+	}
+	for _, b := range slices.Backward(backups) {
+		if id == "" || b.ID == id {
 			rec.Backup = b
 			return nil
 		}
 	}
-	if id != "" {
-		return fmt.Errorf("%w: backup %s already has later transactions; omit the ID", ErrUnreachable, id)
-	}
-	return fmt.Errorf("%w: no backup precedes it in its timeline; %s", ErrUnreachable, describeWindows(ctx, []*Timeline{rec.Timeline}))
+	return fmt.Errorf("%w: backup %s already has later transactions; use backup %s", ErrUnreachable, id, backups[len(backups)-1].ID)
 }

@@ -1,13 +1,17 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path"
+	"strings"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -42,6 +46,22 @@ type Segment struct {
 	Archive         *Archive `json:"archive"`
 	// Checkpoint lets the primary verify that its binary log still has what it has archived.
 	Checkpoint *Checkpoint `json:"checkpoint,omitempty"`
+}
+
+// storedSegment is the content of a segment's description.
+type storedSegment struct {
+	Segment
+	// Checksum covers the timeline's directory and this JSON, without spaces and with an empty checksum. A changed digit
+	// could otherwise move the target of a restore.
+	Checksum string `json:"checksum"`
+}
+
+// checksum returns the right checksum of a description, which contains the given one.
+func (t *Timeline) checksum(description []byte, contained string) string {
+	var compact bytes.Buffer
+	_ = json.Compact(&compact, description) // invalid JSON gets a wrong checksum
+	covered := strings.Replace(compact.String(), `"checksum":"`+contained+`"`, `"checksum":""`, 1)
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(t.dir()+covered)))
 }
 
 // Commits counts the transactions that were committed in one second.
@@ -109,15 +129,18 @@ func (t *Timeline) Segment(ctx context.Context, number int) (Segment, error) {
 	return s, err
 }
 
-func (t *Timeline) readSegment(ctx context.Context, number int) (s Segment, err error) {
-	err = t.repo.readJSON(ctx, t.segmentJSON(number), maxSegmentJSONBytes, &s)
-	if errors.Is(err, errUnparsable) {
-		return s, t.damagedError(number, "its description is %v", err)
+func (t *Timeline) readSegment(ctx context.Context, number int) (Segment, error) {
+	var description json.RawMessage
+	err := t.repo.readJSON(ctx, t.segmentJSON(number), maxSegmentJSONBytes, &description)
+	if err != nil && !errors.Is(err, errUnparsable) {
+		return Segment{}, err
 	}
-	if err != nil {
-		return s, err
+	var stored storedSegment
+	if err != nil || json.Unmarshal(description, &stored) != nil || stored.Checksum != t.checksum(description, stored.Checksum) {
+		return Segment{}, t.damagedError(number, "its description does not match its checksum")
 	}
 
+	s := stored.Segment
 	counted := 0
 	for _, commits := range s.Commits {
 		counted += commits.Count
@@ -159,8 +182,12 @@ func (t *Timeline) Append(ctx context.Context, s Segment, write func(io.Writer) 
 		return err
 	}
 
+	description, err := json.Marshal(storedSegment{Segment: s})
+	if err != nil {
+		return err
+	}
 	// After any other error the description may exist. If not, the transactions stay until their number expires.
-	if err = r.createJSON(ctx, t.segmentJSON(s.Number), s); errors.Is(err, fs.ErrExist) {
+	if err = r.createJSON(ctx, t.segmentJSON(s.Number), storedSegment{s, t.checksum(description, "")}); errors.Is(err, fs.ErrExist) {
 		// A repeated request finds its own first attempt.
 		if stored, readErr := t.Segment(ctx, s.Number); readErr == nil && stored.Archive.Name != name {
 			_ = r.store.Delete(ctx, t.dir()+"/"+name)
@@ -202,7 +229,7 @@ func (t *Timeline) Read(ctx context.Context, s Segment, use func(log io.Reader) 
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return t.missingError(s.Number)
-	case errors.Is(err, ErrDamaged):
+	case errors.Is(err, ErrDamaged), errors.Is(err, ErrIdentity) && t.hasWrongChecksum(ctx, s): // no identity fits a damaged header
 		return t.damagedError(s.Number, "%s does not match its checksum", s.Archive.Name)
 	case err == nil:
 		err = useErr
@@ -211,6 +238,19 @@ func (t *Timeline) Read(ctx context.Context, s Segment, use func(log io.Reader) 
 		return fmt.Errorf("read %s: %w", t.segmentName(s.Number), err)
 	}
 	return nil
+}
+
+// hasWrongChecksum reports whether the segment's object is known to be damaged. It needs no age identity.
+func (t *Timeline) hasWrongChecksum(ctx context.Context, s Segment) bool {
+	object, err := t.repo.store.Open(ctx, t.dir()+"/"+s.Archive.Name)
+	if err != nil {
+		return false
+	}
+	defer object.Close()
+
+	stored := &hashingReader{from: object, sum: sha256.New()}
+	_, err = io.Copy(io.Discard, stored)
+	return err == nil && stored.checksum() != s.Archive.SHA256
 }
 
 // search returns the number of the first segment for which isAtOrAfter holds, or Last.Number+1 if there is none. It must
@@ -243,15 +283,22 @@ func (t *Timeline) search(ctx context.Context, isAtOrAfter func(Segment) bool) (
 	return low, nil
 }
 
-// Segments calls visit for each segment that may have transactions from between two times, oldest first.
-func (t *Timeline) Segments(ctx context.Context, from, until time.Time, visit func(Segment) error) error {
-	number, err := t.search(ctx, func(s Segment) bool { return !s.Until.Before(from) })
+// Segments calls visit for each segment that may have transactions from between two times, oldest first. It continues after
+// [ErrDamaged], and returns all such errors.
+func (t *Timeline) Segments(ctx context.Context, from, until time.Time, visit func(Segment) error) (damage error) {
+	// Commit times are rounded down, and may be a moment after Until.
+	number, err := t.search(ctx, func(s Segment) bool { return !s.Until.Before(from.Add(-time.Second)) })
 	for ; err == nil && number <= t.Last.Number; number++ {
 		var segment Segment
-		if segment, err = t.Segment(ctx, number); err != nil || segment.From.After(until) {
-			break
+		if segment, err = t.Segment(ctx, number); err == nil {
+			if segment.From.Truncate(time.Second).After(until) {
+				break
+			}
+			err = visit(segment)
 		}
-		err = visit(segment)
+		if errors.Is(err, ErrDamaged) {
+			damage, err = errors.Join(damage, err), nil
+		}
 	}
-	return err
+	return errors.Join(damage, err)
 }

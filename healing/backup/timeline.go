@@ -46,6 +46,8 @@ type Timeline struct {
 	// Damage is why the newest segment in the store cannot be read, if so. Last is then an earlier one.
 	Damage error
 
+	undescribed bool // the segment after Last has its transactions, but no description
+
 	repo    *Repository
 	first   int       // the number of the oldest segment that has not expired
 	missing []int     // the segments that lack an object, in ascending order
@@ -76,36 +78,42 @@ func (r *Repository) StartTimeline(ctx context.Context, info TimelineInfo) (*Tim
 // Timelines returns the timelines of all clusters in the store, oldest first. It leaves out those whose timeline.json is
 // damaged or of a later release.
 func (r *Repository) Timelines(ctx context.Context) ([]*Timeline, error) {
+	timelines, _, err := r.readTimelines(ctx)
+	return timelines, err
+}
+
+// readTimelines is like [Repository.Timelines], and also returns the directories that it has left out.
+func (r *Repository) readTimelines(ctx context.Context) (timelines []*Timeline, unreadable []string, _ error) {
 	dirs, err := r.listDirs(ctx, "")
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	backups, err := r.listIn(ctx, dirs)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
-	var timelines []*Timeline
 	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
-		if !strings.HasPrefix(dir, timelinePrefix) || !dirs[dir].has(timelineName) {
+		if !strings.HasPrefix(dir, timelinePrefix) {
 			continue
 		}
 		t := &Timeline{repo: r}
 		err := r.readJSON(ctx, dir+"/"+timelineName, maxSegmentJSONBytes, &t.TimelineInfo)
 		if errors.Is(err, errUnparsable) || errors.Is(err, fs.ErrNotExist) || err == nil && (t.Version != timelineVersion || t.dir() != dir) {
+			unreadable = append(unreadable, dir)
 			continue
 		}
 		if err == nil {
 			err = t.load(ctx, dirs[dir], backups)
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		timelines = append(timelines, t)
 	}
 
 	slices.SortStableFunc(timelines, func(a, b *Timeline) int { return a.Started.Compare(b.Started.Time) })
-	return timelines, nil
+	return timelines, unreadable, nil
 }
 
 // load finds the timeline's segments among objects, and its backups among all.
@@ -132,6 +140,7 @@ func (t *Timeline) load(ctx context.Context, objects contents, all []*Backup) er
 		}
 		t.Damage = cmp.Or(t.Damage, err)
 	}
+	t.undescribed = stored[t.Last.Number+1] && !described[t.Last.Number+1]
 	for number := t.first; number <= t.Last.Number; number++ {
 		if !described[number] || !stored[number] {
 			t.missing = append(t.missing, number)
@@ -179,6 +188,16 @@ type Window struct {
 	From, Until state.Stamp
 	// Broken names a missing segment that a backup in the store would need.
 	Broken error
+}
+
+// String returns the first and the last whole second of a window that has a backup.
+func (w Window) String() string {
+	until := w.Until.UTC().Truncate(time.Second)
+	from := w.From.UTC().Add(time.Second - 1).Truncate(time.Second)
+	if from.After(until) {
+		from = until
+	}
+	return from.Format(time.DateTime) + " UTC to " + until.Format(time.DateTime) + " UTC"
 }
 
 // Window returns the timeline's restorable window. It judges by the listing, and reads no transactions.
