@@ -32,6 +32,7 @@ const (
 	RotateEvent        = 4
 	FormatEvent        = 15
 	XIDEvent           = 16
+	ExecuteLoadEvent   = 18 // LOAD DATA in a statement-based log
 	TableMapEvent      = 19
 	writeRowsV1        = 23
 	updateRowsV1       = 24
@@ -69,6 +70,22 @@ func DescribeCompressed(kind byte) string {
 		return "a compressed statement (log_bin_compress)"
 	case kind > QueryCompressedEvent && kind <= lastCompressedRows:
 		return "a compressed transaction (log_bin_compress)"
+	}
+	return ""
+}
+
+// RowOperation returns INSERT, UPDATE or DELETE for a type of row event, compressed or not. It returns "" for any other type.
+func RowOperation(kind byte) string {
+	operations := []string{"INSERT", "UPDATE", "DELETE"}
+	switch {
+	case writeRowsV1 <= kind && kind <= deleteRowsV1:
+		return operations[kind-writeRowsV1]
+	case writeRowsV2 <= kind && kind <= deleteRowsV2:
+		return operations[kind-writeRowsV2]
+	case kind == partialUpdateRows:
+		return "UPDATE"
+	case QueryCompressedEvent < kind && kind <= lastCompressedRows:
+		return operations[(kind-QueryCompressedEvent-1)%3]
 	}
 	return ""
 }
