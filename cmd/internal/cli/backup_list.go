@@ -22,7 +22,10 @@ no configuration file either.
 
 SIZE is the space that a restore needs. ENCRYPTED is "age" if a restore needs an
 identity, and "tables" if a server needs a keyring to read the data. A backup
-that is HELD does not expire.`
+that is HELD does not expire.
+
+With backup.archive_binlogs, each timeline's restorable window follows: the
+period to which "resilver restore --time" can restore.`
 
 func (a *app) backupListCommand() *cobra.Command {
 	var source backupSource
@@ -66,6 +69,8 @@ type listedBackup struct {
 	AgeEncrypted    bool        `json:"age_encrypted"`
 	TablesEncrypted bool        `json:"tables_encrypted"`
 	Held            bool        `json:"held"`
+	// Window is the period to which this backup and the binary log archive can restore, if there is one.
+	Window *listedWindow `json:"restorable_window,omitempty"`
 }
 
 func listedBackupOf(b *backup.Backup) listedBackup {
@@ -88,11 +93,15 @@ func (a *app) printBackups(ctx context.Context, cfg config.Backup) error {
 		return err
 	}
 
+	windows, windowsErr := listWindows(ctx, cfg)
+	err = errors.Join(err, windowsErr)
+
 	list := []listedBackup{}
 	for _, b := range backups {
 		listed := listedBackupOf(b)
 		held, heldErr := b.IsHeld(ctx)
 		listed.Held, err = held, errors.Join(err, heldErr)
+		listed.Window = windows.of(b)
 		list = append(list, listed)
 	}
 
@@ -101,13 +110,15 @@ func (a *app) printBackups(ctx context.Context, cfg config.Backup) error {
 		return errors.Join(err, a.printJSON(list))
 	case len(list) == 0:
 		a.printf("There is no backup in %s.\n", backupPlaces(cfg))
-		return nil
+		windows.print(a.Stdout)
+		return err
 	}
 	rows := [][]string{{"ID", "TAKEN", "AGE", "SIZE", "CLUSTER", "NODE", "SERVER", "KIND", "ENCRYPTED", "HELD"}}
 	for _, listed := range list {
 		rows = append(rows, listed.row())
 	}
 	printTable(a.Stdout, rows)
+	windows.print(a.Stdout)
 	return err
 }
 

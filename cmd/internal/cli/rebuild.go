@@ -51,6 +51,7 @@ func (a *app) backupCommand() *cobra.Command {
 	c.Flags().StringVar(&req.To, "to", "", "save uncompressed in this directory instead of backup.store; must be in or below one of backup.dirs")
 	c.AddCommand(a.backupTestCommand())
 	c.AddCommand(a.backupListCommand())
+	c.AddCommand(a.backupTransactionsCommand())
 	return c
 }
 

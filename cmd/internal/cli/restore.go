@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"resilver/healing/backup"
 	"resilver/healing/backup/restoredir"
 	"resilver/watchdog/admin"
 )
@@ -15,6 +16,12 @@ const restoreHelp = `Verify a backup and unpack it into --to, a directory that i
 backup is an ID from "resilver backup list" or the path of a backup's directory;
 the default is this cluster's newest. No sidecar or cluster is needed, and the
 live server is not touched.
+
+--time or --before makes it a point-in-time restore: a temporary mysqld applies
+the binary log archive to the newest backup that precedes the target.
+"resilver backup transactions" finds the target. A time is in this host's zone
+unless it names another: "2027-01-01 14:03:05", "14:03 UTC", "yesterday 14:03
+Europe/Berlin", "10 minutes ago", "@1798811234", or "latest".
 
 --serve then starts a temporary, read-only mysqld on the directory, and prints
 the commands that read and dump from it. It runs until Ctrl-C. On a directory
@@ -29,6 +36,7 @@ until the backup has been unpacked and test-started. See docs/restore.md.`
 type restoreFlags struct {
 	backupSource
 	to            string
+	until         *backup.Target // nil restores the backup as it is
 	user          string
 	serve         bool
 	keys          restoredir.Keys
@@ -45,8 +53,9 @@ func (a *app) restoreCommand() *cobra.Command {
 		GroupID: "operations",
 		Args:    cobra.MaximumNArgs(1),
 		Short:   "Restore a backup into a directory, or take the whole cluster back to it",
-		Example: "  resilver restore --to /var/tmp/restore --serve\n  resilver restore 20270101-020000-ABCDEF --cluster",
-		Long:    restoreHelp,
+		Example: "  resilver restore --to /var/tmp/restore --serve\n  resilver restore --to /var/tmp/restore --time '2027-01-01 14:03'\n" +
+			"  resilver restore 20270101-020000-ABCDEF --cluster",
+		Long: restoreHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			ref := ""
 			if len(args) > 0 {
@@ -64,11 +73,9 @@ func (a *app) restoreCommand() *cobra.Command {
 			case yes || req.DryRun || len(req.Override) > 0:
 				return &usageError{errors.New("--plan, --yes and --override need --cluster")}
 			}
+			flags.until = target
 			if err := flags.checkForDirectory(); err != nil {
 				return &usageError{err}
-			}
-			if target != nil {
-				return errors.New("--time and --before are not supported with --to yet")
 			}
 			return a.restoreToDirectory(c, ref, &flags)
 		},
@@ -82,8 +89,8 @@ func (a *app) restoreCommand() *cobra.Command {
 	f.BoolVar(&flags.serve, "serve", false, "run a temporary read-only mysqld on the directory until Ctrl-C")
 	f.StringVar(&flags.keys.File, "keyring", "", "MySQL keyring or MariaDB key file for encrypted tables (default: this node's)")
 	f.StringVar(&flags.keys.PasswordFile, "keyring-password-file", "", "file with the password of MariaDB's key file")
-	f.StringVar(&flags.mysqld, "mysqld", "", "server binary for --serve (default: this node's, or an installed one)")
-	f.StringArrayVar(&flags.mysqldOptions, "mysqld-option", nil, "further option for --serve, such as innodb_page_size=8192 (repeatable)")
+	f.StringVar(&flags.mysqld, "mysqld", "", "server binary for --serve and the replay (default: this node's, or an installed one)")
+	f.StringArrayVar(&flags.mysqldOptions, "mysqld-option", nil, "further option for that server, such as innodb_page_size=8192 (repeatable)")
 
 	var directoryFlags []string
 	f.VisitAll(func(flag *pflag.Flag) { directoryFlags = append(directoryFlags, flag.Name) })
@@ -104,8 +111,8 @@ func (f *restoreFlags) checkForDirectory() error {
 	switch {
 	case f.to == "":
 		return errors.New("name an empty or new directory with --to DIR, or restore the whole cluster with --cluster")
-	case !f.serve && (f.mysqld != "" || len(f.mysqldOptions) > 0):
-		return errors.New("--mysqld and --mysqld-option need --serve")
+	case !f.serve && f.until == nil && (f.mysqld != "" || len(f.mysqldOptions) > 0):
+		return errors.New("--mysqld and --mysqld-option need --serve, --time or --before")
 	case f.keys.PasswordFile != "" && f.keys.File == "":
 		return errors.New("--keyring-password-file needs --keyring")
 	}

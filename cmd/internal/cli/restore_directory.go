@@ -9,7 +9,6 @@ import (
 	"path"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,6 +39,13 @@ type restoreOutput struct {
 	Taken     state.Stamp  `json:"taken"`
 	Directory string       `json:"directory"`
 	Server    *serveOutput `json:"server"`
+
+	PointInTime *restoredir.Replayed `json:"point_in_time,omitempty"`
+}
+
+func (r *directoryRestore) output(server *serveOutput) restoreOutput {
+	m := r.target.Restored
+	return restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path, Server: server, PointInTime: r.target.Replayed}
 }
 
 // restoreToDirectory restores the backup that ref names, or the newest if ref is empty.
@@ -66,6 +72,9 @@ func (a *app) restoreToDirectory(c *cobra.Command, ref string, flags *restoreFla
 	if r.target.Restored != nil {
 		return r.serveAgain(ctx, ref)
 	}
+	if flags.until != nil {
+		return r.restoreToTarget(ctx, cfg, ref)
+	}
 	b, err := r.choose(ctx, cfg, ref)
 	if err != nil {
 		return err
@@ -79,7 +88,7 @@ func (a *app) restoreToDirectory(c *cobra.Command, ref string, flags *restoreFla
 			return err
 		}
 	}
-	if err := r.unpack(ctx, b); err != nil {
+	if err := r.unpack(ctx, b, nil); err != nil {
 		return err
 	}
 	return r.printUsage()
@@ -114,15 +123,13 @@ func describeManifest(m *backup.Manifest) string {
 		m.Node, serverVersionText(m.Flavor, m.ServerVersion), size.Text(m.Bytes))
 }
 
-// unpack makes the checks that need no download, and then unpacks the backup while it is held.
-func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup) error {
+// unpack makes the checks that need no download, and then unpacks the backup while it is held. replay may be nil.
+func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay restoredir.ReplayFunc) error {
 	if err := r.target.Prepare(b); err != nil {
 		return err
 	}
-	if err := b.CheckReadable(ctx); errors.Is(err, backup.ErrIdentity) {
-		return fmt.Errorf("%w, or pass such a file with --identity FILE", err)
-	} else if err != nil {
-		return withOtherBackupHint(err)
+	if err := b.CheckReadable(ctx); err != nil {
+		return withOtherBackupHint(withIdentityHint(err))
 	}
 
 	release, err := b.HoldWhileRestoring(ctx)
@@ -137,8 +144,8 @@ func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup) error {
 
 	r.say("Verifying and unpacking %s", b.Location())
 	started := time.Now()
-	progress := &unpackProgress{app: r.app, started: started, shown: started, width: terminalWidth(r.Stderr)}
-	err = r.target.Unpack(ctx, b, r.owner, progress.update)
+	progress := r.newProgressLine()
+	err = r.target.Unpack(ctx, b, r.owner, progress.showBytes, replay)
 	progress.end()
 	if err != nil && ctx.Err() != nil {
 		return errors.New("interrupted, and nothing was restored: repeat the command to start again")
@@ -151,8 +158,15 @@ func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup) error {
 	return nil
 }
 
+func withIdentityHint(err error) error {
+	if errors.Is(err, backup.ErrIdentity) {
+		return fmt.Errorf("%w, or pass such a file with --identity FILE", err)
+	}
+	return err
+}
+
 func withOtherBackupHint(err error) error {
-	if errors.Is(err, backup.ErrDamaged) {
+	if _, inReplay := errors.AsType[replayError](err); !inReplay && errors.Is(err, backup.ErrDamaged) {
 		return fmt.Errorf("%w; nothing was restored: choose another from `resilver backup list`", err)
 	}
 	return err
@@ -195,14 +209,14 @@ func (r *directoryRestore) serveCommand() string {
 func (r *directoryRestore) printUsage() error {
 	m := r.target.Restored
 	if r.wantsJSON() {
-		return r.printJSON(restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path})
+		return r.printJSON(r.output(nil))
 	}
 
 	r.say("\nTo read or dump the data, start a temporary server on it:\n  %s", r.serveCommand())
 	if m.Encryption != nil && r.flags.keys.File == "" {
 		r.say("The tables are encrypted. Unless this node's keys fit, %s.", restoredir.KeysHint(m))
 	}
-	r.say("The directory can also be the datadir of a %s server. It has the backup's accounts and no replication source.", series.Engine(m.Flavor))
+	r.say("The directory can also be the datadir of a %s server. It has the restored data's accounts and no replication source.", series.Engine(m.Flavor))
 	r.say("Do not put it under a node of a running cluster, because resilver would rebuild that node.")
 	return nil
 }
@@ -210,11 +224,16 @@ func (r *directoryRestore) printUsage() error {
 // serveAgain serves a directory that holds a restored backup, unless the operator has asked for something else.
 func (r *directoryRestore) serveAgain(ctx context.Context, ref string) error {
 	m := r.target.Restored
-	if !r.flags.serve || ref != "" && path.Base(absolute(ref)) != m.ID {
-		return fmt.Errorf("%s already holds backup %s, and resilver never restores over data: choose another directory with --to, or serve that backup with: %s",
-			r.target.Path, m.ID, r.serveCommand())
+	held, described := "backup "+m.ID, "backup "+describeManifest(m)
+	if replayed := r.target.Replayed; replayed != nil {
+		restoredTo := ", restored to " + replayedText(replayed)
+		held, described = held+restoredTo, described+restoredTo
 	}
-	r.say("%s already holds backup %s", r.target.Path, describeManifest(m))
+	if !r.flags.serve || ref != "" && path.Base(absolute(ref)) != m.ID || r.flags.until != nil && !hasTarget(r.target.Replayed, *r.flags.until) {
+		return fmt.Errorf("%s already holds %s, and resilver never restores over data: choose another directory with --to, or serve that backup with: %s",
+			r.target.Path, held, r.serveCommand())
+	}
+	r.say("%s already holds %s", r.target.Path, described)
 	if err := r.target.CheckUnused(); err != nil {
 		return err
 	}
@@ -231,54 +250,4 @@ func (r *directoryRestore) serveAgain(ctx context.Context, ref string) error {
 		return err
 	}
 	return r.serve(ctx, server)
-}
-
-// unpackProgress shows how far a restore is, on stderr. It redraws one line on a terminal, and prints a line now and then
-// otherwise.
-type unpackProgress struct {
-	app   *app
-	width int // of the terminal, or 0
-
-	mu             sync.Mutex
-	started, shown time.Time
-	drawn, ended   bool
-}
-
-func (p *unpackProgress) update(done, total int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	interval := 5 * time.Second
-	if p.width > 0 {
-		interval = 200 * time.Millisecond
-	}
-	if p.ended || done <= 0 || done < total && time.Since(p.shown) < interval {
-		return
-	}
-	p.shown, p.ended = time.Now(), done >= total
-
-	progress := state.Progress{Bytes: done, BytesTotal: total, Rate: float64(done) / time.Since(p.started).Seconds()}
-	if done < total {
-		progress.ETASeconds = new(float64(total-done) / progress.Rate)
-	}
-	line := progressBarText(progress)
-	if p.width == 0 {
-		safeFprintf(p.app.Stderr, "%s\n", line)
-		return
-	}
-	if len(line) >= p.width {
-		progress.Rate = 0 // makes room for the remaining time
-		line = progressBarText(progress)
-	}
-	redrawLine(p.app.Stderr, line[:min(len(line), p.width-1)])
-	p.drawn = true
-}
-
-// end finishes the terminal's line. Later updates are ignored; a read that has hung may still cause one.
-func (p *unpackProgress) end() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.drawn {
-		safeFprintf(p.app.Stderr, "\n")
-	}
-	p.ended = true
 }

@@ -27,7 +27,7 @@ func (r *directoryRestore) unpackAndServe(ctx context.Context, b *backup.Backup)
 	if err != nil {
 		return err
 	}
-	if err := r.unpack(ctx, b); err != nil {
+	if err := r.unpack(ctx, b, nil); err != nil {
 		return err
 	}
 	return r.serve(ctx, server)
@@ -90,6 +90,12 @@ func (r *directoryRestore) serve(ctx context.Context, server sandbox.ServeOption
 
 // explainServeFailure adds the likely fix to the failure of a start, and says that the download is not lost.
 func (r *directoryRestore) explainServeFailure(err error, server sandbox.ServeOptions) error {
+	return errors.Join(r.withServerHint(err, server, r.target.Restored),
+		fmt.Errorf("the data stays in %s, so another --serve does not download it again", r.target.Path))
+}
+
+// withServerHint adds the likely fix if a temporary mysqld has failed on the backup m.
+func (r *directoryRestore) withServerHint(err error, server sandbox.ServeOptions, m *backup.Manifest) error {
 	failures := []error{err}
 	failure, failedToStart := errors.AsType[*sandbox.ServerError](err)
 	switch {
@@ -98,11 +104,11 @@ func (r *directoryRestore) explainServeFailure(err error, server sandbox.ServeOp
 	case failedToStart && server.KeyFile != "" && strings.Contains(failure.Tail, "keyring is not loaded"):
 		failures = append(failures, errors.New("MySQL has not loaded the keyring component: name the binary itself with --mysqld, not a wrapper script"))
 	case server.KeyFile != "" && (failedToStart || errors.Is(err, sandbox.ErrUnreadable)):
-		failures = append(failures, fmt.Errorf("if %s has other keys than the backup's, %s", server.KeyFile, restoredir.KeysHint(r.target.Restored)))
+		failures = append(failures, fmt.Errorf("if %s has other keys than the backup's, %s", server.KeyFile, restoredir.KeysHint(m)))
 	case failedToStart:
 		failures = append(failures, errors.New("if the data needs an option, add it with --mysqld-option NAME=VALUE"))
 	}
-	return errors.Join(append(failures, fmt.Errorf("the data stays in %s, so another --serve does not download it again", r.target.Path))...)
+	return errors.Join(failures...)
 }
 
 // printServed prints the commands that read from the server.
@@ -121,8 +127,8 @@ func (r *directoryRestore) printServed(server sandbox.ServeOptions, served *sand
 		Dump:         r.sudoPrefix() + dump + login + dumpOptions,
 	}
 
-	if m := r.target.Restored; r.wantsJSON() {
-		return r.printJSON(restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path, Server: &out})
+	if r.wantsJSON() {
+		return r.printJSON(r.output(&out))
 	}
 	r.say("\nThe server is ready. It is read-only, and listens only on a private socket. In another terminal:")
 	r.say("\nBrowse the data:\n  %s", out.Client)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"resilver/config"
 	"resilver/healing/backup"
 	"resilver/watchdog/gtidset"
 )
@@ -47,4 +49,32 @@ func targetText(target backup.Target) string {
 		return timeText(target.Time)
 	}
 	return "the end of the binary log archive"
+}
+
+// zoneOf returns the zone in which to show times: that in which the operator has typed the target, or else the host's.
+func zoneOf(target backup.Target) *time.Location {
+	if target.Time.IsZero() {
+		return time.Local
+	}
+	return target.Time.Location()
+}
+
+// openArchive returns the store with the binary log archive, and the request for a target in it. ref may name a backup, and
+// then selects its store and timeline.
+func openArchive(ctx context.Context, cfg *config.Config, ref string, target backup.Target) (*backup.Repository, backup.RecoveryRequest, error) {
+	req := backup.RecoveryRequest{Target: target, Cluster: cfg.Cluster.Name}
+	if ref != "" {
+		b, err := backup.Find(ctx, cfg.Backup, ref)
+		if err != nil {
+			return nil, req, err
+		}
+		req.Backup = b.ID
+		return b.Repository(), req, nil
+	}
+
+	if cfg.Backup.Store == "" {
+		return nil, req, &usageError{errors.New("backup.store is not set: name the place of the binary log archive with --from DIR or --from s3://BUCKET/PREFIX")}
+	}
+	repo, err := backup.Open(cfg.Backup)
+	return repo, req, err
 }

@@ -14,6 +14,7 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/backup"
 	"resilver/healing/node/datadir"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/asuser"
 )
 
@@ -30,10 +31,33 @@ type Target struct {
 	Path string // absolute, without symbolic links
 	// Restored describes the backup in the directory, without its files. It is nil if there is none.
 	Restored *backup.Manifest
+	// Replayed is set if archived transactions have been applied to that backup.
+	Replayed *Replayed
 
 	dir     *asuser.Dir
 	lock    *os.File
 	created bool
+}
+
+// Replayed describes the result of a point-in-time restore.
+type Replayed struct {
+	// TargetTime or Before is the target. Both are empty for the end of the archive.
+	TargetTime state.Stamp `json:"target_time"`
+	Before     string      `json:"target_before,omitempty"`
+	Timeline   int         `json:"timeline"`
+	// Time is when the cluster had this data.
+	Time          state.Stamp         `json:"time"`
+	LastIncluded  *backup.Transaction `json:"last_included"`
+	FirstExcluded *backup.Transaction `json:"first_excluded"`
+	Executed      string              `json:"gtid_executed"`
+	Transactions  int                 `json:"transactions"` // applied to the backup
+	PreparedXA    int                 `json:"prepared_xa"`
+}
+
+// record is the content of recordName.
+type record struct {
+	backup.Manifest
+	Replayed *Replayed `json:"point_in_time,omitempty"`
 }
 
 // IsRestored reports whether the directory at path looks as if it holds a restored backup.
@@ -139,10 +163,10 @@ func (t *Target) inspect() error {
 	}
 
 	if slices.Contains(names, recordName) {
-		var manifest backup.Manifest
+		var found record
 		text, err := t.dir.Read(recordName, datadir.MaxSmallFileBytes)
-		if err == nil && json.Unmarshal(text, &manifest) == nil && manifest.ID != "" {
-			t.Restored = &manifest
+		if err == nil && json.Unmarshal(text, &found) == nil && found.ID != "" {
+			t.Restored, t.Replayed = &found.Manifest, found.Replayed
 			return nil
 		}
 	}

@@ -44,20 +44,23 @@ func (t *Target) Prepare(b *backup.Backup) error {
 	return err
 }
 
-// Unpack verifies and unpacks the backup after [Target.Prepare], and gives it to owner. After an error the directory is as
-// it was.
-func (t *Target) Unpack(ctx context.Context, b *backup.Backup, owner asuser.Owner, progress func(done, total int64)) error {
+// ReplayFunc applies archived transactions to a backup that is unpacked in datadir. m is its full manifest.
+type ReplayFunc func(datadir string, m *backup.Manifest) (*Replayed, error)
+
+// Unpack verifies and unpacks the backup after [Target.Prepare], and gives it to owner. replay may be nil; it runs before
+// any file is in its final place. After an error the directory is as it was.
+func (t *Target) Unpack(ctx context.Context, b *backup.Backup, owner asuser.Owner, progress func(done, total int64), replay ReplayFunc) error {
 	before := t.dir.Info
 	if err := t.dir.SetOwnerAndMode(owner, 0o750); err != nil {
 		return err
 	}
-	if err := t.unpack(ctx, b, progress); err != nil {
+	if err := t.unpack(ctx, b, progress, replay); err != nil {
 		return errors.Join(err, t.removeLeftovers(), t.dir.SetOwnerAndMode(before.Owner(), before.Mode&0o7777))
 	}
 	return nil
 }
 
-func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(done, total int64)) error {
+func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(done, total int64), replay ReplayFunc) error {
 	work, err := t.dir.Mkdir(workName, 0o700, t.Owner())
 	if err != nil {
 		return err
@@ -73,8 +76,15 @@ func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(don
 	if err != nil {
 		return err
 	}
+	var replayed *Replayed
+	if replay != nil {
+		if replayed, err = replay(unpacked.Path, &manifest); err != nil {
+			return err
+		}
+	}
+
 	manifest.Files, manifest.Events, manifest.Restore = nil, nil, nil
-	record, err := json.MarshalIndent(manifest, "", "  ")
+	text, err := json.MarshalIndent(record{manifest, replayed}, "", "  ")
 	if err != nil {
 		return err
 	}
@@ -86,10 +96,10 @@ func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(don
 	if err := t.moveUp(work, unpacked); err != nil {
 		return err
 	}
-	if err := t.dir.Write(recordName, append(record, '\n'), 0o640); err != nil {
+	if err := t.dir.Write(recordName, append(text, '\n'), 0o640); err != nil {
 		return err
 	}
-	t.Restored = &manifest
+	t.Restored, t.Replayed = &manifest, replayed
 	return errors.Join(t.dir.Remove(workName), t.dir.Sync())
 }
 
