@@ -119,9 +119,10 @@ func (a *app) runOperation(c *cobra.Command, start rebuildFunc, req admin.Rebuil
 	ctx, cancel := context.WithTimeout(c.Context(), planTimeout)
 	defer cancel()
 
+	command := strings.TrimPrefix(c.CommandPath(), c.Root().Name()+" ")
 	started, err := start(client, ctx, req)
 	if err != nil {
-		return a.reportRefusal(c.Name(), err)
+		return a.reportRefusal(command, err)
 	}
 
 	onlyRepointed := started.ID == "" // a rejoin only had to change the replication source, and has finished
@@ -136,7 +137,7 @@ func (a *app) runOperation(c *cobra.Command, start rebuildFunc, req admin.Rebuil
 		a.printf("this node now replicates from %s\n", started.Donor)
 		return nil
 	}
-	a.printOperationStarted(c.Name(), started)
+	a.printOperationStarted(command, started)
 	if follow {
 		return a.followOperation(c.Context(), client, started)
 	}
@@ -154,7 +155,7 @@ func (a *app) printOperationStarted(command string, started admin.RebuildRespons
 	case started.UsesPendingCopy:
 		a.printf("%s %s resumed (lease token %d): swapping in the existing clone from %s\n",
 			command, started.ID, started.Token, started.Donor)
-	case command == "test":
+	case command == "backup test":
 		a.printf("restore test %s started (lease token %d): replaying the binary log archive onto its oldest backup\n", started.ID, started.Token)
 	case started.Donor == "":
 		a.printf("%s %s started (lease token %d): restoring the datadir from before the last rebuild\n",

@@ -83,6 +83,9 @@ func (s *Sidecar) restoreTestRequest(ctx context.Context) (policy.RebuildRequest
 
 	summary, err := planRestoreTest(ctx, s.currentConfig().Backup, s.raft.State().ClusterID)
 	if errors.Is(err, backup.ErrIdentity) {
+		for inner := errors.Unwrap(err); errors.Unwrap(inner) != nil; inner = errors.Unwrap(err) {
+			err = inner // which object was read is of no interest
+		}
 		err = &watchdog.MissingKeysError{Reason: err.Error()}
 	}
 	// Even a scheduled test is an operator's request, and changes no server. It therefore also runs in observe mode.

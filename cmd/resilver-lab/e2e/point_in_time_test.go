@@ -181,7 +181,7 @@ func restoreTest(t *testing.T, engine string) {
 	requireResult(t, db1, 3, []string{"`resilver backup test` on a replica"}, "backup", "test")
 	name, repair := damageLastSegmentWithTransactions(t, timeline)
 	requireResult(t, db2, 1, []string{name + " is damaged"}, "backup", "test", "--follow")
-	requireDrillCleanedUp(t, db2)
+	requireStagingEmpty(t, db2)
 	requireResult(t, db3, 1, []string{name + " is damaged", "the cluster keeps its data"}, "restore", "--cluster", "--before", mistake, "--yes")
 	if primary := c.writablePrimary(t); primary != db1 {
 		t.Errorf("the primary is %s", primary.Name)
@@ -203,7 +203,7 @@ func restoreTest(t *testing.T, engine string) {
 		if r := awaitRebuildEnd(t, db2, len(ended)+1, time.Minute); r.Outcome != model.Cancelled || !strings.Contains(r.Error, reason) {
 			t.Errorf("the test ended with %s: %s", r.Outcome, r.Error)
 		}
-		requireDrillCleanedUp(t, db2)
+		requireStagingEmpty(t, db2)
 		matches, _ := filepath.Glob(gate + "*")
 		for _, file := range matches {
 			must(t, os.Remove(file))
@@ -223,12 +223,21 @@ func restoreTest(t *testing.T, engine string) {
 
 	requireOutput(t, db1, name+" is damaged", "status") // cancelled tests leave the last result
 	requireResult(t, db2, 0, []string{"passed", "transactions up to"}, "backup", "test", "--follow")
-	requireDrillCleanedUp(t, db2)
+	requireStagingEmpty(t, db2)
 	requireOutput(t, db1, "restore-test", "history")
 	if code, said := runResilver(t, db1, "status"); strings.Contains(said, "damaged") {
 		t.Errorf("exit code %d: %s", code, said)
 	}
 	c.requireOrderIDs(t, "1,2", c.Nodes...)
+}
+
+// requireStagingEmpty checks that a restore test has left no data behind.
+func requireStagingEmpty(t *testing.T, n *lab.Node) {
+	t.Helper()
+	awaitSettled(t, n)
+	if exists(filepath.Join(stagingArea(t, n), "new")) {
+		t.Errorf("%s: the restored data was left behind", n.Name)
+	}
 }
 
 // damageLastSegmentWithTransactions flips a bit in a segment. It returns the segment's name in messages.
