@@ -81,7 +81,11 @@ func (s *Sidecar) restoreTestRequest(ctx context.Context) (policy.RebuildRequest
 	ctx, cancel := context.WithTimeout(ctx, storeListTimeout)
 	defer cancel()
 
-	summary, err := planRestoreTest(ctx, s.currentConfig().Backup, s.raft.State().ClusterID)
+	clusterID := s.raft.State().ClusterID
+	if clusterID == "" { // the sidecar has only just started
+		return policy.RebuildRequest{}, model.ErrNoQuorum
+	}
+	summary, err := planRestoreTest(ctx, s.currentConfig().Backup, clusterID)
 	if errors.Is(err, backup.ErrIdentity) {
 		for inner := errors.Unwrap(err); errors.Unwrap(inner) != nil; inner = errors.Unwrap(err) {
 			err = inner // which object was read is of no interest

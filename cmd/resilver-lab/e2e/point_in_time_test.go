@@ -191,13 +191,14 @@ func restoreTest(t *testing.T, engine string) {
 
 	gate := filepath.Join(t.TempDir(), "gate")
 	restartWithFailpoint(t, db2, "replay.begin=wait:"+gate)
-	awaitMembership(t, c.Cluster)
-	must(t, c.WaitAllHealthy(t.Context(), time.Minute))
 	interrupt := func(reason string, cause func()) {
 		t.Helper()
-		ended, err := endedRebuilds(t.Context(), db2, db2.Name)
+		ended, err := endedRebuilds(t.Context(), db1, db2.Name)
 		must(t, err)
-		requireResult(t, db2, 0, []string{"restore test"}, "backup", "test")
+		must(t, lab.WaitFor(t.Context(), time.Minute, "a test to start", func(context.Context) (bool, string) {
+			code, said := runResilver(t, db2, "backup", "test") // refused until a restarted sidecar knows the Raft state
+			return code == 0, said
+		}))
 		awaitGateReached(t, gate)
 		cause()
 		if r := awaitRebuildEnd(t, db2, len(ended)+1, time.Minute); r.Outcome != model.Cancelled || !strings.Contains(r.Error, reason) {
@@ -211,7 +212,7 @@ func restoreTest(t *testing.T, engine string) {
 		must(t, c.WaitAllHealthy(t.Context(), time.Minute))
 	}
 	interrupt("cancelled by", func() {
-		requireOutput(t, db1, "restore-test: replay", "status")
+		requireOutput(t, db2, "restore-test: replay", "status")
 		requireExitCode(t, db2, 0, "cancel")
 		must(t, os.WriteFile(gate, nil, 0o644))
 	})
