@@ -127,7 +127,7 @@ func (r *directoryRestore) sayResult(replayed *restoredir.Replayed) {
 	r.say("Verified: %s applied, and the data has the GTID set %s", state.TransactionCount(int64(replayed.Transactions)), orDash(replayed.Executed))
 	if replayed.PreparedXA > 0 {
 		r.say("Prepared XA transactions at the target: %d. Their changes are not visible, and they keep their locks. "+
-			"XA RECOVER lists them; on a writable server, end each with XA COMMIT or XA ROLLBACK.", replayed.PreparedXA)
+			"If this data gets a writable server, list them there with XA RECOVER, and end each with XA COMMIT or XA ROLLBACK.", replayed.PreparedXA)
 	}
 }
 

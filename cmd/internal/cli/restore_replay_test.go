@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -57,7 +58,6 @@ func (f *restoreFixture) failingServer() []string {
 
 func TestFailedPointInTimeRestoreLeavesNothing(t *testing.T) {
 	f := newRestoreFixture(t)
-	f.t.Setenv("TMPDIR", f.dir)
 	refused := func(code int, want string, flags ...string) {
 		t.Helper()
 		if out := f.run(code, want, append([]string{"restore", "--to", f.to}, flags...)...); strings.Contains(out, "unpacking") {
@@ -76,7 +76,11 @@ func TestFailedPointInTimeRestoreLeavesNothing(t *testing.T) {
 	refused(1, "Target: 2026-01-01 13:00:12 +0100 (2026-01-01 12:00:12 UTC)", "--time", "2026-01-01 13:00:12+01", "--mysqld", f.dir+"/none")
 	refused(1, "First transaction left out: 0-1-20", f.store+"/b1", "--time", "2026-01-01 12:00:12Z", "--mysqld", f.dir+"/none")
 
-	f.run(1, "nothing was restored", append(f.failingServer(), "restore", "--to", f.to, "--before", "0-1-30")...)
+	_, stderr, code := runCLI(t.Context(), append(f.failingServer(), "restore", "--from", f.store, "--to", f.to, "--before", "0-1-30")...)
+	keptLog := regexp.MustCompile(`/tmp/resilver-restore-\d+`).FindString(stderr)
+	if f.must(os.RemoveAll(keptLog)); code != 1 || keptLog == "" || !strings.Contains(stderr, "nothing was restored") {
+		t.Errorf("exit code %d: %s", code, stderr)
+	}
 	f.requireNothingRestored()
 
 	f.must(os.Remove(segment))
