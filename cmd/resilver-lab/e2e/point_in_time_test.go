@@ -212,7 +212,7 @@ func restoreTest(t *testing.T, engine string) {
 		must(t, c.WaitAllHealthy(t.Context(), time.Minute))
 	}
 	interrupt("cancelled by", func() {
-		requireOutput(t, db2, "restore-test: replay", "status")
+		requireOutput(t, db2, "db2 is running a restore test", "status")
 		requireExitCode(t, db2, 0, "cancel")
 		must(t, os.WriteFile(gate, nil, 0o644))
 	})
