@@ -10,28 +10,23 @@ import (
 // newArchiver returns the component that writes the binary log archive.
 func (s *Sidecar) newArchiver() *archiver.Archiver {
 	return archiver.New(archiver.Options{
-		Node:            s.cfg.Node.Name,
-		Cluster:         s.cfg.Cluster.Name,
-		Config:          func() config.Backup { return s.currentConfig().Backup },
-		Server:          s.server,
-		Logs:            s.binaryLogs,
-		LastObservation: s.lastObservation,
-		Unlogged:        func() string { return s.exceptions.Last().Unlogged },
-		MaySupply:       s.maySupplyArchive,
-		PeerState:       s.replicationPeers().State,
-		State:           s.raft.State,
-		Update:          s.raft.UpdateBackups,
-		Logger:          s.opts.Logger,
+		Node:      s.cfg.Node.Name,
+		Cluster:   s.cfg.Cluster.Name,
+		Config:    func() config.Backup { return s.currentConfig().Backup },
+		Server:    s.server,
+		Logs:      s.binaryLogs,
+		Unlogged:  func() string { return s.exceptions.Last().Unlogged },
+		MaySupply: s.maySupplyArchive,
+		PeerState: s.replicationPeers().State,
+		State:     s.raft.State,
+		Update:    s.raft.UpdateBackups,
+		Logger:    s.opts.Logger,
 	})
 }
 
-// maySupplyArchive reports whether this node is a healthy replica whose binary logs have all that it has applied.
+// maySupplyArchive reports whether this node is healthy, and filters nothing out of its data or its binary logs.
 func (s *Sidecar) maySupplyArchive() bool {
-	primary, self := s.raft.Primary(), s.lastObservation()
-	if primary == nil || !self.LogBin || !self.LogUpdates || !s.exceptions.logsEverything() {
-		return false
-	}
-	return s.gossip.View().StateOf(s.cfg.Node.Name, primary.Node, s.maxReportAge()).May(state.HoldOnlyCopy) == state.Yes
+	return s.exceptions.logsEverything() && s.loop.State().May(state.HoldOnlyCopy) == state.Yes
 }
 
 // binaryLogs returns the binary logs of the local server.

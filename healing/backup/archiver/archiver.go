@@ -32,8 +32,6 @@ type Options struct {
 	Config        func() config.Backup
 	Server        Server
 	Logs          func() (binlog.Logs, error)
-	// LastObservation returns the last probe of this node's server.
-	LastObservation func() state.Observation
 	// Unlogged describes the schemas that binary log filters exclude, or returns "".
 	Unlogged func() string
 	// MaySupply reports whether this node is a sound replica, whose binary logs can stand in for the primary's.
@@ -46,6 +44,7 @@ type Options struct {
 
 // Server is this node's mysqld.
 type Server interface {
+	Observe(ctx context.Context) state.Observation
 	ExecutedGTIDs(ctx context.Context) (string, error)
 	// KeyStore returns the name of the key store that the server has loaded, or "".
 	KeyStore(ctx context.Context) (string, error)
@@ -64,6 +63,7 @@ type Archiver struct {
 	timeline  *backup.Timeline // the current one; nil if the store has none, or has not been listed
 	listedAt  time.Time
 	cursor    cursor
+	keyStore  keyStoreReading
 	primaryState
 }
 
@@ -155,7 +155,11 @@ func (a *Archiver) supply(ctx context.Context, cfg config.Backup, cluster model.
 		return err
 	}
 
-	if err := a.open(ctx, cfg); err != nil {
+	self := a.observe(ctx)
+	if !self.Reachable || !self.LogBin {
+		return nil
+	}
+	if err := a.open(ctx, cfg, self); err != nil {
 		return err
 	}
 	if err := a.list(ctx, cluster.ClusterID); err != nil {
@@ -165,11 +169,17 @@ func (a *Archiver) supply(ctx context.Context, cfg config.Backup, cluster model.
 	if t == nil || t.Number != report.Timeline || t.History != historyOf(cluster) || t.Damage != nil || t.Last.After.Reaches(wanted) {
 		return nil
 	}
-	return a.appendUpTo(ctx, []sample{{executed: wanted, from: time.Now()}}, nil)
+	return a.appendUpTo(ctx, self, []sample{{executed: wanted, from: time.Now()}}, nil)
+}
+
+func (a *Archiver) observe(ctx context.Context) state.Observation {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return a.opts.Server.Observe(ctx)
 }
 
 // open makes a.repo the configured store. It fails if that would hold an encrypted cluster's rows in plain text.
-func (a *Archiver) open(ctx context.Context, cfg config.Backup) error {
+func (a *Archiver) open(ctx context.Context, cfg config.Backup, self state.Observation) error {
 	// A new repository has a new S3 client, and so rereads its credentials.
 	if settings := fmt.Sprint(cfg.Store, cfg.S3, cfg.Age); settings != a.settings {
 		repo, err := backup.Open(cfg)
@@ -182,14 +192,34 @@ func (a *Archiver) open(ctx context.Context, cfg config.Backup) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	keyStore, err := a.opts.Server.KeyStore(ctx)
-	if err == nil && keyStore != "" {
+	keyStore, err := a.loadedKeyStore(ctx, self)
+	if keyStore != "" {
 		return errors.New("mysqld has loaded " + keyStore + ", and the archive would hold its encrypted rows in plain text. " +
 			"Fix: set backup.age.recipients on every data node, and run `systemctl reload resilver`")
 	}
 	return err
+}
+
+// keyStoreReading is the answer of one mysqld process to [Server.KeyStore].
+type keyStoreReading struct {
+	name                string
+	serverStart, readAt time.Time
+}
+
+// loadedKeyStore asks only now and then, because a MySQL without a keyring logs a warning each time. A key store is normally
+// loaded at the server's start.
+func (a *Archiver) loadedKeyStore(ctx context.Context, self state.Observation) (string, error) {
+	if last := a.keyStore; time.Since(last.readAt) < time.Hour && state.SameStart(last.serverStart, self.StartedAt) {
+		return last.name, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	name, err := a.opts.Server.KeyStore(ctx)
+	if err == nil {
+		a.keyStore = keyStoreReading{name: name, serverStart: self.StartedAt, readAt: time.Now()}
+	}
+	return name, err
 }
 
 // list makes a.timeline this cluster's newest timeline in the store.

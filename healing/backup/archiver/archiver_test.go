@@ -161,6 +161,26 @@ func TestReplicaSuppliesWhatRebuiltPrimaryLacks(t *testing.T) {
 	})
 }
 
+func TestInvariant21ServersThatDoNotLogWhatTheyReplicate(t *testing.T) {
+	onEngines(t, func(_ *testing.T, c *testCluster, db1, db2, db3 *testNode) {
+		db1.skipsReplicated, db2.skipsReplicated, db3.skipsReplicated = true, true, true
+		first := db1.commit(db2, db3)
+		c.promote(db2)
+		second := db2.commit(db1, db3)
+		c.run(2 * time.Minute)
+		c.requireArchive(1, first, second)
+
+		// No single log has these in order.
+		db2.commit(db1, db3)
+		c.promote(db1)
+		db1.commit(db2, db3)
+		c.promote(db2)
+		db2.commit(db1, db3)
+		c.run(4 * time.Minute)
+		c.requireArchive(2)
+	})
+}
+
 func TestInvariant21TransactionsInNoLogAreAGap(t *testing.T) {
 	for name, lose := range map[string]func(*testCluster){
 		"purged everywhere": func(c *testCluster) {
@@ -259,7 +279,7 @@ func TestOutageOfStoreLosesNothing(t *testing.T) {
 
 func TestEncryptedClusterNeedsAge(t *testing.T) {
 	onEngines(t, func(t *testing.T, c *testCluster, db1, db2, _ *testNode) {
-		db1.keyStore = "file_key_management"
+		db1.keyStore, db1.startedAt = "file_key_management", time.Now()
 		db1.commit(db2)
 		c.run(2 * time.Minute)
 		c.requireArchive(1)

@@ -54,7 +54,11 @@ type collector struct {
 	// anchored means that no transaction can be missing between the archive's end and the scan. A MariaDB that was set up
 	// from a dump does not list what precedes its first log, so the start of that log proves nothing.
 	anchored bool
-	resumed  bool // the scan began where the last segment ended
+	// unlogged are the transactions that the server has, but that are in none of its logs.
+	unlogged gtidset.Set
+	// skipsReplicated means that it does not log what it replicates, which leaves holes in the middle of a log.
+	skipsReplicated bool
+	resumed         bool // the scan began where the last segment ended
 
 	selection binlog.Selection
 	selected  gtidset.Builder
@@ -99,8 +103,8 @@ func (c *collector) visit(t binlog.Scanned) error {
 		return nil
 	case !c.target.HasReached(t.GTID):
 		return c.postpone()
-	case !c.anchored && t.GTID.IsMariaDB() && !c.followsArchive(t.GTID.MariaDB()):
-		return lacks("the binary logs begin at %s", t.GTID)
+	case (!c.anchored || c.skipsReplicated) && t.GTID.IsMariaDB() && !c.isNextInDomain(t.GTID.MariaDB()):
+		return lacks("the transactions before %s are in no binary log", t.GTID)
 	}
 
 	c.anchored = true
@@ -123,8 +127,8 @@ func (c *collector) isArchived(gtid gtidset.GTID) bool {
 	return c.archived.Contains(gtid)
 }
 
-func (c *collector) followsArchive(gtid gtidset.MariaDBGTID) bool {
-	last, _ := c.archived.LastInDomain(gtid.Domain)
+func (c *collector) isNextInDomain(gtid gtidset.MariaDBGTID) bool {
+	last, _ := c.after().LastInDomain(gtid.Domain)
 	return gtid.Sequence == last+1
 }
 
@@ -165,6 +169,10 @@ func (c *collector) scan(ctx context.Context, logs binlog.Logs, resumeAt rowlog.
 		return nil
 	}
 
+	if missing := c.unlogged.Intersect(c.target); !c.archived.Reaches(missing) {
+		return lacks("some of %s have been purged, or were never logged", missing.Subtract(c.archived))
+	}
+
 	start, found := resumeAt, resumeAt.File != ""
 	c.resumed, c.anchored = found, found
 	var err error
@@ -192,9 +200,9 @@ func (c *collector) scan(ctx context.Context, logs binlog.Logs, resumeAt rowlog.
 
 // appendUpTo adds segments from this node's logs until the timeline has the last of samples. checkpoint is nil on a
 // replica.
-func (a *Archiver) appendUpTo(ctx context.Context, samples []sample, checkpoint *backup.Checkpoint) error {
+func (a *Archiver) appendUpTo(ctx context.Context, self state.Observation, samples []sample, checkpoint *backup.Checkpoint) error {
 	for {
-		reached, err := a.appendSegment(ctx, samples, checkpoint)
+		reached, err := a.appendSegment(ctx, self, samples, checkpoint)
 		if errors.Is(err, fs.ErrExist) {
 			return a.timeline.Refresh(ctx) // the next round checks whether this node can continue from there
 		}
@@ -205,13 +213,16 @@ func (a *Archiver) appendUpTo(ctx context.Context, samples []sample, checkpoint 
 }
 
 // appendSegment adds one segment. If the logs end early, it stores what they have, and fails at the next call.
-func (a *Archiver) appendSegment(ctx context.Context, samples []sample, checkpoint *backup.Checkpoint) (reached bool, err error) {
+func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, samples []sample, checkpoint *backup.Checkpoint) (reached bool, err error) {
 	logs, err := a.opts.Logs()
 	if err != nil {
 		return false, err
 	}
 	previous, target := a.timeline.Last, samples[len(samples)-1]
-	c := &collector{archived: previous.After, target: target.executed, clock: commitClock{samples, previous.Until.Time}}
+	c := &collector{archived: previous.After, target: target.executed, clock: commitClock{samples, previous.Until.Time}, skipsReplicated: !self.LogUpdates}
+	if c.unlogged, err = gtidset.Parse(self.Purged); err != nil {
+		return false, err
+	}
 
 	if !a.cursor.continues(a.timeline, logs) {
 		a.cursor = cursor{}

@@ -51,6 +51,10 @@ type testNode struct {
 	down     bool
 	readOnly bool
 	keyStore string
+
+	startedAt       time.Time
+	skipsReplicated bool // log_replica_updates is off
+	unlogged        gtidset.Set
 }
 
 // onEngines runs a test in fake time, on a cluster whose first timeline has just begun.
@@ -76,7 +80,7 @@ func onEngines(t *testing.T, test func(t *testing.T, c *testCluster, db1, db2, d
 }
 
 func (c *testCluster) newNode(id int, name string) *testNode {
-	n := &testNode{testCluster: c, id: id, name: name, dir: c.t.TempDir()}
+	n := &testNode{testCluster: c, id: id, name: name, dir: c.t.TempDir(), startedAt: time.Now().Add(-time.Hour)}
 	n.rotate()
 	n.restartSidecar()
 	return n
@@ -91,11 +95,10 @@ func (n *testNode) restartSidecar() {
 		Logs: func() (binlog.Logs, error) {
 			return binlog.Logs{Datadir: n.dir, Basename: "bin", Index: "bin.index"}, nil
 		},
-		LastObservation: n.observe,
-		Unlogged:        func() string { return "" },
-		MaySupply:       func() bool { return true },
-		PeerState: func(_ context.Context, name string) (model.PeerState, error) {
-			return model.PeerState{Observation: n.nodes[slices.Index(n.raft.Members, name)].observe()}, nil
+		Unlogged:  func() string { return "" },
+		MaySupply: func() bool { return true },
+		PeerState: func(ctx context.Context, name string) (model.PeerState, error) {
+			return model.PeerState{Observation: n.nodes[slices.Index(n.raft.Members, name)].Observe(ctx)}, nil
 		},
 		State: func() model.ConsensusState { return n.raft },
 		Update: func(_ context.Context, update model.BackupUpdate) error {
@@ -106,11 +109,14 @@ func (n *testNode) restartSidecar() {
 	})
 }
 
-func (n *testNode) observe() state.Observation {
+func (n *testNode) Observe(context.Context) state.Observation {
 	if n.down {
 		return state.Observation{}
 	}
-	return state.Observation{Reachable: true, ServerUUID: n.name, ServerID: uint32(n.id), Executed: n.executed.String(), ReadOnly: n.readOnly, SuperReadOnly: n.readOnly}
+	return state.Observation{
+		Reachable: true, ServerUUID: n.name, ServerID: uint32(n.id), ReadOnly: n.readOnly, SuperReadOnly: n.readOnly,
+		Executed: n.executed.String(), Purged: n.unlogged.String(), LogBin: true, LogUpdates: !n.skipsReplicated, StartedAt: n.startedAt,
+	}
 }
 
 func (n *testNode) ExecutedGTIDs(context.Context) (string, error) { return n.executed.String(), nil }
@@ -125,7 +131,7 @@ func (c *testCluster) promote(n *testNode) {
 			semiSync.Put(state.Acknowledger{Node: other.name})
 		}
 	}
-	c.raft.Primary = &state.PrimaryRecord{Node: n.name, ServerUUID: n.name, Since: state.StampOf(time.Now()), SemiSync: semiSync}
+	c.raft.Primary = &state.PrimaryRecord{Node: n.name, ServerUUID: n.name, Since: state.StampOf(time.Now()), PromotedGTIDs: n.executed.String(), SemiSync: semiSync}
 }
 
 // run lets the archivers of the running nodes work for a while.
@@ -155,8 +161,15 @@ func (n *testNode) commit(replicas ...*testNode) string {
 		gtid = fmt.Sprintf("%s:%d", n.uuid(n.id), last+1)
 	}
 
-	for _, node := range append(replicas, n) {
-		node.apply(gtid)
+	n.apply(gtid)
+	for _, replica := range replicas {
+		if !replica.skipsReplicated {
+			replica.apply(gtid)
+			continue
+		}
+		set, err := gtidset.Parse(gtid)
+		must(n.t, err)
+		replica.executed, replica.unlogged = replica.executed.Union(set), replica.unlogged.Union(set)
 	}
 	return gtid
 }

@@ -11,6 +11,7 @@ import (
 
 	"resilver/config"
 	"resilver/healing/backup"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
@@ -53,7 +54,7 @@ type round struct {
 
 // runAsPrimary runs a round and records its outcome in Raft.
 func (a *Archiver) runAsPrimary(ctx context.Context, cfg config.Backup, cluster model.ConsensusState, now time.Time) error {
-	r := &round{Archiver: a, cfg: cfg, cluster: cluster, self: a.opts.LastObservation(), now: now}
+	r := &round{Archiver: a, cfg: cfg, cluster: cluster, self: a.observe(ctx), now: now}
 	if len(a.samples.list()) == 0 || !r.self.Reachable || r.self.ServerUUID != cluster.Primary.ServerUUID {
 		return nil
 	}
@@ -101,7 +102,7 @@ func (r *round) noteProblem(err error) {
 
 // extend archives what is durable, in the current timeline if that can continue.
 func (r *round) extend(ctx context.Context) error {
-	if err := r.open(ctx, r.cfg); err != nil {
+	if err := r.open(ctx, r.cfg, r.self); err != nil {
 		return err
 	}
 	if err := r.refresh(ctx); err != nil {
@@ -132,7 +133,7 @@ func (r *round) extend(ctx context.Context) error {
 	}
 	target := samples[len(samples)-1]
 
-	err = r.appendUpTo(ctx, samples, &backup.Checkpoint{Node: r.opts.Node, PrimarySince: r.cluster.Primary.Since})
+	err = r.appendUpTo(ctx, r.self, samples, &backup.Checkpoint{Node: r.opts.Node, PrimarySince: r.cluster.Primary.Since})
 	if lack, lacking := errors.AsType[*lackError](err); lacking {
 		return r.askReplicas(ctx, target, lack)
 	}
@@ -191,7 +192,7 @@ func (r *round) askReplicas(ctx context.Context, target sample, lack *lackError)
 		r.lackingSince, r.lackingSegment = r.now, r.timeline.Last.Number
 	}
 	if r.now.Sub(r.lackingSince) < supplyTimeout {
-		r.report.Wanted = target.executed.String()
+		r.report.Wanted = r.wanted(target).String()
 		return fmt.Errorf("waiting for a replica to supply transactions, because on %s %w", r.opts.Node, lack)
 	}
 
@@ -204,6 +205,16 @@ func (r *round) askReplicas(ctx context.Context, target sample, lack *lackError)
 		r.takeSample(ctx)
 	}
 	return r.startTimeline(ctx, gap("no node could supply the next transactions; on %s %s", r.opts.Node, gtids.Abbreviate(lack.Error())))
+}
+
+// wanted returns how far a replica should archive. A former primary may not log what it replicates, so it is asked only for
+// what preceded this node's promotion.
+func (r *round) wanted(target sample) gtidset.Set {
+	promoted, err := gtidset.Parse(r.cluster.Primary.PromotedGTIDs)
+	if err != nil || r.timeline.Last.After.Reaches(promoted) || !target.executed.Reaches(promoted) {
+		return target.executed
+	}
+	return promoted
 }
 
 // startTimeline begins the next timeline at the primary's present state.
