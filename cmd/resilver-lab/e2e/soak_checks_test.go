@@ -5,6 +5,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -88,4 +89,16 @@ func (r *soakRound) verify(primary *lab.Node) {
 		r.claims.overlapUntil = time.Now()
 	}
 	r.claims.checkDowntime(r.ctx, primary)
+}
+
+// verifyArchive waits until the round's writes can be restored, and restores to a random GTID of the cluster's past.
+func (r *soakRound) verifyArchive(primary *lab.Node) {
+	before := r.archive.timeline
+	status := r.archive.awaitRestorable(r.t, primary)
+	if status.Timeline != before {
+		r.t.Errorf("the binary log archive went from timeline %d to %d: %+v", before, status.Timeline, status.Gap)
+	}
+
+	r.archive.restoreRandom(r.t, primary, rand.New(rand.NewPCG(seedOfRun(), uint64(r.number))), false)
+	r.counts.add("point-in-time restores")
 }

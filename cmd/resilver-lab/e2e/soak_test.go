@@ -68,11 +68,14 @@ type soakCluster struct {
 	pools      map[*lab.Node]*sql.DB   // with the clients' account
 	columns    atomic.Int64            // added to lab.accounts
 	brokenAt   map[*lab.Node]time.Time // the last replication fault of each node
+	archive    *archiveWatcher
 }
 
-// startServers returns a protected cluster without clients, in which each node has its own disk.
-func (c soakCell) startServers(t *testing.T) *incidentRun {
-	setup := incident{arbiter: c.hasArbiter(), managed: state.SemiSyncAuto, policy: map[string]string{"policy.broken_for": "5s"}}
+// startServers returns a protected cluster without clients, in which each node has its own disk. It archives
+// its binary logs into store.
+func (c soakCell) startServers(t *testing.T, store string) *incidentRun {
+	setup := incident{arbiter: c.hasArbiter(), managed: state.SemiSyncAuto, policy: archiveConfig(store, 15*time.Second)}
+	setup.policy["policy.broken_for"] = "5s"
 	r := &incidentRun{failoverLab: newFailoverLab(t, false), ctx: t.Context()}
 	r.Cluster = upWith(t, setup.labOptions(c.engine))
 	r.db1, r.db2 = r.Node(1), r.Node(2)
@@ -91,8 +94,9 @@ func (c soakCell) startServers(t *testing.T) *incidentRun {
 }
 
 func (c soakCell) start(t *testing.T, firstRound int) *soakCluster {
+	store := t.TempDir()
 	s := &soakCluster{
-		incidentRun: c.startServers(t), cell: c, firstRound: firstRound,
+		incidentRun: c.startServers(t, store), cell: c, firstRound: firstRound,
 		pools: map[*lab.Node]*sql.DB{}, brokenAt: map[*lab.Node]time.Time{},
 	}
 
@@ -110,6 +114,7 @@ func (c soakCell) start(t *testing.T, firstRound int) *soakCluster {
 		s.pools[n] = pool
 	}
 	s.awaitCommits(false)
+	s.archive = watchArchive(t, s.Cluster, store)
 
 	var watcher sync.WaitGroup
 	watcher.Go(func() { s.watchSplitBrain(s.ctx, 500*time.Millisecond) })
@@ -147,6 +152,7 @@ func (r *soakRound) run(totals *soakCounts) {
 	primary = r.awaitRecovery()
 	r.logStep("the cluster has recovered")
 	r.verify(primary)
+	r.verifyArchive(primary)
 	r.restoreLimits(primary)
 }
 
