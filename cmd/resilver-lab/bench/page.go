@@ -69,7 +69,8 @@ func formatMedian(f *Figure) string { return formatQuantity(f.Median, f.Unit) }
 // TableWithSpread is like Table, but adds the lowest and the highest value after each median.
 func (runs partResults) TableWithSpread() (string, error) {
 	return runs.formatPartTable(func(f *Figure) string {
-		return fmt.Sprintf("%s (%.0f–%.0f)", formatMedian(f), slices.Min(f.Values), slices.Max(f.Values))
+		places := decimalPlaces(f.Median, f.Unit)
+		return fmt.Sprintf("%s (%.*f–%.*f)", formatMedian(f), places, slices.Min(f.Values), places, slices.Max(f.Values))
 	})
 }
 

@@ -95,6 +95,20 @@ func TestPageHasOneTablePerPart(t *testing.T) {
 	}
 }
 
+func TestSpreadHasTheDecimalsOfTheMedian(t *testing.T) {
+	figs := commitFigures(nil)
+	latency := figs.find(asynchronous.latency().Name)
+	latency.Unit = unitRatio
+	for _, value := range []float64{0.96, 0.99, 1.02} {
+		figs.add(latency.Name, value)
+	}
+
+	got, err := partResults{{Part: PartCommit, Figures: figs}}.TableWithSpread()
+	if want := "0.99 × (0.96–1.02)"; err != nil || !strings.Contains(got, want) {
+		t.Errorf("the table lacks %q: %v\n%s", want, err, got)
+	}
+}
+
 // TestManualPageMatchesStoredResults checks that docs/performance.md is up to date with results/.
 func TestManualPageMatchesStoredResults(t *testing.T) {
 	var all []*Result
