@@ -39,15 +39,16 @@ const benchPartsHelp = "run only one part: " +
 	bench.PartScan + " (checksums), " +
 	bench.PartTables + " (many small tables), " +
 	bench.PartSwitch + " (switchover and failover), " +
-	bench.PartCommit + " (semi-sync) or " +
-	bench.PartBackup + " (backup and restore)"
+	bench.PartCommit + " (semi-sync), " +
+	bench.PartBackup + " (backup and restore) or " +
+	bench.PartArchive + " (the binary log archive)"
 
 func benchCmd() *cobra.Command {
 	opts := bench.Options{Out: os.Stderr}
 	var f benchFlags
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Benchmark rebuilds, row repair, rejoin, scans, switchover, failover, semi-sync and backups",
+		Short: "Benchmark rebuilds, row repair, rejoin, scans, switchover, failover, semi-sync, backups and the binary log archive",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.applyTo(&opts); err != nil {
@@ -69,6 +70,7 @@ func benchCmd() *cobra.Command {
 	flags.StringVar(&f.smallSize, "small", "200MiB", "data size of the smaller cluster, for comparison with --data")
 	flags.StringVar(&f.poolSize, "pool", "1GiB", "buffer pool size of each server")
 	flags.IntVar(&opts.Tables, "tables", 10_000, "number of small tables; a tenth as many are measured for comparison")
+	flags.IntVar(&opts.Transactions, "transactions", 60_000, "number of archived transactions to replay")
 	flags.IntVar(&opts.Rounds, "rounds", 3, "number of rounds for each measurement")
 	flags.IntVar(&opts.Rate, "rate", 500, "rows written per second in measurements under load")
 	flags.DurationVar(&opts.Soak, "soak", 10*time.Second, "warm-up time before each measurement under load")

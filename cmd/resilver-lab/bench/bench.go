@@ -14,6 +14,7 @@
 //   - part_switch.go: switchover, compared with a restart of the primary
 //   - part_commit.go: commits with managed semi-sync, compared with manually configured semi-sync and with none
 //   - part_backup.go: backup and restore, compared with the engine's own tool piped through zstd
+//   - part_archive.go: the cost of the binary log archive, and its replay compared with mysqlbinlog (replay.go)
 //
 // All parts start their labs with testbed.go and time their rounds with rounds.go. They measure healing by resilver
 // (heal.go), manual procedures (baselines.go), the effect on clients (clients.go), busy servers (dirtypages.go) and
@@ -36,19 +37,20 @@ import (
 
 // Options configure a benchmark run.
 type Options struct {
-	Engine  string        // mysql or mariadb
-	Server  string        // the server's release series, such as 11.8; empty means any
-	DataMB  int           // data size on each node
-	SmallMB int           // data size of the smaller cluster, which is measured for comparison
-	PoolMB  int           // buffer pool size of each server
-	Tables  int           // number of tables in the part with many small tables
-	Rounds  int           // number of rounds of each repeated measurement
-	Rate    int           // writes per second in measurements under load
-	Soak    time.Duration // how long the load runs before each measurement under load
-	Idle    time.Duration // how long idle sidecars are measured
-	Binary  string        // path to the resilver binary
-	Command string        // the command line, which is stored in the result
-	Out     io.Writer     // receives progress messages
+	Engine       string        // mysql or mariadb
+	Server       string        // the server's release series, such as 11.8; empty means any
+	DataMB       int           // data size on each node
+	SmallMB      int           // data size of the smaller cluster, which is measured for comparison
+	PoolMB       int           // buffer pool size of each server
+	Tables       int           // number of tables in the part with many small tables
+	Transactions int           // number of archived transactions that are replayed
+	Rounds       int           // number of rounds of each repeated measurement
+	Rate         int           // writes per second in measurements under load
+	Soak         time.Duration // how long the load runs before each measurement under load
+	Idle         time.Duration // how long idle sidecars are measured
+	Binary       string        // path to the resilver binary
+	Command      string        // the command line, which is stored in the result
+	Out          io.Writer     // receives progress messages
 }
 
 func (o *Options) validate() error {
@@ -83,16 +85,17 @@ func (o *Options) dataSizes() []int { return []int{o.SmallMB, o.DataMB} }
 
 // The names of the benchmark's parts. Each part produces its own Result.
 const (
-	PartCopy   = "copy"
-	PartScale  = "scale"
-	PartWarmUp = "warm"
-	PartRepair = "repair"
-	PartRejoin = "rejoin"
-	PartScan   = "scan"
-	PartTables = "tables"
-	PartSwitch = "switch"
-	PartCommit = "commit"
-	PartBackup = "backup"
+	PartCopy    = "copy"
+	PartScale   = "scale"
+	PartWarmUp  = "warm"
+	PartRepair  = "repair"
+	PartRejoin  = "rejoin"
+	PartScan    = "scan"
+	PartTables  = "tables"
+	PartSwitch  = "switch"
+	PartCommit  = "commit"
+	PartBackup  = "backup"
+	PartArchive = "archive"
 )
 
 // part defines one benchmark that can be run separately.
@@ -181,6 +184,13 @@ var parts = []part{
 		pageRows: backupPageRows,
 		goals:    backupGoals,
 		run:      (*bench).runBackupPart,
+	},
+	{
+		name:     PartArchive,
+		figures:  archiveFigures,
+		pageRows: archivePageRows,
+		goals:    archiveGoals,
+		run:      (*bench).runArchivePart,
 	},
 }
 

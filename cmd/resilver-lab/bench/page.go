@@ -118,8 +118,8 @@ func (runs partResults) Origin() string {
 		text := fmt.Sprintf("Measured on %s in %d rounds (%s, %d cores, %.0f GB RAM)",
 			run.Time.Format(time.DateOnly), run.Rounds, machine.Processor, machine.Cores, machine.Memory/1e9)
 
-		// The clients of the commit part saturate the machine, which shows in the load average of the next run.
-		loadIsFromPreviousRun := i > 0 && run.Part == PartCommit
+		// The clients of these parts saturate the machine, which shows in the load average of the next run.
+		loadIsFromPreviousRun := i > 0 && (run.Part == PartCommit || run.Part == PartArchive)
 		if machine.Load > busyLoadPerCore*float64(machine.Cores) && !loadIsFromPreviousRun {
 			text += fmt.Sprintf(". The machine was busy with other work (load average %.0f)", machine.Load)
 		}

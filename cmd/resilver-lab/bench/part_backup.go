@@ -88,9 +88,11 @@ func (b *bench) recordRatios(ratio, numerator, denominator Figure) {
 	}
 }
 
+func (tb *testbed) storeDir() string { return filepath.Join(tb.cluster.Dir, "store") }
+
 // configureStore gives the replica a directory store on the file system of the datadirs.
 func (tb *testbed) configureStore(ctx context.Context) error {
-	store := filepath.Join(tb.cluster.Dir, "store")
+	store := tb.storeDir()
 	err := errors.Join(os.Mkdir(store, 0o700), tb.replica.SetConfig(map[string]string{"backup.store": store}), tb.replica.StopSidecar(ctx))
 	if err != nil {
 		return err
@@ -104,7 +106,7 @@ func (tb *testbed) backUpAndRestore(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	dir := filepath.Join(tb.workDir, "restored")
+	dir := tb.restoredDir()
 	defer func() { err = errors.Join(err, os.RemoveAll(dir), os.RemoveAll(record.Backup)) }()
 
 	testStart := lab.StepSeconds(record, state.StepTestStart)
@@ -216,7 +218,7 @@ func (tb *testbed) backUpAndRestoreWith(tool baselineTool) measurement {
 	return tb.newMeasurement(tool.name, func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, 2*cloneTimeout)
 		defer cancel()
-		archive, dir := filepath.Join(tb.workDir, "backup.zst"), filepath.Join(tb.workDir, "restored")
+		archive, dir := filepath.Join(tb.workDir, "backup.zst"), tb.restoredDir()
 		defer func() {
 			err = errors.Join(err, os.RemoveAll(archive), os.RemoveAll(dir), os.RemoveAll(tb.localCloneDir()))
 		}()

@@ -24,6 +24,7 @@ type Result struct {
 	SmallMB         int       `json:"small_mb"`
 	PoolMB          int       `json:"pool_mb"`
 	Tables          int       `json:"tables,omitempty"`
+	Transactions    int       `json:"transactions,omitempty"`
 	Rounds          int       `json:"rounds"`
 	Rate            int       `json:"rate"`
 	Soak            float64   `json:"soak_seconds"`

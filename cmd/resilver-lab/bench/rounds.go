@@ -23,8 +23,13 @@ func (tb *testbed) newMeasurement(name string, run action) measurement {
 
 // runRounds runs all measurements in each round. Every round begins with a different one.
 func (b *bench) runRounds(ctx context.Context, title string, measurements ...measurement) error {
-	for round := range b.Rounds {
-		b.logf("%s, round %d of %d", title, round+1, b.Rounds)
+	return b.runSomeRounds(ctx, b.Rounds, title, measurements...)
+}
+
+// runSomeRounds is like runRounds, with its own number of rounds.
+func (b *bench) runSomeRounds(ctx context.Context, rounds int, title string, measurements ...measurement) error {
+	for round := range rounds {
+		b.logf("%s, round %d of %d", title, round+1, rounds)
 		if err := b.runOnce(ctx, rotated(measurements, round)...); err != nil {
 			return err
 		}

@@ -46,6 +46,7 @@ type testbed struct {
 	donor          *lab.Node // the other replica, or the primary in a cluster of two nodes
 	workDir        string    // owned by mysqld's user, and on the same file system as the datadirs
 	readerPassword string    // the password of readerAccount
+	archiving      bool      // whether the sidecars have backup.archive_binlogs
 }
 
 // withLab starts a cluster with dataMB of data, calls measure, and removes the cluster. It fails if the nodes' data

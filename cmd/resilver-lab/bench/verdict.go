@@ -44,6 +44,13 @@ func medianAtMost(text string, figure Figure, limit float64) goal {
 	}
 }
 
+// medianAtLeast returns the goal that a figure's median is not below limit.
+func medianAtLeast(text string, figure Figure, limit float64) goal {
+	g := medianAtMost(text, figure, limit)
+	g.atLeast = true
+	return g
+}
+
 // everyRoundAtMost returns the goal that no value of a figure exceeds limit.
 func everyRoundAtMost(text string, figure Figure, limit float64) goal {
 	return goal{
