@@ -47,15 +47,15 @@ func replayAccountStatements(flavor string, password secret.Secret) []string {
 // denied until [Replayer.Finish].
 type Replayer struct{ ss *session }
 
-// NewReplayer sets up a replication channel without filters. The server must be logged in to as [ReplayUser]. The caller
-// must call [Replayer.Close].
-func (s *Server) NewReplayer(ctx context.Context) (*Replayer, error) {
+// NewReplayer sets up a replication channel whose only filter ignores one schema. The server must be logged in to as
+// [ReplayUser]. The caller must call [Replayer.Close].
+func (s *Server) NewReplayer(ctx context.Context, ignoredSchema string) (*Replayer, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
 	}
 	r := &Replayer{ss}
-	if err := r.setUp(ctx); err != nil {
+	if err := r.setUp(ctx, ignoredSchema); err != nil {
 		r.Close()
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (r *Replayer) Close() { r.ss.disconnect() }
 
 func (r *Replayer) isMariaDB() bool { return r.ss.version.flavor == flavorMariaDB }
 
-func (r *Replayer) setUp(ctx context.Context) error {
+func (r *Replayer) setUp(ctx context.Context, ignoredSchema string) error {
 	if err := r.ss.requireSandbox(ctx); err != nil {
 		return wrapError("replay", err)
 	}
@@ -78,8 +78,8 @@ func (r *Replayer) setUp(ctx context.Context) error {
 	// No option can remove a filter that an option file has set.
 	statements := []string{
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = 'archive.invalid', SOURCE_AUTO_POSITION = 0, SOURCE_DELAY = 0",
-		"CHANGE REPLICATION FILTER REPLICATE_DO_DB = (), REPLICATE_IGNORE_DB = (), REPLICATE_DO_TABLE = (), REPLICATE_IGNORE_TABLE = (), " +
-			"REPLICATE_WILD_DO_TABLE = (), REPLICATE_WILD_IGNORE_TABLE = (), REPLICATE_REWRITE_DB = ()",
+		"CHANGE REPLICATION FILTER REPLICATE_DO_DB = (), REPLICATE_IGNORE_DB = (" + ignoredSchema + "), REPLICATE_DO_TABLE = (), " +
+			"REPLICATE_IGNORE_TABLE = (), REPLICATE_WILD_DO_TABLE = (), REPLICATE_WILD_IGNORE_TABLE = (), REPLICATE_REWRITE_DB = ()",
 	}
 	if r.isMariaDB() {
 		// With GTID positioning, MariaDB would delete the relay logs whenever the applier starts.
@@ -93,6 +93,7 @@ func (r *Replayer) setUp(ctx context.Context) error {
 		for _, filter := range filters {
 			statements = append(statements, "SET GLOBAL "+filter.Name+" = ''")
 		}
+		statements = append(statements, "SET GLOBAL replicate_ignore_db = '"+ignoredSchema+"'")
 	}
 	return r.exec(ctx, "set up the applier", statements...)
 }

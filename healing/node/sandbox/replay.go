@@ -128,18 +128,17 @@ func (r Replay) applyIn(ctx context.Context, server *Server, password secret.Sec
 	if err != nil {
 		return result, err
 	}
-	events, err := r.trackEvents(ctx, db)
+	writer, err := r.newRelayWriter(ctx, db)
 	if err != nil {
 		return result, err
 	}
-	replayer, err := db.NewReplayer(ctx)
+	replayer, err := db.NewReplayer(ctx, binlog.SkippedSchema)
 	if err != nil {
 		return result, err
 	}
 	defer replayer.Close()
 
-	feed := relayFeed{server: server, replayer: replayer, writer: &binlog.RelayWriter{Source: r.Source, Events: events},
-		progress: r.Progress, backup: executed, executed: executed}
+	feed := relayFeed{server: server, replayer: replayer, writer: writer, progress: r.Progress, backup: executed, executed: executed}
 	if err := feed.applyAll(ctx); err != nil {
 		return result, err
 	}
@@ -152,7 +151,7 @@ func (r Replay) applyIn(ctx context.Context, server *Server, password secret.Sec
 		return result, err
 	}
 	existing, err := disableAllEvents(ctx, db)
-	result.Events = events.Enabled(existing)
+	result.Events = writer.Events.Enabled(existing)
 	return result, err
 }
 
@@ -168,13 +167,23 @@ func (r Replay) checkBackup(ctx context.Context, server *Server, db *mysql.Serve
 	return (&Restore{Executed: r.Executed}).checkData(executed)
 }
 
-func (r Replay) trackEvents(ctx context.Context, db *mysql.Server) (*binlog.EventTracker, error) {
+// newRelayWriter returns a writer that knows the backup's scheduled events and MEMORY tables.
+func (r Replay) newRelayWriter(ctx context.Context, db *mysql.Server) (*binlog.RelayWriter, error) {
 	existing, err := disableAllEvents(ctx, db)
 	if err != nil {
 		return nil, err
 	}
 	settings, err := db.Variables(ctx, "lower_case_table_names")
-	return binlog.NewEventTracker(existing, r.Events, settings["lower_case_table_names"] != "0"), err
+	if err != nil {
+		return nil, err
+	}
+	writer := &binlog.RelayWriter{Source: r.Source, Events: binlog.NewEventTracker(existing, r.Events, settings["lower_case_table_names"] != "0")}
+
+	tables, err := db.MemoryTables(ctx)
+	for _, table := range tables {
+		writer.MemoryTables = append(writer.MemoryTables, binlog.MemoryTable{Schema: table.Schema, Name: table.Table})
+	}
+	return writer, err
 }
 
 // disableAllEvents disables the scheduled events that are enabled, and returns all that exist.

@@ -20,7 +20,7 @@ func (e *engine) replayOptions(poolSize int64) []string {
 	common := []string{
 		"--server-id=4294967295", "--replicate-same-server-id", "--skip-log-bin",
 		"--relay-log-purge=ON", "--relay-log-recovery=OFF", "--relay-log-space-limit=0",
-		"--read-only=OFF", "--transaction-read-only=OFF", "--max-allowed-packet=1G",
+		"--read-only=OFF", "--transaction-read-only=OFF", "--max-allowed-packet=1G", "--max-heap-table-size=4G",
 		// The primary has accepted every statement, perhaps in a session with laxer settings. MySQL now also ignores a
 		// DATA DIRECTORY that it does not know, as MariaDB does without symbolic links.
 		"--innodb-strict-mode=OFF",

@@ -220,3 +220,23 @@ func TestReplayEndsIfTheApplierIsStuck(t *testing.T) {
 		c.checkNothingLeft()
 	})
 }
+
+func TestReplayLeavesMemoryTablesEmpty(t *testing.T) {
+	onBothPrimaries(t, func(t *testing.T, c *replayCase) {
+		c.takeBackup("CREATE TABLE cache (i INT PRIMARY KEY) ENGINE=MEMORY", "CREATE TABLE replaced LIKE cache",
+			c.pick("DO 0", "CREATE TRIGGER copy AFTER UPDATE ON cache FOR EACH ROW INSERT INTO t (v) VALUES (NEW.i)"))
+		c.primary.exec("SET sql_log_bin = 0", "INSERT INTO cache VALUES (1), (2)", "INSERT INTO replaced VALUES (1)", "SET sql_log_bin = 1",
+			c.pick("SET binlog_transaction_compression = ON", "DO 0"),
+			"UPDATE cache SET i = 3 WHERE i = 1",
+			c.pick("DO 0", "BEGIN"), "INSERT INTO t (v) VALUES ('mixed')", "DELETE FROM cache WHERE i = 2", "COMMIT",
+			"DELETE FROM replaced WHERE i = 1", "CREATE TABLE durable (i INT)", "RENAME TABLE replaced TO old, durable TO `replaced`",
+			"INSERT INTO replaced VALUES (7)",
+			"CREATE DATABASE gone", "USE gone", "DROP DATABASE gone", "CREATE TABLE shop.noschema (i INT)")
+		queries := []string{shopRows, "SELECT * FROM shop.replaced", "SELECT COUNT(*) FROM shop.noschema"}
+
+		datadir := c.unpack()
+		_, err := ReplayInDirectory(t.Context(), c.serveOptions(t), datadir, Replay{Executed: c.backup, Source: &pieces{list: c.archive(3)}})
+		check(t, err)
+		c.checkServed(c.serveOptions(t), datadir, rowsOf(t, c.primary.db, queries...)+"0|\n", append(queries, "SELECT COUNT(*) FROM shop.cache")...)
+	})
+}

@@ -13,16 +13,19 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// RelayWriter turns the pieces of a [ReplaySource] into the contents of relay logs. It copies their events, with two
+// RelayWriter turns the pieces of a [ReplaySource] into the contents of relay logs. It copies their events, with three
 // exceptions:
 //
 //   - A rotation of InnoDB's master key becomes an empty transaction. It would add a key that no key file has.
 //   - The record of a server's start is kept only the first time. It makes the applier drop all temporary tables, and
 //     every piece from the same binary log repeats it.
+//   - Row changes in MemoryTables are redirected to [SkippedSchema].
 type RelayWriter struct {
 	Source ReplaySource
 	// Events is told about every statement.
 	Events *EventTracker
+	// MemoryTables are those of the backup. The writer removes entries.
+	MemoryTables []MemoryTable
 
 	starts   map[serverStart]bool
 	checksum int // bytes at the end of each event
@@ -89,7 +92,7 @@ func (w *RelayWriter) headSize() int {
 		return rowlog.HeaderSize
 	}
 	switch header := rowlog.ParseHeader(w.head); header.Type {
-	case rowlog.FormatEvent, rowlog.QueryEvent, rowlog.QueryCompressedEvent:
+	case rowlog.FormatEvent, rowlog.QueryEvent, rowlog.QueryCompressedEvent, rowlog.TableMapEvent:
 		return int(min(max(header.Length, rowlog.HeaderSize), maxBodyBytes))
 	}
 	return rowlog.HeaderSize
@@ -115,6 +118,10 @@ func (w *RelayWriter) convert(header rowlog.Header, head []byte) []byte {
 			return append(w.queryEvent(head, "BEGIN"), w.queryEvent(head, "COMMIT")...)
 		}
 		w.Events.observe(text, schemaOf(body))
+		w.forgetMemoryTablesIn(text, w.rest == 0 && len(text) < maxBodyBytes)
+
+	case rowlog.TableMapEvent:
+		return w.redirectMemoryTable(head)
 	}
 	return head
 }
@@ -144,12 +151,16 @@ func (w *RelayWriter) clearRepeatedStart(header rowlog.Header, format []byte) {
 func (w *RelayWriter) queryEvent(original []byte, text string) []byte {
 	e := make([]byte, rowlog.HeaderSize+queryFixedSize+1)
 	copy(e, original[:rowlog.EndPosOffset+4])
-	e = append(e, text...)
-	binary.LittleEndian.PutUint32(e[rowlog.LengthOffset:], uint32(len(e)+w.checksum))
+	return w.seal(append(e, text...))
+}
+
+// seal sets the length of an event that lacks its checksum, and appends that.
+func (w *RelayWriter) seal(event []byte) []byte {
+	binary.LittleEndian.PutUint32(event[rowlog.LengthOffset:], uint32(len(event)+w.checksum))
 	if w.checksum > 0 {
-		e = binary.LittleEndian.AppendUint32(e, crc32.ChecksumIEEE(e))
+		event = binary.LittleEndian.AppendUint32(event, crc32.ChecksumIEEE(event))
 	}
-	return e
+	return event
 }
 
 // uncompressStatement returns the start of a statement that MariaDB has compressed. The lowest bits of the first byte say
