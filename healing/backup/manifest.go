@@ -48,7 +48,7 @@ type Manifest struct {
 	Files       []datadir.BackupFile `json:"files,omitempty"`
 	Archive     *Archive             `json:"archive,omitempty"`
 	Encryption  *Encryption          `json:"encryption,omitempty"`
-	// StartupOptions are the options without which mysqld cannot open the data, such as innodb_page_size.
+	// StartupOptions are the options that mysqld needs to open the data or to replay DDL on it, such as innodb_page_size.
 	StartupOptions map[string]string `json:"startup_options,omitempty"`
 	Plugins        []string          `json:"plugins,omitempty"`
 	Events         []state.Event     `json:"events,omitempty"` // those that were enabled on the primary

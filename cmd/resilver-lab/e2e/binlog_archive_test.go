@@ -288,3 +288,28 @@ func TestArchiveOfStatements(t *testing.T) {
 		}
 	})
 }
+
+// TestArchiveReplaysWithClusterSettings restores DDL that depends on the option files, which `restore --to` does not read.
+func TestArchiveReplaysWithClusterSettings(t *testing.T) {
+	onEngines(t, func(t *testing.T, engine string) {
+		options := []string{"innodb_default_row_format=compact", "character_set_server=latin2\ncollation_server=latin2_bin", "partial_revokes=ON"}
+		accounts := []string{"CREATE USER app", "GRANT SELECT ON *.* TO app", "REVOKE SELECT ON mysql.* FROM app"}
+		if engine == lab.MariaDB {
+			options = append(options[:2], "old_mode=''", "plugin_load_add=auth_ed25519")
+			accounts = []string{"CREATE USER app IDENTIFIED VIA ed25519 USING PASSWORD('secret')"}
+		}
+		c := upWithArchive(t, lab.Options{Engine: engine, MysqldOptions: options}, nil)
+		db1 := c.Node(1)
+		c.createNotes(t)
+		must(t, db1.ExecSQL(t.Context(), append(accounts, "CREATE TABLE shop.aliased (v TEXT) CHARSET utf8")...))
+		c.awaitArchived(t)
+
+		const definitions = "SELECT GROUP_CONCAT(CONCAT_WS(' ', TABLE_NAME, ROW_FORMAT, TABLE_COLLATION) ORDER BY TABLE_NAME) " +
+			"FROM information_schema.TABLES WHERE TABLE_SCHEMA = 'shop'"
+		want, err := db1.QueryValue(t.Context(), definitions)
+		must(t, err)
+		if got := queryRestored(t, c.Cluster, db1, definitions, "--time", "latest"); got != want {
+			t.Errorf("the restore has the tables %s, want %s", got, want)
+		}
+	})
+}

@@ -147,13 +147,15 @@ func checkFits(ctx context.Context, command sandbox.CommandLine, m *backup.Manif
 
 // Whoever can write to the store can edit a manifest. So it may only describe the data's format, and may name no path.
 var (
-	formatOption = regexp.MustCompile(`^((innodb|aria)_\w+|lower_case_table_names|file_key_management_(encryption_algorithm|digest|use_pbkdf2))$`)
-	plainValue   = regexp.MustCompile(`^[\w:;.-]+$`)
-	// compressionPlugin matches the plugins with which MariaDB reads compressed tables. Packages load them in option files.
-	compressionPlugin = regexp.MustCompile(`^provider_[a-z0-9]+`)
+	formatOption = regexp.MustCompile(`^((innodb|aria)_\w+|lower_case_table_names|file_key_management_(encryption_algorithm|digest|use_pbkdf2)|` +
+		`default_storage_engine|ngram_token_size|old_mode|partial_revokes)$`)
+	plainValue = regexp.MustCompile(`^[\w:;,.-]*$`)
+	// neededPlugin matches the libraries with which MariaDB reads compressed tables, and those that a replayed CREATE USER may
+	// name. Option files often load them.
+	neededPlugin = regexp.MustCompile(`(?:^|=)((?:provider|auth|authentication)_\w+|mysql_no_login)(?:\.so)?$`)
 )
 
-// startupOptions returns the options that mysqld needs to open the backup.
+// startupOptions returns the options that mysqld needs to open the backup, and to replay transactions on it.
 func startupOptions(m *backup.Manifest) (options []string) {
 	for _, name := range slices.Sorted(maps.Keys(m.StartupOptions)) {
 		if value := m.StartupOptions[name]; formatOption.MatchString(name) && plainValue.MatchString(value) {
@@ -161,8 +163,8 @@ func startupOptions(m *backup.Manifest) (options []string) {
 		}
 	}
 	for _, plugin := range m.Plugins {
-		if library := compressionPlugin.FindString(plugin); library != "" {
-			options = append(options, "--plugin-load-add="+library)
+		if match := neededPlugin.FindStringSubmatch(plugin); match != nil {
+			options = append(options, "--plugin-load-add="+match[1]+".so")
 		}
 	}
 	return options

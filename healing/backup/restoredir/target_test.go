@@ -76,9 +76,9 @@ func TestOnlyPlacesBelowAnEmptyLiveDatadirAreRefused(t *testing.T) {
 func TestManifestSetsOnlyTheDataFormat(t *testing.T) {
 	got := startupOptions(&backup.Manifest{
 		StartupOptions: map[string]string{"innodb_page_size": "8192", "init_file": "x.sql", "innodb_undo_directory": "/var/lib/mysql"},
-		Plugins:        []string{"provider_lz4", "server_audit"},
+		Plugins:        []string{"provider_lz4=provider_lz4.so", "SERVER_AUDIT=server_audit.so", "ed25519=auth_ed25519.so", "x=../auth_x.so"},
 	})
-	if want := []string{"--loose-innodb_page_size=8192", "--plugin-load-add=provider_lz4"}; !slices.Equal(got, want) {
+	if want := []string{"--loose-innodb_page_size=8192", "--plugin-load-add=provider_lz4.so", "--plugin-load-add=auth_ed25519.so"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
