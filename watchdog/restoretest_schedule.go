@@ -16,8 +16,8 @@ import (
 const (
 	// testRetryInterval separates a node's tries while a test is due. Each lists the store.
 	testRetryInterval = time.Minute
-	// keyCheckInterval is how soon the status shows that a node has gained or lost the keys for a test.
-	keyCheckInterval = 5 * time.Minute
+	// keyCheckInterval is how soon the status shows that a node's key files have changed. Each check lists the store.
+	keyCheckInterval = time.Hour
 )
 
 // MissingKeysError says why a node cannot decrypt what a restore test needs.
