@@ -20,6 +20,6 @@
 //   - manifest.go, find.go: what a backup is, and how it is listed
 //   - save.go, unpack.go: the two directions of the data
 //   - expire.go, hold.go, marker.go: retention
-//   - timeline.go, segment.go: the binary log archive; package archiver writes it
+//   - timeline.go, segment.go, window.go: the binary log archive; package archiver writes it
 //   - recovery_plan.go, recovery_point.go, recovery.go: a point-in-time restore
 package backup

@@ -14,6 +14,8 @@ type Recovery struct {
 	Backup   *Backup
 	Timeline *Timeline
 	Point
+	// Warning says why the archive may end earlier than the operator expects.
+	Warning string
 
 	firstSegment int
 }
@@ -95,10 +97,11 @@ func (r *replaySource) copySegment(ctx context.Context, w io.Writer) (binlog.Pie
 	}
 
 	var all, copied gtidset.Builder
-	count := 0
+	count, diverged := 0, false
 	err = t.Read(ctx, s, func(log io.Reader) error {
 		return binlog.Filter(w, log, func(gtid gtidset.GTID) bool {
 			all.Add(gtid)
+			diverged = diverged || r.replacesLastOfBackup(gtid)
 			if count++; count > wanted || r.inBackup.HasReached(gtid) {
 				return false
 			}
@@ -114,7 +117,22 @@ func (r *replaySource) copySegment(ctx context.Context, w io.Writer) (binlog.Pie
 		return binlog.Piece{}, t.damagedError(s.Number, "it has %d transactions up to %s, but should have %d up to %s", count, after, s.Transactions, s.After)
 	}
 
+	if diverged {
+		return binlog.Piece{}, fmt.Errorf("%w: backup %s has transactions that a failover has discarded; name an earlier one from `resilver backup list`",
+			ErrUnreachable, r.Backup.ID)
+	}
+
 	r.executed = r.executed.Union(copied.Set())
 	piece.Executed = r.executed
 	return piece, nil
+}
+
+// replacesLastOfBackup reports whether a MariaDB transaction has the sequence number at which the backup ends, but is of
+// another server. [Timeline.continuesFrom] misses that if the role changes twice within a segment.
+func (r *replaySource) replacesLastOfBackup(gtid gtidset.GTID) bool {
+	if !gtid.IsMariaDB() {
+		return false
+	}
+	last, _ := r.inBackup.LastInDomain(gtid.MariaDB().Domain)
+	return gtid.MariaDB().Sequence == last && !r.inBackup.Contains(gtid)
 }

@@ -45,6 +45,9 @@ func (r *Repository) PlanRecovery(ctx context.Context, req RecoveryRequest) (*Re
 	if rec.Point, err = t.Locate(ctx, req.Target); err != nil {
 		return nil, err
 	}
+	if req.Target == (Target{}) && t.undescribed {
+		rec.Warning = t.undescribedText() + "; the restore ends before it"
+	}
 	if err := rec.chooseBackup(ctx, req.Backup); err != nil {
 		return nil, err
 	}
@@ -127,13 +130,17 @@ func (r *Repository) noTimelineError(ctx context.Context, req RecoveryRequest, t
 		case t.Damage != nil:
 			err = errors.Join(err, t.Damage)
 		case t.undescribed:
-			err = errors.Join(err, fmt.Errorf("%s has no description: it is being written, or that was deleted", t.segmentName(t.Last.Number+1)))
+			err = errors.Join(err, errors.New(t.undescribedText()))
 		}
 	}
 	for _, dir := range unreadable {
 		err = errors.Join(err, r.unreadableTimelineError(dir))
 	}
 	return err
+}
+
+func (t *Timeline) undescribedText() string {
+	return t.segmentName(t.Last.Number+1) + " has no description: it is being written, or that was deleted"
 }
 
 func (r *Repository) unreadableTimelineError(dir string) error {
@@ -146,7 +153,7 @@ func (t *Timeline) Has(target Target) bool {
 	case !target.Before.IsZero():
 		return t.Last.After.Contains(target.Before) && !t.Start.HasReached(target.Before)
 	case !target.Time.IsZero():
-		return !target.Time.Before(t.Started.Time) && !target.Time.After(t.Last.Until.Time)
+		return !target.Time.Before(t.Started.Time) && !target.Time.After(t.end().Time)
 	}
 	return true
 }
@@ -171,18 +178,26 @@ func describeWindows(ctx context.Context, timelines []*Timeline) string {
 
 // chooseBackup takes the backup with this ID, or the newest if id is empty, provided that it has nothing after the target.
 func (rec *Recovery) chooseBackup(ctx context.Context, id string) error {
-	backups := slices.DeleteFunc(rec.Timeline.Backups(), func(b *Backup) bool {
-		executed, _ := b.executed()
-		return !rec.Executed.Reaches(executed)
-	})
-	if len(backups) == 0 {
-		return fmt.Errorf("%w: no backup precedes it in its timeline; %s", ErrUnreachable, describeWindows(ctx, []*Timeline{rec.Timeline}))
-	}
-	for _, b := range slices.Backward(backups) {
-		if id == "" || b.ID == id {
+	var newest *Backup
+	for _, b := range slices.Backward(rec.Timeline.Backups()) {
+		chosen := id == "" || b.ID == id
+		if executed, _ := b.executed(); !rec.Executed.Reaches(executed) || !chosen && newest != nil {
+			continue
+		}
+		continues, err := rec.Timeline.continuesFrom(ctx, b)
+		switch {
+		case err != nil:
+			return err
+		case continues && chosen:
 			rec.Backup = b
 			return nil
+		case continues:
+			newest = b
 		}
 	}
-	return fmt.Errorf("%w: backup %s already has later transactions; use backup %s", ErrUnreachable, id, backups[len(backups)-1].ID)
+
+	if newest == nil {
+		return fmt.Errorf("%w: no backup precedes it in its timeline; %s", ErrUnreachable, describeWindows(ctx, rec.Timeline.siblings))
+	}
+	return fmt.Errorf("%w: backup %s already has later transactions, or ones that the archive lacks; use backup %s", ErrUnreachable, id, newest.ID)
 }

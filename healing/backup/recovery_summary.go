@@ -1,16 +1,12 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/state"
 )
 
 // sizeSamples is how many segments are read to estimate the size of a replay, which may have thousands.
@@ -40,8 +36,9 @@ func (rec *Recovery) Summary(ctx context.Context, target model.RestoreTarget) (*
 		Segments:    rec.Segments(),
 		Executed:    rec.Executed.String(),
 		Time:        rec.Time,
+		Warning:     rec.Warning,
 	}
-	replay.LastIncluded, replay.FirstExcluded = rec.neighbours(ctx)
+	replay.LastIncluded, replay.FirstExcluded = (*model.ArchivedTransaction)(rec.LastIncluded), (*model.ArchivedTransaction)(rec.FirstExcluded)
 
 	stride := replay.Segments/sizeSamples + 1
 	for number := rec.firstSegment; number <= replay.LastSegment; number += stride {
@@ -52,44 +49,6 @@ func (rec *Recovery) Summary(ctx context.Context, target model.RestoreTarget) (*
 		replay.Bytes += s.Bytes * int64(min(stride, replay.LastSegment-number+1))
 	}
 	return replay, nil
-}
-
-// neighbours returns the transactions on either side of the target, also if they are in other segments. They are only
-// shown, so one that cannot be read is nil.
-func (rec *Recovery) neighbours(ctx context.Context) (before, after *model.ArchivedTransaction) {
-	before, after = (*model.ArchivedTransaction)(rec.LastIncluded), (*model.ArchivedTransaction)(rec.FirstExcluded)
-	if before == nil {
-		_, before = rec.Timeline.edgesOfFirst(ctx, func(s Segment) bool { return s.After.Reaches(rec.Executed) })
-	}
-	if after == nil {
-		after, _ = rec.Timeline.edgesOfFirst(ctx, func(s Segment) bool { return !rec.Executed.Reaches(s.After) })
-	}
-	return before, after
-}
-
-// edgesOfFirst returns the first and the last transaction of the first segment that matches, or nil for both.
-func (t *Timeline) edgesOfFirst(ctx context.Context, matches func(Segment) bool) (first, last *model.ArchivedTransaction) {
-	number, err := t.search(ctx, matches)
-	if err != nil || number > t.Last.Number {
-		return nil, nil
-	}
-	s, err := t.Segment(ctx, number)
-	if err != nil || !matches(s) {
-		return nil, nil
-	}
-
-	var firstGTID, lastGTID gtidset.GTID
-	err = t.Read(ctx, s, func(log io.Reader) error {
-		return binlog.Filter(io.Discard, log, func(gtid gtidset.GTID) bool {
-			firstGTID, lastGTID = cmp.Or(firstGTID, gtid), gtid
-			return false
-		})
-	})
-	if err != nil || firstGTID.IsZero() {
-		return nil, nil
-	}
-	return &model.ArchivedTransaction{GTID: firstGTID.String(), Committed: state.StampOf(s.CommitTime(0))},
-		&model.ArchivedTransaction{GTID: lastGTID.String(), Committed: state.StampOf(s.CommitTime(s.Transactions - 1))}
 }
 
 // PlanAgain returns the plan that replay summarizes, even if the archive has grown since. It fails with [ErrUnreachable]

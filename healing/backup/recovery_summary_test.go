@@ -10,6 +10,7 @@ import (
 	"resilver/config"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 )
 
@@ -25,7 +26,10 @@ func TestPlanAgainKeepsTheConfirmedEnd(t *testing.T) {
 	must(t, err)
 	grow := func(sequence int) {
 		s := Segment{After: upTo(sequence), Until: state.StampOf(time.Now()), Transactions: 1, Commits: []Commits{{Count: 1}}, Bytes: 100}
-		must(t, timeline.Append(ctx, s, func(io.Writer) error { return nil }))
+		must(t, timeline.Append(ctx, s, func(w io.Writer) error {
+			_, err := io.WriteString(w, rowlog.Magic)
+			return err
+		}))
 	}
 	m := scheduled("b1", time.Minute)
 	m.Executed = "0-1-1"

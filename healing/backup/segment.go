@@ -151,8 +151,14 @@ func (t *Timeline) readSegment(ctx context.Context, number int) (Segment, error)
 	return s, nil
 }
 
-// Refresh moves Last to the newest segment, which another node may have written. Unlike a listing, it costs little.
+// Refresh moves Last to the newest segment, which another node may have written. Unlike a listing, it costs little. The
+// error is [ErrDamaged] if Last is gone, as it is from an unmounted store.
 func (t *Timeline) Refresh(ctx context.Context) error {
+	if t.Last.Number > 0 {
+		if _, err := t.Segment(ctx, t.Last.Number); err != nil {
+			return err
+		}
+	}
 	for {
 		next, err := t.readSegment(ctx, t.Last.Number+1)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -48,10 +48,11 @@ type Timeline struct {
 
 	undescribed bool // the segment after Last has its transactions, but no description
 
-	repo    *Repository
-	first   int       // the number of the oldest segment that has not expired
-	missing []int     // the segments that lack an object, in ascending order
-	backups []*Backup // those that may belong to it, oldest first
+	repo     *Repository
+	siblings []*Timeline // all of its cluster, including itself, by number
+	first    int         // the number of the oldest segment that has not expired
+	missing  []int       // the segments that lack an object, in ascending order
+	backups  []*Backup   // those that may belong to it, oldest first
 }
 
 func (t *TimelineInfo) dir() string {
@@ -112,8 +113,34 @@ func (r *Repository) readTimelines(ctx context.Context) (timelines []*Timeline, 
 		timelines = append(timelines, t)
 	}
 
-	slices.SortStableFunc(timelines, func(a, b *Timeline) int { return a.Started.Compare(b.Started.Time) })
-	return timelines, unreadable, nil
+	return orderByCluster(timelines), unreadable, nil
+}
+
+// orderByCluster sorts the clusters by the start of their last timelines. Within a cluster the number counts, because a
+// clock may have been wrong.
+func orderByCluster(timelines []*Timeline) []*Timeline {
+	slices.SortFunc(timelines, func(a, b *Timeline) int { return a.Number - b.Number })
+	byCluster := map[string][]*Timeline{}
+	for _, t := range timelines {
+		byCluster[t.ClusterID] = append(byCluster[t.ClusterID], t)
+	}
+	for _, t := range timelines {
+		t.siblings = byCluster[t.ClusterID]
+	}
+	return slices.Concat(slices.SortedFunc(maps.Values(byCluster), func(a, b []*Timeline) int {
+		return cmp.Or(a[len(a)-1].Started.Compare(b[len(b)-1].Started.Time), cmp.Compare(a[0].ClusterID, b[0].ClusterID))
+	})...)
+}
+
+// end returns the last time that the timeline can restore. After a wrong clock, Last may claim times of a later timeline.
+func (t *Timeline) end() state.Stamp {
+	end := t.Last.Until
+	for _, later := range t.siblings {
+		if later.Number > t.Number && later.Started.Before(end.Time) {
+			end = later.Started
+		}
+	}
+	return end
 }
 
 // load finds the timeline's segments among objects, and its backups among all.
@@ -170,7 +197,7 @@ func (b *Backup) executed() (gtidset.Set, error) { return gtidset.Parse(b.Execut
 // HasBackup reports whether a backup has been taken since the timeline began. The archive may not have reached it yet.
 func (t *Timeline) HasBackup() bool { return len(t.backups) > 0 }
 
-// Backups returns the backups from which the timeline continues, oldest first.
+// Backups returns the backups from which the timeline may continue, oldest first.
 //
 // GTIDs alone cannot show that, because MariaDB may use them again. So a backup must also have been taken between the
 // timeline's start and its end.
@@ -179,53 +206,6 @@ func (t *Timeline) Backups() []*Backup {
 		executed, _ := b.executed()
 		return b.Taken.After(t.Last.Until.Time) || !executed.Position().Subset(t.Last.After)
 	})
-}
-
-// Window is the period to which a timeline can restore.
-type Window struct {
-	// Oldest is the oldest backup after which no segment is missing. It is nil if there is none.
-	Oldest      *Backup
-	From, Until state.Stamp
-	// Broken names a missing segment that a backup in the store would need.
-	Broken error
-}
-
-// String returns the first and the last whole second of a window that has a backup.
-func (w Window) String() string {
-	until := w.Until.UTC().Truncate(time.Second)
-	from := w.From.UTC().Add(time.Second - 1).Truncate(time.Second)
-	if from.After(until) {
-		from = until
-	}
-	return from.Format(time.DateTime) + " UTC to " + until.Format(time.DateTime) + " UTC"
-}
-
-// Window returns the timeline's restorable window. It judges by the listing, and reads no transactions.
-func (t *Timeline) Window(ctx context.Context) (Window, error) {
-	var window Window
-	gapless := t.first // from this segment on
-	if len(t.missing) > 0 {
-		gapless = t.missing[len(t.missing)-1] + 1
-	}
-	start := t.Last.After
-	if gapless <= t.Last.Number {
-		segment, err := t.Segment(ctx, gapless)
-		if err != nil {
-			return window, err
-		}
-		start = segment.Before
-	}
-
-	for _, b := range t.Backups() {
-		if executed, _ := b.executed(); executed.Reaches(start) {
-			window.Oldest, window.From, window.Until = b, b.Taken, t.Last.Until
-			break
-		}
-		if len(t.missing) > 0 {
-			window.Broken = t.missingError(gapless - 1)
-		}
-	}
-	return window, nil
 }
 
 // ExpireTimelines deletes the segments of this cluster that are not needed to restore to any time within keep. Call it
@@ -294,7 +274,12 @@ func (t *Timeline) firstNeeded(ctx context.Context, windowStart time.Time) (int,
 
 	var base *Backup
 	for _, b := range t.Backups() {
-		if base == nil || b.Taken.Before(windowStart) {
+		if base != nil && (!b.Scheduled || !b.Taken.Before(windowStart)) { // an operator may delete a manual backup at any time
+			continue
+		}
+		if continues, err := t.continuesFrom(ctx, b); err != nil {
+			return 0, err
+		} else if continues {
 			base = b
 		}
 	}

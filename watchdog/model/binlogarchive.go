@@ -11,6 +11,8 @@ type BinlogArchive struct {
 	Node     string        `json:"node"`     // the primary
 	Interval time.Duration `json:"interval"` // its backup.archive_interval
 	Timeline int           `json:"timeline"` // the current one; 0 if none could be started yet
+	// Store is the backup.store in which the primary has last found that timeline.
+	Store string `json:"store,omitempty"`
 	// Until is the end of the archive. From is the start of the timeline's restorable window, or zero while it has none.
 	From  state.Stamp `json:"from,omitzero"`
 	Until state.Stamp `json:"until,omitzero"`

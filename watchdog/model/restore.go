@@ -46,6 +46,8 @@ type Replay struct {
 	// LastIncluded and FirstExcluded are the transactions on either side of the target, if the archive has them.
 	LastIncluded  *ArchivedTransaction `json:"last_included" api:"public"`
 	FirstExcluded *ArchivedTransaction `json:"first_excluded" api:"public"`
+	// Warning says why the archive may end earlier than the operator expects.
+	Warning string `json:"warning,omitempty" api:"status"`
 
 	Timeline    int   `json:"timeline"`
 	LastSegment int   `json:"last_segment"`

@@ -116,6 +116,9 @@ func printReplayPlan(w io.Writer, plan admin.RestorePlan, target backup.Target, 
 	if t := replay.FirstExcluded; t != nil {
 		safeFprintf(w, "  First left out: %s, committed %s\n", t.GTID, timeText(t.Committed.In(zone)))
 	}
+	if replay.Warning != "" {
+		safeFprintf(w, "  Warning:        %s\n", replay.Warning)
+	}
 }
 
 // printRestorePlan prints what a restore does. target is nil unless it is a point-in-time restore.

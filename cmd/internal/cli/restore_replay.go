@@ -76,6 +76,9 @@ func (r *directoryRestore) sayPlan(plan *backup.Recovery) {
 	if *r.flags.until == (backup.Target{}) {
 		r.say("The archive ends at %s (%s ago).", timeText(plan.Time.Local()), takenAgoText(plan.Time))
 	}
+	if plan.Warning != "" {
+		r.warnf("%s", plan.Warning)
+	}
 	zone := zoneOf(*r.flags.until)
 	if t := plan.LastIncluded; t != nil {
 		r.say("Last transaction restored:  %s, committed %s", t.GTID, timeText(t.Committed.In(zone)))

@@ -123,7 +123,9 @@ func (a *Archiver) takeSample(ctx context.Context) time.Duration {
 
 func (a *Archiver) tick(ctx context.Context, now time.Time) {
 	cfg, cluster := a.opts.Config(), a.opts.State()
-	if !cluster.Quorum || cluster.ClusterID == "" || now.Before(a.nextRound) {
+	// A longer wait means that the clock has been set back, or that the interval has been shortened.
+	wait := a.nextRound.Sub(now)
+	if !cluster.Quorum || cluster.ClusterID == "" || wait > 0 && wait <= max(cfg.ArchiveInterval, retryInterval) {
 		return
 	}
 

@@ -342,7 +342,7 @@ func TestCommitTimeIsConfinedToSamples(t *testing.T) {
 		logged, want int64
 	}{
 		{"0-1-2", 10, 102},  // a long statement
-		{"0-1-3", 999, 103}, // SET timestamp
+		{"0-1-3", 199, 103}, // SET timestamp
 		{"0-1-4", 104, 104},
 	} {
 		gtid, err := gtidset.ParseGTID(c.gtid)

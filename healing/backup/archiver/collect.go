@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"time"
 
 	"resilver/healing/backup"
@@ -18,7 +19,7 @@ import (
 // maxSegmentBytes ends a segment at the next transaction. A backlog is then stored in steps that survive an interruption.
 const maxSegmentBytes = 64 << 20
 
-var errReusedGTID = errors.New("a GTID was used twice, or out of order")
+var errReusedGTID = errors.New("a GTID was used twice or out of order, which gtid_strict_mode=ON prevents")
 
 // lackError means that this node's binary logs cannot supply the next transactions. Another node's may.
 type lackError struct {
@@ -32,9 +33,10 @@ func lacks(format string, args ...any) error { return &lackError{error: fmt.Erro
 
 // cursor is where this node's logs continue after a segment that this process has written.
 type cursor struct {
-	after string // the name of that segment's object, which is unique
-	next  rowlog.Position
-	last  binlog.Fingerprint // of the transaction before next
+	after        string // the name of that segment's object, which is unique
+	next         rowlog.Position
+	last         binlog.Fingerprint // of the transaction before next
+	selectedUpTo map[uint32]uint64  // see [collector]
 }
 
 // continues reports whether the timeline still ends at the cursor, and the logs have not been replaced.
@@ -60,14 +62,20 @@ type collector struct {
 	skipsReplicated bool
 	resumed         bool // the scan began where the last segment ended
 
+	// MariaDB's sequence numbers must grow within each domain, or no set could say what a backup has. selectedUpTo has the
+	// last one that this scan, or those that it resumes, has selected. passedEnd has the domains in which this scan is past
+	// the archive's end; that differs, because servers can log the domains in different orders.
+	selectedUpTo map[uint32]uint64
+	passedEnd    map[uint32]bool
+
 	selection binlog.Selection
 	selected  gtidset.Builder
 	segment   backup.Segment
 	last      binlog.Scanned // the last selected one
 
-	postponed  bool // a transaction beyond the target has been skipped
-	outOfOrder bool // a later one has been selected
-	checkedAt  int  // selection.Count when the target was last found not to be reached
+	postponed      bool // a transaction beyond the target has been skipped
+	skippedEarlier bool // a later one has been selected
+	checkedAt      int  // selection.Count when the target was last found not to be reached
 }
 
 func (c *collector) after() gtidset.Set { return c.archived.Union(c.selected.Set()) }
@@ -75,13 +83,16 @@ func (c *collector) after() gtidset.Set { return c.archived.Union(c.selected.Set
 // enterFile fails if a wanted transaction precedes a log, but has not been found.
 func (c *collector) enterFile(previous gtidset.Set) error {
 	after := c.after()
-	if after.Reaches(c.target) {
+	if after.Reaches(c.target) && !c.resumed {
 		return binlog.ErrStopScan
 	}
 	if !after.Reaches(wantedOf(previous, c.target)) {
 		return lacks("some of %s are in no binary log", wantedOf(previous, c.target).Subtract(after))
 	}
 	c.anchored = c.anchored || !previous.IsEmpty()
+	for _, gtid := range previous.MariaDB() {
+		c.notePassed(gtid)
+	}
 	return nil
 }
 
@@ -96,10 +107,13 @@ func wantedOf(set, target gtidset.Set) gtidset.Set {
 
 func (c *collector) visit(t binlog.Scanned) error {
 	switch {
-	case c.isArchived(t.GTID) && t.GTID.IsMariaDB() && c.resumed:
+	case t.GTID.IsMariaDB() && c.isOutOfOrder(t.GTID):
 		return lacks("%w: %s", errReusedGTID, t.GTID)
-	case c.isArchived(t.GTID):
+	case c.archived.HasReached(t.GTID):
 		c.anchored = true
+		if t.GTID.IsMariaDB() {
+			c.notePassed(t.GTID.MariaDB())
+		}
 		return nil
 	case !c.target.HasReached(t.GTID):
 		return c.postpone()
@@ -115,16 +129,19 @@ func (c *collector) visit(t binlog.Scanned) error {
 	return nil
 }
 
-// isArchived reports whether a transaction is in the archive, or precedes its timeline.
-func (c *collector) isArchived(gtid gtidset.GTID) bool {
-	if !gtid.IsMariaDB() {
-		return c.archived.Contains(gtid)
+// isOutOfOrder reports whether a MariaDB transaction follows a later one of its domain, without being in the archive.
+func (c *collector) isOutOfOrder(gtid gtidset.GTID) bool {
+	domain := gtid.MariaDB().Domain
+	if last, selected := c.selectedUpTo[domain]; selected {
+		return gtid.MariaDB().Sequence <= last
 	}
-	// The primary that began the timeline may not have listed the servers that wrote before it was cloned.
-	if _, listed := c.archived.LastOf(gtid.MariaDB().Domain, gtid.MariaDB().ServerID); !listed {
-		return !c.resumed && c.selection.Count == 0 && c.archived.HasReached(gtid)
+	return c.passedEnd[domain] && c.archived.HasReached(gtid) && !c.archived.Contains(gtid)
+}
+
+func (c *collector) notePassed(gtid gtidset.MariaDBGTID) {
+	if last, _ := c.archived.LastInDomain(gtid.Domain); gtid.Sequence >= last {
+		c.passedEnd[gtid.Domain] = true
 	}
-	return c.archived.Contains(gtid)
 }
 
 func (c *collector) isNextInDomain(gtid gtidset.MariaDBGTID) bool {
@@ -150,10 +167,13 @@ func (c *collector) add(t binlog.Scanned) {
 	c.selection.Add(t)
 	c.selected.Add(t.GTID)
 	c.last = t
+	if t.GTID.IsMariaDB() {
+		c.selectedUpTo[t.GTID.MariaDB().Domain] = t.GTID.MariaDB().Sequence
+	}
 	if t.CreatesTemporaryTable {
 		c.segment.TemporaryTables = true
 	}
-	c.outOfOrder = c.postponed
+	c.skippedEarlier = c.postponed
 
 	second := c.clock.timeOf(t.GTID, t.Time).Unix()
 	if n := len(c.segment.Commits); n == 0 || c.segment.Commits[n-1].Second != second {
@@ -164,17 +184,21 @@ func (c *collector) add(t binlog.Scanned) {
 
 // scan selects transactions until the segment is full or reaches the target. Otherwise it returns an error, but what it
 // has selected is still valid.
-func (c *collector) scan(ctx context.Context, logs binlog.Logs, resumeAt rowlog.Position) error {
-	if c.archived.Reaches(c.target) {
+func (c *collector) scan(ctx context.Context, logs binlog.Logs, from cursor) error {
+	// A GTID that is out of order does not advance the target. It is looked for if that takes no search.
+	c.resumed = from.next.File != ""
+	if c.archived.Reaches(c.target) && (!c.resumed || c.target.Subset(c.archived)) {
 		return nil
 	}
+	c.selectedUpTo, c.passedEnd = map[uint32]uint64{}, map[uint32]bool{}
+	maps.Copy(c.selectedUpTo, from.selectedUpTo)
 
 	if missing := c.unlogged.Intersect(c.target); !c.archived.Reaches(missing) {
 		return lacks("some of %s have been purged, or were never logged", missing.Subtract(c.archived))
 	}
 
-	start, found := resumeAt, resumeAt.File != ""
-	c.resumed, c.anchored = found, found
+	start, found := from.next, c.resumed
+	c.anchored = c.resumed
 	var err error
 	if !found {
 		start, found, err = logs.NewestAfter(ctx, func(previous gtidset.Set) bool { return c.archived.Reaches(wantedOf(previous, c.target)) })
@@ -227,7 +251,7 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 	if !a.cursor.continues(a.timeline, logs) {
 		a.cursor = cursor{}
 	}
-	if err := c.scan(ctx, logs, a.cursor.next); err != nil && c.selection.Count == 0 {
+	if err := c.scan(ctx, logs, a.cursor); err != nil && c.selection.Count == 0 {
 		if ctx.Err() == nil && a.cursor.next.File != "" && !errors.Is(err, errReusedGTID) {
 			a.cursor = cursor{}
 			return false, nil // search the logs before concluding anything
@@ -278,8 +302,8 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 // cursor returns where the scan for the next segment can begin. Its position is zero if this scan has skipped a transaction
 // that precedes a selected one.
 func (c *collector) cursor() (next cursor, err error) {
-	if !c.outOfOrder {
-		next.next = c.last.End()
+	if !c.skippedEarlier {
+		next.next, next.selectedUpTo = c.last.End(), c.selectedUpTo
 	}
 	next.last, err = c.last.Fingerprint()
 	return next, err

@@ -57,9 +57,13 @@ func checkContinuity(t *backup.Timeline, cluster model.ConsensusState, self stat
 		return gap("the clock of %s is behind the archive, which ends at %s", cluster.Primary.Node, t.Last.Until)
 	}
 
+	// A later backup would have the rows of a deleted domain, without listing it.
+	if absent := t.Last.After.Subtract(t.Last.After.InDomainsOf(newest.executed)); !absent.IsEmpty() {
+		return gap("the primary %s lacks GTID domains of the archive (%s)", cluster.Primary.Node, absent)
+	}
 	replicated, _ := gtidset.Parse(self.Replicated)
 	history := gtidset.History{Logged: newest.executed, Replicated: replicated, ServerID: self.ServerID}
-	if lost := t.Last.After.Position().InDomainsOf(newest.executed).Errant(0, history); !lost.IsEmpty() {
+	if lost := t.Last.After.Position().Errant(0, history); !lost.IsEmpty() {
 		return gap("the primary %s lacks archived transactions (%s)", cluster.Primary.Node, lost)
 	}
 	return timelineEnd{}

@@ -59,8 +59,16 @@ type testNode struct {
 
 // onEngines runs a test in fake time, on a cluster whose first timeline has just begun.
 func onEngines(t *testing.T, test func(t *testing.T, c *testCluster, db1, db2, db3 *testNode)) {
+	onEach(t, []string{"mysql", "mariadb"}, test)
+}
+
+func onMariaDB(t *testing.T, test func(t *testing.T, c *testCluster, db1, db2, db3 *testNode)) {
+	onEach(t, []string{"mariadb"}, test)
+}
+
+func onEach(t *testing.T, engines []string, test func(t *testing.T, c *testCluster, db1, db2, db3 *testNode)) {
 	t.Parallel()
-	for _, engine := range []string{"mysql", "mariadb"} {
+	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -183,8 +191,9 @@ func (n *testNode) apply(gtids ...string) {
 		var serverID uint32
 		if n.mariaDB {
 			const standalone = 1
-			_, _ = fmt.Sscan(source.ServerID(), &serverID)
-			n.logEvent(rowlog.MariaDBGTIDEvent, serverID, binary.LittleEndian.AppendUint64(nil, number), []byte{0, 0, 0, 0, standalone})
+			var domain uint32
+			_, _ = fmt.Sscanf(gtid, "%d-%d", &domain, &serverID)
+			n.logEvent(rowlog.MariaDBGTIDEvent, serverID, binary.LittleEndian.AppendUint64(nil, number), binary.LittleEndian.AppendUint32(nil, domain), []byte{standalone})
 		} else {
 			commitTime := binary.LittleEndian.AppendUint64(nil, uint64(time.Now().UnixMicro()))
 			n.logEvent(rowlog.GTIDEvent, 0, []byte{0}, uuidBytes(source.UUID()), binary.LittleEndian.AppendUint64(nil, number), make([]byte, 17), commitTime)

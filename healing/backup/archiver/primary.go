@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,10 @@ const (
 	listRounds = 5
 	// supplyTimeout is how long the replicas may store nothing of what the primary lacks, before that counts as a gap.
 	supplyTimeout = 2 * time.Minute
+	// gapInterval is the least time between two gaps for want of transactions. Their cause may recur, and each costs a backup.
+	gapInterval = time.Hour
+	// mountTimeout is how long the store may lack all timelines before a new one begins. It may only be unmounted.
+	mountTimeout = time.Hour
 	// backupRetryDelay is the least time between two requests for a backup of the same timeline.
 	backupRetryDelay = 5 * time.Minute
 	// caveatPeriod is how long the status mentions temporary tables.
@@ -38,6 +43,7 @@ type primaryState struct {
 
 	lackingSince   time.Time // zero unless this node's logs lack what follows lackingSegment
 	lackingSegment int
+	lastLackGap    time.Time // when that last ended a timeline
 
 	temporaryTablesAt time.Time
 }
@@ -64,6 +70,14 @@ func (a *Archiver) runAsPrimary(ctx context.Context, cfg config.Backup, cluster 
 	r.report.Node, r.report.Interval, r.report.Wanted = a.opts.Node, cfg.ArchiveInterval, ""
 
 	err := r.extend(ctx)
+	a.nextRound = now.Truncate(cfg.ArchiveInterval).Add(cfg.ArchiveInterval)
+	if err != nil {
+		a.nextRound = time.Now().Add(min(retryInterval, cfg.ArchiveInterval/2))
+	}
+	if r.report.Wanted == "" { // the replicas' time runs only while they are asked
+		a.lackingSince = time.Time{}
+	}
+
 	if t := a.timeline; t != nil && t.Number == r.report.Timeline {
 		r.report.Until = t.Last.Until
 		a.samples.dropBefore(t.Last.Until.Time)
@@ -73,10 +87,6 @@ func (a *Archiver) runAsPrimary(ctx context.Context, cfg config.Backup, cluster 
 		return nil
 	}
 
-	a.nextRound = now.Truncate(cfg.ArchiveInterval).Add(cfg.ArchiveInterval)
-	if err != nil {
-		a.nextRound = time.Now().Add(min(retryInterval, cfg.ArchiveInterval/2))
-	}
 	r.noteProblem(err)
 	r.report.Caveat = r.caveat()
 
@@ -118,6 +128,9 @@ func (r *round) extend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if r.timeline == nil && r.report.Store == r.cfg.Store && (r.report.Problem == "" || r.now.Sub(r.report.ProblemSince.Time) < mountTimeout) {
+		return fmt.Errorf("%s. Fix: mount the store; otherwise a new timeline begins within %s", end.reason, state.FormatDuration(mountTimeout))
+	}
 	if end.reason != "" {
 		return r.startTimeline(ctx, end)
 	}
@@ -137,7 +150,6 @@ func (r *round) extend(ctx context.Context) error {
 	if lack, lacking := errors.AsType[*lackError](err); lacking {
 		return r.askReplicas(ctx, target, lack)
 	}
-	r.lackingSince = time.Time{}
 	if err != nil {
 		return r.storeError(err)
 	}
@@ -191,9 +203,14 @@ func (r *round) askReplicas(ctx context.Context, target sample, lack *lackError)
 	if r.lackingSince.IsZero() || r.lackingSegment != r.timeline.Last.Number {
 		r.lackingSince, r.lackingSegment = r.now, r.timeline.Last.Number
 	}
-	if r.now.Sub(r.lackingSince) < supplyTimeout {
+	// The replicas have the same GTIDs, and might not notice their order.
+	tooSoon, canBeSupplied := r.now.Sub(r.lastLackGap) < gapInterval, !errors.Is(lack, errReusedGTID)
+	if canBeSupplied && (tooSoon || r.now.Sub(r.lackingSince) < supplyTimeout) {
 		r.report.Wanted = r.wanted(target).String()
 		return fmt.Errorf("waiting for a replica to supply transactions, because on %s %w", r.opts.Node, lack)
+	}
+	if tooSoon {
+		return fmt.Errorf("on %s %w; a new timeline begins at %s", r.opts.Node, lack, state.StampOf(r.lastLackGap.Add(gapInterval)))
 	}
 
 	if lack.damaged { // the new timeline would begin in the same file
@@ -204,7 +221,11 @@ func (r *round) askReplicas(ctx context.Context, target sample, lack *lackError)
 		}
 		r.takeSample(ctx)
 	}
-	return r.startTimeline(ctx, gap("no node could supply the next transactions; on %s %s", r.opts.Node, gtids.Abbreviate(lack.Error())))
+	err := r.startTimeline(ctx, gap("no node could supply the next transactions; on %s %s", r.opts.Node, gtids.Abbreviate(lack.Error())))
+	if err == nil {
+		r.lastLackGap = r.now
+	}
+	return err
 }
 
 // wanted returns how far a replica should archive. A former primary may not log what it replicates, so it is asked only for
@@ -250,7 +271,7 @@ func (r *round) startTimeline(ctx context.Context, end timelineEnd) error {
 	}
 
 	r.opts.Logger.Info("new timeline in the binary log archive", "timeline", info.Number, "reason", end.reason)
-	r.timeline, r.window, r.lackingSince = timeline, backup.Window{}, time.Time{}
+	r.timeline, r.window = timeline, backup.Window{}
 	r.adoptTimeline()
 	return nil
 }
@@ -258,6 +279,7 @@ func (r *round) startTimeline(ctx context.Context, end timelineEnd) error {
 // adoptTimeline puts the current timeline into the report. The round that began it may not have reached Raft.
 func (r *round) adoptTimeline() {
 	t := r.timeline
+	r.report.Store = r.cfg.Store
 	if t.Number == r.report.Timeline {
 		return
 	}
@@ -272,10 +294,15 @@ func (r *round) adoptTimeline() {
 func (r *round) checkWindow(ctx context.Context) (err error) {
 	if r.window.Oldest == nil {
 		if r.window, err = r.timeline.Window(ctx); err != nil {
-			return err
+			return r.storeError(err)
 		}
 	}
-	r.report.From = r.window.From
+
+	// Expiry never takes a time within backup.keep.
+	from := r.window.From
+	if before := r.report.From; r.window.Broken == nil && !before.IsZero() && (from.IsZero() || from.After(before.Time) && r.now.Sub(from.Time) < r.cfg.Keep) {
+		r.window.Broken = fmt.Errorf("the backup or the segments for %s were deleted before they had expired", before)
+	}
 
 	// A listing that overlaps an upload or an expiry may miss objects, so it takes two.
 	if broken := r.window.Broken; broken != nil && broken.Error() != r.broken {
@@ -283,10 +310,21 @@ func (r *round) checkWindow(ctx context.Context) (err error) {
 	} else if broken != nil && (r.report.Gap == nil || r.report.Gap.Reason != r.broken) {
 		r.report.Gap = &model.ArchiveGap{Time: state.StampOf(r.now), Reason: r.broken}
 	}
+	r.report.From = from
 	if r.window.Oldest != nil {
 		return nil
 	}
-	return r.askForBackup(ctx)
+	return cmp.Or(r.askForBackup(ctx), r.checkBackupsFit())
+}
+
+// checkBackupsFit fails if even a backup from long after the timeline's start lacks some of what preceded that.
+func (r *round) checkBackupsFit() error {
+	newest, gap := r.cluster.Backups.Newest, r.report.Gap
+	if r.timeline.HasBackup() || newest == nil || newest.Taken.Before(r.timeline.Started.Add(time.Hour)) || gap != nil && gap.Time.After(newest.Taken.Time) {
+		return nil
+	}
+	return fmt.Errorf("timeline %d does not continue from backup %s, whose donor lagged or lacks a GTID domain of the primary. "+
+		"Fix: compare the nodes' GTIDs in `resilver status`", r.timeline.Number, newest.ID)
 }
 
 // askForBackup asks for a backup, unless one is under way or the last one may yet become usable.

@@ -83,7 +83,10 @@ func (c *commitClock) timeOf(gtid gtidset.GTID, logged time.Time) time.Time {
 		c.samples = c.samples[1:]
 	}
 
-	if latest := c.samples[0].from; logged.After(latest) {
+	// A time far in the future says nothing. It must not move the later transactions of a long period to its end.
+	if latest := c.samples[0].from; logged.After(latest.Add(maxClockSkew)) {
+		return c.earliest
+	} else if logged.After(latest) {
 		logged = latest
 	}
 	c.earliest = later(c.earliest, logged)
