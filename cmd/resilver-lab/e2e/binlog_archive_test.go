@@ -179,6 +179,7 @@ func TestArchiveReportsGaps(t *testing.T) {
 		c.awaitReplicated(t)
 		inGap := time.Now().Add(time.Second).Format(time.RFC3339)
 		for _, n := range c.Nodes {
+			must(t, n.ExecSQL(t.Context(), "FLUSH LOCAL BINARY LOGS"))
 			must(t, n.PurgeLogs(t.Context(), time.Minute))
 		}
 		mount()
