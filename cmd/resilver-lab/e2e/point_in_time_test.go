@@ -159,7 +159,7 @@ func pointInTimeOntoNewMachines(t *testing.T, engine string) {
 	must(t, lost.Stop(t.Context()))
 
 	c := upForPointInTime(t, lab.Options{Engine: engine}, lost.store, nil)
-	requireResult(t, c.Node(3), 2, []string{"add the ID of one of their backups"}, "restore", "--cluster", "--time", "latest", "--yes")
+	requireResult(t, c.Node(3), 2, []string{"add the ID of a backup of the right one"}, "restore", "--cluster", "--time", "latest", "--yes")
 	began := time.Now()
 	requireResult(t, c.Node(3), 0, []string{"another cluster with the same name"}, "restore", id, "--cluster", "--time", "latest", "--yes")
 	c.requireOrderIDs(t, "1,2,3,4", c.Nodes...)
