@@ -21,6 +21,7 @@ type stderrBuffer struct {
 	partialLine  []byte   // the text after the last newline
 	tail         []string // the last lines
 	errorLines   []string // the last lines that report an error
+	firstError   string   // the first line of level ERROR, which names the cause of InnoDB's later ones
 	tooManyFiles bool     // a line reported that the open file limit was reached
 }
 
@@ -74,6 +75,9 @@ func (b *stderrBuffer) addLine(text string) {
 	b.tail = appendBounded(b.tail, text, maxTailLines)
 	if errorPattern.MatchString(text) && !progressPattern.MatchString(text) {
 		b.errorLines = appendBounded(b.errorLines, text, maxErrorLines)
+		if b.firstError == "" && strings.HasPrefix(text, "[ERROR]") {
+			b.firstError = text
+		}
 		b.tooManyFiles = b.tooManyFiles || strings.Contains(text, "Too many open files")
 	}
 }
@@ -106,6 +110,9 @@ func (b *stderrBuffer) lastLine() string {
 func (b *stderrBuffer) failureReason() string {
 	b.mu.Lock()
 	messages := strings.Join(b.errorLines, "; ")
+	if b.firstError != "" && !slices.Contains(b.errorLines, b.firstError) {
+		messages = b.firstError + "; " + messages
+	}
 	if b.tooManyFiles {
 		messages = tooManyFilesHint + ": " + messages
 	}

@@ -44,6 +44,14 @@ func TestVersionIsCachedUntilBinaryChanges(t *testing.T) {
 }
 
 // TestFullDiskIsNamed covers InnoDB's messages, which give only the errno.
+func TestFailureReasonKeepsFirstError(t *testing.T) {
+	l := &stderrBuffer{}
+	_, _ = io.WriteString(l, "[ERROR] InnoDB: the cause\n"+strings.Repeat("[ERROR] InnoDB: a consequence\n", 5))
+	if said := l.failureReason(); !strings.HasPrefix(said, "[ERROR] InnoDB: the cause; ") {
+		t.Errorf("it says %q", said)
+	}
+}
+
 func TestFullDiskIsNamed(t *testing.T) {
 	l := &stderrBuffer{}
 	_, _ = io.WriteString(l, "[ERROR] InnoDB: preallocating 98304 bytes for file lab/t.ibd failed with error 28\n")
