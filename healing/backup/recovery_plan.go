@@ -161,7 +161,7 @@ func (t *Timeline) Has(target Target) bool {
 // describeWindows says what the timelines can restore, for an operator whose target is elsewhere.
 func describeWindows(ctx context.Context, timelines []*Timeline) string {
 	var windows []string
-	why := "no backup has been taken since its timeline began"
+	why := "its timeline has no usable backup yet"
 	for _, t := range timelines {
 		w, err := t.Window(ctx)
 		if err = cmp.Or(err, w.Broken); w.Oldest != nil {

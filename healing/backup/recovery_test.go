@@ -66,7 +66,7 @@ func TestGTIDOfAnotherMariaDBServerIsRefused(t *testing.T) {
 func TestTimelineWithoutSegmentsOrBackup(t *testing.T) {
 	h := newTestTimeline(t, newStore(t), false, "orders", 1, 0)
 	for _, req := range []RecoveryRequest{{}, toTime(0)} {
-		h.requireFails(req, "no backup has been taken", ErrUnreachable)
+		h.requireFails(req, "no usable backup", ErrUnreachable)
 	}
 	h.backup("b1", 5)
 	h.segment(10)

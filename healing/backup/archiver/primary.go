@@ -23,7 +23,7 @@ const (
 	listRounds = 5
 	// supplyTimeout is how long the replicas may store nothing of what the primary lacks, before that counts as a gap.
 	supplyTimeout = 2 * time.Minute
-	// gapInterval is the least time between two gaps for want of transactions. Their cause may recur, and each costs a backup.
+	// gapInterval is the least time between two gaps due to missing or misordered transactions. Their cause may recur, and each costs a backup.
 	gapInterval = time.Hour
 	// mountTimeout is how long the store may lack all timelines before a new one begins. It may only be unmounted.
 	mountTimeout = time.Hour
@@ -43,7 +43,7 @@ type primaryState struct {
 
 	lackingSince   time.Time // zero unless this node's logs lack what follows lackingSegment
 	lackingSegment int
-	lastLackGap    time.Time // when that last ended a timeline
+	lastLackGap    time.Time // when missing or misordered transactions last ended a timeline
 
 	temporaryTablesAt time.Time
 }
@@ -210,7 +210,8 @@ func (r *round) askReplicas(ctx context.Context, target sample, lack *lackError)
 		return fmt.Errorf("waiting for a replica to supply transactions, because on %s %w", r.opts.Node, lack)
 	}
 	if tooSoon {
-		return fmt.Errorf("on %s %w; a new timeline begins at %s", r.opts.Node, lack, state.StampOf(r.lastLackGap.Add(gapInterval)))
+		return fmt.Errorf("on %s %w; a new timeline begins at %s. Fix: give each external source its own gtid_domain_id, "+
+			"and set gtid_strict_mode=ON", r.opts.Node, lack, state.StampOf(r.lastLackGap.Add(gapInterval)))
 	}
 
 	if lack.damaged { // the new timeline would begin in the same file
@@ -324,7 +325,7 @@ func (r *round) checkBackupsFit() error {
 		return nil
 	}
 	return fmt.Errorf("timeline %d does not continue from backup %s, whose donor lagged or lacks a GTID domain of the primary. "+
-		"Fix: compare the nodes' GTIDs in `resilver status`", r.timeline.Number, newest.ID)
+		"Fix: let the replicas catch up (see `resilver status`); on MariaDB, also delete a GTID domain on all nodes or on none", r.timeline.Number, newest.ID)
 }
 
 // askForBackup asks for a backup, unless one is under way or the last one may yet become usable.
