@@ -8,15 +8,10 @@ import (
 	"time"
 
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 )
-
-// Transaction identifies an archived transaction.
-type Transaction struct {
-	GTID      string      `json:"gtid"`
-	Committed state.Stamp `json:"committed"`
-}
 
 // Point is the place of a [Target] between the transactions of a timeline.
 type Point struct {
@@ -25,7 +20,7 @@ type Point struct {
 	Time     state.Stamp
 	// LastIncluded and FirstExcluded are the transactions on either side of the target. Each is nil if the timeline has
 	// none, or if its segment has expired or is damaged.
-	LastIncluded, FirstExcluded *Transaction
+	LastIncluded, FirstExcluded *model.ArchivedTransaction
 
 	lastSegment Segment
 	lastCount   int // how many transactions of lastSegment precede the target
@@ -134,7 +129,7 @@ func (t *Timeline) cut(ctx context.Context, s Segment, isExcluded func(index int
 			switch {
 			case p.FirstExcluded != nil:
 			case isExcluded(p.lastCount, gtid):
-				p.FirstExcluded = &Transaction{gtid.String(), state.StampOf(s.CommitTime(p.lastCount))}
+				p.FirstExcluded = &model.ArchivedTransaction{GTID: gtid.String(), Committed: state.StampOf(s.CommitTime(p.lastCount))}
 			default:
 				included.Add(gtid)
 				last = gtid
@@ -149,13 +144,13 @@ func (t *Timeline) cut(ctx context.Context, s Segment, isExcluded func(index int
 
 	p.Executed = s.Before.Union(included.Set())
 	if p.lastCount > 0 {
-		p.LastIncluded = &Transaction{last.String(), state.StampOf(s.CommitTime(p.lastCount - 1))}
+		p.LastIncluded = &model.ArchivedTransaction{GTID: last.String(), Committed: state.StampOf(s.CommitTime(p.lastCount - 1))}
 	}
 	return p, nil
 }
 
 // lastIn returns the last transaction of a set at which a segment ends. Many segments without transactions may follow it.
-func (t *Timeline) lastIn(ctx context.Context, executed gtidset.Set) (*Transaction, error) {
+func (t *Timeline) lastIn(ctx context.Context, executed gtidset.Set) (*model.ArchivedTransaction, error) {
 	s, err := t.firstSegmentWith(ctx, func(s Segment) bool { return s.After.Reaches(executed) })
 	if err != nil || s.Before.Reaches(executed) {
 		return nil, err
@@ -165,7 +160,7 @@ func (t *Timeline) lastIn(ctx context.Context, executed gtidset.Set) (*Transacti
 }
 
 // firstBeyond returns the transaction that follows a set at which a segment ends.
-func (t *Timeline) firstBeyond(ctx context.Context, executed gtidset.Set) (*Transaction, error) {
+func (t *Timeline) firstBeyond(ctx context.Context, executed gtidset.Set) (*model.ArchivedTransaction, error) {
 	if executed.Reaches(t.Last.After) {
 		return nil, nil
 	}

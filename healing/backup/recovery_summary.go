@@ -30,15 +30,16 @@ func RecoveryRequestFor(target model.RestoreTarget, cluster, backupID string) (r
 // Summary describes the plan for an operator, and lets [Repository.PlanAgain] repeat it.
 func (rec *Recovery) Summary(ctx context.Context, target model.RestoreTarget) (*model.Replay, error) {
 	replay := &model.Replay{
-		Target:      target,
-		Timeline:    rec.Timeline.Number,
-		LastSegment: rec.lastSegment.Number,
-		Segments:    rec.Segments(),
-		Executed:    rec.Executed.String(),
-		Time:        rec.Time,
-		Warning:     rec.Warning,
+		Target:        target,
+		Timeline:      rec.Timeline.Number,
+		LastSegment:   rec.lastSegment.Number,
+		Segments:      rec.Segments(),
+		Executed:      rec.Executed.String(),
+		Time:          rec.Time,
+		Warning:       rec.Warning,
+		LastIncluded:  rec.LastIncluded,
+		FirstExcluded: rec.FirstExcluded,
 	}
-	replay.LastIncluded, replay.FirstExcluded = (*model.ArchivedTransaction)(rec.LastIncluded), (*model.ArchivedTransaction)(rec.FirstExcluded)
 
 	stride := replay.Segments/sizeSamples + 1
 	for number := rec.firstSegment; number <= replay.LastSegment; number += stride {

@@ -9,6 +9,7 @@ import (
 
 	"resilver/config"
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
 )
 
 // checkCut checks a restore of standardTimeline that must end with the first count transactions, from each backup.
@@ -26,7 +27,7 @@ func (h *testTimeline) checkCut(req RecoveryRequest, count int) {
 	h.requireRestores(req.from("b1"), "b1", count)
 	rec := h.requireRestores(req, newest, count)
 
-	for index, got := range map[int]*Transaction{count - 1: rec.LastIncluded, count: rec.FirstExcluded} {
+	for index, got := range map[int]*model.ArchivedTransaction{count - 1: rec.LastIncluded, count: rec.FirstExcluded} {
 		if index == len(h.committed) && got == nil {
 			continue
 		}

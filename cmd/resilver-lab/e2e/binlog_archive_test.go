@@ -160,7 +160,7 @@ func TestArchiveReportsGaps(t *testing.T) {
 		db1 := c.Node(1)
 		c.createNotes(t)
 		must(t, db1.ExecSQL(t.Context(), "INSERT INTO shop.notes VALUES (1, 'before the gap')"))
-		time.Sleep(2 * time.Second)
+		time.Sleep(2 * time.Second) // a target is a whole second, and must follow the commit's
 		beforeGap := time.Now().Format(time.RFC3339)
 		c.awaitArchived(t)
 

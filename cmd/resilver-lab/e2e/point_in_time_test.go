@@ -139,7 +139,7 @@ func pointInTimeRestore(t *testing.T, engine string) {
 	must(t, c.WaitAllHealthy(t.Context(), 3*time.Minute))
 
 	c.commitAlone(t, "INSERT INTO shop.orders VALUES (6)")
-	time.Sleep(3 * time.Second)
+	time.Sleep(3 * time.Second) // a target is a whole second, and must lie between the two commits
 	moment := time.Now().In(time.FixedZone("", 2*3600))
 	time.Sleep(2 * time.Second)
 	c.commitAlone(t, "DROP DATABASE shop")

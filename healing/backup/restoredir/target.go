@@ -14,6 +14,7 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/backup"
 	"resilver/healing/node/datadir"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/asuser"
 )
@@ -46,12 +47,12 @@ type Replayed struct {
 	Before     string      `json:"target_before,omitempty"`
 	Timeline   int         `json:"timeline"`
 	// Time is when the cluster had this data.
-	Time          state.Stamp         `json:"time"`
-	LastIncluded  *backup.Transaction `json:"last_included"`
-	FirstExcluded *backup.Transaction `json:"first_excluded"`
-	Executed      string              `json:"gtid_executed"`
-	Transactions  int                 `json:"transactions"` // applied to the backup
-	PreparedXA    int                 `json:"prepared_xa"`
+	Time          state.Stamp                `json:"time"`
+	LastIncluded  *model.ArchivedTransaction `json:"last_included"`
+	FirstExcluded *model.ArchivedTransaction `json:"first_excluded"`
+	Executed      string                     `json:"gtid_executed"`
+	Transactions  int                        `json:"transactions"` // applied to the backup
+	PreparedXA    int                        `json:"prepared_xa"`
 }
 
 // record is the content of recordName.
