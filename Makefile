@@ -3,8 +3,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-LDFLAGS := -X main.version=$(VERSION)
+VERSION ?= $(shell sh cmd/internal/version/version.sh)
+LDFLAGS := -X resilver/cmd/internal/version.fromMake=$(VERSION)
 ENGINE  ?= mysql
 SERVER  ?=
 LINT    := go tool -modfile=.tools/go.mod golangci-lint
@@ -69,14 +69,9 @@ uninstall: ## undo make install and resilver install
 	sh deploy/packages/share.sh remove "$(share)"
 	@if $(on_live_system); then sh deploy/packages/removed.sh; fi
 
-# Converts the output of `git describe` to a version that both dpkg and rpm sort correctly:
-# 1.0.0~rc1 < 1.0.0 < 1.0.0+12.gabc < 1.0.1. Before the first tag it is 0.0.0+COMMITS.gabc.
-commit_count = $(shell git rev-list --count HEAD 2>/dev/null || echo 0)
-sortable_version = sed -E 's/^([0-9a-f]{7,40})(-dirty)?$$/0.0.0-$(commit_count)-g&/; s/^v//; s/^[^0-9]/0.0.0-&/; \
-	s/-([0-9]+)-g([0-9a-f]+)/+\1.g\2/; s/(\+.*)-dirty$$/\1.dirty/; s/-dirty$$/+0.dirty/; s/-/~/g' <<< '$(VERSION)'
-
+# With a tilde, dpkg and rpm sort a release candidate before its release.
 .PHONY: packages
-packages: export PACKAGE_VERSION = $(shell $(sortable_version))
+packages: export PACKAGE_VERSION = $(subst -,~,$(VERSION:v%=%))
 packages: export SOURCE_DATE_EPOCH ?= $(commit_time)
 packages: ## build deb and rpm packages for amd64 and arm64 into dist/; ARCHS=amd64 selects one
 	@mkdir -p $(DIST) && rm -f $(DIST)/resilver[-_]*.{deb,rpm}

@@ -24,12 +24,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"resilver/cmd/internal/version"
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/config/quote"
 )
-
-// version is set when a release is built.
-var version = "dev"
 
 // The exit codes.
 const (
@@ -77,7 +75,7 @@ func rootCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "resilver-lab",
 		Short:         "Run local MySQL and MariaDB clusters, inject faults and watch resilver fix them",
-		Version:       version,
+		Version:       version.String(),
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Args:          cobra.NoArgs,

@@ -7,15 +7,12 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"syscall"
 
 	"resilver/cmd/internal/cli"
+	"resilver/cmd/internal/version"
 	"resilver/config/quote"
 )
-
-// version is set by the build.
-var version string
 
 func main() { os.Exit(run()) }
 
@@ -32,22 +29,10 @@ func run() int {
 	}
 
 	return cli.Program{
-		Version:   buildVersion(),
+		Version:   version.String(),
 		Failpoint: failpoint,
 		Environ:   os.Environ(),
 		Stdout:    os.Stdout,
 		Stderr:    os.Stderr,
 	}.Main(ctx, os.Args[1:])
-}
-
-// buildVersion returns the version that the build has set, or else the one that Go has derived from the commit.
-func buildVersion() string {
-	if version != "" {
-		return version
-	}
-	info, ok := debug.ReadBuildInfo()
-	if ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
-	}
-	return "0.0.0-dev"
 }

@@ -17,8 +17,8 @@ import (
 // A legacy command must produce the same result as it did in its release, however the current rules change.
 // TestLegacyLogsReplayUnchanged checks that.
 
-// Protocol versions, as sidecars report them. Releases are named by their commits. The first one, 6f51567, reports no
-// version.
+// Protocol versions, as sidecars report them. Releases before 0.6.0 are named by their commits. The first one, 6f51567,
+// reports no version.
 const (
 	protocolLegacy2     = 2 // release 04993f3
 	protocolLastLegacy  = 5 // release 9dedbcf

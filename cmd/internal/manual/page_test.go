@@ -23,15 +23,19 @@ var (
 	notSlug  = regexp.MustCompile(`[^\p{L}\p{N}_ -]+`)
 )
 
-// readPages parses README.md, CONTRIBUTING.md and all pages in docs/.
+// readPages parses the pages in the repository's root and in docs/.
 func readPages(t *testing.T) []page {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(repoRoot, "docs", "*.md"))
 	if err != nil || len(names) == 0 {
 		t.Fatalf("no pages: %v", err)
 	}
-	out := make([]page, 0, len(names)+2)
-	for _, path := range append(names, filepath.Join(repoRoot, "README.md"), filepath.Join(repoRoot, "CONTRIBUTING.md")) {
+	for _, name := range []string{"README.md", "CHANGELOG.md", "CONTRIBUTING.md"} {
+		names = append(names, filepath.Join(repoRoot, name))
+	}
+
+	out := make([]page, 0, len(names))
+	for _, path := range names {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

@@ -5,9 +5,11 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"resilver/cmd/internal/version"
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/watchdog/state"
 )
@@ -16,7 +18,7 @@ import (
 // failover, while clients write. The upgrade itself causes no failover. Switchover and failover work in both
 // directions between the releases and after the upgrade, and no acknowledged row is lost.
 func TestUpgradeWithArbiter(t *testing.T) {
-	previous := buildRelease(t, previousRelease)
+	previous := buildRelease(t, version.PreviousRelease)
 	onEngines(t, func(t *testing.T, engine string) {
 		incident{
 			binary:  previous,
@@ -30,6 +32,40 @@ func TestUpgradeWithArbiter(t *testing.T) {
 	})
 }
 
+// TestDowngrade takes a cluster back to the previous release while clients write. That release reads what this one
+// has stored about a row repair, a switchover and a setting, and its failover loses no acknowledged row.
+func TestDowngrade(t *testing.T) {
+	previous := buildRelease(t, version.PreviousRelease)
+	onEngines(t, func(t *testing.T, engine string) {
+		incident{
+			arbiter: true,
+			managed: state.SemiSyncAuto,
+			before:  func(r *incidentRun) { downgradeEachMember(r, previous) },
+			event:   primaryDies,
+			want:    outcome{newPrimary: true, downtime: failoverDowntime},
+			after:   func(r *incidentRun) { r.awaitLosslessFailovers(r.db2, 1) },
+		}.run(t, engine)
+	})
+}
+
+// downgradeEachMember gives the cluster a past, and then downgrades the replica, the arbiter and the primary.
+func downgradeEachMember(r *incidentRun, previous string) {
+	r.command(r.db1, "config", "set", "scan.max_rate=77MiB")
+	injectFault(r.t, r.Cluster, r.db2, "row-missing")
+	awaitHealed(r.t, r.db2, 1)
+	r.requireProtectedPrimary(r.db1)
+	r.switchOverProtected(r.db2)
+	r.switchOverProtected(r.db1)
+
+	for _, n := range []*lab.Node{r.db2, r.Arbiter, r.db1} {
+		r.changeRelease(n, previous)
+	}
+
+	if out := r.command(r.db2, "config", "scan.max_rate"); !strings.Contains(out, "77MiB") {
+		r.t.Errorf("the cluster-wide setting was lost: %s", out)
+	}
+}
+
 // upgradeEachMember upgrades the replica, the arbiter and the primary. It ends with db1 as the primary.
 func upgradeEachMember(r *incidentRun) {
 	// Otherwise the option files would hide a lost read-only start.
@@ -38,7 +74,7 @@ func upgradeEachMember(r *incidentRun) {
 
 	r.t.Log("the previous release demotes db1, which is then upgraded")
 	r.switchOverProtected(r.db2)
-	r.upgradeSidecar(r.db1)
+	r.changeRelease(r.db1, binary)
 	r.requireReadOnlyRestart(r.db1)
 
 	r.t.Log("the primary role moves between the releases")
@@ -48,37 +84,37 @@ func upgradeEachMember(r *incidentRun) {
 	r.awaitLosslessFailovers(r.db1, 1)
 
 	r.t.Log("an upgraded arbiter votes for a server of the previous release")
-	r.upgradeSidecar(r.Arbiter)
+	r.changeRelease(r.Arbiter, binary)
 	r.failOverAndRejoin(r.db1, r.db2)
 
 	r.t.Log("db2 is upgraded while it is the primary")
-	r.upgradeSidecar(r.db2)
+	r.changeRelease(r.db2, binary)
 	r.awaitLosslessFailovers(r.db2, 2)
 	r.switchOverProtected(r.db1)
 	r.requireReadOnlyRestart(r.db2)
 }
 
-// upgradeSidecar restarts a sidecar with this release. For as long as a failover would take, the primary must keep
+// changeRelease restarts a sidecar with another binary. For as long as a failover would take, the primary must keep
 // its role, and commit without a stall and with semi-sync.
-func (r *incidentRun) upgradeSidecar(n *lab.Node) {
+func (r *incidentRun) changeRelease(n *lab.Node, program string) {
 	r.t.Helper()
 	primary := r.awaitCommits(false)
 	unprotected := r.unprotectedCommits(primary)
 	began := time.Now()
 
-	restartWithBinary(r.t, n, binary)
+	restartWithBinary(r.t, n, program)
 	for end := time.Now().Add(failoverWindow); time.Now().Before(end); r.pause(200 * time.Millisecond) {
 		if facts := readServerFacts(r.ctx, primary); !facts.writable || !facts.semiSync {
-			r.t.Fatalf("after the upgrade of %s, %s is not a writable semi-sync primary: %+v", n.Name, primary.Name, facts)
+			r.t.Fatalf("after the change of release on %s, %s is not a writable semi-sync primary: %+v", n.Name, primary.Name, facts)
 		}
 	}
 	r.requireProtectedPrimary(primary)
 
 	if gap := r.clients.Commits().LongestGap(began); gap > noStall {
-		r.t.Errorf("the upgrade of %s stopped writes for %s, want at most %s", n.Name, gap, noStall)
+		r.t.Errorf("the change of release on %s stopped writes for %s, want at most %s", n.Name, gap, noStall)
 	}
 	if now := r.unprotectedCommits(primary); now != unprotected {
-		r.t.Errorf("during the upgrade of %s, commits without semi-sync went from %s to %s", n.Name, unprotected, now)
+		r.t.Errorf("during the change of release on %s, commits without semi-sync went from %s to %s", n.Name, unprotected, now)
 	}
 }
 

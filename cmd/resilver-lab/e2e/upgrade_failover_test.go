@@ -7,17 +7,15 @@ import (
 	"testing"
 	"time"
 
+	"resilver/cmd/internal/version"
 	"resilver/cmd/resilver-lab/lab"
 )
-
-// previousRelease is the release whose sidecars must work together with this one's.
-const previousRelease = "d50a8769"
 
 // TestUpgradeWithFailover is a rolling upgrade of a semi-sync cluster with automatic failover, while
 // clients write. Switchover, failover and rebuild work between the two releases, the stored state
 // survives, and no acknowledged row is lost.
 func TestUpgradeWithFailover(t *testing.T) {
-	previous := buildRelease(t, previousRelease)
+	previous := buildRelease(t, version.PreviousRelease)
 	onEngines(t, func(t *testing.T, engine string) {
 		incident{
 			binary:   previous,

@@ -19,11 +19,16 @@ mysql: {service: {kind: systemd, unit: mariadb.service}}
 donor: {os_user: nobody}
 `
 
+// configureLoneSidecar writes the keys and the configuration of a cluster of one node.
+func configureLoneSidecar(m *machine) {
+	m.sh("mkdir -p /etc/resilver && resilver certs init --cluster one --dir /etc/resilver && resilver certs issue --cluster one --dir /etc/resilver --node db1 --host 127.0.0.1")
+	m.must(m.WriteFile(m.t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
+}
+
 // checkDaemon checks that `resilver run` reports readiness, notifies the watchdog, locks the state directory, and stops
 // on request.
 func checkDaemon(m *machine) {
-	m.sh("mkdir -p /etc/resilver && resilver certs init --cluster one --dir /etc/resilver && resilver certs issue --cluster one --dir /etc/resilver --node db1 --host 127.0.0.1")
-	m.must(m.WriteFile(m.t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
+	configureLoneSidecar(m)
 	// The time of the watchdog is shorter than what probe.interval allows.
 	m.must(m.WriteFile(m.t.Context(), "/etc/systemd/system/resilver.service.d/test.conf", "644", "[Service]\nWatchdogSec=2s\n"))
 	m.sh("systemctl daemon-reload && systemctl start resilver.service")

@@ -13,11 +13,20 @@ import (
 	"resilver/cmd/resilver-lab/testmachine"
 )
 
-// buildPackages builds the packages for this machine's architecture, as a user does.
+const repository = "../../../.."
+
+// buildPackages builds this tree's packages with the given version.
 func buildPackages(t *testing.T, version string) (deb, rpm string) {
 	t.Helper()
+	return makePackages(t, repository, "VERSION="+version)
+}
+
+// makePackages builds the packages of a checkout for this machine's architecture, as a user does.
+func makePackages(t *testing.T, checkout string, variables ...string) (deb, rpm string) {
+	t.Helper()
 	dir := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "make", "-C", "../../../..", "packages", "VERSION="+version, "ARCHS=amd64", "DIST="+dir).CombinedOutput(); err != nil {
+	args := append([]string{"-C", checkout, "packages", "ARCHS=amd64", "DIST=" + dir}, variables...)
+	if out, err := exec.CommandContext(t.Context(), "make", args...).CombinedOutput(); err != nil {
 		t.Fatalf("make packages: %v\n%s", err, out)
 	}
 	for end, path := range map[string]*string{"deb": &deb, "rpm": &rpm} {
@@ -51,7 +60,7 @@ var documentation = []string{
 func TestPackage(t *testing.T) {
 	t.Parallel()
 	first, rpm := buildPackages(t, "v1.2.0")
-	next, _ := buildPackages(t, "v1.2.0-12-gabc1234")
+	next, _ := buildPackages(t, "1.2.0+12.gabc12345")
 	t.Run("RPM", func(t *testing.T) { checkRPMContents(t, rpm) })
 	image, err := testmachine.Image(t.Context(), "bookworm", t.Logf)
 	if err != nil {
@@ -83,12 +92,11 @@ func TestPackage(t *testing.T) {
 		t.Errorf("the units are %s", out)
 	}
 
-	m.sh("mkdir -p /etc/resilver && resilver certs init --cluster one --dir /etc/resilver && resilver certs issue --cluster one --dir /etc/resilver --node db1 --host 127.0.0.1")
-	m.must(m.WriteFile(t.Context(), "/etc/resilver/resilver.yaml", "600", daemonConfig))
+	configureLoneSidecar(m)
 	m.sh("systemctl start resilver.service && resilver status")
 	m.sh("dpkg --install /root/next.deb")
 	m.wait("the sidecar is the new one", func() bool {
-		out, _ := m.try("journalctl --no-pager --unit resilver.service | grep -c 'msg=watching.*version=v1.2.0-12-gabc1234'")
+		out, _ := m.try("journalctl --no-pager --unit resilver.service | grep -c 'msg=watching.*version=1.2.0+12.gabc12345'")
 		return out == "1" && m.show("resilver.service", "ActiveState") == "active"
 	})
 	if got := m.show("resilver.service", "NRestarts"); got != "1" { // 0 after a restart by the package
@@ -132,11 +140,7 @@ func checkPackageRemoval(m *machine) {
 // checkRPMContents inspects the rpm, which this system cannot install.
 func checkRPMContents(t *testing.T, path string) {
 	ask := func(args ...string) string {
-		out, err := exec.CommandContext(t.Context(), "rpm", append([]string{"--query", "--package", path}, args...)...).Output()
-		if err != nil {
-			t.Fatalf("rpm %v: %v", args, err)
-		}
-		return string(out)
+		return runRPM(t, append([]string{"--query", "--package", path}, args...)...)
 	}
 	if got := ask("--queryformat", "%{VERSION} %{ARCH}"); got != "1.2.0 x86_64" {
 		t.Errorf("it is %s", got)
@@ -156,4 +160,14 @@ func checkRPMContents(t *testing.T, path string) {
 			t.Errorf("it lacks the script %s:\n%s", name, scripts)
 		}
 	}
+}
+
+// runRPM returns the output of the rpm command.
+func runRPM(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), "rpm", args...).Output()
+	if err != nil {
+		t.Fatalf("rpm %v: %v", args, err)
+	}
+	return string(out)
 }
