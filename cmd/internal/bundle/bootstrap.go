@@ -30,7 +30,7 @@ type Bootstrap struct {
 func (c *Cluster) ChangeReplicationPassword() error {
 	if c.Bootstrap == nil {
 		return fmt.Errorf("cluster %s was created without --primary, so resilver does not manage its replication account: "+
-			"see \"Change the replication password\" in docs/install.md", c.Name)
+			"see \"Change the replication password\" in docs/certificates.md", c.Name)
 	}
 	if !c.IsPending(PasswordChange) {
 		c.newReplicationPassword = generatePassword()

@@ -15,17 +15,17 @@ import (
 	"resilver/gossip/peer/peertest"
 )
 
-// installManual is the page that describes the CA rotation.
-var installManual = filepath.Join("..", "..", "..", "docs", "install.md")
+// certificatesPage is the page that describes the CA rotation.
+var certificatesPage = filepath.Join("..", "..", "..", "docs", "certificates.md")
 
 // The test runs the steps from the manual, one node at a time. All nodes can connect to each other after every step,
 // and the old certificates are rejected at the end.
 func TestDocumentedCARotationKeepsNodesConnected(t *testing.T) {
-	page, err := os.ReadFile(installManual)
+	page, err := os.ReadFile(certificatesPage)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, steps, _ := strings.Cut(string(page), "\n### Rotate the CA\n")
+	_, steps, _ := strings.Cut(string(page), "\n## Rotate the CA\n")
 	_, steps, _ = strings.Cut(steps, "```\n")
 	steps, _, found := strings.Cut(steps, "```\n")
 	if !found || strings.Count(steps, "--renew") != 3 {

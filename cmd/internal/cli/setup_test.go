@@ -242,9 +242,9 @@ func TestGrantsWithAPassword(t *testing.T) {
 	}
 }
 
-// TestInstallGuideConfigurationsAreValid loads the YAML blocks that docs/install.md tells people to paste.
+// TestInstallGuideConfigurationsAreValid loads the YAML blocks that docs/install-manual.md tells people to paste.
 func TestInstallGuideConfigurationsAreValid(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/install.md")
+	text, err := os.ReadFile("../../../docs/install-manual.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,7 +261,7 @@ func TestInstallGuideConfigurationsAreValid(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := config.Load(strings.NewReader(block), "install.md"); err != nil {
+		if _, err := config.Load(strings.NewReader(block), "install-manual.md"); err != nil {
 			t.Errorf("%v\n%s", err, block)
 		}
 	}

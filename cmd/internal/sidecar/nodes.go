@@ -146,7 +146,7 @@ func (s *member) checkLiveNodeRemovable(node admin.Member, allNodes []admin.Memb
 	case !force:
 		return refusedError(name + " is alive: first run `systemctl disable --now resilver` on " + name + ", or add --force (for example if its key was stolen)")
 	case s.roleOf(name).Role == state.RolePrimary:
-		return refusedError(name + " is the primary, and load balancers would no longer find it: switch over to another node first. If its key was stolen, replace the CA, which needs no downtime (docs/install.md)")
+		return refusedError(name + " is the primary, and load balancers would no longer find it: switch over to another node first. If its key was stolen, replace the CA, which needs no downtime (docs/certificates.md)")
 	}
 
 	if missing := votersMissingForQuorum(allNodes, name); len(missing) > 0 {

@@ -15,7 +15,7 @@ import (
 // secretSwitchTimeout is how long the nodes may take to switch to the secret that an operator has chosen.
 const secretSwitchTimeout = 12 * time.Second
 
-var errNoSecret = admin.UsageErrorf("only nodes in containers derive their keys from a secret; see docs/install.md for how to rotate this cluster's keys")
+var errNoSecret = admin.UsageErrorf("only nodes in containers derive their keys from a secret; see docs/certificates.md for how to rotate this cluster's keys")
 
 // Secrets asks all nodes which secrets they have.
 func (d *daemon) Secrets(ctx context.Context) (admin.Secrets, error) {

@@ -20,7 +20,7 @@ const minRedoLogBytes = 64 << 20
 func (c *Cluster) redoLogBytes() int { return max(minRedoLogBytes, c.setup.PoolMB<<20/2) }
 
 // optionFileText returns the node's my.cnf. It resembles a user's: Debian's defaults with the node's own directories,
-// plus what docs/install.md asks for. Options that only a lab needs are on the command line instead (see
+// plus what docs/install-manual.md asks for. Options that only a lab needs are on the command line instead (see
 // ServerCommand), so that the server reports and behaves as a user's would.
 func (n *Node) optionFileText() string {
 	engine := n.cluster.engine

@@ -195,7 +195,7 @@ func (p *failoverPlan) forecastAppliers() promotion.Finding {
 // is already writable. Otherwise it returns the zero Finding.
 func (p *failoverPlan) forecastCandidate() promotion.Finding {
 	if len(p.ranking) == 0 {
-		return promotion.Finding{Reason: "the cluster has no replica", Fix: "add a replica: docs/install.md"}
+		return promotion.Finding{Reason: "the cluster has no replica", Fix: "add a replica: docs/nodes.md"}
 	}
 	if _, reason, _ := p.checkCandidate(); reason != "" {
 		return promotion.Finding{

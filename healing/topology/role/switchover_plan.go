@@ -51,7 +51,7 @@ func (r *Reconciler) planSwitchover(
 			Want:    "a replica",
 			Verdict: model.Fail,
 			Reason:  "there is no other node",
-			Hint:    "add a replica: docs/install.md",
+			Hint:    "add a replica: docs/nodes.md",
 		}
 		return nil, model.SwitchoverResult{From: record.Node, Guards: []model.Guard{none}}, nil
 	}

@@ -28,7 +28,7 @@ func (p *procedures) recoversFromExpiredCertificates() {
 	p.expireCertificates()
 	p.refuses("--renew --ssh", "expired")
 	p.must(os.Rename(dir, dir+".old"))
-	p.follow("Replace a lost CA")
+	p.follow("certificates.md", "Replace a lost CA")
 	p.requirePrimary(p.db1)
 }
 

@@ -22,7 +22,7 @@ import (
 	"resilver/config/quote"
 )
 
-// fleet is a primary, db1, and two replicas on stock machines, on which resilver is installed as docs/install.md and
+// fleet is a primary, db1, and two replicas on stock machines, on which resilver is installed as docs/install-manual.md and
 // deploy/systemd describe.
 type fleet struct {
 	t      *testing.T

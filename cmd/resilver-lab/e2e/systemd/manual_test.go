@@ -45,13 +45,13 @@ func manualCommand(t *testing.T, page, prefix string) string {
 
 var codeBlock = regexp.MustCompile("(?ms)^```[a-z]*\n(.*?)^```$")
 
-// manualCommands are the code blocks of docs/install.md, with which the tests install resilver.
+// manualCommands are the code blocks of docs/install-manual.md, with which the tests install resilver.
 type manualCommands []string
 
 func readManualCommands(t *testing.T) manualCommands {
 	t.Helper()
 	var r manualCommands
-	for _, block := range codeBlock.FindAllStringSubmatch(manual(t, "install.md"), -1) {
+	for _, block := range codeBlock.FindAllStringSubmatch(manual(t, "install-manual.md"), -1) {
 		r = append(r, block[1])
 	}
 	return r
@@ -67,7 +67,7 @@ func (r manualCommands) block(t *testing.T, holds string) string {
 		}
 	}
 	if len(found) != 1 {
-		t.Fatalf("%d blocks of docs/install.md hold %q", len(found), holds)
+		t.Fatalf("%d blocks of docs/install-manual.md hold %q", len(found), holds)
 	}
 	return found[0]
 }

@@ -23,7 +23,7 @@ func TestProceduresMariaDB(t *testing.T) {
 
 func TestProceduresMySQL(t *testing.T) { followProcedures(newSite(t, "mysql", mysql)) }
 
-// procedures is a cluster under writes, on which an operator follows docs/install.md.
+// procedures is a cluster under writes, on which an operator follows docs/certificates.md and docs/nodes.md.
 type procedures struct {
 	*site
 	writer     *writer
@@ -54,11 +54,9 @@ func (s *site) subnet() string {
 }
 
 // follow runs the first setup command under a heading of the manual, with this site's addresses.
-func (p *procedures) follow(heading string) {
+func (p *procedures) follow(page, heading string) {
 	p.t.Helper()
-	page, err := os.ReadFile("../../../../docs/install.md")
-	p.must(err)
-	_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
+	_, section, _ := strings.Cut(manual(p.t, page), "# "+heading+"\n")
 	_, block, _ := strings.Cut(section, "```\n")
 	line, _, _ := strings.Cut(block, "\n")
 
@@ -133,7 +131,7 @@ func (p *procedures) replacesLostCA() {
 		p.t.Fatalf("a refused command has changed files:\n%s\nbefore:\n%s", after, files)
 	}
 
-	p.follow("Replace a lost CA")
+	p.follow("certificates.md", "Replace a lost CA")
 	p.requirePrimary(p.db1)
 
 	if after := p.onEach(unchanged); after != before {
@@ -160,7 +158,7 @@ func (p *procedures) changesReplicationPassword() {
 	p.interruptPasswordChange()
 	pending := p.db2.sh(read)
 
-	p.follow("Change the replication password")
+	p.follow("certificates.md", "Change the replication password")
 	p.db2.sh("resilver config set policy.semi_sync=auto")
 	p.requirePrimary(p.db2)
 	if p.db1.sh(read) != pending {
@@ -204,7 +202,7 @@ func (p *procedures) movesPrimary() {
 	p.db1.sh("systemctl start " + p.engine.unit)
 	p.awaitWrites(p.writer)
 	p.interrupt(p.command(p.t.Context(), strings.Fields("setup --cluster orders --renew --ssh --restart db1="+p.newAddress)...), "installing on", 0)
-	p.follow("Change a node's address")
+	p.follow("nodes.md", "Change a node's address")
 	for _, m := range p.machines() {
 		m.sh("grep 'join:.*" + p.newAddress + "' /etc/resilver/resilver.yaml")
 	}
@@ -227,7 +225,7 @@ func (p *procedures) changesReplicationPasswordManually() {
 	p.t.Helper()
 	const password = "Another-pass9"
 	primary, replica := p.db2, p.db1
-	page, err := os.ReadFile("../../../../docs/install.md")
+	page, err := os.ReadFile("../../../../docs/certificates.md")
 	p.must(err)
 	statement := func(pattern string) string {
 		found := regexp.MustCompile(pattern).FindString(string(page))

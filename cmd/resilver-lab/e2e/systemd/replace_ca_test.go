@@ -14,9 +14,9 @@ import (
 // replaceCA follows the manual to give one node after another new keys and a new password. The cluster must be able to
 // heal throughout.
 func replaceCA(f *fleet, l *ledger.Writer) {
-	page, err := os.ReadFile("../../../../docs/install.md")
+	page, err := os.ReadFile("../../../../docs/certificates.md")
 	f.must(err)
-	_, steps, _ := strings.Cut(string(page), "\n### Rotate the CA\n")
+	_, steps, _ := strings.Cut(string(page), "\n## Rotate the CA\n")
 	_, steps, _ = strings.Cut(steps, "```\n")
 	steps, _, _ = strings.Cut(steps, "```\n")
 	path := "PATH=" + buildPrograms(f.t) + string(os.PathListSeparator) + os.Getenv("PATH")
