@@ -290,7 +290,7 @@ deaths: disks networks lab ## combine each replica fault with a primary failure;
 
 CELLS ?=
 .PHONY: chaos
-chaos: disks build cc lab ## inject kills and power loss into real rebuilds for MINUTES=10, and write docs/reliability.md; accepts SEED=7 and CELLS='mysql swap' (full disks: make proof)
+chaos: disks build cc lab ## inject kills and power loss into real rebuilds for MINUTES=10, and update docs/reliability.md; accepts SEED=7 and CELLS='mysql swap' (full disks: make proof)
 	@grep -qsF '"$(VERSION)"' .lab/crash.json || $(MAKE) --no-print-directory crash RESILVER_SEED=$(SEED)
 	@failed=0; SHOW='cells to choose from|back in service after|cells are left' \
 		RESILVER_CHAOS=$(CURDIR)/.lab/chaos.jsonl RESILVER_CHAOS_REVISION=$(VERSION) RESILVER_CHAOS_SEED=$(SEED) RESILVER_CHAOS_CELLS='$(CELLS)' RESILVER_CHAOS_MINUTES=$(MINUTES) \

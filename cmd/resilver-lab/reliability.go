@@ -1,7 +1,10 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 
 	"github.com/google/renameio/v2"
@@ -14,7 +17,7 @@ func reliabilityCmd() *cobra.Command {
 	var chaosPath, simulationPath, markdownPath string
 	cmd := &cobra.Command{
 		Use:   "reliability",
-		Short: "Generate the reliability page from the results of make chaos and make crash",
+		Short: "Summarize the results of make chaos and make crash for the reliability page",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if chaosPath == "" {
@@ -24,27 +27,32 @@ func reliabilityCmd() *cobra.Command {
 				simulationPath = filepath.Join(filepath.Dir(chaosPath), "crash.json")
 			}
 
-			page, err := renderReliabilityPage(chaosPath, simulationPath)
+			section, err := renderCrashTests(chaosPath, simulationPath)
 			if err != nil {
 				return err
 			}
 
 			if markdownPath == "" {
-				cmd.Print(string(page))
+				cmd.Print(string(section))
 				return nil
 			}
-			return renameio.WriteFile(markdownPath, page, 0o644)
+
+			page, err := os.ReadFile(markdownPath)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+			return renameio.WriteFile(markdownPath, chaos.ReplaceSection(page, section), 0o644)
 		},
 	}
 
 	cmd.Flags().StringVar(&chaosPath, "from", "", "results file written by make chaos")
 	cmd.Flags().StringVar(&simulationPath, "model", "", "results file written by make crash (default: crash.json next to the --from file)")
-	cmd.Flags().StringVar(&markdownPath, "markdown", "", "write the page to this file instead of stdout")
+	cmd.Flags().StringVar(&markdownPath, "markdown", "", "write to this file instead of stdout; in the reliability page, only the section on crashes is replaced")
 	return cmd
 }
 
-// renderReliabilityPage renders docs/reliability.md from the results files of `make chaos` and `make crash`.
-func renderReliabilityPage(chaosPath, simulationPath string) ([]byte, error) {
+// renderCrashTests renders a section of docs/reliability.md from the results files of `make chaos` and `make crash`.
+func renderCrashTests(chaosPath, simulationPath string) ([]byte, error) {
 	results, err := chaos.LoadResults(chaosPath)
 	if err != nil {
 		return nil, err
@@ -53,5 +61,5 @@ func renderReliabilityPage(chaosPath, simulationPath string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return chaos.RenderPage(results, simulation, commandLine())
+	return chaos.RenderSection(results, simulation, commandLine())
 }

@@ -20,7 +20,24 @@ var pageText string
 var pageTemplate = template.Must(
 	template.New("reliability.md").Funcs(template.FuncMap{"join": strings.Join}).Parse(pageText))
 
-// pageData is the input of the template of docs/reliability.md. Apart from Model, it describes real servers.
+// The section on the crash tests stands between these lines of docs/reliability.md.
+const (
+	sectionBegin = "<!-- crash tests: written by make chaos -->\n\n"
+	sectionEnd   = "\n<!-- end of crash tests -->\n"
+)
+
+// ReplaceSection returns the page with a new section on the crash tests. If the page has no place for one, the result
+// is the section alone.
+func ReplaceSection(page, section []byte) []byte {
+	before, rest, _ := bytes.Cut(page, []byte(sectionBegin))
+	_, after, found := bytes.Cut(rest, []byte(sectionEnd))
+	if !found {
+		return section
+	}
+	return slices.Concat(before, []byte(sectionBegin), section, []byte(sectionEnd), after)
+}
+
+// pageData is the input of the section's template. Apart from Model, it describes real servers.
 type pageData struct {
 	Command         string             // the command that generated the page
 	Model           *SimulationSummary // the results of the simulation, or nil if there are none
@@ -38,9 +55,9 @@ type pageData struct {
 	RecoveryTimes   table.Table // by victim, of the passed cells
 }
 
-// RenderPage renders docs/reliability.md from the newest result of each cell, and from the results of the simulation,
-// which may be nil.
-func RenderPage(results []Result, simulation *SimulationSummary, command string) ([]byte, error) {
+// RenderSection renders the section on the crash tests from the newest result of each cell, and from the results of
+// the simulation, which may be nil.
+func RenderSection(results []Result, simulation *SimulationSummary, command string) ([]byte, error) {
 	if len(results) == 0 {
 		return nil, errors.New("write the document: no results; run `make chaos` first")
 	}

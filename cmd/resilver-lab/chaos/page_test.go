@@ -22,7 +22,7 @@ func TestPageSummarizesTheLastResultOfEachCell(t *testing.T) {
 		of("swap.begin", Supervisor, OldData, 99, false), of("swap.begin", Supervisor, Healed, 4, true), of("stop.begin", Mysqld, Healed, 6, true),
 		of("stage.end", DonorMysqld, OldData, 12, true), of("own.end", Sidecar, "", 0, false), of("own.begin", Sidecar, Healed, 1, true),
 	}
-	page, err := RenderPage(results, nil, "resilver-lab reliability")
+	page, err := RenderSection(results, nil, "resilver-lab reliability")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestPageSummarizesTheLastResultOfEachCell(t *testing.T) {
 			t.Errorf("the page does not say %q", want)
 		}
 	}
-	if _, err := RenderPage(nil, &SimulationSummary{}, "x"); err == nil {
+	if _, err := RenderSection(nil, &SimulationSummary{}, "x"); err == nil {
 		t.Error("a page without servers")
 	}
 }
@@ -53,7 +53,7 @@ func TestPageShowsSimulationResults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := RenderPage([]Result{{Cell: AllCells()[0]}}, m, "x")
+	page, err := RenderSection([]Result{{Cell: AllCells()[0]}}, m, "x")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,5 +67,20 @@ func TestPageShowsSimulationResults(t *testing.T) {
 	}
 	if _, err := LoadSimulationSummary(file); err == nil {
 		t.Error("a damaged file is read")
+	}
+}
+
+func TestReplaceSectionKeepsTheRestOfThePage(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/reliability.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	got := string(ReplaceSection(page, []byte("new results\n")))
+	if !strings.Contains(got, "## Promises") || !strings.Contains(got, "new results") || strings.Contains(got, "possible cases ran") {
+		t.Errorf("want the promises and only the new results, got:\n%s", got)
+	}
+	if got := string(ReplaceSection(nil, []byte("new results\n"))); got != "new results\n" {
+		t.Errorf("a new file holds %q", got)
 	}
 }

@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 	os.Exit(cmd.ProcessState.ExitCode())
 }
 
-// runSummary describes one run of TestCrash. docs/reliability.md is generated from it.
+// runSummary describes one run of TestCrash. A section of docs/reliability.md is generated from it.
 type runSummary struct {
 	Time     time.Time   `json:"time"`
 	Revision string      `json:"revision"`
