@@ -52,9 +52,10 @@ func TestPackageUpgradesPreviousRelease(t *testing.T) {
 		t.Errorf("the package has version %s, want %s", got, want)
 	}
 	m.wait("the sidecar runs the new binary", func() bool {
-		out, _ := m.try("resilver status")
-		return strings.Contains(out, installed)
+		out, _ := m.try("journalctl --no-pager --unit resilver.service | grep msg=watching")
+		return strings.Contains(out, "version="+installed)
 	})
+	m.sh("resilver status")
 }
 
 // checkOut clones the repository at a commit, and returns the clone's directory.
