@@ -27,8 +27,12 @@ func IsShared(path string) bool {
 // override them. That also holds if the mode has been edited, as long as its comment remains.
 const SetupPolicy = "policy:\n  mode: " + ModeObserve + " " + SetupComment + "\n  former_primary: " + FormerPrimaryReadOnly + "\n  open_primary: " + OpenPrimaryAuto + "\n"
 
-// SetupComment follows the mode in SetupPolicy, and marks that line as generated.
-const SetupComment = "# says what it would do; heal acts"
+const (
+	// SetupComment follows the mode in SetupPolicy, and marks that line as generated. It must fit either mode.
+	SetupComment = "# observe only reports faults; heal also fixes them"
+	// FormerSetupComment has the same meaning in the files that earlier releases generated.
+	FormerSetupComment = "# says what it would do; heal acts"
+)
 
 // writtenBySetup reports whether a value in the file counts as written by `resilver setup`, judging by the value and
 // its YAML comment. A cluster-wide setting overrides such a value, but not one that an operator has chosen for this
@@ -37,7 +41,7 @@ func writtenBySetup(path string, value *yaml.Node) bool {
 	uncommented := value.LineComment == ""
 	switch path {
 	case "policy.mode":
-		return value.LineComment == SetupComment
+		return value.LineComment == SetupComment || value.LineComment == FormerSetupComment
 	case "policy.former_primary":
 		return uncommented && value.Value == FormerPrimaryReadOnly
 	case "policy.open_primary":

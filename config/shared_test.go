@@ -26,6 +26,7 @@ func TestNodeFileOverridesClusterWideSettings(t *testing.T) {
 		"nothing":              {"", ModeObserve, FormerPrimaryLeave},
 		"by setup":             {SetupPolicy, ModeObserve, FormerPrimaryLeave},
 		"by install":           {strings.Replace(SetupPolicy, "observe", "heal", 1), ModeObserve, FormerPrimaryLeave},
+		"by an earlier setup":  {"policy:\n  mode: heal # says what it would do; heal acts\n", ModeObserve, FormerPrimaryLeave},
 		"a choice of the mode": {"policy:\n  mode: heal\n", ModeHeal, FormerPrimaryLeave},
 		"another comment":      {"policy:\n  mode: heal # ann\n  former_primary: close # ann\n", ModeHeal, FormerPrimaryReadOnly},
 		"in another section":   {"policy: {mode: heal, former_primary: leave}\n", ModeHeal, FormerPrimaryLeave},

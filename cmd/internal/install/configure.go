@@ -162,11 +162,16 @@ func (p *planner) setMode(mode string) error {
 		return err
 	}
 
-	oldComment, newComment := config.SetupComment, "# this node alone"
+	const pinnedComment = "# this node alone"
+	wanted := pinnedComment
 	if mode == config.ModeHeal {
-		oldComment, newComment = newComment, oldComment
+		wanted = config.SetupComment
 	}
-	p.configText = strings.Replace(p.configText, "mode: "+mode+" "+oldComment, "mode: "+mode+" "+newComment, 1)
+
+	line := "mode: " + mode + " "
+	for _, generated := range []string{pinnedComment, config.SetupComment, config.FormerSetupComment} {
+		p.configText = strings.Replace(p.configText, line+generated, line+wanted, 1)
+	}
 	return nil
 }
 

@@ -111,6 +111,23 @@ func TestGeneratedPolicyPrecedence(t *testing.T) {
 	}
 }
 
+func TestCommentFollowsTheMode(t *testing.T) {
+	for _, c := range []struct{ before, mode, want string }{
+		{"observe " + config.SetupComment, config.ModeHeal, config.SetupComment},
+		{"observe " + config.FormerSetupComment, config.ModeHeal, config.SetupComment},
+		{"observe # this node alone", config.ModeHeal, config.SetupComment},
+		{"heal " + config.SetupComment, config.ModeObserve, "# this node alone"},
+		{"heal " + config.FormerSetupComment, config.ModeObserve, "# this node alone"},
+		{"observe # ann", config.ModeHeal, "# ann"},
+	} {
+		p := &planner{configText: "policy:\n  mode: " + c.before + "\n"}
+		err := p.setMode(c.mode)
+		if want := "policy:\n  mode: " + c.mode + " " + c.want + "\n"; err != nil || p.configText != want {
+			t.Errorf("from %q: got %q, %v; want %q", c.before, p.configText, err, want)
+		}
+	}
+}
+
 func TestStrayCharactersInAPasswordAreNoted(t *testing.T) {
 	p := newWebhookHost(t, "db1").plannerWith(bundle.Webhook{})
 	p.Server.Observation.Flavor = "mariadb"
