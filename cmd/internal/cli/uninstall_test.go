@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -56,6 +57,42 @@ func TestUninstallNamesRemainingSidecars(t *testing.T) {
 		(&app{Program: Program{Stdout: &out}}).printUninstallNextSteps(r)
 		if _, said, _ := strings.Cut(out.String(), "resilver still runs "); !strings.HasPrefix(said, c.want) || (said == "") != (c.want == "") {
 			t.Errorf("a %s that hears %q: %s", c.role, c.heard, &out)
+		}
+	}
+}
+
+// daemonWithSemiSync is the sidecar of a node other than the primary, in a cluster with managed semi-sync.
+type daemonWithSemiSync struct{ *fakeDaemon }
+
+func (daemonWithSemiSync) Status(context.Context) (admin.Status, error) {
+	s := statusAtStep("", 0)
+	s.Writes = &state.Writes{Node: "db1"}
+	s.SemiSync = &admin.SemiSync{State: admin.SemiSyncProtected}
+	return s, nil
+}
+
+func TestUninstallMentionsMysqldOnlyOnDataNodes(t *testing.T) {
+	const cluster = "cluster: {name: orders, join: [\"db1:7373\"]}\n"
+	for configuration, hasServer := range map[string]bool{cluster: true, cluster + "node: {arbiter: true}\n": false} {
+		root := t.TempDir()
+		err := errors.Join(
+			os.MkdirAll(root+"/run/resilver", 0o700),
+			os.MkdirAll(root+"/etc/resilver", 0o700),
+			os.Symlink(serve(t, daemonWithSemiSync{&fakeDaemon{}}), root+"/run/resilver/resilver.sock"),
+			os.WriteFile(root+"/etc/resilver/resilver.yaml", []byte(configuration), 0o600))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		machine := install.Machine{Root: root, Run: func(context.Context, ...string) (string, error) { return "", nil }}
+		removal, err := install.PlanUninstall(t.Context(), install.RemoveOptions{Machine: machine})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		(&app{Program: Program{Stdout: &out}}).printUninstallNextSteps(removal)
+		if strings.Contains(out.String(), "mysqld") != hasServer {
+			t.Errorf("with %q: %s", configuration, &out)
 		}
 	}
 }

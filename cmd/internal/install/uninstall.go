@@ -63,16 +63,16 @@ func PlanUninstall(ctx context.Context, opts RemoveOptions) (*Removal, error) {
 	if err := p.refuseUnfinishedRebuild(ctx, lastSeen.Datadir); err != nil {
 		return nil, err
 	}
-	if err := p.refuseManagedSemiSync(ctx); err != nil {
-		return nil, err
-	}
-	if err := p.planWritableStart(lastSeen); err != nil {
-		return nil, err
-	}
 
 	removal := &Removal{Plan: &p.Plan, Primary: lastSeen.Role == state.RolePrimary}
 	removal.Node, removal.Peers = p.reachablePeers(ctx)
-	if !p.isArbiter(nil) {
+	if hasServer := !p.isArbiter(nil); hasServer {
+		if err := p.refuseManagedSemiSync(ctx); err != nil {
+			return nil, err
+		}
+		if err := p.planWritableStart(lastSeen); err != nil {
+			return nil, err
+		}
 		p.setManualCleanup(removal, lastSeen, configPath)
 	}
 
