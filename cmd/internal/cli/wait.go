@@ -120,9 +120,18 @@ func fetchWaitReason(ctx context.Context, socket string) (admin.Status, waitReas
 		return status, waitReason{waitingFor: "the sidecar: " + err.Error()}
 	}
 
+	var blocker string
+	if waitReasonFromStatus(status).needsProvisioning {
+		// The clone may begin at any moment, and its own lease then fails the checks. So read the status again.
+		blocker = provisioningBlockerText(ctx, client, status.Node)
+		if status, err = client.Status(ctx); err != nil {
+			return status, waitReason{waitingFor: "the sidecar: " + err.Error()}
+		}
+	}
+
 	reason := waitReasonFromStatus(status)
 	if reason.needsProvisioning {
-		reason.waitingFor += provisioningBlockerText(ctx, client, status.Node)
+		reason.waitingFor += blocker
 	}
 	if reason.waitingFor == "" && localNode(status).Role == state.RoleArbiter {
 		reason = arbiterVoteWaitReason(ctx, client, status.Node)
@@ -173,6 +182,8 @@ func waitReasonFromStatus(status admin.Status) waitReason {
 			cloning:    true,
 			progress:   ": " + progressText(*node.Rebuild),
 		}
+	case self.Source == "" && status.Lease != nil && status.Lease.Holder == status.Node: // no progress is reported yet
+		return waitReason{waitingFor: "the clone of " + status.Lease.Donor + " onto " + status.Node, cloning: true}
 	case self.Source == "":
 		return waitReason{waitingFor: status.Node + " to become a replica", needsProvisioning: true}
 	}

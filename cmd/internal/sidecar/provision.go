@@ -170,7 +170,7 @@ func provisioningText(node string, lease *model.LeaseInfo, blocker *model.Guard)
 // recordProvisionBlocker stores, for `resilver status`, which safety check refused the latest request to clone this
 // empty server as a replica. err is that request's result. If it names no safety check, the stored one is cleared.
 func (s *Sidecar) recordProvisionBlocker(err error) {
-	blocker := blockerOf(err)
+	blocker := blockerOf(err, s.cfg.Node.Name, s.raft.State().ActiveLease())
 	previous := s.provisionBlocker.Swap(blocker)
 
 	// Log only for a new container, which would otherwise retry silently for minutes. On a host, provisioner.attempt
@@ -182,8 +182,13 @@ func (s *Sidecar) recordProvisionBlocker(err error) {
 }
 
 // blockerOf returns the safety check that caused the refusal err, or nil if err is no such refusal. It prefers a check
-// that failed to one whose result is unknown, because an unknown result is often a consequence of the failure.
-func blockerOf(err error) *model.Guard {
+// that failed to one whose result is unknown, because an unknown result is often a consequence of the failure. While the
+// node itself holds the rebuild lease, its clone is running, and the refusal of a second request blocks nothing.
+func blockerOf(err error, node string, lease *model.LeaseInfo) *model.Guard {
+	if lease != nil && lease.Holder == node {
+		return nil
+	}
+
 	refusal, ok := errors.AsType[*admin.Error](err)
 	if !ok || len(refusal.Guards) == 0 {
 		return nil

@@ -26,8 +26,15 @@ func TestProvisioningStatusSaysWhatHappens(t *testing.T) {
 		{&model.LeaseInfo{Holder: "db3"}, refused, "it is waiting to be cloned as a replica, after db3"},
 		{&model.LeaseInfo{Holder: "db2"}, nil, "it is being cloned"},
 	} {
-		if got := provisioningText("db2", c.lease, blockerOf(c.err)); !strings.HasPrefix(got, c.want) {
+		if got := provisioningText("db2", c.lease, blockerOf(c.err, "db2", c.lease)); !strings.HasPrefix(got, c.want) {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
+	}
+}
+
+func TestOwnLeaseDoesNotBlockProvisioning(t *testing.T) {
+	refused := admin.Refuse([]model.Guard{{ID: "lease", Verdict: model.Fail, Reason: "rebuild lease held by db2"}})
+	if blocker := blockerOf(refused, "db2", &model.LeaseInfo{Holder: "db2"}); blocker != nil {
+		t.Errorf("the status would name %+v once the clone has ended", blocker)
 	}
 }
