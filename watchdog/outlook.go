@@ -46,7 +46,7 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 
 	switch {
 	case next.ID == state.RebuildImminent && backingOff:
-		return state.Condition{ID: state.RetryScheduled, At: state.StampOf(l.notBefore), Quoted: state.OneLine(l.cancelReason)}
+		return state.Condition{ID: state.RetryScheduled, At: state.StampOf(l.notBefore), Quoted: state.WholeLine(l.cancelReason)}
 
 	case next.ID == state.RepointScheduled && !l.decision.FullyEvaluated && errantWillBlock:
 		// The safety check for errant transactions will refuse the rejoin. It runs only after the delay in the
@@ -166,7 +166,7 @@ func blockedOrScheduled(failing []model.Guard, ifBlocked, ifScheduled state.Cond
 
 	first := failing[0]
 	ifBlocked.Object = first.ID
-	ifBlocked.Quoted = state.OneLine(first.Reason)
+	ifBlocked.Quoted = state.WholeLine(first.Reason)
 	ifBlocked.CustomHint = first.Hint
 	ifBlocked.N = len(failing) - 1
 	return ifBlocked

@@ -27,9 +27,9 @@ type Membership interface {
 // whether this node is the primary. [Handlers.State] must reveal no more than that to a non-member.
 var nonMemberPaths = []string{leasePath, statePath, secretsPath}
 
-// arbiterPaths are all that an arbiter may request. None of them returns rows, schemas or passwords, and a new route
-// is closed to arbiters until it is listed here.
-var arbiterPaths = []string{"/", leasePath, secretsPath, peerCheckPath, configPath, notificationsPath}
+// arbiterPaths are all that an arbiter may request. None of them returns rows, schemas or passwords, beyond the errors
+// that gossip quotes too. A new route is closed to arbiters until it is listed here.
+var arbiterPaths = []string{"/", leasePath, secretsPath, peerCheckPath, configPath, notificationsPath, reportPath}
 
 // votingPaths are what an arbiter serves in addition to arbiterPaths. The other fields of its [Handlers] may be nil.
 var votingPaths = []string{statePath, renewPath, failoverStatusPath, reconcilePath}

@@ -53,7 +53,7 @@ func TestArbiterGetsNoData(t *testing.T) {
 	db1, arbiter := c.openPort("db1"), c.openArbiterPort("arb")
 	db1.Handle(Handlers{Consensus: func(context.Context, string, []byte) ([]byte, error) { return []byte("voted"), nil }})
 
-	wantRoutesRefused(t, arbiter, "db1", []string{leasePath, secretsPath, peerCheckPath, configPath, notificationsPath})
+	wantRoutesRefused(t, arbiter, "db1", []string{leasePath, secretsPath, peerCheckPath, configPath, notificationsPath, reportPath})
 	if _, err := arbiter.Client().Tunnel(testContext(t), "db1", "id", 1); !errors.Is(err, errArbiter) {
 		t.Errorf("a clone: %v", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // State asks the named node to probe its mysqld now, and returns the result. It implements [model.Peers].
@@ -43,6 +44,12 @@ func (c *Client) Config(ctx context.Context, node string) (model.Settings, error
 // Notifications asks the named node which webhook messages it has delivered or is sending.
 func (c *Client) Notifications(ctx context.Context, node string) (model.NotificationLedger, error) {
 	request := rpc[model.NotificationLedger]{path: notificationsPath, purpose: "for its notifications"}
+	return request.call(ctx, c, node, nil)
+}
+
+// Report asks the named node for its last gossip report in full. Unlike [Client.State], it causes no probe.
+func (c *Client) Report(ctx context.Context, node string) (state.Report, error) {
+	request := rpc[state.Report]{path: reportPath, purpose: "for its report"}
 	return request.call(ctx, c, node, nil)
 }
 

@@ -20,6 +20,7 @@ const (
 	secretsPath       = "/v1/secrets"
 	configPath        = "/v1/config"
 	notificationsPath = "/v1/notifications"
+	reportPath        = "/v1/report"
 	peerCheckPath     = "/v1/checkup"
 	accountPath       = "/v1/account"
 	loginPath         = "/v1/login"
@@ -83,6 +84,9 @@ var routes = map[string]rpcHandler{
 	},
 	"GET " + notificationsPath: func(_ context.Context, h *Handlers, _ *http.Request) (any, error) {
 		return h.Notifications(), nil
+	},
+	"GET " + reportPath: func(_ context.Context, h *Handlers, _ *http.Request) (any, error) {
+		return h.Report(), nil
 	},
 	"GET " + peerCheckPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		return h.PeerCheck(ctx, callerName(r))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // Limits of the peer API.
@@ -51,6 +52,8 @@ type Handlers struct {
 	Secrets func() model.Secrets
 	// Notifications returns which webhook messages this node has delivered or is sending.
 	Notifications func() model.NotificationLedger
+	// Report returns this node's last gossip report in full.
+	Report func() state.Report
 	// TransactionOrigin finds a transaction in this node's binary logs.
 	TransactionOrigin func(ctx context.Context, gtid string) (model.TransactionOrigin, error)
 

@@ -130,7 +130,7 @@ func (d *donorEvaluation) checkConditions(current state.State) {
 		// `resilver status` shows them.
 		message := current.MessageFor(c)
 		if c.Quoted != "" && !c.Is(state.ThreadFault|state.HostFault) {
-			message += ": " + c.Quoted
+			message += ": " + state.OneLine(c.Quoted)
 		}
 
 		// The server may only be restarting, so the rejection is temporary during restartGracePeriod. A server that

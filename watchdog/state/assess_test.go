@@ -342,9 +342,9 @@ func TestAssessOverTime(t *testing.T) {
 	}
 }
 
-func TestDetailIsOneShortLine(t *testing.T) {
+func TestDetailIsOneBoundedLine(t *testing.T) {
 	d, _ := diagnose(Memory{}, observation(onApplier(1062, workerError("Duplicate entry 'é\n"+strings.Repeat("é", 5000)+"'"))), PrimaryFacts{}, clock(0), Limits{})
-	if len(d.Detail) > maxQuoted+100 || strings.ContainsAny(d.Detail, "\n\r") || !strings.HasSuffix(d.Detail, "…") || strings.ContainsRune(d.Detail, '\uFFFD') {
+	if len(d.Detail) > maxWholeLine+100 || strings.ContainsAny(d.Detail, "\n\r") || !strings.HasSuffix(d.Detail, "…") || strings.ContainsRune(d.Detail, '\uFFFD') {
 		t.Errorf("%d bytes: %q", len(d.Detail), d.Detail)
 	}
 }

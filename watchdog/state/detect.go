@@ -47,7 +47,7 @@ func observedConditions(obs *Observation) []Condition {
 
 // unreachableConditions explains why mysqld does not answer, using what its host reports.
 func unreachableConditions(obs *Observation) []Condition {
-	c := Condition{ID: obs.Failure.condition(), Quoted: OneLine(obs.Err)}
+	c := Condition{ID: obs.Failure.condition(), Quoted: WholeLine(obs.Err)}
 	disks := obs.Host.diskConditions()
 
 	switch {
@@ -106,7 +106,7 @@ func replicaConditions(obs *Observation) []Condition {
 	}
 
 	if src.Filters != "" {
-		found = append(found, Condition{ID: Filtered, Quoted: OneLine(src.Filters)})
+		found = append(found, Condition{ID: Filtered, Quoted: WholeLine(src.Filters)})
 	}
 	if src.Delay > 0 {
 		found = append(found, Condition{ID: Delayed, Span: SecondsOf(src.Delay)})
@@ -136,11 +136,11 @@ func threadFaults(flavor string, src *SourceStatus) []Condition {
 // threadFault classifies one thread by its state and error. It returns the zero Condition for a working
 // thread.
 func threadFault(flavor string, kind threadKind, t *ThreadStatus) Condition {
-	c := Condition{Thread: kind, Errno: t.Errno, GTID: t.GTID, Quoted: OneLine(t.Message)}
+	c := Condition{Thread: kind, Errno: t.Errno, GTID: t.GTID, Quoted: WholeLine(t.Message)}
 	switch {
 	case t.WaitsForDiskSpace():
 		c.ID = Resource
-		c.Quoted = OneLine(t.State)
+		c.Quoted = WholeLine(t.State)
 	case t.Running == ThreadRunning:
 		return Condition{}
 	case t.Running == ThreadUnknown:
@@ -149,7 +149,7 @@ func threadFault(flavor string, kind threadKind, t *ThreadStatus) Condition {
 		c.ID = classifyError(flavor, kind, t.Errno, t.Message)
 	case t.Running == ThreadConnecting:
 		c.ID = Connecting
-		c.Quoted = OneLine(t.State)
+		c.Quoted = WholeLine(t.State)
 	case kind == receiver:
 		c.ID = ReceiverStopped
 	default:

@@ -76,7 +76,7 @@ func (s *HostStatus) explainDown(down Condition) Condition {
 	service := s.Service
 	switch {
 	case service.StartRefusal != "":
-		return Condition{ID: StartRefused, Quoted: OneLine(service.StartRefusal)}
+		return Condition{ID: StartRefused, Quoted: WholeLine(service.StartRefusal)}
 	case service.OutOfMemory:
 		return Condition{ID: OutOfMemory}
 	case service.PID == 0 && service.Held:
@@ -84,12 +84,12 @@ func (s *HostStatus) explainDown(down Condition) Condition {
 	case service.PID == 0 && service.ShutdownReason != "":
 		return Condition{ID: ShutDown, Object: service.ShutdownReason}
 	case service.Crashes > 1:
-		return Condition{ID: ServerCrashed, Object: service.LastExit, N: service.Crashes, Quoted: OneLine(service.LoggedErrors)}
+		return Condition{ID: ServerCrashed, Object: service.LastExit, N: service.Crashes, Quoted: WholeLine(service.LoggedErrors)}
 	case service.PID != 0:
 		down.ID = NotListening
 		down.N = service.PID
 	case service.LastExit != "":
-		return Condition{ID: ServerCrashed, Object: service.LastExit, Quoted: OneLine(service.LoggedErrors)}
+		return Condition{ID: ServerCrashed, Object: service.LastExit, Quoted: WholeLine(service.LoggedErrors)}
 	}
 	return down
 }

@@ -31,7 +31,7 @@ func (c Condition) Detail() string {
 	if c.Quoted == "" {
 		return c.Message()
 	}
-	return c.Message() + ": " + OneLine(c.Quoted)
+	return c.Message() + ": " + WholeLine(c.Quoted)
 }
 
 // Hint returns the fix, with commands in backquotes, or "". Use [Condition.HintOn] if the node's name is known.
@@ -257,14 +257,24 @@ func (t ProbeFailure) Hint(node string) string {
 	return Condition{ID: t.condition()}.HintOn(node)
 }
 
-// maxQuoted limits quoted output, in bytes, because error messages can contain whole statements.
-const maxQuoted = 400
+const (
+	// maxQuoted limits quoted output, in bytes, because error messages can contain whole statements.
+	maxQuoted = 400
+	// maxWholeLine is well above the longest error of a replication thread, which servers limit to 1024 bytes.
+	maxWholeLine = 4000
+)
 
 // OneLine collapses text to one line of at most maxQuoted bytes.
-func OneLine(text string) string {
+func OneLine(text string) string { return collapse(text, maxQuoted) }
+
+// WholeLine collapses a reason that operators must be able to read in full to one line. Use it only for the parts of a
+// report that [Report.Variants] shortens for gossip: [Condition.Quoted] and [Readiness.Reason].
+func WholeLine(text string) string { return collapse(text, maxWholeLine) }
+
+func collapse(text string, maxBytes int) string {
 	text = strings.Join(strings.Fields(text), " ")
-	if len(text) > maxQuoted {
-		text = strings.ToValidUTF8(text[:maxQuoted-len("…")], "") + "…"
+	if len(text) > maxBytes {
+		text = strings.ToValidUTF8(text[:maxBytes-len("…")], "") + "…"
 	}
 	return text
 }

@@ -85,6 +85,9 @@ type Report struct {
 	ConnectsTo string `json:"connects_to,omitempty"`
 	// Certificates is absent unless a warning is due, and from older releases.
 	Certificates CertificateExpiry `json:"certs,omitzero"`
+	// Shortened is true if text was left out to fit into a gossip packet. The sender has the rest; see
+	// [Report.CompletedBy].
+	Shortened bool `json:"cut,omitempty"`
 }
 
 // ArbiterReport builds the gossip report of an arbiter (a node without mysqld), which is healthy as long as it runs.
@@ -174,6 +177,35 @@ func (r Report) Abbreviated(maxBytes int) Report {
 	return r
 }
 
+// shortened returns a copy of the report for gossip, in which each quoted message is cut to about maxBytes.
+func (r Report) shortened(maxBytes int) Report {
+	r = r.Abbreviated(maxBytes)
+	r.Shortened = true
+	if r.Readiness != nil {
+		readiness := *r.Readiness
+		readiness.Reason = OneLine(readiness.Reason)
+		r.Readiness = &readiness
+	}
+	return r
+}
+
+// CompletedBy returns the shortened report r with the text of full, which its sender has supplied on request. The
+// result is for display only. It is r if the node's state has changed in between, because the text would not fit it.
+func (r Report) CompletedBy(full Report) Report {
+	if full.Node != r.Node || full.Health != r.Health || full.Reason != r.Reason {
+		return r
+	}
+
+	r.Shortened = false
+	r.Description = full.Description
+	r.Readiness = full.Readiness
+	if full.SameConditionTable() {
+		r.Conditions = full.Conditions
+		r.Outlook = full.Outlook
+	}
+	return r
+}
+
 // abbreviateQuotes returns a copy of the conditions in which each quoted message, such as an error from mysqld, is cut
 // to about maxBytes.
 func abbreviateQuotes(conditions []Condition, maxBytes int) []Condition {
@@ -203,9 +235,9 @@ var reportSizes = []struct {
 	quotedBytes  int
 	keepExecuted bool
 }{
-	{quotedBytes: maxQuoted, keepExecuted: true},
+	{quotedBytes: maxWholeLine, keepExecuted: true},
 	{quotedBytes: maxQuoted / 2, keepExecuted: true},
-	{quotedBytes: maxQuoted},
+	{quotedBytes: maxWholeLine},
 	{quotedBytes: maxQuoted / 2},
 	{quotedBytes: maxQuoted / 5},
 	{quotedBytes: 0},
@@ -219,8 +251,8 @@ func (r Report) Variants(prerender bool) iter.Seq[Report] {
 		var variant Report
 		for _, size := range reportSizes {
 			variant = r
-			if size.quotedBytes < maxQuoted {
-				variant = r.Abbreviated(size.quotedBytes)
+			if size.quotedBytes < maxWholeLine {
+				variant = r.shortened(size.quotedBytes)
 			}
 			if !size.keepExecuted {
 				variant.LastGTIDs = LastGTIDsOf(r.Executed, r.ServerUUID)

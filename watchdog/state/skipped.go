@@ -110,7 +110,7 @@ func (d skipDetector) conditions() []Condition {
 	if d.skipped.IsEmpty() {
 		return nil
 	}
-	return []Condition{{ID: TransactionsSkipped, Quoted: OneLine(d.skipped.String())}}
+	return []Condition{{ID: TransactionsSkipped, Quoted: WholeLine(d.skipped.String())}}
 }
 
 // hasReadAllRelayLog reports whether the SQL thread has read the whole relay log. Only the text of the thread's state

@@ -72,6 +72,7 @@ func (a *Arbiter) handlers() peer.Handlers {
 		State:            withoutServer,
 		ReplicationState: withoutServer,
 		Notifications:    a.notificationLedger,
+		Report:           a.fullReport,
 
 		Consensus: a.raft.Handle,
 		Renew:     a.handleLeaseRenewal,

@@ -19,8 +19,8 @@ import (
 type arbiterAPI struct{ *Arbiter }
 
 // Status returns the cluster's status as the arbiter sees it.
-func (a arbiterAPI) Status(context.Context) (admin.Status, error) {
-	view := a.gossip.View()
+func (a arbiterAPI) Status(ctx context.Context) (admin.Status, error) {
+	view := a.viewForDisplay(ctx)
 	cluster := a.raft.State()
 	status := a.clusterStatus(view, cluster, state.WritesOf(view, cluster.ClusterRecord(view.Self), a.maxReportAge()))
 	status.Secret = a.secretFindings()

@@ -36,6 +36,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 		Restarter:          s.restarts,
 		Renew:              s.handleLeaseRenewal,
 		Notifications:      s.notificationLedger,
+		Report:             s.fullReport,
 		Tunnel: func(ctx context.Context, req peer.TunnelRequest) (peer.Serve, error) {
 			return s.donor.Tunnel(ctx, donor.Lease(req))
 		},

@@ -15,9 +15,9 @@ import (
 )
 
 // Status returns the cluster's status as this node sees it.
-func (d *daemon) Status(context.Context) (admin.Status, error) {
+func (d *daemon) Status(ctx context.Context) (admin.Status, error) {
 	self := d.cfg.Node.Name
-	view := d.gossip.View()
+	view := d.viewForDisplay(ctx)
 	cluster := d.raft.State()
 
 	firstStart := d.decideFirstStart(view, cluster)

@@ -328,13 +328,13 @@ func (t *Tracker) updateCondition(record *state.PrimaryRecord, obs *state.Observ
 		c.ID = state.ExternalSource
 	default:
 		c.ID = state.ExternalSourceStopped
-		c.Quoted = state.OneLine(cmp.Or(src.Applier.Message, src.Receiver.Message))
+		c.Quoted = state.WholeLine(cmp.Or(src.Applier.Message, src.Receiver.Message))
 		if obs.Flavor == "mariadb" {
 			c.Channel = src.Channel
 		}
 	}
 	if err != nil {
-		c.Quoted = state.OneLine(err.Error())
+		c.Quoted = state.WholeLine(err.Error())
 	}
 
 	t.mu.Lock()

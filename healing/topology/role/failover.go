@@ -101,7 +101,7 @@ func (r *Reconciler) reportFailoverError(ctx context.Context, failed *state.Prim
 			ID:         state.FailoverBlocked,
 			Source:     failed.Node,
 			Object:     "the last attempt on " + r.opts.Node + " ended with an error",
-			Quoted:     state.OneLine(err.Error()),
+			Quoted:     state.WholeLine(err.Error()),
 			CustomHint: "resilver keeps retrying; fix the error in the resilver log on " + r.opts.Node + ", or promote a replica manually (docs/failover.md)",
 		})
 	}

@@ -204,7 +204,7 @@ func (h *Hook) runIfChanged(ctx context.Context) bool {
 	result := state.Condition{ID: state.OnRoleRan, Object: string(want.Role), At: state.StampOf(time.Now())}
 	if err != nil {
 		result.ID = state.OnRoleFailed
-		result.Quoted = state.OneLine(err.Error())
+		result.Quoted = state.WholeLine(err.Error())
 		h.Logger.Warn("node.on_role hook failed", "role", want.Role, "reason", want.Reason, "error", err)
 	} else {
 		h.Logger.Info("node.on_role hook ran", "role", want.Role, "reason", want.Reason)

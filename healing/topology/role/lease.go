@@ -209,7 +209,7 @@ func (r *Reconciler) withCurrentSettings(
 	case err != nil && record.Lease == nil:
 		blocker := failoverInactive("its scheduled events and semi-sync settings cannot be read",
 			"run `resilver doctor` on "+r.opts.Node+" to list the missing privileges")
-		blocker.Quoted = state.OneLine(err.Error())
+		blocker.Quoted = state.WholeLine(err.Error())
 		return nil, blocker
 	case err == nil && !r.opts.LeaseHolder.Fenced() && !r.opts.LeaseHolder.Drained():
 		// Fencing and the preparation for a shutdown turn semi-sync off, which must not be recorded.
@@ -310,7 +310,7 @@ func (r *Reconciler) armLease(
 	}
 
 	c := failoverInactive("its sidecar cannot write to state_dir", "check the disk of state_dir on "+r.opts.Node+", and free space on it")
-	c.Quoted = state.OneLine(err.Error())
+	c.Quoted = state.WholeLine(err.Error())
 	return c, nil
 }
 
@@ -347,7 +347,7 @@ func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) st
 	switch {
 	case err != nil:
 		check.blocker = failoverInactive("the mysqld process or its start options cannot be determined", "run `resilver doctor` on "+r.opts.Node)
-		check.blocker.Quoted = state.OneLine(err.Error())
+		check.blocker.Quoted = state.WholeLine(err.Error())
 		check.checkedAt = time.Time{} // do not cache this: mysqld may have just died
 	case !startsReadOnly:
 		check.blocker = writableStartBlocker()

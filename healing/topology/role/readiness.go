@@ -46,7 +46,7 @@ func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 
 	readiness := plan.readiness()
 	if obstacle := r.SemiSyncObstacle(); obstacle != nil && readiness.Reason == "" {
-		readiness.Reason = state.OneLine("policy.semi_sync is not in effect, because " + obstacle.Reason)
+		readiness.Reason = state.WholeLine("policy.semi_sync is not in effect, because " + obstacle.Reason)
 		readiness.Fix = "run `resilver doctor`"
 	}
 	for _, candidate := range plan.ranking.Best() {
@@ -69,7 +69,7 @@ func (p *failoverPlan) readiness() *state.Readiness {
 	}
 	for _, check := range checks {
 		if found := check(); found.Reason != "" {
-			return &state.Readiness{Reason: state.OneLine(found.Reason), Fix: found.Fix}
+			return &state.Readiness{Reason: state.WholeLine(found.Reason), Fix: found.Fix}
 		}
 	}
 

@@ -81,7 +81,7 @@ func (e *ReadOnlyEnforcer) FormerPrimaryCondition() state.Condition {
 	defer e.mu.Unlock()
 
 	if e.lastError != "" {
-		return state.Condition{ID: state.ReadOnlyPending, Quoted: state.OneLine(e.lastError)}
+		return state.Condition{ID: state.ReadOnlyPending, Quoted: state.WholeLine(e.lastError)}
 	}
 	return state.Condition{ID: state.SettingReadOnly}
 }

@@ -157,7 +157,7 @@ func (r *Reconciler) reportWaiting(pendingTask task, record *state.PrimaryRecord
 		return
 	}
 	if err != nil {
-		condition.Quoted = state.OneLine(err.Error())
+		condition.Quoted = state.WholeLine(err.Error())
 	}
 
 	r.waitingFor.Store(&condition)

@@ -121,7 +121,7 @@ func (r *Reconciler) startScheduler(ctx context.Context, record *state.PrimaryRe
 		r.schedulerFailure.Store(&state.Condition{
 			ID:     state.EventsStopped,
 			Node:   r.opts.Node,
-			Quoted: state.OneLine(err.Error()),
+			Quoted: state.WholeLine(err.Error()),
 		})
 	}
 }
