@@ -102,6 +102,7 @@ func TestManyConditionsFitAPacket(t *testing.T) {
 	r := newReportStore("db2", maxPacketSize-packetOverhead)
 	rep, long, since := brokenReplicaReport(strings.Repeat("a long row ", 40), ""), strings.Repeat("long.", 12), state.StampOf(time.Now())
 	rep.SQLAddress, rep.SourceAddress = long+":3306", long+":3306"
+	rep.VirtualIP = state.VirtualIPReport{Address: "fd12:3456:789a:bcde:f012:3456:789a:bcde", Held: true}
 	rep.Outlook[0].CustomHint = strings.Repeat("a long way ", 30)
 	rep.Outlook = append(rep.Outlook, state.Condition{ID: state.UnappliedExpiring, At: since, Span: 600})
 	for _, id := range []state.ID{state.ObjectsMissing, state.ErrantTransactions, state.RowsDiffer, state.Filtered} {

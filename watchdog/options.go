@@ -103,6 +103,8 @@ type LoopOptions struct {
 	DataConditions func() []state.Condition
 	// ThreadHolders returns for what purpose resilver has taken control of each replication thread, if it has.
 	ThreadHolders func() state.ThreadHolders
+	// VirtualIP returns whether this host has the virtual IP.
+	VirtualIP func() state.VirtualIPReport
 	// RoleConditions returns the conditions that concern this node's role.
 	RoleConditions func() []state.Condition
 	// FirstStart returns the current stage of a container's first start.

@@ -36,6 +36,7 @@ func (l *Loop) Report() state.Report {
 	report.Dataless = state.LastGTIDsOf(dataless.GTIDs, report.ServerUUID)
 	report.CannotConnectTo = callOptional(l.opts.CannotConnectTo)
 	report.ThreadHolders = callOptional(l.opts.ThreadHolders)
+	report.VirtualIP = callOptional(l.opts.VirtualIP)
 	report.Readiness = callOptional(l.opts.Readiness)
 
 	if rebuild == nil {

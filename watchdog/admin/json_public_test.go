@@ -78,6 +78,7 @@ func TestPublicStringsAreAllowListed(t *testing.T) {
 		RecentFailovers.ID RecentFailovers.DataLossMessage RecentFailovers.MissingGTIDs RecentFailovers.To
 		RepairLease.Donor RepairLease.Holder RepairLease.ID RepairLease.Phase RepairLease.Trigger
 		SemiSync.Leaving SemiSync.Mode SemiSync.Replicas SemiSync.State SemiSync.Summary
+		VirtualIPs.Address VirtualIPs.Holders VirtualIPs.Summary VirtualIPs.Unknown
 		NeverSeen Unreachable Verdict.Failover Verdict.State Verdict.Summary Writes.Hint Writes.Node Writes.Reason`)); !slices.Equal(got, want) {
 		t.Errorf("the open status has\n%s\nwant\n%s", got, want)
 	}

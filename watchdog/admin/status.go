@@ -55,6 +55,8 @@ type Status struct {
 	Failover *state.Readiness `json:"failover" api:"public"`
 	// SemiSync is null with policy.semi_sync: manual.
 	SemiSync *SemiSync `json:"semi_sync" api:"public"`
+	// VirtualIPs is absent if no node reports a node.virtual_ip. It has several entries only while the nodes disagree.
+	VirtualIPs []VirtualIP `json:"virtual_ips,omitempty" api:"public"`
 	// Exceptions are the writes that a failover can lose although semi-sync works; absent if there are none.
 	Exceptions state.Exceptions `json:"exceptions,omitzero"`
 	// FirstStart says what will happen to this node's server if it has no data yet, or data that are not known to

@@ -85,9 +85,18 @@ type Report struct {
 	ConnectsTo string `json:"connects_to,omitempty"`
 	// Certificates is absent unless a warning is due, and from older releases.
 	Certificates CertificateExpiry `json:"certs,omitzero"`
+	// VirtualIP is absent without node.virtual_ip, from older releases, and if space is short.
+	VirtualIP VirtualIPReport `json:"vip,omitzero"`
 	// Shortened is true if text was left out to fit into a gossip packet. The sender has the rest; see
 	// [Report.CompletedBy].
 	Shortened bool `json:"cut,omitempty"`
+}
+
+// VirtualIPReport says whether a node's host has the address in its node.virtual_ip, according to the kernel.
+type VirtualIPReport struct {
+	Address string `json:"ip"`
+	Held    bool   `json:"held,omitempty"`
+	Unknown bool   `json:"unknown,omitempty"` // the host's addresses could not be read
 }
 
 // ArbiterReport builds the gossip report of an arbiter (a node without mysqld), which is healthy as long as it runs.
@@ -181,6 +190,9 @@ func (r Report) Abbreviated(maxBytes int) Report {
 func (r Report) shortened(maxBytes int) Report {
 	r = r.Abbreviated(maxBytes)
 	r.Shortened = true
+	if maxBytes == 0 { // it is only displayed, so it must not displace what other sidecars decide by
+		r.VirtualIP = VirtualIPReport{}
+	}
 	if r.Readiness != nil {
 		readiness := *r.Readiness
 		readiness.Reason = OneLine(readiness.Reason)
@@ -199,6 +211,7 @@ func (r Report) CompletedBy(full Report) Report {
 	r.Shortened = false
 	r.Description = full.Description
 	r.Readiness = full.Readiness
+	r.VirtualIP = full.VirtualIP
 	if full.SameConditionTable() {
 		r.Conditions = full.Conditions
 		r.Outlook = full.Outlook

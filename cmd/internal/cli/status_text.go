@@ -95,6 +95,9 @@ func printClusterVerdict(w io.Writer, status admin.Status) {
 	if status.SemiSync != nil {
 		safeFprintf(w, "%s\n", status.SemiSync.Summary)
 	}
+	for _, virtualIP := range status.VirtualIPs {
+		safeFprintf(w, "%s\n", virtualIP.Summary)
+	}
 	if status.Backups != nil {
 		safeFprintf(w, "%s\n", status.Backups.Summary)
 	}

@@ -181,6 +181,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Busy:                func() bool { return s.threads.IsBrieflyStoppingThreads() || s.role.Busy() },
 		DataConditions:      s.dataConditions,
 		ThreadHolders:       s.threads.Holders,
+		VirtualIP:           s.virtualIPReport,
 		RoleConditions:      s.roleConditions,
 		FirstStart:          s.firstStartCondition,
 		NoData:              withDiskTimeout(func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }),

@@ -74,6 +74,16 @@ func (s *Sidecar) runVirtualIP(ctx context.Context) error {
 	return s.virtualIP.Run(ctx)
 }
 
+// virtualIPReport returns whether this host has the virtual IP, or the zero value if none is configured.
+func (s *Sidecar) virtualIPReport() state.VirtualIPReport {
+	if s.virtualIP == nil {
+		return state.VirtualIPReport{}
+	}
+	configured, _ := s.cfg.VirtualIP()
+	present, known := s.virtualIP.OnHost()
+	return state.VirtualIPReport{Address: configured.Addr.String(), Held: present && known, Unknown: !known}
+}
+
 // virtualIPConditions returns the problems that keep clients from reaching this node at the virtual IP. A replica
 // reports the problems that it would have as the primary, so that an operator learns of them before a failover.
 func (s *Sidecar) virtualIPConditions() []state.Condition {

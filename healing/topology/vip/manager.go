@@ -2,6 +2,7 @@ package vip
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -50,6 +51,7 @@ type Manager struct {
 	opts    Options
 	wake    chan struct{} // capacity 1
 	held    atomic.Bool
+	checked atomic.Bool // the last attempt to list the host's addresses has succeeded
 	failure atomic.Pointer[error]
 
 	mu          sync.Mutex
@@ -88,6 +90,15 @@ func (m *Manager) Wake() {
 // Held reports whether this host had the virtual IP when the Manager last checked or changed it.
 func (m *Manager) Held() bool { return m.held.Load() }
 
+// OnHost reports whether this host had the virtual IP at the last check, even if something else has added it. known is
+// false before the first check, and after one that failed.
+func (m *Manager) OnHost() (present, known bool) {
+	if errors.Is(m.Failure(), ErrNotOurs) {
+		return true, true
+	}
+	return m.held.Load(), m.checked.Load()
+}
+
 // Failure returns the error of the last attempt to add, renew or remove the virtual IP, or nil.
 func (m *Manager) Failure() error {
 	if err := m.failure.Load(); err != nil {
@@ -117,10 +128,14 @@ func (m *Manager) Sync() {
 // be. It also announces the address to the subnet when that is due. The caller holds m.mu.
 func (m *Manager) sync() error {
 	present, err := m.opts.Address.Present()
+	checked := err == nil || errors.Is(err, ErrNoInterface)
+	if checked {
+		m.held.Store(present)
+	}
+	m.checked.Store(checked)
 	if err != nil {
 		return err
 	}
-	m.held.Store(present)
 
 	wanted, lifetime := m.decide()
 	switch {

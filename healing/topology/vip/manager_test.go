@@ -166,3 +166,31 @@ func TestFailureIsReportedUntilItEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestOnHostFollowsTheKernel(t *testing.T) {
+	withManager(t, func(t *testing.T, n *fakeNode, m *Manager) {
+		expect := func(when string, wantPresent, wantKnown bool) {
+			t.Helper()
+			if present, known := m.OnHost(); known != wantKnown || known && present != wantPresent {
+				t.Errorf("%s: present %t, known %t", when, present, known)
+			}
+		}
+		expect("before the first check", false, false)
+
+		n.observe(state.Yes)
+		m.Sync()
+		expect("on the primary", true, true)
+
+		n.expires, n.err = time.Time{}, ErrNoInterface
+		m.Sync()
+		expect("without its interface", false, true)
+
+		n.err = ErrNotOurs
+		m.Sync()
+		expect("added by something else", true, true)
+
+		n.err = ErrNotAllowed
+		m.Sync()
+		expect("after a failed check", false, false)
+	})
+}

@@ -57,6 +57,7 @@ function renderStatus(status) {
   renderVerdict(severity(status), status.verdict.summary);
   update($("readiness"), [status.verdict.failover, status.failover], () => [status.verdict.failover, fixAdvice(status.failover?.fix) ?? ""]);
   update($("semi-sync"), [status.semi_sync], () => [status.semi_sync?.summary ?? ""]);
+  update($("virtual-ips"), status.virtual_ips ?? [], () => (status.virtual_ips ?? []).map(ip => el("p", {}, ip.summary)));
   update($("backups"), [status.backups?.summary], () => [status.backups?.summary ?? ""]);
   update($("binlog-archive"), [status.binlog_archive?.summary], () => [status.binlog_archive?.summary ?? ""]);
   update($("failovers"), status.recent_failovers, () => status.recent_failovers.map(failoverCard));

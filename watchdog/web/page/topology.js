@@ -9,8 +9,8 @@ export function renderTopology(status) {
     node.lag_seconds?.toFixed(1), node.rows_proven, node.rows?.omitted,
   ]);
 
-  update(document.getElementById("nodes"), [shownFields, status.arbiters], () => {
-    const rows = [...rowsByDepth(status.nodes).map(nodes => nodes.map(nodeCard)), status.arbiters.map(arbiterCard)];
+  update(document.getElementById("nodes"), [shownFields, status.arbiters, status.virtual_ips], () => {
+    const rows = [...rowsByDepth(status.nodes).map(nodes => nodes.map(node => nodeCard(node, status.virtual_ips ?? []))), status.arbiters.map(arbiterCard)];
     return rows.filter(cards => cards.length).map(cards => el("div", { class: "row" }, ...cards));
   });
   drawLines(status);
@@ -43,8 +43,8 @@ function healthLabel(node) {
   return node.health + (node.health !== "healthy" && node.reason ? ": " + node.reason : "");
 }
 
-function nodeCard(node) {
-  const facts = [];
+function nodeCard(node, virtualIPs) {
+  const facts = virtualIPs.filter(ip => ip.holders.includes(node.name)).map(ip => "holds " + ip.address);
   if (node.source) facts.push((node.lag_seconds === null ? "source: " : formatSeconds(node.lag_seconds) + " behind ") + node.source);
   if (node.donor_state === "BACKUPING") facts.push("donor (BACKUPING)");
 
