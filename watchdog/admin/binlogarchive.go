@@ -59,7 +59,8 @@ func NewArchiveStatus(cluster model.ConsensusState, now time.Time) *ArchiveStatu
 		add("delayed", problem)
 	}
 	if s.Gap != nil {
-		add("GAP", fmt.Sprintf("at %s: %s. `resilver backup list` shows what can be restored", s.Gap.Time, s.Gap.Reason))
+		add("GAP", fmt.Sprintf("at %s UTC: %s. Fix: run `resilver backup list` to see what can be restored",
+			s.Gap.Time.UTC().Format(time.DateTime), s.Gap.Reason))
 	}
 	if s.TestFailed() {
 		add("RESTORE TEST FAILED", fmt.Sprintf("on %s: %s. Fix: see `resilver history %s`; after a fix, run `resilver backup test --follow` on a replica",

@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -382,9 +383,31 @@ func TestPageDescribesEveryRebuildStep(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, step := range append(state.Steps(), state.StepWipe, state.StepRepair, state.StepKeep) {
+	for _, step := range append(state.Steps(), state.StepWipe, state.StepRepair, state.StepKeep, state.StepRewind, state.StepReplay, state.StepFence) {
 		if !strings.Contains(string(text), "\n  "+string(step)+": [") {
 			t.Errorf("step %s has no words", step)
+		}
+	}
+}
+
+func TestEveryPhaseOfTheLegendHasItsOwnColour(t *testing.T) {
+	css, err := files.ReadFile("page/page.css")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	rules := regexp.MustCompile(`(?m)^(\.phase\S*) \{ background: var\((--\w+)\)`).FindAllStringSubmatch(string(css), -1)
+	if len(rules) == 0 {
+		t.Fatal("no phase has a colour")
+	}
+	phaseOf := map[string]string{}
+	for _, rule := range rules {
+		phase, variable := rule[1], rule[2]
+		for _, theme := range regexp.MustCompile(variable+`: (#\w+)`).FindAllStringSubmatch(string(css), -1) {
+			if other, taken := phaseOf[theme[1]]; taken {
+				t.Errorf("%s and %s are both %s", other, phase, theme[1])
+			}
+			phaseOf[theme[1]] = phase
 		}
 	}
 }

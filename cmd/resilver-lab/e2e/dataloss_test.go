@@ -32,7 +32,7 @@ func TestDataLossStaysInView(t *testing.T) {
 			requirePageShows(t, page, `class="bad">DEGRADED`, "DATA LOSS: 250 transactions", `class="outcome loss-confirmed"`, "<code>resilver ack --data-loss</code>")
 			if engine == lab.MariaDB {
 				pictures := cmp.Or(os.Getenv("RESILVER_SCREENSHOTS"), t.TempDir())
-				chromium(t, page, "--window-size=1100,1120", "--screenshot="+filepath.Join(pictures, "page-failover.png"))
+				chromium(t, page, "--window-size=1100,1160", "--screenshot="+filepath.Join(pictures, "page-failover.png"))
 			}
 
 			if out := r.command(r.db1, "rejoin", "--follow"); !strings.Contains(out, "replay") {

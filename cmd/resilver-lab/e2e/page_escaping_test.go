@@ -42,8 +42,18 @@ func (hostileNode) Status(context.Context) (admin.Status, error) {
 			Description: state.Description{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Hint: "`resilver rebuild`"}}}, state.RoleReplica, nil),
 		admin.NewNodeStatus(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthRebuilding, Progress: progress}}, state.RoleReplica, nil))
 	s.Nodes[2].Drill = admin.LastDrillStatus([]model.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: model.Failed, Error: hostileText}}, "db3")
+	s.Nodes = append(s.Nodes, nodeWithCommandInItsMessage())
 	s.Verdict = admin.VerdictOf(s)
 	return s, nil
+}
+
+// nodeWithCommandInItsMessage has a status line with resilver's own command, hostileText, and a hostile table name.
+func nodeWithCommandInItsMessage() admin.NodeStatus {
+	conditions := []state.Condition{{ID: state.Restarting, Quoted: hostileText}}
+	outlook := []state.Condition{{ID: state.RebuildBlocked, Object: "`rm -rf /`"}}
+	report := state.Report{Node: "db4", Conditions: conditions, Outlook: outlook}
+	report.Description = state.State{Conditions: conditions}.Describe(outlook...)
+	return admin.NewNodeStatus(state.NodeView{Report: report}, state.RoleUnknown, nil)
 }
 
 func (hostileNode) RebuildHistory(context.Context) ([]model.Record, error) {
@@ -53,7 +63,7 @@ func (hostileNode) RebuildHistory(context.Context) ([]model.Record, error) {
 func (hostileNode) Serving() state.Serving                                 { return state.Serving{} }
 func (hostileNode) IneligibleReason(context.Context, time.Duration) string { return "" }
 
-// TestPageShowsTextAsText checks that text from a server or user is never rendered as a command, an element or a local
+// TestPageShowsTextAsText checks that text from a server or user is never rendered as a command, an element or a
 // time, and that a server's text is shown only after authentication.
 func TestPageShowsTextAsText(t *testing.T) {
 	t.Parallel()
@@ -67,11 +77,12 @@ func TestPageShowsTextAsText(t *testing.T) {
 		want   []string
 		times  int // that the page has the text
 	}{
-		"everybody":       {"", []string{"applier error 1062; details are in `resilver status`"}, 1}, // the pause, by and reason
+		"everybody":       {"", []string{"applier error 1062; details are in <code>resilver status</code>"}, 1}, // the pause, by and reason
 		"with a password": {file, []string{"applier error 1062: " + quoted, "Waiting: " + quoted, "the last drill failed: " + quoted}, 6},
 	} {
 		dom := chromium(t, servePage(t, c.config), "--dump-dom")
-		for _, text := range append(c.want, "<code>resilver rebuild</code>", "<code>resilver resume</code>", "<code>resilver history d1</code>") {
+		for _, text := range append(c.want, "<code>resilver rebuild</code>", "<code>resilver resume</code>", "<code>resilver history d1</code>",
+			"<code>resilver restart</code>") {
 			if !strings.Contains(dom, text) {
 				t.Errorf("%s: the page lacks %q: %s", name, text, dom)
 			}

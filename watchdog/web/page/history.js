@@ -1,4 +1,4 @@
-import { el, formatBytes, formatSeconds, localTime, update } from "./text.js";
+import { el, formatBytes, formatSeconds, mixedText, timeOf, update, withTimes } from "./text.js";
 import { phases, steps } from "./steps.js";
 
 const maxEntries = 25;
@@ -21,12 +21,17 @@ export function renderHistory(allRecords) {
     focused?.querySelector("summary").focus();
   }
 
-  const hasCharts = records.some(record => record.steps?.length);
-  update(document.getElementById("legend"), hasCharts, () => hasCharts ? legend() : "");
+  const charted = records.flatMap(record => record.steps ?? []).map(phaseOf);
+  const listed = Object.keys(phases).filter(phase => charted.includes(phase));
+  update(document.getElementById("legend"), listed, () => listed.map(legendEntry));
 }
 
-function legend() {
-  return Object.entries(phases).map(([phase, label]) => el("span", {}, el("i", { class: "phase " + phase }), label));
+function phaseOf(step) {
+  return steps[step.name]?.[1] ?? "before";
+}
+
+function legendEntry(phase) {
+  return el("span", {}, el("i", { class: "phase " + phase }), phases[phase]);
 }
 
 function durationSeconds(record) {
@@ -38,7 +43,7 @@ function entry(record, longest, expanded) {
     outcome(record),
     el("b", {}, record.node),
     el("span", { class: "what" }, describe(record)),
-    localTime(record.started),
+    timeOf(record.started),
     el("span", { class: "took" }, record.ended ? formatSeconds(durationSeconds(record)) : ""),
     chart(record, longest));
 
@@ -61,11 +66,18 @@ function describe(record) {
     case "drill": case "backup": return record.trigger + " from " + record.donor;
     case "failover": return "failover from " + record.failover.from;
     case "rollback": return "restored its old datadir";
+    case "restore": return "restored the cluster from a backup";
+    case "restore-test": return "restore test";
     case "scan": return "rows repaired from " + record.donor;
   }
 
-  const cause = record.cause.reason ?? record.cause.class ?? "";
-  return [cause, describeMethod(record)].filter(Boolean).join(", ");
+  return [describeCause(record), describeMethod(record)].filter(Boolean).join(", ");
+}
+
+function describeCause({ joins, cause }) {
+  if (joins) return "new replica";
+  if (cause.class === "healthy") return "on request";
+  return cause.reason ?? cause.class;
 }
 
 function describeMethod(record) {
@@ -81,8 +93,7 @@ function chart(record, longest) {
   const bar = el("span", { class: "chart", role: "img", "aria-label": label });
 
   for (const step of timedSteps) {
-    const phase = steps[step.name]?.[1] ?? "before";
-    const segment = el("i", { class: "phase " + phase, title: `${step.name}: ${formatSeconds(step.seconds)}` });
+    const segment = el("i", { class: "phase " + phaseOf(step), title: `${step.name}: ${formatSeconds(step.seconds)}` });
     segment.style.width = 100 * step.seconds / longest + "%";
     bar.append(segment);
   }
@@ -96,10 +107,10 @@ function detailList(record) {
     ["requested by", record.by ?? "resilver (automatic)"],
     ["method", record.method],
     ["copied", record.bytes ? formatBytes(record.bytes) : null],
-    ["cause", failover?.death],
-    ["data", failover?.kept],
+    ["cause", failover && withTimes(failover.death)],
+    ["data", failover && withTimes(failover.kept)],
     [failover ? "write downtime" : "downtime", record.outage_seconds === null ? null : formatSeconds(record.outage_seconds)],
-    ["error", record.error],
+    ["error", record.error && mixedText(record.error)],
     ["backup location", record.backup],
     ["rows", repaired ? `${repaired.removed} removed, ${repaired.added} copied from ${repaired.from}` : null],
     ["old rows saved in", repaired?.file],
@@ -107,5 +118,5 @@ function detailList(record) {
   for (const step of record.steps ?? []) rows.push([step.name, formatSeconds(step.seconds)]);
 
   const filled = rows.filter(([, value]) => value);
-  return el("dl", {}, ...filled.flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, value)]));
+  return el("dl", {}, ...filled.flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, ...[value].flat())]));
 }

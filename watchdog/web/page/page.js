@@ -1,4 +1,4 @@
-import { el, fixAdvice, formatBytes, formatSeconds, localTime, update } from "./text.js";
+import { el, fixAdvice, formatBytes, formatSeconds, mixedText, ownText, timeOf, update, withTimes } from "./text.js";
 import { steps, stepsOf } from "./steps.js";
 import { drawLines, renderTopology } from "./topology.js";
 import { renderHistory } from "./history.js";
@@ -52,18 +52,19 @@ function renderUnreachable(error) {
 function renderStatus(status) {
   document.body.classList.remove("old");
   update($("cluster"), status.cluster, () => status.cluster);
-  update($("seen"), [status.node, status.time], () => ["seen by ", el("b", {}, status.node), ", ", localTime(status.time)]);
+  update($("seen"), [status.node, status.time], () => ["seen by ", el("b", {}, status.node), ", ", timeOf(status.time)]);
 
   renderVerdict(severity(status), status.verdict.summary);
-  update($("readiness"), [status.verdict.failover, status.failover], () => [status.verdict.failover, fixAdvice(status.failover?.fix) ?? ""]);
-  update($("semi-sync"), [status.semi_sync], () => [status.semi_sync?.summary ?? ""]);
+  update($("readiness"), [status.verdict.failover, status.failover], () => [...withTimes(status.verdict.failover), fixAdvice(status.failover?.fix) ?? ""]);
+  update($("semi-sync"), [status.semi_sync], () => ownText(status.semi_sync?.summary));
   update($("virtual-ips"), status.virtual_ips ?? [], () => (status.virtual_ips ?? []).map(ip => el("p", {}, ip.summary)));
-  update($("backups"), [status.backups?.summary], () => [status.backups?.summary ?? ""]);
-  update($("binlog-archive"), [status.binlog_archive?.summary], () => [status.binlog_archive?.summary ?? ""]);
+  update($("backups"), [status.backups?.summary], () => withTimes(status.backups?.summary));
+  update($("binlog-archive"), [status.binlog_archive?.summary], () => withTimes(status.binlog_archive?.summary));
   update($("failovers"), status.recent_failovers, () => status.recent_failovers.map(failoverCard));
 
   const notices = collectNotices(status);
-  update($("notices"), notices, () => notices.map(noticeItem));
+  const phrases = ownPhrases(status);
+  update($("notices"), [notices, phrases], () => notices.map(notice => noticeItem(notice, phrases)));
 
   renderTopology(status);
 
@@ -102,8 +103,8 @@ function severity(status) {
 function failoverCard(failover) {
   return el("article", { class: "failover" + (failover.needs_ack ? " bad" : "") },
     el("h3", {}, `Failover ${failover.from} → ${failover.to}`),
-    el("p", {}, localTime(failover.time), `, write downtime ${formatSeconds(failover.write_downtime_seconds)}. Cause: ${failover.death}.`),
-    el("p", { class: "data" }, failover.kept, failover.acked_by && ` (acknowledged by ${failover.acked_by})`),
+    el("p", {}, timeOf(failover.time), `, write downtime ${formatSeconds(failover.write_downtime_seconds)}. Cause: `, ...withTimes(failover.death), "."),
+    el("p", { class: "data" }, ...withTimes(failover.kept), failover.acked_by && ` (acknowledged by ${failover.acked_by})`),
     fixAdvice(failover.fix));
 }
 
@@ -127,7 +128,10 @@ function collectNotices(status) {
     add(backups.overdue ? "Backup overdue" : "Backup waiting", backups.waiting ?? "none has succeeded", backups.failure ? null : backups.fix, backups.due);
   }
 
-  for (const notice of status.binlog_archive?.notices ?? []) add(`Binary logs, ${notice.title.toLowerCase()}`, notice.text);
+  for (const notice of status.binlog_archive?.notices ?? []) {
+    const [, text, fix] = notice.text.match(/^(.*)\. Fix: (.*)$/s) ?? [null, notice.text];
+    add(`Binary logs, ${notice.title.toLowerCase()}`, text, fix);
+  }
 
   for (const node of status.nodes) {
     if (node.detail) add(node.name, node.detail, node.cure);
@@ -142,19 +146,40 @@ function collectNotices(status) {
   return notices;
 }
 
-function noticeItem({ subject, text, fix, since }) {
-  const sinceParts = since ? ["since ", localTime(since), ": "] : [];
-  return el("li", {}, el("b", {}, subject + ":"), " ", ...sinceParts, text, fixAdvice(fix));
+// ownPhrases returns the parts of the notices in which neither a server nor a user can have put a backquote.
+function ownPhrases(status) {
+  const summaries = [status.writes?.reason, ...(status.certificates ?? []).map(certificate => certificate.text)];
+  const conditions = status.nodes.flatMap(node => [...node.conditions, ...node.outlook]);
+
+  // The only argument of waits-to-start is resilver's advice.
+  const hasForeignBackquote = ({ id, object, path, by, channel, source }) =>
+    id !== "waits-to-start" && [object, path, by, channel, source].some(argument => argument?.includes("`"));
+  return [
+    ...summaries.filter(text => text && !text.includes("`")),
+    ...conditions.filter(condition => !hasForeignBackquote(condition)).map(condition => condition.words),
+  ];
+}
+
+function noticeItem({ subject, text, fix, since }, phrases) {
+  const sinceParts = since ? ["since ", timeOf(since), ": "] : [];
+  return el("li", {}, el("b", {}, subject + ":"), " ", ...sinceParts, ...mixedText(text ?? "", phrases), fixAdvice(fix));
 }
 
 function rebuildCard({ name, rebuild }) {
-  const titles = { drill: "is running a drill (test rebuild)", backup: "is taking a backup", rollback: "is restoring its old datadir" };
+  const titles = {
+    drill: "is running a drill (test rebuild)",
+    backup: "is taking a backup",
+    rollback: "is restoring its old datadir",
+    restore: "is restoring the cluster from a backup",
+    "restore-test": "is running a restore test",
+    scan: "is repairing rows",
+  };
   const title = titles[rebuild.trigger] ?? "is being rebuilt";
   const origin = rebuild.donor ? ` from ${rebuild.donor} with ${rebuild.method}` : "";
 
   const currentStep = el("p", {}, el("b", {}, rebuild.step), ": ", steps[rebuild.step]?.[0] ?? "",
     rebuild.activity ? `. Now: ${rebuild.activity}` : "",
-    rebuild.waits ? `. Waiting: ${rebuild.waits}` : "",
+    ...mixedText(rebuild.waits ? `. Waiting: ${rebuild.waits}` : ""),
     fixAdvice(rebuild.cure));
 
   return el("article", { class: "rebuild" },

@@ -10,22 +10,44 @@ export function el(tag, attributes = {}, ...children) {
 
 const timestampPattern = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/;
 
-// fixAdvice renders the sidecar's advice: text between backquotes as code, and timestamps in local time.
-// Use it only for advice. Other text may quote a server or a user, and must not be able to pose as a command.
-export function fixAdvice(text) {
-  if (!text) return text;
-
-  const withLocalTimes = prose => prose.split(timestampPattern).map((part, i) => i % 2 ? localTime(part) : part);
-  const parts = text.split("`").flatMap((part, i) => i % 2 ? el("code", {}, part) : withLocalTimes(part));
-  return el("span", { class: "way" }, ...parts);
+// withTimes renders a summary that resilver wrote, with its timestamps like all others on the page.
+export function withTimes(text) {
+  return (text ?? "").split(timestampPattern).map((part, i) => i % 2 ? timeOf(part) : part);
 }
 
+// ownText also renders what is between backquotes as code. Text that may quote a server or a user, if only the name of
+// a table, must not be able to pose as a command; use mixedText for that.
+export function ownText(text) {
+  return (text ?? "").split("`").flatMap((part, i) => i % 2 ? el("code", {}, part) : withTimes(part));
+}
+
+// pointers are the phrases with which resilver says where to find more, beside or in place of a quoted text.
+const pointers = ["details are in `resilver status`", "details are in `resilver history ID`", "see `resilver plan --provision`"];
+
+// mixedText renders text that may quote a server or a user. It stays as it is, except for the phrases in it that are
+// known to be resilver's own.
+export function mixedText(text, ownPhrases = []) {
+  const phrase = [...ownPhrases, ...pointers].find(phrase => phrase && text.includes(phrase));
+  if (!phrase) return [text];
+
+  return text.split(phrase).flatMap((part, i) => [...(i ? ownText(phrase) : []), ...mixedText(part, ownPhrases)]);
+}
+
+// fixAdvice renders the sidecar's advice on a line of its own.
+export function fixAdvice(text) {
+  return text ? el("span", { class: "way" }, ...ownText(text)) : null;
+}
+
+// formatSeconds writes a duration as the sidecar's texts do.
 export function formatSeconds(seconds) {
   if (seconds === null || seconds === undefined) return "–";
-  if (seconds < 10) return seconds.toFixed(1) + " s";
-  if (seconds < 60) return Math.round(seconds) + " s";
-  if (seconds < 3600) return Math.floor(seconds / 60) + " min " + Math.round(seconds % 60) + " s";
-  return Math.floor(seconds / 3600) + " h " + Math.floor(seconds % 3600 / 60) + " min";
+  if (seconds < 10) return seconds.toFixed(1) + "s";
+
+  const whole = Math.round(seconds);
+  const twoDigits = n => String(Math.floor(n)).padStart(2, "0");
+  if (whole < 60) return whole + "s";
+  if (whole < 3600) return `${Math.floor(whole / 60)}m${twoDigits(whole % 60)}s`;
+  return `${Math.floor(whole / 3600)}h${twoDigits(whole % 3600 / 60)}m`;
 }
 
 export function formatBytes(size) {
@@ -40,12 +62,14 @@ export function formatBytes(size) {
   return size.toFixed(decimals) + " " + units[unit];
 }
 
-// localTime renders a timestamp in the browser's time zone. The tooltip shows it as the logs do.
-export function localTime(timestamp) {
+// timeOf renders a timestamp in UTC, like the logs, the restorable window and the messages that the page quotes. The
+// tooltip shows it in the browser's time zone.
+export function timeOf(timestamp) {
   if (!timestamp) return el("span", {}, "–");
 
-  const text = new Date(timestamp).toLocaleString([], { dateStyle: "medium", timeStyle: "medium" });
-  return el("time", { datetime: timestamp, title: timestamp }, text);
+  const date = new Date(timestamp);
+  const text = date.toISOString().slice(0, 19).replace("T", " ") + " UTC";
+  return el("time", { datetime: timestamp, title: date.toLocaleString([], { dateStyle: "medium", timeStyle: "long" }) }, text);
 }
 
 // update replaces the children of parent with the result of render, but only if data has changed since the last call.

@@ -1,4 +1,4 @@
-import { el, formatSeconds, localTime, update } from "./text.js";
+import { el, formatSeconds, timeOf, update } from "./text.js";
 
 const svgNamespace = "http://www.w3.org/2000/svg";
 
@@ -52,9 +52,9 @@ function nodeCard(node, virtualIPs) {
     el("h3", {}, node.name, " ", el("small", {}, roleLabel(node))),
     el("p", { class: "health" }, healthLabel(node)),
     el("p", {}, facts.join(", ") || "\u00a0"),
-    node.rows_proven ? el("p", { class: "fine" }, "rows last verified: ", localTime(node.rows_proven)) : null,
+    node.rows_proven ? el("p", { class: "fine" }, "rows last verified: ", timeOf(node.rows_proven)) : null,
     node.rows?.omitted ? el("p", { class: "fine" }, "tables excluded from scans: " + node.rows.omitted) : null,
-    el("p", { class: "fine" }, [node.version, node.address].filter(Boolean).join(" at ")));
+    el("p", { class: "fine" }, [node.version, node.address].filter(Boolean).join(" at\u00a0")));
 }
 
 function arbiterCard(arbiter) {
