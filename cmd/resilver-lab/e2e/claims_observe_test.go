@@ -28,6 +28,8 @@ const (
 	claimGrace = 13 * time.Second
 	// stallThreshold is how long resilver deliberately tolerates a primary that completes no commit.
 	stallThreshold = 10 * time.Second
+	// defaultPrimaryLease is how long a primary stays writable without a quorum.
+	defaultPrimaryLease = 5 * time.Second
 )
 
 // serverFacts is what a server has shown to root. It is zero if the server hangs or has no free connection.
@@ -240,7 +242,15 @@ func (c *claimChecker) checkDowntime(ctx context.Context, primary *lab.Node) {
 		recorded := time.Duration(*record.OutageSeconds * float64(time.Second))
 		seen := ended.Sub(began)
 		understated := seen-recorded > tolerance && record.Ended.After(c.overlapUntil)
-		if understated || recorded-seen > tolerance {
+
+		// The record counts from the last contact. An isolated primary without semi-sync goes on until its lease ends,
+		// but only for clients on its side of the partition, and those commits are lost.
+		var isolatedFor time.Duration
+		if !record.Failover.Lossless {
+			isolatedFor = defaultPrimaryLease
+		}
+
+		if understated || recorded-seen > tolerance+isolatedFor {
 			c.t.Errorf("false claim: the failover to %s is recorded with a downtime of %s, but the clients had %s", record.Node, recorded, seen)
 		}
 	}
