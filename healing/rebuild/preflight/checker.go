@@ -119,6 +119,7 @@ func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.R
 
 // observeSelf stores the state of the local server, or its last known state, in c.facts.
 func (c *factCollector) observeSelf() {
+	c.observed = c.checker.markData()
 	c.facts.Self = c.checker.Server.Observe(c.ctx)
 	if !c.facts.Self.Reachable {
 		c.checkDownServer()
@@ -226,6 +227,7 @@ type factCollector struct {
 	role     state.RoleVerdict
 	restore  *state.Restore   // the cluster's last one, or nil
 	lastSeen *mysqld.LastSeen // set only if the local mysqld is known to be down
+	observed dataMark         // taken just before facts.Self
 
 	// checkStaging sets these.
 	datadirPath         string // empty unless the datadir can be swapped

@@ -107,7 +107,7 @@ func (c *factCollector) compareGTIDs() (executed string) {
 	}
 
 	if c.facts.Errant.UnknownReason() == "" && !c.hasNothingToLose() {
-		errant, err := c.checker.mergeAndRecordErrant(c.facts.Errant.Problem, c.facts.Primary.Observation)
+		errant, err := c.mergeAndRecordErrant(c.facts.Errant.Problem)
 		c.facts.Errant = policy.CheckResultOf(errant, err)
 	}
 	return executed

@@ -321,6 +321,7 @@ func (c *Checker) FindErrant(ctx context.Context, view state.View, lastResult mo
 // those in the stored [ErrantRecord], which it updates. A set that differs from knownSet is confirmed by repeating the
 // comparison.
 func (c *factCollector) findErrantGTIDs(knownSet string) (string, error) {
+	c.observed = c.checker.markData()
 	c.facts.Self = c.checker.Server.Observe(c.ctx)
 	if !c.facts.Self.Reachable {
 		return "", errors.New(c.facts.Self.Err)
@@ -348,7 +349,7 @@ func (c *factCollector) findErrantGTIDs(knownSet string) (string, error) {
 	if err := c.checker.clearErrantIfOnPrimary(c.ctx, primary); err != nil { // the recorded GTIDs then stay errant
 		c.checker.Logger.Debug("cannot determine whether the primary now has this node's errant transactions", "error", err)
 	}
-	return c.checker.mergeAndRecordErrant(check.Errant, primary.Observation)
+	return c.mergeAndRecordErrant(check.Errant)
 }
 
 // isKnownDataless reports whether an earlier check has found that none of errantGTIDs changes data. That finding still

@@ -1,7 +1,9 @@
 package preflight
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -35,6 +37,34 @@ type ErrantRecord struct {
 const maxErrantRecords = 16
 
 func (o *Options) errantRecordPath() string { return filepath.Join(o.StateDir, "own.json") }
+
+// dataMark identifies the local server's data at one moment. A comparison with the primary takes seconds, in which a
+// rebuild can replace the datadir, or a rollback can reset the binary logs. Its result must not be recorded then.
+type dataMark struct {
+	dataID    string // empty if unknown
+	newestLog string // empty if unknown
+}
+
+var errDataReplaced = errors.New("the node's data was replaced during the comparison with the primary")
+
+// markData returns the current dataMark. Parts that cannot be read stay empty.
+func (o *Options) markData() dataMark {
+	lastSeen, err := o.LastSeenReader.LastSeen()
+	if err != nil {
+		return dataMark{}
+	}
+
+	mark := dataMark{dataID: lastSeen.DataID()}
+	if newestLog, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Newest(); err == nil {
+		mark.newestLog = newestLog
+	}
+	return mark
+}
+
+// replacedBy reports whether the data that m describes is known to be gone at the later mark.
+func (m dataMark) replacedBy(later dataMark) bool {
+	return m.dataID != "" && m.dataID != later.dataID || binlog.WasReset(m.newestLog, later.newestLog)
+}
 
 // loadErrantRecord returns the stored record of the current datadir's errant GTIDs, which is zero if there is none. It
 // also returns that datadir's id, and the records of all datadirs by id. It deletes the record if an operator has reset
@@ -88,14 +118,20 @@ func (e ErrantRecord) hiddenBy(primary state.Observation) (string, error) {
 }
 
 // recordErrant adds errantGTIDs to the current datadir's [ErrantRecord] in resilver's state directory. A new record
-// also stores the primary's GTID position. It does nothing on MySQL, which needs no such record.
-func (o *Options) recordErrant(errantGTIDs string, primary state.Observation) error {
+// also stores the primary's GTID position. observed is the data in which the GTIDs were found. It does nothing on MySQL,
+// which needs no such record.
+func (o *Options) recordErrant(errantGTIDs string, observed dataMark, primary state.Observation) error {
 	if primary.Flavor != "mariadb" || errantGTIDs == "" {
 		return nil
 	}
 	record, dataID, records, err := o.loadErrantRecord()
 	if err != nil || dataID == "" {
 		return err
+	}
+
+	current := o.markData()
+	if observed.replacedBy(current) || current.dataID != dataID {
+		return errDataReplaced
 	}
 
 	if record.GTIDs == "" {
@@ -108,14 +144,7 @@ func (o *Options) recordErrant(errantGTIDs string, primary state.Observation) er
 		return err
 	}
 	record.GTIDs = merged
-
-	lastSeen, err := o.LastSeenReader.LastSeen()
-	if err != nil {
-		return err
-	}
-	if newestLog, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Newest(); err == nil {
-		record.Log = newestLog
-	}
+	record.Log = cmp.Or(current.newestLog, record.Log)
 
 	if records == nil {
 		records = map[string]ErrantRecord{}
@@ -209,12 +238,13 @@ func (o *Options) hasSameTransaction(ctx context.Context, node, gtid string) (bo
 // mergeAndRecordErrant returns all of this node's errant GTIDs, given those that a comparison with the primary has just
 // found (visible). On MariaDB, a comparison misses an errant GTID once the primary's sequence numbers have passed it.
 // So on MariaDB it adds such GTIDs from the stored [ErrantRecord], and stores the result there.
-func (o *Options) mergeAndRecordErrant(visible string, primary state.Observation) (string, error) {
-	set, err := o.AddHiddenErrant(visible, primary)
+func (c *factCollector) mergeAndRecordErrant(visible string) (string, error) {
+	primary := c.facts.Primary.Observation
+	set, err := c.checker.AddHiddenErrant(visible, primary)
 	if err != nil {
 		return set, err
 	}
-	return set, o.recordErrant(set, primary)
+	return set, c.checker.recordErrant(set, c.observed, primary)
 }
 
 // refusedGTIDPattern extracts the GTID from the error with which a MariaDB source refuses a replica.

@@ -98,6 +98,33 @@ func TestErrantRecordIsDroppedWhenObsolete(t *testing.T) {
 	}
 }
 
+// TestComparisonOfReplacedDataIsNotRecorded ends a comparison after a rebuild or a rollback that began during it. A
+// record would report errant transactions that no log holds, and so could never be archived.
+func TestComparisonOfReplacedDataIsNotRecorded(t *testing.T) {
+	for name, replace := range map[string]func(*Checker, string){
+		"rebuilt": func(s *Checker, _ string) {
+			other, _, _ := replicaWithErrantRows(t)
+			s.LastSeenReader = other.LastSeenReader
+		},
+		"rolled back": func(_ *Checker, dir string) { writeOnlyBinlog(t, dir, 1) },
+	} {
+		s, db3, db2 := replicaWithErrantRows(t)
+		writeOnlyBinlog(t, db3.Datadir, 7)
+		comparison := factCollector{checker: s, ctx: t.Context(), observed: s.markData()}
+		comparison.facts.Primary = &db2.state
+
+		replace(s, db3.Datadir)
+		if _, err := comparison.mergeAndRecordErrant("0-1-70"); !errors.Is(err, errDataReplaced) {
+			t.Errorf("%s: the comparison ended with %v", name, err)
+		}
+
+		db2.state.Observation.Executed = "0-1-200,0-2-90"
+		if errant := findErrantSet(t, s, db3, db2.state); errant != "" {
+			t.Errorf("%s: the new data has the errant GTIDs %s", name, errant)
+		}
+	}
+}
+
 // writeOnlyBinlog replaces the binary logs in dir with a single one of that number.
 func writeOnlyBinlog(t *testing.T, dir string, number int) {
 	was, err := filepath.Glob(filepath.Join(dir, "bin.0*"))
