@@ -95,18 +95,19 @@ func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.R
 	defer cancel()
 
 	collector := factCollector{
-		checker:    c,
-		ctx:        ctx,
-		view:       view,
-		role:       policy.LocalRoleOf(view, req, c.Policy()),
-		rollback:   req.Rollback,
-		wipeFirst:  req.WipeFirst,
-		provision:  req.Provision,
-		manual:     req.Manual,
-		rowsOnly:   req.RowsOnly,
-		rejoin:     req.Rejoin,
-		mayArchive: c.Policy().ArchivesErrant() || req.Archive,
-		listings:   req.Listings,
+		checker:     c,
+		ctx:         ctx,
+		view:        view,
+		role:        policy.LocalRoleOf(view, req, c.Policy()),
+		rollback:    req.Rollback,
+		wipeFirst:   req.WipeFirst,
+		provision:   req.Provision,
+		manual:      req.Manual,
+		rowsOnly:    req.RowsOnly,
+		rejoin:      req.Rejoin,
+		mayArchive:  c.Policy().ArchivesErrant() || req.Archive,
+		listings:    req.Listings,
+		awaitDonors: req.Manual || req.From != "",
 	}
 	collector.observeSelf()
 	if req.Restore != nil {
@@ -239,14 +240,15 @@ type factCollector struct {
 	keys keystore.Keys // set by checkKeys
 
 	// These come from the [policy.RebuildRequest].
-	rollback   bool
-	wipeFirst  bool
-	provision  bool
-	rowsOnly   bool
-	rejoin     bool
-	mayArchive bool // errant transactions may be archived
-	manual     bool // the operator may just have fixed a problem, so cached refusals are checked again
-	listings   policy.Listings
+	rollback    bool
+	wipeFirst   bool
+	provision   bool
+	rowsOnly    bool
+	rejoin      bool
+	mayArchive  bool // errant transactions may be archived
+	manual      bool // the operator may just have fixed a problem, so cached refusals are checked again
+	awaitDonors bool // a donor that is slightly behind may catch up
+	listings    policy.Listings
 
 	facts policy.Facts
 }

@@ -15,6 +15,13 @@ import (
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// A donor candidate that lacks transactions of this node gets donorCatchUpTimeout to apply them.
+const (
+	donorCatchUpTimeout = 2 * time.Second
+	donorPollInterval   = 50 * time.Millisecond
 )
 
 // queryPeers fetches the state of the donor candidates, or only of requestedDonor if that is set. It then fetches the
@@ -172,7 +179,26 @@ func (c *factCollector) checkDonorGTIDs(donor *policy.DonorFacts, localExecuted 
 		donor.Missing = policy.CheckResultOf("", nil)
 		return
 	}
-	donor.Missing = policy.CheckResultOf(c.missingOnDonor(localExecuted, donorExecuted))
+
+	// Two healthy replicas take turns being a few transactions ahead. That must not refuse an operator's request,
+	// which nothing retries.
+	latest := donor.State.Observation
+	_ = retry.Until(c.ctx, donorCatchUpTimeout, donorPollInterval, func() (bool, error) {
+		donor.Missing = policy.CheckResultOf(c.missingOnDonor(localExecuted, latest.Executed))
+		if donor.Missing.Problem == "" || !c.awaitDonors || !isReplicating(&latest) {
+			return true, nil
+		}
+
+		peer, err := FetchPeerState(c.ctx, c.checker.Peers, donor.Node)
+		latest = peer.Observation
+		return err != nil, nil
+	})
+}
+
+// isReplicating reports whether both replication threads of the observed server run.
+func isReplicating(obs *state.Observation) bool {
+	src := obs.Source()
+	return src != nil && src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning
 }
 
 // missingOnDonor returns the GTIDs that a donor must have but lacks. It must have every transaction that this node
