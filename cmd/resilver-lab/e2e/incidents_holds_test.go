@@ -136,6 +136,9 @@ func primaryDiesWithFullStateDirs(r *incidentRun) {
 		moveToDisk(r.t, filepath.Join(n.StateDir(), "raft"), mountSmallDisk(r.t, "128m"))
 		must(r.t, n.Start(r.ctx))
 		r.awaitHealthyCluster()
+
+		// The record is outdated until a Raft leader is elected, if this node was the leader.
+		awaitSemiSyncClients(r.t, r.db1, semiSyncs[r.Engine()], "2")
 		r.pause(5 * time.Second) // a replica that has just restarted cannot show what it had acknowledged
 		r.awaitProtected()
 	}
