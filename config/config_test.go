@@ -127,7 +127,7 @@ func TestProblemsHavePositions(t *testing.T) {
 		"dotted first slip":  {minimal + "polcy.mode: heal\n", "f.yaml:2:1: polcy.mode: unknown key; did you mean policy.mode?"},
 		"dotted value":       {minimal + "lease.ttl: soon\n", `f.yaml:2:12: lease.ttl: "soon": not a duration; use a duration such as 90s or 7d`},
 		"below a value":      {minimal + "state_dir.x: /a\nlog.: 1\n", "f.yaml:2:1: state_dir.x: unknown key; remove it\nf.yaml:3:1: log.: unknown key; remove it"},
-		"duplicate section":  {minimal + "log:\nlog:\n", "f.yaml:3:1: log: duplicate key, first set on line 2; keep one"},
+		"duplicate section":  {minimal + "log:\n  level: info\nlog:\n  format: json\n", "f.yaml:4:1: log: duplicate key, first set on line 2; move its keys into that section"},
 		"second document":    {minimal + "---\nlog: {}\n", "f.yaml:2:1: a second YAML document starts on this line; keep one document"},
 		"trailing dashes":    {minimal + "---\n", "f.yaml:2:1: a second YAML document starts on this line; keep one document"},
 		"after dots":         {minimal + "...\nlog: {}\n", "f.yaml:3:1: a second YAML document starts on this line; keep one document"},

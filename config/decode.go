@@ -96,7 +96,11 @@ func (d *decoder) forEachEntry(n *yaml.Node, path string, visit func(path string
 		case key.Tag == "!!merge":
 			d.report(key, path, "merge keys are not supported", "list each key explicitly")
 		case seen:
-			d.report(key, keyPath, fmt.Sprintf("duplicate key, first set on line %d", line), "keep one")
+			fix := "keep one"
+			if value.Kind == yaml.MappingNode { // keeping one would drop the other's settings
+				fix = "move its keys into that section"
+			}
+			d.report(key, keyPath, fmt.Sprintf("duplicate key, first set on line %d", line), fix)
 		default:
 			d.lines[keyPath] = key.Line
 			visit(keyPath, key, value)

@@ -117,7 +117,8 @@ func (r *Repository) noTimelineError(ctx context.Context, req RecoveryRequest, t
 	var err error
 	switch {
 	case len(timelines) > 0:
-		err = fmt.Errorf("%w: %s", ErrUnreachable, describeWindows(ctx, timelines))
+		err = fmt.Errorf("%w: %s; if the target is too recent to be archived, wait a minute and repeat the command",
+			ErrUnreachable, describeWindows(ctx, timelines))
 	case req.Backup != "":
 		err = fmt.Errorf("%w: no timeline in %s continues from backup %s; omit the ID, or see `resilver backup list`", ErrUnreachable, r, req.Backup)
 	default:

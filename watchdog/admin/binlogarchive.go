@@ -85,7 +85,7 @@ func (s *ArchiveStatus) describeWindow(now time.Time) string {
 	case s.Until.IsZero():
 		return "nothing is archived yet"
 	case s.From.IsZero():
-		return fmt.Sprintf("timeline %d is not restorable until it has a backup", s.Timeline)
+		return fmt.Sprintf("timeline %d is not restorable until it has a backup, and the archive has caught up with that", s.Timeline)
 	}
 	// Only whole seconds can be targets.
 	from := s.From.Add(time.Second - 1).Truncate(time.Second)

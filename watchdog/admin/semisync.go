@@ -67,7 +67,11 @@ func NewSemiSync(configuredMode state.SemiSyncMode, record *state.PrimaryRecord,
 	case len(s.Replicas) == 0:
 		s.setState(SemiSyncProtected, "protected"+record.Exceptions().Caveat()+", but no replica is left to acknowledge new commits")
 	default:
-		s.setState(SemiSyncProtected, fmt.Sprintf("protected, each commit waits for %d of %s", s.WaitFor, strings.Join(s.Replicas, ", "))+record.Exceptions().Caveat())
+		awaited := strings.Join(s.Replicas, ", ")
+		if s.WaitFor != len(s.Replicas) {
+			awaited = fmt.Sprintf("%d of %s", s.WaitFor, awaited)
+		}
+		s.setState(SemiSyncProtected, "protected, each commit waits for "+awaited+record.Exceptions().Caveat())
 	}
 	return s
 }

@@ -208,5 +208,5 @@ func (s *Status) failoverSummary() string {
 	case s.writes().Node == "" && !s.writes().Unknown:
 		return text + "; no replica has taken over"
 	}
-	return text + "; readiness unknown, because the primary's sidecar has not reported it"
+	return text + "; readiness unknown, because the primary's sidecar has not reported it yet"
 }

@@ -90,8 +90,8 @@ func retryHint(node string) string {
 // replaceDatadirHint returns the advice to move the datadir aside, initialise an empty server and clone into that. It
 // is for errant transactions that cannot be archived. The old datadir then has the only copy of them.
 func replaceDatadirHint(node string) string {
-	return "stop mysqld on " + node + ", move its datadir and binary logs aside and keep them, initialise an empty server " +
-		"and run `resilver rebuild --provision`; see docs/errant.md"
+	return "stop mysqld on " + node + ", move its datadir and binary logs aside and keep them, initialise an empty server, " +
+		"and run `resilver install` and `resilver rebuild --provision`; see docs/errant.md"
 }
 
 // checkNoErrantData requires that the local node has no errant transactions that change data. It is used if such

@@ -63,7 +63,7 @@ func (in Input) canFlashback() (ok bool, whyNot string) {
 	case rejoin.Crash.UnknownReason() != "":
 		return false, rejoin.Crash.UnknownReason()
 	case rejoin.Undo.UnknownReason() != "":
-		return false, rejoin.Undo.UnknownReason()
+		return false, "it is unknown whether the errant transactions can be rolled back: " + rejoin.Undo.UnknownReason()
 	case rejoin.Undo.Problem != "":
 		return false, "the errant transactions cannot be rolled back: " + rejoin.Undo.Problem
 	}

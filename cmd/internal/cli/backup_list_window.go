@@ -73,7 +73,7 @@ func (windows timelineWindows) print(out io.Writer) {
 		case w.Broken != nil:
 			period = "none: see below"
 		case w.timeline.HasBackup():
-			period = "none: the segments do not reach a backup"
+			period = "none yet: the archive has not caught up with a backup"
 		}
 		rows = append(rows, []string{strconv.Itoa(w.timeline.Number), w.timeline.Cluster, period, oldest})
 	}

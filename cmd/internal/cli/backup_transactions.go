@@ -289,7 +289,8 @@ func (s *transactionSearch) print(ctx context.Context, out transactionsOutput) {
 func (s *transactionSearch) nothingFoundText() string {
 	switch {
 	case s.wholeTimeline:
-		return fmt.Sprintf("No transaction matches %q. Descriptions look like \"DELETE shop.orders\" and \"DROP TABLE shop.orders\".", s.match)
+		return fmt.Sprintf("No transaction matches %q. Descriptions look like \"DELETE shop.orders\" and \"DROP TABLE shop.orders\".\n"+
+			"A transaction appears only once it is archived, by default within a minute. If it is newer, repeat the command.", s.match)
 	case s.match != "":
 		return fmt.Sprintf("No transaction in this period matches %q. Widen it with --around 1h, or give only --match.", s.match)
 	}

@@ -97,7 +97,7 @@ func failOverBesideADump(r *incidentRun) {
 		r.awaitAcknowledgers(1)
 
 		failOverWithoutDB2(r)
-		awaitStatusText(r.t, r.db3, "each commit waits for 1 of db2")
+		awaitStatusText(r.t, r.db3, "each commit waits for db2")
 		return execAll(ctx, dump, "SELECT COUNT(*) FROM lab.faults", "COMMIT") // the dump was not disturbed
 	}))
 }
@@ -111,7 +111,7 @@ func stoppedApplierLeavesAndReturns(r *incidentRun) {
 	r.requireApplier(r.db2, "No")
 
 	r.startStoppedPrograms()
-	awaitStatusText(r.t, r.db1, "each commit waits for 1 of db3")
+	awaitStatusText(r.t, r.db1, "each commit waits for db3")
 	r.awaitAcknowledgers(1)
 	r.requireApplier(r.db2, "No")
 	r.sql(r.db2, startApplier)

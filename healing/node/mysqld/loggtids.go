@@ -61,7 +61,7 @@ func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen) (executed,
 func addLoggedGTIDs(ctx context.Context, set string, logs binlog.Logs, flavor string) (string, error) {
 	logged, err := logs.GTIDs(ctx, flavor)
 	if errors.Is(err, rowlog.ErrEncrypted) {
-		return "", fmt.Errorf("%w, and only a running mysqld can decrypt it: start mysqld, or if it cannot start, move its datadir and binary logs aside, initialise an empty server and run `resilver rebuild --provision`", err)
+		return "", fmt.Errorf("%w, and only a running mysqld can decrypt it: start mysqld, or if it cannot start, move its datadir and binary logs aside, initialise an empty server, and run `resilver install` and `resilver rebuild --provision`", err)
 	}
 	if err != nil {
 		return "", err
