@@ -62,7 +62,7 @@ func (p *procedures) follow(page, heading string) {
 
 	addresses := strings.NewReplacer("10.0.0.11", p.net.Address("db1"), "10.0.0.12", p.net.Address("db2"),
 		"10.0.0.13", p.net.Address("arb"), "10.0.0.21", p.newAddress)
-	args, found := strings.CutPrefix(addresses.Replace(strings.TrimSpace(line)), "resilver setup ")
+	args, found := strings.CutPrefix(addresses.Replace(strings.TrimSpace(line)), "bin/resilver setup ")
 	if !found {
 		p.t.Fatalf("%q has no setup command: %q", heading, line)
 	}

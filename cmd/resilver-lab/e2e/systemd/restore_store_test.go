@@ -46,9 +46,9 @@ func (r *recovery) encryptBackups(m *machine) string {
 	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // the kind that distributions' age-keygen makes
 	r.must(err)
 
-	keys := strings.Join(manualBlocks(r.t, backupsPage, "Encryption with age")[0][1:], "\n") // the file ends with the section backup
+	keys := strings.Join(manualBlocks(r.t, backupsPage, "Encryption with age")[0], "\n")
 	m.writeConfig(m.sh("cat "+configFile) + "\n" + strings.Replace(keys, "age1...", identity.Recipient().String(), 1))
-	r.enter(m, manualCommand(r.t, backupsPage, "Then run"))
+	r.enter(m, manualCommand(r.t, backupsPage, "Create a key pair"))
 	return identity.String()
 }
 
