@@ -1,6 +1,9 @@
 package state
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // This file is about a primary that runs, but on which clients cannot commit.
 
@@ -64,6 +67,25 @@ func (v View) impairedWrites(maxAge time.Duration) Writes {
 		w.Hint += ". To promote a replica instead, run `" + ForceCommand + "` on any node"
 	}
 	return w
+}
+
+// withFullDisk marks the writes as unconfirmed if the primary's disk is full and it commits nothing. A statement that
+// needs space in a tablespace fails instead of waiting, so no commit stalls, and the server looks like an idle one.
+func (v View) withFullDisk(w Writes) Writes {
+	primary := v.Nodes[w.Node]
+	reported := primary.ReportedState()
+	disk := cmp.Or(reported.Get(DiskFull), reported.Get(NoInodes))
+	if w.Blocked || disk.ID == "" || primary.Committing {
+		return w
+	}
+
+	return Writes{
+		Node:    w.Node,
+		Blocked: true,
+		Unknown: true,
+		Reason:  w.Node + " commits nothing, and writes may be failing, because " + disk.Message(),
+		Hint:    disk.HintOn(w.Node),
+	}.withProblemOf(w)
 }
 
 // SQLPortCondition returns [SQLPortUnreachable] if most other data nodes report that they cannot connect to this node's

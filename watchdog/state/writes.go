@@ -81,7 +81,7 @@ func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
 	if impaired.Node == w.Node {
 		return impaired.withProblemOf(w)
 	}
-	return v.withBlockedCommits(w, maxAge)
+	return v.withFullDisk(v.withBlockedCommits(w, maxAge))
 }
 
 // withProblemOf returns w with other.Reason and other.Hint appended to its own. If other.Reason is empty, it returns w

@@ -321,7 +321,16 @@ func forceDespiteLongWrite(r *incidentRun) {
 }
 
 func forceDespiteFullDisk(r *incidentRun) {
+	r.sql(r.db1, "CREATE TABLE lab.counter (id INT PRIMARY KEY, n INT)", "INSERT INTO lab.counter VALUES (1, 0)")
 	free := fillHostDisk(r.failoverLab, r.db1)
+
+	// The clients' inserts fail without waiting if their table fills up before the binary log. An update needs no space
+	// in the table, so it is sure to wait.
+	go func() {
+		for r.db1.ExecSQL(r.ctx, "UPDATE lab.counter SET n = n + 1") == nil {
+			continue
+		}
+	}()
 	r.requireNoWritesReported(state.CommitsStalled)
 
 	r.requireRefusal("`"+state.ForceCommand+"`", "switch")
