@@ -14,10 +14,11 @@ var (
 	incidentName = regexp.MustCompile(`^[a-z]+(-[a-z]+)+$`)
 )
 
-// TestEvidenceExists checks that the tests and incidents that reliability.md cites exist.
+// TestEvidenceExists checks that the tests, incidents and parts of `make proof` that reliability.md cites exist.
 func TestEvidenceExists(t *testing.T) {
 	tests := readTestSources(t)
 	incidents := readFiles(t, "cmd/resilver-lab/e2e", "incidents_*_test.go")
+	proofParts := readFiles(t, ".ci", "proof")
 
 	cited := 0
 	for _, code := range parsePage("", readFiles(t, "docs", "reliability.md")).code {
@@ -26,7 +27,7 @@ func TestEvidenceExists(t *testing.T) {
 		case testName.MatchString(code):
 			exists = strings.Contains(tests, "\nfunc "+code+"(")
 		case incidentName.MatchString(code):
-			exists = strings.Contains(incidents, `"`+code+`"`)
+			exists = strings.Contains(incidents, `"`+code+`"`) || strings.Contains(proofParts, "\npart "+code+" ")
 		default:
 			continue
 		}
