@@ -61,8 +61,8 @@ func buildPrograms(t *testing.T) (dir string) {
 	return dir
 }
 
-// newMachine starts a machine and installs the units, but does not enable them.
-func newMachine(t *testing.T) *machine {
+// startStockMachine starts a machine with MariaDB and without resilver.
+func startStockMachine(t *testing.T) *machine {
 	t.Helper()
 	image, err := testmachine.Image(t.Context(), "bookworm", t.Logf)
 	if err != nil {
@@ -72,7 +72,13 @@ func newMachine(t *testing.T) *machine {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := machineOf(t, b, "db1", mariadb)
+	return machineOf(t, b, "db1", mariadb)
+}
+
+// newMachine starts a machine and installs the units, but does not enable them.
+func newMachine(t *testing.T) *machine {
+	t.Helper()
+	m := startStockMachine(t)
 	m.copyPrograms(buildPrograms(t))
 	for _, command := range unitCommands(t) {
 		if strings.HasPrefix(command, "install ") {

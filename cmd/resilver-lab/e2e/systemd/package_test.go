@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"resilver/cmd/resilver-lab/testmachine"
 )
 
 const repository = "../../../.."
@@ -62,15 +60,7 @@ func TestPackage(t *testing.T) {
 	first, rpm := buildPackages(t, "v1.2.0")
 	next, _ := buildPackages(t, "1.2.0+12.gabc12345")
 	t.Run("RPM", func(t *testing.T) { checkRPMContents(t, rpm) })
-	image, err := testmachine.Image(t.Context(), "bookworm", t.Logf)
-	if err != nil {
-		t.Fatal(err)
-	}
-	b, err := testmachine.Start(t.Context(), image, "db1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := machineOf(t, b, "db1", mariadb)
+	m := startStockMachine(t)
 	m.must(m.CopyFromHost(t.Context(), first, "/root/first.deb"))
 	m.must(m.CopyFromHost(t.Context(), next, "/root/next.deb"))
 

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"resilver/cmd/internal/version"
-	"resilver/cmd/resilver-lab/testmachine"
 )
 
 // TestPackageUpgradesPreviousRelease checks that both package managers take this tree's packages for an upgrade of
@@ -27,15 +26,7 @@ func TestPackageUpgradesPreviousRelease(t *testing.T) {
 		t.Errorf("%s is %s, want 1", comparison, got)
 	}
 
-	image, err := testmachine.Image(t.Context(), "bookworm", t.Logf)
-	if err != nil {
-		t.Fatal(err)
-	}
-	started, err := testmachine.Start(t.Context(), image, "db1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := machineOf(t, started, "db1", mariadb)
+	m := startStockMachine(t)
 	m.must(m.CopyFromHost(t.Context(), oldDeb, "/root/old.deb"))
 	m.must(m.CopyFromHost(t.Context(), newDeb, "/root/new.deb"))
 	m.sh("dpkg --install /root/old.deb")
