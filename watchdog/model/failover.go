@@ -17,6 +17,9 @@ type LeaseRenewal struct {
 	Extend bool `json:"open"`
 	// Stopping means that the sidecar was told to stop, for example because its host or container is shutting down.
 	Stopping bool `json:"leaves,omitempty"`
+	// SidecarStart tells one sidecar process from the next: it is the time from boot until the sender started. It is
+	// zero if the sender is the standby fence process, or a release before 0.6.
+	SidecarStart time.Duration `json:"sidecar_start,omitempty"`
 	// UnresponsiveFor is the time since the primary's mysqld last responded.
 	UnresponsiveFor time.Duration `json:"silent"`
 	// Last is its state at that time; nil if it has not responded since the sidecar started.
@@ -71,7 +74,7 @@ type Liveness struct {
 	UnresponsiveFor time.Duration `json:"silent"`
 	SinceRenewal    time.Duration `json:"unrenewed"`
 	// SidecarStopped means that the primary's sidecar was told to stop shortly before mysqld was last known to be
-	// alive.
+	// alive, and that no new sidecar has found mysqld running since.
 	SidecarStopped bool `json:"left,omitempty"`
 	// SinceProbeReply is the time since mysqld last answered a direct probe; nil if it has not since the last
 	// renewal.

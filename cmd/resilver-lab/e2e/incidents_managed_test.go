@@ -107,6 +107,18 @@ var managedIncidents = []incident{
 		after: startStoppedReceivers,
 	},
 	{
+		name:    "managed-primary-dies-after-sidecar-restart",
+		managed: state.SemiSyncAuto,
+		before: func(r *incidentRun) {
+			must(r.t, r.db1.StopSidecar(r.ctx))
+			must(r.t, r.db1.StartSidecar())
+			r.requireProtectedPrimary(r.db1)
+		},
+		event: primaryDies,
+		want:  outcome{newPrimary: true, downtime: failoverDowntime},
+		after: func(r *incidentRun) { r.awaitLosslessFailovers(r.db2, 1) },
+	},
+	{
 		name:    "managed-recorded-replica-is-missing",
 		managed: state.SemiSyncAuto,
 		before: func(r *incidentRun) {

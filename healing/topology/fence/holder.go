@@ -58,6 +58,7 @@ type LeaseHolder struct {
 	writeMu   sync.Mutex    // serializes writes to the store
 	fenceLock chan struct{} // semaphore, held during Fence
 
+	sidecarStart   time.Duration             // when this holder was created; zero in the standby process
 	drainNoticedAt atomic.Pointer[time.Time] // when a probe first found the DrainMark; nil without one
 
 	mu           sync.Mutex
@@ -79,6 +80,10 @@ func NewLeaseHolder(opts Options) *LeaseHolder {
 		fenceLock:    make(chan struct{}, 1),
 		lastAlive:    opts.Clock(),
 	}
+	if !opts.Standby {
+		h.sidecarStart = opts.Clock()
+	}
+
 	var err error
 	if h.lease, err = opts.Store.LoadLeaseConfig(); err != nil {
 		opts.Logger.Warn("cannot read the saved primary lease; it will be acquired again", "error", err)

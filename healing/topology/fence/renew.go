@@ -42,6 +42,7 @@ func (h *LeaseHolder) renewalRequest(lease *LeaseConfig, extend bool) (req model
 		TTL:             lease.TTL,
 		Extend:          extend,
 		Stopping:        h.stopping.Load(),
+		SidecarStart:    h.sidecarStart,
 		UnresponsiveFor: now - h.lastAlive,
 		Last:            h.history.report(now),
 		Shutdown:        h.shutdown.report(),

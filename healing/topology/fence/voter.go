@@ -20,11 +20,12 @@ type LeaseVoter struct {
 	mu            sync.Mutex
 	promisedUntil time.Time // when the last promise to any node expires
 
-	primary          string    // the node that the fields below describe
-	aliveAt          time.Time // when its mysqld was last known to respond
-	renewedAt        time.Time // when its last renewal arrived
-	probeReplyAt     time.Time // when its mysqld last answered this voter's probe; reset by a renewal
-	sidecarStoppedAt time.Time // when its sidecar announced that it was stopping
+	primary          string        // the node that the fields below describe
+	aliveAt          time.Time     // when its mysqld was last known to respond
+	renewedAt        time.Time     // when its last renewal arrived
+	probeReplyAt     time.Time     // when its mysqld last answered this voter's probe; reset by a renewal
+	sidecarStoppedAt time.Time     // when its sidecar announced that it was stopping
+	stoppedSidecar   time.Duration // the SidecarStart of that announcement
 	probeReply       model.ProbeReply
 	lastSeen         *model.LastSeen
 	lastSeenAt       time.Time
@@ -74,9 +75,7 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 	v.probeReplyAt = time.Time{}
 	v.probeReply = model.NoReply
 	v.shutdown = req.Shutdown
-	if req.Stopping {
-		v.sidecarStoppedAt = now
-	}
+	v.trackSidecar(req, now)
 	if alive := now.Add(-req.UnresponsiveFor); alive.After(v.aliveAt) {
 		v.aliveAt = alive
 	}
@@ -85,6 +84,20 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 		v.lastSeenAt = now.Add(-req.Last.Ago)
 	}
 	return refused
+}
+
+// trackSidecar records that the primary's sidecar is stopping, which may be the start of a shutdown of its host. A new
+// sidecar that finds mysqld running shows that it was not. Other renewals do not: the standby fence process sends them
+// during a shutdown too, and those of the stopped sidecar can arrive late. The caller holds mu.
+func (v *LeaseVoter) trackSidecar(req model.LeaseRenewal, now time.Time) {
+	fromNewSidecar := req.SidecarStart != 0 && req.SidecarStart != v.stoppedSidecar
+	switch {
+	case req.Stopping:
+		v.sidecarStoppedAt = now
+		v.stoppedSidecar = req.SidecarStart
+	case fromNewSidecar && req.Last != nil:
+		v.sidecarStoppedAt = time.Time{}
+	}
 }
 
 // trackPrimary resets the liveness data if the primary has changed. The caller holds mu.
