@@ -175,9 +175,11 @@ func (n *Node) Kill(ctx context.Context, program Program) error {
 	return n.stopProgram(ctx, program, 0)
 }
 
-// KillAll sends SIGKILL to the node's sidecar, supervisor and mysqld, as if the host had crashed. It does not wait for them
-// to exit.
+// KillAll sends SIGKILL to the node's sidecar, supervisor and mysqld, as if the host had crashed. It waits for them to
+// exit, because a start skips a program that still runs. A process that waits for a hung disk cannot exit, so it is no
+// error if one remains after five seconds.
 func (n *Node) KillAll() error {
+	var killed []int
 	for _, program := range []Program{Sidecar, Supervisor, Mysqld} {
 		pid := n.PID(program)
 		if pid == 0 { // mysqld may have exited with its supervisor
@@ -186,6 +188,12 @@ func (n *Node) KillAll() error {
 		if err := sendSignal(pid, syscall.SIGKILL); err != nil {
 			return err
 		}
+		killed = append(killed, pid)
+	}
+
+	deadline := time.Now().Add(5 * time.Second)
+	for slices.ContainsFunc(killed, isAlive) && time.Now().Before(deadline) {
+		time.Sleep(time.Millisecond)
 	}
 	return nil
 }
