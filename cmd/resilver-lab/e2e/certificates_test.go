@@ -20,11 +20,13 @@ import (
 // TestCertificatesExpire follows a cluster from the first warning, through the expiry and a reboot of the primary, to
 // the renewal.
 func TestCertificatesExpire(t *testing.T) {
+	t.Parallel()
 	t.Run("mariadb-arbiter", func(t *testing.T) { certificatesExpire(t, lab.MariaDB, true) })
 	t.Run("mysql", func(t *testing.T) { certificatesExpire(t, lab.MySQL, false) })
 }
 
 func certificatesExpire(t *testing.T, engine string, arbiter bool) {
+	t.Parallel()
 	r := incident{clients: 1, loopback: true, arbiter: arbiter}.start(t, engine)
 	hook := startWebhookReceiver(r, r.db2)
 	members := r.Members()
@@ -85,6 +87,7 @@ func certificatesExpire(t *testing.T, engine string, arbiter bool) {
 // TestFormerPrimaryWithExpiredCertificate returns after a failover, of which Raft cannot tell it. It must not be made
 // writable beside the new primary.
 func TestFormerPrimaryWithExpiredCertificate(t *testing.T) {
+	t.Parallel()
 	r := incident{clients: 1, loopback: true}.start(t, lab.MariaDB)
 
 	r.began = time.Now()

@@ -163,6 +163,7 @@ func arbiterIsRemovedAndAdded(r *incidentRun) {
 
 // TestFailoverAfterRemovingAnArbiter follows the manual, in a cluster of three servers.
 func TestFailoverAfterRemovingAnArbiter(t *testing.T) {
+	t.Parallel()
 	r := incident{clients: 1, loopback: true, arbiter: true, nodes: 3}.start(t, lab.MariaDB)
 	r.awaitFullProtection()
 

@@ -41,6 +41,7 @@ func TestPrimaryOnOldData(t *testing.T) {
 
 // TestAcceptedRestore undoes a DROP TABLE by restoring the primary. No failover may bring the DROP back.
 func TestAcceptedRestore(t *testing.T) {
+	t.Parallel()
 	t.Run("accepted-while-read-only", func(t *testing.T) {
 		onEngines(t, func(t *testing.T, engine string) {
 			r := startWithBackup(t, engine)
