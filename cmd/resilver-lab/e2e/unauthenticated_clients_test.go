@@ -97,8 +97,12 @@ func (s unauthenticatedClient) run(ctx context.Context, host, scheme string) {
 	}
 }
 
+// maxFloodGrowthMB is the resident memory that unauthenticated clients may add to an idle sidecar's. The total is not
+// limited, because most of it is the mapped program file.
+const maxFloodGrowthMB = 35
+
 // TestUnauthenticatedClientsCostLittle opens 40 connections of each kind, and then of all kinds at once. An idle
-// sidecar must stay below 60 MB and log little. A member on the same host, a load balancer and a metrics collector must
+// sidecar must grow little and log little. A member on the same host, a load balancer and a metrics collector must
 // still be served.
 func TestUnauthenticatedClientsCostLittle(t *testing.T) { // not beside others, whose machine it would take
 	// As it is given to users: the race detector has memory of its own.
@@ -129,7 +133,9 @@ func TestUnauthenticatedClientsCostLittle(t *testing.T) { // not beside others, 
 func floodNode(t *testing.T, c *lab.Cluster, n *lab.Node, scheme string, all []unauthenticatedClient) {
 	t.Helper()
 	pid := n.PID(lab.Sidecar)
-	t.Logf("%5.1f MB  before, with %s", peakResidentMB(t, pid), scheme)
+	idle := peakResidentMB(t, pid)
+	t.Logf("%5.1f MB  before, with %s", idle, scheme)
+
 	for _, kinds := range append(slices.Collect(slices.Chunk(all, 1)), all) {
 		name := kinds[0].port + ": " + kinds[0].name
 		if len(kinds) > 1 {
@@ -144,9 +150,11 @@ func floodNode(t *testing.T, c *lab.Cluster, n *lab.Node, scheme string, all []u
 		requireStillServed(t, name, scheme, c.Node(3), n)
 		cancel()
 		crowd.Wait()
-		most := peakResidentMB(t, pid)
-		if t.Logf("%5.1f MB  %s", most, name); most >= 60 {
-			t.Errorf("%s: %.1f MB", name, most)
+
+		peak := peakResidentMB(t, pid)
+		t.Logf("%5.1f MB  %s", peak, name)
+		if peak-idle > maxFloodGrowthMB {
+			t.Errorf("%s: the sidecar grew by %.1f MB, want at most %d MB", name, peak-idle, maxFloodGrowthMB)
 		}
 	}
 }
