@@ -25,11 +25,19 @@ func Poll(ctx context.Context, within, interval time.Duration, what string, cond
 	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("timed out after %s", within))
 	defer cancel()
 
+	var lastSeen string
 	for {
 		ok, seen := cond(ctx)
 		if ok {
 			return nil
 		}
+
+		// A check that the deadline has interrupted may report only that interruption.
+		if ctx.Err() != nil && lastSeen != "" && seen != lastSeen {
+			seen += "; before that: " + lastSeen
+		}
+		lastSeen = seen
+
 		if err := Sleep(ctx, interval); err != nil {
 			return fmt.Errorf("wait for %s: %w; last seen: %s", what, err, seen)
 		}
