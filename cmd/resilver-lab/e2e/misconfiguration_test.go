@@ -36,7 +36,7 @@ func misconfigurationIsExplained(t *testing.T, engine string) {
 	if engine == lab.MySQL { // auth_socket asks for no password
 		user, wrongLogin = "stranger", map[string]string{"mysql.user": "stranger"}
 	}
-	denied := `node db2 is unknown \(own-account\) since \S+: .*: Access denied for user '` + user + `'@'localhost'.*\nwould wait\nFix: run .resilver install. on db2 to create the account, .*`
+	denied := `node db2 is unknown \(own-account\) since \S+: .*: Access denied for user '` + user + `'@'localhost'.*\nwould wait\nFix: run .resilver install. on db2 to create the account .*`
 	for _, m := range []struct {
 		name string
 		set  map[string]string
@@ -44,7 +44,7 @@ func misconfigurationIsExplained(t *testing.T, engine string) {
 		why  string // a rebuild is refused
 	}{
 		{"no socket there", map[string]string{"mysql.socket": absent},
-			`node db2 is unreachable \(server-down\) since \S+: mysqld is running as process \d+ but not responding: connect to ` + absent + `: server is down: dial unix ` + absent + `: connect: no such file or directory\nwould wait\nFix: wait if it is still starting; otherwise correct mysql.socket on db2`,
+			`node db2 is unreachable \(server-down\) since \S+: mysqld is running as process \d+ but not responding: connect to ` + absent + `: server is down: dial unix ` + absent + `: connect: no such file or directory\nwould wait\nFix: wait if it is still starting; restart mysqld on db2 if its socket file was deleted; otherwise correct mysql.socket`,
 			"the service manager is running mysqld"},
 		{"the login", wrongLogin, denied, "Access denied"},
 		{"another node's server", map[string]string{"mysql.socket": c.Node(3).Socket}, `node db2 is healthy.*`,
@@ -165,7 +165,6 @@ func awaitPlanHeadline(t *testing.T, n *lab.Node, line string) {
 		if err != nil {
 			return false, err.Error()
 		}
-		first, _, _ := strings.Cut(stdout, "\n")
-		return code == 0 && want.MatchString(stdout), first + stderr
+		return code == 0 && want.MatchString(stdout), stdout + stderr
 	}))
 }
