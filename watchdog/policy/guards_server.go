@@ -23,6 +23,10 @@ func (e *evaluator) checkServer() {
 	switch {
 	case down == nil:
 		e.pass(id, "responding")
+	case down.Dead.UnknownReason() != "" && facts.Self.Failure.ServerResponded():
+		reason, hint := facts.Self.ExplainFailure(e.node(), "")
+		e.unknown(id, reason).Hint = hint
+		return
 	case down.Dead.UnknownReason() != "":
 		guard := e.unknown(id, down.describe()+": "+down.Dead.UnknownReason())
 		guard.Hint = cmp.Or(e.in.State.HostFaultHint(e.node()), facts.Self.Failure.Hint(e.node()))
@@ -44,6 +48,14 @@ func (e *evaluator) checkServer() {
 
 	e.checkChannels(suffix)
 	e.checkNotDelayedOrFiltered(suffix)
+}
+
+// refuseUnreachableServer fails the check "server" for an operation that needs to query the local mysqld. ifDown is the
+// advice for a mysqld that does not respond.
+func (e *evaluator) refuseUnreachableServer(ifDown string) {
+	reason, hint := e.in.Facts.Self.ExplainFailure(e.node(), ifDown)
+	guard := e.require("server", false, "unreachable", reason)
+	guard.Want, guard.Hint = "responding", hint
 }
 
 // checkNotDelayedOrFiltered requires that the replica is meant to have the primary's data. suffix is as for checkChannels.

@@ -8,7 +8,35 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
+	"resilver/watchdog/state"
 )
+
+// A server that rejects the sidecar is running, so the advice to start it would not help.
+func TestRefusalNamesWhyServerCannotBeQueried(t *testing.T) {
+	restoreTest := restoreInput()
+	restoreTest.Drill = true
+	operations := map[string]policy.Input{
+		"rebuild": Broken(), "rollback": rollbackInput(), "restore": restoreInput(), "restore test": restoreTest,
+	}
+
+	for name, in := range operations {
+		for _, failure := range []state.ProbeFailure{state.FailureDenied, state.FailureFull, state.FailureUnsupported} {
+			const cause = "the server's error"
+			in.Facts.Self = state.Observation{Failure: failure, Err: cause}
+			in.Facts.Down = &policy.DownServer{Dead: policy.CheckResult{Err: cause}}
+
+			decision := policy.Decide(in, Now)
+			i := slices.IndexFunc(decision.Guards, func(g model.Guard) bool { return g.ID == "server" })
+			if i < 0 || decision.WouldAct {
+				t.Fatalf("%s, %s: not refused by the check of the server: %+v", name, failure, decision)
+			}
+			guard := decision.Guards[i]
+			if !strings.Contains(guard.Reason, cause) || strings.Contains(guard.Reason, "not responding") || guard.Hint != failure.Hint("db2") {
+				t.Errorf("%s, %s: reason %q, hint %q", name, failure, guard.Reason, guard.Hint)
+			}
+		}
+	}
+}
 
 // TestNoCloneForAServerThatCannotGoOffline expects the refusal to name the obstacle and the statement that removes it.
 // A drill takes nothing offline, and passes.

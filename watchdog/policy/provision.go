@@ -47,7 +47,7 @@ func (e *evaluator) provisionBlocker(facts *Facts) (reason string, known bool) {
 	case e.in.Wiped != nil:
 		return e.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + e.node() + " without --provision", true
 	case facts.Down != nil || !facts.Self.Reachable:
-		return "mysqld is not responding, so resilver cannot check that it is empty", true
+		return "resilver cannot query mysqld to check that it is empty", true
 	case len(facts.Self.Sources) > 0:
 		return e.node() + " replicates from " + facts.Self.Sources[0].Address() + "; rebuild a replica without --provision", true
 	case len(facts.Self.Attached) > 0:

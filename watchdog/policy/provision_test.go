@@ -49,8 +49,8 @@ func TestProvisionGuard(t *testing.T) {
 		{"a drill's", func(in *policy.Input) { in.Drill = true }, "provision role-known not-primary", "requires a manual rebuild"},
 		{"wiping first", func(in *policy.Input) { in.WipeFirst = true }, "provision wipe-first", "requires a manual rebuild"},
 		{"wiped", func(in *policy.Input) { in.Wiped = &model.Wiped{Rebuild: "r1"} }, "provision", "without --provision"},
-		{"dead", MakeDead, "provision", "is not responding"},
-		{"down, and unknown", func(in *policy.Input) { MakeDead(in); in.Facts.Down.Dead = policy.CheckResult{} }, "provision server", "is not responding"},
+		{"dead", MakeDead, "provision", "cannot query mysqld"},
+		{"down, and unknown", func(in *policy.Input) { MakeDead(in); in.Facts.Down.Dead = policy.CheckResult{} }, "provision server", "cannot query mysqld"},
 
 		{"a replica", func(in *policy.Input) { in.Facts.Self.Sources = ReplicaObservation().Sources }, "provision", "db2 replicates from 10.0.0.1:3306"},
 		{"a replica of many", func(in *policy.Input) {

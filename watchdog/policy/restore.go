@@ -23,9 +23,7 @@ func decideRestore(in Input, now time.Time) model.Decision {
 	switch facts := in.Facts; {
 	case facts == nil, in.View.Primary != nil && in.View.Primary.Node == in.View.Self: // no other check matters on the primary
 	case facts.Down != nil:
-		guard := e.require("server", false, facts.Down.describe(), facts.Down.describe())
-		guard.Want = "responding"
-		guard.Hint = "start mysqld on " + e.node() + ", or run the restore on another replica"
+		e.refuseUnreachableServer("start mysqld on " + e.node() + ", or run the restore on another replica")
 	default:
 		e.checkRestoreFacts()
 	}

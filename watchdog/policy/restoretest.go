@@ -57,7 +57,7 @@ func (e *evaluator) checkRestoreTestFacts() {
 		return
 	}
 	if facts.Down != nil {
-		e.require("server", false, facts.Down.describe(), facts.Down.describe()).Hint = "start mysqld on " + e.node()
+		e.refuseUnreachableServer("start mysqld on " + e.node())
 		return
 	}
 

@@ -31,9 +31,7 @@ func decideRollback(in Input, now time.Time) model.Decision {
 
 	if facts := in.Facts; facts != nil {
 		if facts.Down != nil {
-			guard := e.require("server", false, facts.Down.describe(),
-				facts.Down.describe()+"; start it, or run `resilver rebuild` on "+e.node())
-			guard.Want = "responding"
+			e.refuseUnreachableServer("start mysqld, or run `resilver rebuild` on " + e.node())
 		} else {
 			e.checkRollbackFacts()
 		}

@@ -67,7 +67,7 @@ func (e *evaluator) wipeBlocker(facts *Facts) string {
 		return e.node() + " has the one copy of the data from before the restore that resilver keeps; " +
 			"save what you need of it, then run `" + e.request().overriding("local-objects").QuotedCommand() + "`"
 	case facts.Down != nil || !facts.Self.Reachable:
-		return "mysqld is not responding, so resilver cannot check for data that exists only on " + e.node()
+		return "resilver cannot query mysqld to check for data that exists only on " + e.node()
 	case e.localRole.Role != state.RoleReplica:
 		return e.node() + " is not confirmed to be a replica: " + e.localRole.Why
 	case e.in.Recheck != nil && (facts.SpaceErr != "" || facts.availableBytes(e.in.RebuildRequest) < facts.RequiredBytes):

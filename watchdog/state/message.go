@@ -257,6 +257,20 @@ func (t ProbeFailure) Hint(node string) string {
 	return Condition{ID: t.condition()}.HintOn(node)
 }
 
+// ServerResponded reports whether the probe failed although mysqld responded, as it does with an expired password.
+func (t ProbeFailure) ServerResponded() bool {
+	return t == FailureDenied || t == FailureFull || t == FailureUnsupported
+}
+
+// ExplainFailure returns the reason and the advice for a command that is refused because this probe of the named node
+// failed. ifDown is the advice for a mysqld that did not respond.
+func (o *Observation) ExplainFailure(node, ifDown string) (reason, hint string) {
+	if o.Failure.ServerResponded() {
+		return "resilver cannot query mysqld on " + node + ": " + OneLine(o.Err), o.Failure.Hint(node)
+	}
+	return "mysqld on " + node + " is not responding", ifDown
+}
+
 const (
 	// maxQuoted limits quoted output, in bytes, because error messages can contain whole statements.
 	maxQuoted = 400

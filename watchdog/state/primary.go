@@ -227,7 +227,7 @@ func CheckAcceptable(v View, node string, maxAge time.Duration) error {
 	case !n.Fresh(maxAge):
 		return fmt.Errorf("the sidecar of %s is unreachable: run `systemctl start resilver` on %[1]s first", node)
 	case !n.Reachable || n.ServerUUID == "":
-		return fmt.Errorf("mysqld on %s is not responding: start it first", node)
+		return fmt.Errorf("resilver cannot query mysqld on %s: start it first, or see `resilver status` if it is running", node)
 	case len(writers) > 0 && (replicates || !n.Writable):
 		return fmt.Errorf("%s takes the writes, not %s; to move the role, run `resilver switch %s`; "+
 			"to discard the data of %[1]s instead, stop mysqld on %[1]s first, then repeat this command", strings.Join(writers, ", "), node, quote.Shell(node))

@@ -38,7 +38,8 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 	}
 	primary := peer.Observation
 	if !primary.Reachable {
-		return model.Acceptance{}, fmt.Errorf("mysqld on %s is not responding: start it first", node)
+		reason, hint := primary.ExplainFailure(node, "start it first")
+		return model.Acceptance{}, fmt.Errorf("%s; %s", reason, hint)
 	}
 
 	accepted := model.Acceptance{Node: node, Position: model.AcceptedPosition{

@@ -245,7 +245,8 @@ func (f *facts) checkPrimary() finding {
 func (f *facts) checkReplica(req model.RestartRequest) finding {
 	switch {
 	case !f.self.Reachable:
-		return finding{value: "unreachable", reason: "mysqld on " + f.node + " is down or not responding", hint: "start or restart it with its service manager on " + f.node}
+		reason, hint := f.self.ExplainFailure(f.node, "start or restart it with its service manager on "+f.node)
+		return finding{value: "unreachable", reason: reason, hint: hint}
 	case f.isPrimary() && req.AfterSwitchover:
 		return finding{value: "after the switchover"}
 	case f.isPrimary():

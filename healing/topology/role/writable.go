@@ -351,7 +351,8 @@ func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 		case record != nil && record.Node != r.opts.Node:
 			return refuse("the primary is %s; to promote this node, run `resilver switch %s`", record.Node, quote.Shell(r.opts.Node))
 		case !obs.Reachable:
-			return refuse("mysqld is not responding: start it")
+			reason, hint := obs.ExplainFailure(r.opts.Node, "start it")
+			return refuse("%s; %s", reason, hint)
 		case len(obs.Sources) > 0 && !r.saved.HadSource && !record.ChangeInProgress():
 			return refuse("this server has a source; if it should be the primary, first run `STOP REPLICA; RESET REPLICA ALL` on it")
 		case quorumErr != nil && !noMajority:
