@@ -24,7 +24,8 @@ const (
 type accountState struct {
 	// On the local server:
 	observed     mysql.ReplicationAccount
-	hasPassword  bool // the observed account has the desired password
+	hasPassword  bool      // the observed account has the desired password
+	verifiedAt   time.Time // when it was last seen to have changed to that password
 	localBackoff backoff
 
 	// On the other nodes, if this one is the primary:
@@ -50,6 +51,9 @@ func (r *Reconciler) checkLocalAccount(ctx context.Context) (bool, error) {
 		}
 		account.observed = current
 		account.hasPassword = hasPassword
+		if hasPassword {
+			account.verifiedAt = time.Now()
+		}
 		r.progress.source = sourcePasswordState{} // the source may now accept a different password
 	}
 	return account.hasPassword && current.Replicates, nil

@@ -63,6 +63,8 @@ type State struct {
 	// AccountDiffers is true if the replication account on this server is missing, lacks its privilege, or does not have the
 	// desired password.
 	AccountDiffers bool
+	// AccountVerifiedAt is when that account was found to have received the desired password; zero if it never was.
+	AccountVerifiedAt time.Time
 	// Pending describes what remains to be done on this node, including the errors of failed attempts. It is empty only
 	// if a pass has found nothing left to do for the passwords that are desired now.
 	Pending string
@@ -133,6 +135,7 @@ func (r *Reconciler) runPass(ctx context.Context) State {
 	errs := r.reconcileAll(ctx, &result)
 	pending, failures := summarizeErrors(errs)
 	result.Pending = pending
+	result.AccountVerifiedAt = r.progress.account.verifiedAt
 	if ctx.Err() == nil && quote.Changed(&r.lastLogged, failures) && failures != "" {
 		r.opts.Logger.Warn("accounts do not match the cluster secret yet", "error", failures)
 	}

@@ -3,6 +3,7 @@ package model
 import (
 	"context"
 	"errors"
+	"time"
 
 	"resilver/watchdog/state"
 )
@@ -35,6 +36,9 @@ type PeerState struct {
 	Contents    Contents          `json:"contents"`
 	Remedies    RemedyHistory     `json:"cures,omitempty"`
 	Dataless    DatalessGTIDs     `json:"dataless,omitzero"`
+	// AccountVerifiedAt is when the node found that its replication account had received the password that is derived
+	// from the cluster secret. It is zero unless resilver manages that account.
+	AccountVerifiedAt time.Time `json:"account_verified_at,omitzero"`
 	// History is set only in the answers for a role change, and never by older releases.
 	History *HistoryStatus `json:"history,omitempty"`
 }

@@ -98,6 +98,8 @@ func (s *Sidecar) stateForMembers(obs state.Observation, contents model.Contents
 		Contents:    contents,
 		Remedies:    s.loop.Remedies(),
 		Dataless:    s.datalessGTIDs(),
+
+		AccountVerifiedAt: s.secret.accountVerifiedAt(),
 	}
 }
 

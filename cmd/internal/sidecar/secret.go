@@ -198,3 +198,11 @@ func (k *sharedSecret) refuseWeakSecret(decision policy.FirstStart, view state.V
 	}
 	return policy.FirstStart{Role: state.RoleUnknown, Reason: reason}
 }
+
+// accountVerifiedAt returns [accounts.State.AccountVerifiedAt], or the zero time if there is no cluster secret.
+func (k *sharedSecret) accountVerifiedAt() time.Time {
+	if k == nil {
+		return time.Time{}
+	}
+	return k.accounts.State().AccountVerifiedAt
+}

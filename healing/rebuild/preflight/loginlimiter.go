@@ -26,8 +26,8 @@ const maxLateLogins = 5
 // max_password_errors) or block the host. Time does not reset those counters, and nothing else logs in to a replica
 // with that account, so any backoff would reach the limit in the end.
 //
-// A refused login is therefore repeated only with other settings, after that server has restarted or caught up, or
-// when an operator asks. The zero value is ready to use.
+// A refused login is therefore repeated only with other settings, after that server has restarted or caught up, after
+// resilver has corrected the account there, or when an operator asks. The zero value is ready to use.
 type LoginLimiter struct {
 	mu      sync.Mutex
 	servers map[string]*limitedTester // by node
@@ -65,16 +65,16 @@ func (l *LoginLimiter) forget(node string) {
 }
 
 // testerFor returns the login tester that remembers the failed logins to a peer's current mysqld process. If there is
-// none yet, or that mysqld has restarted, it creates one that logs in through base. It also tells the tester whether
-// the peer lags.
+// none yet, that mysqld has restarted, or its account has been corrected, it creates one that logs in through base. It
+// also tells the tester whether the peer lags.
 func (l *LoginLimiter) testerFor(peer *model.PeerState, base loginTester) loginTester {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	obs := &peer.Observation
 	tester := l.servers[peer.Report.Node]
-	if tester == nil || !state.SameStart(tester.serverStart, obs.StartedAt) {
-		tester = &limitedTester{tester: base, serverStart: obs.StartedAt}
+	if tester == nil || !state.SameStart(tester.serverStart, obs.StartedAt) || peer.AccountVerifiedAt.After(tester.accountVerifiedAt) {
+		tester = &limitedTester{tester: base, serverStart: obs.StartedAt, accountVerifiedAt: peer.AccountVerifiedAt}
 	}
 	if l.servers == nil {
 		l.servers = map[string]*limitedTester{}
@@ -88,8 +88,9 @@ func (l *LoginLimiter) testerFor(peer *model.PeerState, base loginTester) loginT
 
 // limitedTester tests logins to one mysqld process, and limits how often the failed ones are repeated.
 type limitedTester struct {
-	tester      loginTester
-	serverStart time.Time
+	tester            loginTester
+	serverStart       time.Time
+	accountVerifiedAt time.Time
 
 	mu        sync.Mutex // held during a login
 	lagging   bool

@@ -57,6 +57,7 @@ func TestRefusedLoginIsRepeatedOnceAfterAChange(t *testing.T) {
 		func() { next.Observation.Sources[0].Lag.Known = true },
 		func() { source.Password = secret.New("new") },
 		func() { next.Observation.StartedAt = time.Now().Add(time.Hour) },
+		func() { next.AccountVerifiedAt = time.Now() },
 		func() { limiter.forget(next.Report.Node) },
 	} {
 		change()
