@@ -22,6 +22,9 @@ const (
 	// bufferBytes is the memory for parts. If only one fits, reading and sending no longer overlap.
 	bufferBytes  = 32 << 20
 	abortTimeout = 30 * time.Second
+	// partGrace is how long a part that is being sent may continue after its upload has failed. A part that the server
+	// is still storing can survive the abort of the upload, and would then take up space.
+	partGrace = time.Second
 )
 
 // partSize returns the smallest part size that fits an object of sizeHint bytes, with 5% to spare.
@@ -74,14 +77,21 @@ func (s *s3Store) sendParts(ctx context.Context, key, upload string, first []byt
 	parts := make([]minio.CompletePart, maxParts)
 	count := 0
 	group, ctx := errgroup.WithContext(ctx)
+	partCtx, cancelParts := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelParts()
+	context.AfterFunc(ctx, func() { time.AfterFunc(partGrace, cancelParts) })
+
 	group.Go(func() (err error) {
 		for data := first; len(data) > 0; {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
 			if count++; count > maxParts {
 				return fmt.Errorf("the data exceeds %d parts of %d bytes", maxParts, size)
 			}
 			number, part := count, data
 			group.Go(func() error {
-				sent, err := s.client.PutObjectPart(ctx, s.bucket, key, upload, number, bytes.NewReader(part), int64(len(part)),
+				sent, err := s.client.PutObjectPart(partCtx, s.bucket, key, upload, number, bytes.NewReader(part), int64(len(part)),
 					minio.PutObjectPartOptions{Md5Base64: contentMD5(part), DisableContentSha256: true})
 				if err != nil {
 					return s3Error(err)
