@@ -184,7 +184,7 @@ func killedUploadIsTakenOver(t *testing.T, c *lab.Cluster, store string) model.R
 		t.Fatalf("the history: %+v", records)
 	}
 	requireOutput(t, primary, "backups: the newest is "+records[0].ID, "status")
-	requireOutput(t, primary, "backups work again", "events")
+	awaitCommand(t, primary, 0, "backups work again", "events") // logged at the next probe
 	return records[0]
 }
 
