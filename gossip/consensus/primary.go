@@ -314,5 +314,15 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	}
 }
 
+// CatchUp waits a few seconds for this node to apply everything committed before the call, and reports whether it has.
+// A quorum does not imply that: a node that has just started knows the leader before it knows what is committed.
+func (n *Node) CatchUp(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+
+	result, _, err := n.submit(ctx, command{Op: opRenew})
+	return err == nil && n.awaitApplied(ctx, result.Index)
+}
+
 // isReadBarrier reports whether cmd is the no-op command of [Node.ReadBarrier].
 func isReadBarrier(cmd command) bool { return cmd.Op == opRenew && cmd.Token == 0 }

@@ -319,6 +319,27 @@ func TestReadBarrierIsFastAfterDowntime(t *testing.T) {
 	})
 }
 
+func TestRestartedNodeHasCurrentStateAfterCatchUp(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		tc.waitForMigration()
+		away := tc.otherNode(tc.leader())
+		for _, downtime := range []time.Duration{0, time.Second, 10 * time.Second, time.Minute} {
+			tc.stop(away)
+			update := model.BackupUpdate{Failure: downtime.String()}
+			if err := tc.node(tc.leader()).UpdateBackups(t.Context(), update); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(downtime)
+
+			node := tc.start(away)
+			tc.waitUntil("the node to catch up", func() bool { return node.CatchUp(t.Context()) })
+			if got := node.State().Backups.Failure; got == nil || got.Reason != update.Failure {
+				t.Errorf("after a downtime of %s, the node has %+v", downtime, got)
+			}
+		}
+	})
+}
+
 // A full disk is a common reason for replacing a primary. Its sidecar must not keep directing writes to it.
 func TestNodeWithAFullDiskLearnsOfTheNewPrimary(t *testing.T) {
 	withFaultyDisks(t, func(t *testing.T, tc *testCluster, disks map[string]*faultyDisk) {

@@ -183,7 +183,7 @@ func (s *Sidecar) maintainBackupStore(ctx context.Context) error {
 				s.opts.Logger.Warn("cannot delete expired backups", "error", err)
 			}
 		}
-		if time.Since(listedAt) >= storeListInterval && s.raft.State().Quorum {
+		if time.Since(listedAt) >= storeListInterval && s.raft.CatchUp(ctx) {
 			listedAt = time.Now()
 			if err := s.correctNewestBackup(ctx, cfg); err != nil && ctx.Err() == nil {
 				s.opts.Logger.Warn("cannot check that the newest backup is still in the store", "error", err)
