@@ -22,6 +22,7 @@ func replaceCA(f *fleet, l *ledger.Writer) {
 	path := "PATH=" + buildPrograms(f.t) + string(os.PathListSeparator) + os.Getenv("PATH")
 	for line := range strings.Lines(steps) {
 		line = strings.TrimPrefix(line, "bin/") // the test builds the program elsewhere
+
 		cmd := exec.CommandContext(f.t.Context(), "sh", "-ec", line) //nolint:gosec // of the manual
 		cmd.Dir, cmd.Env = f.authority, append(os.Environ(), path)
 		if out, err := cmd.CombinedOutput(); err != nil {
