@@ -185,13 +185,16 @@ func (c *accountCluster) waitUntil(what string, holds func() (bool, string)) {
 }
 
 // awaitPending waits until the pending work of each node mentions words. If words is empty, it waits until nothing is
-// pending.
+// pending and the replication account is verified.
 func (c *accountCluster) awaitPending(words string, nodes ...*accountNode) {
 	c.t.Helper()
 	for _, n := range nodes {
 		c.waitUntil(fmt.Sprintf("%s to have %q pending", n.Name, words), func() (bool, string) {
 			s := n.reconciler.State()
-			return strings.Contains(s.Pending, words) && (words != "" || s == accounts.State{}), s.Pending
+			if words != "" {
+				return strings.Contains(s.Pending, words), s.Pending
+			}
+			return s.Pending == "" && !s.AccountDiffers && !s.AccountVerifiedAt.IsZero(), fmt.Sprintf("%+v", s)
 		})
 	}
 }
