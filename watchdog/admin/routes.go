@@ -35,20 +35,20 @@ func (s *Server) routes() http.Handler {
 	}
 
 	get("/v1/status", shortTimeout, withoutInput(daemon.Status))
-	get("/v1/plan", longTimeout, s.handlePlan)
+	get("/v1/plan", longTimeout, s.afterElection(s.handlePlan))
 	get("/v1/history", shortTimeout, s.handleHistory)
 	get("/v1/events", shortTimeout, s.handleEvents)
 	get("/v1/lease", shortTimeout, s.handleLease)
 	get("/v1/primary", shortTimeout, withoutInput(daemon.Primary))
 	get("/v1/doctor", longTimeout, withoutInput(daemon.Doctor))
 
-	post("/v1/rebuild", longTimeout, s.rebuildHandler(state.TriggerManual))
-	post("/v1/rejoin", longTimeout, s.rebuildHandler(triggerRejoin))
-	post("/v1/drill", longTimeout, s.rebuildHandler(state.TriggerDrill))
-	post("/v1/backup", longTimeout, s.rebuildHandler(state.TriggerBackup))
-	post("/v1/backup/test", longTimeout, s.rebuildHandler(state.TriggerRestoreTest))
-	post("/v1/rollback", longTimeout, s.rebuildHandler(state.TriggerRollback))
-	post("/v1/restore", longTimeout, withBody(daemon.Restore))
+	post("/v1/rebuild", longTimeout, s.afterElection(s.rebuildHandler(state.TriggerManual)))
+	post("/v1/rejoin", longTimeout, s.afterElection(s.rebuildHandler(triggerRejoin)))
+	post("/v1/drill", longTimeout, s.afterElection(s.rebuildHandler(state.TriggerDrill)))
+	post("/v1/backup", longTimeout, s.afterElection(s.rebuildHandler(state.TriggerBackup)))
+	post("/v1/backup/test", longTimeout, s.afterElection(s.rebuildHandler(state.TriggerRestoreTest)))
+	post("/v1/rollback", longTimeout, s.afterElection(s.rebuildHandler(state.TriggerRollback)))
+	post("/v1/restore", longTimeout, s.afterElection(withBody(daemon.Restore)))
 	post("/v1/cancel", shortTimeout, withCaller(daemon.Cancel))
 	post("/v1/pause", shortTimeout, withBodyNoResponse(s.pause))
 	post("/v1/resume", shortTimeout, withBodyNoResponse(s.resume))
@@ -56,12 +56,12 @@ func (s *Server) routes() http.Handler {
 	post("/v1/ack/data-loss", consensusTimeout, withCaller(daemon.AckDataLoss))
 
 	post("/v1/accept", consensusTimeout, withBody(daemon.Accept))
-	get("/v1/switch", longTimeout, s.handleSwitchoverDryRun)
-	post("/v1/switch", longTimeout, withBody(daemon.Switchover))
+	get("/v1/switch", longTimeout, s.afterElection(s.handleSwitchoverDryRun))
+	post("/v1/switch", longTimeout, s.afterElection(withBody(daemon.Switchover)))
 	post("/v1/before-stop", longTimeout, withoutInput(daemon.PrepareShutdown))
-	get("/v1/restart/plan", longTimeout, s.handleRestartPlan)
+	get("/v1/restart/plan", longTimeout, s.afterElection(s.handleRestartPlan))
 	get("/v1/restart", shortTimeout, s.handleRestartStatus)
-	post("/v1/restart", longTimeout, withBody(daemon.BeginRestart))
+	post("/v1/restart", longTimeout, s.afterElection(withBody(daemon.BeginRestart)))
 	post("/v1/open", consensusTimeout, withBodyNoResponse(daemon.SetWritable))
 
 	get("/v1/nodes", shortTimeout, withoutInput(daemon.Nodes))
@@ -77,6 +77,21 @@ func (s *Server) routes() http.Handler {
 
 	mux.Handle("/", s.wrap("", shortTimeout, false, handleUnknownRoute))
 	return mux
+}
+
+// afterElection delays h while a Raft leader is being elected. It is for routes whose safety checks need a quorum.
+// Elections are routine: a node gives up the leadership when it becomes the primary or starts a rebuild.
+func (s *Server) afterElection(h handler) handler {
+	if s.opts.AwaitElection == nil {
+		return h
+	}
+	return func(r *http.Request, by string) (any, error) {
+		s.opts.AwaitElection(r.Context())
+		if err := r.Context().Err(); err != nil {
+			return nil, err // the operator has interrupted the command
+		}
+		return h(r, by)
+	}
 }
 
 // withoutInput adapts fn, which needs nothing from the request, to a route handler.

@@ -29,13 +29,15 @@ const (
 	writeTimeout    = 10 * time.Second // for a response
 )
 
-// Options configure a Server. All but Readers and Writers are required.
+// Options configure a Server. All but Readers, Writers and AwaitElection are required.
 type Options struct {
 	Socket  string   // path
 	Readers []string // users, and groups with a leading %, that may read
 	Writers []string // those that may also make changes; root and the server's own uid always may
 	Daemon  Daemon
 	Logger  *slog.Logger
+	// AwaitElection blocks while a Raft election may be in progress.
+	AwaitElection func(context.Context)
 }
 
 // Server serves the admin API on a Unix socket.

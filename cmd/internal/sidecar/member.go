@@ -113,11 +113,12 @@ func (s *member) joinCluster(ctx context.Context, handlers peer.Handlers) error 
 func (s *member) listenAdmin(api admin.Daemon) (*admin.Server, error) {
 	cfg := s.cfg.Admin
 	return admin.Listen(admin.Options{
-		Socket:  cfg.Socket,
-		Readers: cfg.Readers,
-		Writers: cfg.Writers,
-		Daemon:  api,
-		Logger:  s.opts.Logger,
+		Socket:        cfg.Socket,
+		Readers:       cfg.Readers,
+		Writers:       cfg.Writers,
+		Daemon:        api,
+		Logger:        s.opts.Logger,
+		AwaitElection: s.raft.AwaitElection,
 	})
 }
 

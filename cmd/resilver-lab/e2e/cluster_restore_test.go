@@ -37,7 +37,6 @@ func upWithStore(t *testing.T, o lab.Options, store string, set map[string]strin
 	}
 	c := upWith(t, o)
 
-	// A new cluster may hold a second election while the others join. A backup is refused during it.
 	must(t, c.WaitRecordedAsPrimary(t.Context(), c.Node(1), 2*time.Minute))
 	awaitMembership(t, c)
 	return &restoreLab{Cluster: c, store: store}
