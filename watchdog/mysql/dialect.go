@@ -127,7 +127,6 @@ type sqlSyntax struct {
 
 	dataBytes          string // reads the size of InnoDB's files
 	listEncrypted      string // lists encrypted tablespaces, and the settings that encrypt logs
-	listKeyStores      string // lists the loaded plugins or components that provide encryption keys
 	notClonedCondition string // selects the tables that would be empty or missing in a clone
 	listOutsideDatadir string // lists the tablespace files outside the datadir
 	innodbTablesView   string // the view with InnoDB's table ids

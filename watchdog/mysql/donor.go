@@ -15,9 +15,11 @@ func (s *Server) MissingForDonor(ctx context.Context, account string) ([]string,
 // missingForDonor returns one message for each thing that prevents cloning this server: an inactive clone or
 // auth_socket plugin, or an account that is missing, uses another plugin, is locked or lacks BACKUP_ADMIN.
 func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) ([]string, error) {
+	plugins, err := ss.activePlugins(ctx)
+	if err != nil {
+		return nil, err
+	}
 	r, err := ss.queryRow(ctx, "look for the donor's account", `SELECT
-		(SELECT COUNT(*) FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'clone' AND PLUGIN_STATUS = 'ACTIVE') AS clone,
-		(SELECT COUNT(*) FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'auth_socket' AND PLUGIN_STATUS = 'ACTIVE') AS socket,
 		(SELECT plugin FROM mysql.user WHERE User = ? AND Host = 'localhost') AS plugin,
 		(SELECT account_locked = 'Y' FROM mysql.user WHERE User = ? AND Host = 'localhost') AS locked,
 		(SELECT COUNT(*) FROM mysql.global_grants WHERE USER = ? AND HOST = 'localhost' AND PRIV = 'BACKUP_ADMIN') AS allowed`,
@@ -27,10 +29,10 @@ func (mySQL) missingForDonor(ctx context.Context, ss *session, account string) (
 	}
 
 	var missing []string
-	if !r.yes("clone") {
+	if !hasPlugin(plugins, "clone") {
 		missing = append(missing, "the clone plugin is not active: plugin_load_add=mysql_clone.so")
 	}
-	if !r.yes("socket") {
+	if !hasPlugin(plugins, "auth_socket") {
 		missing = append(missing, "the auth_socket plugin is not active: plugin_load_add=auth_socket.so")
 	}
 

@@ -14,9 +14,28 @@ import (
 // if it has none.
 func (s *Server) KeyStore(ctx context.Context) (string, error) {
 	return inSession(ctx, s, func(ss *session) (string, error) {
-		names, err := ss.queryNames(ctx, "look for a key store", ss.version.syntax().listKeyStores)
+		names, err := ss.keyringComponents(ctx)
+		if err != nil {
+			return "", err
+		}
+
+		plugins, err := ss.activePlugins(ctx)
+		for _, p := range plugins {
+			if p.kind == "KEYRING" || p.kind == "ENCRYPTION" { // on MySQL and on MariaDB
+				names = append(names, p.name)
+			}
+		}
 		return strings.Join(names, ", "), err
 	})
+}
+
+// keyringComponents returns the names of the loaded keyring components. Only MySQL has components.
+func (ss *session) keyringComponents(ctx context.Context) ([]string, error) {
+	if ss.version.flavor != flavorMySQL {
+		return nil, nil
+	}
+	return ss.queryNames(ctx, "look for a key store",
+		"SELECT STATUS_VALUE AS name FROM performance_schema.keyring_component_status WHERE STATUS_KEY = 'Component_name'")
 }
 
 // ErrUnreadable means that a server cannot read one of its tables.

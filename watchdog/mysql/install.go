@@ -151,16 +151,15 @@ func (s *Server) InactivePlugins(ctx context.Context) ([]string, error) {
 		if ss.version.flavor != flavorMySQL {
 			return nil, nil
 		}
-		rows, err := ss.query(ctx, "read plugins",
-			"SELECT PLUGIN_NAME AS name FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE'")
+		plugins, err := ss.activePlugins(ctx)
 		if err != nil {
 			return nil, err
 		}
 
 		missing := maps.Clone(pluginFiles)
-		for _, r := range rows {
-			delete(missing, r.text("name"))
+		for _, p := range plugins {
+			delete(missing, p.name)
 		}
-		return slices.Sorted(maps.Keys(missing)), rows.err()
+		return slices.Sorted(maps.Keys(missing)), nil
 	})
 }

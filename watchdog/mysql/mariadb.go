@@ -48,7 +48,6 @@ var mariadbSyntax = sqlSyntax{
 			FROM information_schema.INNODB_TABLESPACES_ENCRYPTION WHERE ENCRYPTION_SCHEME <> 0 OR CURRENT_KEY_VERSION <> 0 LIMIT 10)
 		UNION ALL SELECT LOWER(VARIABLE_NAME) FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_VALUE = 'ON'
 			AND VARIABLE_NAME IN ('INNODB_ENCRYPT_LOG', 'ARIA_ENCRYPT_TABLES', 'ENCRYPT_BINLOG')`,
-	listKeyStores: `SELECT PLUGIN_NAME AS name FROM information_schema.PLUGINS WHERE PLUGIN_TYPE = 'ENCRYPTION' AND PLUGIN_STATUS = 'ACTIVE'`,
 	// Tables of the listed engines are cloned completely (see mariadb-backup's manual), or store no local data. MEMORY
 	// tables arrive empty. The data of other engines, such as CONNECT or RocksDB, is skipped or untested.
 	notClonedCondition: `TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW') AND ENGINE NOT IN (` +

@@ -51,8 +51,6 @@ var mysqlSyntax = sqlSyntax{
 			FROM information_schema.INNODB_TABLESPACES WHERE ENCRYPTION = 'Y' LIMIT 10)
 		UNION ALL SELECT VARIABLE_NAME FROM performance_schema.global_variables WHERE VARIABLE_VALUE = 'ON'
 			AND VARIABLE_NAME IN ('innodb_redo_log_encrypt', 'innodb_undo_log_encrypt', 'innodb_sys_tablespace_encrypt')`,
-	listKeyStores: `SELECT STATUS_VALUE AS name FROM performance_schema.keyring_component_status WHERE STATUS_KEY = 'Component_name'
-		UNION ALL SELECT PLUGIN_NAME FROM information_schema.PLUGINS WHERE PLUGIN_TYPE = 'KEYRING' AND PLUGIN_STATUS = 'ACTIVE'`,
 	notClonedCondition: `TABLE_TYPE = 'BASE TABLE' AND ENGINE <> 'InnoDB'`,
 	innodbTablesView:   "information_schema.INNODB_TABLES",
 	// The server shows undo tablespaces with absolute paths, and all other files in the datadir with relative ones.

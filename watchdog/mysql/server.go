@@ -83,6 +83,7 @@ type shared struct {
 	origin   *readOnlyOrigin
 	// oldestLog is MariaDB's oldest usable binary log, while earlier ones in its index are missing; otherwise nil.
 	oldestLog atomic.Pointer[string]
+	plugins   atomic.Pointer[pluginList] // nil until first read
 }
 
 // Open prepares a Server without connecting. Each method connects when it is called, and returns an error if it cannot.

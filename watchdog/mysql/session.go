@@ -23,6 +23,9 @@ type session struct {
 	// denied means that a statement lacked a privilege. The connection is not reused, because the privilege may be
 	// granted at any time, but only new sessions would get it.
 	denied bool
+	// hasTempTablespace means that a statement has used a temporary table on disk. The connection is not reused, because it
+	// might then be closed while the disk is full; see plugins.go.
+	hasTempTablespace bool
 	// hasSharedSavepoint is set by setSharedSavepoint.
 	hasSharedSavepoint bool
 }
@@ -89,12 +92,11 @@ func (s *Server) connect() (*session, error) {
 	return &session{server: s, conn: conn, connIdentity: identity}, nil
 }
 
-// release returns the connection to the pool. If a statement has lacked a privilege (ss.denied), it closes the
-// connection instead, because only a new session would see a later GRANT. It does nothing if a statement has timed out
-// and may still be running (ss.abandoned).
+// release returns the connection to the pool, or closes it if it must not be reused. It does nothing if a statement has
+// timed out and may still be running (ss.abandoned).
 func (ss *session) release() {
 	switch {
-	case ss.denied:
+	case ss.denied, ss.hasTempTablespace:
 		ss.disconnect()
 	case !ss.abandoned:
 		_ = ss.conn.Close()

@@ -9,18 +9,3 @@ func (s *Server) StartupOptions(ctx context.Context) (map[string]string, error) 
 		"default_storage_engine", "innodb_default_row_format", "innodb_ft_min_token_size", "innodb_ft_max_token_size", "ngram_token_size",
 		"old_mode", "partial_revokes")
 }
-
-// LoadedPlugins returns the active plugins that come from a library, each as NAME=LIBRARY, the form of plugin_load_add.
-func (s *Server) LoadedPlugins(ctx context.Context) ([]string, error) {
-	return inSession(ctx, s, func(ss *session) (plugins []string, _ error) {
-		rows, err := ss.query(ctx, "read plugins", `SELECT PLUGIN_NAME AS name, PLUGIN_LIBRARY AS file FROM information_schema.PLUGINS
-			WHERE PLUGIN_STATUS = 'ACTIVE' AND PLUGIN_LIBRARY IS NOT NULL ORDER BY PLUGIN_NAME`)
-		if err != nil {
-			return nil, err
-		}
-		for _, r := range rows {
-			plugins = append(plugins, r.text("name")+"="+r.text("file"))
-		}
-		return plugins, rows.err()
-	})
-}
