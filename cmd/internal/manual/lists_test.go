@@ -99,12 +99,6 @@ func commandReference(*testing.T) string {
 }
 
 func writeCommand(b *strings.Builder, c *cobra.Command) {
-	if c.HasSubCommands() && c.Name() != "completion" {
-		for _, sub := range c.Commands() {
-			writeCommand(b, sub)
-		}
-		return
-	}
 	fmt.Fprintf(b, "\n**`%s`**: %s\n", strings.TrimSuffix(c.UseLine(), " [flags]"), c.Short)
 	if len(c.Aliases) > 0 {
 		fmt.Fprintf(b, "\nAlias: %s\n", codeSpans(c.Aliases...))
@@ -112,6 +106,11 @@ func writeCommand(b *strings.Builder, c *cobra.Command) {
 	if c.LocalNonPersistentFlags().HasAvailableFlags() {
 		b.WriteString("\n")
 		writeFlags(b, c.LocalNonPersistentFlags())
+	}
+	if c.Name() != "completion" {
+		for _, sub := range c.Commands() {
+			writeCommand(b, sub)
+		}
 	}
 }
 
