@@ -926,7 +926,7 @@ var (
 		reason:  sameAsID,
 		traits:  blocksRemedies,
 		message: "its data differs from that of the primary {node}, which crashed and may have lost rows; resilver will not repair or rebuild this replica",
-		hint:    "to keep the data of {self}, run `resilver switch {object}` while it still replicates; to keep the primary's, run `resilver accept {node}` (both on any node)" + hintDiscards,
+		hint:    "to keep the data of {self}, run `resilver switch {object}` while it still replicates; to keep the primary's, run `resilver accept {node}` (both on any data node)" + hintDiscards,
 	})
 
 	// These conditions override the remedies of the faults above.

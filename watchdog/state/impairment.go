@@ -62,9 +62,9 @@ func (v View) impairedWrites(maxAge time.Duration) Writes {
 		w.Reason += "; automatic failover is blocked: " + blocked.Object
 		w.Hint += ". Or " + blocked.Hint()
 	case v.Primary.Lease != nil && impairment.CausesFailover():
-		w.Hint += ". Otherwise resilver promotes a replica after policy.failover_after_stall; to do that now, run `" + ForceCommand + "` on any node"
+		w.Hint += ". Otherwise resilver promotes a replica after policy.failover_after_stall; to do that now, run `" + ForceCommand + "` on any data node"
 	default:
-		w.Hint += ". To promote a replica instead, run `" + ForceCommand + "` on any node"
+		w.Hint += ". To promote a replica instead, run `" + ForceCommand + "` on any data node"
 	}
 	return w
 }

@@ -165,7 +165,7 @@ func (v View) replacePrimaryHint(cluster ClusterRecord, maxAge time.Duration) st
 	case outageRemoved, outageHostDown, outageServerDown:
 		return hintIfDown
 	case outageSocketLost:
-		return "run `" + ForceCommand + "` on any node to promote a replica"
+		return "run `" + ForceCommand + "` on any data node to promote a replica"
 	case outageOtherServer:
 		return "to keep the replicas' data, " + hintIfRunning + ". To keep that of " + name + " instead, as after a restore, " +
 			"run `SET GLOBAL read_only=OFF` on " + name + ", then `resilver accept " + quote.Shell(name) + "`"

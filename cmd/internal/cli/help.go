@@ -233,8 +233,8 @@ NODE writable, and repoint the other nodes to it. Without NODE, resilver chooses
 the best replica. Semi-sync settings and scheduled events move to the new
 primary. Clients are disconnected once. No acknowledged write is lost.
 
-Run it on any node. If a step fails before the cluster has recorded NODE as the
-primary, the old primary becomes writable again. After that point, resilver
+Run it on any data node. If a step fails before the cluster has recorded NODE as
+the primary, the old primary becomes writable again. After that point, resilver
 completes the switchover automatically.
 
 Use --force if the primary cannot be set read-only, as with a long write or a

@@ -156,7 +156,7 @@ func (r *Reconciler) stepDownAutomatically(
 		blocked = state.Condition{
 			ID:         state.FailoverBlocked,
 			Object:     state.OneLine(err.Error()),
-			CustomHint: "run `" + state.ForceCommand + "` on any node",
+			CustomHint: "run `" + state.ForceCommand + "` on any data node",
 		}
 	}
 	return blocked, fenced
