@@ -125,6 +125,17 @@ func takeRowsSnapshot(ctx context.Context, n *lab.Node) (snapshot rowsSnapshot, 
 	return snapshot, err
 }
 
+// awaitSnapshot waits until another snapshot has been taken.
+func (w *archiveWatcher) awaitSnapshot(t *testing.T) {
+	t.Helper()
+	now := time.Now()
+	must(t, lab.WaitFor(t.Context(), 2*time.Minute, "a snapshot of the primary's rows", func(context.Context) (bool, string) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return slices.ContainsFunc(w.snapshots, func(s rowsSnapshot) bool { return s.at.After(now) }), ""
+	}))
+}
+
 // awaitRestorable waits until the node's status says that the present moment can be restored.
 func (w *archiveWatcher) awaitRestorable(t *testing.T, n *lab.Node) *admin.ArchiveStatus {
 	t.Helper()

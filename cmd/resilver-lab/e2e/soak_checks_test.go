@@ -95,7 +95,20 @@ func (r *soakRound) verify(primary *lab.Node) {
 func (r *soakRound) verifyArchive(primary *lab.Node) {
 	before := r.archive.timeline
 	status := r.archive.awaitRestorable(r.t, primary)
-	if status.Timeline != before {
+
+	// No replay can restore a write that mysqld failed to log. A failover may have discarded that write.
+	unloggedWrite := slices.ContainsFunc(r.plan, func(step soakStep) bool { return step.name == "events-lost" })
+	switch {
+	case status.Timeline == before:
+		if unloggedWrite && primary == r.roles[0] {
+			r.t.Error("the binary log archive reports no gap after a write that mysqld failed to log")
+		}
+	case unloggedWrite && status.Gap != nil:
+		r.counts.add("reported gaps in the archive")
+		r.archive.awaitSnapshot(r.t) // the new timeline has nothing to compare yet
+		r.awaitCommits(false)
+		r.archive.awaitRestorable(r.t, primary)
+	default:
 		r.t.Errorf("the binary log archive went from timeline %d to %d: %+v", before, status.Timeline, status.Gap)
 	}
 
