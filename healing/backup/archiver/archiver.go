@@ -64,6 +64,8 @@ type Archiver struct {
 	listedAt  time.Time
 	cursor    cursor
 	keyStore  keyStoreReading
+	// incidentCursor saves [Archiver.checkIncident] from reading an idle server's log again in each round.
+	incidentCursor cursor
 	primaryState
 }
 

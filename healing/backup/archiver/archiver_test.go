@@ -9,7 +9,6 @@ import (
 
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 )
 
@@ -203,11 +202,6 @@ func TestInvariant21TransactionsInNoLogAreAGap(t *testing.T) {
 			for _, n := range c.nodes {
 				n.executed = n.executed.Union(imported)
 				n.rotate()
-			}
-		},
-		"an incident": func(c *testCluster) {
-			for _, n := range c.nodes {
-				n.logEvent(rowlog.IncidentEvent, 0)
 			}
 		},
 	} {

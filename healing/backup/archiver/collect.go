@@ -25,6 +25,8 @@ var errReusedGTID = errors.New("a GTID was used twice or out of order, which gti
 type lackError struct {
 	error
 	damaged bool // they may be there, but cannot be read
+	// fix is set only if no other node's logs can help. It says how to remove the cause.
+	fix string
 }
 
 func (e *lackError) Unwrap() error { return e.error }
@@ -41,7 +43,12 @@ type cursor struct {
 
 // continues reports whether the timeline still ends at the cursor, and the logs have not been replaced.
 func (c cursor) continues(timeline *backup.Timeline, logs binlog.Logs) bool {
-	if timeline.Last.Archive == nil || timeline.Last.Archive.Name != c.after || c.next.File == "" {
+	return timeline.Last.Archive != nil && timeline.Last.Archive.Name == c.after && c.isIn(logs)
+}
+
+// isIn reports whether the cursor is set, and the logs still have the transaction before it.
+func (c cursor) isIn(logs binlog.Logs) bool {
+	if c.next.File == "" {
 		return false
 	}
 	matches, _, _ := logs.Matches(c.last)
@@ -108,7 +115,11 @@ func wantedOf(set, target gtidset.Set) gtidset.Set {
 func (c *collector) visit(t binlog.Scanned) error {
 	switch {
 	case t.GTID.IsMariaDB() && c.isOutOfOrder(t.GTID):
-		return lacks("%w: %s", errReusedGTID, t.GTID)
+		// The replicas have the same GTIDs, and might not notice their order.
+		return &lackError{
+			error: fmt.Errorf("%w: %s", errReusedGTID, t.GTID),
+			fix:   "give each external source its own gtid_domain_id, and set gtid_strict_mode=ON",
+		}
 	case c.archived.HasReached(t.GTID):
 		c.anchored = true
 		if t.GTID.IsMariaDB() {
@@ -251,6 +262,9 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 	if !a.cursor.continues(a.timeline, logs) {
 		a.cursor = cursor{}
 	}
+	if err := a.checkIncident(ctx, logs, c.archived, a.cursor); err != nil {
+		return false, err
+	}
 	if err := c.scan(ctx, logs, a.cursor); err != nil && c.selection.Count == 0 {
 		if ctx.Err() == nil && a.cursor.next.File != "" && !errors.Is(err, errReusedGTID) {
 			a.cursor = cursor{}
@@ -263,9 +277,6 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 	segment.Node, segment.After = a.opts.Node, c.after()
 	segment.Transactions, segment.Bytes = c.selection.Count, c.selection.Bytes
 	segment.Until = state.StampOf(later(previous.Until.Time, c.clock.earliest.Truncate(time.Second)))
-	if reached = segment.After.Reaches(target.executed); reached {
-		segment.Until = state.StampOf(later(segment.Until.Time, target.until))
-	}
 
 	next := a.cursor
 	segment.Checkpoint = previous.Checkpoint
@@ -278,6 +289,12 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 		}
 	}
 
+	// The time after the last transaction is restorable only if no write went unlogged in it.
+	reached = segment.After.Reaches(target.executed) && a.checkIncident(ctx, logs, segment.After, next) == nil
+	if reached {
+		segment.Until = state.StampOf(later(segment.Until.Time, target.until))
+	}
+
 	err = a.timeline.Append(ctx, segment, func(w io.Writer) error {
 		if err := c.selection.Write(w); err != nil || c.selection.Count == 0 {
 			return err
@@ -288,6 +305,7 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 		return nil
 	})
 	if err != nil {
+		a.incidentCursor = cursor{} // it is past the transactions that were not stored
 		return false, err
 	}
 

@@ -14,4 +14,5 @@
 //   - continuity.go: whether a timeline can continue
 //   - samples.go, durable.go: how far to archive, and the commit times
 //   - collect.go: from the binary logs to a segment
+//   - incident.go: writes that mysqld failed to log
 package archiver

@@ -203,15 +203,13 @@ func (r *round) askReplicas(ctx context.Context, target sample, lack *lackError)
 	if r.lackingSince.IsZero() || r.lackingSegment != r.timeline.Last.Number {
 		r.lackingSince, r.lackingSegment = r.now, r.timeline.Last.Number
 	}
-	// The replicas have the same GTIDs, and might not notice their order.
-	tooSoon, canBeSupplied := r.now.Sub(r.lastLackGap) < gapInterval, !errors.Is(lack, errReusedGTID)
+	tooSoon, canBeSupplied := r.now.Sub(r.lastLackGap) < gapInterval, lack.fix == ""
 	if canBeSupplied && (tooSoon || r.now.Sub(r.lackingSince) < supplyTimeout) {
 		r.report.Wanted = r.wanted(target).String()
 		return fmt.Errorf("waiting for a replica to supply transactions, because on %s %w", r.opts.Node, lack)
 	}
 	if tooSoon {
-		return fmt.Errorf("on %s %w; a new timeline begins at %s. Fix: give each external source its own gtid_domain_id, "+
-			"and set gtid_strict_mode=ON", r.opts.Node, lack, state.StampOf(r.lastLackGap.Add(gapInterval)))
+		return fmt.Errorf("on %s %w; a new timeline begins at %s. Fix: %s", r.opts.Node, lack, state.StampOf(r.lastLackGap.Add(gapInterval)), lack.fix)
 	}
 
 	if lack.damaged { // the new timeline would begin in the same file

@@ -17,6 +17,9 @@ import (
 // ErrStopScan ends [Logs.Scan] without an error, if a visitor returns it.
 var ErrStopScan = errors.New("the scan was stopped")
 
+// ErrIncident means that a log has an incident event, which stands for changes that are missing from it.
+var ErrIncident = errors.New("mysqld failed to log a write (LOST_EVENTS)")
+
 // Scanned is a complete transaction that [Logs.Scan] has found. It lies within one file.
 type Scanned struct {
 	GTID gtidset.GTID
@@ -47,10 +50,12 @@ type Visitor struct {
 	// File gets the set of all transactions before a log, when the scan passes that log's start.
 	File        func(previous gtidset.Set) error
 	Transaction func(Scanned) error
+	// Incident gets the time of each incident event. If it is nil, the first one ends the scan with [ErrIncident].
+	Incident func(time.Time)
 }
 
 // NewestAfter returns the start of the newest binary log for which accept returns true. accept gets the set of all
-// transactions before that log. found is false if it accepts none.
+// transactions before that log. If it accepts none, found is false and start is that of the oldest readable log.
 func (l Logs) NewestAfter(ctx context.Context, accept func(previous gtidset.Set) bool) (start rowlog.Position, found bool, err error) {
 	files, err := l.files()
 	if err != nil {
@@ -65,9 +70,10 @@ func (l Logs) NewestAfter(ctx context.Context, accept func(previous gtidset.Set)
 		if err != nil {
 			return start, false, err
 		}
+		start = rowlog.Position{File: path}
 		previous, err := gtidset.Parse(text)
 		if err != nil || accept(previous) {
-			return rowlog.Position{File: path}, err == nil, err
+			return start, err == nil, err
 		}
 	}
 	return start, false, nil
@@ -146,7 +152,11 @@ func (s *fileScanner) addEvent(e event) error {
 
 	switch e.kind {
 	case rowlog.IncidentEvent:
-		return fmt.Errorf("mysqld has logged at position %d that some changes are missing from the log", e.offset)
+		if s.visit.Incident == nil {
+			return fmt.Errorf("%w at position %d", ErrIncident, e.offset)
+		}
+		s.visit.Incident(time.Unix(int64(e.time), 0))
+		return nil
 	case rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent:
 		return s.visitFile(e)
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
