@@ -205,6 +205,42 @@ func TestArchiveReportsGaps(t *testing.T) {
 	})
 }
 
+// TestArchiveReportsUnloggedWrite ends a binary log with a LOST_EVENTS incident, on a primary that is otherwise idle.
+func TestArchiveReportsUnloggedWrite(t *testing.T) {
+	onEngines(t, func(t *testing.T, engine string) {
+		c := upWithArchive(t, lab.Options{Engine: engine}, nil)
+		db1 := c.Node(1)
+		c.createNotes(t)
+		must(t, db1.ExecSQL(t.Context(), "CREATE TABLE shop.unlogged (id INT PRIMARY KEY, note TEXT) ENGINE=MyISAM",
+			"SET GLOBAL max_binlog_stmt_cache_size = 4096"))
+		requireFirstTimeline(t, c.awaitArchived(t))
+
+		// MyISAM cannot roll back the rows that do not fit into the cache.
+		if db1.ExecSQL(t.Context(), "INSERT INTO shop.unlogged VALUES (1, REPEAT('x', 60000)), (2, REPEAT('x', 60000))") == nil {
+			t.Fatal("the statement was logged")
+		}
+		must(t, db1.ExecSQL(t.Context(), "SET GLOBAL max_binlog_stmt_cache_size = DEFAULT", "FLUSH BINARY LOGS"))
+		inGap := time.Now().Add(time.Second).Format(time.RFC3339)
+
+		if engine == lab.MySQL { // its clones have only InnoDB tables
+			must(t, db1.ExecSQL(t.Context(), "ALTER TABLE shop.unlogged ENGINE=InnoDB"))
+		}
+		for _, replica := range c.Nodes[1:] {
+			requireExitCode(t, replica, 0, "rebuild", "--follow", "--override", "not-systemic")
+		}
+		awaitArchive(t, db1, "the gap to be reported", hasNotice("LOST_EVENTS"))
+		c.awaitArchived(t)
+
+		c.requireRestoreRefused(t, "cannot reach", "--time", inGap)
+		const count = "SELECT COUNT(*) FROM shop.unlogged"
+		want, err := db1.QueryValue(t.Context(), count)
+		must(t, err)
+		if got := queryRestored(t, c.Cluster, db1, count, "--time", "latest"); got != want || want == "0" {
+			t.Errorf("the restore has %s of the %s unlogged rows", got, want)
+		}
+	})
+}
+
 // largestSegment returns the largest object with transactions in or below the directories that match pattern.
 func largestSegment(t *testing.T, pattern string) string {
 	t.Helper()
