@@ -22,6 +22,11 @@ type observationHistory struct {
 	settled observation
 	// settling replaces settled after settleTime, on a busy server where some commit is always waiting.
 	settling observation
+	// MariaDB's position also includes a commit that cannot write the binary log, and so does not wait for semi-sync yet.
+	// previous is what settled was before its position last changed. It is kept until no commit is found in progress, and
+	// reported in place of settled while commitStuck is set.
+	previous    observation
+	commitStuck bool
 	// lastProgress is when a commit was last acknowledged, or none was waiting.
 	lastProgress time.Duration
 }
@@ -40,15 +45,44 @@ func (h *observationHistory) add(obs observation) {
 	h.last = obs
 	switch {
 	case !commitsWaiting || !h.settled.Reachable:
-		h.settled = obs
+		h.settle(obs)
 		h.settling = observation{}
 	case !h.settling.Reachable:
 		h.settling = obs
 	case obs.at-h.settling.at > settleTime:
-		h.settled = h.settling
+		h.settle(h.settling)
 		h.settling = obs
 	}
 }
+
+func (h *observationHistory) settle(obs observation) {
+	if obs.Executed != h.settled.Executed {
+		h.previous, h.commitStuck = h.settled, false
+	}
+	h.settled = obs
+}
+
+// mayHaveStuckCommit reports whether a new probe shows that MariaDB's position has stopped advancing under semi-sync, and
+// its last commit is not yet known to be complete.
+func (h *observationHistory) mayHaveStuckCommit(obs *state.Observation) bool {
+	return obs.Flavor == "mariadb" && obs.Executed == h.settled.Executed && h.allWaitedSincePrevious(obs.SemiSync)
+}
+
+// allWaitedSincePrevious reports whether a replica has acknowledged every commit that completed after h.previous.
+func (h *observationHistory) allWaitedSincePrevious(now state.SemiSync) bool {
+	before := h.previous.SemiSync
+	return semiSyncActive(before) && semiSyncActive(now) && now.Unacknowledged == before.Unacknowledged
+}
+
+// noteCommitsInProgress records how many sessions were committing after mayHaveStuckCommit reported true.
+func (h *observationHistory) noteCommitsInProgress(count int) {
+	h.commitStuck = count > 0
+	if count == 0 {
+		h.previous = observation{}
+	}
+}
+
+func semiSyncActive(s state.SemiSync) bool { return s.On && !s.FellBackToAsync }
 
 // stalled reports whether commits were waiting for a semi-sync acknowledgement at the last probe, and none had been
 // acknowledged since the probe before it.
@@ -60,13 +94,18 @@ func (h *observationHistory) report(now time.Duration) *model.LastSeen {
 	if !h.last.Reachable {
 		return nil
 	}
+
+	settled := &h.settled
+	if h.commitStuck && h.allWaitedSincePrevious(h.last.SemiSync) {
+		settled = &h.previous
+	}
 	return &model.LastSeen{
 		Ago:            now - h.last.at,
-		GTIDsOlderBy:   h.last.at - h.settled.at,
-		Executed:       h.settled.Executed,
-		Replicated:     h.settled.Replicated,
+		GTIDsOlderBy:   h.last.at - settled.at,
+		Executed:       settled.Executed,
+		Replicated:     settled.Replicated,
 		ServerID:       h.last.ServerID,
-		SemiSyncActive: !h.last.Writable() || h.last.SemiSync.On && !h.last.SemiSync.FellBackToAsync,
+		SemiSyncActive: !h.last.Writable() || semiSyncActive(h.last.SemiSync),
 		AckWait:        h.last.at - h.lastProgress,
 	}
 }

@@ -28,7 +28,7 @@ func (r *probeResult) unprotected(mayBeWritable bool) bool {
 	case r.shuttingDown:
 		return mayBeWritable
 	}
-	return r.Writable() && (!r.SemiSync.On || r.SemiSync.FellBackToAsync)
+	return r.Writable() && !semiSyncActive(r.SemiSync)
 }
 
 // probe finds out whether mysqld is alive and whether it accepts writes, and records the result. The standby fence
@@ -39,7 +39,31 @@ func (h *LeaseHolder) probe(ctx context.Context, lease *LeaseConfig) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 4*lease.interval())
 	defer cancel()
-	h.recordProbe(lease, h.probeServer(ctx, lease))
+	result := h.probeServer(ctx, lease)
+
+	h.mu.Lock()
+	inDoubt := h.history.mayHaveStuckCommit(&result.Observation)
+	h.mu.Unlock()
+
+	h.recordProbe(lease, result)
+	if inDoubt && result.Writable() && !result.drained {
+		h.checkForStuckCommit(ctx, lease)
+	}
+}
+
+// checkForStuckCommit keeps the voters from requiring a transaction whose commit has not completed. No replica may have
+// it, so it would block a failover.
+func (h *LeaseHolder) checkForStuckCommit(ctx context.Context, lease *LeaseConfig) {
+	ctx, cancel := context.WithTimeout(ctx, lease.interval())
+	defer cancel()
+	count, err := h.opts.Node.WaitingCommits(ctx)
+	if err != nil {
+		return // the next probe repeats it
+	}
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.history.noteCommitsInProgress(count)
 }
 
 // probeServer queries the local mysqld. If the query fails, it checks the socket, process or TCP port to tell whether

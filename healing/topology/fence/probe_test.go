@@ -56,13 +56,57 @@ func TestUnprotectedCommitsAreRemembered(t *testing.T) {
 	}
 }
 
-// observedNode is a Node that implements only Observe.
+// observedNode is a Node that implements only Observe and WaitingCommits.
 type observedNode struct {
 	Node
-	observe func() state.Observation
+	observe    func() state.Observation
+	committing int
 }
 
 func (n observedNode) Observe(context.Context) state.Observation { return n.observe() }
+
+func (n observedNode) WaitingCommits(context.Context) (int, error) { return n.committing, nil }
+
+// TestReportOmitsCommitStuckInBinaryLog also checks that a completed commit is never taken back.
+func TestReportOmitsCommitStuckInBinaryLog(t *testing.T) {
+	store := FileStore{Dir: t.TempDir()}
+	lease := &LeaseConfig{TTL: 7 * time.Second}
+	node := &observedNode{}
+	holder := NewLeaseHolder(Options{Node: node, Store: store, Clock: func() time.Duration { return time.Minute }})
+	holder.setLease(lease)
+
+	for _, step := range []struct {
+		name, executed, want    string
+		committing, skippedAcks int
+		async                   bool
+	}{
+		{name: "first probe", executed: "0-1-1", committing: 1, want: "0-1-1"},
+		{name: "nothing earlier is known", executed: "0-1-1", committing: 1, want: "0-1-1"},
+		{name: "busy", executed: "0-1-2", committing: 1, want: "0-1-2"},
+		{name: "the disk hangs", executed: "0-1-2", committing: 1, want: "0-1-1"},
+		{name: "it still hangs", executed: "0-1-2", committing: 3, want: "0-1-1"},
+		{name: "the commit completes", executed: "0-1-2", want: "0-1-2"},
+		{name: "a lock blocks later commits", executed: "0-1-2", committing: 1, want: "0-1-2"},
+		{name: "busy again", executed: "0-1-3", committing: 1, want: "0-1-3"},
+		{name: "the disk hangs again", executed: "0-1-3", committing: 1, want: "0-1-2"},
+		{name: "semi-sync is turned off", executed: "0-1-3", committing: 1, async: true, want: "0-1-3"},
+		{name: "semi-sync is back", executed: "0-1-4", committing: 1, want: "0-1-4"},
+		{name: "the last commits may not have waited", executed: "0-1-4", committing: 1, want: "0-1-4"},
+		{name: "a commit skips its wait", executed: "0-1-5", committing: 1, skippedAcks: 1, want: "0-1-5"},
+		{name: "the disk hangs after that", executed: "0-1-5", committing: 1, skippedAcks: 1, want: "0-1-5"},
+	} {
+		semiSync := state.SemiSync{On: !step.async, Unacknowledged: step.skippedAcks}
+		node.committing = step.committing
+		node.observe = func() state.Observation {
+			return state.Observation{At: time.Now(), Reachable: true, Flavor: "mariadb", Executed: step.executed, SemiSync: semiSync}
+		}
+		holder.probe(t.Context(), lease)
+
+		if got := holder.history.report(time.Minute).Executed; got != step.want {
+			t.Errorf("%s: reported %s, want %s", step.name, got, step.want)
+		}
+	}
+}
 
 // TestDrainedServerKeepsItsLastReport checks that the voters do not learn of the commits that a shutdown completes
 // after it has disconnected their clients. They would block the failover.

@@ -129,6 +129,16 @@ func (p holderProcess) Observe(context.Context) (obs state.Observation) {
 
 func (p holderProcess) ProbeSocket(context.Context) bool { return false }
 
+func (p holderProcess) WaitingCommits(context.Context) (waiting int, err error) {
+	err = p.runStep(func() error {
+		if p.diskHung.active() {
+			waiting = 1
+		}
+		return nil
+	})
+	return waiting, err
+}
+
 // Fence sets the server read-only. If that is impossible, it hangs until ctx is done.
 func (p holderProcess) Fence(ctx context.Context) error {
 	err := p.runStep(func() error {
