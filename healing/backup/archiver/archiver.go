@@ -64,8 +64,7 @@ type Archiver struct {
 	listedAt  time.Time
 	cursor    cursor
 	keyStore  keyStoreReading
-	// incidentCursor saves [Archiver.checkIncident] from reading an idle server's log again in each round.
-	incidentCursor cursor
+	foundEnd  foundEnd
 	primaryState
 }
 

@@ -223,7 +223,7 @@ func (c *collector) scan(ctx context.Context, logs binlog.Logs, from cursor) err
 
 	_, lacking := errors.AsType[*lackError](err)
 	switch {
-	case lacking, ctx.Err() != nil, errors.Is(err, rowlog.ErrEncrypted), errors.Is(err, fs.ErrPermission):
+	case lacking, ctx.Err() != nil, isAccessError(err):
 		return err
 	case err != nil:
 		return &lackError{error: err, damaged: !errors.Is(err, fs.ErrNotExist)}
@@ -231,6 +231,11 @@ func (c *collector) scan(ctx context.Context, logs binlog.Logs, from cursor) err
 		return lacks("some of %s are in no binary log", c.target.Subtract(c.after()))
 	}
 	return nil
+}
+
+// isAccessError reports whether a log that could not be read may be readable later.
+func isAccessError(err error) bool {
+	return errors.Is(err, rowlog.ErrEncrypted) || errors.Is(err, fs.ErrPermission)
 }
 
 // appendUpTo adds segments from this node's logs until the timeline has the last of samples. checkpoint is nil on a
@@ -305,7 +310,6 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 		return nil
 	})
 	if err != nil {
-		a.incidentCursor = cursor{} // it is past the transactions that were not stored
 		return false, err
 	}
 

@@ -224,6 +224,7 @@ func (n *testNode) logEvent(kind byte, serverID uint32, parts ...[]byte) {
 		header = binary.LittleEndian.AppendUint32(header, field)
 	}
 	must(n.t, os.WriteFile(n.currentLog(), slices.Concat(log, header, []byte{0, 0}, body), 0o600))
+	must(n.t, os.Chtimes(n.currentLog(), time.Time{}, time.Now())) // the fake time
 }
 
 // rotate begins a new log, which lists what precedes it.

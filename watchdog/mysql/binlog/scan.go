@@ -50,8 +50,8 @@ type Visitor struct {
 	// File gets the set of all transactions before a log, when the scan passes that log's start.
 	File        func(previous gtidset.Set) error
 	Transaction func(Scanned) error
-	// Incident gets the time of each incident event. If it is nil, the first one ends the scan with [ErrIncident].
-	Incident func(time.Time)
+	// Incident gets the path of the log at each incident event. If it is nil, the first one ends the scan with [ErrIncident].
+	Incident func(file string)
 }
 
 // NewestAfter returns the start of the newest binary log for which accept returns true. accept gets the set of all
@@ -155,7 +155,7 @@ func (s *fileScanner) addEvent(e event) error {
 		if s.visit.Incident == nil {
 			return fmt.Errorf("%w at position %d", ErrIncident, e.offset)
 		}
-		s.visit.Incident(time.Unix(int64(e.time), 0))
+		s.visit.Incident(s.assembler.file)
 		return nil
 	case rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent:
 		return s.visitFile(e)
