@@ -15,30 +15,46 @@ import (
 // This file finds out whether commits complete, and which ones have. Its statements write nothing, not even a
 // temporary table, so that they work while the disk is full or hangs.
 
-// commitStates are the prefixes of the states in which a session commits, or waits for a lock that blocks every
-// commit. MySQL's "Waiting for backup lock" is not among them, because that lock blocks only DDL.
+// commitStates are the prefixes of the states in which a session commits.
 var commitStates = map[string][]string{
-	flavorMySQL: {
-		"waiting for handler commit", "query end", "Waiting for commit lock", "Waiting for global read lock",
-		"Waiting for semi-sync ACK",
-	},
-	flavorMariaDB: {
-		"Commit", "Query end", "Waiting for someone to free space", "Waiting for backup lock", "Waiting for semi-sync ACK",
-	},
+	flavorMySQL:   {"waiting for handler commit", "query end", "Waiting for semi-sync ACK"},
+	flavorMariaDB: {"Commit", "Query end", "Waiting for someone to free space", "Waiting for semi-sync ACK"},
+}
+
+// commitLockStates are those in which it waits for a lock that blocks every commit. MySQL's "Waiting for backup lock" is
+// not among them, because that lock blocks only DDL.
+var commitLockStates = map[string][]string{
+	flavorMySQL:   {"Waiting for commit lock", "Waiting for global read lock"},
+	flavorMariaDB: {"Waiting for backup lock"},
 }
 
 // WaitingCommits returns how many client sessions are committing now, or are blocked by a lock that stops all writes.
 func (s *Server) WaitingCommits(ctx context.Context) (int, error) {
-	return inSession(ctx, s.urgent(), func(ss *session) (waiting int, err error) {
+	return s.countSessions(ctx, func(ss *session, p processInfo) bool {
+		return ss.isClient(p) && (p.inState(commitStates[ss.version.flavor]) || p.inState(commitLockStates[ss.version.flavor]))
+	})
+}
+
+// CommitsInProgress returns how many sessions of any kind are committing now. Unlike those that a lock blocks, they may
+// have a GTID already.
+func (s *Server) CommitsInProgress(ctx context.Context) (int, error) {
+	return s.countSessions(ctx, func(ss *session, p processInfo) bool { return p.inState(commitStates[ss.version.flavor]) })
+}
+
+func (s *Server) countSessions(ctx context.Context, matches func(*session, processInfo) bool) (int, error) {
+	return inSession(ctx, s.urgent(), func(ss *session) (count int, err error) {
 		list, err := ss.processList(ctx)
 		for _, p := range list {
-			inState := func(prefix string) bool { return strings.HasPrefix(p.state, prefix) }
-			if ss.isClient(p) && slices.ContainsFunc(commitStates[ss.version.flavor], inState) {
-				waiting++
+			if matches(ss, p) {
+				count++
 			}
 		}
-		return waiting, err
+		return count, err
 	})
+}
+
+func (p processInfo) inState(prefixes []string) bool {
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(p.state, prefix) })
 }
 
 // CommittedPosition returns a GTID position that includes every commit for which a client has received an OK. Unlike

@@ -54,7 +54,20 @@ func fenceWithin(t *testing.T, n *node) error {
 func TestMariaDBWithWaitingCommits(t *testing.T) {
 	testtier.Integration(t)
 	n, ctx := semiSyncMariaDB(t), t.Context()
+	locker := n.connectAs(t, "root")
+	if _, err := locker.ExecContext(ctx, "FLUSH TABLES WITH READ LOCK"); err != nil {
+		t.Fatal(err)
+	}
 	acknowledged := startInserts(t, n, 8)
+	if count, err := n.server.CommitsInProgress(ctx); count != 0 || err != nil {
+		t.Errorf("%d commits are in progress under a global read lock: %v", count, err)
+	}
+	_ = locker.Close()
+	waitFor(t, "all commits are in progress", func() bool {
+		count, _ := n.server.CommitsInProgress(ctx)
+		return count == 8 && n.server.Observe(ctx).SemiSync.Waiting > 0
+	})
+
 	for range maxSessions + 1 {
 		if _, err := n.server.SchemaSnapshot(ctx); !errors.Is(err, ErrCommitsWait) {
 			t.Fatalf("Structure: %v", err)

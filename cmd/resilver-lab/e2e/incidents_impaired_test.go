@@ -62,9 +62,12 @@ var partialIncidents = []incident{
 		after:    (*incidentRun).thaw,
 	},
 	{
+		// With this option, the binary log is the first file that a commit writes. So the commit that hangs has a GTID,
+		// which MariaDB lists although no replica can receive it.
 		name:     "impaired-failover-after-a-stall-in-the-binlog",
 		ownDisks: true,
-		event:    binlogHangsAndNetworkFails,
+		mysqld:   []string{"innodb_flush_log_at_trx_commit=0"},
+		event:    diskHangsAndNetworkFails,
 		want:     outcome{newPrimary: true, downtime: stallDowntime},
 		after:    (*incidentRun).thaw,
 	},
@@ -220,14 +223,6 @@ func diskHangsAndNetworkFails(r *incidentRun) {
 	primaryDiskHangs(r)
 	r.pause(5 * time.Second)
 	must(r.t, r.Isolate(r.ctx, r.db1))
-}
-
-// binlogHangsAndNetworkFails makes the binary log the first file that a commit writes. The commit that hangs then has a
-// GTID, which MariaDB lists although no replica can receive it.
-func binlogHangsAndNetworkFails(r *incidentRun) {
-	must(r.t, r.db1.ExecSQL(r.ctx, "SET GLOBAL innodb_flush_log_at_trx_commit = 0"))
-	r.pause(time.Second)
-	diskHangsAndNetworkFails(r)
 }
 
 // idlePrimaryLosesItsDisk lets the sidecar see I/O errors while mysqld still responds. The clients then

@@ -82,7 +82,7 @@ func (p *stuckPrimary) Renew(context.Context, string, string, model.LeaseRenewal
 	return nil
 }
 
-func (p *stuckPrimary) WaitingCommits(context.Context) (int, error) { return 0, nil }
+func (p *stuckPrimary) CommitsInProgress(context.Context) (int, error) { return 0, nil }
 
 func (p *stuckPrimary) ProbeSocket(context.Context) bool       { return true }
 func (p *stuckPrimary) ProbeTCP(context.Context, string) error { return nil }

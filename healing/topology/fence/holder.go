@@ -20,7 +20,7 @@ import (
 type Node interface {
 	Observe(ctx context.Context) state.Observation
 	ProbeSocket(ctx context.Context) bool
-	WaitingCommits(ctx context.Context) (int, error)
+	CommitsInProgress(ctx context.Context) (int, error)
 	Fence(ctx context.Context) error
 	ProcessExited(p proc.Identity) bool
 	Kill(p proc.Identity) error

@@ -56,7 +56,7 @@ func (h *LeaseHolder) probe(ctx context.Context, lease *LeaseConfig) {
 func (h *LeaseHolder) checkForStuckCommit(ctx context.Context, lease *LeaseConfig) {
 	ctx, cancel := context.WithTimeout(ctx, lease.interval())
 	defer cancel()
-	count, err := h.opts.Node.WaitingCommits(ctx)
+	count, err := h.opts.Node.CommitsInProgress(ctx)
 	if err != nil {
 		return // the next probe repeats it
 	}

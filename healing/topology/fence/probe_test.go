@@ -56,7 +56,7 @@ func TestUnprotectedCommitsAreRemembered(t *testing.T) {
 	}
 }
 
-// observedNode is a Node that implements only Observe and WaitingCommits.
+// observedNode is a Node that implements only Observe and CommitsInProgress.
 type observedNode struct {
 	Node
 	observe    func() state.Observation
@@ -65,7 +65,7 @@ type observedNode struct {
 
 func (n observedNode) Observe(context.Context) state.Observation { return n.observe() }
 
-func (n observedNode) WaitingCommits(context.Context) (int, error) { return n.committing, nil }
+func (n observedNode) CommitsInProgress(context.Context) (int, error) { return n.committing, nil }
 
 // TestReportOmitsCommitStuckInBinaryLog also checks that a completed commit is never taken back.
 func TestReportOmitsCommitStuckInBinaryLog(t *testing.T) {
@@ -86,7 +86,7 @@ func TestReportOmitsCommitStuckInBinaryLog(t *testing.T) {
 		{name: "the disk hangs", executed: "0-1-2", committing: 1, want: "0-1-1"},
 		{name: "it still hangs", executed: "0-1-2", committing: 3, want: "0-1-1"},
 		{name: "the commit completes", executed: "0-1-2", want: "0-1-2"},
-		{name: "a lock blocks later commits", executed: "0-1-2", committing: 1, want: "0-1-2"},
+		{name: "a later commit hangs before it has a GTID", executed: "0-1-2", committing: 1, want: "0-1-2"},
 		{name: "busy again", executed: "0-1-3", committing: 1, want: "0-1-3"},
 		{name: "the disk hangs again", executed: "0-1-3", committing: 1, want: "0-1-2"},
 		{name: "semi-sync is turned off", executed: "0-1-3", committing: 1, async: true, want: "0-1-3"},

@@ -129,7 +129,7 @@ func (p holderProcess) Observe(context.Context) (obs state.Observation) {
 
 func (p holderProcess) ProbeSocket(context.Context) bool { return false }
 
-func (p holderProcess) WaitingCommits(context.Context) (waiting int, err error) {
+func (p holderProcess) CommitsInProgress(context.Context) (waiting int, err error) {
 	err = p.runStep(func() error {
 		if p.diskHung.active() {
 			waiting = 1

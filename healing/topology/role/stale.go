@@ -43,7 +43,10 @@ func (h *primaryHistory) add(serverUUID string, last *model.LastSeen, now time.T
 
 	h.seenAt = now.Add(-last.Ago)
 	if n := len(h.samples); n > 0 {
-		newest := h.samples[n-1]
+		newest := &h.samples[n-1]
+		if withdraws(last, newest.gtids) {
+			newest.gtids = last.Executed
+		}
 		if newest.gtids == last.Executed || h.seenAt.Sub(newest.at) < staleAfter/20 {
 			return
 		}
@@ -53,6 +56,17 @@ func (h *primaryHistory) add(serverUUID string, last *model.LastSeen, now time.T
 	for len(h.samples) > 1 && h.seenAt.Sub(h.samples[1].at) >= staleAfter {
 		h.samples = h.samples[1:]
 	}
+}
+
+// withdraws reports whether the primary has gone back from a reported position to an earlier reading. It does that when it
+// finds that the position includes a commit that has not completed.
+func withdraws(last *model.LastSeen, reported string) bool {
+	if last.GTIDsOlderBy == 0 || !last.SemiSyncActive {
+		return false
+	}
+	before, errBefore := gtidset.Parse(reported)
+	now, errNow := gtidset.Parse(last.Executed)
+	return errBefore == nil && errNow == nil && now.Subset(before)
 }
 
 // oldGTIDsAtLastSeen returns the GTIDs of the primary with this UUID that were already old when it was last seen. A

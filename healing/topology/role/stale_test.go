@@ -1,0 +1,21 @@
+package role
+
+import (
+	"testing"
+	"time"
+
+	"resilver/watchdog/model"
+)
+
+func TestWithdrawnPositionNeverBecomesOld(t *testing.T) {
+	var history primaryHistory
+	start := time.Now()
+	history.add("db1", &model.LastSeen{Executed: "0-1-2", SemiSyncActive: true}, start)
+
+	for elapsed := time.Second; elapsed < 2*staleAfter; elapsed += time.Second {
+		history.add("db1", &model.LastSeen{Executed: "0-1-1", GTIDsOlderBy: elapsed + time.Second, SemiSyncActive: true}, start.Add(elapsed))
+		if old := history.oldGTIDsAtLastSeen("db1"); elapsed >= staleAfter && old != "0-1-1" {
+			t.Errorf("after %s the old GTIDs are %q", elapsed, old)
+		}
+	}
+}
