@@ -65,6 +65,7 @@ var partialIncidents = []incident{
 		// With this option, the binary log is the first file that a commit writes. So the commit that hangs has a GTID,
 		// which MariaDB lists although no replica can receive it.
 		name:     "impaired-failover-after-a-stall-in-the-binlog",
+		semiSync: true, // managed semi-sync refuses the option
 		ownDisks: true,
 		mysqld:   []string{"innodb_flush_log_at_trx_commit=0"},
 		event:    diskHangsAndNetworkFails,
