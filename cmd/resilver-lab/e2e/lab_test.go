@@ -319,9 +319,21 @@ func requireEqualData(t *testing.T, c *lab.Cluster) {
 	res, err := c.CheckData(t.Context(), 2*time.Minute)
 	must(t, err)
 	if !res.OK() {
+		logWriteTotals(t, c)
 		t.Fatalf("check: %s", res)
 	}
 	t.Logf("check: %s", res)
+}
+
+// logWriteTotals shows whether a difference in the clients' table lasts, and whether rows are missing, extra or changed.
+func logWriteTotals(t *testing.T, c *lab.Cluster) {
+	t.Helper()
+	time.Sleep(time.Second)
+	for _, n := range c.Nodes {
+		totals, err := n.QueryRows(t.Context(), "SELECT COUNT(*), MAX(id), SUM(id), BIT_XOR(CRC32(body)) FROM lab.writes")
+		gtids, _ := n.ExecutedGTIDs(t.Context())
+		t.Logf("%s at %s: %v, %v", n.Name, gtids, totals, err)
+	}
 }
 
 // startLoad writes steadily until stop is called or the test ends.
