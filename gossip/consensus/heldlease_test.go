@@ -25,7 +25,7 @@ func TestUnconfirmedGrantIsReleased(t *testing.T) {
 		if _, err := tc.acquire(holder, "a", lead); !errors.Is(err, model.ErrNoQuorum) {
 			t.Fatalf("acquire: %v", err)
 		}
-		if s := tc.node(lead).State(); s.Lease == nil {
+		if !lost.Load() { // the lease itself may have been released already
 			t.Fatal("the lost answer was not a grant")
 		}
 		tc.net.mu.Lock()
