@@ -328,11 +328,13 @@ func requireEqualData(t *testing.T, c *lab.Cluster) {
 // logWriteTotals shows whether a difference in the clients' table lasts, and whether rows are missing, extra or changed.
 func logWriteTotals(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	time.Sleep(time.Second)
+	again, err := c.CheckData(t.Context(), 10*time.Second)
+	t.Logf("second check: %v, %v", again, err)
 	for _, n := range c.Nodes {
 		totals, err := n.QueryRows(t.Context(), "SELECT COUNT(*), MAX(id), SUM(id), BIT_XOR(CRC32(body)) FROM lab.writes")
-		gtids, _ := n.ExecutedGTIDs(t.Context())
-		t.Logf("%s at %s: %v, %v", n.Name, gtids, totals, err)
+		t.Logf("%s: totals %v, %v", n.Name, totals, err)
+		gtids, err := n.ExecutedGTIDs(t.Context())
+		t.Logf("%s: GTIDs %s, %v", n.Name, gtids, err)
 	}
 }
 
