@@ -145,7 +145,7 @@ haproxy:
 
 # docs/performance.md shows the latest stored result of every part, including those that were not rerun.
 .PHONY: bench
-bench: build $(if $(filter scan tables,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) $(if $(filter backup archive,$(PARTS)),archivers) ## benchmark both engines and write docs/performance.md, about 100 minutes on an idle machine; PARTS=repair selects a part
+bench: build $(if $(filter scan tables,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) $(if $(filter backup archive,$(PARTS)),archivers) ## benchmark both engines and write docs/performance.md, about two hours on an idle machine; PARTS=repair selects a part
 	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && go run ./cmd/resilver-lab/bench/record bin/$(part).json $(bench_results)/$(part).json &&) true
 	bin/resilver-lab bench $(foreach part,$(bench_parts),--from $(bench_results)/$(part).json) --markdown docs/performance.md
 
