@@ -34,6 +34,39 @@ func TestFailingFailoverIsReportedAndRetried(t *testing.T) {
 	})
 }
 
+func TestRepointIsRetriedAfterSemiSyncStatementFails(t *testing.T) {
+	withUnfitReplica(t, "stopped", func(w *world) {
+		w.failSteps("sets its replica side to false")
+		w.withLock(func() { w.nodes[0].killHost(time.Minute) })
+		time.Sleep(2 * testFailoverAfter)
+
+		w.withLock(func() { w.faultAtStep = nil })
+		w.expectRepointed(w.nodes[1:])
+	})
+
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
+		w.failSteps("enables its replica side")
+		w.withLock(func() { w.nodes[0].killHost(time.Minute) })
+		time.Sleep(2 * testFailoverAfter)
+
+		w.withLock(func() { w.faultAtStep = nil })
+		w.expectRepointed(w.nodes[1:])
+	})
+}
+
+// expectRepointed checks that, a few seconds later, each node is the primary or receives from it.
+func (w *world) expectRepointed(nodes []*node) {
+	time.Sleep(5 * time.Second)
+	w.withLock(func() {
+		primary := w.nodeNamed(w.record.Node)
+		for _, n := range nodes {
+			if n != primary && (n.source != primary || !n.isReceiving()) {
+				w.fail("%s does not receive from %s", n.name, primary.name)
+			}
+		}
+	})
+}
+
 // truncatingPeers are sidecars whose GTID sets cannot be compared.
 type truncatingPeers struct{ Peers }
 

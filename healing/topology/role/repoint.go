@@ -138,18 +138,9 @@ func (r *Reconciler) repoint(
 	ctx context.Context, record *state.PrimaryRecord, serverStart time.Time, options model.RepointOptions,
 ) error {
 	change := cmp.Or(record.RoleChange, &state.RoleChange{}) // nil if an operator has since declared the primary
-	if managed := record.SemiSync; managed != nil {
-		// A failure to turn semi-sync on is ignored, because replicating matters more. A failure to turn it off is an
-		// error: only the replicas that the primary record lists may acknowledge commits.
-		active := managed.MustAcknowledge(r.opts.Node)
-		if err := r.opts.Server.SetSemiSyncReplica(ctx, active); err != nil && !active {
-			return err
-		}
-		r.renegotiateAfter = time.Now().Add(quickQueryTimeout)
-	} else if slices.Contains(change.SemiSyncReplicas, r.opts.Node) {
-		if _, err := r.opts.Server.EnableSemiSyncReplica(ctx); err != nil {
-			return err
-		}
+	if err := r.setSemiSyncForRepoint(ctx, record.SemiSync, change); err != nil {
+		// Giving up here could leave the I/O thread stopped, as if by an operator, because of one lost connection.
+		return fmt.Errorf("%w: configure semi-sync: %w", model.ErrCausePersists, err)
 	}
 	r.opts.Failpoint("switch-follows")
 
@@ -165,6 +156,25 @@ func (r *Reconciler) repoint(
 		SemiSyncConfiguredFor: state.StampOf(serverStart),
 	})
 	return r.awaitConnected(ctx, record.Node, record.ServerUUID)
+}
+
+// setSemiSyncForRepoint turns semi-sync on or off on this replica, before it connects to the new primary. managed is
+// nil unless resilver manages semi-sync.
+func (r *Reconciler) setSemiSyncForRepoint(ctx context.Context, managed *state.ManagedSemiSync, change *state.RoleChange) error {
+	if managed != nil {
+		// A failure to turn semi-sync on is ignored, because replicating matters more. A failure to turn it off is an
+		// error: only the replicas that the primary record lists may acknowledge commits.
+		active := managed.MustAcknowledge(r.opts.Node)
+		if err := r.opts.Server.SetSemiSyncReplica(ctx, active); err != nil && !active {
+			return err
+		}
+		r.renegotiateAfter = time.Now().Add(quickQueryTimeout)
+	} else if slices.Contains(change.SemiSyncReplicas, r.opts.Node) {
+		if _, err := r.opts.Server.EnableSemiSyncReplica(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // awaitConnected waits up to replicaConnectTimeout until this replica's I/O thread is connected to the server with
