@@ -179,7 +179,7 @@ func TestLateBlockersAreKilled(t *testing.T) {
 	if took := time.Since(began); took > 3*time.Second {
 		t.Errorf("the lock took %s", took)
 	}
-	if err := <-query; err != nil && errno(err) != 1317 { // ER_QUERY_INTERRUPTED; SLEEP may just end
+	if err := <-query; err != nil && errno(err) != errnoQueryInterrupted { // SLEEP may just end
 		t.Errorf("its session was ended, not the statement: %v", err)
 	}
 	n.requirePromptSelect(t)

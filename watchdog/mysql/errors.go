@@ -44,6 +44,8 @@ var (
 const (
 	errnoTooManyConnections = 1040 // ER_CON_COUNT_ERROR
 	errnoServerShutdown     = 1053 // ER_SERVER_SHUTDOWN
+	errnoQueryInterrupted   = 1317 // ER_QUERY_INTERRUPTED
+	errnoConnectionKilled   = 1927 // MariaDB's ER_CONNECTION_KILLED
 )
 
 // deniedErrnos are the errors with which a server refuses an account (see the MySQL error reference). Most mean a wrong
@@ -107,6 +109,16 @@ func (s *Server) classifyConnectionError(err error) error {
 		return fmt.Errorf("%w: connection lost", ErrDown)
 	}
 	return s.redactPasswords(err)
+}
+
+// IsInterrupted reports whether a statement was killed, lost its connection, or found no free connection. It may
+// succeed if it is simply repeated.
+func IsInterrupted(err error) bool {
+	switch errno(err) {
+	case errnoTooManyConnections, errnoQueryInterrupted, errnoConnectionKilled:
+		return true
+	}
+	return errors.Is(err, ErrDown)
 }
 
 // wrapError prefixes err with a description of the failed operation. It returns nil if err is nil.

@@ -74,10 +74,16 @@ func (r *Remediator) resumePending(ctx context.Context) error {
 	return err
 }
 
+// isRetryable reports whether a pending source change is kept after err. An error that needs an operator ends the
+// change, because retries would interfere with the repair.
 func isRetryable(err error) bool {
+	if errors.Is(err, mysql.ErrLoginRefused) {
+		return false // even beside a temporary error, because retries can lock the account
+	}
 	return errors.Is(err, model.ErrCausePersists) ||
-		errors.Is(err, mysql.ErrDown) ||
-		errors.Is(err, mysql.ErrStatementTimeout)
+		errors.Is(err, mysql.ErrStatementTimeout) ||
+		mysql.IsInterrupted(err) ||
+		mysql.IsUnreachable(err)
 }
 
 // replicatesAgain reports whether src shows that replication has been started since an interrupted change of the

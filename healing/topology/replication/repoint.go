@@ -47,13 +47,17 @@ func (r *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
 // Repoint makes this node's server a replica of the new primary during a switchover or failover. Unlike
 // [Remediator.ReplicateFrom], it takes the replication threads away from most other operations that control them. It
 // also repoints a replica whose SQL thread is stopped, broken or blocked by a lock, so that the I/O thread acknowledges
-// the new primary's commits.
+// the new primary's commits. The error wraps [model.ErrCausePersists] if the caller should try again.
 func (r *Remediator) Repoint(ctx context.Context, primary string, opts model.RepointOptions) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	seize := func(holder threads.Holder) (*threads.Hold, error) { return r.Threads.Seize(ctx, holder) }
-	return r.changeSource(ctx, threads.SourceChange{Primary: primary, Repoint: &opts}, seize)
+	err := r.changeSource(ctx, threads.SourceChange{Primary: primary, Repoint: &opts}, seize)
+	if mysql.IsInterrupted(err) && isRetryable(err) {
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
+	}
+	return err
 }
 
 // PrepareRepoint chooses the settings with which this node will replicate from candidate, a replica that is about to be
@@ -92,6 +96,9 @@ func (r *Remediator) changeSource(
 	peer, err := r.Peers.State(ctx, change.Primary)
 	if err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
+	}
+	if !peer.Observation.Reachable {
+		return fmt.Errorf("%w: mysqld on %s is unreachable: %s", model.ErrCausePersists, change.Primary, peer.Observation.Err)
 	}
 	source, err := r.takeSourceConfig(ctx, &peer)
 	if err != nil {

@@ -1,0 +1,79 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"net"
+	"syscall"
+	"testing"
+
+	driver "github.com/go-sql-driver/mysql"
+
+	"resilver/healing/node/threads"
+	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
+	"resilver/watchdog/mysql"
+)
+
+// obstacle makes a source change fail.
+type obstacle func(*Remediator, *fakeServer, *model.PeerState)
+
+func statementFails(err error) obstacle {
+	return func(_ *Remediator, s *fakeServer, _ *model.PeerState) { s.changeSourceErr = err }
+}
+
+func sourceLookupFails(err error) obstacle {
+	return func(r *Remediator, _ *fakeServer, _ *model.PeerState) {
+		r.Source = func(context.Context, *model.PeerState) (mysql.SourceConfig, error) { return mysql.SourceConfig{}, err }
+	}
+}
+
+func primaryIsDown(r *Remediator, s *fakeServer, primary *model.PeerState) {
+	primary.Observation.Reachable = false
+	sourceLookupFails(errors.New("cannot get the primary's address"))(r, s, primary)
+}
+
+func hasErrantTransaction(_ *Remediator, s *fakeServer, _ *model.PeerState) {
+	s.obs.Executed = modeltest.GTIDs("old:1-5,self:1")
+}
+
+// A source change that is dropped halfway leaves the threads stopped, which then looks like an operator's decision.
+func TestWhichFailedSourceChangesAreRetried(t *testing.T) {
+	for name, c := range map[string]struct {
+		obstacle          obstacle
+		roleChangeRetries bool
+		staysPending      bool
+	}{
+		"the connection is lost":        {statementFails(mysql.ErrDown), true, true},
+		"the statement is killed":       {statementFails(&driver.MySQLError{Number: 1317}), true, true},
+		"MariaDB's session is killed":   {statementFails(&driver.MySQLError{Number: 1927}), true, true},
+		"the settings cannot be read":   {sourceLookupFails(mysql.ErrDown), true, true},
+		"too many connections":          {sourceLookupFails(&driver.MySQLError{Number: 1040}), true, true},
+		"the primary is down":           {primaryIsDown, true, true},
+		"the primary's port is blocked": {sourceLookupFails(&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}), false, true},
+		"a statement times out":         {statementFails(mysql.ErrStatementTimeout), false, true},
+		"a privilege is missing":        {statementFails(mysql.ErrDenied), false, false},
+		"the primary refuses the login": {sourceLookupFails(errors.Join(mysql.ErrLoginRefused, mysql.ErrDown)), false, false},
+		"errant transactions":           {hasErrantTransaction, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			remediator, s, primary := newFormerPrimary(t)
+			s.changeSourceErr = mysql.ErrDown
+			if remediator.Repoint(t.Context(), "db2", model.RepointOptions{}) == nil {
+				t.Fatal("the first attempt was not interrupted")
+			}
+			s.changeSourceErr = nil
+			c.obstacle(remediator, s, primary)
+
+			err := remediator.Repoint(t.Context(), "db2", model.RepointOptions{})
+			if err == nil || errors.Is(err, model.ErrCausePersists) != c.roleChangeRetries {
+				t.Errorf("Repoint returned %v, want a retry: %t", err, c.roleChangeRetries)
+			}
+
+			err = remediator.resumePending(t.Context())
+			if _, pending := remediator.Threads.Record(threads.Repoint); err == nil || pending != c.staysPending {
+				t.Errorf("pending: %t, after %v", pending, err)
+			}
+		})
+	}
+}
