@@ -22,7 +22,7 @@ type RepointOptions struct {
 
 // Repoint makes a read-only replica replicate from another source. It works even while a backup holds a lock on the
 // replica. The relay log may be discarded, so the caller must know that the new source has every transaction in that
-// log.
+// log. The server may have no source, if an earlier attempt was interrupted.
 //
 // If the callback opts.CheckApplied is set, the relay log is always discarded. Repoint calls it once both threads have
 // stopped. If it fails, replication resumes from the old source.
@@ -35,10 +35,11 @@ func (s *Server) Repoint(ctx context.Context, source SourceConfig, opts RepointO
 		// An operator may have started the applier since the caller saw it stopped.
 		if opts.LeaveApplierStopped {
 			status, err := onlySource(ss.replicaStatus(ctx))
-			if err != nil {
+			if err == nil {
+				opts.LeaveApplierStopped = parseSourceStatus(status).Applier.Running != state.ThreadRunning
+			} else if !errors.Is(err, ErrNotReplica) {
 				return err
 			}
-			opts.LeaveApplierStopped = parseSourceStatus(status).Applier.Running != state.ThreadRunning
 		}
 
 		if opts.CheckApplied != nil {
@@ -80,6 +81,9 @@ func (ss *session) startRepointed(ctx context.Context, source SourceConfig, opts
 // is done for a channel without GTID auto-positioning.
 func (ss *session) repointMySQL(ctx context.Context, source SourceConfig) error {
 	status, err := onlySource(ss.replicaStatus(ctx))
+	if errors.Is(err, ErrNotReplica) {
+		return ss.configureSource(ctx, source)
+	}
 	if err != nil {
 		return err
 	}

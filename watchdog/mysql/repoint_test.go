@@ -1,13 +1,14 @@
 package mysql
 
 import (
+	"strings"
 	"testing"
 
 	"resilver/watchdog/state"
 )
 
 // TestRepointKeepsTheAppliersState covers an operator who starts the applier after the caller of Repoint has seen it
-// stopped.
+// stopped, and an earlier attempt that was interrupted after it had reset the channel.
 func TestRepointKeepsTheAppliersState(t *testing.T) {
 	for _, p := range []*pair{mariaPair(t), &lab.pair} {
 		p.waitHealthy(t)
@@ -24,8 +25,11 @@ func TestRepointKeepsTheAppliersState(t *testing.T) {
 		}{
 			{"START REPLICA SQL_THREAD", state.ThreadRunning},
 			{"STOP REPLICA SQL_THREAD", state.ThreadStopped},
+			{"STOP REPLICA; RESET REPLICA ALL", state.ThreadStopped},
 		} {
-			p.replica.mustExec(t, step.operator)
+			for statement := range strings.SplitSeq(step.operator, "; ") {
+				p.replica.mustExec(t, statement)
+			}
 			if err := server.Repoint(t.Context(), source, RepointOptions{LeaveApplierStopped: true}); err != nil {
 				t.Fatal(err)
 			}

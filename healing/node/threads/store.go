@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -47,6 +48,9 @@ type SourceChange struct {
 	Port int    `json:"port,omitempty"`
 	// Repoint is set if a switchover or failover requested the change.
 	Repoint *model.RepointOptions `json:"repoint,omitempty"`
+	// Settings are the replica's settings, such as its delay, which the change removes and then sets again. They are
+	// stored without passwords. Settings is nil if the server had no source, and in the records of earlier releases.
+	Settings *mysql.SourceConfig `json:"settings,omitempty"`
 }
 
 // Records has at most one record for each holder.

@@ -86,6 +86,33 @@ func isRetryable(err error) bool {
 		mysql.IsUnreachable(err)
 }
 
+// keepReplicaSettings adds to change and source what an interrupted source change has removed from the server. It also
+// puts the resulting settings into change, in case this attempt is interrupted too. current is the server's source, or
+// nil. If the server was no replica before either attempt, change and source are returned as they are.
+func (r *Remediator) keepReplicaSettings(
+	change threads.SourceChange, source mysql.SourceConfig, current *state.SourceStatus,
+) (threads.SourceChange, mysql.SourceConfig) {
+	record, _ := r.Threads.Record(threads.Repoint)
+	saved := record.SourceChange.Settings
+
+	switch {
+	case saved == nil && current == nil:
+		return change, source
+	case current == nil: // the channel was reset, but not configured again
+		restored := *saved
+		restored.Host, restored.Port = source.Host, source.Port
+		restored.User, restored.Password = source.User, source.Password
+		restored.FallbackLogins = source.FallbackLogins
+		source = restored
+		change.Repoint = record.SourceChange.Repoint
+	case saved != nil && current.Address() == saved.Address(): // the filters are set last, and may be missing
+		source.Filters = saved.Filters
+	}
+
+	change.Settings = &source
+	return change, source
+}
+
 // replicatesAgain reports whether src shows that replication has been started since an interrupted change of the
 // source. For a change that belongs to a switchover or failover, only the I/O thread counts, because MySQL's SQL thread
 // keeps running throughout.

@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"net"
+	"reflect"
 	"syscall"
 	"testing"
 
 	driver "github.com/go-sql-driver/mysql"
 
 	"resilver/healing/node/threads"
+	"resilver/healing/node/threads/threadstest"
 	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
 )
 
 // obstacle makes a source change fail.
@@ -73,6 +76,51 @@ func TestWhichFailedSourceChangesAreRetried(t *testing.T) {
 			err = remediator.resumePending(t.Context())
 			if _, pending := remediator.Threads.Record(threads.Repoint); err == nil || pending != c.staysPending {
 				t.Errorf("pending: %t, after %v", pending, err)
+			}
+		})
+	}
+}
+
+// A source change resets the channel, configures it, and then sets the filters. A delayed replica that lost its delay in
+// between would at once apply the mistake that it is meant to protect against.
+func TestInterruptedSourceChangeKeepsTheSettings(t *testing.T) {
+	stopped := state.ThreadStatus{Running: state.ThreadStopped}
+	original := mysql.SourceConfig{Host: "db2", User: "repl", Channel: "main", Delay: 3600, Filters: make([]mysql.Filter, 1)}
+	want := original
+	want.User = "other"
+
+	for name, c := range map[string]struct {
+		sources []state.SourceStatus
+		found   mysql.SourceConfig
+	}{
+		"after the reset": {found: mysql.SourceConfig{Host: "db2", User: "other"}},
+		"before the filters": {
+			sources: []state.SourceStatus{{Host: "db2", Receiver: stopped, Applier: stopped}},
+			found:   mysql.SourceConfig{Host: "db2", User: "other", Channel: "main", Delay: 3600},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			remediator, s, _ := newFormerPrimary(t)
+			stateDir := t.TempDir()
+			remediator.Threads = threadstest.Owner(s, stateDir)
+			remediator.Source = func(context.Context, *model.PeerState) (mysql.SourceConfig, error) { return original, nil }
+			s.obs.Sources = []state.SourceStatus{{Host: "db1", Receiver: stopped, Applier: stopped}}
+			s.changeSourceErr = mysql.ErrDown
+			if remediator.Repoint(t.Context(), "db2", model.RepointOptions{LeaveApplierStopped: true}) == nil {
+				t.Fatal("the first attempt was not interrupted")
+			}
+
+			s.obs.Sources = c.sources
+			remediator.Source = func(context.Context, *model.PeerState) (mysql.SourceConfig, error) { return c.found, nil }
+			for _, outcome := range []error{mysql.ErrDown, nil} {
+				remediator.Threads = threadstest.Owner(s, stateDir) // the sidecar has restarted
+				s.actions, s.changeSourceErr = "", outcome
+				if err := remediator.resumePending(t.Context()); !errors.Is(err, outcome) {
+					t.Fatalf("got %v, want %v", err, outcome)
+				}
+				if !reflect.DeepEqual(s.source, want) || s.actions != "repoint{LeaveApplierStopped:true HasErrant:false}" {
+					t.Errorf("did %q with %+v", s.actions, s.source)
+				}
 			}
 		})
 	}

@@ -25,7 +25,8 @@ type fakeServer struct {
 	sourceConfigErr error // returned by SourceConfig
 	changeSourceErr error // returned by ReplicateFrom and Repoint
 
-	actions string // the changes so far, in order
+	actions string             // the changes so far, in order
+	source  mysql.SourceConfig // from the last ReplicateFrom or Repoint
 }
 
 func (s *fakeServer) Observe(context.Context) state.Observation { return s.obs }
@@ -43,12 +44,14 @@ func (s *fakeServer) RefetchRelayLogs(ctx context.Context, _ string, covered fun
 	return nil
 }
 
-func (s *fakeServer) ReplicateFrom(context.Context, mysql.SourceConfig) error {
+func (s *fakeServer) ReplicateFrom(_ context.Context, source mysql.SourceConfig) error {
+	s.source = source
 	s.actions += "follow"
 	return s.changeSourceErr
 }
 
-func (s *fakeServer) Repoint(ctx context.Context, _ mysql.SourceConfig, opts mysql.RepointOptions) error {
+func (s *fakeServer) Repoint(ctx context.Context, source mysql.SourceConfig, opts mysql.RepointOptions) error {
+	s.source = source
 	if opts.CheckApplied != nil {
 		s.obs.Executed = cmp.Or(s.executedAtStop, s.obs.Executed)
 		if err := opts.CheckApplied(ctx); err != nil {

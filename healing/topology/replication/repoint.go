@@ -116,7 +116,8 @@ func (r *Remediator) changeSource(
 		return r.completePending(ctx, src) // already replicating from the primary
 	}
 
-	repoint := change.Repoint != nil && src != nil
+	change, source = r.keepReplicaSettings(change, source, src)
+	repoint := change.Repoint != nil && change.Settings != nil
 	var allowed model.RepointOptions
 	if repoint {
 		allowed = *change.Repoint
