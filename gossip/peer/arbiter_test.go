@@ -74,8 +74,11 @@ func TestArbiterOnlyVotes(t *testing.T) {
 	if _, err := db1.Client().Tunnel(testContext(t), "arb", "id", 1); !errors.Is(err, model.ErrNoDonor) {
 		t.Errorf("a clone from it: %v", err)
 	}
-	if err := db1.Client().Renew(testContext(t), "arb", arbiter.Address(), model.LeaseRenewal{}); err != nil {
-		t.Errorf("a renewal: %v", err)
+
+	sentAt := time.Now().Truncate(time.Second)
+	repliedAt, err := db1.Client().Renew(testContext(t), "arb", arbiter.Address(), model.LeaseRenewal{})
+	if err != nil || repliedAt.Before(sentAt) || repliedAt.After(time.Now()) {
+		t.Errorf("a renewal that was sent at %v: %v, %v", sentAt, repliedAt, err)
 	}
 }
 

@@ -97,6 +97,14 @@ func (c *Client) CallConsensus(ctx context.Context, peerAddress string, body []b
 // do sends one request to the peer API, and returns the body of the response. Any status other than 200 is returned as
 // a [*RemoteError].
 func (c *Client) do(ctx context.Context, client *http.Client, method, host, path string, body []byte) ([]byte, error) {
+	response, _, err := c.doWithHeader(ctx, client, method, host, path, body)
+	return response, err
+}
+
+// doWithHeader is like do, and also returns the header of the response.
+func (c *Client) doWithHeader(
+	ctx context.Context, client *http.Client, method, host, path string, body []byte,
+) ([]byte, http.Header, error) {
 	timeout, maxBytes := responseLimits(path)
 	ctx, cancel := context.WithTimeout(ctx, timeout+5*time.Second)
 	defer cancel()
@@ -111,32 +119,32 @@ func (c *Client) do(ctx context.Context, client *http.Client, method, host, path
 
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+host+path, bytes.NewReader(body))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	// With this header, net/http retries the request if a reused connection turns out to be dead.
 	req.Header.Set("Idempotency-Key", "-")
 
 	resp, err := client.Do(req)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		return nil, readRemoteError(host, resp)
+		return nil, nil, readRemoteError(host, resp)
 	}
 
 	response, err := io.ReadAll(io.LimitReader(resp.Body, maxBytes+1))
 	if err != nil {
-		return nil, fmt.Errorf("read the response: %w", err)
+		return nil, nil, fmt.Errorf("read the response: %w", err)
 	}
 	if int64(len(response)) > maxBytes {
-		return nil, fmt.Errorf("response is longer than %d bytes", maxBytes)
+		return nil, nil, fmt.Errorf("response is longer than %d bytes", maxBytes)
 	}
 
 	if responder.arbiter {
-		return filterArbiterResponse(responder.node, req.URL.Path, response)
+		response, err = filterArbiterResponse(responder.node, req.URL.Path, response)
 	}
-	return response, nil
+	return response, resp.Header, err
 }
 
 func (c *Client) closeIdleConnections() {

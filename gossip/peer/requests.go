@@ -116,21 +116,25 @@ func (c *Client) Checksums(ctx context.Context, node string, req model.ChecksumR
 
 // Renew asks the named node to grant a renewal of the primary lease, the primary's time-limited right to accept writes.
 // It takes the node's address, because some callers do not run gossip. A node that grants the renewal responds with its
-// name, which must be the expected one.
-func (c *Client) Renew(ctx context.Context, node, address string, renewal model.LeaseRenewal) error {
+// name, which must be the expected one. The result is the time of the response on that node's clock, rounded down to a
+// second.
+func (c *Client) Renew(ctx context.Context, node, address string, renewal model.LeaseRenewal) (time.Time, error) {
 	body, err := json.Marshal(renewal)
 	if err != nil {
-		return err
+		return time.Time{}, err
 	}
 
-	grantedBy, err := c.do(ctx, c.byAddr, http.MethodPost, address, renewPath, body)
+	grantedBy, header, err := c.doWithHeader(ctx, c.byAddr, http.MethodPost, address, renewPath, body)
 	if err != nil {
-		return err
+		return time.Time{}, err
 	}
 	if string(grantedBy) != node {
-		return fmt.Errorf("a different node responds at %s", address)
+		return time.Time{}, fmt.Errorf("a different node responds at %s", address)
 	}
-	return nil
+
+	// Every release sends this header. Without it the time is zero, and the renewal is still granted.
+	repliedAt, _ := http.ParseTime(header.Get("Date"))
+	return repliedAt, nil
 }
 
 // remotePeer implements [model.Peer] and [model.Restarter] by sending each call to another node's sidecar.

@@ -47,6 +47,9 @@ type LastSeen struct {
 	Executed     string        `json:"executed"`
 	Replicated   string        `json:"replicated,omitempty"`
 	ServerID     uint32        `json:"server_id"`
+	// GTIDsReadAt is the earliest time at which Executed can have been read, on each replica's own clock. Unlike Ago, it stays
+	// true if the message is delayed. Releases before 0.6 neither send nor forward it.
+	GTIDsReadAt state.NodeTimes `json:"gtids_read_at,omitempty"`
 	// SemiSyncActive means that no commit could bypass semi-sync: it was on, or the server was read-only.
 	SemiSyncActive bool `json:"awaits"`
 	// AckWait is the longest that a commit may have been waiting by then.

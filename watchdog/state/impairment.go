@@ -134,6 +134,8 @@ type StepDownServer struct {
 	Earlier string `json:"earlier,omitempty"`
 	// Committed is the position of the completed commits just before it was fenced.
 	Committed string `json:"committed"`
+	// ReadAt is the earliest time at which Committed can have been read, on each replica's own clock; nil if unknown.
+	ReadAt NodeTimes `json:"read_at,omitempty"`
 	// Final is the position after which no client can have received an OK; nil if that is unknown. It may include
 	// commits that fencing has completed without an OK.
 	Final *string `json:"final,omitempty"`

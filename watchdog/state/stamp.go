@@ -13,6 +13,9 @@ const stampLayout = "2006-01-02T15:04:05.000Z"
 // null in JSON.
 type Stamp struct{ time.Time }
 
+// NodeTimes is one moment as the clocks of several nodes show it, by node name.
+type NodeTimes map[string]Stamp
+
 // StampOf returns t as a Stamp, cut to the millisecond.
 func StampOf(t time.Time) Stamp {
 	if t.IsZero() {

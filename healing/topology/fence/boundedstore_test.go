@@ -75,11 +75,11 @@ func (p *stuckPrimary) Fence(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (p *stuckPrimary) Renew(context.Context, string, string, model.LeaseRenewal) error {
+func (p *stuckPrimary) Renew(context.Context, string, string, model.LeaseRenewal) (time.Time, error) {
 	if p.isolated.Load() {
-		return errors.New("unreachable")
+		return time.Time{}, errors.New("unreachable")
 	}
-	return nil
+	return time.Now(), nil
 }
 
 func (p *stuckPrimary) CommitsInProgress(context.Context) (int, error) { return 0, nil }

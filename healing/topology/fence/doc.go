@@ -27,7 +27,7 @@
 //	T + 7.07 s   the earliest time at which a promise for that renewal expires
 //
 // The holder counts from before it sends the request. A voter counts from when it receives it, and adds 1% for clock
-// drift. So every promise outlasts the lease. Only durations are exchanged, and clocks need not be synchronized.
+// drift. So every promise outlasts the lease. The lease uses only durations, so clocks need not be synchronized.
 //
 // A failover first sets the record to [state.StageLeaseExpiring]. A voter that sees this refuses further renewals.
 // The failover then waits until a quorum of voters have seen it and have no promise left. Any two quorums share a
@@ -56,7 +56,7 @@
 //
 // Start with holder.go. Its three loops are in probe.go, renew.go and fence.go, and voter.go is the other side of a
 // renewal. store.go has the files that the two holders share. observations.go tracks the GTIDs that a renewal
-// reports, and shutdown.go decides when a server that is shutting down counts as fenced. stepdown.go fences a primary
-// that gives up its role voluntarily. skippedacks.go records commits that no replica has acknowledged, and barrier.go
-// clears that record once the replicas have received them.
+// reports, and clocks.go dates them. shutdown.go decides when a server that is shutting down counts as fenced.
+// stepdown.go fences a primary that gives up its role voluntarily. skippedacks.go records commits that no replica has
+// acknowledged, and barrier.go clears that record once the replicas have received them.
 package fence

@@ -25,7 +25,8 @@ type Node interface {
 	ProcessExited(p proc.Identity) bool
 	Kill(p proc.Identity) error
 
-	Renew(ctx context.Context, node, address string, r model.LeaseRenewal) error
+	// Renew asks a voter to grant a renewal. It returns a time that the voter's clock had reached when it replied, or zero.
+	Renew(ctx context.Context, node, address string, r model.LeaseRenewal) (time.Time, error)
 	// ProbeTCP returns nil if a mysqld answers at the address.
 	ProbeTCP(ctx context.Context, address string) error
 }
@@ -70,6 +71,7 @@ type LeaseHolder struct {
 	lastAlive    time.Duration // when mysqld last answered
 	history      observationHistory
 	shutdown     shutdownTracker
+	voterClocks  map[string]clockSample
 }
 
 // NewLeaseHolder returns a LeaseHolder that continues with the primary lease and the fencing state that an earlier
@@ -80,6 +82,7 @@ func NewLeaseHolder(opts Options) *LeaseHolder {
 		armedChanged: make(chan struct{}),
 		fenceLock:    make(chan struct{}, 1),
 		lastAlive:    opts.Clock(),
+		voterClocks:  map[string]clockSample{},
 	}
 	if !opts.Standby {
 		h.sidecarStart = opts.Clock()
@@ -132,6 +135,7 @@ func (h *LeaseHolder) Arm(ctx context.Context, lease LeaseConfig) error {
 		// Forget this node's previous term as the primary.
 		h.history = observationHistory{}
 		h.shutdown = shutdownTracker{}
+		clear(h.voterClocks)
 		h.mu.Unlock()
 		h.probe(ctx, &lease)
 		if err := h.renew(ctx, &lease, true); err != nil {

@@ -10,7 +10,8 @@ import (
 // observation is a probe of the server, with its time on the holder's clock.
 type observation struct {
 	state.Observation
-	at time.Duration
+	at         time.Duration
+	voterTimes state.NodeTimes // just before the probe
 }
 
 // observationHistory tracks the primary's GTIDs for the voters. After the primary has failed, they tell which
@@ -102,6 +103,7 @@ func (h *observationHistory) report(now time.Duration) *model.LastSeen {
 	return &model.LastSeen{
 		Ago:            now - h.last.at,
 		GTIDsOlderBy:   h.last.at - settled.at,
+		GTIDsReadAt:    settled.voterTimes,
 		Executed:       settled.Executed,
 		Replicated:     settled.Replicated,
 		ServerID:       h.last.ServerID,

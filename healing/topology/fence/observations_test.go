@@ -19,7 +19,7 @@ func TestReportOmitsUnacknowledgedCommits(t *testing.T) {
 		ackWait               int
 	}{{1, 0, 5, "1", 0}, {2, 1, 5, "1", 1}, {9, 1, 5, "1", 8}, {10, 3, 6, "1", 0}, {40, 3, 7, "2", 0}, {41, 0, 7, "41", 0}} {
 		obs := state.Observation{Reachable: true, Executed: strconv.Itoa(c.at), SemiSync: state.SemiSync{On: true, Waiting: c.waiting, Acknowledged: c.acknowledged}}
-		history.add(observation{obs, time.Duration(c.at) * time.Second})
+		history.add(observation{Observation: obs, at: time.Duration(c.at) * time.Second})
 		report := history.report(time.Duration(c.at) * time.Second)
 		if observedAt := strconv.Itoa(c.at - int(report.GTIDsOlderBy.Seconds())); report.Executed != c.executed || observedAt != c.executed || int(report.AckWait.Seconds()) != c.ackWait || !report.SemiSyncActive {
 			t.Errorf("at %d: %+v", c.at, report)

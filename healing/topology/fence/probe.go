@@ -66,15 +66,28 @@ func (h *LeaseHolder) checkForStuckCommit(ctx context.Context, lease *LeaseConfi
 	h.history.noteCommitsInProgress(count)
 }
 
+// observe queries the local mysqld, and dates the result.
+func (h *LeaseHolder) observe(ctx context.Context, lease *LeaseConfig) observation {
+	ctx, cancel := context.WithTimeout(ctx, 2*lease.interval())
+	defer cancel()
+	voterTimes := h.voterTimes(lease)
+	askedAt := time.Now()
+	obs := h.opts.Node.Observe(ctx)
+
+	// The sidecar may answer with a recent health check.
+	age := max(0, askedAt.Sub(obs.At))
+	for name, at := range voterTimes {
+		voterTimes[name] = state.StampOf(at.Add(-age))
+	}
+	return observation{obs, h.toClockReading(obs.At), voterTimes}
+}
+
 // probeServer queries the local mysqld. If the query fails, it checks the socket, process or TCP port to tell whether
 // mysqld is alive, shutting down or gone.
 func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probeResult {
-	observeCtx, cancel := context.WithTimeout(ctx, 2*lease.interval())
-	obs := h.opts.Node.Observe(observeCtx)
-	cancel()
-
+	obs := h.observe(ctx, lease)
 	result := probeResult{
-		observation: observation{obs, h.toClockReading(obs.At)},
+		observation: obs,
 		alive:       obs.Failure != state.FailureDown,
 		notWritable: obs.Reachable && !obs.Writable(),
 	}
@@ -94,7 +107,7 @@ func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probe
 		result.alive = false
 	}
 
-	result.drained = h.stillDrained(lease, &obs)
+	result.drained = h.stillDrained(lease, &obs.Observation)
 	return result
 }
 

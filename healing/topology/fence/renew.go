@@ -123,10 +123,11 @@ func (h *LeaseHolder) requestVote(
 	if m.Name == lease.Node {
 		return nil
 	}
-	err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, req)
+	voterTime, err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, req)
 	_, answered := errors.AsType[answerError](err)
 	switch {
 	case err == nil:
+		h.noteVoterTime(m.Name, voterTime)
 		return nil
 	case m.Arbiter && !answered:
 		return arbiterError{fmt.Errorf("%s: %w", m.Name, err)}

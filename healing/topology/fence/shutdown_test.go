@@ -24,7 +24,7 @@ func TestShutdownCountsAsFenced(t *testing.T) {
 	} {
 		var seen observationHistory
 		for at := time.Second; at <= 2*time.Second; at += time.Second {
-			seen.add(observation{state.Observation{Reachable: true, SemiSync: c.semiSync}, at})
+			seen.add(observation{Observation: state.Observation{Reachable: true, SemiSync: c.semiSync}, at: at})
 		}
 		s, renewed := shutdownTracker{drained: c.drained}, 2*time.Second
 		if s.observe(3*time.Second, renewed, time.Second, &seen) != c.drained {

@@ -43,8 +43,10 @@ func NewLeaseVoter(record func() *state.PrimaryRecord) *LeaseVoter {
 // maxShutdownTime is how long mysqld may outlive its sidecar when both are shut down.
 const maxShutdownTime = 30 * time.Second
 
-// withDrift adds 1% for clock drift between hosts, a hundred times the error of a bad quartz.
-func withDrift(d time.Duration) time.Duration { return d + d/100 }
+// maxDrift returns how far the clocks of two hosts may drift apart in d: 1%, a hundred times the error of a bad quartz.
+func maxDrift(d time.Duration) time.Duration { return d / 100 }
+
+func withDrift(d time.Duration) time.Duration { return d + maxDrift(d) }
 
 // Renew handles node's request to renew its primary lease. It returns nil to grant the request: if req.Extend is set,
 // this voter then promises not to agree to another primary for one TTL. It returns an error if another node is the

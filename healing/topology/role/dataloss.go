@@ -192,7 +192,13 @@ func (p *failoverPlan) acksAreKnown(name string) bool {
 	}
 
 	// A restart may discard the relay log. If the primary's GTIDs were read afterwards, they show what is missing.
-	return obs.At.Sub(obs.StartedAt) > last.Ago+last.GTIDsOlderBy+time.Second
+	// Their age is too low if the report was delayed, and their date is too late if the replica's clock was set back. So
+	// the earlier of the two counts.
+	readAt := obs.At.Add(-last.Ago - last.GTIDsOlderBy)
+	if date, dated := last.GTIDsReadAt[name]; dated && date.Before(readAt) {
+		readAt = date.Time
+	}
+	return readAt.Sub(obs.StartedAt) > time.Second
 }
 
 // summary describes the failover's cause and data loss. The result is stored in the primary record, and shown to the

@@ -3,6 +3,7 @@ package role
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"resilver/healing/topology/promotion"
 	"resilver/watchdog/model"
@@ -24,6 +25,43 @@ func TestUnseenPrimaryIsNotFailedOverAsLossless(t *testing.T) {
 
 	if plan.semiSyncPreventsLoss() {
 		t.Error("the failover counts as lossless without evidence")
+	}
+}
+
+func TestOnlyGTIDsFromAfterARestartAccountForAcknowledgements(t *testing.T) {
+	now := time.Now()
+	for name, report := range map[string]func(p *failoverPlan, readAt state.Stamp){
+		"a renewal of an earlier release": func(p *failoverPlan, readAt state.Stamp) {
+			p.replicas["db2"].Liveness.Last = &model.LastSeen{Ago: now.Sub(readAt.Time)}
+		},
+		"a delayed renewal": func(p *failoverPlan, readAt state.Stamp) {
+			p.replicas["db2"].Liveness.Last = &model.LastSeen{GTIDsReadAt: state.NodeTimes{"db2": readAt}}
+		},
+		"a primary that steps down with its clock ahead": func(p *failoverPlan, readAt state.Stamp) {
+			p.record.RoleChange = &state.RoleChange{Stage: state.StageLeaseExpiring, StepDown: &state.StepDown{
+				At:     state.StampOf(readAt.Add(time.Hour)),
+				Server: &state.StepDownServer{ReadAt: state.NodeTimes{"db2": readAt}},
+			}}
+		},
+		"a promotion before every sidecar restarted": func(p *failoverPlan, readAt state.Stamp) {
+			p.record.Since = readAt
+			p.record.RoleChange = &state.RoleChange{Stage: state.StagePromoting, Position: "0-1-1"}
+		},
+	} {
+		for age, wantKnown := range map[time.Duration]bool{time.Minute: true, 3 * time.Minute: false} {
+			db2 := &model.FailoverStatus{}
+			db2.Observation = state.Observation{Reachable: true, At: now, StartedAt: now.Add(-2 * time.Minute)}
+			plan := &failoverPlan{
+				record:   &state.PrimaryRecord{Node: "db1"},
+				ranking:  promotion.Ranking{{Node: nodeOf("db2", db2)}},
+				replicas: map[string]*model.FailoverStatus{"db2": db2},
+			}
+			report(plan, state.StampOf(now.Add(-age)))
+
+			if known := plan.acksAreKnown("db2"); known != wantKnown {
+				t.Errorf("%s, read %s ago: known = %t", name, age, known)
+			}
+		}
 	}
 }
 

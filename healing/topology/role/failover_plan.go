@@ -133,6 +133,7 @@ func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 			Executed:       server.Executed,
 			Replicated:     server.Replicated,
 			ServerID:       server.ServerID,
+			GTIDsReadAt:    server.ReadAt,
 			SemiSyncActive: server.SemiSyncActive,
 			AckWait:        server.AckWait,
 		}
@@ -144,7 +145,9 @@ func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 		}
 	}
 	if change := p.record.RoleChange; last == nil && change != nil && change.Position != "" {
-		return &model.LastSeen{Ago: p.unresponsiveFor(), Executed: change.Position, SemiSyncActive: true}
+		last = &model.LastSeen{Ago: p.unresponsiveFor(), Executed: change.Position, SemiSyncActive: true}
+		// Sidecars that have restarted count from their own start, which can be long after the promotion.
+		last.GTIDsOlderBy = max(0, time.Since(p.record.Since.Time)-last.Ago)
 	}
 	return last
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/healing/topology/fence"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -163,6 +164,49 @@ func TestRestartedReplicaBlocksLosslessFailover(t *testing.T) {
 		})
 		if primary := w.awaitHealthy(); primary != "db1" {
 			t.Errorf("the primary is %s", primary)
+		}
+	})
+}
+
+// A renewal can leave a suspended host long after it was built. Its GTIDs then seem newer than the replica's restart.
+func TestDelayedRenewalDoesNotHideALostRelayLog(t *testing.T) {
+	for name, opts := range map[string]worldOptions{"manual": {semiSync: true}, "auto": autoMode} {
+		t.Run(name, func(t *testing.T) {
+			withFailover(t, opts, func(w *world) {
+				var voter *fence.LeaseVoter
+				w.withLock(func() { voter = w.nodes[2].sidecar.leaseVoter })
+				before, epoch := voter.Liveness()
+				before.Last.GTIDsOlderBy = 0 // as if no commit had been waiting
+
+				w.withLock(func() {
+					w.nodes[2].receiverStalledUntil = time.Now().Add(time.Minute)
+					w.nodes[1].applierStalled = activeFor(2 * time.Second)
+				})
+				time.Sleep(time.Second)
+				w.withLock(func() {
+					w.nodes[0].killHost(time.Minute)
+					w.nodes[1].killServer(3 * time.Second)
+				})
+
+				time.Sleep(8 * time.Second)
+				if err := voter.Renew("db1", model.LeaseRenewal{Epoch: epoch, Last: before.Last}); err != nil {
+					t.Error(err)
+				}
+				if primary := w.awaitHealthy(); primary != "db1" {
+					t.Errorf("the primary is %s", primary)
+				}
+			})
+		})
+	}
+}
+
+func TestEarlierRestartOfAReplicaDoesNotBlockFailover(t *testing.T) {
+	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
+		w.withLock(func() { w.nodes[1].killHost(time.Second) })
+		time.Sleep(6 * time.Second)
+		w.withLock(func() { w.nodes[0].killHost(time.Minute) })
+		if w.awaitHealthy() == "db1" {
+			t.Error("the primary was not replaced")
 		}
 	})
 }

@@ -180,7 +180,7 @@ type voterRefusal struct{ error }
 func (r voterRefusal) Answer() string { return r.Error() }
 
 // Renew sends a lease renewal to the named voter. The request and the reply can each be lost.
-func (p holderProcess) Renew(_ context.Context, voterName, _ string, renewal model.LeaseRenewal) error {
+func (p holderProcess) Renew(_ context.Context, voterName, _ string, renewal model.LeaseRenewal) (time.Time, error) {
 	var target *sidecar
 	err := p.runStep(func() error {
 		voter := p.w.nodeNamed(voterName)
@@ -197,9 +197,10 @@ func (p holderProcess) Renew(_ context.Context, voterName, _ string, renewal mod
 		return nil
 	})
 	if err != nil {
-		return err
+		return time.Time{}, err
 	}
 
+	repliedAt := time.Now().Truncate(time.Second)
 	if err = target.leaseVoter.Renew(p.name, renewal); err != nil {
 		err = voterRefusal{err}
 	}
@@ -210,7 +211,7 @@ func (p holderProcess) Renew(_ context.Context, voterName, _ string, renewal mod
 		}
 		return nil
 	})
-	return errors.Join(err, replyErr)
+	return repliedAt, errors.Join(err, replyErr)
 }
 
 func (p holderProcess) ProbeTCP(_ context.Context, name string) error {

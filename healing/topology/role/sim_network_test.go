@@ -82,6 +82,10 @@ func (c fakeConsensus) UpdatePrimary(_ context.Context, expectedEpoch uint64, ne
 		}
 
 		next.Epoch = expectedEpoch + 1
+		next.Since = c.knownRecord.Since
+		if next.Node != c.knownRecord.Node {
+			next.Since = state.StampOf(time.Now())
+		}
 		if c.knownRecord.Stage() == state.StageLeaseExpiring && next.Node != c.knownRecord.Node {
 			c.w.failovers++
 		}

@@ -161,6 +161,8 @@ func estimateImpairmentTimes(cause state.Condition, lastCommit time.Time) (impai
 // server does not answer or is not writable. The field Final is provisional: it holds the current committed position,
 // and the method fence replaces it later.
 func (s *stepDown) readPositions(ctx context.Context) *state.StepDownServer {
+	readAt := s.opts.LeaseHolder.VoterTimes()
+
 	// The observation comes second, so that it shows whether semi-sync has protected all of these commits.
 	committed, err := s.opts.Server.CommittedPosition(ctx)
 	obs := s.opts.Server.Observe(ctx)
@@ -186,6 +188,7 @@ func (s *stepDown) readPositions(ctx context.Context) *state.StepDownServer {
 		AckWait:        time.Since(s.impairedAt),
 		Earlier:        earlier,
 		Committed:      committed,
+		ReadAt:         readAt,
 		Final:          &committed,
 	}
 	if server.SemiSyncActive && obs.SemiSync.Waiting > 0 && s.lease.ExposesWaitingCommits() {
