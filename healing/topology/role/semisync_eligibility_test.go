@@ -36,6 +36,10 @@ func (n *node) checkMayDiscard() {
 	if !changesSemiSync || !record.SemiSync.Protected() {
 		return
 	}
+	if n.acknowledgedAt.Before(n.startedAt) && !record.SemiSync.ReliesOnRelayLog(n.name) {
+		// A restart has already lost what it acknowledged, and the record says so. It must reconnect to acknowledge again.
+		return
+	}
 
 	unapplied := parseRows(state.WrittenOn(n.received.without(n.rows).String(), record.ServerUUID))
 	last := min(unapplied.last(), n.w.nodeNamed(record.Node).lastCommit)
@@ -166,6 +170,32 @@ func TestOnlyALastingLockWaitMakesAReplicaLeave(t *testing.T) {
 				w.fail("a replica was removed")
 			}
 		})
+	})
+}
+
+// The only replica restarts with a stopped applier, and has to discard its new relay log to acknowledge again.
+func TestRefetchingReplicaBlocksFailover(t *testing.T) {
+	withFailover(t, worldOptions{mode: state.SemiSyncAuto, mariadb: true, arbiter: true}, func(w *world) {
+		db1, db2 := w.nodes[0], w.nodes[1]
+		w.withLock(func() { applierFaults["stopped"](db2, 20*time.Second) })
+		time.Sleep(5 * time.Second)
+		w.withLock(func() {
+			db2.killServer(2 * time.Second)
+			w.beforeProposal = func(current, _ *state.PrimaryRecord) {
+				if !current.SemiSync.ReliesOnRelayLog("db2") {
+					w.beforeProposal = nil
+					db1.partitioned = activeFor(2 * time.Minute)
+				}
+			}
+		})
+
+		time.Sleep(time.Minute)
+		w.withLock(func() {
+			if !db1.partitioned.active() || w.failovers > 0 {
+				w.fail("%d failovers with the record %+v", w.failovers, w.record.SemiSync)
+			}
+		})
+		w.awaitHealthy()
 	})
 }
 

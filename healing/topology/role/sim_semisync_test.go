@@ -52,6 +52,7 @@ type semiSyncServer struct {
 	lastCommit     int            // the last row for which a client received an OK since the promotion
 	lastCommitAt   time.Time
 	lastReceived   map[string]int // by source, even if the relay log was lost since
+	acknowledgedAt time.Time      // as a replica: when it last acknowledged a row
 	receivedAt     time.Time
 	foreignClients int
 	ownMode        *state.SemiSyncMode // from the node's config file; if nil, the world's cluster-wide mode applies
@@ -95,6 +96,7 @@ func (n *node) receive() {
 
 	if len(fresh) > 0 && n.negotiated && !n.acksLost {
 		n.source.acks[n.name] = fresh.last()
+		n.acknowledgedAt = time.Now()
 	}
 }
 
