@@ -59,6 +59,10 @@ func (r *Remediator) resumePending(ctx context.Context) error {
 	if src := obs.Source(); src != nil && replicatesAgain(pending, src) {
 		return r.completePending(ctx, src)
 	}
+	if r.abandoned {
+		r.abandonPending(obs)
+		return nil
+	}
 
 	// Do not trust pending.Primary: it may have been replaced since, even if it is writable again.
 	primary := r.Primary()
@@ -69,9 +73,19 @@ func (r *Remediator) resumePending(ctx context.Context) error {
 	pending.Primary = primary
 	err := r.changeSource(ctx, pending, r.Threads.Take)
 	if err != nil && !isRetryable(err) && ctx.Err() == nil {
-		r.Threads.Forget(threads.Repoint)
+		r.abandonPending(r.Server.Observe(ctx))
 	}
 	return err
+}
+
+// abandonPending ends the retries of the pending source change. While the server has no source, the record stays,
+// because it has the only copy of the replica's settings. The next source change takes them from there.
+func (r *Remediator) abandonPending(obs state.Observation) {
+	record, _ := r.Threads.Record(threads.Repoint)
+	r.abandoned = record.SourceChange.Settings != nil && obs.Source() == nil
+	if !r.abandoned {
+		r.Threads.Forget(threads.Repoint)
+	}
 }
 
 // isRetryable reports whether a pending source change is kept after err. An error that needs an operator ends the

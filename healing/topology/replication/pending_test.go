@@ -125,3 +125,27 @@ func TestInterruptedSourceChangeKeepsTheSettings(t *testing.T) {
 		})
 	}
 }
+
+func TestAbandonedSourceChangeKeepsTheSettings(t *testing.T) {
+	remediator, s, _ := newFormerPrimary(t)
+	found := mysql.SourceConfig{Host: "db2", User: "repl", Delay: 3600}
+	remediator.Source = func(context.Context, *model.PeerState) (mysql.SourceConfig, error) { return found, nil }
+	s.obs.Sources = []state.SourceStatus{{Host: "db1"}}
+	s.changeSourceErr = mysql.ErrDown
+	if remediator.Repoint(t.Context(), "db2", model.RepointOptions{}) == nil {
+		t.Fatal("the first attempt was not interrupted")
+	}
+
+	s.obs.Sources, found.Delay = nil, 0
+	s.changeSourceErr = mysql.ErrLoginRefused
+	for _, want := range []error{mysql.ErrLoginRefused, nil} { // the login is tried only once
+		if err := remediator.resumePending(t.Context()); !errors.Is(err, want) {
+			t.Fatalf("got %v, want %v", err, want)
+		}
+	}
+
+	s.changeSourceErr = nil
+	if err := remediator.ReplicateFrom(t.Context(), "db2"); err != nil || s.source.Delay != 3600 {
+		t.Errorf("the delay is %v after %v", s.source.Delay, err)
+	}
+}
