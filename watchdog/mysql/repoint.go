@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"resilver/watchdog/state"
 )
@@ -87,7 +88,8 @@ func (ss *session) repointMySQL(ctx context.Context, source SourceConfig) error 
 	if err != nil {
 		return err
 	}
-	if parseSourceStatus(status).Applier.Errno != 0 || !status.yes("Auto_Position") {
+	applier := parseSourceStatus(status).Applier
+	if applier.Errno != 0 || !status.yes("Auto_Position") {
 		return ss.configureSource(ctx, source)
 	}
 
@@ -97,7 +99,16 @@ func (ss *session) repointMySQL(ctx context.Context, source SourceConfig) error 
 	err = ss.exec(ctx, slowTimeout, "change replication source",
 		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = ?, SOURCE_PORT = ?, SOURCE_USER = ?, SOURCE_PASSWORD = ? FOR CHANNEL ?",
 		source.Host, source.Port, source.User, source.Password.Reveal(), source.Channel)
-	return redactPassword(err, source.Password)
+	if err != nil || applier.Running != state.ThreadStopped {
+		return redactPassword(err, source.Password)
+	}
+
+	// An interrupted configureSource leaves the applier stopped, and may not have set the filters.
+	filters, err := ss.version.readFilters(ctx, ss, source.Channel)
+	if err != nil || slices.Equal(filters, source.Filters) {
+		return err
+	}
+	return ss.setFilters(ctx, source.Channel, source.Filters)
 }
 
 // repointMariaDB stops both replication threads, as MariaDB requires, and changes the source. Unless the server has

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,6 +40,30 @@ func TestRepointKeepsTheAppliersState(t *testing.T) {
 		}
 
 		p.replica.mustExec(t, "START REPLICA")
+		p.waitHealthy(t)
+	}
+}
+
+func TestRepointSetsTheFiltersOfAStoppedReplica(t *testing.T) {
+	for _, p := range []*pair{mariaPair(t), &lab.pair} {
+		p.waitHealthy(t)
+		server := p.replica.server
+		source, err := server.SourceConfig(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		source.Password = pw(replPassword)
+
+		for _, filters := range [][]Filter{{{"REPLICATE_IGNORE_DB", "scratch"}}, source.Filters} {
+			p.replica.mustExec(t, "STOP REPLICA")
+			source.Filters = filters
+			if err := server.Repoint(t.Context(), source, RepointOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := server.SourceConfig(t.Context()); err != nil || !slices.Equal(got.Filters, filters) {
+				t.Errorf("%s: the filters are %v, want %v (%v)", p.replica.datadir, got.Filters, filters, err)
+			}
+		}
 		p.waitHealthy(t)
 	}
 }
