@@ -47,7 +47,7 @@ type LastSeen struct {
 	Executed     string        `json:"executed"`
 	Replicated   string        `json:"replicated,omitempty"`
 	ServerID     uint32        `json:"server_id"`
-	// GTIDsReadAt is the earliest time at which Executed can have been read, on each replica's own clock. Unlike Ago, it stays
+	// GTIDsReadAt is when Executed was read, on each replica's own clock. Unlike Ago, it stays
 	// true if the message is delayed. Releases before 0.6 neither send nor forward it.
 	GTIDsReadAt state.NodeTimes `json:"gtids_read_at,omitempty"`
 	// SemiSyncActive means that no commit could bypass semi-sync: it was on, or the server was read-only.
@@ -103,6 +103,8 @@ type FailoverStatus struct {
 	AutoFailoverDisabled bool `json:"passive,omitempty"`
 	// Fenced is set by the old primary: its mysqld is read-only or down, and nothing is allowed to make it writable.
 	Fenced bool `json:"closed"`
+	// HostUptime is the time since the node's host booted. Arbiters and releases before 0.6 do not send it.
+	HostUptime time.Duration `json:"host_uptime,omitempty"`
 	// ChecksCrashes is false if the node's release does not report [state.CrashUnverified].
 	ChecksCrashes bool `json:"checks_crashes,omitempty"`
 	// EarlierExecuted is what the primary had executed well before it was last seen; empty if unknown.

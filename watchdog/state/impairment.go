@@ -134,7 +134,9 @@ type StepDownServer struct {
 	Earlier string `json:"earlier,omitempty"`
 	// Committed is the position of the completed commits just before it was fenced.
 	Committed string `json:"committed"`
-	// ReadAt is the earliest time at which Committed can have been read, on each replica's own clock; nil if unknown.
+	// CommittedOlderBy is set if Committed is an earlier reading, because the last one included commits that still waited.
+	CommittedOlderBy time.Duration `json:"committed_older_by,omitempty"`
+	// ReadAt is when Committed was read, on each replica's own clock; nil if unknown.
 	ReadAt NodeTimes `json:"read_at,omitempty"`
 	// Final is the position after which no client can have received an OK; nil if that is unknown. It may include
 	// commits that fencing has completed without an OK.

@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"time"
 )
 
@@ -15,6 +16,15 @@ type Stamp struct{ time.Time }
 
 // NodeTimes is one moment as the clocks of several nodes show it, by node name.
 type NodeTimes map[string]Stamp
+
+// Add returns the moment that is d later.
+func (t NodeTimes) Add(d time.Duration) NodeTimes {
+	later := maps.Clone(t)
+	for node, at := range t {
+		later[node] = StampOf(at.Add(d))
+	}
+	return later
+}
 
 // StampOf returns t as a Stamp, cut to the millisecond.
 func StampOf(t time.Time) Stamp {

@@ -28,7 +28,7 @@ func (h *LeaseHolder) noteVoterTime(voter string, voterTime time.Time) {
 	h.voterClocks[voter] = clockSample{voterTime, h.opts.Clock()}
 }
 
-// VoterTimes returns a time that each replica's clock has reached by now. It returns nil if no lease is being enforced.
+// VoterTimes estimates what each replica's clock shows now. It returns nil if no lease is being enforced.
 func (h *LeaseHolder) VoterTimes() state.NodeTimes {
 	lease := h.ActiveLease()
 	if lease == nil {
@@ -36,6 +36,9 @@ func (h *LeaseHolder) VoterTimes() state.NodeTimes {
 	}
 	return h.voterTimes(lease)
 }
+
+// HostUptime returns the time since this host booted.
+func (h *LeaseHolder) HostUptime() time.Duration { return h.opts.Clock() }
 
 // voterTimes returns a time that each replica's clock has reached by now. For a replica that has not replied to this
 // process yet, the local clock is the only estimate.

@@ -76,10 +76,7 @@ func (h *LeaseHolder) observe(ctx context.Context, lease *LeaseConfig) observati
 
 	// The sidecar may answer with a recent health check.
 	age := max(0, askedAt.Sub(obs.At))
-	for name, at := range voterTimes {
-		voterTimes[name] = state.StampOf(at.Add(-age))
-	}
-	return observation{obs, h.toClockReading(obs.At), voterTimes}
+	return observation{obs, h.toClockReading(obs.At), voterTimes.Add(-age)}
 }
 
 // probeServer queries the local mysqld. If the query fails, it checks the socket, process or TCP port to tell whether

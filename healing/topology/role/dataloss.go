@@ -192,13 +192,19 @@ func (p *failoverPlan) acksAreKnown(name string) bool {
 	}
 
 	// A restart may discard the relay log. If the primary's GTIDs were read afterwards, they show what is missing.
-	// Their age is too low if the report was delayed, and their date is too late if the replica's clock was set back. So
-	// the earlier of the two counts.
-	readAt := obs.At.Add(-last.Ago - last.GTIDsOlderBy)
-	if date, dated := last.GTIDsReadAt[name]; dated && date.Before(readAt) {
-		readAt = date.Time
+	// Their reported age is too low if the report was delayed, and their date is too late if the replica's clock was set
+	// back. So the higher age counts.
+	age := last.Ago + last.GTIDsOlderBy
+	if date, dated := last.GTIDsReadAt[name]; dated {
+		age = max(age, obs.At.Sub(date.Time))
 	}
-	return readAt.Sub(obs.StartedAt) > time.Second
+
+	// mysqld overstates its uptime if the clock was set forward after it started, which is common after a boot.
+	uptime := obs.At.Sub(obs.StartedAt)
+	if status := p.replicas[name]; status != nil && status.HostUptime > 0 {
+		uptime = min(uptime, status.HostUptime)
+	}
+	return uptime-time.Second > age
 }
 
 // summary describes the failover's cause and data loss. The result is stored in the primary record, and shown to the

@@ -43,6 +43,17 @@ func TestOnlyGTIDsFromAfterARestartAccountForAcknowledgements(t *testing.T) {
 				Server: &state.StepDownServer{ReadAt: state.NodeTimes{"db2": readAt}},
 			}}
 		},
+		"a primary that steps down with an earlier position": func(p *failoverPlan, readAt state.Stamp) {
+			p.record.RoleChange = &state.RoleChange{Stage: state.StageLeaseExpiring, StepDown: &state.StepDown{
+				At:     state.StampOf(now),
+				Server: &state.StepDownServer{CommittedOlderBy: now.Sub(readAt.Time)},
+			}}
+		},
+		"a replica that booted with its clock behind": func(p *failoverPlan, readAt state.Stamp) {
+			p.replicas["db2"].Liveness.Last = &model.LastSeen{Ago: now.Sub(readAt.Time)}
+			p.replicas["db2"].HostUptime = 2 * time.Minute
+			p.ranking[0].Observation.StartedAt = now.Add(-time.Hour)
+		},
 		"a promotion before every sidecar restarted": func(p *failoverPlan, readAt state.Stamp) {
 			p.record.Since = readAt
 			p.record.RoleChange = &state.RoleChange{Stage: state.StagePromoting, Position: "0-1-1"}

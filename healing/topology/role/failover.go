@@ -356,6 +356,7 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 		r.opts.VirtualIP.Release()
 	}
 	status.ChecksCrashes = true
+	status.HostUptime = r.opts.LeaseHolder.HostUptime()
 	status.AutoFailoverDisabled = r.opts.AutoFailoverDisabled()
 	if record := r.record(); record != nil {
 		status.EarlierExecuted = r.history.oldGTIDsAtLastSeen(record.ServerUUID)

@@ -133,6 +133,7 @@ func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 			Executed:       server.Executed,
 			Replicated:     server.Replicated,
 			ServerID:       server.ServerID,
+			GTIDsOlderBy:   server.CommittedOlderBy,
 			GTIDsReadAt:    server.ReadAt,
 			SemiSyncActive: server.SemiSyncActive,
 			AckWait:        server.AckWait,

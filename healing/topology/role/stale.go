@@ -24,6 +24,7 @@ type primaryHistory struct {
 
 type executedAt struct {
 	at    time.Time
+	until time.Time // when the primary was last seen with exactly these GTIDs
 	gtids string
 }
 
@@ -47,12 +48,16 @@ func (h *primaryHistory) add(serverUUID string, last *model.LastSeen, now time.T
 		if withdraws(last, newest.gtids) {
 			newest.gtids = last.Executed
 		}
-		if newest.gtids == last.Executed || h.seenAt.Sub(newest.at) < staleAfter/20 {
+		if newest.gtids == last.Executed {
+			newest.until = h.seenAt
+			return
+		}
+		if h.seenAt.Sub(newest.at) < staleAfter/20 {
 			return
 		}
 	}
 
-	h.samples = append(h.samples, executedAt{h.seenAt, last.Executed})
+	h.samples = append(h.samples, executedAt{at: h.seenAt, until: h.seenAt, gtids: last.Executed})
 	for len(h.samples) > 1 && h.seenAt.Sub(h.samples[1].at) >= staleAfter {
 		h.samples = h.samples[1:]
 	}
@@ -75,30 +80,30 @@ func (h *primaryHistory) oldGTIDsAtLastSeen(serverUUID string) string {
 	h.mu.Lock()
 	seenAt := h.seenAt
 	h.mu.Unlock()
-	return h.oldGTIDsAt(serverUUID, seenAt)
+	return h.oldGTIDsAt(serverUUID, seenAt).gtids
 }
 
 // oldGTIDsAt returns the GTIDs of the primary with this UUID that were already old at the time t. A GTID is old once
-// the primary has had it for the duration staleAfter. It returns "" if they are unknown.
-func (h *primaryHistory) oldGTIDsAt(serverUUID string, t time.Time) (gtids string) {
+// the primary has had it for the duration staleAfter. The result is zero if they are unknown.
+func (h *primaryHistory) oldGTIDsAt(serverUUID string, t time.Time) (old executedAt) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, sample := range h.samples {
 		if serverUUID == h.server && t.Sub(sample.at) >= staleAfter {
-			gtids = sample.gtids
+			old = sample
 		}
 	}
-	return gtids
+	return old
 }
 
-// oldestGTIDs returns the oldest GTID set on record for the primary with this UUID, or "" if there is none.
-func (h *primaryHistory) oldestGTIDs(serverUUID string) string {
+// oldestGTIDs returns the oldest GTID set on record for the primary with this UUID, or zero if there is none.
+func (h *primaryHistory) oldestGTIDs(serverUUID string) executedAt {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if serverUUID != h.server || len(h.samples) == 0 {
-		return ""
+		return executedAt{}
 	}
-	return h.samples[0].gtids
+	return h.samples[0]
 }
 
 // changedAt returns when the GTID set of the primary with this UUID last changed. It returns the zero time if no change

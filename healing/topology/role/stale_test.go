@@ -19,3 +19,17 @@ func TestWithdrawnPositionNeverBecomesOld(t *testing.T) {
 		}
 	}
 }
+
+// A replica that restarted while the primary was idle cannot have lost a commit that this position lacks.
+func TestPositionOfAnIdlePrimaryIsDatedByItsLastReading(t *testing.T) {
+	var history primaryHistory
+	start := time.Now()
+	lastIdle := start.Add(time.Hour)
+	history.add("db1", &model.LastSeen{Executed: "0-1-1"}, start)
+	history.add("db1", &model.LastSeen{Executed: "0-1-1"}, lastIdle)
+	history.add("db1", &model.LastSeen{Executed: "0-1-2"}, lastIdle.Add(time.Second))
+
+	if old := history.oldGTIDsAt("db1", lastIdle.Add(2*time.Second)); old.gtids != "0-1-1" || !old.until.Equal(lastIdle) {
+		t.Errorf("got %+v", old)
+	}
+}

@@ -178,7 +178,7 @@ func (s *stepDown) readPositions(ctx context.Context) *state.StepDownServer {
 	// reach back that far, use its oldest set. The server already had those GTIDs when this sidecar started, so they
 	// may be of any age.
 	uuid := s.from.ServerUUID
-	earlier := cmp.Or(s.history.oldGTIDsAt(uuid, s.impairedAt), s.history.oldestGTIDs(uuid), committed)
+	earlier := cmp.Or(s.history.oldGTIDsAt(uuid, s.impairedAt), s.history.oldestGTIDs(uuid), executedAt{until: obs.At, gtids: committed})
 
 	server := &state.StepDownServer{
 		ServerID:       obs.ServerID,
@@ -186,13 +186,15 @@ func (s *stepDown) readPositions(ctx context.Context) *state.StepDownServer {
 		Replicated:     obs.Replicated,
 		SemiSyncActive: obs.SemiSync.On && !obs.SemiSync.FellBackToAsync,
 		AckWait:        time.Since(s.impairedAt),
-		Earlier:        earlier,
+		Earlier:        earlier.gtids,
 		Committed:      committed,
 		ReadAt:         readAt,
 		Final:          &committed,
 	}
 	if server.SemiSyncActive && obs.SemiSync.Waiting > 0 && s.lease.ExposesWaitingCommits() {
 		server.Committed = server.Earlier // the position includes commits that still wait
+		server.CommittedOlderBy = time.Since(earlier.until)
+		server.ReadAt = readAt.Add(-server.CommittedOlderBy)
 	}
 	return server
 }
