@@ -47,6 +47,14 @@ func receivesFrom(sourceUUID string, obs *state.Observation) bool {
 	return src != nil && (src.UUID == sourceUUID || src.UUID == "") && src.Receiver.Running != state.ThreadStopped
 }
 
+// followsFailedPrimary reports whether the observed replica's source is still the primary that the last failover replaced.
+// Such a replica must not acknowledge commits: if that host was only suspended, it is writable for a moment when it
+// resumes.
+func followsFailedPrimary(record *state.PrimaryRecord, obs *state.Observation) bool {
+	src := obs.Source()
+	return src != nil && record.LastFailover() != nil && src.UUID == record.RoleChange.FromServer && src.UUID != record.ServerUUID
+}
+
 // mustTakeReceiver reports whether a failover still has to stop this replica's I/O thread and keep it stopped. That is
 // true if the thread still receives from the old primary. It is also true if another part of resilver has stopped the
 // thread, because that part would start it again. It is false if the failover already controls the thread, but cannot
@@ -104,6 +112,13 @@ func (r *Reconciler) repointOrGiveUp(ctx context.Context, record *state.PrimaryR
 		}
 	}
 
+	// The failover may have missed this replica, and repointing has to wait while the new primary is unreachable.
+	if followsFailedPrimary(record, obs) && obs.Source().Receiver.Running != state.ThreadStopped && threads.CanStopReceiver(obs) {
+		if err := r.opts.Threads.StopForFailover(ctx); err != nil {
+			r.opts.Logger.Debug("cannot stop the I/O thread before repointing", "error", err)
+		}
+	}
+
 	err := errors.New("it is writable")
 	if !obs.Writable() {
 		err = r.repoint(ctx, record, obs.StartedAt, options)
@@ -122,6 +137,9 @@ func (r *Reconciler) repointOrGiveUp(ctx context.Context, record *state.PrimaryR
 		return err
 	}
 
+	if err := r.disableSemiSyncUntilRepointed(ctx, record, &current); err != nil {
+		return err
+	}
 	if err := r.opts.Threads.AbandonRoleChange(ctx); err != nil {
 		return err
 	}
@@ -131,6 +149,22 @@ func (r *Reconciler) repointOrGiveUp(ctx context.Context, record *state.PrimaryR
 	saved.RepointedEpoch = cmp.Or(record.RoleChange, &state.RoleChange{}).StartEpoch
 	r.save(saved)
 	return nil
+}
+
+// disableSemiSyncUntilRepointed turns semi-sync off on a replica that is about to reconnect to the failed primary.
+// taskManagedSemiSync or taskRestoreSemiSync turns it on again once the replica has another source.
+func (r *Reconciler) disableSemiSyncUntilRepointed(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
+	if !followsFailedPrimary(record, obs) {
+		return nil
+	}
+	if record.SemiSync == nil && !slices.Contains(record.RoleChange.SemiSyncReplicas, r.opts.Node) {
+		return nil // nothing would turn it on again
+	}
+
+	saved := r.saved
+	saved.SemiSyncConfiguredFor = state.Stamp{}
+	r.save(saved)
+	return r.opts.Server.DisableSemiSyncReplica(ctx)
 }
 
 // repoint makes the server replicate from the recorded primary, with semi-sync if the role change requires it.

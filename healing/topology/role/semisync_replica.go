@@ -46,7 +46,8 @@ func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Obs
 	}
 
 	server := obs.SemiSync
-	change := replicaSideChange{on: managed.MustAcknowledge(r.opts.Node) && server.HasPlugins()}
+	staysOff := !server.ReplicaEnabled && followsFailedPrimary(record, obs)
+	change := replicaSideChange{on: managed.MustAcknowledge(r.opts.Node) && server.HasPlugins() && !staysOff}
 	change.set = server.ReplicaEnabled != change.on || server.On && !obs.Writable()
 
 	src := obs.Source()

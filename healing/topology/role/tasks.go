@@ -110,7 +110,7 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 		return taskRepoint
 	}
 
-	needsSemiSync := slices.Contains(change.SemiSyncReplicas, r.opts.Node) && obs.Source() != nil
+	needsSemiSync := slices.Contains(change.SemiSyncReplicas, r.opts.Node) && obs.Source() != nil && !followsFailedPrimary(record, obs)
 	if needsSemiSync && !state.SameStart(r.saved.SemiSyncConfiguredFor.Time, obs.StartedAt) {
 		return taskRestoreSemiSync
 	}

@@ -1,0 +1,53 @@
+package role
+
+import (
+	"testing"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// A suspended primary is writable for a moment when it resumes. A replica that still has it as its source must not
+// acknowledge those commits.
+func TestReplicaThatCannotBeRepointedAcknowledgesNothing(t *testing.T) {
+	for mode, opts := range map[string]worldOptions{"manual": {semiSync: true}, "strict": {mode: state.SemiSyncStrict}} {
+		for name, obstruct := range map[string]func(w *world){
+			"repointing is given up": func(w *world) { w.nodes[2].repointDiskFull = activeFor(time.Minute) },
+			"the new primary fails before the receiver can be stopped": func(w *world) {
+				applierFaults["disk full"](w.nodes[2], 25*time.Second)
+				w.schedule(22*time.Second, func() { w.nodes[1].killServer(30 * time.Second) })
+			},
+		} {
+			t.Run(mode+", "+name, func(t *testing.T) {
+				withFailover(t, opts, func(w *world) {
+					db1, db3 := w.nodes[0], w.nodes[2]
+					w.withLock(func() { db3.receiverStalledUntil = time.Now().Add(2 * time.Second) }) // so that db2 is promoted
+					time.Sleep(time.Second)
+					w.withLock(func() {
+						db1.suspended = activeFor(40 * time.Second)
+						obstruct(w)
+					})
+
+					time.Sleep(39 * time.Second)
+					w.withLock(func() {
+						if w.record.Node != "db2" || db3.source != db1 {
+							w.fail("db3 was repointed, or %s was promoted instead of db2", w.record.Node)
+						}
+						if !db3.receiverStopped && !db3.replicationStopped && db3.semiSyncReplica {
+							w.fail("db3 would acknowledge the commits of db1")
+						}
+					})
+
+					time.Sleep(time.Minute)
+					w.awaitHealthy()
+					time.Sleep(5 * time.Second)
+					w.withLock(func() {
+						if !db3.semiSyncReplica {
+							w.fail("db3 has rejoined without semi-sync")
+						}
+					})
+				})
+			})
+		}
+	}
+}
