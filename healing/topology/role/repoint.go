@@ -154,17 +154,23 @@ func (r *Reconciler) repointOrGiveUp(ctx context.Context, record *state.PrimaryR
 // disableSemiSyncUntilRepointed turns semi-sync off on a replica that is about to reconnect to the failed primary.
 // taskManagedSemiSync or taskRestoreSemiSync turns it on again once the replica has another source.
 func (r *Reconciler) disableSemiSyncUntilRepointed(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
-	if !followsFailedPrimary(record, obs) {
+	if !followsFailedPrimary(record, obs) || record.SemiSync == nil && !obs.SemiSync.ReplicaEnabled {
 		return nil
-	}
-	if record.SemiSync == nil && !slices.Contains(record.RoleChange.SemiSyncReplicas, r.opts.Node) {
-		return nil // nothing would turn it on again
 	}
 
 	saved := r.saved
-	saved.SemiSyncConfiguredFor = state.Stamp{}
+	saved.SemiSyncOffForSource = obs.Source().Address()
 	r.save(saved)
+	r.opts.Logger.Info("turning semi-sync off until this replica is repointed")
 	return r.opts.Server.DisableSemiSyncReplica(ctx)
+}
+
+// semiSyncStaysOff reports whether the replica still has the source for which disableSemiSyncUntilRepointed was called,
+// and that source has not become the primary again.
+func (r *Reconciler) semiSyncStaysOff(record *state.PrimaryRecord, obs *state.Observation) bool {
+	src := obs.Source()
+	failed := r.saved.SemiSyncOffForSource
+	return failed != "" && src != nil && src.Address() == failed && src.UUID != record.ServerUUID
 }
 
 // repoint makes the server replicate from the recorded primary, with semi-sync if the role change requires it.
@@ -203,7 +209,7 @@ func (r *Reconciler) setSemiSyncForRepoint(ctx context.Context, managed *state.M
 			return err
 		}
 		r.renegotiateAfter = time.Now().Add(quickQueryTimeout)
-	} else if slices.Contains(change.SemiSyncReplicas, r.opts.Node) {
+	} else if slices.Contains(change.SemiSyncReplicas, r.opts.Node) || r.saved.SemiSyncOffForSource != "" {
 		if _, err := r.opts.Server.EnableSemiSyncReplica(ctx); err != nil {
 			return err
 		}
@@ -224,9 +230,9 @@ func (r *Reconciler) awaitConnected(ctx context.Context, node, sourceUUID string
 	})
 }
 
-// restoreSemiSyncReplica turns semi-sync on again on a restarted replica. The last role change had turned it on, but
-// the option file may leave it off. If the setting has changed, it restarts the I/O thread, because only a new
-// connection uses it.
+// restoreSemiSyncReplica turns semi-sync on again after disableSemiSyncUntilRepointed, or after a restart with an option
+// file that leaves it off. If the setting has changed, it restarts the I/O thread, because only a new connection uses
+// it.
 func (r *Reconciler) restoreSemiSyncReplica(ctx context.Context, obs *state.Observation) error {
 	changed, err := r.opts.Server.EnableSemiSyncReplica(ctx)
 	r.reconnectDue = r.reconnectDue || changed
@@ -238,6 +244,7 @@ func (r *Reconciler) restoreSemiSyncReplica(ctx context.Context, obs *state.Obse
 		r.reconnectDue = false
 		saved := r.saved
 		saved.SemiSyncConfiguredFor = state.StampOf(obs.StartedAt)
+		saved.SemiSyncOffForSource = ""
 		r.save(saved)
 	}
 	return err

@@ -13,6 +13,20 @@ func TestReplicaThatCannotBeRepointedAcknowledgesNothing(t *testing.T) {
 	for mode, opts := range map[string]worldOptions{"manual": {semiSync: true}, "strict": {mode: state.SemiSyncStrict}} {
 		for name, obstruct := range map[string]func(w *world){
 			"repointing is given up": func(w *world) { w.nodes[2].repointDiskFull = activeFor(time.Minute) },
+			"the sidecar restarts after giving up": func(w *world) {
+				w.nodes[2].repointDiskFull = activeFor(time.Minute)
+				w.schedule(30*time.Second, func() { w.nodes[2].killSidecar(time.Second) })
+			},
+			"a later record omits the failover": func(w *world) {
+				w.nodes[2].repointDiskFull = activeFor(time.Minute)
+				w.schedule(30*time.Second, func() {
+					w.record = new(*w.record)
+					w.record.Epoch++
+					w.record.RoleChange = new(*w.record.RoleChange)
+					w.record.RoleChange.Failover = nil
+					w.nodes[0].runsEvent = false
+				})
+			},
 			"the new primary fails before the receiver can be stopped": func(w *world) {
 				applierFaults["disk full"](w.nodes[2], 25*time.Second)
 				w.schedule(22*time.Second, func() { w.nodes[1].killServer(30 * time.Second) })

@@ -46,7 +46,7 @@ func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Obs
 	}
 
 	server := obs.SemiSync
-	staysOff := !server.ReplicaEnabled && followsFailedPrimary(record, obs)
+	staysOff := r.semiSyncStaysOff(record, obs)
 	change := replicaSideChange{on: managed.MustAcknowledge(r.opts.Node) && server.HasPlugins() && !staysOff}
 	change.set = server.ReplicaEnabled != change.on || server.On && !obs.Writable()
 
@@ -78,6 +78,11 @@ func (r *Reconciler) rebuildingOrRepairing() bool {
 // caller holds actionLock, and must have confirmed the record with a quorum.
 func (r *Reconciler) configureReplicaSide(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	change := r.planReplicaSide(record, obs)
+	if saved := r.saved; change.on && saved.SemiSyncOffForSource != "" {
+		saved.SemiSyncOffForSource = ""
+		r.save(saved)
+	}
+
 	switch {
 	case !change.needed():
 		return nil

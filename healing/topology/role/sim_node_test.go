@@ -196,10 +196,11 @@ func (n *node) observation() state.Observation {
 		Executed:      n.rows.String(),
 		Attached:      uuidsOf(n.w.namesWhere(func(r *node) bool { return r.source == n && r.hasDumpThread() })),
 		SemiSync: state.SemiSync{
-			On:           n.semiSyncSource,
-			RequiredAcks: n.w.requiredAcks,
-			Replica:      n.semiSyncReplica && n.isReceiving(),
-			Clients:      n.acknowledgingReplicas(),
+			On:             n.semiSyncSource,
+			RequiredAcks:   n.w.requiredAcks,
+			Replica:        n.semiSyncReplica && n.isReceiving(),
+			ReplicaEnabled: n.semiSyncReplica,
+			Clients:        n.acknowledgingReplicas(),
 		},
 	}
 
@@ -235,6 +236,7 @@ func (n *node) sourceStatus() state.SourceStatus {
 	}
 
 	return state.SourceStatus{
+		Host:         n.source.name,
 		UUID:         modeltest.UUID(n.source.name),
 		Retrieved:    n.received.String(),
 		Filters:      n.filters,

@@ -38,6 +38,9 @@ type PersistentState struct {
 	// SemiSyncConfiguredFor is the start time of the mysqld that has the semi-sync replica setting which the last
 	// role change requires.
 	SemiSyncConfiguredFor state.Stamp `json:"acknowledges,omitzero"`
+	// SemiSyncOffForSource is the address of a failed primary from which this replica could not be repointed. resilver has
+	// turned semi-sync off because of that. It is no UUID, because MariaDB does not identify a source that is unreachable.
+	SemiSyncOffForSource string `json:"semi_sync_off_for_source,omitempty"`
 
 	legacyHolds
 }

@@ -298,14 +298,11 @@ func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, requestedBy st
 		return change
 	}
 
-	// The old primary joins the semi-sync replicas. A node that was recorded as one stays one if it is unreachable, or has
-	// not been repointed since a failover.
+	// The old primary joins the semi-sync replicas. An unreachable node stays one if it was recorded as one.
 	usesSemiSync := func(_ string, status *model.SwitchoverStatus) bool { return status.Observation.SemiSync.Replica }
 	change.SemiSyncReplicas = append(f.nodesWhere(usesSemiSync), f.self)
 	for _, node := range f.nodes {
-		status := f.statuses[node]
-		absent := status.err != nil || followsFailedPrimary(record, &status.value.Observation)
-		if absent && record.RoleChange != nil && slices.Contains(record.RoleChange.SemiSyncReplicas, node) {
+		if f.statuses[node].err != nil && record.RoleChange != nil && slices.Contains(record.RoleChange.SemiSyncReplicas, node) {
 			change.SemiSyncReplicas = append(change.SemiSyncReplicas, node)
 		}
 	}

@@ -20,7 +20,7 @@ const (
 	taskRestoreWritable      // recorded primary: become writable after a restart or fencing
 	taskUndoPromotion        // candidate: become read-only, because an operator has chosen another primary
 	taskRepoint              // replica or old primary: replicate from the recorded primary
-	taskRestoreSemiSync      // replica: enable semi-sync again after a restart
+	taskRestoreSemiSync      // replica: enable semi-sync again after a restart or a late repoint
 	taskManagedSemiSync      // replica: start or stop acknowledging commits, as recorded
 	taskFence                // old primary: stop writes, because it is being failed over or was replaced
 	taskStopReceiver         // replica: stop receiving from a primary that is being failed over
@@ -99,6 +99,8 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 		return taskNone
 	case r.opts.Threads.HeldForRoleChange():
 		return taskRepoint
+	case r.saved.SemiSyncOffForSource != "" && record.SemiSync == nil && !obs.Writable() && connectedTo(record.ServerUUID, obs):
+		return taskRestoreSemiSync
 	case !record.PromotedByResilver(), obs.Writable():
 		return taskNone
 	case r.mustDisableEvents(record):
@@ -110,7 +112,7 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 		return taskRepoint
 	}
 
-	needsSemiSync := slices.Contains(change.SemiSyncReplicas, r.opts.Node) && obs.Source() != nil && !followsFailedPrimary(record, obs)
+	needsSemiSync := slices.Contains(change.SemiSyncReplicas, r.opts.Node) && obs.Source() != nil && !r.semiSyncStaysOff(record, obs)
 	if needsSemiSync && !state.SameStart(r.saved.SemiSyncConfiguredFor.Time, obs.StartedAt) {
 		return taskRestoreSemiSync
 	}
