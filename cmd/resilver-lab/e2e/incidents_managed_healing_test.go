@@ -53,6 +53,12 @@ var managedHealingIncidents = []incident{
 		want:    outcome{downtime: noStall},
 	},
 	{
+		name:    "managed-replica-cannot-be-repointed",
+		managed: state.SemiSyncAuto,
+		event:   successorHasPurgedItsLogs,
+		want:    outcome{newPrimary: true, downtime: time.Minute},
+	},
+	{
 		name:    "managed-unacknowledged-tail",
 		managed: state.SemiSyncAuto,
 		anyMode: true,
@@ -193,4 +199,27 @@ func (r *incidentRun) requireRejoinByAnOperator() {
 	if out := r.command(r.db1, "rejoin", "--follow"); !strings.Contains(out, "review it, and replay it") {
 		r.t.Errorf("rejoin does not ask for a replay:\n%s", out)
 	}
+}
+
+// successorHasPurgedItsLogs leaves db3 with the failed primary as its source. It must not acknowledge that server's commits.
+func successorHasPurgedItsLogs(r *incidentRun) {
+	must(r.t, r.Isolate(r.ctx, r.db3))
+	// The row exceeds the socket buffer, which db1's kernel still delivers once the network is back.
+	r.sql(r.db1, "CREATE DATABASE missed", "CREATE TABLE missed.t (id INT PRIMARY KEY, data LONGBLOB)",
+		"INSERT INTO missed.t VALUES (1, REPEAT('x', 8 << 20))")
+	executed, err := r.db1.ExecutedGTIDs(r.ctx)
+	must(r.t, err)
+	must(r.t, r.db2.WaitExecuted(r.ctx, executed, time.Minute))
+	purgeBinaryLogs(r.t, r.db2)
+	primaryDies(r)
+	must(r.t, r.RestoreNetwork(r.ctx))
+	r.awaitCommits(true)
+
+	enabled := semiSyncs[r.Engine()].replica
+	r.awaitVariable(r.db3, enabled, "0")
+	r.pause(3 * time.Second) // several rounds of the primary's semi-sync controller
+	r.awaitVariable(r.db3, enabled, "0")
+
+	r.command(r.db3, "rebuild", "--from", "db2", "--follow")
+	r.awaitVariable(r.db3, enabled, "1")
 }
