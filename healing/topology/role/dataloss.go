@@ -198,13 +198,17 @@ func (p *failoverPlan) acksAreKnown(name string) bool {
 	if date, dated := last.GTIDsReadAt[name]; dated {
 		age = max(age, obs.At.Sub(date.Time))
 	}
+	return p.uptimeOf(replica)-time.Second > age
+}
 
-	// mysqld overstates its uptime if the clock was set forward after it started, which is common after a boot.
-	uptime := obs.At.Sub(obs.StartedAt)
-	if status := p.replicas[name]; status != nil && status.HostUptime > 0 {
+// uptimeOf returns how long a replica's mysqld has been running. mysqld overstates that if the clock was set forward
+// after its start, which is common after a boot.
+func (p *failoverPlan) uptimeOf(replica *promotion.Candidate) time.Duration {
+	uptime := replica.Observation.At.Sub(replica.Observation.StartedAt)
+	if status := p.replicas[replica.Name]; status != nil && status.HostUptime > 0 {
 		uptime = min(uptime, status.HostUptime)
 	}
-	return uptime-time.Second > age
+	return uptime
 }
 
 // summary describes the failover's cause and data loss. The result is stored in the primary record, and shown to the

@@ -449,7 +449,7 @@ func (c *restartCheck) successorHasAll() bool {
 		return false
 	}
 	return !slices.ContainsFunc(c.ranking, func(replica *promotion.Candidate) bool {
-		return replica.Observation.At.Sub(replica.Observation.StartedAt) < c.downFor+time.Second
+		return c.uptimeOf(replica) < c.downFor+time.Second
 	})
 }
 
