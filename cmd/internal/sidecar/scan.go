@@ -32,6 +32,7 @@ func (s *Sidecar) buildScan() (err error) {
 		FetchChecksums:  s.peerPort.Client().Checksums,
 		State:           s.peerPort.Client().State,
 		AfterCrash:      s.unverifiedCrashForScan,
+		LastCrash:       s.crashes.LastCrash,
 		Failpoint:       s.opts.Failpoint,
 		Logger:          s.opts.Logger,
 	})

@@ -124,6 +124,12 @@ var crashIncidents = []incident{
 		},
 	},
 	{
+		name:   "crash-of-a-replica-with-durable-settings",
+		before: replicaLosesRowInCrash,
+		event:  primaryDies,
+		want:   outcome{newPrimary: true, downtime: failoverDowntime},
+	},
+	{
 		name:   "crash-of-a-replica-then-switchover",
 		async:  true,
 		mysqld: noFlushing,
@@ -162,6 +168,24 @@ func (r *incidentRun) crashAndRestart(n *lab.Node) {
 	must(r.t, lab.WaitFor(r.ctx, time.Minute, n.Name+" to restart", func(ctx context.Context) (bool, string) {
 		return n.ExecSQL(ctx, "DO 1") == nil, "it does not answer"
 	}))
+}
+
+// replicaLosesRowInCrash imitates a faulty crash recovery, or storage that drops a synced write. db3 has just been
+// scanned, and replication does not touch the row again. So only a scan that the crash makes due can find the loss.
+func replicaLosesRowInCrash(r *incidentRun) {
+	r.sql(r.db1, "INSERT INTO lab.faults (note) VALUES ('lost in a crash')")
+	awaitCaughtUpWith(r.t, r.db3, r.db1)
+	r.command(r.db3, "scan")
+
+	must(r.t, r.db3.ExecUnlogged(r.ctx, "DELETE FROM lab.faults WHERE note = 'lost in a crash'"))
+	r.crashAndRestart(r.db3)
+
+	must(r.t, lab.WaitFor(r.ctx, recoveryLimit, "db3 to get the row back", func(ctx context.Context) (bool, string) {
+		count, err := r.db3.QueryValue(ctx, "SELECT COUNT(*) FROM lab.faults WHERE note = 'lost in a crash'")
+		return err == nil && count == "1", statusText(ctx, r.Cluster)
+	}))
+	r.awaitHealthyCluster()
+	r.awaitFullProtection()
 }
 
 func (r *incidentRun) stopReceiving(n *lab.Node) {

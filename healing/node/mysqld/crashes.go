@@ -210,6 +210,14 @@ func (d *CrashDetector) CrashesSince(t time.Time) (n int) {
 	return n
 }
 
+// LastCrash returns when the last crash of mysqld was detected, or zero if none was. It includes the crashes that cannot
+// have lost rows.
+func (d *CrashDetector) LastCrash() time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.record.Recent[0].Time
+}
+
 // Intact reports whether the server is known to have all the data that it had when it was last writable.
 func (d *CrashDetector) Intact() bool {
 	d.mu.Lock()

@@ -55,6 +55,7 @@ type fakeCluster struct {
 	data     string
 	ids      comparetest.IDs // of db2's tables
 	crash    AfterCrash
+	crashed  time.Time // db2's last crash, also with durable settings
 
 	// beforeChecksum runs, with the lock, before each checksum query on db2. Its error fails the query.
 	beforeChecksum func() error
@@ -85,7 +86,9 @@ func (m *fakeCluster) start(ctx context.Context) *Scanner {
 	s, err := New(Options{Node: "db2", Threads: owner, StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, DataID: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
 		Datadir:         func() string { return filepath.Join(m.dir, "data") },
 		LastObservation: func() state.Observation { return m.Observe(ctx) }, MaxReportAge: time.Hour, Cluster: m, Leases: m, Server: m, FetchChecksums: m.fetchChecksums, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler),
-		AfterCrash: func() AfterCrash { return locked(m, &m.crash) }})
+		AfterCrash: func() AfterCrash { return locked(m, &m.crash) },
+		LastCrash:  func() time.Time { return locked(m, &m.crashed) },
+	})
 	if err != nil {
 		m.t.Fatal(err)
 	}

@@ -10,10 +10,11 @@ import (
 // without waiting for other tables. From highest to lowest:
 //  1. tables that a row repair has changed;
 //  2. tables that an operator has named;
-//  3. all tables, after a crash or at an operator's request;
+//  3. all tables, after a crash with unsafe settings or at an operator's request;
 //  4. tables whose periodic comparison is due (the configuration key scan.every).
 func (s *Scanner) nextTables() []*tableState {
 	interval := s.opts.Settings().Interval
+	cutoff := s.dueBefore(interval)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -28,7 +29,7 @@ func (s *Scanner) nextTables() []*tableState {
 	named, unnamed := s.requestedTablesLocked(repaired)
 	tiers := [][]*tableState{repaired, named, unnamed}
 	if len(repaired)+len(named)+len(unnamed) == 0 && interval > 0 {
-		tiers = [][]*tableState{s.stored.dueTables(dueBefore(interval))}
+		tiers = [][]*tableState{s.stored.dueTables(cutoff)}
 	}
 
 	all := slices.Concat(tiers...)

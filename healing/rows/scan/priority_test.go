@@ -106,6 +106,46 @@ func TestScanAfterCrashOvertakesScan(t *testing.T) {
 	})
 }
 
+func TestCrashMakesRoutineScanDue(t *testing.T) {
+	const week = 7 * 24 * time.Hour
+	for name, c := range map[string]struct {
+		interval   time.Duration
+		clockError time.Duration // when the crash was detected
+		wantScan   bool
+	}{
+		"weekly scans":   {interval: week, wantScan: true},
+		"scans disabled": {interval: 0},
+		"clock set back": {interval: week, clockError: 24 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+				letScansRun()
+				m.change(func(comparetest.Rows) { m.set.Interval = c.interval })
+				letScansRun()
+
+				crashed := time.Now()
+				m.change(func(here comparetest.Rows) {
+					delete(here, 7)
+					m.crashed = crashed.Add(c.clockError)
+				})
+				letScansRun()
+
+				m.change(func(here comparetest.Rows) {
+					if _, repaired := here[7]; repaired != c.wantScan {
+						t.Errorf("the lost row was repaired: %t, want %t", repaired, c.wantScan)
+					}
+				})
+
+				verified := s.VerifiedSince()
+				letScansRun()
+				if again := s.VerifiedSince(); !again.Equal(verified.Time) {
+					t.Errorf("the tables were scanned at %s and again at %s", verified, again)
+				}
+			})
+		})
+	}
+}
+
 func TestDifferenceIsRepairedBeforeScanContinues(t *testing.T) {
 	duringLongScan(t, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		drifted := manyTable(100)

@@ -170,6 +170,7 @@ func (s *Scanner) awaitsExaminationLocked(r *request) bool {
 // table is due or the table list is out of date.
 func (s *Scanner) hasWork() bool {
 	interval := s.opts.Settings().Interval
+	cutoff := s.dueBefore(interval)
 	now := time.Now()
 
 	s.mu.Lock()
@@ -181,13 +182,26 @@ func (s *Scanner) hasWork() bool {
 	if slices.ContainsFunc(s.stored.Differences, func(d *difference) bool { return d.due(now) }) {
 		return true
 	}
-	return interval > 0 && (now.Sub(s.listedAt) > listInterval(interval) || s.stored.anyDue(dueBefore(interval)))
+	return interval > 0 && (now.Sub(s.listedAt) > listInterval(interval) || s.stored.anyDue(cutoff))
 }
 
 // dueBefore returns the cutoff for periodic scans. A table is due if it was last compared before that time. Each table
 // should be compared once per interval, so the cutoff is three quarters of interval ago. That leaves a quarter for the
 // comparison itself.
-func dueBefore(interval time.Duration) time.Time { return time.Now().Add(-interval / 4 * 3) }
+//
+// A crash makes every table due. With durable settings it should change no row, but that depends on the server's crash
+// recovery and on storage that keeps what was synced.
+func (s *Scanner) dueBefore(interval time.Duration) time.Time {
+	crashed := s.opts.LastCrash()
+	now := time.Now()
+	cutoff := now.Add(-interval / 4 * 3)
+
+	// After the clock was set back, no comparison could be later than the crash, and the scan would not end.
+	if crashed.After(cutoff) && !crashed.After(now) {
+		return crashed
+	}
+	return cutoff
+}
 
 // shouldInterruptLocked reports whether the running comparison must end. It must if an operator has stopped it, or if a
 // new scan request is waiting. It must also end if periodic scans are off (scanInterval is 0) and no request or row

@@ -65,6 +65,8 @@ type Options struct {
 	State func(ctx context.Context, node string) (model.PeerState, error)
 	// AfterCrash returns the crash that calls for a full comparison, if any. It may be nil.
 	AfterCrash func() AfterCrash
+	// LastCrash returns when this node's server last crashed, whatever its durability settings, or zero. It may be nil.
+	LastCrash func() time.Time
 	// LeaveSemiSync is required if semi-sync may be managed.
 	LeaveSemiSync model.LeaveSemiSync
 	// Failpoint is called at named points of a repair, for crash tests. It may be nil.
@@ -119,6 +121,9 @@ func New(opts Options) (*Scanner, error) {
 	}
 	if opts.AfterCrash == nil {
 		opts.AfterCrash = func() AfterCrash { return AfterCrash{} }
+	}
+	if opts.LastCrash == nil {
+		opts.LastCrash = func() time.Time { return time.Time{} }
 	}
 
 	stored, err := loadState(opts.StateDir)
