@@ -20,7 +20,7 @@ type replicationMode struct {
 
 var (
 	asynchronous    = replicationMode{id: "async", label: "asynchronous"}
-	manualSemiSync  = replicationMode{id: "manual", label: "hand-made semi-sync"}
+	manualSemiSync  = replicationMode{id: "manual", label: "manual semi-sync"}
 	managedSemiSync = replicationMode{id: "managed", label: "managed semi-sync"}
 
 	replicationModes = []replicationMode{asynchronous, manualSemiSync, managedSemiSync}
@@ -57,8 +57,8 @@ func commitPageRows(opts *Options) (rows []pageRow) {
 // commitGoals requires that managed semi-sync is as fast as manually configured semi-sync, with 5% allowed for noise.
 func commitGoals(*Options) []goal {
 	return []goal{
-		ratioAtMost("latency, managed to hand-made", managedSemiSync.latency(), manualSemiSync.latency(), 1.05),
-		ratioAtLeast("throughput, managed to hand-made", managedSemiSync.throughput(), manualSemiSync.throughput(), 0.95),
+		ratioAtMost("latency, managed to manual", managedSemiSync.latency(), manualSemiSync.latency(), 1.05),
+		ratioAtLeast("throughput, managed to manual", managedSemiSync.throughput(), manualSemiSync.throughput(), 0.95),
 	}
 }
 
