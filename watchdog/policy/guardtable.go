@@ -365,7 +365,7 @@ var guardTable = []GuardSpec{
 		Want:      "none",
 		Cheap:     true,
 		CheckedAt: atStart,
-		PassesIf:  "[restore tests](backups.md) only: no backup is due, no node is waiting for a rebuild, and all sidecars run the same release",
+		PassesIf:  "[restore tests](point-in-time.md#the-restore-test) only: no backup is due, no node is waiting for a rebuild, and all sidecars run the same release",
 		Hint:      "wait for that work; `resilver status` shows it",
 	},
 	{
