@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"slices"
 	"time"
 
 	"resilver/watchdog/state"
@@ -11,10 +12,16 @@ import (
 // probe on every voter's own clock, using only replies that arrived before the probe. A delay or a paused clock can then
 // only make the GTIDs seem older.
 
+// maxClockSamples is how many replies of each voter are kept. They must reach back to the start of a probe, which may be
+// a recent health check of the sidecar.
+const maxClockSamples = 16
+
 // clockSample is the time that a voter has stated in its reply to a renewal.
 type clockSample struct {
-	voterTime  time.Time
-	receivedAt time.Duration // on the holder's clock
+	voterTime time.Time
+	// receivedAt is on the monotonic clock, like the time of a probe. Options.Clock would add a suspension that came after
+	// the probe.
+	receivedAt time.Time
 }
 
 // noteVoterTime records the time in a reply that has just arrived from the named voter.
@@ -25,7 +32,8 @@ func (h *LeaseHolder) noteVoterTime(voter string, voterTime time.Time) {
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.voterClocks[voter] = clockSample{voterTime, h.opts.Clock()}
+	samples := slices.Insert(h.voterClocks[voter], 0, clockSample{voterTime, time.Now()})
+	h.voterClocks[voter] = samples[:min(len(samples), maxClockSamples)]
 }
 
 // VoterTimes estimates what each replica's clock shows now. It returns nil if no lease is being enforced.
@@ -34,15 +42,15 @@ func (h *LeaseHolder) VoterTimes() state.NodeTimes {
 	if lease == nil {
 		return nil
 	}
-	return h.voterTimes(lease)
+	return h.voterTimesAt(lease, time.Now())
 }
 
 // HostUptime returns the time since this host booted.
 func (h *LeaseHolder) HostUptime() time.Duration { return h.opts.Clock() }
 
-// voterTimes returns a time that each replica's clock has reached by now. For a replica that has not replied to this
-// process yet, the local clock is the only estimate.
-func (h *LeaseHolder) voterTimes(lease *LeaseConfig) state.NodeTimes {
+// voterTimesAt returns a time that each replica's clock had reached at the local time t. For a replica that had not
+// replied to this process by then, the local clock is the only estimate.
+func (h *LeaseHolder) voterTimesAt(lease *LeaseConfig, t time.Time) state.NodeTimes {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -51,10 +59,13 @@ func (h *LeaseHolder) voterTimes(lease *LeaseConfig) state.NodeTimes {
 		if m.Name == lease.Node || m.Arbiter {
 			continue
 		}
-		reached := time.Now()
-		if sample, replied := h.voterClocks[m.Name]; replied {
-			elapsed := h.opts.Clock() - sample.receivedAt
-			reached = sample.voterTime.Add(elapsed - maxDrift(elapsed))
+
+		reached := t
+		for _, sample := range h.voterClocks[m.Name] {
+			if elapsed := t.Sub(sample.receivedAt); elapsed >= 0 {
+				reached = sample.voterTime.Add(elapsed - maxDrift(elapsed))
+				break
+			}
 		}
 		times[m.Name] = state.StampOf(reached)
 	}

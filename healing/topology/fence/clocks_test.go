@@ -60,3 +60,57 @@ func TestGTIDsAreDatedOnTheVotersClocks(t *testing.T) {
 		}
 	})
 }
+
+// pausedHost is a primary that answers with a health check from before its host was suspended.
+type pausedHost struct {
+	stuckPrimary
+	checkedAt time.Time
+	pause     time.Duration // the voters' clocks are this far ahead of the primary's monotonic clock
+}
+
+func (p *pausedHost) Observe(context.Context) state.Observation {
+	return state.Observation{At: p.checkedAt, Reachable: true}
+}
+
+func (p *pausedHost) Renew(context.Context, string, string, model.LeaseRenewal) (time.Time, error) {
+	return time.Now().Add(p.pause), nil
+}
+
+func TestHealthCheckFromBeforeSuspensionKeepsItsDate(t *testing.T) {
+	for name, countsSuspension := range map[string]bool{"system sleep": true, "paused virtual machine": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				host := &pausedHost{checkedAt: time.Now()}
+				bootedAt := time.Now().Add(-time.Hour)
+				holder := NewLeaseHolder(Options{
+					Node:     host,
+					Store:    FileStore{Dir: t.TempDir()},
+					Clock:    func() time.Duration { return time.Since(bootedAt) },
+					OnFenced: func() {},
+					Logger:   slog.New(slog.DiscardHandler),
+				})
+				if err := holder.Arm(t.Context(), threeNodeLease); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+				host.checkedAt = time.Now()
+				time.Sleep(300 * time.Millisecond)
+
+				host.pause = time.Minute
+				if countsSuspension {
+					bootedAt = bootedAt.Add(-host.pause)
+				} else if err := holder.renew(t.Context(), &threeNodeLease, true); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+				holder.probe(t.Context(), &threeNodeLease)
+
+				renewal, _ := holder.renewalRequest(&threeNodeLease, true)
+				early := host.checkedAt.Sub(renewal.Last.GTIDsReadAt["db2"].Time)
+				if early < 0 || early > 100*time.Millisecond {
+					t.Errorf("the date is early by %s", early)
+				}
+			})
+		})
+	}
+}

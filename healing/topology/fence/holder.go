@@ -71,7 +71,7 @@ type LeaseHolder struct {
 	lastAlive    time.Duration // when mysqld last answered
 	history      observationHistory
 	shutdown     shutdownTracker
-	voterClocks  map[string]clockSample
+	voterClocks  map[string][]clockSample // newest first
 }
 
 // NewLeaseHolder returns a LeaseHolder that continues with the primary lease and the fencing state that an earlier
@@ -82,7 +82,7 @@ func NewLeaseHolder(opts Options) *LeaseHolder {
 		armedChanged: make(chan struct{}),
 		fenceLock:    make(chan struct{}, 1),
 		lastAlive:    opts.Clock(),
-		voterClocks:  map[string]clockSample{},
+		voterClocks:  map[string][]clockSample{},
 	}
 	if !opts.Standby {
 		h.sidecarStart = opts.Clock()

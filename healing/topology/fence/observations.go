@@ -11,7 +11,7 @@ import (
 type observation struct {
 	state.Observation
 	at         time.Duration
-	voterTimes state.NodeTimes // just before the probe
+	voterTimes state.NodeTimes // at the start of the probe
 }
 
 // observationHistory tracks the primary's GTIDs for the voters. After the primary has failed, they tell which

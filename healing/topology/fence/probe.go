@@ -70,13 +70,9 @@ func (h *LeaseHolder) checkForStuckCommit(ctx context.Context, lease *LeaseConfi
 func (h *LeaseHolder) observe(ctx context.Context, lease *LeaseConfig) observation {
 	ctx, cancel := context.WithTimeout(ctx, 2*lease.interval())
 	defer cancel()
-	voterTimes := h.voterTimes(lease)
-	askedAt := time.Now()
-	obs := h.opts.Node.Observe(ctx)
 
-	// The sidecar may answer with a recent health check.
-	age := max(0, askedAt.Sub(obs.At))
-	return observation{obs, h.toClockReading(obs.At), voterTimes.Add(-age)}
+	obs := h.opts.Node.Observe(ctx) // the sidecar may answer with a recent health check
+	return observation{obs, h.toClockReading(obs.At), h.voterTimesAt(lease, obs.At)}
 }
 
 // probeServer queries the local mysqld. If the query fails, it checks the socket, process or TCP port to tell whether
