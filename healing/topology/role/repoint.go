@@ -151,15 +151,18 @@ func (r *Reconciler) repointOrGiveUp(ctx context.Context, record *state.PrimaryR
 	return nil
 }
 
-// disableSemiSyncUntilRepointed turns semi-sync off on a replica that is about to reconnect to the failed primary.
-// taskManagedSemiSync or taskRestoreSemiSync turns it on again once the replica has another source.
+// disableSemiSyncUntilRepointed turns semi-sync off on a replica that is about to reconnect to another server than the
+// primary. That may be a failed primary even if the last role change was no failover, because the replica can have missed
+// several. taskManagedSemiSync or taskRestoreSemiSync turns semi-sync on again once the replica has another source.
 func (r *Reconciler) disableSemiSyncUntilRepointed(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
-	if !followsFailedPrimary(record, obs) || record.SemiSync == nil && !obs.SemiSync.ReplicaEnabled {
+	src := obs.Source()
+	usesSemiSync := record.SemiSync != nil || obs.SemiSync.ReplicaEnabled
+	if src == nil || src.UUID == record.ServerUUID || !usesSemiSync {
 		return nil
 	}
 
 	saved := r.saved
-	saved.SemiSyncOffForSource = obs.Source().Address()
+	saved.SemiSyncOffForSource = src.Address()
 	r.save(saved)
 	r.opts.Logger.Info("turning semi-sync off until this replica is repointed")
 	return r.opts.Server.DisableSemiSyncReplica(ctx)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -64,4 +65,60 @@ func TestReplicaThatCannotBeRepointedAcknowledgesNothing(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The primary record names only the last role change, which need not be the one that this replica has missed.
+func TestReplicaThatMissedTwoRoleChangesAcknowledgesNothing(t *testing.T) {
+	withFailover(t, worldOptions{nodes: 5, mode: state.SemiSyncStrict}, func(w *world) {
+		db1, db3 := w.nodes[0], w.nodes[2]
+		w.withLock(func() { db3.receiverStalledUntil = time.Now().Add(2 * time.Second) }) // so that it is not promoted
+		time.Sleep(time.Second)
+		w.withLock(func() {
+			db1.suspended = activeFor(200 * time.Second)
+			db3.repointDiskFull = activeFor(300 * time.Second)
+		})
+
+		// db3's sidecar is partitioned once the failover has stopped its I/O thread.
+		for stopped := false; !stopped; time.Sleep(time.Millisecond) {
+			w.withLock(func() { stopped = db3.receiverStopped })
+		}
+		w.withLock(func() { db3.peersCutUntil = time.Now().Add(70 * time.Second) })
+
+		time.Sleep(25 * time.Second)
+		_, err := w.switchover(model.SwitchoverRequest{To: "db4"})
+		time.Sleep(time.Minute)
+
+		w.withLock(func() {
+			if w.record.Node != "db4" || db3.source != db1 {
+				w.fail("db3 was repointed, or the switchover to db4 has failed: %v", err)
+			}
+			if !db3.receiverStopped && !db3.replicationStopped && db3.semiSyncReplica {
+				w.fail("db3 would acknowledge the commits of db1")
+			}
+		})
+	})
+}
+
+func TestLateRepointDoesNotEnableSemiSyncAfterManagementEnds(t *testing.T) {
+	withFailover(t, worldOptions{mode: state.SemiSyncAuto}, func(w *world) {
+		db1, db3 := w.nodes[0], w.nodes[2]
+		w.withLock(func() { db3.filters = "do-db=a" }) // so that it must not acknowledge
+		time.Sleep(20 * time.Second)
+		w.withLock(func() {
+			db1.killServer(40 * time.Second)
+			db3.repointDiskFull = activeFor(30 * time.Second)
+		})
+		time.Sleep(5 * time.Minute)
+
+		w.withLock(func() { w.mode = state.SemiSyncManual })
+		time.Sleep(time.Minute)
+		w.withLock(func() {
+			if w.record.SemiSync != nil || db3.source != w.nodes[1] {
+				w.fail("semi-sync is still managed, or db3 was not repointed")
+			}
+			if db3.semiSyncReplica {
+				w.fail("resilver has turned semi-sync on for db3")
+			}
+		})
+	})
 }

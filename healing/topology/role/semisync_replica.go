@@ -78,11 +78,6 @@ func (r *Reconciler) rebuildingOrRepairing() bool {
 // caller holds actionLock, and must have confirmed the record with a quorum.
 func (r *Reconciler) configureReplicaSide(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	change := r.planReplicaSide(record, obs)
-	if saved := r.saved; change.on && saved.SemiSyncOffForSource != "" {
-		saved.SemiSyncOffForSource = ""
-		r.save(saved)
-	}
-
 	switch {
 	case !change.needed():
 		return nil

@@ -38,8 +38,8 @@ type PersistentState struct {
 	// SemiSyncConfiguredFor is the start time of the mysqld that has the semi-sync replica setting which the last
 	// role change requires.
 	SemiSyncConfiguredFor state.Stamp `json:"acknowledges,omitzero"`
-	// SemiSyncOffForSource is the address of a failed primary from which this replica could not be repointed. resilver has
-	// turned semi-sync off because of that. It is no UUID, because MariaDB does not identify a source that is unreachable.
+	// SemiSyncOffForSource is the address of a source from which this replica could not be repointed. resilver has turned
+	// semi-sync off because of that. It is no UUID, because MariaDB does not identify a source that is unreachable.
 	SemiSyncOffForSource string `json:"semi_sync_off_for_source,omitempty"`
 
 	legacyHolds
@@ -104,6 +104,9 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 		saved.ManualReadOnly = false
 		if !r.mustDisableEvents(record) { // disabling the events needs ReleasedLease, which lists them
 			saved.ReleasedLease = nil
+		}
+		if record.ManagedSemiSync() != nil && !r.semiSyncStaysOff(record, obs) { // the record decides from now on
+			saved.SemiSyncOffForSource = ""
 		}
 	case obs.Writable():
 		if record != nil && record.Lease == nil {
