@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
@@ -243,6 +244,24 @@ func (o *Owner) Forget(holder Holder) {
 	}
 }
 
+// AbandonSourceChange marks the recorded change of the replication source as abandoned. The record keeps the replica's
+// settings, including a stopped SQL thread. It loses the exemptions from safety checks that a role change had granted.
+func (o *Owner) AbandonSourceChange() {
+	o.update(func(r Records) {
+		record, exists := r[Repoint]
+		if !exists {
+			return
+		}
+
+		change := &record.SourceChange
+		change.Abandoned = true
+		if change.Repoint != nil {
+			change.Repoint = &model.RepointOptions{LeaveApplierStopped: change.Repoint.LeaveApplierStopped}
+		}
+		r[Repoint] = record
+	})
+}
+
 // ForgetReplacedData discards the records of stopped replication threads and of unfinished changes of the replication
 // source. Call it once a rebuild has replaced or rewound the data, because the records apply only to the earlier data.
 // In particular, completing a recorded change of the source would let clients use the new data before it is verified.
@@ -285,6 +304,7 @@ func (o *Owner) IsBrieflyStoppingThreads() bool {
 // controlling both. If several operations qualify, the one that now has exclusive control wins.
 func (o *Owner) Holders() (holders state.ThreadHolders) {
 	records := o.copyRecords()
+	maps.DeleteFunc(records, func(_ Holder, r Record) bool { return r.SourceChange.Abandoned })
 	order := slices.Sorted(maps.Keys(records))
 	if h := o.activeHold(); h != nil {
 		order = append(order, h.holder)

@@ -51,6 +51,8 @@ type SourceChange struct {
 	// Settings are the replica's settings, such as its delay, which the change removes and then sets again. They are
 	// stored without passwords. Settings is nil if the server had no source, and in the records of earlier releases.
 	Settings *mysql.SourceConfig `json:"settings,omitempty"`
+	// Abandoned means that the change is not retried, and is only kept for the replica's settings.
+	Abandoned bool `json:"abandoned,omitempty"`
 }
 
 // Records has at most one record for each holder.

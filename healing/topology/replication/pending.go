@@ -59,7 +59,7 @@ func (r *Remediator) resumePending(ctx context.Context) error {
 	if src := obs.Source(); src != nil && replicatesAgain(pending, src) {
 		return r.completePending(ctx, src)
 	}
-	if r.abandoned {
+	if pending.Abandoned {
 		r.abandonPending(obs)
 		return nil
 	}
@@ -82,9 +82,11 @@ func (r *Remediator) resumePending(ctx context.Context) error {
 // because it has the only copy of the replica's settings. The next source change takes them from there.
 func (r *Remediator) abandonPending(obs state.Observation) {
 	record, _ := r.Threads.Record(threads.Repoint)
-	r.abandoned = record.SourceChange.Settings != nil && obs.Source() == nil
-	if !r.abandoned {
+	switch change := record.SourceChange; {
+	case change.Settings == nil, obs.Source() != nil:
 		r.Threads.Forget(threads.Repoint)
+	case !change.Abandoned:
+		r.Threads.AbandonSourceChange()
 	}
 }
 

@@ -126,13 +126,18 @@ func TestInterruptedSourceChangeKeepsTheSettings(t *testing.T) {
 	}
 }
 
-func TestAbandonedSourceChangeKeepsTheSettings(t *testing.T) {
+// abandonSourceChange leaves a delayed replica without a source: a repoint is interrupted after it has reset the channel,
+// and the retry fails because the login is refused.
+func abandonSourceChange(t *testing.T, opts model.RepointOptions) (*Remediator, *fakeServer) {
+	t.Helper()
 	remediator, s, _ := newFormerPrimary(t)
+	stateDir := t.TempDir()
+	remediator.Threads = threadstest.Owner(s, stateDir)
 	found := mysql.SourceConfig{Host: "db2", User: "repl", Delay: 3600}
 	remediator.Source = func(context.Context, *model.PeerState) (mysql.SourceConfig, error) { return found, nil }
 	s.obs.Sources = []state.SourceStatus{{Host: "db1"}}
 	s.changeSourceErr = mysql.ErrDown
-	if remediator.Repoint(t.Context(), "db2", model.RepointOptions{}) == nil {
+	if remediator.Repoint(t.Context(), "db2", opts) == nil {
 		t.Fatal("the first attempt was not interrupted")
 	}
 
@@ -142,10 +147,34 @@ func TestAbandonedSourceChangeKeepsTheSettings(t *testing.T) {
 		if err := remediator.resumePending(t.Context()); !errors.Is(err, want) {
 			t.Fatalf("got %v, want %v", err, want)
 		}
+		remediator.Threads = threadstest.Owner(s, stateDir) // the sidecar has restarted
 	}
+	s.actions, s.changeSourceErr = "", nil
+	return remediator, s
+}
 
-	s.changeSourceErr = nil
+func TestAbandonedSourceChangeKeepsTheSettings(t *testing.T) {
+	remediator, s := abandonSourceChange(t, model.RepointOptions{LeaveApplierStopped: true})
 	if err := remediator.ReplicateFrom(t.Context(), "db2"); err != nil || s.source.Delay != 3600 {
 		t.Errorf("the delay is %v after %v", s.source.Delay, err)
+	}
+	if s.actions != "repoint{LeaveApplierStopped:true HasErrant:false}" {
+		t.Errorf("did %q, want the SQL thread left stopped", s.actions)
+	}
+}
+
+func TestAbandonedSourceChangeHoldsNoThread(t *testing.T) {
+	remediator, _ := abandonSourceChange(t, model.RepointOptions{})
+	if holders := remediator.Threads.Holders(); holders != (state.ThreadHolders{}) {
+		t.Errorf("status says: %s", holders.Describe())
+	}
+}
+
+func TestAbandonedSourceChangeAllowsNoErrantTransactions(t *testing.T) {
+	remediator, s := abandonSourceChange(t, model.RepointOptions{KeepErrant: true})
+	s.obs.ServerUUID = modeltest.UUID("self")
+	s.obs.Executed = modeltest.GTIDs("old:1-5,self:1")
+	if err := remediator.ReplicateFrom(t.Context(), "db2"); err == nil {
+		t.Error("a server with an errant transaction has become a replica")
 	}
 }

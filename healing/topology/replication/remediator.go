@@ -54,7 +54,6 @@ type Remediator struct {
 	mu        sync.Mutex    // held while the source is being changed
 	lastStart startPosition // of the last source change
 	prepared  preparedSource
-	abandoned bool // the pending source change is not retried, and is only kept for its settings
 }
 
 const (

@@ -147,7 +147,6 @@ func (r *Remediator) changeSource(
 	defer hold.Close(ctx)
 
 	r.lastStart = start
-	r.abandoned = false
 	change.Host, change.Port = source.Host, source.Port
 	if err := hold.WillChangeSource(change); err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err) // retryable, so a pending change stays pending
