@@ -157,7 +157,7 @@ func (r *Reconciler) repointOrGiveUp(ctx context.Context, record *state.PrimaryR
 func (r *Reconciler) disableSemiSyncUntilRepointed(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
 	src := obs.Source()
 	usesSemiSync := record.SemiSync != nil || obs.SemiSync.ReplicaEnabled
-	if src == nil || src.UUID == record.ServerUUID || !usesSemiSync {
+	if src == nil || !usesSemiSync || isRecordedPrimary(src, record, r.opts.View()) {
 		return nil
 	}
 
@@ -166,6 +166,15 @@ func (r *Reconciler) disableSemiSyncUntilRepointed(ctx context.Context, record *
 	r.save(saved)
 	r.opts.Logger.Info("turning semi-sync off until this replica is repointed")
 	return r.opts.Server.DisableSemiSyncReplica(ctx)
+}
+
+// isRecordedPrimary reports whether a replica's source is the primary in the record. MariaDB does not identify a source
+// that it has not reached since it started, so the address decides then.
+func isRecordedPrimary(src *state.SourceStatus, record *state.PrimaryRecord, view state.View) bool {
+	if src.UUID == "" {
+		return src.Address() == view.Nodes[record.Node].SQLAddress
+	}
+	return src.UUID == record.ServerUUID
 }
 
 // semiSyncStaysOff reports whether the replica still has the source for which disableSemiSyncUntilRepointed was called,
