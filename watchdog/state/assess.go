@@ -87,6 +87,9 @@ func RestoreMemory(last Observation) Memory {
 	var m Memory
 	if src := last.Source(); src != nil {
 		m.replication.backlog.initialLag = src.Lag.Behind
+		if !last.At.IsZero() {
+			m.replication.backlog.savedDataAt = last.At.Add(-src.Lag.Behind)
+		}
 	}
 	m.promotion = promotion{seenAsReplica: last.Reachable && !last.Writable(), earlierReplicas: last.Attached}
 	return m

@@ -87,6 +87,11 @@ type backlog struct {
 	initialLag  time.Duration    // the lag last seen by an earlier sidecar process
 	reportedAt  time.Time        // when the primary's last report arrived
 	linkLostAt  time.Time        // the last contact before the link to the primary failed; zero once sampled again
+
+	// savedDataAt is the date of the replica's data when an earlier sidecar process last saw it. The host may have been
+	// down since, so the replica may have lacked the first sample for that long. It is zero once the replica has reached
+	// that sample, or receives from the primary: its own estimate then covers the outage.
+	savedDataAt time.Time
 }
 
 // positionSample is the primary's position at a point in time.
@@ -110,9 +115,15 @@ func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) bac
 
 	if primary.Server != "" { // the primary is known, although it may have written nothing yet
 		b = b.withSample(primary, src.AutoPosition, now)
+
+		receives := src.Receiver.Running == ThreadRunning && !primary.OutsideChain
+		if receives || len(b.samples) == 0 {
+			b.savedDataAt = time.Time{}
+		}
 	}
 	for len(b.samples) > 0 && primary.reachedBy(obs, b.samples[0].newest) {
 		b.samples = b.samples[1:]
+		b.savedDataAt = time.Time{}
 	}
 
 	if len(b.samples) > maxSamples {
@@ -178,7 +189,12 @@ func (b backlog) lag(now time.Time) time.Duration {
 	if len(b.samples) == 0 {
 		return 0
 	}
-	return now.Sub(b.samples[0].at)
+
+	since := b.samples[0].at
+	if !b.savedDataAt.IsZero() && b.savedDataAt.Before(since) {
+		since = b.savedDataAt
+	}
+	return now.Sub(since)
 }
 
 // stallAfter is how long a replica may receive nothing from a source that is ahead before that is a fault. By

@@ -172,6 +172,47 @@ func TestLagSurvivesASidecarRestart(t *testing.T) {
 	}
 }
 
+// After an outage of its host, a replica that does not receive from the primary has no estimate of what it has missed.
+func TestLagIncludesAnOutageOfTheHost(t *testing.T) {
+	connecting := onReceiver(ThreadConnecting, 0, "")
+	for name, c := range map[string]struct {
+		outsideChain bool
+		steps        []lagStep
+	}{
+		"it replicates from a former primary": {true, []lagStep{
+			{at: 3600, seen: observation(), primary: 90, lag: 3610},
+			{at: 3605, seen: observation(), primary: 95, lag: 3615},
+			{at: 3606, seen: observation(having(90)), primary: 95, lag: 1},
+		}},
+		"it connects, and its own estimate takes over": {false, []lagStep{
+			{at: 3600, seen: observation(connecting), primary: 90, lag: 3610},
+			{at: 3605, seen: observation(having(80), estimate(time.Minute)), primary: 95, lag: 60},
+		}},
+		"the primary has written nothing": {true, []lagStep{
+			{at: 3600, seen: observation(), primary: 10},
+			{at: 3605, seen: observation(), primary: 11},
+		}},
+		"only the sidecar was down": {false, []lagStep{
+			{at: 3600, seen: observation(having(89)), primary: 90, lag: 10},
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			saved := observation(estimate(10 * time.Second))
+			saved.At = clock(0)
+			m := RestoreMemory(saved).replication
+
+			for _, step := range c.steps {
+				primary := step.facts()
+				primary.OutsideChain = c.outsideChain
+				s := m.assess(&step.seen, primary, Limits{}, clock(step.at))
+				if got := max(s.Lag.Behind, s.behindPrimary); got != time.Duration(step.lag)*time.Second {
+					t.Errorf("second %d: %s behind, want %d s", step.at, got, step.lag)
+				}
+			}
+		})
+	}
+}
+
 // TestStallTimeoutDoublesPerReconnect leaves time to transfer a large event.
 func TestStallTimeoutDoublesPerReconnect(t *testing.T) {
 	var m Memory
