@@ -50,6 +50,12 @@ var statusIncidents = []incident{
 		event: replicaBehindBrokenSource,
 		want:  outcome{downtime: degradeDowntime},
 	},
+	{
+		name:  "status-replica-returns-with-old-data",
+		async: true,
+		event: replicaReturnsBehindIdleSource,
+		want:  outcome{downtime: noStall},
+	},
 }
 
 // holdState waits until the claim checker would have reported a false claim about the current state.
@@ -131,4 +137,26 @@ func replicaBehindBrokenSource(r *incidentRun) {
 
 	r.command(r.db2, "rejoin", "--follow")
 	must(r.t, r.db3.ReplicateFrom(r.ctx, r.db1))
+}
+
+// replicaReturnsBehindIdleSource lets db3's host return from an outage to a source that receives nothing, such as a
+// former primary. mysqld then reports no lag, although db3 lacks everything that was written during the outage.
+func replicaReturnsBehindIdleSource(r *incidentRun) {
+	r.command(r.db1, "pause", "--reason", "db2 must not rejoin")
+	must(r.t, r.db3.ReplicateFrom(r.ctx, r.db2))
+	must(r.t, r.db3.WaitReplicating(r.ctx, time.Minute))
+	r.pause(2 * time.Second)
+
+	must(r.t, r.db3.KillAll())
+	r.sql(r.db2, "STOP REPLICA", "RESET REPLICA ALL")
+	r.pause(2 * defaultMaxLag)
+
+	r.startStoppedPrograms()
+	must(r.t, r.db3.WaitReplicating(r.ctx, time.Minute))
+	r.holdState()
+
+	for _, n := range []*lab.Node{r.db2, r.db3} {
+		must(r.t, n.ReplicateFrom(r.ctx, r.db1))
+	}
+	r.command(r.db1, "resume")
 }
