@@ -163,6 +163,15 @@ var managedIncidents = []incident{
 		after: func(r *incidentRun) { r.wantLossless(true) },
 	},
 	{
+		name:    "managed-primary-dies-after-a-released-commit",
+		engines: []string{lab.MariaDB},
+		managed: state.SemiSyncAuto,
+		clients: 1, // with more, the next commit is already logged, and the replicas lack it
+		event:   primaryDiesAfterReleasedCommit,
+		want:    outcome{newPrimary: true, downtime: failoverDowntime},
+		after:   func(r *incidentRun) { r.wantLossless(true) },
+	},
+	{
 		name:   "managed-mode-change",
 		async:  true,
 		mysqld: []string{"sync_binlog=1"},
@@ -389,4 +398,18 @@ func (f *failoverLab) awaitAcknowledgers(count int) {
 		settled := s != nil && len(s.Replicas) == count && len(s.Leaving) == 0
 		return settled && s.Guaranteed == copies, fmt.Sprintf("%+v, %v", s, err)
 	}))
+}
+
+// primaryDiesAfterReleasedCommit drops the replicas' acknowledgements. They still receive one commit, which resilver
+// releases, but not the next. MariaDB counts the released commit as unacknowledged. That must not turn into a report of
+// data loss when the primary returns.
+func primaryDiesAfterReleasedCommit(r *incidentRun) {
+	before := r.unprotectedCommits(r.db1)
+	must(r.t, r.BlockSQLPortForNodes(r.ctx, r.db1))
+	must(r.t, lab.WaitFor(r.ctx, 5*time.Second, "resilver to release a commit", func(context.Context) (bool, string) {
+		return r.unprotectedCommits(r.db1) != before, "the commit still waits"
+	}))
+
+	r.pause(4 * time.Second)
+	primaryDies(r)
 }

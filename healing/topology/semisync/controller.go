@@ -48,6 +48,7 @@ const (
 type Server interface {
 	Observe(ctx context.Context) state.Observation
 	LoggedPosition(ctx context.Context) (string, error)
+	CommittedPosition(ctx context.Context) (string, error)
 	SemiSyncWaitCount(ctx context.Context) (int, error)
 	SetSemiSyncSource(ctx context.Context, count int) error
 	DisconnectReplica(ctx context.Context, address string) error
@@ -101,6 +102,7 @@ type Controller struct {
 	commits         commitWatch
 	foreign         timer
 	releases        releaseSeries
+	beforeRelease   *state.SemiSync      // the server's counters before a release that confirmRelease has yet to confirm
 	disconnectedAt  map[string]time.Time // see situation
 	raiseAfter      time.Time
 	blockedAt       time.Time // see situation.recentlyBlocked
@@ -259,6 +261,7 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 		c.resetTimers()
 		return false, err
 	}
+	c.confirmRelease(ctx, record, s)
 	ready := count(current.Active(), s.ready)
 
 	if next := s.withImmediateChanges(current); !reflect.DeepEqual(next, current) {
@@ -379,6 +382,12 @@ func (c *Controller) requireReceived(ctx context.Context, record *state.PrimaryR
 	}
 
 	nodes := slices.DeleteFunc(record.SemiSync.Active(), func(node string) bool { return !s.ready(node) })
+	return c.requirePosition(ctx, s, position, nodes, replicas)
+}
+
+// requirePosition checks that at least the given number of the nodes have received position, which must include every
+// commit that had succeeded when s was gathered.
+func (c *Controller) requirePosition(ctx context.Context, s *situation, position string, nodes []string, replicas int) error {
 	var after situation
 	after.statuses, _ = c.ask(ctx, nodes, model.SemiSyncRequest{Position: position}, statusTimeout)
 	if count(nodes, after.ready) < replicas {
@@ -408,9 +417,37 @@ func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRe
 			}
 			c.opts.Logger.Info("releasing waiting commits that the semi-sync replicas have already received")
 			c.releases.add(time.Now())
+			c.beforeRelease = &s.server.SemiSync
 			return nil
 		})
 	})
+}
+
+// confirmRelease checks once more that the replicas have the commits that releaseCommits has let complete. MariaDB counts
+// those as unacknowledged, like commits whose wait a client has killed. Without this check, a failover before the next
+// acknowledgement would be reported as data loss. The same report is all that a failed check can cause.
+func (c *Controller) confirmRelease(ctx context.Context, record *state.PrimaryRecord, s *situation) {
+	server := s.server.SemiSync
+	if c.beforeRelease == nil || c.beforeRelease.Unacknowledged == server.Unacknowledged {
+		return
+	}
+	c.beforeRelease = nil
+
+	// The replicas need not have a commit that waits now. MariaDB has completed all commits before that one.
+	readPosition := c.opts.Server.LoggedPosition
+	if server.Waiting > 0 {
+		readPosition = c.opts.Server.CommittedPosition
+	}
+
+	readCtx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	position, err := readPosition(readCtx)
+	if err == nil {
+		err = c.requirePosition(ctx, s, position, record.SemiSync.Active(), max(1, record.SemiSync.WaitFor))
+	}
+	if err != nil {
+		c.opts.Logger.Debug("cannot confirm that the replicas have the released commits", "error", err)
+	}
 }
 
 // saveRecord replaces the semi-sync record in Raft with next. If that changes how many acknowledgements a commit waits
