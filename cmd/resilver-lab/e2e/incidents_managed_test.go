@@ -169,7 +169,10 @@ var managedIncidents = []incident{
 		clients: 1, // with more, the next commit is already logged, and the replicas lack it
 		event:   primaryDiesAfterReleasedCommit,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
-		after:   func(r *incidentRun) { r.wantLossless(true) },
+		after: func(r *incidentRun) {
+			r.restoreCluster() // only the former primary knows of the release
+			r.wantLossless(true)
+		},
 	},
 	{
 		name:   "managed-mode-change",
