@@ -261,7 +261,6 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 		c.resetTimers()
 		return false, err
 	}
-	c.confirmRelease(ctx, record, s)
 	ready := count(current.Active(), s.ready)
 
 	if next := s.withImmediateChanges(current); !reflect.DeepEqual(next, current) {
@@ -281,6 +280,7 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 		return false, c.releaseCommits(ctx, record, s)
 	}
 
+	c.confirmRelease(ctx, record, s)
 	c.disconnectLeavingReplicas(ctx, current, s)
 	if next := s.withConfirmedChanges(current); !reflect.DeepEqual(next, current) {
 		if err := c.requireReceived(ctx, record, s, next.Guaranteed); err != nil {
@@ -443,7 +443,9 @@ func (c *Controller) confirmRelease(ctx context.Context, record *state.PrimaryRe
 	defer cancel()
 	position, err := readPosition(readCtx)
 	if err == nil {
-		err = c.requirePosition(ctx, s, position, record.SemiSync.Active(), max(1, record.SemiSync.WaitFor))
+		// A dead replica would delay the next round until the request has timed out.
+		nodes := slices.DeleteFunc(record.SemiSync.Active(), func(node string) bool { return !s.statuses[node].Acknowledging })
+		err = c.requirePosition(ctx, s, position, nodes, max(1, record.SemiSync.WaitFor))
 	}
 	if err != nil {
 		c.opts.Logger.Debug("cannot confirm that the replicas have the released commits", "error", err)
