@@ -10,8 +10,8 @@ import (
 //go:embed VERSION
 var number string
 
-// PreviousRelease is the commit of the release before this one. The tests upgrade its package, and run its sidecars
-// together with this release's.
+// PreviousRelease is the commit of the last release of the previous series, such as 0.5 for 0.6.1. The tests upgrade its
+// package, and run its sidecars together with this release's.
 const PreviousRelease = "d50a8769"
 
 // fromMake is set by the Makefile, to the output of version.sh.
