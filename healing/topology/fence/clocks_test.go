@@ -11,6 +11,22 @@ import (
 	"resilver/watchdog/state"
 )
 
+// armedHolder returns a holder of threeNodeLease. A test imitates a suspension by changing *bootedAt.
+func armedHolder(t *testing.T, node Node, bootedAt *time.Time) *LeaseHolder {
+	t.Helper()
+	holder := NewLeaseHolder(Options{
+		Node:     node,
+		Store:    FileStore{Dir: t.TempDir()},
+		Clock:    func() time.Duration { return time.Since(*bootedAt) },
+		OnFenced: func() {},
+		Logger:   slog.New(slog.DiscardHandler),
+	})
+	if err := holder.Arm(t.Context(), threeNodeLease); err != nil {
+		t.Fatal(err)
+	}
+	return holder
+}
+
 // skewedCluster is a primary whose health checks are a second old, and whose voters' clocks differ from its own.
 type skewedCluster struct {
 	stuckPrimary
@@ -29,16 +45,7 @@ func TestGTIDsAreDatedOnTheVotersClocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &skewedCluster{skew: map[string]time.Duration{"db2": time.Hour, "db3": -time.Hour}}
 		bootedAt := time.Now().Add(-time.Hour)
-		holder := NewLeaseHolder(Options{
-			Node:     cluster,
-			Store:    FileStore{Dir: t.TempDir()},
-			Clock:    func() time.Duration { return time.Since(bootedAt) },
-			OnFenced: func() {},
-			Logger:   slog.New(slog.DiscardHandler),
-		})
-		if err := holder.Arm(t.Context(), threeNodeLease); err != nil {
-			t.Fatal(err)
-		}
+		holder := armedHolder(t, cluster, &bootedAt)
 		time.Sleep(5 * time.Second)
 		holder.probe(t.Context(), &threeNodeLease)
 		readAt := cluster.Observe(t.Context()).At
@@ -82,16 +89,7 @@ func TestHealthCheckFromBeforeSuspensionKeepsItsDate(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				host := &pausedHost{checkedAt: time.Now()}
 				bootedAt := time.Now().Add(-time.Hour)
-				holder := NewLeaseHolder(Options{
-					Node:     host,
-					Store:    FileStore{Dir: t.TempDir()},
-					Clock:    func() time.Duration { return time.Since(bootedAt) },
-					OnFenced: func() {},
-					Logger:   slog.New(slog.DiscardHandler),
-				})
-				if err := holder.Arm(t.Context(), threeNodeLease); err != nil {
-					t.Fatal(err)
-				}
+				holder := armedHolder(t, host, &bootedAt)
 				time.Sleep(time.Second)
 				host.checkedAt = time.Now()
 				time.Sleep(300 * time.Millisecond)

@@ -79,10 +79,16 @@ func TestReplicaThatMissedTwoRoleChangesAcknowledgesNothing(t *testing.T) {
 		})
 
 		// db3's sidecar is partitioned once the failover has stopped its I/O thread.
-		for stopped := false; !stopped; time.Sleep(time.Millisecond) {
+		deadline := time.Now().Add(time.Minute)
+		for stopped := false; !stopped && time.Now().Before(deadline); time.Sleep(time.Millisecond) {
 			w.withLock(func() { stopped = db3.receiverStopped })
 		}
-		w.withLock(func() { db3.peersCutUntil = time.Now().Add(70 * time.Second) })
+		w.withLock(func() {
+			if !db3.receiverStopped {
+				w.fail("the failover has not stopped the I/O thread of db3")
+			}
+			db3.peersCutUntil = time.Now().Add(70 * time.Second)
+		})
 
 		time.Sleep(25 * time.Second)
 		_, err := w.switchover(model.SwitchoverRequest{To: "db4"})
