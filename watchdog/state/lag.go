@@ -184,7 +184,8 @@ func (b backlog) sampleDue(now time.Time) bool {
 }
 
 // lag returns how far the replica is behind the primary. That is the age of the oldest sample of the primary's GTID
-// position that the replica has not reached. It is 0 if the replica has reached all samples.
+// position that the replica has not reached, or of b.savedDataAt if that is earlier. It is 0 if the replica has reached
+// all samples.
 func (b backlog) lag(now time.Time) time.Duration {
 	if len(b.samples) == 0 {
 		return 0

@@ -250,8 +250,8 @@ func (c *Controller) resetTimers() {
 // should follow at once. The semi-sync record in Raft says which replicas acknowledge commits, and how many a commit
 // waits for. maintain tries four things in order. First it saves the changes to that record that are safe immediately.
 // Next it configures the server to match the record. Then it lets commits complete that still wait although the
-// replicas have received them. Last it saves the changes for which the replicas must have received the primary's
-// current position.
+// replicas have received them, or confirms an earlier release. Last it saves the changes for which the replicas must
+// have received the primary's current position.
 func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, policy Policy) (bool, error) {
 	current := record.SemiSync
 	c.unsettled = true
