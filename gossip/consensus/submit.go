@@ -36,8 +36,9 @@ type submitState struct {
 	leaderHint     string // the leader's peer address, according to the last response
 	peerIndex      int    // the round-robin position of nextLivePeer
 	maybeCommitted bool   // an earlier attempt may have been committed
-	// relayRefused makes the remaining tries go to the leader directly. The relay may be down or an older release.
-	relayRefused bool
+	// avoidRelay is set when a call to the relay fails, for example because it is down or runs an older release. It is
+	// cleared when a direct call fails, because the relay may be the only route to the leader.
+	avoidRelay bool
 	// transferBlockedAt is when a leadership transfer began to block the command, or zero.
 	transferBlockedAt time.Time
 }
@@ -101,7 +102,7 @@ func (n *Node) submitRemotely(
 	target := knownLeader
 	method := methodCommand
 	relay := n.relayFor(cmd)
-	if target == "" && relay != "" && !progress.relayRefused {
+	if target == "" && relay != "" && !progress.avoidRelay {
 		target = relay
 		method = methodRelay
 	}
@@ -116,13 +117,10 @@ func (n *Node) submitRemotely(
 	}
 
 	response, err := n.callPeer(ctx, target, rpcRequest{Method: method, Command: &cmd})
-	if method == methodRelay && (err != nil || response.Result == nil) {
-		progress.relayRefused = true
-	}
-
 	switch {
 	case err != nil:
 		progress.leaderHint = ""
+		progress.avoidRelay = method == methodRelay
 		return commandResult{}, fmt.Errorf("%w: %w", errUnknownOutcome, err)
 	case response.Result != nil:
 		return *response.Result, nil
