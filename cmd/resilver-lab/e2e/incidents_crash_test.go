@@ -73,9 +73,9 @@ var crashIncidents = []incident{
 	{
 		name:   "crash-possible-loss-without-failover",
 		async:  true,
-		mysqld: append([]string{"innodb_flush_log_at_timeout=30"}, noFlushing...), // so that rows are surely lost
+		mysqld: append([]string{"innodb_flush_log_at_timeout=30"}, noFlushing...),
 		policy: noFailover,
-		event:  primaryIsKilled,
+		event:  primaryLosesRowsInCrash,
 		want:   outcome{downtime: restartDowntime, mayLose: true},
 		after:  intactReplicaKeepsItsRows,
 	},
@@ -162,6 +162,23 @@ var crashIncidents = []incident{
 
 // primaryIsKilled leaves the restart to mysqld's supervisor.
 func primaryIsKilled(r *incidentRun) { must(r.t, r.db1.Kill(r.ctx, lab.Mysqld)) }
+
+// primaryLosesRowsInCrash kills the primary until it lacks acknowledged rows. A kill right after InnoDB has written its
+// log loses none.
+func primaryLosesRowsInCrash(r *incidentRun) {
+	for range 5 {
+		primaryIsKilled(r)
+		r.awaitCommits(false)
+		missing, err := r.db1.MissingRows(r.ctx, r.clients.Commits())
+		must(r.t, err)
+		r.t.Logf("the crash has lost %d rows acknowledged before it", len(missing))
+		if len(missing) > 0 {
+			return
+		}
+		r.awaitVerified()
+	}
+	r.t.Fatal("no crash has lost a row")
+}
 
 func (r *incidentRun) crashAndRestart(n *lab.Node) {
 	must(r.t, n.Kill(r.ctx, lab.Mysqld))
