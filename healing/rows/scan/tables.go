@@ -104,14 +104,19 @@ func (s *Scanner) recordFailure(tables []*tableState, err error) error {
 		return err
 	}
 
-	s.opts.Logger.Warn("cannot scan a table", "table", t.String(), "error", err)
+	s.postponeTableLocked(t, err.Error())
+	return nil
+}
+
+// postponeTableLocked records why table t could not be compared, and removes it from the scan requests.
+func (s *Scanner) postponeTableLocked(t *tableState, reason string) {
+	s.opts.Logger.Warn("cannot scan a table", "table", t.String(), "error", reason)
 	t.consecutiveFailures = 0
-	t.Failed = err.Error()
+	t.Failed = reason
 	t.DeferredSince = state.StampOf(time.Now())
 	for _, r := range s.requests {
 		delete(r.remaining, t.TableName)
 	}
-	return nil
 }
 
 // latestStart returns the most recent time at which the comparison of one of the tables began. The scan may reuse
@@ -206,6 +211,7 @@ func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 
 	skipReason, unexpected := t.skipReasonAfter(lastBatch)
 	t.SkipReason = skipReason
+	previouslyVerifiedAt := t.VerifiedAt
 	t.VerifiedAt = t.Began
 	t.Began = state.Stamp{}
 	t.After = nil
@@ -213,6 +219,12 @@ func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 	t.DeferredSince = state.Stamp{}
 	t.consecutiveFailures = 0
 	t.definitionDiffers = false
+
+	// After a crash, rows that could not be compared may be the damaged ones. requestAfterCrash tries the table again.
+	if !s.crash.Since.IsZero() && t.incompleteReason != "" {
+		t.VerifiedAt = previouslyVerifiedAt
+		s.postponeTableLocked(t, t.incompleteReason)
+	}
 
 	// A repaired table is verified only if all its rows have been compared.
 	if s.unverified != nil && slices.Contains(s.unverified.Tables, t.TableName) {

@@ -1,0 +1,45 @@
+package scan
+
+import (
+	"testing"
+	"time"
+
+	"resilver/healing/rows/compare/comparetest"
+)
+
+// A row that differs in every read, but changes between them, may be one that the crash has damaged.
+func TestInconclusiveComparisonVerifiesNothingAfterCrash(t *testing.T) {
+	for name, primaryCrashed := range map[string]bool{"this replica": false, "the primary": true} {
+		t.Run(name, func(t *testing.T) {
+			withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+				letScansRun()
+				crashed := time.Now()
+				m.change(func(here comparetest.Rows) {
+					m.crash = AfterCrash{Since: crashed, PrimaryUnverified: primaryCrashed}
+					here[7]++
+					m.beforeChecksum = func() error {
+						here[7]++
+						m.nodes["db1"][idleTable][7]--
+						return nil
+					}
+				})
+				pause(5 * time.Minute)
+				if equal := s.EqualSince(); equal.After(crashed) {
+					t.Errorf("the rows are said to be equal since %s, after the crash at %s", equal, crashed)
+				}
+				if failed := s.Status().Failed; len(failed) != 1 || failed[0].Table != idleTable.String() {
+					t.Errorf("the failed tables are %+v, want %s", failed, idleTable)
+				}
+
+				m.change(func(here comparetest.Rows) {
+					m.beforeChecksum = nil
+					here[7] = m.nodes["db1"][idleTable][7]
+				})
+				pause(2 * crashRetry)
+				if equal := s.EqualSince(); !equal.After(crashed) || len(s.Status().Failed) > 0 {
+					t.Errorf("the table was not verified once it was idle: %+v", s.Status())
+				}
+			})
+		})
+	}
+}
