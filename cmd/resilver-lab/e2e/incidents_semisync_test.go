@@ -116,12 +116,16 @@ func replicasStopAcknowledging(r *incidentRun) {
 		awaitStatusText(r.t, n, "WRITES ARE BLOCKED: commits on db1 are waiting for a semi-sync acknowledgement")
 	}
 
-	r.pause(5 * time.Second) // longer than policy.errant_confirm
+	scanned := make(chan error, 1)
+	go func() { scanned <- r.db2.RunResilver(r.ctx, "scan") }()
+
+	r.pause(10 * time.Second) // longer than policy.errant_confirm, and than a scan needs to confirm a difference
 	for _, n := range []*lab.Node{r.db2, r.db3} {
 		self, err := n.OwnStatus(r.ctx)
 		must(r.t, err)
-		if (state.State{Conditions: self.Conditions}).Has(state.ErrantTransactions) {
-			r.t.Errorf("%s is called errant: %s", n.Name, self.Detail)
+		reported := state.State{Conditions: self.Conditions}
+		if reported.Has(state.ErrantTransactions) || reported.Has(state.RowsExtra) || reported.Has(state.RowsDiffer) {
+			r.t.Errorf("%s is blamed for the waiting commits: %s", n.Name, self.Detail)
 		}
 		if _, plan := runResilver(r.t, n, "plan"); strings.Contains(plan, n.Name+" has errant transactions: ") || strings.Contains(plan, "to be archived") {
 			r.t.Errorf("the plan of %s finds errant transactions:\n%s", n.Name, plan)
@@ -143,6 +147,7 @@ func replicasStopAcknowledging(r *incidentRun) {
 		said := r.writesStatus(ctx)
 		return said.reason == "", said.reason
 	}))
+	must(r.t, <-scanned)
 }
 
 // oldPrimaryReturnsAlone fails over, stops the remaining replica and restarts db1, which is then the only

@@ -31,6 +31,10 @@ type Options struct {
 	Checksums    func(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
 	// Sample is mysql.Server.SampleChunks of a local server whose applier keeps running. It may be nil.
 	Sample func(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) bool) error
+	// Executed returns the GTID set of a local server whose applier keeps running. It may be nil. It requires
+	// PrimaryServer, the primary's [state.Observation.ServerUUID].
+	Executed      func(ctx context.Context) (string, error)
+	PrimaryServer string
 	// OnDifference receives the chunks whose checksums differed once. An error ends the comparison.
 	OnDifference func(ctx context.Context, found []Difference) error
 	// OnProgress receives the ranges that are left and the chunks that were read since its last call, after

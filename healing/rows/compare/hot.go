@@ -29,7 +29,7 @@ func (c *Comparison) dismissHot(ctx context.Context, found []Difference) ([]Diff
 	}
 	for range hotAttempts {
 		again, err := c.compareWhileSampling(ctx, found)
-		unchanged := slices.EqualFunc(found, again, func(a, b Difference) bool { return a.Primary.Equal(b.Primary) && a.Local.Equal(b.Local) })
+		unchanged := slices.EqualFunc(found, again, func(a, b Difference) bool { return a.sameChecksums(b) })
 		if err != nil || unchanged {
 			return again, err
 		}

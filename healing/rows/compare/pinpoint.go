@@ -98,10 +98,7 @@ func (c *Comparison) Recheck(ctx context.Context, ranges []model.TableRange) (di
 // changing after maxConfirmReads.
 func (c *Comparison) confirm(ctx context.Context, found []Difference) (confirmed, undecided []Difference, err error) {
 	unchangedReads := map[string]int{}
-	previous := map[string]Difference{}
-	for i := range found {
-		previous[found[i].rangeID()] = found[i]
-	}
+	previous := byRangeID(found)
 
 	for read := 1; read < maxConfirmReads && len(found) > 0; read++ {
 		if err := retry.Wait(ctx, time.Duration(min(read, 10))*confirmPauseStep); err != nil {
@@ -115,7 +112,7 @@ func (c *Comparison) confirm(ctx context.Context, found []Difference) (confirmed
 		found = found[:0]
 		for _, d := range again {
 			id := d.rangeID()
-			if d.Primary.Equal(previous[id].Primary) && d.Local.Equal(previous[id].Local) {
+			if d.sameChecksums(previous[id]) {
 				unchangedReads[id]++
 			} else {
 				unchangedReads[id] = 0
@@ -129,7 +126,9 @@ func (c *Comparison) confirm(ctx context.Context, found []Difference) (confirmed
 			}
 		}
 	}
-	return confirmed, found, nil
+
+	confirmed, changed, err := c.dismissUncommitted(ctx, confirmed)
+	return confirmed, append(found, changed...), err
 }
 
 // compareOnce compares ranges without splitting them, and returns those that differ.
@@ -165,6 +164,20 @@ func (c *Comparison) CompareInChunks(ctx context.Context, ranges []model.TableRa
 // rangeID returns a map key for the difference's table and key range.
 func (d *Difference) rangeID() string {
 	return d.Primary.String() + "\x00" + encodeKey(d.Primary.After) + "\x00" + encodeKey(d.Primary.Upto)
+}
+
+// byRangeID indexes differences by their rangeID.
+func byRangeID(found []Difference) map[string]Difference {
+	index := map[string]Difference{}
+	for i := range found {
+		index[found[i].rangeID()] = found[i]
+	}
+	return index
+}
+
+// sameChecksums reports whether two reads of a range gave the same checksum on the primary, and the same one locally.
+func (d *Difference) sameChecksums(other Difference) bool {
+	return d.Primary.Equal(other.Primary) && d.Local.Equal(other.Local)
 }
 
 // encodeKey joins the values of a primary key into one string, for use in a map key.

@@ -151,6 +151,8 @@ func (s *Scanner) compareOptions(settings Settings, primary string, opts compare
 		opts.SyncTo = live.WaitForPosition
 		opts.Checksums = s.opts.Server.ChecksumChunks
 		opts.Sample = s.opts.Server.SampleChunks
+		opts.Executed = s.opts.Server.ExecutedGTIDs
+		opts.PrimaryServer = s.opts.Cluster.View().Nodes[primary].ServerUUID
 	}
 	return opts
 }
