@@ -110,6 +110,7 @@ func (c *Comparison) confirm(ctx context.Context, found []Difference) (confirmed
 		}
 
 		found = found[:0]
+		var stable []Difference
 		for _, d := range again {
 			id := d.rangeID()
 			if d.sameChecksums(previous[id]) {
@@ -122,13 +123,18 @@ func (c *Comparison) confirm(ctx context.Context, found []Difference) (confirmed
 			if unchangedReads[id] < readsToConfirm-1 {
 				found = append(found, d)
 			} else {
-				confirmed = append(confirmed, d)
+				stable = append(stable, d)
 			}
 		}
-	}
 
-	confirmed, changed, err := c.dismissUncommitted(ctx, confirmed)
-	return confirmed, append(found, changed...), err
+		stable, changed, err := c.dismissUncommitted(ctx, stable)
+		if err != nil {
+			return nil, nil, err
+		}
+		confirmed = append(confirmed, stable...)
+		found = append(found, changed...) // their next read differs from previous, which resets their count
+	}
+	return confirmed, found, nil
 }
 
 // compareOnce compares ranges without splitting them, and returns those that differ.

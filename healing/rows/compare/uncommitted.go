@@ -47,8 +47,8 @@ func (c *Comparison) dismissUncommitted(ctx context.Context, found []Difference)
 }
 
 // awaitPrimaryCommits waits until the primary has committed those of its own transactions that the local server has
-// applied by now. Others do not count, because they may be errant. The primary reports its position with the checksum of
-// anyRange. The error is a *BlockedError after commitTimeout.
+// applied by now. Transactions from other servers do not count, because they may be errant. The primary reports its
+// position with the checksum of anyRange. The error is a *BlockedError after commitTimeout.
 func (c *Comparison) awaitPrimaryCommits(ctx context.Context, anyRange model.TableRange) error {
 	applied, err := c.opts.Executed(ctx)
 	if err != nil {
@@ -66,8 +66,9 @@ func (c *Comparison) awaitPrimaryCommits(ctx context.Context, anyRange model.Tab
 		if err != nil {
 			return true, &InconclusiveError{err}
 		}
-		committed, err := gtidset.Subset(state.WrittenSince(applied, c.opts.PrimaryServer, response.Position), response.Position)
-		if err != nil || committed {
+		// Lost, unlike Subtract, ignores a MariaDB domain that the primary has deleted.
+		waiting, err := gtidset.Lost(state.WrittenSince(applied, c.opts.PrimaryServer, response.Position), response.Position)
+		if err != nil || waiting == "" {
 			return true, err
 		}
 		return false, &BlockedError{errUncommitted}

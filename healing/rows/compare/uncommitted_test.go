@@ -32,7 +32,8 @@ func TestUncommittedRowsAreNoDifference(t *testing.T) {
 		"MariaDB commit is slow": {"server-id:1", "0-1-7", "0-1-8", "0-1-8", 3 * time.Second, 0, nil},
 		"unlogged row":           {uuid, uuid + ":1-7", uuid + ":1-7", uuid + ":1-7", never, 1, nil},
 		"errant row":             {uuid, uuid + ":1-7", uuid + ":1-7", uuid + ":1-7," + errant, never, 1, nil},
-		"idle MariaDB primary that has been the primary before": {"server-id:1", "0-2-9", "0-2-9", "0-1-7,0-2-9", never, 1, nil},
+		"deleted MariaDB domain": {"server-id:1", "0-1-7", "0-1-7", "0-1-7,5-1-9", never, 1, nil},
+		"idle, promoted MariaDB": {"server-id:1", "0-2-9", "0-2-9", "0-1-7,0-2-9", never, 1, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
