@@ -25,7 +25,8 @@ const (
 )
 
 // requestAfterCrash requests a scan of all tables that have not been compared since this server or the primary crashed.
-// For the same crash, it repeats the request after crashRetry, once the previous request has finished.
+// For the same crash, it repeats the request once the previous one has finished, and crashRetry has passed since that
+// request and since the last postponed table.
 //
 // It also clears CheckedAt in records of differing rows, so that their postponed repair is tried again:
 //   - in all records, once a crashed primary's data is trusted again;
@@ -50,11 +51,11 @@ func (s *Scanner) requestAfterCrash() {
 	sameCrash := crash.Since.Equal(s.crash.Since)
 	s.crash = crash
 	pending := slices.ContainsFunc(s.requests, func(r *request) bool { return r.afterCrash })
-	if crash.Since.IsZero() || sameCrash && (pending || time.Since(s.crashRequestedAt) < crashRetry) {
+	if crash.Since.IsZero() || sameCrash && (pending || time.Now().Before(s.crashRetryAt)) {
 		return
 	}
 
-	s.crashRequestedAt = time.Now()
+	s.crashRetryAt = time.Now().Add(crashRetry)
 	s.requests = append(s.requests, &request{by: "resilver", at: state.StampOf(crash.Since), afterCrash: true})
 	// If a repaired row differs again now, the crash explains that, and it is no sign of writes on this replica.
 	clear(s.stored.Repaired)

@@ -43,3 +43,25 @@ func TestInconclusiveComparisonVerifiesNothingAfterCrash(t *testing.T) {
 		})
 	}
 }
+
+// A table without a primary key is always compared as one range. If it is written constantly, it never matches.
+func TestBusyTableThatCannotBeSplitIsSkippedAfterCrash(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		letScansRun()
+		crashed := time.Now()
+		m.change(func(comparetest.Rows) {
+			m.crash = AfterCrash{Since: crashed}
+			m.nodes["db1"][idleTable], m.nodes["db2"][idleTable] = comparetest.Rows{}, comparetest.Rows{1: 0}
+			m.beforeChecksum = func() error {
+				m.nodes["db2"][idleTable][1]++
+				return nil
+			}
+		})
+		pause(2 * time.Minute)
+
+		status := s.Status()
+		if !s.EqualSince().After(crashed) || len(status.Skipped) != 1 || status.Skipped[0].Reason != reasonTableBusy {
+			t.Errorf("want the table skipped, and the others verified: %+v", status)
+		}
+	})
+}

@@ -133,6 +133,9 @@ func (s *Scanner) recordDifferences(ctx context.Context, c *compare.Comparison, 
 	for _, r := range busy {
 		if t := s.stored.find(r.TableName); t != nil {
 			t.incompleteReason = reasonBusy
+			if r.After == nil && r.Upto == nil {
+				t.incompleteReason = reasonTableBusy
+			}
 		}
 	}
 	for i := range confirmed {

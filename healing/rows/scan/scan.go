@@ -97,8 +97,8 @@ type Scanner struct {
 	newerTables     []model.TableName  // those of them that were created after the repair, and might hold its rows
 	localOnlyTables []model.TableName  // those of newerTables that the primary does not have
 
-	crash            AfterCrash // the last result of Options.AfterCrash
-	crashRequestedAt time.Time  // when a comparison was last requested for it
+	crash        AfterCrash // the last result of Options.AfterCrash
+	crashRetryAt time.Time  // when another comparison may be requested for it
 }
 
 // progress describes the running comparison for `status`.

@@ -114,6 +114,7 @@ func (s *Scanner) postponeTableLocked(t *tableState, reason string) {
 	t.consecutiveFailures = 0
 	t.Failed = reason
 	t.DeferredSince = state.StampOf(time.Now())
+	s.crashRetryAt = time.Now().Add(crashRetry)
 	for _, r := range s.requests {
 		delete(r.remaining, t.TableName)
 	}
@@ -197,6 +198,7 @@ func (s *Scanner) recordProgress(tables []*tableState, remaining []model.TableRa
 
 const (
 	reasonNotFinished       = "the primary did not finish reading the table"
+	reasonTableBusy         = "the table cannot be split into ranges, and was being modified during every check"
 	reasonDefinitionDiffers = "the table is missing on the replica, or its columns differ from the primary's"
 )
 
@@ -222,8 +224,12 @@ func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 	t.consecutiveFailures = 0
 	t.definitionDiffers = false
 
-	// After a crash, rows that could not be compared may be the damaged ones. requestAfterCrash tries the table again.
-	if !s.crash.Since.IsZero() && t.incompleteReason != "" {
+	// After a crash, rows that could not be compared may be the damaged ones.
+	switch {
+	case s.crash.Since.IsZero() || t.incompleteReason == "":
+	case t.incompleteReason == reasonTableBusy: // a retry would not help, and the server would stay unverified
+		t.SkipReason = reasonTableBusy
+	default:
 		t.VerifiedAt = previouslyVerifiedAt
 		s.postponeTableLocked(t, t.incompleteReason)
 	}
