@@ -46,14 +46,13 @@ var crashIncidents = []incident{
 	{
 		name:     "crash-primary-power-cut-no-failover",
 		semiSync: true,
-		// MySQL recovers GTIDs from InnoDB, so only unsynced tables surely leave it behind.
+		// MySQL recovers GTIDs from InnoDB, so only unsynced tables leave it behind.
 		mysqld:   []string{"sync_binlog=0", "innodb_flush_log_at_trx_commit=2", "innodb_flush_log_at_timeout=30"},
 		policy:   noFailover,
 		ownDisks: true,
 		before:   func(r *incidentRun) { r.stopReceiving(r.db3) }, // so that db2 has the most
 		event: func(r *incidentRun) {
-			r.powerCut(r.db1)
-			r.awaitCondition(r.db1, state.PrimaryBehind)
+			primaryFallsBehindInPowerCut(r)
 			if code, out := runResilver(r.t, r.db1, "open"); code == 0 {
 				r.t.Fatalf("resilver open discards what db2 has received: %s", out)
 			}
@@ -171,13 +170,33 @@ func primaryLosesRowsInCrash(r *incidentRun) {
 		r.awaitCommits(false)
 		missing, err := r.db1.MissingRows(r.ctx, r.clients.Commits())
 		must(r.t, err)
-		r.t.Logf("the crash has lost %d rows acknowledged before it", len(missing))
+		r.t.Logf("the crash has lost %d rows", len(missing))
 		if len(missing) > 0 {
 			return
 		}
 		r.awaitVerified()
 	}
 	r.t.Fatal("no crash has lost a row")
+}
+
+// primaryFallsBehindInPowerCut cuts the primary's power until it returns without transactions that a replica has. A cut
+// right after InnoDB has synced its log loses none, and the primary then rightly becomes writable.
+func primaryFallsBehindInPowerCut(r *incidentRun) {
+	for range 5 {
+		r.powerCut(r.db1)
+		var behind bool
+		must(r.t, lab.WaitFor(r.ctx, 90*time.Second, "db1 to be behind or writable", func(ctx context.Context) (bool, string) {
+			self, _ := r.db1.OwnStatus(ctx)
+			behind = state.State{Conditions: self.Conditions}.Has(state.PrimaryBehind)
+			writable, _ := r.db1.QueryValue(ctx, "SELECT @@read_only = 0")
+			return behind || writable == "1", statusText(ctx, r.Cluster)
+		}))
+		if behind {
+			return
+		}
+		r.checkRows(r.awaitCommits(false), outcome{})
+	}
+	r.t.Fatal("no power cut has lost a transaction")
 }
 
 func (r *incidentRun) crashAndRestart(n *lab.Node) {
