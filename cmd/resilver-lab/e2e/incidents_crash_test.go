@@ -186,8 +186,8 @@ func primaryFallsBehindInPowerCut(r *incidentRun) {
 		r.powerCut(r.db1)
 		var behind bool
 		must(r.t, lab.WaitFor(r.ctx, 90*time.Second, "db1 to be behind or writable", func(ctx context.Context) (bool, string) {
-			self, _ := r.db1.OwnStatus(ctx)
-			behind = state.State{Conditions: self.Conditions}.Has(state.PrimaryBehind)
+			self, err := r.db1.OwnStatus(ctx)
+			behind = err == nil && state.State{Conditions: self.Conditions}.Has(state.PrimaryBehind)
 			writable, _ := r.db1.QueryValue(ctx, "SELECT @@read_only = 0")
 			return behind || writable == "1", statusText(ctx, r.Cluster)
 		}))
