@@ -18,7 +18,8 @@ import (
 const commitTimeout = 5 * time.Second
 
 // errUncommitted means that the local server is ahead of the primary's committed transactions.
-var errUncommitted = errors.New("the primary has not committed transactions that this replica has already applied")
+var errUncommitted = errors.New("the primary has not committed transactions that this replica has already applied; " +
+	"run `resilver status` to see why its commits are waiting")
 
 // dismissUncommitted compares the ranges once more, after the primary has committed everything that the local server
 // has applied. It drops those that match now. confirmed are the ranges whose checksums have not changed on either
@@ -58,7 +59,7 @@ func (c *Comparison) awaitPrimaryCommits(ctx context.Context, anyRange model.Tab
 	request := model.ChecksumRequest{
 		Ranges: []model.TableRange{anyRange},
 		Hash:   model.HashCRC,
-		// On MariaDB, the later position is the end of the binary log, which includes the waiting commits.
+		// MariaDB would otherwise report the end of its binary log, which includes the waiting commits.
 		AllowLaterPosition: gtidset.IsMySQL(applied),
 	}
 	return retry.Until(ctx, commitTimeout, retryPause, func() (bool, error) {

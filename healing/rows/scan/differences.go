@@ -133,7 +133,7 @@ func (s *Scanner) recordDifferences(ctx context.Context, c *compare.Comparison, 
 	for _, r := range busy {
 		if t := s.stored.find(r.TableName); t != nil {
 			t.incompleteReason = reasonBusy
-			if r.After == nil && r.Upto == nil {
+			if r.After == nil && r.Upto == nil { // the whole table is one chunk
 				t.incompleteReason = reasonTableBusy
 			}
 		}

@@ -198,7 +198,7 @@ func (s *Scanner) recordProgress(tables []*tableState, remaining []model.TableRa
 
 const (
 	reasonNotFinished       = "the primary did not finish reading the table"
-	reasonTableBusy         = "the table cannot be split into ranges, and was being modified during every check"
+	reasonTableBusy         = "the table was being modified during every check; add a primary key if it has none, so that it can be compared in chunks"
 	reasonDefinitionDiffers = "the table is missing on the replica, or its columns differ from the primary's"
 )
 
