@@ -181,7 +181,7 @@ func (p *pair) testLockWait(t *testing.T, retries string) {
 
 func TestStoppedThreads(t *testing.T) {
 	testtier.Integration(t)
-	lab.testStoppedThreads(t, "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'", state.ApplierKilled)
+	lab.testStoppedThreads(t, "SELECT MAX(PROCESSLIST_ID) FROM performance_schema.threads WHERE NAME='thread/sql/replica_sql'", state.ApplierKilled)
 }
 
 // testStoppedThreads stops the replication threads in every possible way. applier is the query for the SQL thread's id,
@@ -201,7 +201,14 @@ func (p *pair) testStoppedThreads(t *testing.T, applier string, killed state.ID)
 		}
 	}
 	p.waitHealthy(t)
-	p.replica.mustExec(t, "KILL "+p.replica.queryValue(t, applier))
+
+	// MariaDB reports the thread as running a moment before the process list names it.
+	var applierID string
+	waitFor(t, "the SQL thread to appear in the process list", func() bool {
+		applierID = p.replica.queryValue(t, applier)
+		return applierID != ""
+	})
+	p.replica.mustExec(t, "KILL "+applierID)
 	p.waitForDiagnosis(t, state.ClassStopped, killed)
 	if err := s.StartReplica(ctx); err != nil {
 		t.Fatal(err)

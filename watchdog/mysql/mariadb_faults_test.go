@@ -44,7 +44,7 @@ func TestMariaDBLockWaitIsNotDivergence(t *testing.T) {
 
 // A killed applier looks like one that was stopped.
 func TestMariaDBStoppedThreads(t *testing.T) {
-	mariaPair(t).testStoppedThreads(t, "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND='Slave_SQL'", state.ApplierStopped)
+	mariaPair(t).testStoppedThreads(t, "SELECT MAX(ID) FROM information_schema.PROCESSLIST WHERE COMMAND='Slave_SQL'", state.ApplierStopped)
 }
 
 func TestMariaDBWrongPassword(t *testing.T) { mariaPair(t).testRefusedAccount(t, 1597, func() {}) }

@@ -42,8 +42,8 @@ var transientFaults = []transientFault{
 	{"is shut down", true, time.Minute, stopsServer, injectShutdown},
 	{"is stopped by an operator", false, 30 * time.Second, harmless, injectOperatorStop},
 	{"has a row locked", false, 30 * time.Second, harmless, injectRowLock},
-	{"has its applier killed", false, 10 * time.Second, harmless, injectThreadKill("applier")},
-	{"has its receiver killed", false, 10 * time.Second, harmless, injectThreadKill("receiver")},
+	{"has its applier killed", false, 10 * time.Second, harmless, injectApplierKill},
+	{"has its receiver killed", false, 10 * time.Second, harmless, injectReceiverKill},
 	{"has its sidecar killed", false, 20 * time.Second, stopsSidecar, injectSidecarLoss},
 	{"has its sidecar killed", true, 20 * time.Second, stopsSidecar, injectSidecarLoss},
 	{"has too many connections", true, 30 * time.Second, harmless, injectConnectionShortage},
@@ -118,25 +118,20 @@ func injectRowLock(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts
 	})
 }
 
-// injectThreadKill kills a replication thread. Except for MySQL's applier, that looks like STOP REPLICA, so an operator
-// must start it again.
-func injectThreadKill(thread string) func(context.Context, *transientFaultLab, *lab.Node, time.Duration) error {
-	return func(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
-		find := map[string]string{
-			"mysql applier":    "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME = 'thread/sql/replica_sql'",
-			"mysql receiver":   "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME = 'thread/sql/replica_io'",
-			"mariadb applier":  "SELECT ID FROM information_schema.processlist WHERE COMMAND = 'Slave_SQL'",
-			"mariadb receiver": "SELECT ID FROM information_schema.processlist WHERE COMMAND = 'Slave_IO'",
-		}[n.Engine()+" "+thread]
-		id, err := n.QueryValue(ctx, find)
-		if err != nil {
-			return err
-		}
-		if err := n.ExecSQL(ctx, "KILL "+id); err != nil || n.Engine() == lab.MySQL && thread == "applier" {
-			return err
-		}
-		return errors.Join(lab.Sleep(ctx, lasts), n.ExecSQL(ctx, "START REPLICA"))
+// injectApplierKill kills the SQL thread. On MariaDB that looks like STOP REPLICA, so an operator must start it again.
+func injectApplierKill(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
+	if err := n.KillApplier(ctx); err != nil || n.Engine() == lab.MySQL {
+		return err
 	}
+	return errors.Join(lab.Sleep(ctx, lasts), n.ExecSQL(ctx, "START REPLICA"))
+}
+
+// injectReceiverKill kills the I/O thread. That looks like STOP REPLICA, so an operator must start it again.
+func injectReceiverKill(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
+	if err := n.KillReceiver(ctx); err != nil {
+		return err
+	}
+	return errors.Join(lab.Sleep(ctx, lasts), n.ExecSQL(ctx, "START REPLICA"))
 }
 
 func injectSidecarLoss(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {

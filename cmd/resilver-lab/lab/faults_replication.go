@@ -29,7 +29,7 @@ var threadFaults = []Fault{
 		Name:    "receiver-killed",
 		Summary: "the I/O thread is killed",
 		inject: sequence(
-			killThread(func(e *engine) string { return e.receiverIDQuery }),
+			func(ctx context.Context, inj *injection) error { return inj.replica.KillReceiver(ctx) },
 			awaitStatus("Replica_IO_Running", "No"),
 		),
 	},
@@ -37,7 +37,7 @@ var threadFaults = []Fault{
 		Name:    "applier-killed",
 		Summary: "the SQL thread is killed",
 		inject: sequence(
-			killThread(func(e *engine) string { return e.applierIDQuery }),
+			func(ctx context.Context, inj *injection) error { return inj.replica.KillApplier(ctx) },
 			awaitStatus("Replica_SQL_Running", "No"),
 		),
 	},
@@ -47,7 +47,7 @@ var threadFaults = []Fault{
 		inject: sequence(
 			limitApplierLockWait(30), // the applier would otherwise retry the transaction
 			whileApplierBlocked(sequence(
-				killThread(func(*engine) string { return lockWaiterQuery }),
+				func(ctx context.Context, inj *injection) error { return inj.replica.killThread(ctx, lockWaiterQuery) },
 				awaitStatus("Replica_SQL_Running", "No"),
 			)),
 		),
@@ -81,21 +81,30 @@ var threadFaults = []Fault{
 	},
 }
 
-// killThread returns a step that kills a thread on the replica. idQuery returns the query that selects its id.
-func killThread(idQuery func(*engine) string) step {
-	return func(ctx context.Context, inj *injection) error {
-		id, err := inj.waitForThread(ctx, idQuery(inj.engine))
-		if err != nil {
-			return err
-		}
-		return inj.replica.ExecSQL(ctx, "KILL "+id)
-	}
+// KillReceiver kills the I/O thread.
+func (n *Node) KillReceiver(ctx context.Context) error {
+	return n.killThread(ctx, n.cluster.engine.receiverIDQuery)
 }
 
-// waitForThread waits until the query returns the id of a thread on the replica.
-func (inj *injection) waitForThread(ctx context.Context, query string) (id string, err error) {
+// KillApplier kills the SQL thread.
+func (n *Node) KillApplier(ctx context.Context) error {
+	return n.killThread(ctx, n.cluster.engine.applierIDQuery)
+}
+
+// killThread kills the thread whose id the query selects.
+func (n *Node) killThread(ctx context.Context, query string) error {
+	id, err := n.waitForThread(ctx, query)
+	if err != nil {
+		return err
+	}
+	return n.ExecSQL(ctx, "KILL "+id)
+}
+
+// waitForThread waits until the query returns the id of a thread. MariaDB reports a replication thread as running a
+// moment before the process list names it.
+func (n *Node) waitForThread(ctx context.Context, query string) (id string, err error) {
 	err = WaitFor(ctx, settleTimeout, "the thread to appear", func(ctx context.Context) (bool, string) {
-		id, err = inj.replica.QueryValue(ctx, query)
+		id, err = n.QueryValue(ctx, query)
 		return err == nil && id != "", fmt.Sprint(id, err)
 	})
 	return id, err
@@ -106,7 +115,7 @@ const lockWaiterQuery = "SELECT MAX(trx_mysql_thread_id) FROM information_schema
 
 // awaitLockWait waits until a thread on the replica is waiting for a row lock.
 func awaitLockWait(ctx context.Context, inj *injection) error {
-	_, err := inj.waitForThread(ctx, lockWaiterQuery)
+	_, err := inj.replica.waitForThread(ctx, lockWaiterQuery)
 	return err
 }
 
