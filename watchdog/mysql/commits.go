@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // This file finds out whether commits complete, and which ones have. Its statements write nothing, not even a
@@ -80,9 +79,6 @@ func (s *Server) BinlogWriteFailed(ctx context.Context) bool {
 	return errors.Is(err, errBinlogUnreadable) || errors.Is(err, ErrDown)
 }
 
-// binlogScanTimeout bounds BINLOG_GTID_POS, which reads the binary log from its beginning.
-const binlogScanTimeout = 10 * time.Second
-
 // engineCommittedPosition returns the GTID position of the last commit that has completed in the storage engine. On
 // MySQL that is the server's ordinary position. On MariaDB it is computed from the Binlog_snapshot variables, which
 // outside a transaction point to that commit in the binary log. The error is errBinlogUnreadable if MariaDB cannot read
@@ -101,19 +97,19 @@ func (ss *session) engineCommittedPosition(ctx context.Context) (string, error) 
 	for _, r := range rows {
 		status[r.text("Variable_name")] = r.text("Value")
 	}
-	offset, err := strconv.ParseUint(status["Binlog_snapshot_position"], 10, 64)
+	offset, err := strconv.ParseInt(status["Binlog_snapshot_position"], 10, 64)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", what, err)
 	}
 
-	rows, err = ss.queryWithin(ctx, binlogScanTimeout, what, "SELECT BINLOG_GTID_POS(?, ?) AS answer", status["Binlog_snapshot_file"], offset)
+	r, err := ss.queryBinlogGTIDPos(ctx, what, status["Binlog_snapshot_file"], offset)
 	if err != nil {
 		return "", err
 	}
-	if len(rows) != 1 || rows[0].isNull("answer") {
+	if r.isNull("answer") {
 		return "", wrapError(what, errBinlogUnreadable)
 	}
-	return rows[0].gtids("answer"), rows.err()
+	return r.gtids("answer"), r.err()
 }
 
 // errStillWritable means that a client may still receive an OK for another commit.

@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"testing"
+	"time"
 )
 
 // A snapshot's position is found although BINLOG_GTID_POS cannot read a binary log with an event larger than
@@ -31,5 +32,24 @@ func TestMariaDBSnapshotPastLargeEvents(t *testing.T) {
 	want, err := ss.queryScalar(context.WithoutCancel(t.Context()), "read gtid_binlog_pos", "SELECT @@GLOBAL.gtid_binlog_pos AS answer")
 	if err != nil || got != want {
 		t.Errorf("the snapshot is of %q, the log ends at %q, %v", got, want, err)
+	}
+}
+
+// Reading a large binary log takes longer than a probe's query may.
+func TestMariaDBBinlogReadOutlastsQueryTimeout(t *testing.T) {
+	source := mariaPair(t).source
+	source.mustExec(t, "FLUSH BINARY LOGS")
+	file := source.queryValue(t, "SELECT VARIABLE_VALUE FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME = 'BINLOG_SNAPSHOT_FILE'")
+	server := openServer(t, Options{Socket: source.socket, User: "root"})
+	ss, err := server.session(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ss.disconnect()
+
+	server.opts.Timeout = time.Nanosecond
+	r, err := ss.queryBinlogGTIDPos(t.Context(), "read the position", file, 4)
+	if err != nil || r.isNull("answer") {
+		t.Errorf("got %v, %v", r, err)
 	}
 }

@@ -78,7 +78,8 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 	}
 	file := status["Binlog_snapshot_file"]
 	offset := status["Binlog_snapshot_position"]
-	if _, err := strconv.ParseUint(offset, 10, 64); err != nil || file == "" {
+	offsetBytes, err := strconv.ParseInt(offset, 10, 64)
+	if err != nil || file == "" {
 		return "", errors.New("the snapshot has no binary log position: log_bin must be on")
 	}
 
@@ -87,7 +88,7 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 		return set, err
 	}
 
-	r, err := ss.queryRow(ctx, what, "SELECT BINLOG_GTID_POS(?, "+offset+") AS answer", file)
+	r, err := ss.queryBinlogGTIDPos(ctx, what, file, offsetBytes)
 	if err != nil {
 		return "", err
 	}
@@ -95,6 +96,20 @@ func (mariaDB) snapshot(ctx context.Context, ss *session) (string, error) {
 		return "", fmt.Errorf("%w; it also cannot be read from %s, which may have an event larger than max_allowed_packet", errBusy, file)
 	}
 	return r.gtids("answer"), r.err()
+}
+
+// binlogScanTimeout bounds BINLOG_GTID_POS, which reads the binary log from its beginning. On a large log that takes
+// much longer than an ordinary query may.
+const binlogScanTimeout = 10 * time.Second
+
+// queryBinlogGTIDPos asks MariaDB for the GTID position at an offset of a binary log. The row's column "answer" is NULL
+// if the server cannot read the log up to there.
+func (ss *session) queryBinlogGTIDPos(ctx context.Context, what, file string, offset int64) (*row, error) {
+	rows, err := ss.queryWithin(ctx, binlogScanTimeout, what, "SELECT BINLOG_GTID_POS(?, ?) AS answer", file, offset)
+	if err != nil {
+		return nil, err
+	}
+	return rows.only(what)
 }
 
 // positionCoveringSnapshot returns a GTID position that includes every transaction visible to the session. On MySQL

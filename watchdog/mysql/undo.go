@@ -258,13 +258,13 @@ func (mySQL) gtidsBeforeErrant(_ context.Context, _ *session, executed, errant s
 // the last GTID of each domain before firstErrant. It also keeps each current entry whose domain and server id have no
 // errant transaction.
 func (mariaDB) gtidsBeforeErrant(ctx context.Context, ss *session, executed, errant string, firstErrant rowlog.Position) (string, error) {
-	r, err := ss.queryRow(ctx, "read the position before the errant transactions",
-		"SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(firstErrant.File), firstErrant.Offset)
+	r, err := ss.queryBinlogGTIDPos(ctx, "read the position before the errant transactions",
+		filepath.Base(firstErrant.File), firstErrant.Offset)
 	if err != nil {
 		return "", err
 	}
-	position := r.mariadbGTIDs("pos")
-	if r.isNull("pos") || r.err() != nil {
+	position := r.mariadbGTIDs("answer")
+	if r.isNull("answer") || r.err() != nil {
 		return "", errors.Join(errors.New("the server cannot find that position in its binary logs"), r.err())
 	}
 
