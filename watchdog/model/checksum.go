@@ -46,6 +46,8 @@ type Chunk struct {
 	Hash string `json:"hash,omitempty"`
 	// ColumnSignature identifies the hashed columns and the key.
 	ColumnSignature string `json:"shape"`
+	// Keyless means that the table has no usable primary key, so the chunk is the whole table. It is not sent to peers.
+	Keyless bool `json:"-"`
 	// Data holds the rows, if they were requested.
 	Data []Row `json:"data,omitempty"`
 }

@@ -291,6 +291,7 @@ func (l *tableLayout) checksum(after, upto model.Key, query func(what, text stri
 		Upto:            upto,
 		ColumnSignature: l.columnSignature,
 		Hash:            l.hash,
+		Keyless:         len(l.key) == 0,
 	}
 	from, err := l.fromRangeClause(after, upto)
 	if err != nil {

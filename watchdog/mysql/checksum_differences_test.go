@@ -79,6 +79,21 @@ func checkPlantedDifferences(t *testing.T, p *pair, source, private *Server) {
 	}
 }
 
+// checkKeylessChunks checks that a local chunk says whether its table has a primary key.
+func checkKeylessChunks(t *testing.T, source, private *Server) {
+	for table, wantKeyless := range map[string]bool{"keyless": true, "texts": false} {
+		ranges := []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: table}}}
+		batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: ranges, Hash: model.HashCRC})
+		if err != nil {
+			t.Fatal(err)
+		}
+		local, err := private.ChecksumChunks(t.Context(), batch.Chunks)
+		if err != nil || local[0].Keyless != wantKeyless {
+			t.Errorf("table %s: %+v, %v", table, local, err)
+		}
+	}
+}
+
 // checkRandomChunks checks that a random range yields one chunk per table, and that the chunks begin at many different
 // keys.
 func checkRandomChunks(t *testing.T, source, private *Server) {

@@ -105,6 +105,7 @@ func testChecksums(t *testing.T, p *pair) {
 		}
 	}
 	checkPlantedDifferences(t, p, source, private)
+	checkKeylessChunks(t, source, private)
 	checkRandomChunks(t, source, private)
 	checkInvalidKeysAreRefused(t, source)
 	checkSwappedValuesChangeSum(t, p, source)

@@ -24,7 +24,7 @@ const maxRangesToSplit = 500
 // Pinpoint takes chunks whose checksums differed once, and compares them repeatedly and in smaller pieces. It returns
 // the small ranges that really differ. It also returns the busy ranges: clients wrote to those during every read, so it
 // is unknown whether they differ.
-func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []model.TableRange, err error) {
+func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ, busy []Difference, err error) {
 	if found, err = c.recheckUntilFewMatch(ctx, found); err != nil {
 		return nil, nil, err
 	}
@@ -37,7 +37,7 @@ func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ [
 
 	differ, undecided, err := c.confirm(ctx, found)
 	if err != nil || len(undecided) == 0 || len(undecided) > maxRangesToSplit {
-		return differ, Ranges(undecided), err
+		return differ, undecided, err
 	}
 
 	// Even in a busy range, each single row is idle at times.
@@ -45,7 +45,7 @@ func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ [
 		return nil, nil, err
 	}
 	more, undecided, err := c.confirm(ctx, undecided)
-	return append(differ, more...), Ranges(undecided), err
+	return append(differ, more...), undecided, err
 }
 
 // narrow compares the ranges again in chunks of 200 rows, then the differing ones in chunks of 10, and returns the
@@ -85,7 +85,7 @@ func (c *Comparison) recheckUntilFewMatch(ctx context.Context, found []Differenc
 // Recheck compares ranges that were found to differ some time ago, and returns the small parts of them that still
 // differ. It also returns the busy ranges: clients wrote to those during every read, so it is unknown whether they
 // differ.
-func (c *Comparison) Recheck(ctx context.Context, ranges []model.TableRange) (differ []Difference, busy []model.TableRange, err error) {
+func (c *Comparison) Recheck(ctx context.Context, ranges []model.TableRange) (differ, busy []Difference, err error) {
 	found, err := c.compareOnce(ctx, ranges)
 	if err != nil {
 		return nil, nil, err

@@ -111,7 +111,7 @@ func (b *busyTable) sampleReplica(_ context.Context, chunks []model.Chunk, recor
 }
 
 // scan compares the whole table, as the scanner does.
-func (b *busyTable) scan(t *testing.T) (differ []Difference, busy []model.TableRange, took time.Duration) {
+func (b *busyTable) scan(t *testing.T) (differ, busy []Difference, took time.Duration) {
 	t.Helper()
 	b.began = time.Now()
 	var c *Comparison

@@ -62,8 +62,8 @@ func (s *Scanner) requestAfterCrash() {
 }
 
 // EqualSince returns the time since which every table has been found equal to the primary's. It is zero if a table has
-// not been compared, or if rows differ. If the primary has no table that can be compared, it returns when the tables
-// were last listed.
+// not been compared, or if rows differ. If the primary has no table that can be compared, it returns the time since
+// which that is known.
 func (s *Scanner) EqualSince() time.Time {
 	if verified := s.VerifiedSince(); !verified.IsZero() {
 		return verified.Time
@@ -73,10 +73,14 @@ func (s *Scanner) EqualSince() time.Time {
 	defer s.mu.Unlock()
 
 	anyComparable := slices.ContainsFunc(s.stored.Tables, func(t *tableState) bool { return t.SkipReason == "" })
-	if anyComparable || len(s.stored.Differences) > 0 {
+	switch {
+	case anyComparable || len(s.stored.Differences) > 0:
 		return time.Time{}
+	case len(s.stored.Tables) > 0:
+		return s.stored.oldestTable().VerifiedAt.Time
+	default:
+		return s.listedAt
 	}
-	return s.listedAt // the primary has no table that could differ
 }
 
 // Unrepairable reports whether some table has differing rows that row repair cannot fix. Such rows have been examined

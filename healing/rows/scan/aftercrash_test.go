@@ -44,19 +44,27 @@ func TestInconclusiveComparisonVerifiesNothingAfterCrash(t *testing.T) {
 	}
 }
 
+// crashWithBusyTable reports a crash of the replica, after which idleTable is empty on the primary and has a row on the
+// replica that changes between any two reads.
+func (m *fakeCluster) crashWithBusyTable(keyless bool) (crashed time.Time) {
+	crashed = time.Now()
+	m.change(func(comparetest.Rows) {
+		m.crash = AfterCrash{Since: crashed}
+		m.keyless = keyless
+		m.nodes["db1"][idleTable], m.nodes["db2"][idleTable] = comparetest.Rows{}, comparetest.Rows{1: 0}
+		m.beforeChecksum = func() error {
+			m.nodes["db2"][idleTable][1]++
+			return nil
+		}
+	})
+	return crashed
+}
+
 // A table without a primary key is always compared as one range. If it is written constantly, it never matches.
-func TestBusyTableThatCannotBeSplitIsSkippedAfterCrash(t *testing.T) {
+func TestBusyTableWithoutKeyIsSkippedAfterCrash(t *testing.T) {
 	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		letScansRun()
-		crashed := time.Now()
-		m.change(func(comparetest.Rows) {
-			m.crash = AfterCrash{Since: crashed}
-			m.nodes["db1"][idleTable], m.nodes["db2"][idleTable] = comparetest.Rows{}, comparetest.Rows{1: 0}
-			m.beforeChecksum = func() error {
-				m.nodes["db2"][idleTable][1]++
-				return nil
-			}
-		})
+		crashed := m.crashWithBusyTable(true)
 		pause(2 * time.Minute)
 
 		status := s.Status()
@@ -64,4 +72,44 @@ func TestBusyTableThatCannotBeSplitIsSkippedAfterCrash(t *testing.T) {
 			t.Errorf("want the table skipped, and the others verified: %+v", status)
 		}
 	})
+}
+
+// A job queue is often empty on the primary, and is then compared as one range too.
+func TestBusyEmptyTableWithKeyIsNotSkippedAfterCrash(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		letScansRun()
+		crashed := m.crashWithBusyTable(false)
+		pause(2 * time.Minute)
+
+		if status := s.Status(); s.EqualSince().After(crashed) || len(status.Skipped) > 0 || len(status.Failed) != 1 {
+			t.Errorf("want the table failed, and the replica unverified: %+v", status)
+		}
+	})
+}
+
+// A table that was skipped after one crash may be comparable, and damaged, after the next.
+func TestEarlierSkipExemptsNoTableAfterCrash(t *testing.T) {
+	for name, onlyTable := range map[string]bool{"one of two tables": false, "the only table": true} {
+		t.Run(name, func(t *testing.T) {
+			withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+				letScansRun()
+				m.crashWithBusyTable(true)
+				pause(2 * time.Minute)
+
+				crashedAgain := time.Now()
+				m.change(func(comparetest.Rows) {
+					m.crash = AfterCrash{Since: crashedAgain}
+					m.unread = true
+					if onlyTable {
+						m.set.Exclude = []string{hotTable.String()}
+					}
+				})
+				pause(5 * time.Minute)
+
+				if status := s.Status(); s.EqualSince().After(crashedAgain) || len(status.Failed) != 1 {
+					t.Errorf("want the table failed, and the replica unverified: %+v", status)
+				}
+			})
+		})
+	}
 }

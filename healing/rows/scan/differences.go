@@ -130,10 +130,10 @@ func (s *Scanner) recordDifferences(ctx context.Context, c *compare.Comparison, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, r := range busy {
-		if t := s.stored.find(r.TableName); t != nil {
+	for _, d := range busy {
+		if t := s.stored.find(d.Primary.TableName); t != nil {
 			t.incompleteReason = reasonBusy
-			if r.After == nil && r.Upto == nil { // the whole table is one chunk
+			if d.Local.Keyless {
 				t.incompleteReason = reasonTableBusy
 			}
 		}

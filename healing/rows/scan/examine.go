@@ -86,7 +86,7 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 		d.Ranges = nil
 		remaining = &d
 	}
-	remaining.Ranges = append(remaining.Ranges, busy...)
+	remaining.Ranges = append(remaining.Ranges, compare.Ranges(busy)...)
 	remaining.Transient = true
 	if remaining.Reason == "" {
 		remaining.Reason, remaining.Hint = reasonBusy, hintCheckAgain

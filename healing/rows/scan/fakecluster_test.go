@@ -46,6 +46,7 @@ type fakeCluster struct {
 	dark     string // a node that does not answer
 	silent   bool   // the primary says nothing of a table
 	unread   bool   // it cannot be read there
+	keyless  bool   // db2's tables have no primary key
 	anyCase  bool   // of names of tables is the same
 	holding  *model.LeaseInfo
 	rebuild  *model.LeaseInfo // of another node, beside which holding is the repair lease
@@ -193,7 +194,12 @@ func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([
 	if m.r.IntN(3) > 0 {
 		m.write()
 	}
-	return m.nodes["db2"].Checksums(chunks), nil
+
+	local := m.nodes["db2"].Checksums(chunks)
+	for i := range local {
+		local[i].Keyless = m.keyless
+	}
+	return local, nil
 }
 
 func (m *fakeCluster) DiffRows(_ context.Context, want []model.Chunk) ([]model.RowDiff, string, error) {

@@ -42,7 +42,9 @@ func (s *Scanner) status(disabledReason string) model.ScanStatus {
 		return status
 	}
 
-	if oldest := s.stored.reportTables(&status); oldest != nil {
+	s.stored.reportTables(&status)
+	if status.Tables > 0 {
+		oldest := s.stored.oldestTable()
 		status.VerifiedAt = oldest.VerifiedAt
 		status.Oldest = oldest.String()
 		age := time.Since(cmp.Or(oldest.VerifiedAt.Time, s.stored.Since.Time))
@@ -53,8 +55,7 @@ func (s *Scanner) status(disabledReason string) model.ScanStatus {
 }
 
 // reportTables adds to status the skipped tables, the failed tables, and the number of tables that are not skipped.
-// Among the tables that are not skipped, it returns the one with the oldest VerifiedAt, or nil.
-func (s *persistentState) reportTables(status *model.ScanStatus) (oldest *tableState) {
+func (s *persistentState) reportTables(status *model.ScanStatus) {
 	for _, t := range s.Tables {
 		if t.SkipReason != "" {
 			status.Skipped = append(status.Skipped, model.SkippedTable{Table: t.String(), Reason: t.SkipReason})
@@ -65,11 +66,13 @@ func (s *persistentState) reportTables(status *model.ScanStatus) (oldest *tableS
 		}
 
 		status.Tables++
-		if oldest == nil || t.VerifiedAt.Before(oldest.VerifiedAt.Time) {
-			oldest = t
-		}
 	}
-	return oldest
+}
+
+// oldestTable returns the table whose last comparison began first. There must be a table. Skipped tables count too,
+// because a table that was skipped before a crash may be comparable, and damaged, after it.
+func (s *persistentState) oldestTable() *tableState {
+	return slices.MinFunc(s.Tables, func(a, b *tableState) int { return a.VerifiedAt.Compare(b.VerifiedAt.Time) })
 }
 
 // reportDifferences adds the tables with repaired rows to status.Repaired, and those whose rows still differ to

@@ -104,6 +104,7 @@ func (s *Scanner) recordFailure(tables []*tableState, err error) error {
 		return err
 	}
 
+	t.SkipReason = "" // it would hide the failure
 	s.postponeTableLocked(t, err.Error())
 	return nil
 }
@@ -198,7 +199,7 @@ func (s *Scanner) recordProgress(tables []*tableState, remaining []model.TableRa
 
 const (
 	reasonNotFinished       = "the primary did not finish reading the table"
-	reasonTableBusy         = "the table was being modified during every check; add a primary key if it has none, so that it can be compared in chunks"
+	reasonTableBusy         = "the table was being modified during every check; add a primary key, so that it can be compared in chunks"
 	reasonDefinitionDiffers = "the table is missing on the replica, or its columns differ from the primary's"
 )
 
