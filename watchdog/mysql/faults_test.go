@@ -324,13 +324,15 @@ func TestPurgedBinlogsAreDiagnosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lab.source.mustExec(t, "PURGE BINARY LOGS TO '"+lab.source.queryValue(t, "SELECT LOCAL->>'$.binary_log_file' FROM performance_schema.log_status")+"'")
+	currentLog := lab.source.queryValue(t, "SELECT LOCAL->>'$.binary_log_file' FROM performance_schema.log_status")
+	waitFor(t, "the logs to be purged", func() bool {
+		// The source keeps a log for as long as the stopped replica's dump thread has it open.
+		lab.source.mustExec(t, "PURGE BINARY LOGS TO '"+currentLog+"'")
+		return lab.isGTIDSubset(t, after, lab.source.server.Observe(t.Context()).Purged)
+	})
 	lab.replica.mustExec(t, "START REPLICA")
 	if d := waitForDiagnosis(t, state.ClassPurged, state.Purged); d.Errno != 13114 || d.Thread != "receiver" {
 		t.Errorf("%+v", d)
-	}
-	if purged := lab.source.server.Observe(t.Context()).Purged; !lab.isGTIDSubset(t, after, purged) {
-		t.Errorf("purged %q", purged)
 	}
 	missing, err := gtidset.Subtract(after, before)
 	if err != nil || !gtidset.IsSingleMySQL(missing) {
@@ -359,9 +361,7 @@ func TestMoreGTIDsThanTheSource(t *testing.T) {
 func TestObserveOfAFrozenServer(t *testing.T) {
 	waitHealthy(t)
 	s := openServer(t, Options{Socket: lab.replica.socket, User: "resilver", Timeout: 300 * time.Millisecond})
-	if obs := s.Observe(t.Context()); !obs.Reachable {
-		t.Fatal(obs.Err)
-	}
+	waitFor(t, "the server to answer", func() bool { return s.Observe(t.Context()).Reachable })
 	const connected = "SELECT VARIABLE_VALUE FROM performance_schema.global_status WHERE VARIABLE_NAME='Connections'"
 	began, err := strconv.Atoi(lab.replica.queryValue(t, connected))
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/testport"
 	"resilver/watchdog/sys/testtier"
 )
@@ -490,5 +491,11 @@ func freeze(t *testing.T, n *node, action func()) {
 		t.Fatal(err)
 	}
 	defer func() { _ = n.cmd.Process.Signal(syscall.SIGCONT) }()
+
+	// Threads keep running until one of them has handled the signal.
+	waitFor(t, "the server to stop", func() bool {
+		stat, err := proc.ReadStat(n.cmd.Process.Pid)
+		return err == nil && stat.State == 'T'
+	})
 	action()
 }

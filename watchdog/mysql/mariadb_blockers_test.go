@@ -21,6 +21,9 @@ func TestMariaDBBlockers(t *testing.T) {
 		{[]string{"LOCK TABLES t.a READ", "DO 1"}, ""},
 	} {
 		t.Run(c.statements[0], func(t *testing.T) {
+			waitFor(t, "the previous case's session to end", func() bool {
+				return n.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND = 'Killed'") == "0"
+			})
 			n.startStatements(t, n.root, c.statements...)
 			began := time.Now()
 			list, err := n.server.Blockers(t.Context())

@@ -118,8 +118,9 @@ func TestMariaDBPurgedBinlogsAreDiagnosed(t *testing.T) {
 func TestMariaDBMoreGTIDsThanTheSource(t *testing.T) {
 	p := mariaPair(t)
 	p.waitHealthy(t)
+	p.replica.mustExec(t, "STOP SLAVE")
 	pos := p.replica.queryValue(t, "SELECT @@gtid_slave_pos")
-	p.replica.mustExec(t, "STOP SLAVE", "SET GLOBAL gtid_slave_pos='0-1-4000000'", "START SLAVE")
+	p.replica.mustExec(t, "SET GLOBAL gtid_slave_pos='0-1-4000000'", "START SLAVE")
 	if d := p.waitForDiagnosis(t, state.ClassUnknown, state.AheadOfSource); d.Errno != 1236 {
 		t.Errorf("%+v", d)
 	}

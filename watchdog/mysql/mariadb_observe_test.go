@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -47,21 +46,9 @@ func TestMariaDBObserve(t *testing.T) {
 	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
-	p.replica.server.Observe(t.Context()) // in a session that has begun
-	before := mariaQuestions(t, p.replica)
-	p.replica.server.Observe(t.Context())
-	if n := mariaQuestions(t, p.replica) - before - 1; n > 5 {
+	if n := countProbeStatements(t, p.replica, "information_schema.GLOBAL_STATUS"); n > 5 {
 		t.Errorf("observing takes %d statements, want at most 5", n)
 	}
-}
-
-func mariaQuestions(t *testing.T, n *node) int {
-	t.Helper()
-	count, err := strconv.Atoi(n.queryValue(t, "SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME='QUESTIONS'"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return count
 }
 
 func TestMariaDBSemiSync(t *testing.T) {

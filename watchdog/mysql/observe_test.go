@@ -42,23 +42,27 @@ func TestObserveReportsHealthyPair(t *testing.T) {
 	if n, err := lab.source.server.DataBytes(t.Context()); err != nil || n < 10<<20 {
 		t.Errorf("data: %d bytes, %v", n, err)
 	}
-	if n := countProbeStatements(t); n > 6 {
+	if n := countProbeStatements(t, lab.replica, "performance_schema.global_status"); n > 6 {
 		t.Errorf("observing takes %d statements, want at most 6", n)
 	}
 }
 
-// countProbeStatements returns how many statements one probe sends to the server.
-func countProbeStatements(t *testing.T) int {
-	count := func() (n int) {
-		_, err := fmt.Sscan(lab.replica.queryValue(t, `SELECT VARIABLE_VALUE FROM performance_schema.global_status WHERE VARIABLE_NAME='Questions'`), &n)
-		if err != nil {
+// countProbeStatements returns how many statements one probe sends to the server. statusTable is the table of its
+// status variables. It measures twice, because one probe may have to open a new session.
+func countProbeStatements(t *testing.T, n *node, statusTable string) int {
+	questions := func() (count int) {
+		if _, err := fmt.Sscan(n.queryValue(t, "SELECT VARIABLE_VALUE FROM "+statusTable+" WHERE VARIABLE_NAME='Questions'"), &count); err != nil {
 			t.Fatal(err)
 		}
-		return n
+		return count
 	}
-	before := count()
-	lab.replica.server.Observe(t.Context())
-	return count() - before - 1
+	measure := func() int {
+		before := questions()
+		n.server.Observe(t.Context())
+		return questions() - before - 1
+	}
+	first := measure()
+	return min(first, measure())
 }
 
 // TestObserveWithoutPrivileges checks that what an account may not see is not reported as absent.

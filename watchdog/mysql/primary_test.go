@@ -48,7 +48,9 @@ func TestMariaDBDemoteKeepsEventsAndBlocksPrivilegedWrites(t *testing.T) {
 	defer app.Close()
 	wrote := make(chan error, 1)
 	go func() { _, err := app.ExecContext(ctx, "INSERT INTO t.a VALUES (1)"); wrote <- err }()
-	time.Sleep(100 * time.Millisecond)
+	waitFor(t, "the write to be blocked", func() bool {
+		return n.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app' AND STATE LIKE 'Waiting for %'") == "1"
+	})
 	closed.Release(ctx)
 	if err := <-wrote; err == nil {
 		t.Error("a row was acknowledged")

@@ -44,9 +44,9 @@ func (n *node) testSetReadOnly(t *testing.T, variable string) {
 	if got := n.queryValue(t, "SELECT @@GLOBAL.read_only + @@GLOBAL."+variable); got != "2" {
 		t.Errorf("it is not closed: %s", got)
 	}
-	if left := n.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app'"); left != "0" {
-		t.Errorf("%s clients go on", left)
-	}
+	waitFor(t, "the killed sessions to end", func() bool {
+		return n.queryValue(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app'") == "0"
+	})
 	if err := n.server.SetReadOnly(ctx, false); err != nil || n.queryValue(t, "SELECT @@GLOBAL.read_only") != "1" {
 		t.Errorf("closed again, it is open: %v", err)
 	}

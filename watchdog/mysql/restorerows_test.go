@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"resilver/config/quote"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -159,6 +160,12 @@ func (p *pair) restoreUntilCaughtUp(t *testing.T, replica *Server) (total Repair
 func (p *pair) checkSameRows(t *testing.T, schema string) {
 	t.Helper()
 	p.waitHealthy(t)
+	if p.replica.isMariaDB { // it counts a transaction as executed once it is logged, shortly before its rows are visible
+		position := quote.Literal(p.source.queryValue(t, "SELECT @@gtid_binlog_pos"))
+		if p.replica.queryValue(t, "SELECT MASTER_GTID_WAIT("+position+", 30)") != "0" {
+			t.Fatalf("the replica has not committed %s", position)
+		}
+	}
 	for _, table := range strings.Fields(p.source.queryValue(t, "SELECT GROUP_CONCAT(TABLE_NAME SEPARATOR ' ') FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' AND TABLE_SCHEMA = '"+schema+"'")) {
 		if want, have := p.source.checksum(t, schema+"."+table), p.replica.checksum(t, schema+"."+table); want != have {
 			t.Errorf("%s: checksum %s, want %s", table, have, want)

@@ -62,7 +62,12 @@ func testBinlogPurgeTime(t *testing.T, n *node, position string) string {
 			t.Errorf("with %d of four: until %s of %s, %v; want %s", i, got, kept, err, want)
 		}
 	}
-	n.mustExec(t, "PURGE BINARY LOGS TO '"+filepath.Base(logs[1])+"'")
+	waitFor(t, "the oldest log to be purged", func() bool {
+		// MariaDB keeps a log that was just closed until it has written a checkpoint, in the background.
+		n.mustExec(t, "PURGE BINARY LOGS TO '"+filepath.Base(logs[1])+"'")
+		_, err := os.Stat(logs[0])
+		return os.IsNotExist(err)
+	})
 	for i, want := range []time.Time{time.Unix(0, 0), now.Add(30 * time.Minute)} {
 		if got, _, err := n.server.BinlogPurgeTime(t.Context(), sets[i]); err != nil || !got.Equal(want) {
 			t.Errorf("after a purge, with %d of four: until %s, %v; want %s", i, got, err, want)

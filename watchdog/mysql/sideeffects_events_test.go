@@ -91,10 +91,13 @@ func TestRepairWaitsForEvents(t *testing.T) {
 	p.source.mustExec(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.t (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.t VALUES (1, 1)")
 	p.waitHealthy(t)
 	wroteNothing := p.watchErrantGTIDs(t)
-	p.divergeReplica(t, "CREATE EVENT cmp.own ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 13 SECOND DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
-	due := time.Now().Add(13 * time.Second)
+	p.divergeReplica(t, "DELETE FROM cmp.t")
 	p.source.mustExec(t, "UPDATE cmp.t SET v = 2")
 	p.waitForDiagnosis(t, state.ClassDivergent, state.RowMissing)
+
+	// The event is created last, because the write below starts only if the event is at least 10 s away.
+	p.divergeReplica(t, "CREATE EVENT cmp.own ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 13 SECOND DO DELETE FROM cmp.t")
+	due := time.Now().Add(13 * time.Second)
 	err := replica.withSession(t.Context(), func(ss *session) error {
 		defer ss.disconnect()
 		return ss.inUnloggedTransaction(t.Context(), nil, func(ctx context.Context) error {
