@@ -87,6 +87,21 @@ func TestBusyEmptyTableWithKeyIsNotSkippedAfterCrash(t *testing.T) {
 	})
 }
 
+// During a schema change that begins on the replicas, a table cannot be compared however often it is tried.
+func TestBusyTableWithOtherColumnsIsSkippedAfterCrash(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		letScansRun()
+		m.change(func(comparetest.Rows) { m.altered = true })
+		crashed := m.crashWithBusyTable(false)
+		pause(2 * time.Minute)
+
+		status := s.Status()
+		if !s.EqualSince().After(crashed) || len(status.Skipped) != 1 || status.Skipped[0].Reason != reasonDefinitionDiffers {
+			t.Errorf("want the table skipped, and the others verified: %+v", status)
+		}
+	})
+}
+
 // A table that was skipped after one crash may be comparable, and damaged, after the next.
 func TestEarlierSkipExemptsNoTableAfterCrash(t *testing.T) {
 	for name, onlyTable := range map[string]bool{"one of two tables": false, "the only table": true} {

@@ -131,11 +131,14 @@ func (s *Scanner) recordDifferences(ctx context.Context, c *compare.Comparison, 
 	defer s.mu.Unlock()
 
 	for _, d := range busy {
-		if t := s.stored.find(d.Primary.TableName); t != nil {
+		switch t := s.stored.find(d.Primary.TableName); {
+		case t == nil: // it has been dropped
+		case definitionDiffers(&d):
+			t.definitionDiffers = true
+		case d.Local.Keyless:
+			t.incompleteReason = reasonTableBusy
+		default:
 			t.incompleteReason = reasonBusy
-			if d.Local.Keyless {
-				t.incompleteReason = reasonTableBusy
-			}
 		}
 	}
 	for i := range confirmed {

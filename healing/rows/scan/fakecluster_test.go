@@ -47,6 +47,7 @@ type fakeCluster struct {
 	silent   bool   // the primary says nothing of a table
 	unread   bool   // it cannot be read there
 	keyless  bool   // db2's tables have no primary key
+	altered  bool   // idleTable has other columns on db2
 	anyCase  bool   // of names of tables is the same
 	holding  *model.LeaseInfo
 	rebuild  *model.LeaseInfo // of another node, beside which holding is the repair lease
@@ -198,6 +199,9 @@ func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([
 	local := m.nodes["db2"].Checksums(chunks)
 	for i := range local {
 		local[i].Keyless = m.keyless
+		if m.altered && local[i].TableName == idleTable {
+			local[i].ColumnSignature = "altered"
+		}
 	}
 	return local, nil
 }

@@ -227,7 +227,7 @@ func (s *Scanner) finishTableLocked(t *tableState, lastBatch *model.Checksums) {
 
 	// After a crash, rows that could not be compared may be the damaged ones.
 	switch {
-	case s.crash.Since.IsZero() || t.incompleteReason == "":
+	case s.crash.Since.IsZero() || t.incompleteReason == "" || skipReason != "":
 	case t.incompleteReason == reasonTableBusy: // a retry would not help, and the server would stay unverified
 		t.SkipReason = reasonTableBusy
 	default:
