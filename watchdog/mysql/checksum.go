@@ -68,7 +68,7 @@ func (ss *session) checkCanCompare(ctx context.Context) error {
 // GTID position (2 of 40 snapshots at 150 commits a second, on 9.7.4). If a checksum differs from another server's,
 // callers must therefore compare that chunk again before they report it.
 func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (result model.Checksums, err error) {
-	ss, err := s.session(ctx)
+	ss, err := s.sessionWithCurrentGrants(ctx)
 	if err != nil {
 		return result, err
 	}

@@ -17,13 +17,12 @@ func (s *Server) ComparableTables(ctx context.Context) ([]model.TableSize, []mod
 		FROM information_schema.TABLES WHERE TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW', 'SEQUENCE', 'TEMPORARY')
 		AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2`
 
-	var tables []model.TableSize
 	var skipped []model.SkippedTable
-	err := s.withSession(ctx, func(ss *session) error {
+	tables, err := inSessionWithCurrentGrants(ctx, s, func(ss *session) (tables []model.TableSize, err error) {
 		if err := ss.checkCanCompare(ctx); err != nil {
-			return err
+			return nil, err
 		}
-		err := ss.queryEach(ctx, slowTimeout, "list tables to compare", query, func(r *row) {
+		err = ss.queryEach(ctx, slowTimeout, "list tables to compare", query, func(r *row) {
 			name := model.TableName{Schema: r.text("db"), Table: r.text("name")}
 			tableType, engine := r.text("type"), r.text("engine")
 			skip := func(reason string) {
@@ -40,9 +39,9 @@ func (s *Server) ComparableTables(ctx context.Context) ([]model.TableSize, []mod
 			}
 		})
 		if err != nil {
-			return err
+			return nil, err
 		}
-		return ss.estimateSizes(ctx, tables)
+		return tables, ss.estimateSizes(ctx, tables)
 	})
 	if err != nil {
 		return nil, nil, err

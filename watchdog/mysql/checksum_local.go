@@ -11,7 +11,7 @@ import (
 // one snapshot. This server is a replica, or a temporary mysqld that runs on a clone. If it lacks a chunk's table, that
 // chunk's result has Rows set to -1.
 func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
-	ss, err := s.session(ctx)
+	ss, err := s.sessionWithCurrentGrants(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -131,6 +132,8 @@ type connIdentity struct {
 	socket  *socketConn
 	id      uint64 // CONNECTION_ID(); 0 until identify has read it
 	version version
+	// connectedAt is when identify first saw the connection, just after its login.
+	connectedAt time.Time
 }
 
 // ListenerPID returns the id of the process that now listens on the server's socket, or 0 if that process is not
@@ -174,6 +177,7 @@ func (s *Server) identify(ctx context.Context, conn *sql.Conn) (connIdentity, er
 		return identity, nil
 	}
 
+	identity.connectedAt = time.Now()
 	var versionText, versionComment string
 	row := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID(), VERSION(), @@version_comment")
 	if err := row.Scan(&identity.id, &versionText, &versionComment); err != nil {

@@ -26,7 +26,7 @@ type Contents struct {
 // tables of engines that a clone does not copy. It needs PROCESS and REFERENCES on *.*. Without REFERENCES,
 // information_schema would hide the tables.
 func (s *Server) Contents(ctx context.Context) (Contents, error) {
-	return inSession(ctx, s, func(ss *session) (contents Contents, err error) {
+	return inSessionWithCurrentGrants(ctx, s, func(ss *session) (contents Contents, err error) {
 		if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil {
 			return contents, fmt.Errorf("list tables: %w", err)
 		}
@@ -54,7 +54,7 @@ func (s *Server) Contents(ctx context.Context) (Contents, error) {
 // nil. Like [Server.Contents], it needs REFERENCES on *.*.
 func (s *Server) MemoryTables(ctx context.Context) ([]model.TableName, error) {
 	const what = "list tables of engine MEMORY"
-	return inSession(ctx, s, func(ss *session) ([]model.TableName, error) {
+	return inSessionWithCurrentGrants(ctx, s, func(ss *session) ([]model.TableName, error) {
 		if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil {
 			return nil, fmt.Errorf("%s: %w", what, err)
 		}

@@ -53,7 +53,7 @@ const errnoTablespaceDiscarded = 1814
 // A server starts even if it lacks the key to an encrypted table, and notices only when the table is read. Unencrypted
 // tables are read too, because a server without a key store cannot tell which tables are encrypted.
 func (s *Server) CheckTablesReadable(ctx context.Context) error {
-	ss, err := s.session(ctx)
+	ss, err := s.sessionWithCurrentGrants(ctx)
 	if err != nil {
 		return err
 	}

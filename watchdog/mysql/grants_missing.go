@@ -105,7 +105,8 @@ func grantsPrivilegeOn(line, privilege, scope string) bool {
 }
 
 // requirePrivilege returns ErrDenied unless the session's account has the privilege on *.* and has no partial revokes.
-// Callers check this because information_schema silently hides the objects on which an account lacks privileges.
+// Callers check this because information_schema silently hides the objects on which an account lacks privileges. The
+// session should come from sessionWithCurrentGrants.
 func (ss *session) requirePrivilege(ctx context.Context, privilege string) error {
 	lines, err := ss.showGrants(ctx)
 	if err != nil {

@@ -41,7 +41,7 @@ func (o Object) String() string {
 // many tables.
 func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 	const what = "list objects"
-	return inSession(ctx, s, func(ss *session) ([]Object, error) {
+	return inSessionWithCurrentGrants(ctx, s, func(ss *session) ([]Object, error) {
 		if err := ss.requireListingPrivileges(ctx, what); err != nil {
 			return nil, err
 		}

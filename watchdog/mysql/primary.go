@@ -19,7 +19,7 @@ import (
 // PrimarySettings reads what matters when the primary role moves: semi-sync settings, scheduled events and, on
 // MariaDB, the connected accounts that bypass read_only.
 func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, error) {
-	return inSession(ctx, s, func(ss *session) (model.PrimarySettings, error) {
+	return inSessionWithCurrentGrants(ctx, s, func(ss *session) (model.PrimarySettings, error) {
 		settings, err := ss.inheritedSettings(ctx)
 		if err == nil && ss.version.flavor == flavorMariaDB {
 			err = ss.readReadOnlyBypassers(ctx, &settings)

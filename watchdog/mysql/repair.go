@@ -52,7 +52,7 @@ type recordFunc = func(rows RepairCounts, text string) error
 func (s *Server) RepairRows(ctx context.Context, position string, primaryChunks []model.Chunk, extraRows ExtraRowPolicy,
 	record func(rows RepairCounts, text string) error,
 ) (RepairCounts, error) {
-	ss, err := s.session(ctx)
+	ss, err := s.sessionWithCurrentGrants(ctx)
 	if err != nil {
 		return RepairCounts{}, err
 	}
@@ -71,7 +71,7 @@ func (s *Server) RepairRows(ctx context.Context, position string, primaryChunks 
 // DiffRows compares this replica's rows with primaryChunks, which are key ranges of rows read on the primary. It
 // returns one result for each chunk, and both versions of the differing rows as an SQL script. It changes nothing.
 func (s *Server) DiffRows(ctx context.Context, primaryChunks []model.Chunk) (diffs []model.RowDiff, script string, err error) {
-	ss, err := s.session(ctx)
+	ss, err := s.sessionWithCurrentGrants(ctx)
 	if err != nil {
 		return nil, "", err
 	}

@@ -15,7 +15,7 @@ import (
 // rows at all. If the applier has stopped on an error, it also checks that the relay log allows restoring the rows that
 // the failed transaction needs. It returns "" if no obstacle is known.
 func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
-	return inSession(ctx, s, func(ss *session) (string, error) {
+	return inSessionWithCurrentGrants(ctx, s, func(ss *session) (string, error) {
 		if reason, err := ss.whyCannotWriteRows(ctx); reason != "" || err != nil {
 			return reason, err
 		}

@@ -33,7 +33,7 @@ type RestoredRows struct {
 // are one transaction that is not written to the binary log, and read_only stays on. RestoreRows does not start the
 // applier.
 func (s *Server) RestoreRows(ctx context.Context, lookaheadBytes int, record func(done RestoredRows, text string) error) (RestoredRows, error) {
-	ss, err := s.session(ctx)
+	ss, err := s.sessionWithCurrentGrants(ctx)
 	if err != nil {
 		return RestoredRows{}, err
 	}

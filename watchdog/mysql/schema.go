@@ -19,7 +19,7 @@ const schemaReadTimeout = 100 * time.Second
 // It does not read the definitions of views, partitions, table options or accounts, so those are never compared.
 func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, error) {
 	const what = "read the schema definitions"
-	return inSession(ctx, s, func(ss *session) (model.SchemaSnapshot, error) {
+	return inSessionWithCurrentGrants(ctx, s, func(ss *session) (model.SchemaSnapshot, error) {
 		snapshot := model.SchemaSnapshot{
 			Flavor:        ss.version.flavor,
 			VersionNumber: ss.version.number,

@@ -67,6 +67,7 @@ type Server struct {
 	hung atomic.Int32 // the number of abandoned statements that are still running
 	// reserve has sessions of its own; see urgent. It is nil in the reserve itself.
 	reserve *Server
+	grants  seenGrants
 
 	*shared
 

@@ -41,7 +41,7 @@ func (t *ChangedTable) Add(change rowlog.Change) {
 // UndoBlocker explains why the changes to these tables cannot be rolled back from the binary log. It returns "" if they
 // can.
 func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string, error) {
-	return inSession(ctx, s, func(ss *session) (string, error) {
+	return inSessionWithCurrentGrants(ctx, s, func(ss *session) (string, error) {
 		if len(tables) == 0 {
 			return "", nil
 		}

@@ -1,0 +1,57 @@
+package mysql
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/sys/testtier"
+)
+
+// An older session shows a new privilege in SHOW GRANTS without having it. It would list no tables, and no error.
+func TestNewPrivilegesTakeEffectAtOnce(t *testing.T) {
+	testtier.Integration(t)
+	for name, p := range map[string]*pair{"MySQL": &lab.pair, "MariaDB": mariaPair(t)} {
+		for history, refusedBefore := range map[string]bool{"after a refusal": true, "on first use": false} {
+			t.Run(name+" "+history, func(t *testing.T) {
+				basic := map[string]string{"MySQL": "SYSTEM_VARIABLES_ADMIN", "MariaDB": "BINLOG ADMIN, BINLOG MONITOR"}[name]
+				p.source.mustExec(t, "CREATE USER late@localhost", "GRANT "+basic+" ON *.* TO late@localhost")
+				defer p.source.mustExec(t, "DROP USER late@localhost")
+				server := openServer(t, Options{Socket: p.source.socket, User: "late"})
+				fillPool(t, server)
+				if refusedBefore {
+					if _, _, err := server.ComparableTables(t.Context()); !errors.Is(err, ErrDenied) {
+						t.Fatalf("without the privileges: %v", err)
+					}
+				}
+
+				p.source.mustExec(t, "GRANT SELECT, REFERENCES ON *.* TO late@localhost")
+				want := model.TableName{Schema: "t", Table: "a"}
+				tables, _, err := server.ComparableTables(t.Context())
+				if err != nil || !slices.ContainsFunc(tables, func(table model.TableSize) bool { return table.TableName == want }) {
+					t.Errorf("listed %v, %v", tables, err)
+				}
+				if _, err := server.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: want}}}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+	}
+}
+
+// fillPool opens as many connections as the pool keeps idle.
+func fillPool(t *testing.T, server *Server) {
+	t.Helper()
+	var sessions []*session
+	for range idleSessions {
+		ss, err := server.session(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		sessions = append(sessions, ss)
+	}
+	for _, ss := range sessions {
+		ss.release()
+	}
+}
