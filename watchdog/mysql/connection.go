@@ -112,6 +112,7 @@ func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Co
 	if err != nil {
 		return nil, err
 	}
+	connectedAt := time.Now()
 	conn, err := driverConnector.Connect(ctx)
 	if err != nil {
 		return nil, err
@@ -123,7 +124,7 @@ func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Co
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
 	maps.DeleteFunc(c.server.identified, func(_ any, identity connIdentity) bool { return identity.socket.closed.Load() })
-	c.server.identified[conn] = connIdentity{socket: socket}
+	c.server.identified[conn] = connIdentity{socket: socket, connectedAt: connectedAt}
 	return conn, nil
 }
 
@@ -132,7 +133,7 @@ type connIdentity struct {
 	socket  *socketConn
 	id      uint64 // CONNECTION_ID(); 0 until identify has read it
 	version version
-	// connectedAt is when identify first saw the connection, just after its login.
+	// connectedAt is when its login began.
 	connectedAt time.Time
 }
 
@@ -177,7 +178,6 @@ func (s *Server) identify(ctx context.Context, conn *sql.Conn) (connIdentity, er
 		return identity, nil
 	}
 
-	identity.connectedAt = time.Now()
 	var versionText, versionComment string
 	row := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID(), VERSION(), @@version_comment")
 	if err := row.Scan(&identity.id, &versionText, &versionComment); err != nil {

@@ -213,22 +213,24 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 	if len(events) == 0 {
 		return nil
 	}
-	return s.withSession(ctx, func(ss *session) error {
-		defer ss.disconnect() // alterEvent changes the session's settings
-
-		status := "ENABLE"
-		if !enable {
-			status = ss.version.disableOnReplicaClause()
-		}
-
-		candidates, err := ss.listEvents(ctx, !enable)
-		for _, event := range candidates {
-			if slices.Contains(events, eventOf(event)) {
-				err = errors.Join(err, ss.alterEvent(ctx, event, status, false), event.err())
-			}
-		}
+	ss, err := s.sessionForEvents(ctx)
+	if err != nil {
 		return err
-	})
+	}
+	defer ss.disconnect() // alterEvent changes the session's settings
+
+	status := "ENABLE"
+	if !enable {
+		status = ss.version.disableOnReplicaClause()
+	}
+
+	candidates, err := ss.listEvents(ctx, !enable)
+	for _, event := range candidates {
+		if slices.Contains(events, eventOf(event)) {
+			err = errors.Join(err, ss.alterEvent(ctx, event, status, false), event.err())
+		}
+	}
+	return err
 }
 
 // disableEvents gives each enabled scheduled event of a temporary mysqld the status SLAVESIDE_DISABLED, as on a

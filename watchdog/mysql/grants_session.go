@@ -29,13 +29,28 @@ func (g *seenGrants) update(lines []string) time.Time {
 	return g.since
 }
 
-// sessionWithCurrentGrants returns a session that has the privileges that SHOW GRANTS shows. It closes any pooled
-// connection that may be older than those grants.
+// sessionWithCurrentGrants returns a session that has the privileges that SHOW GRANTS shows.
 func (s *Server) sessionWithCurrentGrants(ctx context.Context) (*session, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
 	}
+	return s.replaceIfOlderThanGrants(ctx, ss)
+}
+
+// sessionForEvents returns a session that sees all scheduled events. MariaDB's are read from mysql.event, which hides
+// none. So a failover need not run SHOW GRANTS there.
+func (s *Server) sessionForEvents(ctx context.Context) (*session, error) {
+	ss, err := s.session(ctx)
+	if err != nil || ss.version.flavor == flavorMariaDB {
+		return ss, err
+	}
+	return s.replaceIfOlderThanGrants(ctx, ss)
+}
+
+// replaceIfOlderThanGrants returns ss, or another session if ss may be older than the account's grants. It releases ss
+// unless it returns it.
+func (s *Server) replaceIfOlderThanGrants(ctx context.Context, ss *session) (*session, error) {
 	lines, err := ss.showGrants(ctx)
 	if err != nil {
 		ss.release()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -53,5 +54,22 @@ func fillPool(t *testing.T, server *Server) {
 	}
 	for _, ss := range sessions {
 		ss.release()
+	}
+}
+
+// A failover enables only the events that the sidecar could list.
+func TestNewEventPrivilegeTakesEffectAtOnce(t *testing.T) {
+	testtier.Integration(t)
+	source := lab.source
+	source.mustExec(t, "CREATE USER late@localhost", "GRANT SELECT, SYSTEM_VARIABLES_ADMIN ON *.* TO late@localhost",
+		"CREATE EVENT t.nightly ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 1 DAY DO SELECT 1")
+	defer source.mustExec(t, "DROP USER late@localhost", "DROP EVENT t.nightly")
+	server := openServer(t, Options{Socket: source.socket, User: "late"})
+	fillPool(t, server)
+
+	source.mustExec(t, "GRANT EVENT ON *.* TO late@localhost")
+	settings, err := server.InheritedSettings(t.Context())
+	if err != nil || !slices.Contains(settings.Events, state.Event{Schema: "t", Name: "nightly"}) {
+		t.Errorf("listed %v, %v", settings.Events, err)
 	}
 }

@@ -32,7 +32,12 @@ func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, er
 // Unlike [Server.PrimarySettings], it omits the connected accounts that bypass read_only. MariaDB cannot list those
 // while its disk is full or hangs, and a failover does not need them.
 func (s *Server) InheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
-	return inSession(ctx, s.urgent(), func(ss *session) (model.PrimarySettings, error) { return ss.inheritedSettings(ctx) })
+	ss, err := s.urgent().sessionForEvents(ctx)
+	if err != nil {
+		return model.PrimarySettings{}, err
+	}
+	defer ss.release()
+	return ss.inheritedSettings(ctx)
 }
 
 // inheritedSettings reads the semi-sync settings and scheduled events, which a new primary takes over.

@@ -67,7 +67,6 @@ type Server struct {
 	hung atomic.Int32 // the number of abandoned statements that are still running
 	// reserve has sessions of its own; see urgent. It is nil in the reserve itself.
 	reserve *Server
-	grants  seenGrants
 
 	*shared
 
@@ -82,6 +81,7 @@ type shared struct {
 	socket   socketFile
 	verified verifiedSource // which server the source is, on MariaDB
 	origin   *readOnlyOrigin
+	grants   seenGrants
 	// oldestLog is MariaDB's oldest usable binary log, while earlier ones in its index are missing; otherwise nil.
 	oldestLog atomic.Pointer[string]
 	plugins   atomic.Pointer[pluginList] // nil until first read
