@@ -213,8 +213,11 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 	if len(events) == 0 {
 		return nil
 	}
-	ss, err := s.sessionForEvents(ctx)
+	ss, err := s.session(ctx)
 	if err != nil {
+		return err
+	}
+	if ss, err = s.sessionForEvents(ctx, ss); err != nil {
 		return err
 	}
 	defer ss.disconnect() // alterEvent changes the session's settings

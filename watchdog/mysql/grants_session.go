@@ -38,12 +38,11 @@ func (s *Server) sessionWithCurrentGrants(ctx context.Context) (*session, error)
 	return s.replaceIfOlderThanGrants(ctx, ss)
 }
 
-// sessionForEvents returns a session that sees all scheduled events. MariaDB's are read from mysql.event, which hides
-// none. So a failover need not run SHOW GRANTS there.
-func (s *Server) sessionForEvents(ctx context.Context) (*session, error) {
-	ss, err := s.session(ctx)
-	if err != nil || ss.version.flavor == flavorMariaDB {
-		return ss, err
+// sessionForEvents returns ss if it sees all scheduled events. Otherwise it releases ss and returns another session.
+// MariaDB's events are read from mysql.event, which hides none.
+func (s *Server) sessionForEvents(ctx context.Context, ss *session) (*session, error) {
+	if ss.version.flavor == flavorMariaDB {
+		return ss, nil
 	}
 	return s.replaceIfOlderThanGrants(ctx, ss)
 }

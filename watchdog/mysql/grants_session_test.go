@@ -73,3 +73,19 @@ func TestNewEventPrivilegeTakesEffectAtOnce(t *testing.T) {
 		t.Errorf("listed %v, %v", settings.Events, err)
 	}
 }
+
+// A failover chooses a replica by its semi-sync settings, even if the sidecar cannot open another connection there.
+func TestSemiSyncSettingsAreReadWhileLoginsFail(t *testing.T) {
+	testtier.Integration(t)
+	source := lab.source
+	source.mustExec(t, "CREATE USER late@localhost", "GRANT SELECT, EVENT, SYSTEM_VARIABLES_ADMIN ON *.* TO late@localhost",
+		"INSTALL PLUGIN rpl_semi_sync_replica SONAME 'semisync_replica.so'")
+	defer source.mustExec(t, "DROP USER late@localhost", "UNINSTALL PLUGIN rpl_semi_sync_replica")
+	server := openServer(t, Options{Socket: source.socket, User: "late"})
+	fillPool(t, server)
+
+	source.mustExec(t, "ALTER USER late@localhost ACCOUNT LOCK")
+	if settings, err := server.InheritedSettings(t.Context()); !settings.HasSemiSyncReplica {
+		t.Errorf("read %+v, %v", settings, err)
+	}
+}

@@ -20,7 +20,8 @@ import (
 // MariaDB, the connected accounts that bypass read_only.
 func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, error) {
 	return inSessionWithCurrentGrants(ctx, s, func(ss *session) (model.PrimarySettings, error) {
-		settings, err := ss.inheritedSettings(ctx)
+		var settings model.PrimarySettings
+		err := errors.Join(ss.readSemiSyncSettings(ctx, &settings), ss.readEventSettings(ctx, &settings))
 		if err == nil && ss.version.flavor == flavorMariaDB {
 			err = ss.readReadOnlyBypassers(ctx, &settings)
 		}
@@ -31,20 +32,24 @@ func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, er
 // InheritedSettings reads what a new primary takes over from this one: the semi-sync settings and scheduled events.
 // Unlike [Server.PrimarySettings], it omits the connected accounts that bypass read_only. MariaDB cannot list those
 // while its disk is full or hangs, and a failover does not need them.
+//
+// If only the events cannot be read, it returns the semi-sync settings with the error. A failover needs them to choose
+// a replica.
 func (s *Server) InheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
-	ss, err := s.urgent().sessionForEvents(ctx)
-	if err != nil {
-		return model.PrimarySettings{}, err
-	}
-	defer ss.release()
-	return ss.inheritedSettings(ctx)
-}
-
-// inheritedSettings reads the semi-sync settings and scheduled events, which a new primary takes over.
-func (ss *session) inheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
 	var settings model.PrimarySettings
-	err := errors.Join(ss.readSemiSyncSettings(ctx, &settings), ss.readEventSettings(ctx, &settings))
-	return settings, err
+	server := s.urgent()
+	ss, err := server.session(ctx)
+	if err != nil {
+		return settings, err
+	}
+	semiSyncErr := ss.readSemiSyncSettings(ctx, &settings)
+
+	ss, err = server.sessionForEvents(ctx, ss)
+	if err == nil {
+		defer ss.release()
+		err = ss.readEventSettings(ctx, &settings)
+	}
+	return settings, errors.Join(semiSyncErr, err)
 }
 
 // Position returns the GTID position of everything that the server has committed, for [Server.WaitForPosition].
