@@ -89,3 +89,30 @@ func TestSemiSyncSettingsAreReadWhileLoginsFail(t *testing.T) {
 		t.Errorf("read %+v, %v", settings, err)
 	}
 }
+
+// A repaired table that seems to be gone is never compared with the primary's.
+func TestHiddenTableIsNotTakenForDropped(t *testing.T) {
+	testtier.Integration(t)
+	for name, p := range map[string]*pair{"MySQL": &lab.pair, "MariaDB": mariaPair(t)} {
+		t.Run(name, func(t *testing.T) {
+			table := model.TableName{Schema: "t", Table: "a"}
+			basic := map[string]string{"MySQL": "SYSTEM_VARIABLES_ADMIN", "MariaDB": "BINLOG ADMIN, BINLOG MONITOR"}[name]
+			p.source.mustExec(t, "CREATE USER late@localhost", "GRANT PROCESS, "+basic+" ON *.* TO late@localhost")
+			defer p.source.mustExec(t, "DROP USER late@localhost")
+			server := openServer(t, Options{Socket: p.source.socket, User: "late"})
+			tracked, err := server.TrackTables(t.Context(), []model.TableName{table})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if found, _, err := server.FindTrackedTables(t.Context(), tracked); !errors.Is(err, ErrDenied) {
+				t.Errorf("without REFERENCES: found %v, %v", found, err)
+			}
+
+			fillPool(t, server)
+			p.source.mustExec(t, "GRANT REFERENCES ON *.* TO late@localhost")
+			if found, _, err := server.FindTrackedTables(t.Context(), tracked); err != nil || !slices.Contains(found, table) {
+				t.Errorf("with REFERENCES: found %v, %v", found, err)
+			}
+		})
+	}
+}

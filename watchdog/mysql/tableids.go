@@ -58,36 +58,43 @@ func trackByID(tables []model.TableName, ids []tableID) []model.TrackedTable {
 // old name, which is included in found. They may also be in any table that was created since. Those tables are returned
 // in newer.
 func (s *Server) FindTrackedTables(ctx context.Context, tracked []model.TrackedTable) (found, newer []model.TableName, err error) {
-	err = s.withSession(ctx, func(ss *session) error {
-		tablesByName, err := ss.tablesByEncodedName(ctx)
-		if err != nil {
-			return err
-		}
-		tableIDs, tablespaceIDs, err := ss.readIDsForTracked(ctx, tracked)
-		if err != nil {
-			return err
-		}
+	ss, err := s.sessionWithCurrentGrants(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer ss.release()
 
-		for _, table := range tracked {
-			ids := tableIDs
-			if isTrackedByTablespace(table) {
-				ids = tablespaceIDs
-			}
-			tableFound, tableNewer := locateTrackedTable(table, ids, tablesByName)
-			found = append(found, tableFound...)
-			newer = append(newer, tableNewer...)
+	tablesByName, err := ss.tablesByEncodedName(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	tableIDs, tablespaceIDs, err := ss.readIDsForTracked(ctx, tracked)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	for _, table := range tracked {
+		ids := tableIDs
+		if isTrackedByTablespace(table) {
+			ids = tablespaceIDs
 		}
-		return nil
-	})
+		tableFound, tableNewer := locateTrackedTable(table, ids, tablesByName)
+		found = append(found, tableFound...)
+		newer = append(newer, tableNewer...)
+	}
 
 	found = sortedUniqueTables(found)
 	newer = slices.DeleteFunc(sortedUniqueTables(newer), func(table model.TableName) bool { return slices.Contains(found, table) })
-	return found, newer, err
+	return found, newer, nil
 }
 
 // tablesByEncodedName lists the tables in user schemas, keyed by their InnoDB-style names (see encodeTableName).
 // Several tables can share a key, because that encoding replaces every character beyond ASCII with "?".
 func (ss *session) tablesByEncodedName(ctx context.Context) (map[string][]model.TableName, error) {
+	if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil { // a hidden table would seem to have been dropped
+		return nil, fmt.Errorf("list tables: %w", err)
+	}
+
 	tables := map[string][]model.TableName{}
 	err := ss.queryEach(ctx, slowTimeout, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
 			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`, func(r *row) {

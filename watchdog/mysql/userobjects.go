@@ -18,7 +18,7 @@ func (s *Server) UserObjects(ctx context.Context, ignoredUsers []string) ([]Obje
 		return nil, err
 	}
 
-	return inSession(ctx, s, func(ss *session) ([]Object, error) {
+	return inSessionWithCurrentGrants(ctx, s, func(ss *session) ([]Object, error) {
 		hostname, err := ss.queryScalar(ctx, "read hostname", "SELECT @@GLOBAL.hostname AS answer")
 		if err != nil {
 			return nil, err
