@@ -92,7 +92,7 @@ func (s *Server) FindTrackedTables(ctx context.Context, tracked []model.TrackedT
 // Several tables can share a key, because that encoding replaces every character beyond ASCII with "?".
 func (ss *session) tablesByEncodedName(ctx context.Context) (map[string][]model.TableName, error) {
 	if err := ss.requirePrivilege(ctx, "REFERENCES"); err != nil { // a hidden table would seem to have been dropped
-		return nil, fmt.Errorf("list tables: %w", err)
+		return nil, fmt.Errorf("list tables: %w; `resilver grants` prints the required GRANT statements", err)
 	}
 
 	tables := map[string][]model.TableName{}
