@@ -133,7 +133,7 @@ type connIdentity struct {
 	socket  *socketConn
 	id      uint64 // CONNECTION_ID(); 0 until identify has read it
 	version version
-	// connectedAt is when its login began.
+	// connectedAt is when the connection's login began.
 	connectedAt time.Time
 }
 

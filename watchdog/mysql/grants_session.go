@@ -38,8 +38,8 @@ func (s *Server) sessionWithCurrentGrants(ctx context.Context) (*session, error)
 	return s.replaceIfOlderThanGrants(ctx, ss)
 }
 
-// sessionForEvents returns ss if it sees all scheduled events. Otherwise it releases ss and returns another session.
-// MariaDB's events are read from mysql.event, which hides none.
+// sessionForEvents returns ss, or another session if an outdated privilege could hide scheduled events from ss. It
+// releases ss unless it returns it. MariaDB's events are read from mysql.event, which hides none.
 func (s *Server) sessionForEvents(ctx context.Context, ss *session) (*session, error) {
 	if ss.version.flavor == flavorMariaDB {
 		return ss, nil
