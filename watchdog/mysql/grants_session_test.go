@@ -16,11 +16,8 @@ func TestNewPrivilegesTakeEffectAtOnce(t *testing.T) {
 	for name, p := range map[string]*pair{"MySQL": &lab.pair, "MariaDB": mariaPair(t)} {
 		for history, refusedBefore := range map[string]bool{"after a refusal": true, "on first use": false} {
 			t.Run(name+" "+history, func(t *testing.T) {
-				basic := map[string]string{"MySQL": "SYSTEM_VARIABLES_ADMIN", "MariaDB": "BINLOG ADMIN, BINLOG MONITOR"}[name]
-				p.source.mustExec(t, "CREATE USER late@localhost", "GRANT "+basic+" ON *.* TO late@localhost")
-				defer p.source.mustExec(t, "DROP USER late@localhost")
-				server := openServer(t, Options{Socket: p.source.socket, User: "late"})
-				fillPool(t, server)
+				server, dropAccount := openWithPrivileges(t, p, sessionPrivileges[name])
+				defer dropAccount()
 				if refusedBefore {
 					if _, _, err := server.ComparableTables(t.Context()); !errors.Is(err, ErrDenied) {
 						t.Fatalf("without the privileges: %v", err)
@@ -39,6 +36,19 @@ func TestNewPrivilegesTakeEffectAtOnce(t *testing.T) {
 			})
 		}
 	}
+}
+
+// sessionPrivileges are the privileges that every session of a Server needs, by engine.
+var sessionPrivileges = map[string]string{"MySQL": "SYSTEM_VARIABLES_ADMIN", "MariaDB": "BINLOG ADMIN, BINLOG MONITOR"}
+
+// openWithPrivileges creates the account late@localhost on the source, and returns a Server with idle connections of
+// that account.
+func openWithPrivileges(t *testing.T, p *pair, privileges string) (server *Server, dropAccount func()) {
+	t.Helper()
+	p.source.mustExec(t, "CREATE USER late@localhost", "GRANT "+privileges+" ON *.* TO late@localhost")
+	server = openServer(t, Options{Socket: p.source.socket, User: "late"})
+	fillPool(t, server)
+	return server, func() { p.source.mustExec(t, "DROP USER late@localhost") }
 }
 
 // fillPool opens as many connections as the pool keeps idle.
@@ -61,11 +71,10 @@ func fillPool(t *testing.T, server *Server) {
 func TestNewEventPrivilegeTakesEffectAtOnce(t *testing.T) {
 	testtier.Integration(t)
 	source := lab.source
-	source.mustExec(t, "CREATE USER late@localhost", "GRANT SELECT, SYSTEM_VARIABLES_ADMIN ON *.* TO late@localhost",
-		"CREATE EVENT t.nightly ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 1 DAY DO SELECT 1")
-	defer source.mustExec(t, "DROP USER late@localhost", "DROP EVENT t.nightly")
-	server := openServer(t, Options{Socket: source.socket, User: "late"})
-	fillPool(t, server)
+	source.mustExec(t, "CREATE EVENT t.nightly ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 1 DAY DO SELECT 1")
+	defer source.mustExec(t, "DROP EVENT t.nightly")
+	server, dropAccount := openWithPrivileges(t, &lab.pair, "SELECT, SYSTEM_VARIABLES_ADMIN")
+	defer dropAccount()
 
 	source.mustExec(t, "GRANT EVENT ON *.* TO late@localhost")
 	settings, err := server.InheritedSettings(t.Context())
@@ -78,11 +87,10 @@ func TestNewEventPrivilegeTakesEffectAtOnce(t *testing.T) {
 func TestSemiSyncSettingsAreReadWhileLoginsFail(t *testing.T) {
 	testtier.Integration(t)
 	source := lab.source
-	source.mustExec(t, "CREATE USER late@localhost", "GRANT SELECT, EVENT, SYSTEM_VARIABLES_ADMIN ON *.* TO late@localhost",
-		"INSTALL PLUGIN rpl_semi_sync_replica SONAME 'semisync_replica.so'")
-	defer source.mustExec(t, "DROP USER late@localhost", "UNINSTALL PLUGIN rpl_semi_sync_replica")
-	server := openServer(t, Options{Socket: source.socket, User: "late"})
-	fillPool(t, server)
+	source.mustExec(t, "INSTALL PLUGIN rpl_semi_sync_replica SONAME 'semisync_replica.so'")
+	defer source.mustExec(t, "UNINSTALL PLUGIN rpl_semi_sync_replica")
+	server, dropAccount := openWithPrivileges(t, &lab.pair, "SELECT, EVENT, SYSTEM_VARIABLES_ADMIN")
+	defer dropAccount()
 
 	source.mustExec(t, "ALTER USER late@localhost ACCOUNT LOCK")
 	if settings, err := server.InheritedSettings(t.Context()); !settings.HasSemiSyncReplica {
@@ -96,10 +104,8 @@ func TestHiddenTableIsNotTakenForDropped(t *testing.T) {
 	for name, p := range map[string]*pair{"MySQL": &lab.pair, "MariaDB": mariaPair(t)} {
 		t.Run(name, func(t *testing.T) {
 			table := model.TableName{Schema: "t", Table: "a"}
-			basic := map[string]string{"MySQL": "SYSTEM_VARIABLES_ADMIN", "MariaDB": "BINLOG ADMIN, BINLOG MONITOR"}[name]
-			p.source.mustExec(t, "CREATE USER late@localhost", "GRANT PROCESS, "+basic+" ON *.* TO late@localhost")
-			defer p.source.mustExec(t, "DROP USER late@localhost")
-			server := openServer(t, Options{Socket: p.source.socket, User: "late"})
+			server, dropAccount := openWithPrivileges(t, p, "PROCESS, "+sessionPrivileges[name])
+			defer dropAccount()
 			tracked, err := server.TrackTables(t.Context(), []model.TableName{table})
 			if err != nil {
 				t.Fatal(err)
