@@ -12,7 +12,7 @@ var number string
 
 // PreviousRelease is the commit of the last release of the previous series, such as 0.5 for 0.6.1. The tests upgrade its
 // package, and run its sidecars together with this release's.
-const PreviousRelease = "d50a8769"
+const PreviousRelease = "2d0ee6f2"
 
 // fromMake is set by the Makefile, to the output of version.sh.
 var fromMake string

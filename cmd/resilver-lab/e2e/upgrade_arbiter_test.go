@@ -61,10 +61,6 @@ func downgradeEachMember(r *incidentRun, previous string) {
 		r.changeRelease(n, previous)
 	}
 
-	// For 30 s after the primary's sidecar has stopped, release 0.5 takes the primary's death for a shutdown of its
-	// host, and does not call the failover lossless. Nothing shows when that period has ended.
-	r.pause(30 * time.Second)
-
 	if out := r.command(r.db2, "config", "scan.max_rate"); !strings.Contains(out, "77MiB") {
 		r.t.Errorf("the cluster-wide setting was lost: %s", out)
 	}
