@@ -13,13 +13,14 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// RelayWriter turns the pieces of a [ReplaySource] into the contents of relay logs. It copies their events, with three
+// RelayWriter turns the pieces of a [ReplaySource] into the contents of relay logs. It copies their events, with four
 // exceptions:
 //
 //   - A rotation of InnoDB's master key becomes an empty transaction. It would add a key that no key file has.
 //   - The record of a server's start is kept only the first time. It makes the applier drop all temporary tables, and
 //     every piece from the same binary log repeats it.
 //   - Row changes in MemoryTables are redirected to [SkippedSchema].
+//   - On MySQL, a rotate event precedes the first transaction after each format description.
 type RelayWriter struct {
 	Source ReplaySource
 	// Events is told about every statement.
@@ -28,7 +29,8 @@ type RelayWriter struct {
 	MemoryTables []MemoryTable
 
 	starts   map[serverStart]bool
-	checksum int // bytes at the end of each event
+	checksum int  // bytes at the end of each event
+	newLog   bool // no transaction has followed the last format description yet
 
 	out          io.Writer
 	head         []byte // the start of the current event, which is not written yet
@@ -102,11 +104,18 @@ func (w *RelayWriter) headSize() int {
 func (w *RelayWriter) convert(header rowlog.Header, head []byte) []byte {
 	body := head[rowlog.HeaderSize:]
 	switch header.Type {
-	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
+	case rowlog.MariaDBGTIDEvent:
 		w.transactions++
 
+	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent:
+		w.transactions++
+		if w.newLog {
+			w.newLog = false
+			return append(w.rotateEvent(head), head...)
+		}
+
 	case rowlog.FormatEvent:
-		w.checksum = checksumBytes(body)
+		w.checksum, w.newLog = checksumBytes(body), true
 		w.clearRepeatedStart(header, head)
 
 	case rowlog.QueryEvent, rowlog.QueryCompressedEvent:
@@ -152,6 +161,20 @@ func (w *RelayWriter) queryEvent(original []byte, text string) []byte {
 	e := make([]byte, rowlog.HeaderSize+queryFixedSize+1)
 	copy(e, original[:rowlog.EndPosOffset+4])
 	return w.seal(append(e, text...))
+}
+
+// rotateEvent returns the event that resets the logical clock of MySQL's applier. It has the time, server and end position
+// of next.
+//
+// sequence_number starts again in each binary log, and MySQL 8.0 fails with error 1755 if it goes back without a rotate
+// event (Rotate_log_event::do_update_pos). That event must come from another server, and lack the relay log flag. A
+// transaction must follow it: at its next start, the applier would take a worker's later position for a gap to recover.
+func (w *RelayWriter) rotateEvent(next []byte) []byte {
+	e := make([]byte, rowlog.HeaderSize)
+	copy(e, next[:rowlog.EndPosOffset+4])
+	e[rowlog.TypeOffset] = rowlog.RotateEvent
+	e = binary.LittleEndian.AppendUint64(e, uint64(len(rowlog.Magic)))
+	return w.seal(append(e, "archive.000001"...))
 }
 
 // seal sets the length of an event that lacks its checksum, and appends that.
