@@ -301,14 +301,31 @@ func (m *faultMemory) lagConditions(obs *Observation, primary PrimaryFacts, now 
 	return []Condition{c}
 }
 
-// Lags returns the replication lag in seconds by node name, for every node whose fresh report has one. It leaves out
-// excludedNode.
+// Lags returns the replication lags that a row comparison waits for, in seconds by node name. It covers every node
+// whose fresh report has a lag, except excludedNode. It also leaves out other nodes that are behind by design, because
+// no wait would shrink their lag.
 func (v View) Lags(excludedNode string, maxAge time.Duration) map[string]float64 {
 	out := map[string]float64{}
 	for name, n := range v.Nodes {
-		if name != excludedNode && n.Fresh(maxAge) && n.LagSeconds != nil {
+		excluded := name == excludedNode || name != v.Self && v.isDelayed(name)
+		if !excluded && n.Fresh(maxAge) && n.LagSeconds != nil {
 			out[name] = *n.LagSeconds
 		}
 	}
 	return out
+}
+
+// isDelayed reports whether the named node is a delayed replica, or replicates through one.
+func (v View) isDelayed(name string) bool {
+	for range v.Nodes { // bounds the walk, because the sources may form a loop
+		n, known := v.Nodes[name]
+		if !known {
+			return false
+		}
+		if n.ReportedState().Has(Delayed) {
+			return true
+		}
+		name = SourceName(v, name)
+	}
+	return false
 }

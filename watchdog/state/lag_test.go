@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -239,5 +240,30 @@ func TestIgnoredMariaDBTransactionsAreNotLag(t *testing.T) {
 		if got := o.hasAll("2-1-9"); got != want {
 			t.Errorf("%s: %t", filters, got)
 		}
+	}
+}
+
+// A scan waits for the lags in View.Lags to shrink. A configured delay never does.
+func TestLagsLeaveOutConfiguredDelays(t *testing.T) {
+	view := View{Self: "db2", Nodes: map[string]NodeView{}}
+	add := func(name, source string, lag float64, conditions ...Condition) {
+		report := Report{Node: name, ServerUUID: name, Channels: 1, SourceUUID: source, LagSeconds: &lag, Conditions: conditions}
+		view.Nodes[name] = NodeView{Report: report, Alive: true, HasReport: true}
+	}
+	add("db2", "db1", 1)
+	add("db3", "db1", 3600, Condition{ID: Delayed, Span: 3600})
+	add("db4", "db3", 3601)
+	add("db5", "db2", 70)
+	add("db6", "db7", 6) // a replication loop
+	add("db7", "db6", 7)
+
+	want := map[string]float64{"db2": 1, "db5": 70, "db6": 6, "db7": 7}
+	if got := view.Lags("", time.Minute); !maps.Equal(got, want) {
+		t.Errorf("lags %v, want %v", got, want)
+	}
+
+	view.Self = "db4"
+	if got := view.Lags("", time.Minute); got["db4"] != 3601 {
+		t.Errorf("a node cannot compare its rows while it is behind, but its own lag is left out: %v", got)
 	}
 }
