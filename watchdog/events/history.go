@@ -43,6 +43,9 @@ func failoverEvents(r model.Record) []model.Event {
 	}
 	promoted := fmt.Sprintf("is the primary now: failover from %s%s; write downtime %s; %s",
 		r.Failover.From, requestedBy, state.FormatDuration(r.Ended.Sub(r.Started.Time)), r.Failover.DataLossMessage)
+	if r.Failover.SchemaWarning != "" {
+		promoted += "; " + r.Failover.SchemaWarning
+	}
 
 	return []model.Event{
 		{Time: r.Started, Node: r.Failover.From, Kind: model.EventPrimary, ID: r.ID, Text: "the primary failed: " + r.Failover.CauseMessage},

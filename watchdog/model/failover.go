@@ -126,6 +126,8 @@ type FailoverSummary struct {
 	AckedBy  string         `json:"acked_by" api:"always,public"`
 	// UnmanagedWarning names the replicas without a sidecar, and the statement that repoints them.
 	UnmanagedWarning string `json:"unmanaged_warning,omitempty"`
+	// SchemaWarning is as in [state.Failover].
+	SchemaWarning string `json:"schema_warning,omitempty"`
 }
 
 // FailoverRecord returns the history record of a completed failover.
@@ -151,6 +153,7 @@ func FailoverRecord(change state.RoleChange) Record {
 			Missing:          f.Missing,
 			AckedBy:          f.AckedBy,
 			UnmanagedWarning: f.UnmanagedWarning,
+			SchemaWarning:    f.SchemaWarning,
 		},
 	}
 }

@@ -61,6 +61,9 @@ func failoverEvent(change state.RoleChange) event {
 		text: fmt.Sprintf("Failover from %s to %s: %s. Write downtime %s; %s.", change.From, change.To,
 			f.CauseMessage(change.From), state.FormatDuration(f.WriteDowntime()), f.DataLossMessage(change.From)),
 	}
+	if f.SchemaWarning != "" {
+		e.text += " " + f.SchemaWarning + "."
+	}
 	if f.UnmanagedWarning != "" {
 		e.text += " " + f.UnmanagedWarning
 	}

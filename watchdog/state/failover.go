@@ -80,6 +80,8 @@ type Failover struct {
 	Exceptions Exceptions `json:"exceptions,omitzero" api:"-"`
 	// UnmanagedWarning tells operators how to repoint the old primary's replicas that have no sidecar.
 	UnmanagedWarning string `json:"unmanaged_warning,omitempty" api:"-"`
+	// SchemaWarning is set if the new primary was promoted although the schema check had failed on it.
+	SchemaWarning string `json:"schema_warning,omitempty" api:"-"`
 	// ManagedSemiSync is true if resilver managed semi-sync on the old primary.
 	ManagedSemiSync bool `json:"managed_semi_sync,omitempty" api:"-"`
 	// WritableAt is when the new primary became writable, and zero until then.

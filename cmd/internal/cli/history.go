@@ -175,6 +175,9 @@ func failoverRows(failover *model.FailoverSummary) [][]string {
 	if failover.MissingGTIDs != "" {
 		rows = append(rows, []string{"missing GTIDs", "at least " + failover.MissingGTIDs})
 	}
+	if failover.SchemaWarning != "" {
+		rows = append(rows, []string{"warning", failover.SchemaWarning})
+	}
 	if failover.UnmanagedWarning != "" {
 		rows = append(rows, []string{"warning", failover.UnmanagedWarning})
 	}

@@ -147,6 +147,9 @@ func printRecentFailover(w io.Writer, failover admin.RecentFailover, now state.S
 		safeFprintf(w, "  acknowledged by %s\n", failover.AckedBy)
 	}
 	printStatusFix(w, failover.Fix)
+	if failover.SchemaWarning != "" {
+		safeFprintf(w, "  %s\n", failover.SchemaWarning)
+	}
 	if failover.UnmanagedWarning != "" {
 		safeFprintf(w, "  %s\n", failover.UnmanagedWarning)
 	}

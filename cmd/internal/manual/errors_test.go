@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/healing/topology/promotion"
 	"resilver/watchdog/state"
 )
 
@@ -111,7 +112,7 @@ func otherConditionsTable(*testing.T) string {
 
 // allowedUsesTable shows what a replica may still be used for under each condition. Conditions with the same effect
 // share a row.
-func allowedUsesTable(*testing.T) string {
+func allowedUsesTable(t *testing.T) string {
 	var rows []string
 	idsByRow := map[string][]state.ID{}
 	for _, r := range state.ConditionDocs() {
@@ -132,18 +133,53 @@ func allowedUsesTable(*testing.T) string {
 			}
 		}
 
-		if idsByRow[row] == nil && strings.Count(row, "yes") < 5 {
+		row += " " + promotedByFailover(t, s) + " |"
+
+		if idsByRow[row] == nil && strings.Count(row, "yes") < 6 {
 			rows = append(rows, row)
 		}
 		idsByRow[row] = append(idsByRow[row], r.ID)
 	}
 
 	slices.SortStableFunc(rows, func(a, b string) int { return strings.Count(b, "yes") - strings.Count(a, "yes") })
-	text := "| Condition | Serves reads | Counts for `keep-serving` | Can be a donor | Counts as healthy for `--wipe-first` | [`/candidate`](reference.md#ports-and-routes) |\n|---|---|---|---|---|---|\n"
+	text := "| Condition | Serves reads | Counts for `keep-serving` | Can be a donor | Counts as healthy for `--wipe-first` | [`/candidate`](reference.md#ports-and-routes) | Promoted by a failover |\n|---|---|---|---|---|---|---|\n"
 	for _, row := range rows {
 		text += "| " + codeSpans(idsByRow[row]...) + " |" + row + "\n"
 	}
 	return text
+}
+
+// promotedByFailover says whether a failover promotes a replica in the state s. It ranks two such replicas.
+func promotedByFailover(t *testing.T, s state.State) string {
+	running := state.ThreadStatus{Running: state.ThreadRunning}
+	cluster := promotion.Cluster{Purpose: promotion.Failover, Primary: promotion.Primary{Name: "db1", ServerUUID: "db1"}}
+	for _, name := range []string{"db2", "db3"} {
+		n := promotion.Node{Name: name}
+		n.Report = state.Report{Reachable: true, Conditions: s.Conditions}
+		n.Observation = state.Observation{
+			Reachable: true, Flavor: "mariadb", VersionNumber: 101118, ServerUUID: name, ReadOnly: true, LogBin: true, LogUpdates: true,
+			Sources: []state.SourceStatus{{UUID: "db1", Receiver: running, Applier: running, AutoPosition: true}},
+		}
+		cluster.Replicas = append(cluster.Replicas, n)
+	}
+	ranking, err := promotion.Rank(cluster)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	switch best := ranking[0]; {
+	case s.Has(state.NotReplicating):
+		return "if its SQL thread runs"
+	case !best.Eligible(), s.Has("heir"), s.Has(state.SecondWriter): // those two are writable
+		return "no"
+	case best.SchemaDifference.Reason != "":
+		return "[if all replicas show the same](failover.md#schema-differences)"
+	case len(best.Drawbacks) > 0:
+		return "if no other is better"
+	case s.FailoverBlocker().ID != "": // the ranking takes such a condition from a probe, not from the report
+		return "no"
+	}
+	return "yes"
 }
 
 // codeSpans formats names as Markdown code, or returns a dash if there are none.

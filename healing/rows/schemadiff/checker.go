@@ -3,8 +3,12 @@ package schemadiff
 import (
 	"context"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,8 +38,9 @@ type Checker struct {
 	opts Options
 
 	mu      sync.Mutex
-	missing []string
-	dataID  string // the data that lacks them
+	missing []string // sorted
+	digest  string   // of missing
+	dataID  string   // the data that lacks them
 	primary string
 	since   state.Stamp
 }
@@ -58,6 +63,9 @@ const dutyCycleDivisor = 200
 // settingsPollInterval is how soon a changed interval takes effect.
 const settingsPollInterval = time.Minute
 
+// recheckPause is the pause between checks while the reported differences are those from a former primary.
+const recheckPause = 10 * time.Second
+
 // Run periodically compares this replica's schema with the primary's, until ctx is cancelled. A random offset keeps the
 // nodes from all checking at the same time.
 func (c *Checker) Run(ctx context.Context) error {
@@ -69,6 +77,9 @@ func (c *Checker) Run(ctx context.Context) error {
 		wait := settingsPollInterval
 		if interval := c.opts.Interval(); interval > 0 {
 			period := max(time.Duration(jitter*float64(interval)), dutyCycleDivisor*lastDuration)
+			if c.resultPredatesPrimary() {
+				period = min(period, lastDuration+recheckPause)
+			}
 			wait = min(wait, period-time.Since(lastStart))
 		}
 		if wait > 0 {
@@ -85,6 +96,16 @@ func (c *Checker) Run(ctx context.Context) error {
 		lastDuration = time.Since(lastStart)
 		jitter = 0.9 + rand.Float64()/5
 	}
+}
+
+// resultPredatesPrimary reports whether this node has differences from a node that is no longer the primary. They keep
+// it out of service, although the new primary may have the same schema as this node.
+func (c *Checker) resultPredatesPrimary() bool {
+	primary := state.RoleOf(c.opts.Cluster.View(), c.opts.Node, c.opts.MaxReportAge).Primary
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.missing) > 0 && primary != "" && primary != c.primary
 }
 
 // check compares this replica's schema with the primary's once, and stores which tables and other schema objects are
@@ -138,17 +159,20 @@ func (c *Checker) observe(ctx context.Context) (state.Observation, error) {
 }
 
 // record stores which of the primary's schema objects, such as tables, are missing or different on this node. It logs a
-// warning if there are some and the previous check found none.
+// warning if there are some, unless the previous check found the same.
 func (c *Checker) record(dataID, primary string, missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	if len(missing) > 0 && len(c.missing) == 0 {
 		c.since = state.StampOf(time.Now())
+	}
+	if len(missing) > 0 && !slices.Equal(missing, c.missing) {
 		c.opts.Logger.Warn("schema check: objects on the primary are missing or different on this node",
 			"primary", primary, "missing", model.AbbreviateList(missing))
 	}
 	c.missing = missing
+	c.digest = fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(strings.Join(missing, "\n"))))
 	c.dataID = dataID
 	c.primary = primary
 }
@@ -161,5 +185,11 @@ func (c *Checker) DataCondition() *state.Condition {
 	if len(c.missing) == 0 || c.dataID != c.opts.DataID() {
 		return nil
 	}
-	return &state.Condition{ID: state.ObjectsMissing, Since: c.since, Node: c.primary, Quoted: model.AbbreviateList(c.missing)}
+	return &state.Condition{
+		ID:     state.ObjectsMissing,
+		Since:  c.since,
+		Node:   c.primary,
+		Digest: c.digest,
+		Quoted: model.AbbreviateList(c.missing),
+	}
 }

@@ -95,11 +95,13 @@ func forConnection(statement string, obs *state.Observation) string {
 }
 
 // checkConditions fails if the replica's status shows a problem (a condition) that forbids its promotion. It ignores
-// crashes and errant transactions, which checkCrash and checkErrant handle.
+// crashes, errant transactions and a schema difference that all replicas share, which checkCrash, checkErrant and
+// checkSchema handle.
 func (p *planner) checkConditions(c *Candidate) Finding {
 	s := c.state
 	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(found state.Condition) bool {
-		return found.ID == state.CrashUnverified || found.ID == state.ErrantTransactions
+		shared := found.ID == state.ObjectsMissing && c.SchemaDifference.Reason != ""
+		return shared || found.ID == state.CrashUnverified || found.ID == state.ErrantTransactions
 	})
 
 	var blockers []state.Condition

@@ -112,6 +112,8 @@ type Candidate struct {
 	// LoginFailed and LoginUntested name a node that cannot, or may not be able to, log in to it after a failover.
 	LoginFailed   Finding
 	LoginUntested Finding
+	// SchemaDifference is set if a failover may promote it although the schema check has failed on it.
+	SchemaDifference Finding
 
 	// BetterLag is set if Advice refuses this replica only because another ranks higher. It is the lag
 	// of that other replica. A caller with a lower lag limit cannot use that one, and may use this one.
@@ -165,6 +167,7 @@ func Rank(cluster Cluster) (Ranking, error) {
 		unusable := func(source *Candidate) bool { return p.cannotFetchReason(c, source) != "" }
 		c.UnusableSources = p.candidates.Reachable().Filter(unusable).Names()
 		c.SemiSyncReplicas = p.semiSyncReplicas(c)
+		c.SchemaDifference = p.sharedSchemaDifference(c)
 	}
 
 	for _, c := range p.candidates {

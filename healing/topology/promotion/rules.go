@@ -79,6 +79,11 @@ var rules = []rule{
 	},
 	{
 		guard:    GuardCandidate,
+		check:    (*planner).checkSchema,
+		severity: severities{Switchover: ignored, Failover: ranksLower, Advice: ignored},
+	},
+	{
+		guard:    GuardCandidate,
 		check:    (*planner).checkCrash,
 		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},
 	},

@@ -345,6 +345,7 @@ func (p *failoverPlan) roleChange(stage state.Stage) state.RoleChange {
 		change.FromWasPromoted = before.FromWasPromoted
 		change.To = p.candidate
 		change.Failover.UnmanagedWarning = p.unmanagedWarning(p.candidate)
+		change.Failover.SchemaWarning = p.ranking.ByName(p.candidate).SchemaDifference.Reason
 		change.Position = p.replicas[p.candidate].Observation.Executed
 	}
 

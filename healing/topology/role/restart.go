@@ -404,6 +404,7 @@ func (r *Reconciler) handOverRestarted(
 		Exceptions:  r.exceptionsToRecord(record.Exceptions()),
 	}
 	change.Failover.UnmanagedWarning = check.unmanagedWarning(next.Name)
+	change.Failover.SchemaWarning = next.SchemaDifference.Reason
 	if check.intact() && check.crashLoop {
 		change.Failover.Cause = state.CrashLoop
 	}
