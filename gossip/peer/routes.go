@@ -206,10 +206,15 @@ type objectsResponse struct {
 	Objects []string `json:"objects"`
 }
 
+// hashFormatFactor places a snapshot's hash format above the digits of the server's version number. Release 0.6 knows
+// no formats, and would report every hash of another one as a difference. This way it sees another release series, and
+// compares only which objects exist.
+const hashFormatFactor = 100_000_000
+
 // schemaResponse is the wire form of a [model.SchemaSnapshot].
 type schemaResponse struct {
 	Flavor         string       `json:"flavor"`
-	VersionNumber  int          `json:"version_number"`
+	VersionNumber  int          `json:"version_number"` // includes the hash format; see hashFormatFactor
 	ServerID       uint32       `json:"server_id"`
 	Executed       string       `json:"executed"`
 	BinlogDoDB     []string     `json:"logged,omitempty"`
@@ -227,7 +232,7 @@ type objectHash struct {
 func newSchemaResponse(snapshot model.SchemaSnapshot) schemaResponse {
 	response := schemaResponse{
 		Flavor:         snapshot.Flavor,
-		VersionNumber:  snapshot.VersionNumber,
+		VersionNumber:  snapshot.HashFormat*hashFormatFactor + snapshot.VersionNumber,
 		ServerID:       snapshot.ServerID,
 		Executed:       snapshot.Executed,
 		BinlogDoDB:     snapshot.BinlogDoDB,
@@ -244,7 +249,8 @@ func newSchemaResponse(snapshot model.SchemaSnapshot) schemaResponse {
 func (r schemaResponse) toSnapshot() model.SchemaSnapshot {
 	snapshot := model.SchemaSnapshot{
 		Flavor:         r.Flavor,
-		VersionNumber:  r.VersionNumber,
+		VersionNumber:  r.VersionNumber % hashFormatFactor,
+		HashFormat:     r.VersionNumber / hashFormatFactor,
 		ServerID:       r.ServerID,
 		Executed:       r.Executed,
 		BinlogDoDB:     r.BinlogDoDB,

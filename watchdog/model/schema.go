@@ -37,6 +37,8 @@ type SchemaSnapshot struct {
 	// these filter out.
 	BinlogDoDB     []string `json:"Logged"`
 	BinlogIgnoreDB []string `json:"Unlogged"`
+	// HashFormat identifies how the sidecar has computed Hashes. Hashes of different formats cannot be compared.
+	HashFormat int
 	// Hashes holds a hash of each definition. A table's hash has eight digits per column.
 	Hashes map[SchemaObject]string `json:"Defined"`
 }
@@ -64,11 +66,13 @@ func (s SchemaSnapshot) Without(names []string) SchemaSnapshot {
 }
 
 // UnchangedIn returns a copy of s with only the database objects (tables, indexes, routines and so on) that have the
-// same definition in a later snapshot of the same server.
+// same definition in a later snapshot of the same server. If its sidecar has changed the hash format in between,
+// every object that still exists counts as unchanged, so that it is still checked.
 func (s SchemaSnapshot) UnchangedIn(later SchemaSnapshot) SchemaSnapshot {
 	unchanged := map[SchemaObject]string{}
 	for object, hash := range s.Hashes {
-		if laterHash, exists := later.Hashes[object]; exists && laterHash == hash {
+		laterHash, exists := later.Hashes[object]
+		if exists && (laterHash == hash || s.HashFormat != later.HashFormat) {
 			unchanged[object] = hash
 		}
 	}
@@ -79,12 +83,13 @@ func (s SchemaSnapshot) UnchangedIn(later SchemaSnapshot) SchemaSnapshot {
 // Missing describes the database objects (tables, indexes, routines and so on) in the primary's snapshot s that the
 // other server lacks or defines differently. Extra objects and extra trailing columns on the other server are allowed.
 //
-// Release series, such as 8.0 and 8.4, format the same definition differently. So if the servers differ in series, only
-// absent objects count. A table that was altered on the other server ahead of the primary is reported, because it looks
-// the same as a wrong one.
+// Release series, such as 8.0 and 8.4, format the same definition differently. So if the servers differ in series, or
+// their sidecars in the hash format, only absent objects count. A table that was altered on the other server ahead of
+// the primary is reported, because it looks the same as a wrong one.
 func (s SchemaSnapshot) Missing(other SchemaSnapshot) []string {
 	sameSeries := s.Flavor == other.Flavor && s.VersionNumber/100 == other.VersionNumber/100
-	matchedKeys := s.matchUnnamedKeys(other, sameSeries)
+	comparableHashes := sameSeries && s.HashFormat == other.HashFormat
+	matchedKeys := s.matchUnnamedKeys(other, comparableHashes)
 
 	var problems []string
 	for object, hash := range s.Hashes {
@@ -100,7 +105,7 @@ func (s SchemaSnapshot) Missing(other SchemaSnapshot) []string {
 		compatible := otherHash == hash || object.Kind == "table" && strings.HasPrefix(otherHash, hash)
 
 		switch {
-		case exists && sameSeries && !compatible:
+		case exists && comparableHashes && !compatible:
 			problems = append(problems, object.String()+" has a different definition")
 		case !exists && !s.parentMissing(object, other):
 			problems = append(problems, object.String()+" is missing")
@@ -130,13 +135,12 @@ func (s SchemaSnapshot) isUnnamedKey(object SchemaObject) bool {
 
 // matchUnnamedKeys returns the unnamed foreign keys of s that have a counterpart in the same table in other. An unnamed
 // key is one whose name MariaDB has generated. The closest matches are paired first, so that the key left over is the
-// one that is really missing. sameSeries says that both servers run the same release series. If they do not,
-// definitions cannot be compared, and any two keys of a table may be paired.
-func (s SchemaSnapshot) matchUnnamedKeys(other SchemaSnapshot, sameSeries bool) map[SchemaObject]bool {
+// one that is really missing. Unless comparableHashes is set, any two keys of a table may be paired.
+func (s SchemaSnapshot) matchUnnamedKeys(other SchemaSnapshot, comparableHashes bool) map[SchemaObject]bool {
 	rules := []func(ours, theirs SchemaObject) bool{
 		func(ours, theirs SchemaObject) bool { return s.Hashes[ours] == other.Hashes[theirs] && ours == theirs },
 		func(ours, theirs SchemaObject) bool { return s.Hashes[ours] == other.Hashes[theirs] },
-		func(_, _ SchemaObject) bool { return !sameSeries },
+		func(_, _ SchemaObject) bool { return !comparableHashes },
 	}
 
 	matched := map[SchemaObject]bool{}

@@ -13,6 +13,10 @@ import (
 // schemaReadTimeout allows for a server with several hundred thousand tables.
 const schemaReadTimeout = 100 * time.Second
 
+// hashFormat is the [model.SchemaSnapshot.HashFormat] of this release. Raise it whenever a change to the queries gives
+// an existing object another hash.
+const hashFormat = 1
+
 // SchemaSnapshot lists the tables, routines and other schema objects in user schemas, with a hash of each one's
 // definition. It needs the same privileges as [Server.Objects], and takes long on a server with many tables.
 //
@@ -23,6 +27,7 @@ func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, erro
 		snapshot := model.SchemaSnapshot{
 			Flavor:        ss.version.flavor,
 			VersionNumber: ss.version.number,
+			HashFormat:    hashFormat,
 			Hashes:        map[model.SchemaObject]string{},
 		}
 		if err := ss.requireListingPrivileges(ctx, what); err != nil {
@@ -94,9 +99,21 @@ func splitSchemaList(list string) []string {
 
 // columnHashesQuery selects a hash for each column, in the order of the columns in their table. It omits my_row_id, the
 // invisible primary key that MySQL may add as the first column on a replica although the source's table lacks it.
+//
+// It also omits what replication does not keep equal. A replica creates the table of a CREATE TABLE ... AS SELECT from
+// the text of SHOW CREATE TABLE, while the source derives it from the query. These can then differ:
+//   - the precision of a FLOAT or DOUBLE that has no scale, which on the source is the expression's display width;
+//   - on MariaDB, whether a nullable column has no default or the default NULL;
+//   - on MySQL, the text of a default expression, which the source can omit.
+//
+// The value of a TIMESTAMP's default is left out too. MySQL shows it in the time zone of the session that last rebuilt
+// the table.
 const columnHashesQuery = `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS tab,
-		CRC32(CONCAT_WS('|', COLUMN_NAME, DATA_TYPE, IS_NULLABLE, COALESCE(COLUMN_DEFAULT, '-'), CHARACTER_MAXIMUM_LENGTH,
-			NUMERIC_PRECISION, NUMERIC_SCALE, DATETIME_PRECISION, COLLATION_NAME, COLUMN_TYPE LIKE '%unsigned%',
+		CRC32(CONCAT_WS('|', COLUMN_NAME, DATA_TYPE, IS_NULLABLE,
+			CASE WHEN EXTRA LIKE '%DEFAULT_GENERATED%' THEN '()' WHEN COALESCE(COLUMN_DEFAULT, 'NULL') = 'NULL' THEN '-'
+				WHEN DATA_TYPE = 'timestamp' THEN '?' ELSE COLUMN_DEFAULT END,
+			CHARACTER_MAXIMUM_LENGTH, IF(DATA_TYPE IN ('float', 'double') AND NUMERIC_SCALE IS NULL, NULL, NUMERIC_PRECISION),
+			NUMERIC_SCALE, DATETIME_PRECISION, COLLATION_NAME, COLUMN_TYPE LIKE '%unsigned%',
 			IF(DATA_TYPE IN ('enum', 'set'), COLUMN_TYPE, ''), EXTRA LIKE '%auto_increment%', GENERATION_EXPRESSION)) AS hash
 	FROM information_schema.COLUMNS WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')
 		AND TABLE_SCHEMA NOT LIKE '#mysql50#%' AND NOT (COLUMN_NAME = 'my_row_id' AND EXTRA LIKE '%INVISIBLE%')

@@ -12,7 +12,7 @@ import (
 // change before the next. The server must already have sampleObjects.
 func checkSchemaChangesAreDetected(t *testing.T, n *node) {
 	t.Helper()
-	n.mustExec(t, `CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, day DATE, note VARCHAR(20) DEFAULT 'x', parent INT, half INT AS (parent / 2) VIRTUAL,
+	n.mustExec(t, `CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, day DATE, note VARCHAR(20) DEFAULT 'x', parent INT, half INT AS (parent / 2) VIRTUAL, price DOUBLE,
 		KEY by_day (day, note(5)), CONSTRAINT up FOREIGN KEY (parent) REFERENCES shop.orders (id), CONSTRAINT few CHECK (parent < 9)) ENGINE=InnoDB`)
 	read := func() model.SchemaSnapshot {
 		s, err := n.server.SchemaSnapshot(t.Context())
@@ -56,6 +56,9 @@ func checkSchemaChangesAreDetected(t *testing.T, n *node) {
 		{"ALTER TABLE shop.orders DROP CONSTRAINT few", "ALTER TABLE shop.orders ADD CONSTRAINT few CHECK (parent < 9)", "constraint shop.orders.few is missing"},
 		{"ALTER TABLE shop.orders MODIFY note VARCHAR(21) DEFAULT 'x'", "ALTER TABLE shop.orders MODIFY note VARCHAR(20) DEFAULT 'x'", "table shop.orders has a different definition"},
 		{"ALTER TABLE shop.orders MODIFY note VARCHAR(20) DEFAULT 'x' FIRST", "ALTER TABLE shop.orders MODIFY note VARCHAR(20) DEFAULT 'x' AFTER day", "table shop.orders has a different definition"},
+		{"ALTER TABLE shop.orders ALTER note SET DEFAULT 'y'", "ALTER TABLE shop.orders ALTER note SET DEFAULT 'x'", "table shop.orders has a different definition"},
+		{"ALTER TABLE shop.orders MODIFY price FLOAT", "ALTER TABLE shop.orders MODIFY price DOUBLE", "table shop.orders has a different definition"},
+		{"ALTER TABLE shop.orders MODIFY price DOUBLE(22,2)", "ALTER TABLE shop.orders MODIFY price DOUBLE", "table shop.orders has a different definition"},
 		{"DROP FUNCTION shop.f", "CREATE FUNCTION shop.f() RETURNS INT DETERMINISTIC RETURN 7", "function shop.f is missing"},
 		{"DROP EVENT shop.e", "CREATE EVENT shop.e ON SCHEDULE EVERY 1 DAY DO SELECT 2", "event shop.e is missing"},
 		{"DROP VIEW shop.v", "CREATE VIEW shop.v AS SELECT id FROM shop.m", "view shop.v is missing"},
