@@ -10,7 +10,8 @@ import (
 	"resilver/watchdog/sys/testtier"
 )
 
-// sampleColumns has a column of every type, and every kind of default. Each engine rejects some of them.
+// sampleColumns has a column of every type, and every kind of default. Each engine rejects some of them. VECTOR
+// is left out: for an expression on one, MySQL 9.7 logs a column type that stops the replica.
 var sampleColumns = []string{
 	"TINYINT", "BOOL", "SMALLINT UNSIGNED", "MEDIUMINT", "INT NOT NULL DEFAULT 7", "INT(4) ZEROFILL", "BIGINT", "BIGINT UNSIGNED",
 	"DECIMAL(10,2) DEFAULT 1.5", "DECIMAL(65,30)", "DECIMAL(5,0) UNSIGNED", "FLOAT", "FLOAT DEFAULT 1.2345678", "FLOAT(7,3) DEFAULT 1.1",
@@ -72,9 +73,6 @@ var otherDefinitions = []string{
 	"CREATE TEMPORARY TABLE scratch AS SELECT AVG(d), 1e0, NULL FROM parent",
 	"CREATE TABLE like_temporary LIKE scratch",
 	"DROP TEMPORARY TABLE scratch",
-	// Expressions on a VECTOR are left out: MySQL 9.7 logs a column for them that stops the replica.
-	"CREATE TABLE vectors (v VECTOR(3))",
-	"CREATE TABLE from_vectors AS SELECT v FROM vectors",
 	"CREATE SEQUENCE numbers",
 	"CREATE TABLE numbered (id BIGINT DEFAULT NEXTVAL(numbers))",
 	"CREATE VIEW averages AS SELECT v, AVG(d) a, 'ä' FROM parent GROUP BY v",
