@@ -141,6 +141,9 @@ func (r *Rebuild) Run() (ended bool) {
 	if err == nil && critical != nil && !r.repaired {
 		err = r.runSwapJob(critical)
 	}
+	if err != nil && !errors.Is(err, ErrStopping) {
+		r.resumeThreads() // before the outcome is recorded
+	}
 	return r.finish(err)
 }
 

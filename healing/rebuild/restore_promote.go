@@ -11,7 +11,6 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
-	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -26,23 +25,28 @@ const (
 // errNotPromoted means that a restore has not made this node the primary, and never will.
 var errNotPromoted = errors.New("the restored server was not promoted")
 
-// fenceCluster records the restore in Raft, and waits until the primary has fenced itself. From then on no failover
-// starts. If this rebuild ends without a promotion, the release of its lease makes the primary writable again.
+// fenceCluster prepares this node for the swap, records the restore in Raft, and waits until the primary has fenced
+// itself. From then on no failover starts. If this rebuild ends without a promotion, the release of its lease makes
+// the primary writable again.
 func (r *Rebuild) fenceCluster(ctx context.Context) error {
-	// Writes are not stopped for a swap that would be refused.
-	if err := r.requireGuards(ctx, policy.BeforeOffline, allFacts); err != nil {
-		return err
-	}
-
 	defer r.setWaiting("", "")
 	for {
-		err := r.opts.Leases.BeginRestore(ctx, r.journal.Token, r.restoreRecord())
+		err := r.whyRestoreMustWait()
+		if err == nil {
+			// Writes are not stopped for a swap that would fail or wait.
+			if err := r.prepareToGoOffline(ctx); err != nil {
+				return err
+			}
+			err = r.opts.Leases.BeginRestore(ctx, r.journal.Token, r.restoreRecord())
+		}
 		if _, refused := errors.AsType[*model.Refusal](err); refused {
 			return outcomef(errCancelled, "%w", err)
 		}
 		if err == nil {
 			break
 		}
+
+		r.releaseThreads() // a failover may need what only this node's relay log has
 		r.setWaiting(err.Error(), "")
 		if cause := r.sleep(ctx, clusterPollInterval); cause != nil {
 			return errors.Join(cause, err)
@@ -50,6 +54,18 @@ func (r *Rebuild) fenceCluster(ctx context.Context) error {
 	}
 	r.opts.Failpoint("fence.recorded")
 	return r.awaitFenced(ctx)
+}
+
+// whyRestoreMustWait returns an error if the restore cannot be recorded in Raft now.
+func (r *Rebuild) whyRestoreMustWait() error {
+	cluster := r.opts.Leases.State()
+	switch {
+	case !cluster.Quorum:
+		return model.ErrNoQuorum
+	case cluster.Primary.ChangeInProgress() && cluster.Primary.Restoring() == nil:
+		return errors.New("a switchover or failover is in progress")
+	}
+	return nil
 }
 
 // awaitFenced waits until the primary has recorded that it is fenced, and journals what it has handed over.

@@ -53,9 +53,8 @@ func (r *Rebuild) recordFinalState() error {
 }
 
 // enterCritical takes the rebuild past its point of no return, after which an operator can no longer cancel it. It
-// first runs all checks that are possible while the server is online. It then takes the node out of semi-sync
-// replication, and takes control of the replication threads. Finally it moves the cluster's rebuild lease to its
-// critical phase, in which no other node can be rebuilt.
+// prepares the server to go offline, and then moves the cluster's rebuild lease to its critical phase, in which no
+// other node can be rebuilt.
 func (r *Rebuild) enterCritical(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -69,15 +68,7 @@ func (r *Rebuild) enterCritical(ctx context.Context) error {
 	// After a cancellation, report its cause instead of the error of the interrupted call.
 	rootCause := func(err error) error { return cmp.Or(context.Cause(r.ctx), context.Cause(ctx), err) }
 
-	if err := r.checkBeforeOffline(ctx, policy.BeforeOffline); err != nil {
-		return rootCause(err)
-	}
-
-	if err := r.leaveSemiSync(ctx); err != nil {
-		return rootCause(err)
-	}
-
-	if err := r.holdThreads(ctx); err != nil {
+	if err := r.prepareToGoOffline(ctx); err != nil {
 		return rootCause(err)
 	}
 
@@ -90,6 +81,22 @@ func (r *Rebuild) enterCritical(ctx context.Context) error {
 		return rootCause(err)
 	}
 	return nil
+}
+
+// prepareToGoOffline does all that can fail or take long while the server is still online. It runs the checks, takes the
+// node out of semi-sync replication, takes control of the replication threads, and ends the SQL thread's transaction.
+// It can be repeated.
+func (r *Rebuild) prepareToGoOffline(ctx context.Context) error {
+	if err := r.checkBeforeOffline(ctx, policy.BeforeOffline); err != nil {
+		return err
+	}
+	if err := r.leaveSemiSync(ctx); err != nil {
+		return err
+	}
+	if err := r.holdThreads(ctx); err != nil {
+		return err
+	}
+	return r.quiesceApplier(ctx)
 }
 
 // checkBeforeOffline evaluates the safety checks of stage, updates the journal's list of tablespaces and reserves disk

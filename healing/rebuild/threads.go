@@ -2,8 +2,13 @@ package rebuild
 
 import (
 	"context"
+	"fmt"
+	"sync"
+	"time"
 
 	"resilver/healing/node/threads"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/stall"
 )
 
 // holdThreads takes exclusive control of the replication threads until the rebuild ends, so that no other part of the
@@ -22,6 +27,47 @@ func (r *Rebuild) holdThreads(ctx context.Context) error {
 		return outcomef(errCancelled, "%w", err)
 	}
 	return nil
+}
+
+// quiesceApplier returns once the SQL thread no longer keeps the live server from being taken offline. The server stays
+// in service meanwhile. The caller must hold the threads, and releasing them starts a stopped SQL thread again.
+func (r *Rebuild) quiesceApplier(ctx context.Context) error {
+	if r.facts.Down != nil {
+		return nil
+	}
+
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { r.reportApplierWork(watchCtx) })
+	err := r.opts.Server.QuiesceApplier(ctx, r.threads.WillInterruptApplier)
+	stopWatching()
+	watcher.Wait()
+
+	if err != nil {
+		return fmt.Errorf("wait for the SQL thread's transaction: %w; see `SHOW PROCESSLIST` on %s, and retry when that transaction has ended", err, r.opts.Node)
+	}
+	return nil
+}
+
+// reportApplierWork shows in the status that the rebuild waits for the SQL thread, until ctx ends. The rows of a
+// rollback count as progress.
+func (r *Rebuild) reportApplierWork(ctx context.Context) {
+	defer r.setActivity(stall.Status{})
+
+	started := time.Now()
+	var rows uint64
+	for retry.Wait(ctx, time.Second) == nil {
+		work, err := r.opts.Server.ApplierWork(ctx)
+		if err != nil {
+			continue
+		}
+		stall.Report(ctx, stall.Status{
+			Activity: "the end of the SQL thread's transaction",
+			Elapsed:  time.Since(started),
+			Advanced: work.RowsModified != rows,
+		})
+		rows = work.RowsModified
+	}
 }
 
 // holdThreadsForRepair takes control of the replication threads for a row repair. The control is not exclusive: a
@@ -46,6 +92,14 @@ func (r *Rebuild) releaseThreads() {
 	if r.threads != nil {
 		r.threads.Close(r.processCtx)
 		r.threads = nil
+	}
+}
+
+// resumeThreads starts the replication threads that the rebuild has stopped, if it has control of them. If that fails,
+// their owner keeps trying once they are released.
+func (r *Rebuild) resumeThreads() {
+	if r.threads != nil {
+		_ = r.threads.Resume(r.processCtx)
 	}
 }
 

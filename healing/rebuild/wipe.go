@@ -113,6 +113,9 @@ func (r *Rebuild) prepareWipe(ctx context.Context) error {
 	if err := r.leaveSemiSync(ctx); err != nil {
 		return err
 	}
+	if err := r.quiesceApplier(ctx); err != nil {
+		return err
+	}
 	if err := r.saveRuntimeSettings(ctx); err != nil {
 		return err
 	}

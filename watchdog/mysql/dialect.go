@@ -54,7 +54,9 @@ type dialect interface {
 	isOffline(now AccessState) bool
 	// listBlockers returns the backups, and the sessions for which the global read lock would now have to wait.
 	listBlockers(ctx context.Context, ss *session) ([]Blocker, error)
-	// takeLock takes the global read lock, which is the last step of TakeOffline.
+	// quiesceApplier keeps a running applier from blocking takeLock; see [Server.QuiesceApplier].
+	quiesceApplier(ctx context.Context, ss *session, willStop func() error) error
+	// takeLock takes a lock that blocks all commits, which is the last step of TakeOffline.
 	takeLock(ctx context.Context, lock *OfflineLock) error
 	// restoreAccessStatements returns the statements that lift the restrictions which were not in effect before.
 	restoreAccessStatements(before AccessState) []statement

@@ -57,10 +57,11 @@ func (mySQL) accessVariables(ctx context.Context, ss *session) (AccessState, err
 // user who promotes the server. The lock lasts until [OfflineLock.Undo], [OfflineLock.Release] or mysqld's exit.
 //
 // MariaDB has neither variable, so read_only is set and clients are disconnected instead. New clients can connect
-// and read. The lock blocks their writes, even if they have READ_ONLY ADMIN.
+// and read. The lock there is BACKUP STAGE BLOCK_COMMIT. With READ_ONLY ADMIN they can begin a write, but get no OK for
+// it, unless it is an unlogged write to a MEMORY table, which no restart keeps.
 type OfflineLock struct {
 	server  *Server
-	session *session    // holds the global read lock
+	session *session    // holds the lock
 	before  AccessState // what Undo restores
 }
 

@@ -14,10 +14,17 @@ func (l *OfflineLock) takeGlobalReadLock(ctx context.Context) error {
 	return l.session.exec(ctx, changeTimeout, "take the global read lock", "FLUSH TABLES WITH READ LOCK")
 }
 
-// takeLock takes the global read lock. Unlike the MySQL version, it neither waits for nor kills the sessions that block
+// takeLock takes the backup lock that blocks commits. Unlike the MySQL version, it does not kill the sessions that block
 // the lock. That is unnecessary on MariaDB, where a lock request that times out has delayed only writers.
 func (mariaDB) takeLock(ctx context.Context, lock *OfflineLock) error {
-	return lock.takeGlobalReadLock(ctx)
+	timeout := changeTimeout
+	if lock.server.isApplying(ctx) {
+		timeout = 0 // the applier may have begun another statement that cannot be rolled back
+	}
+	if err := lock.session.blockNonTransactionalWrites(ctx, timeout); err != nil {
+		return err
+	}
+	return lock.session.exec(ctx, changeTimeout, "block commits", "BACKUP STAGE BLOCK_COMMIT")
 }
 
 // takeLock takes the global read lock. It first waits for the end of the blocking sessions that began before

@@ -31,7 +31,7 @@ import (
 // TakeOffline is for a server whose data is about to be replaced.
 //   - It also stops the I/O thread and, on MySQL, sets offline_mode.
 //   - It fails if a server that was read-only has been made writable in the meantime.
-//   - It keeps the global read lock on both engines. It is the only one that undoes its changes after an error.
+//   - It keeps a lock that blocks all commits. It is the only one that undoes its changes after an error.
 
 // clientGracePeriod is how long clients may block setting the server read-only before SetReadOnly disconnects them
 // or Demote fails.
@@ -329,9 +329,9 @@ func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error
 	return ss.anySessionMatches(ctx, []uint64{id}, processInfo.waitsForLock)
 }
 
-// TakeOffline stops the I/O thread, sets the server read-only and offline, and takes the global read lock; see
+// TakeOffline stops the I/O thread, sets the server read-only and offline, and blocks all commits; see
 // [OfflineLock]. before must hold the server's earlier settings. If a statement fails or times out, TakeOffline
-// restores them, and returns an error that names the statement.
+// restores them, and returns an error that names the statement. Call [Server.QuiesceApplier] first.
 func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
 	// The locking session needs the account's current privileges: offline_mode disconnects sessions that began
 	// before CONNECTION_ADMIN was granted.
@@ -349,7 +349,7 @@ func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineL
 	return lock, nil
 }
 
-// acquire stops the I/O thread, sets the server offline and takes the global read lock, in that order.
+// acquire stops the I/O thread, sets the server offline and takes the lock, in that order.
 func (l *OfflineLock) acquire(ctx context.Context) error {
 	engine := l.session.version
 	if err := l.session.exec(ctx, changeTimeout, "set timeouts for the locking session", "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"); err != nil {

@@ -30,6 +30,7 @@ type Server interface {
 
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	Blockers(ctx context.Context) ([]mysql.Blocker, error)
+	QuiesceApplier(ctx context.Context, willStop func() error) error
 	TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error)
 	RestoreAccess(ctx context.Context, before mysql.AccessState) error
 	BringOnline(ctx context.Context, before mysql.Persisted, wasOffline bool) error
@@ -97,8 +98,8 @@ type WriteBlock interface {
 // LiveServer implements Server for a running mysqld.
 type LiveServer struct{ *mysql.Server }
 
-// TakeOffline stops the I/O thread, sets the server read-only and in offline_mode, and takes the global read lock. It
-// returns that lock. After a failure it restores the server's earlier settings, which the caller passes as original.
+// TakeOffline stops the I/O thread, sets the server read-only and in offline_mode, and blocks all commits. It
+// returns the lock. After a failure it restores the server's earlier settings, which the caller passes as original.
 // See [mysql.Server.TakeOffline].
 func (l LiveServer) TakeOffline(ctx context.Context, original mysql.AccessState) (WriteBlock, error) {
 	lock, err := l.Server.TakeOffline(ctx, original)

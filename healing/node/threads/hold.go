@@ -48,6 +48,12 @@ func (h *Hold) Bind(ctx context.Context) (context.Context, context.CancelCauseFu
 // methods of this package.
 func (h *Hold) WillStop(threads Set) error { return h.saveRecord(Record{Stopped: threads}) }
 
+// WillInterruptApplier is [Hold.WillStop] for an applier that may take long to stop. If it still runs when it is to be
+// started again, the owner first waits for it to stop, so that it does not stop afterwards without a record.
+func (h *Hold) WillInterruptApplier() error {
+	return h.saveRecord(Record{Stopped: Set{Applier: true}, Until: true})
+}
+
 // WillChangeSource records that the replication source is about to be changed, so that the change can be completed
 // after a crash of the sidecar. The record stays until [Owner.Forget].
 func (h *Hold) WillChangeSource(change SourceChange) error {

@@ -32,7 +32,7 @@ const (
 type Record struct {
 	// Stopped are the threads that the holder may have stopped, and that must be started again.
 	Stopped Set `json:"stopped,omitzero"`
-	// Until is set if the applier may be running with an UNTIL condition.
+	// Until is set if the applier may be running, but is bound to stop: it has an UNTIL condition, or is rolling back.
 	Until bool `json:"until,omitempty"`
 	// Primary is the recorded primary when the hold was taken; empty if unknown.
 	Primary string `json:"primary,omitempty"`

@@ -65,6 +65,8 @@ func (s serverClient) AccessState(context.Context) (mysql.AccessState, error) {
 	return callFor[mysql.AccessState](s.rpcClient, "Openness")
 }
 
+func (s serverClient) QuiesceApplier(context.Context, func() error) error { return nil }
+
 func (s serverClient) TakeOffline(_ context.Context, before mysql.AccessState) (mysqld.WriteBlock, error) {
 	return s, call(s.rpcClient, "CloseToClients", before)
 }
