@@ -45,6 +45,10 @@ func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 	}
 
 	readiness := plan.readiness()
+	if wait := r.backlogs.forecastWait(plan.ranking, time.Now()); wait.Reason != "" && readiness.Ready {
+		readiness.Reason = wait.Reason
+		readiness.Fix = wait.Fix
+	}
 	if obstacle := r.SemiSyncObstacle(); obstacle != nil && readiness.Reason == "" {
 		readiness.Reason = state.WholeLine("policy.semi_sync is not in effect, because " + obstacle.Reason)
 		readiness.Fix = "run `resilver doctor`"

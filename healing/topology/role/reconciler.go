@@ -39,6 +39,7 @@ type Reconciler struct {
 	healers       atomic.Int32 // callers of LeaveSemiSync that have not rejoined
 	history       primaryHistory
 	applier       applierWatch
+	backlogs      backlogWatch
 	plannedStop   plannedStop
 	logins        atomic.Pointer[map[string]model.LoginOutcome] // from SetLogins; never nil
 
