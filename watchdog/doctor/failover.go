@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -83,6 +84,17 @@ func (f *Findings) checkDurabilityExceptions(facts Facts) {
 		}
 		reported[w.ID] = true
 	}
+}
+
+// checkKeylessTables warns about tables in which a replica has to search for each row that a transaction changes.
+func (f *Findings) checkKeylessTables(facts Facts) {
+	if len(facts.Keyless) == 0 {
+		return
+	}
+
+	f.Warn("keyless-tables", "these tables have no primary key: "+state.OneLine(model.AbbreviateList(facts.Keyless))+
+		". A replica may need hours to apply a large UPDATE or DELETE on them, and a failover waits for that",
+		"on the primary, run `ALTER TABLE name ADD PRIMARY KEY (columns)` for each")
 }
 
 // checkUnmanagedReplicas warns about this server's replicas that have no sidecar, because a switchover or failover does

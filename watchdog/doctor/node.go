@@ -44,6 +44,7 @@ type Facts struct {
 
 	Encryption Encryption
 	Exceptions state.Exceptions // of this node's server
+	Keyless    []string         // its tables without a key
 	Failover   Failover
 	SemiSync   SemiSync
 	Live       map[string]LiveState // by node, for those that responded
@@ -104,6 +105,7 @@ func Evaluate(facts Facts) Findings {
 	f.checkWebhookCoverage(facts)
 	f.checkReadOnlyBypass(facts)
 	f.checkDurabilityExceptions(facts)
+	f.checkKeylessTables(facts)
 	f.checkUnmanagedReplicas(facts)
 	f.checkReplicationLogins(facts)
 

@@ -59,6 +59,7 @@ func (d *daemon) runDoctor(ctx context.Context, testLogins bool) admin.Doctor {
 	facts.SemiSync = d.gatherSemiSyncFacts(ctx, facts.Live)
 	if testLogins { // last, because the checks above occupy all of the sidecar's few connections to mysqld
 		d.testLoginsWithPeers(ctx, facts.Peers)
+		d.gatherKeylessTables(ctx, &facts)
 	}
 
 	return d.evaluateDoctorFacts(ctx, facts, stateDisk, testLogins)
@@ -137,6 +138,20 @@ func (s *Sidecar) gatherRebuildFacts(ctx context.Context, facts *doctor.Facts, w
 	})
 	facts.Guards = decision.Guards
 	facts.Bytes = decision.Bytes
+}
+
+// gatherKeylessTables adds the server's tables without a key to facts. It reads the definition of every table, which is
+// too slow for checks that are repeated.
+func (s *Sidecar) gatherKeylessTables(ctx context.Context, facts *doctor.Facts) {
+	if !facts.Server.Reachable {
+		return
+	}
+
+	var err error
+	facts.Keyless, err = s.server.KeylessTables(ctx)
+	if err != nil {
+		s.opts.Logger.Warn("cannot list the tables without a primary key", "error", err)
+	}
 }
 
 // gatherRestartFacts adds to facts how the running mysqld would behave after a restart: whether it would start
