@@ -58,8 +58,10 @@ func (mySQL) quiesceApplier(ctx context.Context, ss *session, willStop func() er
 
 // interruptibleAppliers selects MySQL's applier threads whose work can be rolled back: those in an InnoDB transaction,
 // in ALTER TABLE, or still waiting for a table. enforce_gtid_consistency keeps other engines out of such a transaction.
+// terminology_use_previous selects the older thread names.
 const interruptibleAppliers = `SELECT t.PROCESSLIST_ID AS id FROM performance_schema.threads AS t
-	WHERE t.NAME IN ('thread/sql/replica_sql', 'thread/sql/replica_worker') AND t.PROCESSLIST_COMMAND <> 'Killed' AND (
+	WHERE t.NAME IN ('thread/sql/replica_sql', 'thread/sql/replica_worker', 'thread/sql/slave_sql', 'thread/sql/slave_worker')
+	AND t.PROCESSLIST_COMMAND <> 'Killed' AND (
 		t.PROCESSLIST_ID IN (SELECT trx_mysql_thread_id FROM information_schema.INNODB_TRX
 			WHERE trx_rows_modified > 0 OR trx_state = 'LOCK WAIT')
 		OR t.THREAD_ID IN (SELECT OWNER_THREAD_ID FROM performance_schema.metadata_locks

@@ -14,15 +14,13 @@ import (
 // TestTakeOfflineWithBusyApplier takes a replica offline in the middle of a statement, and then returns it to service
 // while its source is unreachable. The replica must apply the statement exactly once, from its relay log.
 func TestTakeOfflineWithBusyApplier(t *testing.T) {
-	const slowOnReplica = "INSERT INTO t.busy VALUES (1), (SLEEP(IF(@@read_only = 0, 0, 12)))"
-	const interruptible = "INSERT INTO t.busy SELECT MAX(n) + 2 FROM t.busy" // KILL only makes SLEEP return early
+	const slowOnReplica = "INSERT INTO t.busy SELECT SLEEP(IF(@@read_only = 0 OR n <> 2, 0, 12)) FROM (SELECT 1 n UNION SELECT 2 UNION SELECT 3) d"
 	for _, engine := range []string{"InnoDB", "MyISAM"} {
 		t.Run(engine, func(t *testing.T) {
 			onBothPairs(t, func(t *testing.T, p *pair, _ string) {
 				p.source.mustExec(t, "DROP TABLE IF EXISTS t.busy", "CREATE TABLE t.busy (n INT) ENGINE="+engine)
 				p.waitHealthy(t)
-				p.source.mustExec(t, "SET SESSION binlog_format = STATEMENT",
-					"BEGIN", slowOnReplica, interruptible, "COMMIT", "SET SESSION binlog_format = ROW")
+				p.source.mustExec(t, "SET SESSION binlog_format = STATEMENT", slowOnReplica, "SET SESSION binlog_format = ROW")
 				p.awaitApplierIn(t, "STATE = 'User sleep'")
 
 				lock, took := p.takeBusyReplicaOffline(t)
