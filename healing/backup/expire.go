@@ -16,6 +16,7 @@ const minBackups = 2
 // backup has succeeded. These stay:
 //
 //   - the two newest, and the newest that is older than keep, so that the whole window can be restored
+//   - the newest complete one, if all of those are incomplete
 //   - those with a hold
 //   - those dated after now, which do not count as the newest either
 //   - everything that it cannot parse, or that is not in the directory named after its ID
@@ -40,15 +41,19 @@ func (r *Repository) Expire(ctx context.Context, clusterID string, keep time.Dur
 	}
 
 	var expired []*Backup
-	kept, windowCovered := 0, false
+	kept, windowCovered, hasComplete := 0, false, false
 	for _, b := range backups {
+		intact := b.checkSize(dirs[b.dir]) == nil
+		isLastComplete := intact && b.Incomplete == nil && !hasComplete
+
 		switch {
 		case !b.Scheduled || b.ClusterID != clusterID || b.Archive == nil || b.ID != b.dir || b.Taken.After(now):
-		case kept >= minBackups && windowCovered:
+		case kept >= minBackups && windowCovered && !isLastComplete:
 			expired = append(expired, b)
-		case b.checkSize(dirs[b.dir]) == nil: // a damaged backup replaces none
+		case intact: // a damaged backup replaces none
 			kept++
 			windowCovered = b.Taken.Before(now.Add(-keep))
+			hasComplete = hasComplete || isLastComplete
 		}
 	}
 

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"resilver/healing/node/datadir"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -24,8 +25,8 @@ const maxManifestBytes = 256 << 20
 
 // Manifest describes a backup. It is stored as manifest.json, next to the data.
 //
-// An archive contains a second, full manifest, which [Backup.Unpack] returns. The one next to the archive lacks Files,
-// and also Events if the archive is encrypted, because both reveal the names of schemas.
+// An archive contains a second, full manifest, which [Backup.Unpack] returns. The one next to the archive lacks Files.
+// If the archive is encrypted, it also lacks Events and the names of tables, because all reveal the names of schemas.
 type Manifest struct {
 	Version       int         `json:"version"`
 	ID            string      `json:"id"`
@@ -52,7 +53,11 @@ type Manifest struct {
 	StartupOptions map[string]string `json:"startup_options,omitempty"`
 	Plugins        []string          `json:"plugins,omitempty"`
 	Events         []state.Event     `json:"events,omitempty"` // those that were enabled on the primary
-	Restore        []string          `json:"restore"`
+	// Incomplete lists the tables whose rows the clone method could not copy. It is nil in a complete backup.
+	Incomplete *model.EngineTables `json:"incomplete,omitempty"`
+	// MemoryTables are empty, as after a restart. They do not make a backup incomplete.
+	MemoryTables *model.EngineTables `json:"memory_tables,omitempty"`
+	Restore      []string            `json:"restore"`
 }
 
 // Archive describes the object that holds a backup's files, or a segment's transactions.

@@ -28,7 +28,8 @@ type RecoveryRequest struct {
 	Target
 	// Cluster is the name of the cluster whose timelines count, or "" for any. It is ignored if Backup is set.
 	Cluster string
-	// Backup is the ID of the backup to start from, or "" for the newest that precedes the target.
+	// Backup is the ID of the backup to start from, or "" for the newest that precedes the target. An older complete
+	// backup that can reach the target is preferred to an incomplete one.
 	Backup string
 }
 
@@ -52,28 +53,68 @@ func (r *Repository) PlanRecovery(ctx context.Context, req RecoveryRequest) (*Re
 		return nil, err
 	}
 
+	if req.Backup == "" && rec.Backup.Incomplete != nil {
+		if complete, err := rec.fromCompleteBackup(ctx); complete != nil || err != nil {
+			return complete, err
+		}
+	}
+	if err := rec.findSegments(ctx); err != nil {
+		return nil, err
+	}
+	return rec, nil
+}
+
+// fromCompleteBackup returns the plan that reaches rec's target from the newest complete backup before it. It returns
+// nil if there is no such backup, or if the archive no longer has all that follows it.
+func (rec *Recovery) fromCompleteBackup(ctx context.Context) (*Recovery, error) {
+	for _, b := range slices.Backward(rec.Timeline.Backups()) {
+		if executed, _ := b.executed(); b.Incomplete != nil || !rec.Executed.Reaches(executed) {
+			continue
+		}
+		if continues, err := rec.Timeline.continuesFrom(ctx, b); err != nil {
+			return nil, err
+		} else if !continues {
+			continue
+		}
+
+		other := *rec
+		other.Backup = b
+		switch err := other.findSegments(ctx); {
+		case err == nil:
+			return &other, nil
+		case !errors.Is(err, ErrUnreachable) && !errors.Is(err, ErrDamaged):
+			return nil, err
+		}
+		break // an older backup needs the same segments
+	}
+	return nil, nil
+}
+
+// findSegments finds the first segment that rec.Backup needs, and checks that none up to the target is missing.
+func (rec *Recovery) findSegments(ctx context.Context) (err error) {
+	t := rec.Timeline
 	executed, _ := rec.Backup.executed()
 	if rec.firstSegment, err = t.search(ctx, func(s Segment) bool { return !executed.Reaches(s.After) }); err != nil {
-		return nil, err
+		return err
 	}
 	if executed.Reaches(rec.Executed) {
 		rec.firstSegment = rec.lastSegment.Number + 1
-		return rec, nil
+		return nil
 	}
 	for _, number := range t.missing {
 		if rec.firstSegment <= number && number <= rec.lastNeeded() {
-			return nil, t.missingError(number)
+			return t.missingError(number)
 		}
 	}
 
 	first, err := t.Segment(ctx, rec.firstSegment)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if !executed.Reaches(first.Before) {
-		return nil, t.expiredError(ctx, first.Number-1)
+		return t.expiredError(ctx, first.Number-1)
 	}
-	return rec, nil
+	return nil
 }
 
 // FindTimeline returns the timeline that has the request's target. The error is [ErrUnreachable] if none or several have it,

@@ -126,6 +126,7 @@ func (b *Backup) upload(ctx context.Context, dir string, progress func(done, tot
 	b.Files = nil
 	if encrypted {
 		b.Events = nil
+		b.Incomplete, b.MemoryTables = b.Incomplete.WithoutNames(), b.MemoryTables.WithoutNames()
 	}
 	objects, err := r.listDir(ctx, b.dir)
 	if err != nil {

@@ -32,15 +32,53 @@ const lostAndFound = "lost+found"
 const maxWindowBytes = 32 << 20
 
 // CheckReadable makes the checks that need no download: the data exists and has the right size, and the age identity
-// fits.
+// fits. If the archive is encrypted, it also fills in the names of b.Incomplete and b.MemoryTables.
 func (b *Backup) CheckReadable(ctx context.Context) error {
-	_, err := stall.Call(ctx, "check backup "+b.Location(), store.StallTimeout, func(ctx context.Context, advance func()) (any, error) {
+	full, err := stall.Call(ctx, "check backup "+b.Location(), store.StallTimeout, func(ctx context.Context, advance func()) (full *Manifest, err error) {
 		if b.Archive == nil {
 			return nil, b.readDirectory(ctx, func(entry, string) error { advance(); return nil })
 		}
-		return nil, b.readArchive(ctx, func(io.Reader, *hashingReader) error { return nil })
+
+		hidesNames := b.Archive.Encrypted && (b.Incomplete != nil || b.MemoryTables != nil)
+		err = b.readArchive(ctx, func(compressed io.Reader, _ *hashingReader) (err error) {
+			if hidesNames {
+				full, err = peekManifest(compressed)
+			}
+			return err
+		})
+		return full, err
 	})
+	if err == nil && full != nil {
+		b.Incomplete, b.MemoryTables = full.Incomplete, full.MemoryTables
+	}
 	return err
+}
+
+// peekManifest returns the manifest of an archive, without reading the files that follow it.
+func peekManifest(compressed io.Reader) (*Manifest, error) {
+	decoder, err := zstd.NewReader(compressed, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes))
+	if err != nil {
+		return nil, err
+	}
+	defer decoder.Close()
+
+	full, err := readManifest(tar.NewReader(decoder))
+	return &full, err
+}
+
+// readManifest reads the manifest with which an archive begins.
+func readManifest(archive *tar.Reader) (full Manifest, _ error) {
+	header, err := archive.Next()
+	if err != nil {
+		return full, readError{err}
+	}
+	if header.Name != manifestName || header.Size > maxManifestBytes {
+		return full, damaged("the archive does not begin with its manifest")
+	}
+	if err := json.NewDecoder(archive).Decode(&full); err != nil {
+		return full, readError{err}
+	}
+	return full, nil
 }
 
 // Unpack writes the backup's files into dir, verifies every checksum, flushes the files to disk, and returns the full
@@ -201,16 +239,10 @@ func (b *Backup) extractArchive(tree *treeWriter, meter *meter) (full Manifest, 
 
 // extractTar writes the entries below data/, and returns the manifest that precedes them. It accepts only directories
 // and the files that this manifest lists.
-func (b *Backup) extractTar(archive *tar.Reader, tree *treeWriter, meter *meter) (full Manifest, _ error) {
-	header, err := archive.Next()
+func (b *Backup) extractTar(archive *tar.Reader, tree *treeWriter, meter *meter) (Manifest, error) {
+	full, err := readManifest(archive)
 	if err != nil {
-		return full, readError{err}
-	}
-	if header.Name != manifestName || header.Size > maxManifestBytes {
-		return full, damaged("the archive does not begin with its manifest")
-	}
-	if err := json.NewDecoder(archive).Decode(&full); err != nil {
-		return full, readError{err}
+		return full, err
 	}
 	// No checksum covers the outer manifest, from which the operator has chosen the backup.
 	if full.ID != b.ID || full.ClusterID != b.ClusterID || full.Executed != b.Executed || !full.Taken.Equal(b.Taken.Time) || full.Bytes != b.Bytes {
