@@ -253,6 +253,20 @@ tests:
       - {alertname: ResilverBackupFailed, eval_time: 102m}
       - {alertname: ResilverBackupOverdue, eval_time: 102m}
 
+  - name: the newest backup is incomplete, until a complete one follows
+    interval: 1m
+    input_series:
+      - {series: 'resilver_backup_incomplete{job="resilver",instance="db1:7375",cluster="orders",table="`wiki`.`searchindex`"}', values: '1x9 stale'}
+    alert_rule_test:
+      - alertname: ResilverBackupIncomplete
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders, table: "`wiki`.`searchindex`"}
+            exp_annotations:
+              summary: "orders: the newest backup lacks the rows of `wiki`.`searchindex`"
+              description: "Before the next backup, run on the primary: ALTER TABLE `wiki`.`searchindex` ENGINE=InnoDB"
+      - {alertname: ResilverBackupIncomplete, eval_time: 12m}
+
   - name: the binary log archive has every problem for ten minutes
     interval: 1m
     input_series:

@@ -192,6 +192,15 @@ groups:
           summary: "{{ $labels.cluster }}: the last backup failed"
           description: "No backup has succeeded since. Run on any node: resilver status"
 
+      - alert: ResilverBackupIncomplete
+        expr: max by (job, cluster, table) (resilver_backup_incomplete) == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: the newest backup lacks the rows of {{ $labels.table }}"
+          description: "Before the next backup, run on the primary: ALTER TABLE {{ $labels.table }} ENGINE=InnoDB"
+
       - alert: ResilverBinlogArchiveStuck
         expr: max by (job, cluster) (resilver_binlog_archive_stuck) == 1
         for: 1m

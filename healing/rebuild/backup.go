@@ -114,6 +114,8 @@ func (r *Rebuild) newManifest(ctx context.Context) backup.Manifest {
 		Executed:      r.journal.Executed,
 		Taken:         state.StampOf(time.Now()),
 		Encryption:    r.backupEncryption(),
+		Incomplete:    r.omitted.incomplete,
+		MemoryTables:  r.omitted.memory,
 		Restore:       []string{"To verify and unpack this backup, run `resilver restore . --to DIR` in its directory; add --serve to read from it. See `resilver restore --help` for S3 and for restoring the cluster."},
 	}
 

@@ -45,6 +45,9 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 			return err
 		}
 	}
+	if r.journal.Record.Trigger == state.TriggerBackup {
+		opts.AllowNonInnoDB, opts.Inspect = true, r.findOmittedRows
+	}
 	var loginErr error
 	opts.Maintenance, loginErr = r.maintenanceLogin()
 	finishBufferPoolDump := r.fetchBufferPoolDump(ctx)
@@ -174,6 +177,11 @@ func (r *Rebuild) testStartAndCompare(ctx context.Context, opts sandbox.TestStar
 
 	opts.ReplicaServerID = serverID
 	opts.Compare = func(ctx context.Context, db *mysql.Server) error {
+		if r.omitted != (omittedRows{}) {
+			r.log.Warn("checksum comparison skipped: a backup that lacks the rows of non-InnoDB tables cannot replicate")
+			return nil
+		}
+
 		r.deadline.pause()
 		defer r.deadline.resume()
 		ctx, cancel := context.WithCancelCause(ctx)

@@ -130,6 +130,8 @@ func (r *Rebuild) outcomeMessage(err error, partitioned bool) string {
 		message = r.rollbackSummary()
 	} else if rec.IsRestore() {
 		message = r.restoreSummary()
+	} else if incomplete := r.omitted.incomplete; incomplete != nil {
+		message = "the backup is " + incomplete.IncompleteText()
 	}
 	if partitioned {
 		message = "network partition: " + message

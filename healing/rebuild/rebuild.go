@@ -67,6 +67,7 @@ type Rebuild struct {
 	rate         rateMeter
 	uploaded     uploadProgress
 	replayed     replayProgress
+	omitted      omittedRows // known after the test-start of a backup
 }
 
 // jobState is the in-memory state that the steps of one job share. Whatever the next job needs must be in the

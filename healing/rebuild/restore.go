@@ -119,7 +119,8 @@ func (r *Rebuild) adaptToRestore(ctx context.Context, opts *sandbox.TestStartOpt
 		return err
 	}
 
-	opts.CheckSchema = nil // the primary's schema is what the restore is to change
+	opts.AllowNonInnoDB = true // the safety check engines has judged the backup by its manifest
+	opts.CheckSchema = nil     // the primary's schema is what the restore is to change
 	opts.Restore = &sandbox.Restore{Executed: restore.Executed(), Marker: marker, Accounts: accounts}
 	return r.updateJournal(func(j *journal.Journal) { j.Restore.Marker = marker })
 }
@@ -183,6 +184,9 @@ func (r *Rebuild) restoreSummary() string {
 	data := fmt.Sprintf("backup %s of %s", restore.Backup.ID, restore.Backup.Taken)
 	if restore.Replayed != nil {
 		data = replaySummary(restore)
+	}
+	if incomplete := restore.Backup.Incomplete; incomplete != nil {
+		data += ", without the rows of " + incomplete.String()
 	}
 	return fmt.Sprintf("the cluster went back to %s; %s keeps its data from before as an old datadir until you delete it", data, restore.Keeper)
 }

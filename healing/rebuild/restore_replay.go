@@ -71,10 +71,11 @@ func (r *Rebuild) replay(ctx context.Context) error {
 
 	restore := r.journal.Restore
 	result, err := sandbox.ReplayOnClone(ctx, r.sandboxOptions(), r.journal.Staged.Path, sandbox.Replay{
-		Executed: restore.Backup.Executed,
-		Events:   restore.Events,
-		Source:   r.archived.Source(func(read, _ int64) { report(func(p *replayProgress) { p.segmentsRead = read }) }),
-		Progress: func(applied int) { report(func(p *replayProgress) { p.applied = applied }) },
+		Executed:   restore.Backup.Executed,
+		Events:     restore.Events,
+		Incomplete: restore.Backup.Incomplete.Names(),
+		Source:     r.archived.Source(func(read, _ int64) { report(func(p *replayProgress) { p.segmentsRead = read }) }),
+		Progress:   func(applied int) { report(func(p *replayProgress) { p.applied = applied }) },
 	})
 	if err != nil {
 		return r.explainTestStartError(ctx, err)

@@ -26,6 +26,9 @@ type BackupStatus struct {
 	// Failure is the last failure, unless a backup has succeeded since.
 	Failure *model.BackupFailure `json:"failure" api:"public"`
 	Fix     string               `json:"fix" api:"always,public"`
+	// Incomplete says which rows the newest backup lacks, and IncompleteFix how to get a complete one.
+	Incomplete    string `json:"incomplete" api:"always,status"`
+	IncompleteFix string `json:"incomplete_fix" api:"always"`
 }
 
 // NewBackupStatus returns the status of the backups in backup.store, or nil if the cluster has neither a schedule nor
@@ -44,6 +47,10 @@ func NewBackupStatus(cluster model.ConsensusState, view state.View, maxAge time.
 		age := max(0, now.Sub(s.Newest.Taken.Time)).Round(time.Second)
 		s.AgeSeconds = new(age.Seconds())
 		s.Summary = "backups: the newest is " + s.Newest.ID + ", " + state.FormatDuration(age) + " old"
+	}
+	if s.IsIncomplete() {
+		s.Incomplete = "it lacks the rows of " + s.Newest.Incomplete.String()
+		s.IncompleteFix = "before the next `resilver backup`, " + s.Newest.Incomplete.Conversion()
 	}
 
 	switch {
@@ -107,6 +114,11 @@ func backupBlockers(cluster model.ConsensusState, view state.View, maxAge time.D
 
 // IsOverdue reports whether a scheduled backup is overdue. s may be nil.
 func (s *BackupStatus) IsOverdue() bool { return s != nil && s.Overdue }
+
+// IsIncomplete reports whether the newest backup lacks the rows of some tables. s may be nil.
+func (s *BackupStatus) IsIncomplete() bool {
+	return s != nil && s.Newest != nil && s.Newest.Incomplete != nil
+}
 
 // IsFailing reports whether a backup has failed since the last success. s may be nil.
 func (s *BackupStatus) IsFailing() bool { return s != nil && s.Failure != nil }

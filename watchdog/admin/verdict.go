@@ -122,6 +122,7 @@ func (s *Status) problems() []string {
 	add(s.Breaker.Open, "the circuit breaker is open")
 	add(len(s.Pauses) > 0, "automatic recovery is paused for "+s.pausedNodes())
 	add(s.Backups.IsFailing(), "the last backup failed")
+	add(s.Backups.IsIncomplete(), "the newest backup is incomplete")
 	add(s.Backups.IsOverdue(), "a backup is overdue")
 	add(s.BinlogArchive.IsStuck(), "the binary log archive is stuck")
 	add(s.BinlogArchive.HasOpenGap(), "the binary log archive has a gap")

@@ -128,6 +128,9 @@ func endEvent(r model.Record) model.Event {
 		text = abbreviateError(r.Error)
 	case r.Outcome == model.Passed && r.Backup != "":
 		text = "backup made in " + elapsed + ", kept in " + r.Backup
+		if r.Error != "" {
+			text += "; " + r.Error
+		}
 	case r.Outcome == model.Passed:
 		text = r.Trigger + " passed in " + elapsed
 	case r.IsRollback() && r.Outcome == model.RolledBack:

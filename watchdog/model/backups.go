@@ -30,6 +30,8 @@ type StoreBackup struct {
 	Uploading bool `json:"uploading,omitempty"`
 	// Taken is the time in the manifest of a backup that has passed.
 	Taken state.Stamp `json:"taken,omitzero"`
+	// Incomplete lists the tables whose rows the backup lacks, abbreviated.
+	Incomplete *EngineTables `json:"incomplete,omitempty"`
 	// CancelledBy is the operator who cancelled the backup.
 	CancelledBy string `json:"cancelled_by,omitempty"`
 }
@@ -83,12 +85,14 @@ type Backups struct {
 	TestSchedules map[string]TestSchedule `json:"test_schedules,omitempty"`
 }
 
-// StoredBackup identifies a complete backup.
+// StoredBackup identifies a backup that was saved.
 type StoredBackup struct {
 	ID       string      `json:"id" api:"public"`
 	Node     string      `json:"node" api:"public"` // the node that took it
 	Taken    state.Stamp `json:"taken"`
 	Location string      `json:"location" api:"always"`
+	// Incomplete lists the tables whose rows it lacks, abbreviated.
+	Incomplete *EngineTables `json:"incomplete,omitempty"`
 }
 
 // BackupFailure describes a backup that failed.
@@ -171,7 +175,7 @@ func (b Backups) WithOutcome(rec Record, now time.Time) Backups {
 		return b.withTestOutcome(rec)
 	case rec.Store == nil:
 	case rec.Outcome == Passed:
-		b.Newest = &StoredBackup{ID: rec.ID, Node: rec.Node, Taken: rec.Store.Taken, Location: rec.Backup}
+		b.Newest = &StoredBackup{ID: rec.ID, Node: rec.Node, Taken: rec.Store.Taken, Location: rec.Backup, Incomplete: rec.Store.Incomplete}
 		b.Failure = nil
 		b.serve(now, rec.Store.Slot.Time, rec.Started.Time)
 	case rec.Outcome == Failed:

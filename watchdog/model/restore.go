@@ -19,6 +19,9 @@ type BackupSummary struct {
 	MasterKey string `json:"master_key,omitempty" api:"-"`
 	// StartupOptions are the options without which mysqld cannot use the data.
 	StartupOptions map[string]string `json:"startup_options,omitempty" api:"-"`
+	// Incomplete and MemoryTables list the tables whose rows the backup lacks.
+	Incomplete   *EngineTables `json:"incomplete,omitempty"`
+	MemoryTables *EngineTables `json:"memory_tables,omitempty"`
 	// Replay is set if archived transactions are applied to the backup.
 	Replay *Replay `json:"replay,omitempty" api:"public"`
 }

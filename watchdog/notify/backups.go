@@ -5,7 +5,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// backupProblems returns the problems of the backups in backup.store: the last one has failed, or one is overdue.
+// backupProblems returns the problems of the backups in backup.store: the last one has failed, one is overdue, or the
+// newest is incomplete.
 func backupProblems(backups *admin.BackupStatus) (all []Problem) {
 	if backups == nil {
 		return nil
@@ -20,6 +21,9 @@ func backupProblems(backups *admin.BackupStatus) (all []Problem) {
 	}
 	if backups.IsOverdue() {
 		all = append(all, Problem{Kind: KindBackupOverdue, After: afterOutage, Text: "The backup that was due at " + backups.Due.String() + " is overdue." + newest + seeStatus})
+	}
+	if backups.IsIncomplete() {
+		all = append(all, Problem{Kind: KindBackupIncomplete, After: afterGossip, Text: "The newest backup is " + backups.Newest.Incomplete.IncompleteText()})
 	}
 	return all
 }

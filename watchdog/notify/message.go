@@ -53,6 +53,7 @@ const (
 	KindNodeProblem       Kind = "node-problem"
 	KindBackupFailed      Kind = "backup-failed"
 	KindBackupOverdue     Kind = "backup-overdue"
+	KindBackupIncomplete  Kind = "backup-incomplete"
 	KindArchiveStuck      Kind = "binlog-archive-stuck"
 	KindRestoreTestFailed Kind = "restore-test-failed"
 

@@ -72,6 +72,7 @@ var problemKinds = map[Kind]struct {
 	KindPaused:            {Warning, "Automatic recovery is no longer paused."},
 	KindBackupFailed:      {Warning, "Backups work again."},
 	KindBackupOverdue:     {Warning, "No backup is overdue any more."},
+	KindBackupIncomplete:  {Warning, "The newest backup is no longer incomplete."},
 	KindArchiveStuck:      {Warning, "The binary log archive is no longer stuck."},
 	KindRestoreTestFailed: {Warning, "The last restore test no longer shows a failure."},
 	KindNodeProblem:       {Warning, "no longer needs attention."}, // follows the node's name

@@ -186,7 +186,7 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 		d.rejectForNow("%s", reason)
 	}
 
-	if tables := contents.Engines; len(tables) > 0 && !slices.Contains(d.in.Override, "engines") {
+	if tables := contents.Engines; len(tables) > 0 && !d.in.isBackup() && !slices.Contains(d.in.Override, "engines") {
 		d.reject("has tables that would be empty in a clone: %s", strings.Join(tables, ", "))
 	}
 

@@ -28,7 +28,9 @@ func (e *evaluator) checkFacts() {
 	e.fromResult("staging-place", facts.Staging)
 	e.fromResult("starts-read-only", facts.StartsReadOnly)
 	e.checkEncryption()
-	e.fromResult("engines", facts.Engines)
+	if !e.in.isBackup() { // a backup records which rows it lacks, and is better than none
+		e.fromResult("engines", facts.Engines)
+	}
 	e.fromResult("service", facts.Service)
 	e.fromResult("source-account", facts.Account)
 	if !e.in.Drill { // during a drill (a test rebuild) the node keeps serving and acknowledging commits

@@ -280,7 +280,7 @@ var guardTable = []GuardSpec{
 		Overridable: true,
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
-		PassesIf:    "the primary has no tables that would be empty in a clone (on MySQL, any non-InnoDB table)",
+		PassesIf:    "the primary has no tables that would be empty in a clone (on MySQL, any non-InnoDB table); a backup skips this check, and a restore needs a [complete backup](backups.md#tables-that-are-not-innodb)",
 		Hint:        "convert the tables to InnoDB",
 	},
 	{

@@ -71,6 +71,9 @@ type RebuildRequest struct {
 	BackupToStore bool
 }
 
+// isBackup reports whether the request is for a backup.
+func (r RebuildRequest) isBackup() bool { return r.BackupToStore || r.BackupTo != "" }
+
 // Listings says how current the lists of external tablespaces and local objects must be. A rebuild always reads both
 // again under its lease, before it clones.
 type Listings int

@@ -117,6 +117,7 @@ func (e *evaluator) checkRestoreFacts() {
 	e.checkNotDelayedOrFiltered("")
 
 	e.fromResult("backup", facts.Backup)
+	e.checkBackupComplete()
 	e.fromResult("staging-place", facts.Staging)
 	e.fromResult("starts-read-only", facts.StartsReadOnly)
 	if guard := e.fromResult("encryption", facts.Encrypted); guard.Verdict != model.Pass {
@@ -127,6 +128,21 @@ func (e *evaluator) checkRestoreFacts() {
 	e.checkOfflineBlockers()
 	e.checkDiskSpace()
 	e.fromResult("memory", facts.Memory)
+}
+
+// checkBackupComplete refuses to replace the cluster's data with a backup that lacks the rows of some tables.
+func (e *evaluator) checkBackupComplete() {
+	const id = "engines"
+	incomplete := e.in.Restore.Incomplete
+	if incomplete == nil {
+		e.pass(id, "the backup is complete").Want = "a complete backup"
+		return
+	}
+
+	guard := e.require(id, false, incomplete.String(), "backup "+e.in.Restore.ID+" is incomplete: it lacks the rows of "+incomplete.String())
+	guard.Want = "a complete backup"
+	guard.Hint = "choose a complete backup from `resilver backup list`, or restore without these rows with `" +
+		e.request().overriding(id).QuotedCommand() + "` on " + e.node() + "; for complete backups in future, " + incomplete.Conversion()
 }
 
 // recheckRestore requires that the local server is still the one that the backup was prepared for. Its replication and

@@ -38,6 +38,11 @@ func TestRestoreGuards(t *testing.T) {
 		want   string
 	}{
 		{"broken replication", func(*policy.Input) {}, ""},
+		{"an incomplete backup", func(in *policy.Input) { in.Restore.Incomplete = &model.EngineTables{Count: 1} }, "engines"},
+		{"an incomplete backup, overridden", func(in *policy.Input) {
+			in.Restore.Incomplete, in.Override = &model.EngineTables{Count: 1}, []string{"engines"}
+		}, ""},
+		{"MEMORY tables", func(in *policy.Input) { in.Restore.MemoryTables = &model.EngineTables{Count: 1} }, ""},
 		{"open breaker", func(in *policy.Input) { in.Lease.Breaker.Open = true }, ""},
 		{"the primary's mysqld is down", node("db1", func(n *state.NodeView) { n.Reachable, n.Writable = false, false }), ""},
 		{"a replica is down", node("db3", func(n *state.NodeView) { n.Alive = false }), ""},

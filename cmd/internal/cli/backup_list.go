@@ -12,17 +12,19 @@ import (
 	"resilver/config"
 	"resilver/config/size"
 	"resilver/healing/backup"
+	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
 
-const backupListHelp = `List the complete backups in backup.store and backup.dirs, newest first. It reads
+const backupListHelp = `List the backups in backup.store and backup.dirs, newest first. It reads
 the configuration file and the store, and needs no sidecar. With --from it needs
 no configuration file either.
 
 SIZE is the space that a restore needs. ENCRYPTED is "age" if a restore needs an
 identity, and "tables" if a server needs a keyring to read the data. A backup
-that is HELD does not expire.
+that is HELD does not expire. One whose KIND says "incomplete" lacks the rows of
+some non-InnoDB tables.
 
 With backup.archive_binlogs, each timeline's restorable window follows: the
 period to which "resilver restore --time" can restore.`
@@ -69,6 +71,8 @@ type listedBackup struct {
 	AgeEncrypted    bool        `json:"age_encrypted"`
 	TablesEncrypted bool        `json:"tables_encrypted"`
 	Held            bool        `json:"held"`
+	// Incomplete lists the tables whose rows the backup lacks.
+	Incomplete *model.EngineTables `json:"incomplete,omitempty"`
 	// Window is the period to which this backup and the binary log archive can restore, if there is one.
 	Window *listedWindow `json:"restorable_window,omitempty"`
 }
@@ -78,7 +82,7 @@ func listedBackupOf(b *backup.Backup) listedBackup {
 		ID: b.ID, Location: b.Location(), Taken: b.Taken, AgeSeconds: int64(time.Since(b.Taken.Time).Seconds()),
 		Bytes: b.Bytes, StoredBytes: b.Bytes, Cluster: b.Cluster, ClusterID: b.ClusterID, Node: b.Node,
 		Flavor: b.Flavor, ServerVersion: b.ServerVersion, Executed: b.Executed,
-		Scheduled: b.Scheduled, TablesEncrypted: b.Encryption != nil,
+		Scheduled: b.Scheduled, TablesEncrypted: b.Encryption != nil, Incomplete: b.Incomplete,
 	}
 	if b.Archive != nil {
 		listed.StoredBytes, listed.AgeEncrypted = b.Archive.Bytes, b.Archive.Encrypted
@@ -126,6 +130,9 @@ func (b *listedBackup) row() []string {
 	kind, held := "manual", "no"
 	if b.Scheduled {
 		kind = "scheduled"
+	}
+	if b.Incomplete != nil {
+		kind += ",incomplete"
 	}
 	if b.Held {
 		held = "yes"

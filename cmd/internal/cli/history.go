@@ -125,9 +125,11 @@ func historySummaryRows(record model.Record) [][]string {
 		cause += ": " + mainCondition.Message()
 	}
 
-	// After a rollback or restore, record.Error holds no error, but a note on where the data is stored.
+	// After a rollback or restore, record.Error holds no error, but a note on where the data is stored. After a
+	// backup, it may say which rows that lacks.
 	errorLabel := "error"
-	if record.IsRollback() && record.Outcome == model.RolledBack || record.IsRestore() && record.Outcome == model.Healed {
+	isBackupNote := record.Outcome == model.Passed && record.Error != ""
+	if isBackupNote || record.IsRollback() && record.Outcome == model.RolledBack || record.IsRestore() && record.Outcome == model.Healed {
 		errorLabel = "remark"
 	}
 

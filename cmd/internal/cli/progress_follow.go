@@ -244,6 +244,9 @@ func (w *progressWatcher) printOutcome(record model.Record) {
 	switch {
 	case record.Backup != "":
 		effect = "saved in " + record.Backup
+		if record.Outcome == model.Passed && record.Error != "" {
+			effect += "; " + record.Error
+		}
 	case record.IsDrill():
 		effect = "the live server was not changed"
 	}

@@ -162,6 +162,14 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, target *backup.Target
 	}
 	safeFprintf(w, "DATA LOSS: this discards %s, and whatever clients write until step 2.\n", discarded)
 	safeFprintf(w, "%s keeps its present datadir until you delete it. Accounts and passwords go back too, except resilver's and replication's.\n", keeper)
+
+	omitted := omittedRowsLines(b.Incomplete, b.MemoryTables)
+	for _, line := range omitted {
+		safeFprintf(w, "%s\n", line)
+	}
+	if len(omitted) > 0 {
+		safeFprintf(w, "These tables hold up step 4. Convert them on %s, or run `resilver rebuild --override engines` on each other node before clients write to them.\n", plan.Node)
+	}
 }
 
 // stuckAfter is how long a restore may show no rebuild before the command stops waiting for the remaining nodes.

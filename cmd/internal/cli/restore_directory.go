@@ -19,6 +19,7 @@ import (
 	"resilver/healing/backup"
 	"resilver/healing/backup/restoredir"
 	"resilver/healing/node/mysqld"
+	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/asuser"
@@ -41,11 +42,15 @@ type restoreOutput struct {
 	Server    *serveOutput `json:"server"`
 
 	PointInTime *restoredir.Replayed `json:"point_in_time,omitempty"`
+	// Incomplete and MemoryTables list the tables whose rows were not restored.
+	Incomplete   *model.EngineTables `json:"incomplete,omitempty"`
+	MemoryTables *model.EngineTables `json:"memory_tables,omitempty"`
 }
 
 func (r *directoryRestore) output(server *serveOutput) restoreOutput {
 	m := r.target.Restored
-	return restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path, Server: server, PointInTime: r.target.Replayed}
+	return restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path, Server: server, PointInTime: r.target.Replayed,
+		Incomplete: m.Incomplete, MemoryTables: m.MemoryTables}
 }
 
 // restoreToDirectory restores the backup that ref names, or the newest if ref is empty.
@@ -155,7 +160,27 @@ func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay 
 	}
 	r.say("Restored into %s in %s. All checksums match, and the files belong to %s.",
 		r.target.Path, secondsText(time.Since(started).Seconds()), ownerName(r.owner))
+	r.sayOmittedRows()
 	return nil
+}
+
+// sayOmittedRows names the tables whose rows the restored directory lacks.
+func (r *directoryRestore) sayOmittedRows() {
+	m := r.target.Restored
+	for _, line := range omittedRowsLines(m.Incomplete, m.MemoryTables) {
+		r.say("%s", line)
+	}
+}
+
+// omittedRowsLines describes the tables whose rows a backup lacks. Either list may be nil.
+func omittedRowsLines(incomplete, memory *model.EngineTables) (lines []string) {
+	if incomplete != nil {
+		lines = append(lines, "WARNING: the backup is "+incomplete.IncompleteText())
+	}
+	if memory != nil {
+		lines = append(lines, "Empty, as after a restart: "+memory.String()+". To have such rows in later backups, "+memory.Conversion())
+	}
+	return lines
 }
 
 func withIdentityHint(err error) error {
@@ -234,6 +259,7 @@ func (r *directoryRestore) serveAgain(ctx context.Context, ref string) error {
 			r.target.Path, held, r.serveCommand())
 	}
 	r.say("%s already holds %s", r.target.Path, described)
+	r.sayOmittedRows()
 	if err := r.target.CheckUnused(); err != nil {
 		return err
 	}

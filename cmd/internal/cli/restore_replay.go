@@ -108,9 +108,10 @@ func (r *directoryRestore) replay(ctx context.Context, plan *backup.Recovery, se
 	defer progress.end()
 	var read atomic.Int64
 	result, err := sandbox.ReplayInDirectory(ctx, server, datadir, sandbox.Replay{
-		Executed: m.Executed,
-		Events:   m.Events,
-		Source:   plan.Source(func(done, _ int64) { read.Store(done) }),
+		Executed:   m.Executed,
+		Events:     m.Events,
+		Incomplete: m.Incomplete.Names(),
+		Source:     plan.Source(func(done, _ int64) { read.Store(done) }),
 		Progress: func(applied int) {
 			progress.show(fmt.Sprintf("%s applied, %d of %s read", state.TransactionCount(int64(applied)), read.Load(), segmentCount(plan.Segments())), false)
 		},

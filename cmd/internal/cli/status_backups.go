@@ -7,12 +7,16 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// printBackupProblems prints the last failure of a backup, and why the backup that is due has not started.
+// printBackupProblems prints what the newest backup lacks, the last failure, and why the backup that is due has not started.
 func printBackupProblems(w io.Writer, backups *admin.BackupStatus) {
 	if backups == nil {
 		return
 	}
 
+	if backups.Incomplete != "" {
+		safeFprintf(w, "backups: the newest is INCOMPLETE: %s\n", backups.Incomplete)
+		printStatusFix(w, backups.IncompleteFix)
+	}
 	if failure := backups.Failure; failure != nil {
 		safeFprintf(w, "backups: the last one failed on %s at %s: %s\n", failure.Node, stampText(failure.Time), failure.Reason)
 	}

@@ -43,7 +43,7 @@ func gatherAllMetrics(t *testing.T) (map[string]map[string][]string, []byte) {
 		state.Condition{ID: state.SemiSyncWait}, state.Condition{ID: state.DiskHung}, state.Condition{ID: state.CrashLoop}), model.Decision{})
 	s.metrics.setLastFailover([]state.RoleChange{{Failover: &state.Failover{}}})
 	s.metrics.setServesWrites(true)
-	s.metrics.backups.update(&admin.BackupStatus{Newest: &model.StoredBackup{}, Due: state.StampOf(now)})
+	s.metrics.backups.update(&admin.BackupStatus{Newest: &model.StoredBackup{Incomplete: &model.EngineTables{Count: 1}}, Due: state.StampOf(now)})
 	s.metrics.archive.update(&admin.ArchiveStatus{From: state.StampOf(now), Until: state.StampOf(now), Test: &model.RestoreTest{}})
 	s.metrics.setCertificateExpiry(s.peerPort.Expiry())
 	s.metrics.setReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})

@@ -230,7 +230,7 @@ func (s *Sidecar) correctNewestBackup(ctx context.Context, cfg config.Backup) er
 	var newest *model.StoredBackup
 	if i := slices.IndexFunc(listed, func(b *backup.Backup) bool { return b.ClusterID == cluster.ClusterID }); i >= 0 {
 		b := listed[i]
-		newest = &model.StoredBackup{ID: b.ID, Node: b.Node, Taken: b.Taken, Location: b.Location()}
+		newest = &model.StoredBackup{ID: b.ID, Node: b.Node, Taken: b.Taken, Location: b.Location(), Incomplete: b.Incomplete.Abbreviated()}
 	}
 	if cluster.ClusterID == "" || !replacesNewestBackup(newest, cluster, s.cfg.Node.Name) {
 		return nil
@@ -253,7 +253,7 @@ func replacesNewestBackup(found *model.StoredBackup, cluster model.ConsensusStat
 	case recorded == nil:
 		return found != nil
 	case found != nil && found.ID == recorded.ID:
-		return false
+		return found.Incomplete != nil && recorded.Incomplete == nil // a Raft leader of an older release drops the field
 	case found != nil && found.Taken.After(recorded.Taken.Time):
 		return true
 	}

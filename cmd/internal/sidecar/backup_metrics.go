@@ -3,20 +3,22 @@ package sidecar
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"resilver/config/quote"
 	"resilver/watchdog/admin"
 )
 
 // backupMetrics describe the backups in backup.store. They come from Raft, so all nodes export the same values.
 type backupMetrics struct {
-	newest, due, overdue, failing *prometheus.GaugeVec
+	newest, due, overdue, failing, incomplete *prometheus.GaugeVec
 }
 
 func newBackupMetrics(gauge func(name, help string, labels ...string) *prometheus.GaugeVec) backupMetrics {
 	return backupMetrics{
-		newest:  gauge("resilver_backup_timestamp_seconds", "When the newest backup in backup.store was taken; absent if there is none."),
-		due:     gauge("resilver_backup_due_timestamp_seconds", "The first scheduled time that has no backup yet; absent without backup.schedule."),
-		overdue: gauge("resilver_backup_overdue", "1 if a scheduled backup is more than an hour late, 0 if not; absent without backup.schedule."),
-		failing: gauge("resilver_backup_failing", "1 if a backup into backup.store has failed since the last success, 0 if not; absent without backups or a schedule."),
+		newest:     gauge("resilver_backup_timestamp_seconds", "When the newest backup in backup.store was taken; absent if there is none."),
+		due:        gauge("resilver_backup_due_timestamp_seconds", "The first scheduled time that has no backup yet; absent without backup.schedule."),
+		overdue:    gauge("resilver_backup_overdue", "1 if a scheduled backup is more than an hour late, 0 if not; absent without backup.schedule."),
+		failing:    gauge("resilver_backup_failing", "1 if a backup into backup.store has failed since the last success, 0 if not; absent without backups or a schedule."),
+		incomplete: gauge("resilver_backup_incomplete", "1 for each of up to five tables whose rows the newest backup lacks; absent if it is complete.", "table"),
 	}
 }
 
@@ -27,6 +29,18 @@ func (m backupMetrics) update(s *admin.BackupStatus) {
 	exportIf(m.due, scheduled, func() float64 { return float64(s.Due.Unix()) })
 	exportIf(m.overdue, scheduled, func() float64 { return boolToFloat(s.Overdue) })
 	exportIf(m.failing, s != nil, func() float64 { return boolToFloat(s.IsFailing()) })
+
+	m.incomplete.Reset()
+	if !s.IsIncomplete() {
+		return
+	}
+	tables := s.Newest.Incomplete.Names()
+	for _, table := range tables {
+		m.incomplete.WithLabelValues(quote.Identifier(table.Schema) + "." + quote.Identifier(table.Table)).Set(1)
+	}
+	if len(tables) == 0 { // the backup was found in the store, and its names are encrypted
+		m.incomplete.WithLabelValues("NAME").Set(1)
+	}
 }
 
 // archiveMetrics describe the binary log archive. All are absent without backup.archive_binlogs.

@@ -46,6 +46,7 @@ func TestWhoCorrectsTheNewestBackup(t *testing.T) {
 		"all are gone":                   {own, nil, true},
 		"another node's is not here":     {others, older, false},
 		"a newer one is here":            {others, newer, true},
+		"it was recorded as complete":    {others, &model.StoredBackup{ID: others.ID, Incomplete: &model.EngineTables{Count: 1}}, true},
 		"that of a removed node is lost": {taken("b2", "db9", time.Hour), older, true},
 	} {
 		cluster := model.ConsensusState{Members: []string{"db2", "db3"}, Backups: model.Backups{Newest: c.recorded}}

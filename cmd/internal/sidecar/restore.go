@@ -162,6 +162,8 @@ func summarizeBackup(b *backup.Backup) model.BackupSummary {
 		Bytes:          b.Bytes,
 		Encrypted:      b.Encryption != nil,
 		StartupOptions: b.StartupOptions,
+		Incomplete:     b.Incomplete,
+		MemoryTables:   b.MemoryTables.Abbreviated(),
 	}
 	if b.Encryption != nil {
 		summary.MasterKey = b.Encryption.MasterKey

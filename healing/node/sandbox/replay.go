@@ -9,6 +9,7 @@ import (
 
 	"resilver/config/secret"
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
@@ -21,7 +22,10 @@ type Replay struct {
 	Executed string
 	// Events are the scheduled events that were enabled on the primary, according to the manifest.
 	Events []state.Event
-	Source binlog.ReplaySource
+	// Incomplete are the tables whose rows the backup lacks, according to the manifest. Their row changes are skipped
+	// like those of MEMORY tables, because a change to a missing row would stop the applier.
+	Incomplete []model.TableName
+	Source     binlog.ReplaySource
 	// Progress, if set, is told how many transactions have been applied so far.
 	Progress func(applied int)
 }
@@ -167,7 +171,7 @@ func (r Replay) checkBackup(ctx context.Context, server *Server, db *mysql.Serve
 	return (&Restore{Executed: r.Executed}).checkData(executed)
 }
 
-// newRelayWriter returns a writer that knows the backup's scheduled events and MEMORY tables.
+// newRelayWriter returns a writer that knows the backup's scheduled events, and the tables whose rows it lacks.
 func (r Replay) newRelayWriter(ctx context.Context, db *mysql.Server) (*binlog.RelayWriter, error) {
 	existing, err := disableAllEvents(ctx, db)
 	if err != nil {
@@ -180,7 +184,7 @@ func (r Replay) newRelayWriter(ctx context.Context, db *mysql.Server) (*binlog.R
 	writer := &binlog.RelayWriter{Source: r.Source, Events: binlog.NewEventTracker(existing, r.Events, settings["lower_case_table_names"] != "0")}
 
 	tables, err := db.MemoryTables(ctx)
-	for _, table := range tables {
+	for _, table := range append(tables, r.Incomplete...) {
 		writer.MemoryTables = append(writer.MemoryTables, binlog.MemoryTable{Schema: table.Schema, Name: table.Table})
 	}
 	return writer, err

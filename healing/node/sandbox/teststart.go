@@ -33,6 +33,8 @@ type TestStartOptions struct {
 	Compare func(ctx context.Context, db *mysql.Server) error
 	// CheckSchema, if set, compares the clone's schema objects with the primary's.
 	CheckSchema func(ctx context.Context, db *mysql.Server) error
+	// Inspect, if set, reads from the clone before Compare lets it replicate.
+	Inspect func(ctx context.Context, db *mysql.Server) error
 	// Encrypted is set if the donor encrypts data. Without a key store, a server cannot tell that from the clone.
 	Encrypted bool
 	// AllowNonInnoDB accepts non-InnoDB tables, which were cloned without their rows.
@@ -159,6 +161,11 @@ func (o *TestStartOptions) prepareAndVerify(ctx context.Context, server *Server)
 	if o.CheckSchema != nil {
 		err := server.whileRunning(ctx, func(ctx context.Context) error { return o.CheckSchema(ctx, db) })
 		if err != nil {
+			return TestStartResult{}, err
+		}
+	}
+	if o.Inspect != nil {
+		if err := o.Inspect(ctx, db); err != nil {
 			return TestStartResult{}, err
 		}
 	}

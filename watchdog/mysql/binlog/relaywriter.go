@@ -25,7 +25,7 @@ type RelayWriter struct {
 	Source ReplaySource
 	// Events is told about every statement.
 	Events *EventTracker
-	// MemoryTables are those of the backup. The writer removes entries.
+	// MemoryTables are those of the backup, and any other table whose rows it lacks. The writer removes entries.
 	MemoryTables []MemoryTable
 
 	starts   map[serverStart]bool

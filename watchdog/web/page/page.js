@@ -123,6 +123,7 @@ function collectNotices(status) {
   for (const pause of status.pauses) add("Paused", `${pause.node ?? "the cluster"}, by ${pause.by}: ${pause.reason}`, pause.cure);
 
   const backups = status.backups;
+  if (backups?.incomplete) add("Backup incomplete", backups.incomplete, backups.incomplete_fix, backups.newest.taken);
   if (backups?.failure) add("Backup failed", `on ${backups.failure.node}: ${backups.failure.reason}`, backups.fix, backups.failure.time);
   if (backups?.overdue || backups?.waiting) {
     add(backups.overdue ? "Backup overdue" : "Backup waiting", backups.waiting ?? "none has succeeded", backups.failure ? null : backups.fix, backups.due);
