@@ -56,13 +56,18 @@ func (r *Rebuild) recordLiveServer() (err error) {
 	if err != nil {
 		return err
 	}
+
+	primary := r.localRole().Primary
+	if primary == "" && facts.Primary != nil { // a probe has timed out since the safety checks passed
+		primary = facts.Primary.Report.Node
+	}
 	return r.updateJournal(func(j *journal.Journal) {
 		j.Live = r.staging.Live.Ref
 		j.DatadirInfo = r.staging.Live
 		j.StagingDir = r.opts.StagingDir
 		j.UUID = facts.Self.ServerUUID
 		j.Flavor = facts.Self.Flavor
-		j.Primary = r.localRole().Primary
+		j.Primary = primary
 		j.PrimarySince = r.primarySince()
 		j.NoSource = j.Provision || (j.Rejoin && len(facts.Self.Sources) == 0)
 		if r.discardsErrant() {
