@@ -217,6 +217,7 @@ type schemaResponse struct {
 	VersionNumber  int          `json:"version_number"` // includes the hash format; see hashFormatFactor
 	ServerID       uint32       `json:"server_id"`
 	Executed       string       `json:"executed"`
+	DDLCount       uint64       `json:"ddl_count,omitempty"`
 	BinlogDoDB     []string     `json:"logged,omitempty"`
 	BinlogIgnoreDB []string     `json:"unlogged,omitempty"`
 	Hashes         []objectHash `json:"defined"`
@@ -235,6 +236,7 @@ func newSchemaResponse(snapshot model.SchemaSnapshot) schemaResponse {
 		VersionNumber:  snapshot.HashFormat*hashFormatFactor + snapshot.VersionNumber,
 		ServerID:       snapshot.ServerID,
 		Executed:       snapshot.Executed,
+		DDLCount:       snapshot.DDLCount,
 		BinlogDoDB:     snapshot.BinlogDoDB,
 		BinlogIgnoreDB: snapshot.BinlogIgnoreDB,
 		Hashes:         make([]objectHash, 0, len(snapshot.Hashes)),
@@ -253,6 +255,7 @@ func (r schemaResponse) toSnapshot() model.SchemaSnapshot {
 		HashFormat:     r.VersionNumber / hashFormatFactor,
 		ServerID:       r.ServerID,
 		Executed:       r.Executed,
+		DDLCount:       r.DDLCount,
 		BinlogDoDB:     r.BinlogDoDB,
 		BinlogIgnoreDB: r.BinlogIgnoreDB,
 		Hashes:         make(map[model.SchemaObject]string, len(r.Hashes)),

@@ -4,6 +4,7 @@
 //	method      the receiving side: CLONE, mariabackup or xtrabackup
 //	donor       the sending side
 //	tool        runs the backup tools
+//	inventory   lists a MariaDB donor's tables, and checks a clone against that list
 //	transfer    carries the stream and detects truncation
 //	bufferpool  adds the donor's buffer pool dump to a clone
 //

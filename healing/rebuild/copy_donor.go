@@ -75,7 +75,7 @@ func (r *Rebuild) attributeToDonor(ctx context.Context, err error) error {
 		return &donorError{err: fmt.Errorf("it may be locked, for example by a backup: %w", err), transient: true}
 	case refused != nil && (refused.Transient() || !refused.RecipientAtFault()):
 		return &donorError{err: err, transient: refused.Transient()}
-	case stalled, streamStalled, reported != nil && !reported.Blameless && !method.IsConcurrentDDL(reported.Text):
+	case stalled, streamStalled, reported != nil && !reported.Blameless:
 		return &donorError{err: err, transient: errors.Is(err, errInterrupted)}
 	}
 	return err

@@ -20,12 +20,15 @@ import (
 // not fail that check, so only objects that are equal in two snapshots of the primary count. The first is taken
 // before cloning, and the donor must have caught up with it. The second is taken only if the clone lacks something.
 // After a role change, it is taken from the new primary.
+//
+// That check shows that the donor is fit. It says nothing about the objects that DDL touched. For those, the clone must
+// be self-contained: it must come with its own record of the tables that existed at its GTID.
 
 // snapshotPrimarySchema stores the primary's list of schema objects in r.primarySchema, for checking the clone later.
 // It rejects a donor that lacks any of them before anything is cloned. If the primary's sidecar is too old to provide
 // the list, the schema check is skipped.
 func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
-	primary := r.localRole().Primary
+	primary := r.journal.Primary
 	snapshot, err := r.fetchSchema(ctx, primary)
 	if errors.Is(err, model.ErrOlderRelease) {
 		r.log.Warn("skipped the clone's schema check against the primary", "primary", primary, "error", err)
@@ -71,16 +74,21 @@ func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error 
 
 	stable := r.primarySchema.UnchangedIn(latestPrimarySchema)
 	missing := stable.Missing(cloneSchema)
-	if len(missing) == 0 {
-		return r.updateJournal(func(j *journal.Journal) {
-			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Objects: len(stable.Hashes)}
-		})
+	if len(missing) > 0 {
+		if err := r.checkDonorSchema(ctx, primary, latestPrimarySchema); err != nil {
+			return err
+		}
+
+		// If DDL has run, it may have changed these objects, and changed them back after the clone's GTID.
+		if !r.staged.SelfContained || !r.primarySchema.DDLRanUntil(latestPrimarySchema) {
+			return outcomef(errCancelled, "%w: it lacks objects that both the primary and the donor have: %s",
+				errIncomplete, model.AbbreviateList(missing))
+		}
 	}
-	if err := r.checkDonorSchema(ctx, primary, latestPrimarySchema); err != nil {
-		return err
-	}
-	return outcomef(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back",
-		model.AbbreviateList(missing))
+
+	return r.updateJournal(func(j *journal.Journal) {
+		j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Objects: len(stable.Hashes) - len(missing)}
+	})
 }
 
 // checkDonorSchema returns a [donorError] if the donor lacks schema objects, such as tables, that the primary has. The

@@ -193,28 +193,28 @@ func (r *Rebuild) prepare(ctx context.Context) error {
 	return nil
 }
 
-// switchToNextMethod discards a clone that could not be prepared and journals the next eligible method. It returns
-// false if there is none, or on an error.
-func (r *Rebuild) switchToNextMethod(ctx context.Context) bool {
+// nextMethod returns the eligible method that follows the journaled one, or "" if there is none to try.
+func (r *Rebuild) nextMethod(ctx context.Context) string {
 	if r.requestedMethod != "" {
-		return false
+		return ""
 	}
-
 	for _, m := range methodsFrom(r.opts.Methods, r.journal.Record.Method)[1:] {
-		if eligible, _ := m.Eligible(ctx, r.methodFacts); !eligible {
-			continue
+		if eligible, _ := m.Eligible(ctx, r.methodFacts); eligible {
+			return m.Name()
 		}
-		if err := errors.Join(r.staging.Discard(r.journal.Staged), r.journal.Swap().Abandon()); err != nil {
-			r.log.Error("cannot discard the clone", "error", err)
-			return false
-		}
-		err := r.updateJournal(func(j *journal.Journal) {
-			j.Staged = datadir.Ref{}
-			j.Record.Method = m.Name()
-		})
-		return err == nil
 	}
-	return false
+	return ""
+}
+
+// discardClone removes a clone that has failed, and journals the method with which the next one is taken.
+func (r *Rebuild) discardClone(nextMethod string) error {
+	if err := r.dropPartialClone(); err != nil {
+		return fmt.Errorf("discard the clone: %w", err)
+	}
+	return r.updateJournal(func(j *journal.Journal) {
+		j.Staged = datadir.Ref{}
+		j.Record.Method = nextMethod
+	})
 }
 
 // applyOwnership gives the clone the live datadir's owner, mode and security label. It also copies in the files

@@ -151,7 +151,7 @@ func (r *Rebuild) testStartOptions(ctx context.Context) sandbox.TestStartOptions
 		DonorIsReplica:    r.staged.Replicated,
 		Encrypted:         r.methodFacts.Encrypted,
 		AllowNonInnoDB:    r.overridden("engines"),
-		CheckSchema:       r.checkCloneSchema,
+		CheckSchema:       r.checkCloneComplete,
 		ReadOnlyByManager: r.managerStartsReadOnly(ctx),
 	}
 }

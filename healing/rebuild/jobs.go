@@ -148,8 +148,9 @@ func (r *Rebuild) Run() (ended bool) {
 }
 
 // runCancellableJob runs the steps that can still be cancelled, which normally make and validate the clone. If a
-// flashback turns out to be impossible, it starts again with a clone. If a clone method cannot prepare its clone, it
-// tries the next method. If the wipe step fails, it either restores the old data or completes the wipe.
+// flashback turns out to be impossible, it starts again with a clone. If DDL has spoiled the clone, it takes another.
+// If a clone method cannot prepare its clone, it tries the next method. If the wipe step fails, it either restores the
+// old data or completes the wipe.
 func (r *Rebuild) runCancellableJob() error {
 	defer r.releaseSegments()
 	ctx := r.ctx
@@ -159,6 +160,7 @@ func (r *Rebuild) runCancellableJob() error {
 		defer stop()
 	}
 
+	began := time.Now()
 	steps, _ := r.jobs()
 	err := r.runSteps(ctx, steps)
 	if errors.Is(err, errNeedsClone) && ctx.Err() == nil {
@@ -172,11 +174,21 @@ func (r *Rebuild) runCancellableJob() error {
 		return r.recoverWipe(err)
 	}
 
-	for errors.Is(err, errPrepareFailed) && ctx.Err() == nil {
-		if !r.switchToNextMethod(ctx) {
+	for clones := 1; err != nil && ctx.Err() == nil; clones++ {
+		nextMethod := ""
+		if mayCloneAgain(clones, time.Since(began)) && r.spoiledByDDL(ctx, err) {
+			nextMethod = r.journal.Record.Method
+		} else if errors.Is(err, errPrepareFailed) {
+			nextMethod = r.nextMethod(ctx)
+		}
+		if nextMethod == "" {
 			break
 		}
-		r.log.Warn("clone method failed", "error", err)
+
+		r.log.Warn("discarding the clone, and taking another", "method", nextMethod, "error", err)
+		if discardErr := r.discardClone(nextMethod); discardErr != nil {
+			return errors.Join(err, discardErr)
+		}
 		err = r.runSteps(ctx, steps.from(state.StepStage))
 	}
 	return err

@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -33,6 +34,8 @@ type SchemaSnapshot struct {
 	ServerID      uint32
 	// Executed is the server's executed GTID set after the snapshot was read.
 	Executed string
+	// DDLCount counts the DDL statements that the server has run since its start. Release 0.6 does not report it.
+	DDLCount uint64
 	// BinlogDoDB and BinlogIgnoreDB are the server's binary log filters. Replicas need not have the schemas that
 	// these filter out.
 	BinlogDoDB     []string `json:"Logged"`
@@ -41,6 +44,11 @@ type SchemaSnapshot struct {
 	HashFormat int
 	// Hashes holds a hash of each definition. A table's hash has eight digits per column.
 	Hashes map[SchemaObject]string `json:"Defined"`
+}
+
+// DDLRanUntil reports whether DDL may have run between s and a later snapshot of the primary.
+func (s SchemaSnapshot) DDLRanUntil(later SchemaSnapshot) bool {
+	return s.ServerID != later.ServerID || s.DDLCount != later.DDLCount || !maps.Equal(s.Hashes, later.Hashes)
 }
 
 // Without returns the snapshot without the named schemas and tables (schema.table), and without what belongs to them,

@@ -3,6 +3,8 @@ package mysql
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 const errnoNoSuchEvent = 1539
@@ -58,4 +60,26 @@ func (mariaDB) backupState(ctx context.Context, ss *session) (BackupState, error
 // out of the binary log.
 func (ss *session) disableLockWaitAndBinlog(ctx context.Context) error {
 	return ss.exec(ctx, changeTimeout, "set lock_wait_timeout and sql_log_bin", "SET SESSION lock_wait_timeout = 0, SESSION sql_log_bin = 0")
+}
+
+// DecodeFileNames converts names of schemas and tables from the encoding in which MariaDB names their files. For
+// example, a@002db becomes a-b.
+func (s *Server) DecodeFileNames(ctx context.Context, names []string) ([]string, error) {
+	return inSession(ctx, s, func(ss *session) ([]string, error) {
+		decoded := slices.Clone(names)
+		for i, name := range names {
+			if !strings.Contains(name, "@") {
+				continue
+			}
+			r, err := ss.queryRow(ctx, "decode a file name", "SELECT CONVERT(CONVERT(BINARY ? USING filename) USING utf8mb4) AS name", name)
+			if err != nil {
+				return nil, err
+			}
+			decoded[i] = r.text("name")
+			if err := r.err(); err != nil {
+				return nil, err
+			}
+		}
+		return decoded, nil
+	})
 }

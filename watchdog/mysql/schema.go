@@ -46,6 +46,11 @@ func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, erro
 		}
 		snapshot.ServerID = uint32(serverID.unsigned("id"))
 
+		err = ss.queryEach(ctx, slowTimeout, what, ddlCountersQuery, func(r *row) { snapshot.DDLCount += r.unsigned("Value") })
+		if err != nil {
+			return snapshot, err
+		}
+
 		binlogStatus, err := ss.queryBinlog(ctx, what, ss.version.binlogStatusQuery())
 		if err != nil {
 			return snapshot, err
@@ -91,6 +96,11 @@ func (ss *session) definitionHashes(ctx context.Context, what string) (map[model
 	}
 	return hashes, nil
 }
+
+// ddlCountersQuery selects the counters of the statements that change schema objects. It omits ALTER EVENT, with which
+// [Server.BackupState] probes the server.
+const ddlCountersQuery = `SHOW GLOBAL STATUS WHERE Variable_name RLIKE
+	'^Com_(truncate|optimize|(create|drop)_event|(alter|create|drop|rename)_(db|table|index|view|sequence|trigger|function|procedure))$'`
 
 // splitSchemaList splits a comma-separated list of schema names, such as a value of Binlog_Do_DB. It drops empty names.
 func splitSchemaList(list string) []string {

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,8 +16,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestDDLDuringDrillsBlamesNoDonor runs seeded random DDL on the primary during drills.
-func TestDDLDuringDrillsBlamesNoDonor(t *testing.T) { onEngines(t, ddlDuringDrills) }
+// TestDrillsPassDuringDDL runs seeded random DDL on the primary during drills.
+func TestDrillsPassDuringDDL(t *testing.T) { onEngines(t, ddlDuringDrills) }
 
 func ddlDuringDrills(t *testing.T, engine string) {
 	c := upOn(t, engine, map[string]string{"verify.census": "1s"})
@@ -29,14 +28,8 @@ func ddlDuringDrills(t *testing.T, engine string) {
 		code, said := runResilver(t, n, "drill", "--from", "db3", "--follow")
 		drills++
 		r := awaitRebuildEnd(t, n, drills, time.Minute)
-		// MariaDB's tool itself cannot stand all of it; what is held against the
-		// primary must.
-		torn := strings.Contains(r.Error, "method mariabackup")
-		if r.DonorFault != "" || code != 0 && r.Outcome != model.Cancelled && !torn {
+		if code != 0 || r.Outcome != model.Passed {
 			t.Errorf("drill %d: %s: %s; donor fault %q: %s", drills, r.Outcome, r.Error, r.DonorFault, said)
-		}
-		if r.Outcome == model.Cancelled {
-			t.Logf("drill %d: %s", drills, r.Error)
 		}
 		for _, node := range c.Nodes[1:] {
 			if self, err := node.OwnStatus(t.Context()); err != nil || self.Reason == state.ObjectsMissing {

@@ -8,12 +8,15 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"resilver/healing/clone/inventory"
 	"resilver/healing/clone/tool"
 	"resilver/healing/clone/transfer"
 	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
+	"resilver/watchdog/sys/asuser"
 )
 
 const (
@@ -34,6 +37,8 @@ type backup struct {
 	server         ServerInfo
 	argv           []string
 	mayStopApplier bool // the tool runs with --safe-slave-backup
+	// inventory is set when mariadb-backup has blocked DDL. It is sent after the tool's output.
+	inventory atomic.Pointer[inventory.Inventory]
 }
 
 // Backup accepts a recipient's request for a backup. It checks that the recipient's token belongs to the current
@@ -132,11 +137,12 @@ func endStream(conn net.Conn, recipientClosed <-chan struct{}) error {
 	return nil
 }
 
-// stream runs the backup tool and sends its output to conn. Some options let the tool stop a running SQL thread. In
-// that case stream first takes exclusive control of the replication threads (a threads.Hold). Releasing that control
-// starts the SQL thread again. A failover revokes the control, which cancels the backup.
+// stream runs the backup tool and sends its output to conn. Some options let the tool stop a running SQL thread, and
+// xtrabackup makes it wait at any DDL until the backup ends. In those cases stream first takes exclusive control of the
+// replication threads (a threads.Hold). Releasing that control starts the SQL thread again. A failover revokes the
+// control, which cancels the backup.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
-	if !b.mayStopApplier || !b.server.ApplierRunning {
+	if !b.server.ApplierRunning || (!b.mayStopApplier && b.tool != tool.Xtrabackup) {
 		return b.runTool(ctx, conn)
 	}
 
@@ -149,7 +155,7 @@ func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 		return b.sendError(ctx, conn, err)
 	}
 	defer hold.Close(ctx)
-	if err := hold.WillStop(threads.Set{Applier: true}); err != nil {
+	if err := hold.WillStop(threads.Set{Applier: b.mayStopApplier}); err != nil {
 		return b.sendError(ctx, conn, err)
 	}
 
@@ -171,6 +177,14 @@ func (b *backup) runTool(ctx context.Context, conn net.Conn) error {
 	if err != nil {
 		return errors.Join(b.sendError(ctx, conn, err), b.donor.removeRecord())
 	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stopRelay, err := b.startInventoryRelay(ctx, cancel)
+	if err != nil {
+		return errors.Join(b.sendError(ctx, conn, err), b.donor.removeRecord())
+	}
+	defer stopRelay()
+
 	output, process, err := b.startTool()
 	if err != nil {
 		return errors.Join(b.sendError(ctx, conn, err), b.donor.removeRecord())
@@ -213,6 +227,51 @@ func (b *backup) createTargetDir() (string, error) {
 	return dir, nil
 }
 
+// startInventoryRelay makes mariadb-backup connect through a relay, which takes the datadir's inventory once DDL is
+// blocked. If that fails, the relay calls abort. It does nothing for xtrabackup, whose clone has a data dictionary.
+func (b *backup) startInventoryRelay(ctx context.Context, abort context.CancelCauseFunc) (stop func(), err error) {
+	if b.tool != tool.Mariabackup {
+		return func() {}, nil
+	}
+
+	running := &inventory.Backup{
+		Datadir:  b.server.Datadir,
+		Excluded: b.server.IgnoredDirs,
+		Decode:   func(names []string) ([]string, error) { return b.donor.opts.Server.DecodeFileNames(ctx, names) },
+	}
+	if err := asuser.RunAs(b.server.UID, b.server.GID, running.Begin); err != nil {
+		return nil, fmt.Errorf("list the donor's tables: %w", err)
+	}
+
+	takeInventory := func() error {
+		taken, err := running.Take()
+		b.inventory.Store(taken)
+		return err
+	}
+	relay, err := startRelay(ctx, b.server, func() error {
+		err := asuser.RunAs(b.server.UID, b.server.GID, takeInventory)
+		if err != nil {
+			abort(fmt.Errorf("list the donor's tables: %w", err))
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	b.argv = append(b.argv, relayArgs...)
+	return relay.close, nil
+}
+
+// inventoryFile returns the inventory as the last file of the backup, or nothing if none was taken.
+func (b *backup) inventoryFile() ([]byte, error) {
+	taken := b.inventory.Load()
+	if taken == nil {
+		return nil, nil
+	}
+	return taken.StreamFile()
+}
+
 // startTool starts the backup tool. It returns a pipe with the tool's standard output, and the tool's process.
 func (b *backup) startTool() (*os.File, *tool.Process, error) {
 	r, w, err := tool.Pipe()
@@ -221,7 +280,7 @@ func (b *backup) startTool() (*os.File, *tool.Process, error) {
 	}
 	defer func() { _ = w.Close() }()
 
-	process, err := tool.Command{Argv: b.argv, UID: b.server.UID, GID: b.server.GID, Stdout: w}.Start()
+	process, err := tool.Command{Argv: b.argv, UID: b.server.UID, GID: b.server.GID, Dir: b.server.Datadir, Stdout: w}.Start()
 	if err != nil {
 		_ = r.Close()
 	}
@@ -277,6 +336,7 @@ func (b *backup) send(ctx context.Context, conn net.Conn, pipe *os.File, process
 		StallTimeout: b.donor.opts.MaxPause,
 		Blameless:    blamelessErrors,
 		Finish:       awaitExit,
+		Appendix:     b.inventoryFile,
 	})
 }
 

@@ -26,7 +26,18 @@ const (
 // The server sees the uid and gid of the connecting thread (SO_PEERCRED in unix(7)). If this process is root, it
 // therefore switches one OS thread to osUser, connects from that thread, and discards the thread. The peer is never
 // root. If this process is not root, it ignores osUser and connects as its own user.
-func DialAs(ctx context.Context, osUser, socket string) (net.Conn, error) {
+func DialAs(ctx context.Context, osUser, socket string) (conn net.Conn, err error) {
+	var uid, gid uint32
+	if os.Geteuid() == 0 {
+		if uid, gid, err = lookUpNonRootUser(osUser); err != nil {
+			return nil, err
+		}
+	}
+	return dialAsIDs(ctx, uid, gid, socket)
+}
+
+// dialAsIDs is like [DialAs], for the user with the given ids.
+func dialAsIDs(ctx context.Context, uid, gid uint32, socket string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 
@@ -38,18 +49,13 @@ func DialAs(ctx context.Context, osUser, socket string) (net.Conn, error) {
 		return conn, nil
 	}
 
-	uid, gid, err := lookUpNonRootUser(osUser)
-	if err != nil {
-		return nil, err
-	}
-
 	var conn net.Conn
-	err = proc.OnDisposableThread(func() (err error) {
+	err := proc.OnDisposableThread(func() (err error) {
 		conn, err = connectAs(ctx, uid, gid, socket)
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("connect to mysqld's socket as %s: %w", osUser, err)
+		return nil, fmt.Errorf("connect to mysqld's socket as %s: %w", userName(uid), err)
 	}
 	return conn, nil
 }

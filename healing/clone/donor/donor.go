@@ -60,6 +60,8 @@ type Server interface {
 	Info(ctx context.Context) (ServerInfo, error)
 	// BackupState reports how a running MariaDB backup affects the server.
 	BackupState(ctx context.Context) (mysql.BackupState, error)
+	// DecodeFileNames converts names of schemas and tables from MariaDB's file name encoding.
+	DecodeFileNames(ctx context.Context, names []string) ([]string, error)
 }
 
 // Lease identifies a recipient, and the rebuild lease under which it requests a clone.

@@ -46,6 +46,10 @@ func (s *fakeServer) BackupState(context.Context) (mysql.BackupState, error) {
 	return mysql.BackupState{}, errors.ErrUnsupported
 }
 
+func (s *fakeServer) DecodeFileNames(_ context.Context, names []string) ([]string, error) {
+	return names, nil
+}
+
 // Observe shows the SQL thread as a killed tool leaves it.
 func (s *fakeServer) Observe(context.Context) state.Observation {
 	return threadstest.Replica(threads.Set{Receiver: true})

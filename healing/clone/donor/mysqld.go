@@ -28,6 +28,7 @@ type ServerInfo struct {
 	VersionNumber  int    // 10.11.18 is 101118
 	Socket         string
 	Datadir        string
+	IgnoredDirs    []string // MariaDB's ignore_db_dirs, which the tool skips
 	Args           []string // mysqld's command line
 	UID, GID       uint32   // the datadir's owner, as whom the tool runs
 	IsReplica      bool     // the server has a replication source
@@ -58,6 +59,11 @@ func (m *Mysqld) Dial(ctx context.Context) (net.Conn, error) {
 // BackupState reads MariaDB's redo log position and size, and whether a lock blocks DDL.
 func (m *Mysqld) BackupState(ctx context.Context) (mysql.BackupState, error) {
 	return m.SQL.BackupState(ctx)
+}
+
+// DecodeFileNames converts names of schemas and tables from MariaDB's file name encoding.
+func (m *Mysqld) DecodeFileNames(ctx context.Context, names []string) ([]string, error) {
+	return m.SQL.DecodeFileNames(ctx, names)
 }
 
 // Info checks that a backup can run now, and describes the server.
@@ -131,6 +137,7 @@ func (m *Mysqld) serverInfo(ctx context.Context, obs state.Observation) (ServerI
 		VersionNumber:  obs.VersionNumber,
 		Socket:         m.Socket,
 		Datadir:        obs.Datadir,
+		IgnoredDirs:    strings.Split(paths["ignore_db_dirs"], ","),
 		Args:           commandLine.Args,
 		UID:            process.UID,
 		GID:            process.GID,

@@ -109,7 +109,7 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 
 	done, total := run.done.Load(), run.total.Load()
 	report(done, max(done, total))
-	return Copy{Bytes: done}, nil
+	return Copy{Bytes: done, SelfContained: true}, nil
 }
 
 // Prepare does nothing, because CLONE applies the redo log itself.

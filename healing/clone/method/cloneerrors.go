@@ -243,13 +243,6 @@ func (e *RefusedError) Transient() bool {
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// concurrentDDLPattern matches the tools' messages about a table that was dropped or re-created during the backup.
-var concurrentDDLPattern = regexp.MustCompile(`(?i)can(no|')t open datafile|out-of-order chunk`)
-
-// IsConcurrentDDL reports whether a tool failed because the schema changed during the backup. The donor is not to
-// blame for that.
-func IsConcurrentDDL(toolOutput string) bool { return concurrentDDLPattern.MatchString(toolOutput) }
-
 // redoOverrunPattern matches the tools' messages about overwritten redo log. That failure has no distinct exit status.
 var redoOverrunPattern = regexp.MustCompile(`try increasing innodb_log_file_size|log block numbers mismatch`)
 

@@ -155,6 +155,7 @@ type testDonor struct {
 	t       *testing.T
 	state   string
 	server  serverInfo
+	socket  string       // the sidecar's own way to the server
 	restore func() error // the applier; nil: nothing restores it
 	result  chan error   // of each stream served
 	limit   *rate.Limiter
@@ -168,6 +169,15 @@ func (d *testDonor) BackupState(context.Context) (mysql.BackupState, error) {
 	return mysql.BackupState{}, errors.ErrUnsupported
 }
 
+func (d *testDonor) DecodeFileNames(ctx context.Context, names []string) ([]string, error) {
+	db, err := mysql.Open(mysql.Options{Socket: d.socket, User: currentUserName(d.t), Timeout: 10 * time.Second, Logger: quiet})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = db.Disconnect() }()
+	return db.DecodeFileNames(ctx, names)
+}
+
 // Observe shows the SQL thread as a killed tool leaves it.
 func (d *testDonor) Observe(context.Context) state.Observation {
 	return threadstest.Replica(threads.Set{Receiver: true})
@@ -176,7 +186,7 @@ func (d *testDonor) Observe(context.Context) state.Observation {
 // newTestDonor returns a donor for the server. change, if not nil, adjusts its options.
 func newTestDonor(t *testing.T, live serverInfo, change func(*options)) *testDonor {
 	t.Helper()
-	d := &testDonor{t: t, state: t.TempDir(), server: live, result: make(chan error, 10), limit: rate.NewLimiter(rate.Inf, 64<<10)}
+	d := &testDonor{t: t, state: t.TempDir(), server: live, socket: live.Socket, result: make(chan error, 10), limit: rate.NewLimiter(rate.Inf, 64<<10)}
 	d.restore = func() error { t.Error("the applier was restored"); return nil }
 	o := options{
 		CheckToken: func(string, uint64, string) error { return nil }, Server: d, Limit: d.limit, Tools: &tool.Finder{Dirs: toolDirs(t)},

@@ -17,6 +17,7 @@ import (
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/keystore"
 	"resilver/healing/node/sandbox"
+	"resilver/watchdog/model"
 )
 
 // Method is one way to clone a donor.
@@ -77,6 +78,11 @@ type Copy struct {
 	// any transactions that the donor wrote itself.
 	Replicated bool
 	Bytes      int64 // the number of bytes copied
+	// SelfContained is set if the clone has a record of the tables that the donor had at the clone's GTID, against
+	// which it is checked. On MySQL that is the data dictionary, and on MariaDB the donor's inventory.
+	SelfContained bool
+	// Changed lists the InnoDB tables of a MariaDB clone that DDL touched while they were copied.
+	Changed []model.TableName
 }
 
 // checkCloneDir checks that j.CloneDir, the directory for the clone, is directly in j.StagingArea and does not exist

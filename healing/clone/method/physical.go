@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"resilver/healing/clone/inventory"
 	"resilver/healing/clone/tool"
 	"resilver/watchdog/sys/asuser"
 )
@@ -133,8 +134,17 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 		return Copy{}, fmt.Errorf("the clone's backup_type is %s, expected %s", checkpoints.backupType, typeBackup)
 	}
 
-	gtids, replicated, err := readPosition(dir, p.name)
-	return Copy{ReportedGTIDs: gtids, Replicated: replicated, Bytes: received}, err
+	copied := Copy{Bytes: received, SelfContained: p.name == tool.Xtrabackup}
+	if copied.ReportedGTIDs, copied.Replicated, err = readPosition(dir, p.name); err != nil {
+		return Copy{}, err
+	}
+
+	tables, err := inventory.Read(dir)
+	if tables == nil {
+		return copied, err
+	}
+	copied.SelfContained, copied.Changed = true, tables.Changed
+	return copied, tables.RemoveDroppedTables(dir)
 }
 
 // makeCloneDir creates job.CloneDir, the directory for the clone. Only the datadir's owner can access it.

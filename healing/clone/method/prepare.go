@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"resilver/healing/clone/inventory"
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/sandbox"
 	"resilver/watchdog/sys/asuser"
@@ -25,7 +26,8 @@ func (p *Physical) Prepare(ctx context.Context, job Job) error {
 }
 
 // prepare runs the backup tool with --prepare on the unpacked backup in job.CloneDir, and checks the result. It aborts
-// if the tool stalls. After xtrabackup, it also deletes the donor's binary log from that directory.
+// if the tool stalls. After xtrabackup, it also deletes the donor's binary log from that directory. After
+// mariadb-backup, it compares the clone's files with the donor's inventory.
 func (p *Physical) prepare(ctx context.Context, job Job) error {
 	binaries, err := p.tools.Find(p.name)
 	if err != nil {
@@ -67,7 +69,12 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	if p.name == tool.Xtrabackup {
 		return removeDonorBinlog(dir)
 	}
-	return nil
+
+	tables, err := inventory.Read(dir)
+	if tables == nil {
+		return err
+	}
+	return tables.Verify(dir)
 }
 
 // prepareArgv returns the command line that runs the backup tool with --prepare on the unpacked backup in job.CloneDir.

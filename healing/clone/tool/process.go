@@ -1,6 +1,7 @@
 package tool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,7 @@ func OpenFilesOption() string {
 type Command struct {
 	Argv     []string
 	UID, GID uint32
+	Dir      string    // the working directory; "": /
 	Stdin    *os.File  // nil: /dev/null
 	Stdout   io.Writer // nil: /dev/null
 }
@@ -75,7 +77,7 @@ func (c Command) Start() (*Process, error) {
 	p := &Process{name: c.Argv[0], stderr: &stderrBuffer{}}
 
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
-	cmd.Dir = "/"
+	cmd.Dir = cmp.Or(c.Dir, "/")
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
 	if c.Stdin != nil {
 		cmd.Stdin = c.Stdin

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -20,6 +21,8 @@ type SendOptions struct {
 	// Finish is called once when From reaches EOF, and returns the producer's result. The trailer is sent only if that
 	// is nil.
 	Finish func() error
+	// Appendix, if set, is called after Finish has succeeded, and returns the last data of the stream.
+	Appendix func() ([]byte, error)
 	// Throttle, if set, is called before n bytes of data are written. An error from it aborts the stream.
 	Throttle func(ctx context.Context, n int) error
 	// OnBytes, if set, is called with the size of each piece of data sent.
@@ -78,8 +81,7 @@ func (o *SendOptions) errorPayload(err error) []byte {
 	return append(payload, oneLine(err.Error())...)
 }
 
-// sendBody sends the size estimate and all data from o.From, but not the trailer. At the end of the data it returns the
-// result of o.Finish.
+// sendBody sends the size estimate, all data from o.From and the appendix, but not the trailer.
 func (o *SendOptions) sendBody(ctx context.Context, frames *frameWriter) error {
 	if o.Total > 0 {
 		if err := frames.writeControlFrame(kindTotal, binary.BigEndian.AppendUint64(nil, uint64(o.Total))); err != nil {
@@ -87,9 +89,25 @@ func (o *SendOptions) sendBody(ctx context.Context, frames *frameWriter) error {
 		}
 	}
 
+	if err := o.sendAll(ctx, frames, o.From); err != nil {
+		return err
+	}
+	if err := o.Finish(); err != nil || o.Appendix == nil {
+		return err
+	}
+
+	appendix, err := o.Appendix()
+	if err != nil {
+		return err
+	}
+	return o.sendAll(ctx, frames, bytes.NewReader(appendix))
+}
+
+// sendAll sends the data from a reader until EOF.
+func (o *SendOptions) sendAll(ctx context.Context, frames *frameWriter, from io.Reader) error {
 	buf := make([]byte, headerSize+bufferSize)
 	for {
-		n, err := o.From.Read(buf[headerSize:])
+		n, err := from.Read(buf[headerSize:])
 		if n > 0 {
 			if err := o.sendData(ctx, frames, buf[:headerSize+n]); err != nil {
 				return err
@@ -97,7 +115,7 @@ func (o *SendOptions) sendBody(ctx context.Context, frames *frameWriter) error {
 		}
 		switch {
 		case errors.Is(err, io.EOF):
-			return o.Finish()
+			return nil
 		case err != nil:
 			return fmt.Errorf("read the backup tool's output: %w", err)
 		}

@@ -1,0 +1,142 @@
+package donor
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"resilver/healing/clone/transfer"
+	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/proc"
+	"resilver/watchdog/sys/unixhttp"
+)
+
+// relaySocketName is the relay's socket in the datadir, the one directory that both the sidecar and the tool can always
+// use. The tool runs in that directory and gets the bare name, because a socket's path is limited to 107 bytes.
+const relaySocketName = ".resilver-backup.sock"
+
+// relayArgs make mariadb-backup connect to the relay, in plain text.
+var relayArgs = []string{"--socket=" + relaySocketName, "--protocol=socket", "--skip-ssl"}
+
+// blockStatements are the statements after which DDL is blocked. Tools before 10.11.8 skip the first.
+var blockStatements = []string{"BACKUP STAGE BLOCK_DDL", "BACKUP STAGE BLOCK_COMMIT"}
+
+// relay passes mariadb-backup's connections on to mysqld. It exists because the tool has no hook for the moment at which
+// it has blocked DDL, and only the session that holds the lock can know that moment.
+type relay struct {
+	server       ServerInfo
+	listener     *net.UnixListener
+	onDDLBlocked func() error // runs once
+	cancel       context.CancelFunc
+	running      sync.WaitGroup
+}
+
+// startRelay starts a relay to the server. When the server confirms that it blocks DDL, the relay calls onDDLBlocked
+// before it passes that answer on. If that fails, the tool loses its connection, and the server releases the lock.
+func startRelay(ctx context.Context, server ServerInfo, onDDLBlocked func() error) (*relay, error) {
+	r := &relay{server: server, onDDLBlocked: sync.OnceValue(onDDLBlocked)}
+	if err := asuser.RunAs(server.UID, server.GID, r.listen); err != nil {
+		return nil, fmt.Errorf("create a socket for the backup tool: %w", err)
+	}
+
+	ctx, r.cancel = context.WithCancel(ctx)
+	r.running.Go(func() {
+		for {
+			conn, err := r.listener.AcceptUnix()
+			if err != nil {
+				_ = r.listener.Close() // the tool must not wait for a relay that no longer accepts
+				return
+			}
+			r.running.Go(func() { r.serve(ctx, conn) })
+		}
+	})
+	return r, nil
+}
+
+// listen creates the socket, in place of any that a killed sidecar left.
+func (r *relay) listen() error {
+	if err := r.removeSocket(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	datadir, err := os.Open(r.server.Datadir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = datadir.Close() }()
+
+	shortPath := filepath.Join(proc.FDPath(datadir.Fd()), relaySocketName)
+	if r.listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: shortPath}); err != nil {
+		return err
+	}
+	r.listener.SetUnlinkOnClose(false) // shortPath is valid only until this function returns
+	return nil
+}
+
+func (r *relay) removeSocket() error {
+	return os.Remove(filepath.Join(r.server.Datadir, relaySocketName))
+}
+
+// serve relays one connection. mysqld authenticates the tool by its system user, so serve accepts only that user, and
+// connects as that user. The tool reports any failure as a lost connection.
+func (r *relay) serve(ctx context.Context, conn *net.UnixConn) {
+	defer func() { _ = conn.Close() }()
+	if peer, err := unixhttp.Peer(conn); err != nil || peer.Uid != r.server.UID {
+		return
+	}
+
+	server, err := dialAsIDs(ctx, r.server.UID, r.server.GID, r.server.Socket)
+	if err != nil {
+		return
+	}
+	_ = transfer.Proxy(ctx, server, &toolConn{UnixConn: conn, onDDLBlocked: r.onDDLBlocked}, transfer.Flow{})
+}
+
+// close ends all connections, and removes the socket.
+func (r *relay) close() {
+	r.cancel()
+	_ = r.listener.Close()
+	r.running.Wait()
+	_ = asuser.RunAs(r.server.UID, r.server.GID, r.removeSocket)
+}
+
+// toolConn is a connection from the tool. The tool writes a short statement in one piece and then waits for the answer,
+// so one Read returns the whole statement, and the next Write begins the answer.
+type toolConn struct {
+	*net.UnixConn
+	onDDLBlocked func() error
+	blocking     atomic.Bool // the last statement was one of blockStatements
+}
+
+// The parts of the client protocol that the relay reads.
+const (
+	packetHeaderBytes = 4
+	commandQuery      = "\x03"
+	answerOK          = "\x00"
+)
+
+func (c *toolConn) Read(b []byte) (int, error) {
+	n, err := c.UnixConn.Read(b)
+	for _, statement := range blockStatements {
+		if n > packetHeaderBytes && string(b[packetHeaderBytes:n]) == commandQuery+statement {
+			c.blocking.Store(true)
+		}
+	}
+	return n, err
+}
+
+func (c *toolConn) Write(b []byte) (int, error) {
+	isOK := len(b) > packetHeaderBytes && bytes.HasPrefix(b[packetHeaderBytes:], []byte(answerOK))
+	if c.blocking.Swap(false) && isOK {
+		if err := c.onDDLBlocked(); err != nil {
+			return 0, err
+		}
+	}
+	return c.UnixConn.Write(b)
+}
