@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/config"
 	"resilver/healing/clone/method"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
@@ -189,6 +190,10 @@ func (r *Rebuild) prepare(ctx context.Context) error {
 	}
 	if err := m.Prepare(ctx, r.cloneJob()); err != nil {
 		return fmt.Errorf("%w: method %s: %w", errPrepareFailed, m.Name(), r.withKeysHint(ctx, err))
+	}
+
+	if m.Name() == config.MethodClone {
+		return datadir.RemoveEmptySchemaDirs(r.journal.Staged)
 	}
 	return nil
 }
