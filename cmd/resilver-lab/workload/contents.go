@@ -131,6 +131,13 @@ func summarizeRows(rows [][]string) string {
 	return fmt.Sprintf("%d rows, %.8x", len(rows), sha256.Sum256([]byte(strings.Join(lines, "\n"))))
 }
 
+// OmitRows removes everything that depends on a table's rows. Its definition stays.
+func (c Contents) OmitRows(schema, name string) {
+	for _, part := range []string{"rows of ", "check of ", "search in "} {
+		delete(c, part+table{schema: schema, name: name}.String())
+	}
+}
+
 // Differences describes how c differs from want.
 func (c Contents) Differences(want Contents) []string {
 	var differences []string

@@ -13,6 +13,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/go-sql-driver/mysql"
 )
@@ -27,6 +28,9 @@ type Options struct {
 	Engines []string
 	// DDLPercent is the share of the steps that change the schema.
 	DDLPercent int
+	// IdleFactor makes [Generator.Start] wait after each step, this many times as long as the step took. Replicas then
+	// keep up on a machine of any speed.
+	IdleFactor int
 }
 
 var defaultEngines = map[string][]string{
@@ -109,15 +113,17 @@ func (g *Generator) Start(ctx context.Context) (stop func() error) {
 	stopped, result := make(chan struct{}), make(chan error, 1)
 	go func() {
 		for {
+			began := time.Now()
+			if err := g.Step(ctx); err != nil {
+				result <- err
+				return
+			}
+
 			select {
 			case <-stopped:
 				result <- nil
 				return
-			default:
-			}
-			if err := g.Step(ctx); err != nil {
-				result <- err
-				return
+			case <-time.After(time.Duration(g.opts.IdleFactor) * time.Since(began)):
 			}
 		}
 	}()
