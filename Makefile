@@ -198,7 +198,7 @@ docker:
 .PHONY: disks
 disks:
 	@[ "$$(id -u)" = 0 ] || { echo "the proof tests mount file systems, fill them and simulate power loss: run them as root" >&2; exit 1; }
-	$(call need,command -v mkfs.ext4 && command -v mount,e2fsprogs mount,the proof tests mount file systems)
+	$(call need,command -v mkfs.ext4 && command -v mount && command -v unionfs,e2fsprogs mount unionfs-fuse,the proof tests mount file systems)
 
 .PHONY: networks
 networks:

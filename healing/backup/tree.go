@@ -59,7 +59,7 @@ func walk(ctx context.Context, dir string, visit func(entry) error) error {
 
 // read calls use with the content of the file.
 func (e entry) read(use func(io.Reader) error) error {
-	file, err := e.parent.Open(path.Base(e.path))
+	file, err := e.parent.OpenPrivate(path.Base(e.path))
 	if err != nil {
 		return err
 	}

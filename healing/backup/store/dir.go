@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/watchdog/sys/privatefile"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -24,7 +25,7 @@ const tempPrefix = ".upload-"
 const syncBytes = 256 << 20
 
 // dirStore is a store in the directory at this path. Other hosts and users may write there, so it follows no symbolic
-// link below that directory.
+// link below that directory. Its mount may hang, so it opens regular files only as a [privatefile.File].
 type dirStore string
 
 func (d dirStore) String() string { return string(d) }
@@ -63,7 +64,7 @@ func (d dirStore) inDir(dir string, create, prune bool, work func(*os.File) erro
 		defer func() { _ = unix.Unlinkat(fd(root), dir, unix.AT_REMOVEDIR) }()
 	}
 
-	sub, err := openAt(root, dir, unix.O_RDONLY|unix.O_DIRECTORY)
+	sub, err := openSubdir(root, dir)
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (d dirStore) Create(ctx context.Context, name string, body io.Reader, _ int
 	for range 10 {
 		err = d.inDir(path.Dir(name), true, true, func(dir *os.File) error {
 			temp := tempPrefix + rand.Text()
-			file, err := openAt(dir, temp, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
+			file, err := privatefile.Open(func() (*os.File, error) { return privatefile.CreateAt(dir, temp) })
 			if err != nil {
 				return explain(err)
 			}
@@ -103,10 +104,20 @@ func (d dirStore) Create(ctx context.Context, name string, body io.Reader, _ int
 }
 
 // writeSynced copies body into file, and flushes it to disk.
-func writeSynced(file *os.File, body io.Reader) error {
+func writeSynced(file *privatefile.File, body io.Reader) error {
+	var writeback Writeback
+	write := writerFunc(func(p []byte) (n int, err error) {
+		err = file.Do(func(opened *os.File) error {
+			writeback.File = opened
+			n, err = writeback.Write(p)
+			return err
+		})
+		return n, err
+	})
+
 	buffer := make([]byte, chunkBytes)
 	for {
-		n, err := io.CopyBuffer(&Writeback{File: file}, io.LimitReader(body, syncBytes), buffer)
+		n, err := io.CopyBuffer(write, io.LimitReader(body, syncBytes), buffer)
 		if err != nil {
 			return err
 		}
@@ -115,6 +126,10 @@ func writeSynced(file *os.File, body io.Reader) error {
 		}
 	}
 }
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // Writeback writes to File, and has the kernel start flushing every few megabytes. The disk then works while the next
 // data is produced, and the final sync is short.
@@ -144,7 +159,7 @@ func publish(dir *os.File, temp, name string) error {
 
 func (d dirStore) Open(_ context.Context, name string) (object io.ReadCloser, err error) {
 	err = d.inDir(path.Dir(name), false, false, func(dir *os.File) (err error) {
-		object, err = safefile.OpenAt(dir, path.Base(name))
+		object, err = safefile.OpenPrivateAt(dir, path.Base(name), func(access func() error) error { return access() })
 		return err
 	})
 	return object, err
@@ -208,10 +223,10 @@ func (d dirStore) DeleteUnfinished(_ context.Context, dir string) error {
 	}))
 }
 
-// openAt opens the entry name in dir, unless it is a symbolic link.
-func openAt(dir *os.File, name string, flags int) (*os.File, error) {
+// openSubdir opens the directory name in dir, unless it is a symbolic link.
+func openSubdir(dir *os.File, name string) (*os.File, error) {
 	full := filepath.Join(dir.Name(), name)
-	opened, err := unix.Openat(fd(dir), name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
+	opened, err := unix.Openat(fd(dir), name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: full, Err: err}
 	}

@@ -56,13 +56,16 @@ func (w watched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	objectCtx, cancel := context.WithCancel(ctx)
 	object, err := call(ctx, w, "read", name, func(ctx context.Context, _ func()) (io.ReadCloser, error) {
 		defer context.AfterFunc(ctx, cancel)()
-		return w.Store.Open(objectCtx, name)
+		object, err := w.Store.Open(objectCtx, name)
+		if err == nil { // also if the caller has given up meanwhile
+			context.AfterFunc(objectCtx, func() { _ = object.Close() }) // in the background, because it may hang too
+		}
+		return object, err
 	})
 	if err != nil {
 		cancel()
 		return nil, err
 	}
-	context.AfterFunc(objectCtx, func() { _ = object.Close() }) // in the background, because it may hang too
 
 	// A read that hangs may complete later, so it must not have the caller's buffer. Most objects need only a small one.
 	buffer, filled := make([]byte, 4<<10), 0

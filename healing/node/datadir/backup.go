@@ -160,7 +160,13 @@ func (opts BackupOptions) writeContents(ctx context.Context, staging, backup *as
 	if err != nil {
 		return err
 	}
-	return backup.Write("manifest.json", manifest, 0o600)
+
+	file, err := backup.CreatePrivate("manifest.json", 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(manifest)
+	return errors.Join(err, file.Sync(), file.Close(), backup.Sync())
 }
 
 // copyProgress is an io.Writer that reports the number of bytes written to it to the stall detector.

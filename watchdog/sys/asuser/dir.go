@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/watchdog/sys/privatefile"
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/safefile"
 )
@@ -144,6 +145,11 @@ func (d *Dir) Open(name string) (f *os.File, err error) {
 	return f, err
 }
 
+// OpenPrivate is like [Dir.Open], for a file system that may hang.
+func (d *Dir) OpenPrivate(name string) (*privatefile.File, error) {
+	return safefile.OpenPrivateAt(d.file, name, d.user.do)
+}
+
 // Append opens an existing regular file in append mode, and returns it. It writes nothing itself.
 func (d *Dir) Append(name string) (f *os.File, err error) {
 	err = d.user.do(func() error {
@@ -168,19 +174,40 @@ func (d *Dir) Create(name string, mode uint32) (f *os.File, err error) {
 		if f, err = d.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 			return err
 		}
-		// The file normally belongs to the directory's owner already. It does not if this process was unable to switch
-		// to that user.
-		if d.user != nil {
-			err = d.Owner().applyTo(f)
-		}
-
-		err = errors.Join(err, f.Chmod(fs.FileMode(mode&0o777)))
-		if err != nil {
-			_ = f.Close()
-		}
-		return err
+		return d.finishCreate(f, mode)
 	})
 	return f, pathError("create", d.Join(name), err)
+}
+
+// CreatePrivate is like [Dir.Create], for a file system that may hang.
+func (d *Dir) CreatePrivate(name string, mode uint32) (*privatefile.File, error) {
+	if d.user != nil {
+		d.user.groups() // caches them, because the file's thread cannot use the descriptors of the name service
+	}
+	return privatefile.Open(func() (f *os.File, err error) {
+		err = d.user.do(func() error {
+			if f, err = privatefile.CreateAt(d.file, name); err != nil {
+				return err
+			}
+			return d.finishCreate(f, mode)
+		})
+		return f, pathError("create", d.Join(name), err)
+	})
+}
+
+// finishCreate sets the owner and mode of a new file. It closes the file if that fails.
+func (d *Dir) finishCreate(f *os.File, mode uint32) (err error) {
+	// The file normally belongs to the directory's owner already. It does not if this process was unable to switch to
+	// that user.
+	if d.user != nil {
+		err = d.Owner().applyTo(f)
+	}
+
+	err = errors.Join(err, f.Chmod(fs.FileMode(mode&0o777)))
+	if err != nil {
+		_ = f.Close()
+	}
+	return err
 }
 
 // Write atomically creates or replaces a file, and syncs it.
@@ -287,7 +314,8 @@ type CopyOptions struct {
 	To   *Dir   // the destination; if nil, the tree is only read
 	As   string // the name in the destination
 	Sync bool   // sync each file and directory
-	// Tee, if set, returns a further writer for each file's content, given its path within the tree.
+	// Tee, if set, returns a further writer for each file's content, given its path within the tree. The destination
+	// may then be on a file system that can hang.
 	Tee func(path string) io.Writer
 }
 
@@ -309,7 +337,7 @@ func (d *Dir) copy(ctx context.Context, name, pathInTree string, opts CopyOption
 		return err
 	}
 	if info.IsFile() {
-		return pathError("copy", d.Join(name), d.copyFile(ctx, name, pathInTree, info.Mode, opts))
+		return pathError("copy", d.Join(name), d.copyFile(ctx, name, pathInTree, info, opts))
 	}
 
 	from, err := Open(d.Join(name))
@@ -341,22 +369,39 @@ func (d *Dir) copy(ctx context.Context, name, pathInTree string, opts CopyOption
 	return nil
 }
 
-// copyChunkBytes is how much is copied between two checks of the context.
-const copyChunkBytes = 16 << 20
+const (
+	// copyChunkBytes is how much is copied between two checks of the context.
+	copyChunkBytes = 16 << 20
+	// chunksPerSync keeps each flush of a large file short, because a flush shows no progress.
+	chunksPerSync = 16
+	// maxCopyBufferBytes is the size of writes that the kernel does not copy itself.
+	maxCopyBufferBytes = 1 << 20
+)
+
+// syncedFile is an *os.File or a *privatefile.File.
+type syncedFile interface {
+	io.WriteCloser
+	Sync() error
+}
 
 // copyFile copies the regular file name into the directory opts.To, if that is set. If opts.Tee is set, it also writes
 // the content to the writer that opts.Tee returns for pathInTree. It stops if ctx is cancelled.
-func (d *Dir) copyFile(ctx context.Context, name, pathInTree string, mode uint32, opts CopyOptions) error {
+func (d *Dir) copyFile(ctx context.Context, name, pathInTree string, info Info, opts CopyOptions) error {
 	from, err := d.Open(name)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
 
-	var created *os.File
+	var created syncedFile
 	to := io.Discard
 	if opts.To != nil {
-		if created, err = opts.To.Create(opts.As, mode); err != nil {
+		if opts.Tee != nil {
+			created, err = opts.To.CreatePrivate(opts.As, info.Mode)
+		} else {
+			created, err = opts.To.Create(opts.As, info.Mode)
+		}
+		if err != nil {
 			return err
 		}
 		defer created.Close()
@@ -366,20 +411,18 @@ func (d *Dir) copyFile(ctx context.Context, name, pathInTree string, mode uint32
 		to = io.MultiWriter(to, opts.Tee(pathInTree))
 	}
 
-	for err == nil {
-		err = context.Cause(ctx)
-		if err == nil {
-			_, err = io.CopyN(to, from, copyChunkBytes)
+	buffer := make([]byte, min(info.Size+1, maxCopyBufferBytes))
+	for chunk := 1; ctx.Err() == nil; chunk++ {
+		copied, err := io.CopyBuffer(to, io.LimitReader(from, copyChunkBytes), buffer)
+		isLast := copied < copyChunkBytes
+		if err == nil && opts.Sync && created != nil && (isLast || chunk%chunksPerSync == 0) {
+			err = created.Sync()
+		}
+		if err != nil || isLast {
+			return err
 		}
 	}
-	if !errors.Is(err, io.EOF) {
-		return err
-	}
-
-	if opts.Sync && created != nil {
-		return created.Sync()
-	}
-	return nil
+	return context.Cause(ctx)
 }
 
 // checkCopyable returns an error unless an entry is a regular file or a directory on the same file system.

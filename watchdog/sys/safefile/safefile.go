@@ -18,6 +18,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"resilver/watchdog/sys/privatefile"
 	"resilver/watchdog/sys/proc"
 
 	"golang.org/x/sys/unix"
@@ -38,6 +39,28 @@ func OpenFollowingLinks(path string) (*os.File, error) { return openPath(path, 0
 // file that the users who can write to dir may not read.
 func OpenAt(dir *os.File, name string) (*os.File, error) {
 	return open(dir, name, unix.O_RDONLY|unix.O_NOFOLLOW, true)
+}
+
+// OpenPrivateAt is like [OpenAt], for a file system that may hang. It accesses the file inside calls of runAs, which can
+// change the calling thread's user.
+func OpenPrivateAt(dir *os.File, name string, runAs func(func() error) error) (*privatefile.File, error) {
+	var handle *os.File
+	err := runAs(func() (err error) {
+		handle, err = inspect(dir, name, unix.O_NOFOLLOW, true)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer handle.Close()
+
+	return privatefile.Open(func() (file *os.File, err error) {
+		err = runAs(func() error {
+			file, err = reopen(handle, unix.O_RDONLY)
+			return err
+		})
+		return file, err
+	})
 }
 
 // OpenAnyOwnerAt opens the regular file name in dir with the given open(2) flags, and refuses a symbolic link. Unlike
@@ -124,13 +147,27 @@ func openPath(path string, flags int, checkLinks bool) (*os.File, error) {
 // entry is first inspected through an O_PATH descriptor, which has no side effects. That descriptor is then reopened,
 // so the result is the inspected file even if the name has been replaced meanwhile.
 func open(dir *os.File, name string, flags int, checkLinks bool) (*os.File, error) {
+	handle, err := inspect(dir, name, flags, checkLinks)
+	if err != nil {
+		return nil, err
+	}
+	defer handle.Close()
+	return reopen(handle, flags)
+}
+
+// inspect makes the checks of [open], and returns the O_PATH descriptor.
+func inspect(dir *os.File, name string, flags int, checkLinks bool) (_ *os.File, err error) {
 	path := filepath.Join(dir.Name(), name)
 	fd, err := unix.Openat(int(dir.Fd()), name, unix.O_PATH|unix.O_CLOEXEC|flags&unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
 	handle := os.NewFile(uintptr(fd), path)
-	defer handle.Close()
+	defer func() {
+		if err != nil {
+			_ = handle.Close()
+		}
+	}()
 
 	var stat, dirStat unix.Stat_t
 	if err := errors.Join(unix.Fstat(fd, &stat), unix.Fstat(int(dir.Fd()), &dirStat)); err != nil {
@@ -144,16 +181,22 @@ func open(dir *os.File, name string, flags int, checkLinks bool) (*os.File, erro
 	case checkLinks && unreadableByDirWriters(&dirStat, &stat) && (HardLinked(handle, &stat) || !isDirectEntry(dir, name, &stat)):
 		return nil, fmt.Errorf("%s is a link to a file of uid %d that users who can write to the directory may not read: remove the link", path, stat.Uid)
 	}
+	return handle, nil
+}
 
+// reopen opens the file of an O_PATH descriptor with the given open(2) flags.
+func reopen(handle *os.File, flags int) (*os.File, error) {
 	// O_NONBLOCK avoids waiting for the holder of a file lease; see fcntl(2).
-	fd, err = unix.Open(proc.FDPath(fd), flags&^unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(proc.FDPath(handle.Fd()), flags&^unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if errors.Is(err, unix.ENOENT) { // callers would conclude that the file does not exist
 		err = errors.New("/proc is not mounted")
 	}
 	if err != nil {
-		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+		return nil, &fs.PathError{Op: "open", Path: handle.Name(), Err: err}
 	}
-	return os.NewFile(uintptr(fd), path), nil
+
+	_ = unix.SetNonblock(fd, false) // or Go would add the file to its poller, which waits for a FUSE server
+	return os.NewFile(uintptr(fd), handle.Name()), nil
 }
 
 // unreadableByDirWriters reports whether a user who can create entries in dir lacks the permission to read file. Such a

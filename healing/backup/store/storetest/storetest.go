@@ -1,4 +1,5 @@
-// Package storetest starts a real S3 server, versitygw, on loopback. Only tests import it.
+// Package storetest starts real stores: an S3 server, versitygw, on loopback, and a mount that can hang. Only tests
+// import it.
 //
 // The first use builds the server, which takes about three CPU minutes; `make versitygw` does that in advance.
 package storetest
