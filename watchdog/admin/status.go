@@ -51,6 +51,8 @@ type Status struct {
 	Writes *state.Writes `json:"writes" api:"public"`
 	// FailoverSeconds is how long the primary must be unreachable before a failover; null if failover is off.
 	FailoverSeconds *float64 `json:"failover_seconds"`
+	// FailoverConfigured is true if the settings and the number of nodes allow automatic failover.
+	FailoverConfigured bool `json:"failover_configured,omitempty"`
 	// Failover is the primary's assessment of whether a failover would succeed; null without automatic failover, or without a primary.
 	Failover *state.Readiness `json:"failover" api:"public"`
 	// SemiSync is null with policy.semi_sync: manual.

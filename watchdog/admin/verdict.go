@@ -192,6 +192,9 @@ func (n *NodeStatus) problem() string {
 // automatic failover is on. That must stay so, because the manual tells operators to wait for this prefix to appear or
 // disappear.
 func (s *Status) failoverSummary() string {
+	if s.FailoverSeconds == nil && s.FailoverConfigured {
+		return "automatic failover is off although it is configured, because the primary has not taken its lease; if this lasts, run `resilver doctor` on the primary"
+	}
 	if s.FailoverSeconds == nil {
 		return "automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)"
 	}

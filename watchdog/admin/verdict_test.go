@@ -66,3 +66,10 @@ func TestRecentFailovers(t *testing.T) {
 		}
 	}
 }
+
+func TestFailoverWithoutALeaseDoesNotBlameTheSettings(t *testing.T) {
+	text := VerdictOf(Status{FailoverConfigured: true}).Failover
+	if strings.Contains(text, "it needs") || !strings.Contains(text, "lease") || strings.HasPrefix(text, "failover:") {
+		t.Error(text)
+	}
+}

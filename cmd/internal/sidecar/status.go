@@ -7,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"resilver/config"
 	"resilver/healing/rebuild/boot"
+	"resilver/healing/topology/role"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
@@ -102,6 +104,9 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 	if lease := cluster.Primary.CurrentLease(); lease != nil {
 		status.FailoverSeconds = new(lease.FailoverAfter.Seconds())
 	}
+	settings := s.currentConfig().Policy
+	failoverEnabled := settings.Failover == config.FailoverAuto && settings.Mode == config.ModeHeal
+	status.FailoverConfigured = failoverEnabled && len(cluster.Members) >= role.MinLeaseMembers
 	status.Failover = view.Readiness(s.maxReportAge())
 	semiSyncBlocked := writes.Blocked && view.Nodes[writes.Node].SemiSync.Blocked
 	status.SemiSync = admin.NewSemiSync(s.semiSyncMode(), cluster.Primary, semiSyncBlocked)

@@ -391,7 +391,7 @@ func TestFailoverAfterRemovingALostMajority(t *testing.T) {
 				t.Errorf("%d nodes: no server stays writable", nodes)
 			}
 			w.withLock(func() {
-				if leased := w.record.Lease != nil; leased != (len(w.members()) >= minLeaseMembers) {
+				if leased := w.record.Lease != nil; leased != (len(w.members()) >= MinLeaseMembers) {
 					w.fail("%v are left, and the lease is %+v", w.members(), w.record.Lease)
 				}
 			})

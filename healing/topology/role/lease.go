@@ -21,8 +21,8 @@ import (
 // disarmed only after it has left the record, so replicas can rely on a recorded lease being enforced.
 
 const (
-	// minLeaseMembers is the smallest cluster that keeps a quorum without its primary.
-	minLeaseMembers = 3
+	// MinLeaseMembers is the smallest cluster that keeps a quorum without its primary.
+	MinLeaseMembers = 3
 	// settingsInterval is how often the primary reads the settings that its successor would inherit.
 	settingsInterval = 5 * time.Second
 	// precheckInterval is how often the sidecar checks again whether mysqld would start read-only.
@@ -158,7 +158,7 @@ func (r *Reconciler) desiredLease(
 	case len(consensus.Members) == 0:
 		// Raft is not running on this node, for example because the disk is full. Change nothing.
 		return record.Lease, state.Condition{}
-	case len(consensus.Members) < minLeaseMembers:
+	case len(consensus.Members) < MinLeaseMembers:
 		return nil, failoverInactive(state.TooFewVoters, state.AddArbiterHint)
 	case record.Lease == nil && (!obs.Writable() || record.ServerUUID != obs.ServerUUID):
 		return nil, state.Condition{}
