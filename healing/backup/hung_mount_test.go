@@ -3,6 +3,7 @@
 package backup
 
 import (
+	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -13,7 +14,9 @@ import (
 
 	"resilver/healing/backup/store"
 	"resilver/healing/backup/store/storetest"
+	"resilver/healing/node/datadir"
 	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/stall"
 )
 
 // onAccess is an empty reader and a discarding writer. It calls itself at each access.
@@ -78,4 +81,26 @@ func TestChildProcessesStartWhileAMountHangs(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBackupDirectoryThatHangsIsGivenUp(t *testing.T) {
+	mount := storetest.StartMount(t)
+	must(t, os.Chmod(mount.Dir, 0o700))
+	dir, err := datadir.ResolveBackupDir(mount.Dir, []string{mount.Dir})
+	must(t, err)
+
+	mount.Hang()
+	defer time.AfterFunc(30*time.Second, mount.Resume).Stop()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	calls.Go(func() {
+		if _, err := datadir.ResolveBackupDir(mount.Dir+"/weekly", []string{mount.Dir}); !errors.Is(err, stall.ErrStalled) {
+			t.Errorf("resolve: %v", err)
+		}
+	})
+	calls.Go(func() {
+		if err := datadir.RemovePartialBackup(dir, "r1"); !errors.Is(err, stall.ErrStalled) {
+			t.Errorf("remove: %v", err)
+		}
+	})
 }

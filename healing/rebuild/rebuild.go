@@ -152,7 +152,7 @@ func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (
 		r.journal.Flashback = &journal.Flashback{}
 	}
 	if plan.BackupDir != "" {
-		dir, err := datadir.RefOf(plan.BackupDir)
+		dir, err := datadir.ResolveBackupDir(plan.BackupDir, []string{plan.BackupDir})
 		if err != nil {
 			return nil, fmt.Errorf("inspect the backup directory: %w", err)
 		}

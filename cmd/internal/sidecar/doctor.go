@@ -25,7 +25,10 @@ import (
 
 // Doctor checks this node and its connections to the other nodes. It queries everything now, and changes nothing.
 func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
-	return d.runDoctor(ctx, true), nil
+	result := d.runDoctor(ctx, true)
+	// These are only warnings. The heal gate, on which automatic failover depends, must not wait for the store.
+	result.Findings = append(result.Findings, d.backupFindings(ctx)...)
+	return result, nil
 }
 
 // runDoctor runs the checks of `resilver doctor`. If testLogins is set, the nodes also log in to each other's servers.
@@ -95,7 +98,6 @@ func (s *Sidecar) evaluateDoctorFacts(
 	findings = append(findings, s.secret.findingsNow(ctx)...)
 	findings = append(findings, s.certificateFindings()...)
 	findings = append(findings, s.webhookFindings()...)
-	findings = append(findings, s.backupFindings(ctx)...)
 
 	result.OK = findings.OK() && !awaitsFirstStart
 	result.Findings = findings

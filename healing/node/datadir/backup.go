@@ -20,6 +20,13 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
+const (
+	// backupDirTimeout limits a short operation on a backup directory, whose mount may hang.
+	backupDirTimeout = 15 * time.Second
+	// saveStallTimeout is how long SaveBackup may make no progress.
+	saveStallTimeout = 10 * time.Minute
+)
+
 // BackupFile describes one file of a backup in its manifest.
 type BackupFile struct {
 	Path   string `json:"path"` // relative to the backup's data directory
@@ -41,8 +48,34 @@ type BackupOptions struct {
 
 // ResolveBackupDir validates the directory that the operator has named for backups, and returns its Ref. After
 // resolving symbolic links, it must be one of the allowed directories or below one. It must exist, and must not be
-// world-writable.
-func ResolveBackupDir(path string, allowed []string) (backupDir Ref, err error) {
+// world-writable. ResolveBackupDir fails if the directory's mount hangs.
+func ResolveBackupDir(path string, allowed []string) (Ref, error) {
+	return withinTimeout(path, func() (Ref, error) { return resolveBackupDir(path, allowed) })
+}
+
+// withinTimeout returns the result of work on the backup directory at path, or an error after backupDirTimeout. work
+// then continues in the background.
+func withinTimeout[T any](path string, work func() (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		value, err := work()
+		done <- result{value, err}
+	}()
+
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-time.After(backupDirTimeout):
+		var zero T
+		return zero, fmt.Errorf("%s: %w for %s: check its mount", path, stall.ErrStalled, backupDirTimeout)
+	}
+}
+
+func resolveBackupDir(path string, allowed []string) (backupDir Ref, err error) {
 	err = withResolvedDir(path, func(dir *asuser.Dir) error {
 		containsDir := func(root string) bool {
 			resolved, err := filepath.EvalSymlinks(root)
@@ -82,8 +115,20 @@ func PartialBackupPath(backupDir Ref, id string) string {
 // SaveBackup saves the clone in the staging area as a backup, and returns the backup's path. It first deletes the files
 // that match opts.Exclude from the clone. The backup gets its final name only after all of it is written and synced. A
 // clone on the same file system is moved rather than copied. After an error, the caller must call RemovePartialBackup.
-func (s StagingArea) SaveBackup(ctx context.Context, opts BackupOptions) (_ string, err error) {
-	defer wrapError(&err, "save the backup")
+//
+// It returns soon after ctx has ended, even if the backup directory's mount hangs.
+func (s StagingArea) SaveBackup(ctx context.Context, opts BackupOptions) (string, error) {
+	return stall.Call(ctx, "save the backup", saveStallTimeout, func(callCtx context.Context, advance func()) (string, error) {
+		observe := func(status stall.Status) {
+			advance()
+			stall.Report(ctx, status)
+		}
+		return s.saveBackup(stall.WithObserver(callCtx, observe), opts)
+	})
+}
+
+// saveBackup may continue after SaveBackup has returned, so it checks ctx before it renames anything.
+func (s StagingArea) saveBackup(ctx context.Context, opts BackupOptions) (_ string, err error) {
 
 	if err := errors.Join(CheckID(opts.ID), s.CheckBackupDir(opts.Dir)); err != nil {
 		return "", err
@@ -106,6 +151,9 @@ func (s StagingArea) SaveBackup(ctx context.Context, opts BackupOptions) (_ stri
 		}
 
 		opts.Failpoint("keep.written")
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
 		return errors.Join(backupDir.Rename(partialBackupName(opts.ID), backupDir, opts.ID), backupDir.Sync())
 	})
 	return filepath.Join(opts.Dir.Path, opts.ID), err
@@ -136,6 +184,9 @@ func (opts BackupOptions) writeContents(ctx context.Context, staging, backup *as
 		return io.MultiWriter(file, progress)
 	}}
 
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
 	err := staging.Rename(NameNew, backup, copyOpts.As)
 	switch {
 	case err == nil:
@@ -201,9 +252,15 @@ func (f *hashedFile) Write(b []byte) (int, error) {
 }
 
 // RemovePartialBackup removes the incomplete backup that SaveBackup has left, if any. If backupDir has been replaced
-// by another directory, it removes nothing and returns ErrDirReplaced.
+// by another directory, it removes nothing and returns ErrDirReplaced. A removal that is slow, or whose mount hangs,
+// returns an error and continues in the background.
 func RemovePartialBackup(backupDir Ref, id string) (err error) {
 	defer wrapError(&err, "remove an unfinished backup")
+	_, err = withinTimeout(backupDir.Path, func() (any, error) { return nil, removePartialBackup(backupDir, id) })
+	return err
+}
+
+func removePartialBackup(backupDir Ref, id string) error {
 
 	current, err := RefOf(backupDir.Path)
 	if err := errors.Join(CheckID(id), err); err != nil {

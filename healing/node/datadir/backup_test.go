@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -217,3 +219,27 @@ func TestResolveBackupDirAcceptsOnlyAllowedDirs(t *testing.T) {
 }
 
 func mkfifo(path string) error { return unix.Mkfifo(path, 0o600) }
+
+// A backup holds the rebuild lease until SaveBackup returns.
+func TestCancelledBackupDoesNotWaitForAHungDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		staging, opts := setUpBackup(t, true)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		opts.Failpoint = func(string) {
+			cancel()
+			time.Sleep(time.Hour)
+		}
+
+		began := time.Now()
+		_, err := staging.SaveBackup(ctx, opts)
+		if took := time.Since(began); !errors.Is(err, context.Canceled) || took > time.Minute {
+			t.Errorf("%v after %s", err, took)
+		}
+
+		time.Sleep(2 * time.Hour)
+		if exists(filepath.Join(opts.Dir.Path, opts.ID)) {
+			t.Error("the cancelled backup was completed later")
+		}
+	})
+}
