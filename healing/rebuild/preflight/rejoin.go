@@ -88,7 +88,7 @@ func (c *factCollector) checkCrashRisk(errantSet string) (problem string, err er
 // checkUndo records in t whether the logs suffice to roll the errant transactions back, and which tables and how many
 // rows that would change.
 func (t *cachedErrantTrace) checkUndo(ctx context.Context, transactions *archive.ErrantTransactions) {
-	undo, err := transactions.Undo(ctx)
+	undo, err := transactions.PlanUndo(ctx)
 	if notArchivable, ok := errors.AsType[*archive.NotArchivableError](err); ok {
 		t.undo = policy.CheckResultOf(notArchivable.Reason, nil)
 		return
@@ -98,8 +98,8 @@ func (t *cachedErrantTrace) checkUndo(ctx context.Context, transactions *archive
 		return
 	}
 
-	t.tables = undo.Tables()
-	if len(undo.Changes) > 0 {
+	t.tables = undo.Tables
+	if len(undo.Tables) > 0 {
 		t.effect.Descriptions = undo.Rows()
 	}
 }

@@ -41,7 +41,16 @@ type Position struct {
 // error. It stops before a transaction that is still being written. Encrypted logs are read through server; see
 // [Open].
 func Read(ctx context.Context, server Server, from Position, visit func(*Transaction) (more bool, err error)) error {
-	r := reader{visit: visit, tables: map[uint64]*Table{}}
+	collect := func(t *Transaction, changes []Change) { t.Changes = append(t.Changes, changes...) }
+	return Stream(ctx, server, from, collect, visit)
+}
+
+// Stream is like [Read], but keeps no rows: it leaves Transaction.Changes empty, and calls onRows with the changes of
+// each row event. A transaction that is still being written reaches onRows, but not visit.
+func Stream(ctx context.Context, server Server, from Position, onRows func(*Transaction, []Change),
+	visit func(*Transaction) (more bool, err error),
+) error {
+	r := reader{onRows: onRows, visit: visit, tables: map[uint64]*Table{}}
 	for from.File != "" && !r.stopped {
 		if err := readFile(ctx, server, from.File, from.Offset, r.addEvent); err != nil {
 			return err
@@ -67,11 +76,12 @@ func nextLogFile(path string) string {
 	return next
 }
 
-// maxTransactionBytes limits the row events that are kept for one transaction.
+// maxTransactionBytes limits the row events that are read of one transaction.
 const maxTransactionBytes = 256 << 20
 
 // reader groups events into transactions.
 type reader struct {
+	onRows  func(*Transaction, []Change)
 	visit   func(*Transaction) (bool, error)
 	stopped bool // visit has returned false
 
@@ -141,7 +151,7 @@ func (r *reader) finishTransaction() error {
 	return err
 }
 
-// addRows stores a table map event, or appends the changes of a row event to the current transaction. It returns an
+// addRows stores a table map event, or passes the changes of a row event to r.onRows. It returns an
 // error if the event is of another type or cannot be parsed, or if the transaction's rows exceed maxTransactionBytes.
 // The caller uses that error as the transaction's TruncatedReason.
 func (r *reader) addRows(e event) error {
@@ -163,7 +173,7 @@ func (r *reader) addRows(e event) error {
 			r.cascadesUnlogged = r.cascadesUnlogged || e.kind < writeRowsV2 || flags&cascadesLogged == 0
 			changes[0].Table().Cascades = !r.cascadesUnlogged
 		}
-		r.current.Changes = append(r.current.Changes, changes...)
+		r.onRows(r.current, changes)
 		return err
 	}
 	return errors.New(cmp.Or(DescribeCompressed(e.kind), fmt.Sprintf("an event of type %d", e.kind)))
