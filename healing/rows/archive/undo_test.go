@@ -2,8 +2,10 @@ package archive
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -108,4 +110,39 @@ func TestFlashbackHasTheRowsOfItsPlan(t *testing.T) {
 	if len(rows) != 1 || !strings.HasPrefix(strings.ReplaceAll(rows[0], ",", ""), fmt.Sprint(len(undo.Changes), " rows in ")) || undo.From != plan.From {
 		t.Errorf("the plan has %q from %v, and the flashback %d rows from %v", rows, plan.From, len(undo.Changes), undo.From)
 	}
+}
+
+// A statement has no event that ends it, so the last one in a log looks like a transaction that is still being written.
+func TestStatementAtTheEndOfTheLogPreventsAFlashback(t *testing.T) {
+	errant := repeatedRows(t, 16<<10)
+	last := errant.transactions[0]
+	path := last.Format.File
+	log, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const standalone = 1
+	gtid := append(binary.LittleEndian.AppendUint64(nil, 999), 0, 0, 0, 0, standalone, 0, 0, 0, 0, 0, 0)
+	statement := append(make([]byte, 14), "ALTER TABLE cmp.t ADD extra INT"...) // after empty fixed fields
+	ddl := slices.Concat(newEvent(rowlog.MariaDBGTIDEvent, gtid), newEvent(rowlog.QueryEvent, statement))
+	if err := os.WriteFile(path, slices.Concat(log, ddl), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	last.GTID = "0-0-999"
+	last.Events = []binlog.FileRange{{File: path, Offset: int64(len(log)), Length: int64(len(ddl))}}
+	errant.transactions = append(errant.transactions, last)
+
+	plan, err := errant.PlanUndo(t.Context())
+	if _, refused := errors.AsType[*NotArchivableError](err); !refused {
+		t.Errorf("the plan has only %q: %v", plan.Rows(), err)
+	}
+}
+
+// newEvent returns an event of server 0, with a checksum.
+func newEvent(kind byte, body []byte) []byte {
+	event := append(make([]byte, rowlog.HeaderSize), body...)
+	event[rowlog.TypeOffset] = kind
+	binary.LittleEndian.PutUint32(event[rowlog.LengthOffset:], uint32(len(event)+crc32.Size))
+	return binary.LittleEndian.AppendUint32(event, crc32.ChecksumIEEE(event))
 }

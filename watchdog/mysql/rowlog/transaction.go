@@ -42,11 +42,17 @@ type Position struct {
 // [Open].
 func Read(ctx context.Context, server Server, from Position, visit func(*Transaction) (more bool, err error)) error {
 	collect := func(t *Transaction, changes []Change) { t.Changes = append(t.Changes, changes...) }
-	return Stream(ctx, server, from, collect, visit)
+	return Stream(ctx, server, from, collect, func(t *Transaction) (bool, error) {
+		if !t.Complete {
+			return false, nil
+		}
+		return visit(t)
+	})
 }
 
 // Stream is like [Read], but keeps no rows: it leaves Transaction.Changes empty, and calls onRows with the changes of
-// each row event. A transaction that is still being written reaches onRows, but not visit.
+// each row event. It also visits a last transaction that is not Complete, if that has a TruncatedReason. No event ends a
+// statement such as DDL, so the last one in a log cannot be told from a transaction that is still being written.
 func Stream(ctx context.Context, server Server, from Position, onRows func(*Transaction, []Change),
 	visit func(*Transaction) (more bool, err error),
 ) error {
@@ -57,7 +63,12 @@ func Stream(ctx context.Context, server Server, from Position, onRows func(*Tran
 		}
 		from = Position{File: nextLogFile(from.File)}
 	}
-	return nil
+
+	if r.current == nil || r.current.TruncatedReason == "" {
+		return nil
+	}
+	_, err := visit(r.current)
+	return err
 }
 
 // nextLogFile returns the path of the log with the next sequence number, or "" if it does not exist.
