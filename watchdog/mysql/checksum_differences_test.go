@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -91,6 +92,28 @@ func checkKeylessChunks(t *testing.T, source, private *Server) {
 		if err != nil || local[0].Keyless != wantKeyless {
 			t.Errorf("table %s: %+v, %v", table, local, err)
 		}
+	}
+}
+
+// checkOnlyVirtualColumns checks that a table which stores no column is compared by its number of rows, and
+// that a repair refuses a table without a column to write.
+func checkOnlyVirtualColumns(t *testing.T, p *pair, s *Server) {
+	t.Helper()
+	p.source.mustExec(t, "CREATE TABLE cmp.computed (v INT AS (1) VIRTUAL)", "INSERT INTO cmp.computed VALUES (), ()")
+	ranges := []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "computed"}}}
+	for _, hash := range []string{"", model.HashLegacy, model.HashCRC} {
+		batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Hash: hash, Ranges: ranges})
+		if err != nil || len(batch.Chunks) != 1 || batch.Chunks[0].Rows != 2 {
+			t.Errorf("by %q: %+v, %v", hash, batch, err)
+		}
+	}
+
+	if p == &lab.pair { // only MySQL allows a generated primary key
+		p.source.mustExec(t, "DROP TABLE cmp.computed", "CREATE TABLE cmp.computed (k INT AS (1) STORED PRIMARY KEY)", "INSERT INTO cmp.computed VALUES ()")
+	}
+	_, err := s.Checksums(t.Context(), model.ChecksumRequest{Hash: model.HashCRC, Ranges: ranges, WithRows: true})
+	if !errors.Is(err, model.ErrRowsNotRepairable) {
+		t.Errorf("reading its rows: %v", err)
 	}
 }
 

@@ -243,6 +243,10 @@ func (d tableDefinition) buildLayout(table model.TableName, hash string) (*table
 		}
 	}
 
+	if len(crcInputs) == 0 { // all columns are virtual, so only the number of rows can differ
+		sha256Inputs, crcInputs = []string{"''"}, []string{"''"}
+	}
+
 	digest := sha256.Sum256([]byte(strings.Join(signatureLines, "\n")))
 	layout.columnSignature = hex.EncodeToString(digest[:8])
 	if hash == "" {

@@ -109,6 +109,7 @@ func testChecksums(t *testing.T, p *pair) {
 	checkRandomChunks(t, source, private)
 	checkInvalidKeysAreRefused(t, source)
 	checkSwappedValuesChangeSum(t, p, source)
+	checkOnlyVirtualColumns(t, p, source)
 	checkSampling(t, p, source)
 	checkBatchedLayouts(t, p, source)
 }

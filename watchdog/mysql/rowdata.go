@@ -21,6 +21,9 @@ func (l *tableLayout) checkCopyable() error {
 	if len(l.key) == 0 {
 		return fmt.Errorf("%s has no primary key usable for chunking", l.TableName)
 	}
+	if len(l.columns) == 0 {
+		return fmt.Errorf("%s has only generated columns", l.TableName)
+	}
 	for _, col := range l.columns {
 		if col.kind == kindUnknown {
 			return fmt.Errorf("%s has a column %s of an unsupported type", l.TableName, col.name)
