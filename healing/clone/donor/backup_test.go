@@ -36,8 +36,9 @@ type scriptDonor struct {
 }
 
 // replicaInfo describes a running replica that belongs to the test's user.
-func replicaInfo() ServerInfo {
-	return ServerInfo{Flavor: "mariadb", VersionNumber: 101118, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), IsReplica: true, ApplierRunning: true}
+func replicaInfo(datadir string) ServerInfo {
+	return ServerInfo{Flavor: "mariadb", VersionNumber: 101118, Datadir: datadir,
+		UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), IsReplica: true, ApplierRunning: true}
 }
 
 // installToolScript installs script as mariadb-backup, and returns the search path for the tools.
@@ -51,7 +52,7 @@ func installToolScript(t *testing.T, script string) []string {
 
 func newScriptDonor(t *testing.T, script string, change func(*Options)) *scriptDonor {
 	t.Helper()
-	d := &scriptDonor{server: &fakeServer{info: replicaInfo()}, result: make(chan error, 10)}
+	d := &scriptDonor{server: &fakeServer{info: replicaInfo(t.TempDir())}, result: make(chan error, 10)}
 	d.Donor = newDonor(t, d.server, func(o *Options) {
 		o.Tools.Dirs = installToolScript(t, script)
 		o.Backups = map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}}
@@ -215,7 +216,7 @@ const donateCommand = "donate-until-killed"
 // donateUntilKilled serves one backup of the tool in dirs.
 func donateUntilKilled(state string, dirs []string) int {
 	d, err := New(Options{
-		CheckToken: func(string, uint64, string) error { return nil }, Server: &fakeServer{info: replicaInfo()}, Tools: &tool.Finder{Dirs: dirs},
+		CheckToken: func(string, uint64, string) error { return nil }, Server: &fakeServer{info: replicaInfo(state)}, Tools: &tool.Finder{Dirs: dirs},
 		Backups:  map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}},
 		Threads:  threadstest.Owner(&fakeServer{}, state),
 		StateDir: state, MaxPause: time.Hour, Logger: slog.New(slog.DiscardHandler),
@@ -331,5 +332,30 @@ func TestFailoverEndsABackupThatStopsTheSQLThread(t *testing.T) {
 
 	if err := <-d.result; !errors.Is(err, threads.ErrHeld) || isAlive(pid) || d.server.restored != 1 {
 		t.Errorf("the backup ended with %v; its tool runs: %t; %d starts of the SQL thread", err, isAlive(pid), d.server.restored)
+	}
+}
+
+// TestFailoverEndsAnXtrabackup covers a tool that stops no thread, but makes the SQL thread wait at any DDL.
+func TestFailoverEndsAnXtrabackup(t *testing.T) {
+	d := newScriptDonor(t, endlessScript, func(o *Options) {
+		version := "echo 'xtrabackup version 8.4.0-1 based on MySQL server 8.4.0 Linux (x86_64)' >&2"
+		writeScript(t, o.Tools.Dirs[0]+"/xtrabackup", "#!/bin/sh\nif [ \"$1\" = --version ]; then "+version+"; exit 0; fi\n"+endlessScript+"\n")
+		writeScript(t, o.Tools.Dirs[0]+"/xbstream", "#!/bin/sh\n")
+		o.Backups = map[tool.Name]Settings{tool.Xtrabackup: {}}
+	})
+	d.server.info.Flavor, d.server.info.VersionNumber = "mysql", 80400
+	serve, err := d.Backup(t.Context(), Lease{}, tool.Xtrabackup, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	near, far := tcpPair(t)
+	go func() { d.result <- serve(t.Context(), near) }()
+	go func() { _, _ = io.Copy(io.Discard, far) }()
+	eventually(t, func() error { _, err := recordedPID(d.opts.StateDir); return err })
+
+	d.opts.Threads.PrepareFailover(t.Context())
+
+	if err := awaitResult(t, d.result); !errors.Is(err, threads.ErrHeld) || d.server.restored != 0 {
+		t.Errorf("the backup ended with %v, and %d starts of the SQL thread", err, d.server.restored)
 	}
 }

@@ -15,7 +15,7 @@ import (
 // TestHarmfulOptionFilesRefuseBackup covers options that omit data or change the stream.
 func TestHarmfulOptionFilesRefuseBackup(t *testing.T) {
 	dir := t.TempDir()
-	file, live := filepath.Join(dir, "my.cnf"), replicaInfo()
+	file, live := filepath.Join(dir, "my.cnf"), replicaInfo(dir)
 	live.Args = []string{"--defaults-file=" + file}
 	lacks := func(dirs []string) string {
 		return fmt.Sprint(checkMariabackup(t.Context(), &tool.Finder{Dirs: dirs}, live))
