@@ -67,5 +67,5 @@ func isToolFailure(err error) bool {
 		return !reported.Blameless && !method.IsRedoOverrun(reported.Text)
 	}
 	_, stalled := errors.AsType[*method.StallError](err)
-	return stalled || errors.Is(err, method.ErrUnpack) || errors.Is(err, errPrepareFailed)
+	return stalled || errors.Is(err, method.ErrCopyFailed) || errors.Is(err, errPrepareFailed)
 }

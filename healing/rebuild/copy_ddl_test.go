@@ -29,7 +29,7 @@ func TestOnlyFailuresThatDDLExplainsLeadToAnotherClone(t *testing.T) {
 		ddlExplains bool
 	}{
 		"the donor's tool fails": {&donorError{err: toolFailure}, true},
-		"the extractor fails":    {method.ErrUnpack, true},
+		"the extractor fails":    {method.ErrCopyFailed, true},
 		"a file is missing":      {fmt.Errorf("%w: %w", errPrepareFailed, inventory.ErrMismatch), true},
 		"a table lacks its data": {errIncomplete, true},
 		"the tool deadlocks":     {&donorError{err: &method.StallError{}}, true},

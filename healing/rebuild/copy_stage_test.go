@@ -85,7 +85,7 @@ func TestCloneErrorsAreAttributedToTheDonorByCause(t *testing.T) {
 	}{
 		{&donorError{errors.New("it lacks a schema"), false}, true},
 		{donorReports("mariadb-backup: exit status 1: Was only able to copy log from 1 to 2"), true},
-		{fmt.Errorf("%w: mbstream: out-of-order chunk", method.ErrUnpack), false},
+		{fmt.Errorf("%w: mbstream: out-of-order chunk", method.ErrCopyFailed), false},
 		{&transfer.DonorError{Text: model.ErrTokenStale.Error(), Blameless: true}, false},
 		{errors.New("no space left on device"), false},
 		{nil, false},

@@ -164,7 +164,7 @@ func (r *cloneRun) adoptDonorSetting(err error) bool {
 
 // explainError makes the error of a failed CLONE more informative. If the connection to the donor has failed, the
 // result wraps transfer.ErrConnectionLost. Another known MySQL error becomes a *RefusedError with advice for the
-// operator. Any other error is returned unchanged.
+// operator. An unknown one, such as for a file that DDL has renamed, matches [ErrCopyFailed].
 func (r *cloneRun) explainError(err error) error {
 	number, text := parseCloneError(err)
 	if number == erNetRead {
@@ -173,6 +173,9 @@ func (r *cloneRun) explainError(err error) error {
 		}
 	}
 	if hint := localFileErrorHints[number]; hint != "" && !isDonorError(err) {
+		if hint != spaceHint {
+			err = fmt.Errorf("%w: %w", ErrCopyFailed, err)
+		}
 		return &RefusedError{Errno: number, Hint: hint, Text: text, Err: err, isLocalFileError: true}
 	}
 
@@ -180,8 +183,11 @@ func (r *cloneRun) explainError(err error) error {
 	if hint == "" && isDonorError(err) {
 		hint = transientErrorHints[number]
 	}
-	if hint == "" {
+	switch {
+	case number == 0:
 		return err
+	case hint == "":
+		return fmt.Errorf("%w: %w", ErrCopyFailed, err)
 	}
 
 	connErr := r.relay.Err()

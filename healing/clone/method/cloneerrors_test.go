@@ -30,3 +30,13 @@ func TestFileErrorHintsDependOnErrorNumber(t *testing.T) {
 		t.Errorf("a file of the donor's: %v", err)
 	}
 }
+
+func TestCloneErrorsThatDDLMayCauseAreFailedCopies(t *testing.T) {
+	const erRename = 1025
+	r := &cloneRun{method: &Clone{}}
+	for number, want := range map[uint16]bool{erRename: true, erFileExists: true, erOpenFile: true, erDiskFull: false} {
+		if err := r.explainError(&mysql.MySQLError{Number: number}); errors.Is(err, ErrCopyFailed) != want {
+			t.Errorf("%d: %v", number, err)
+		}
+	}
+}

@@ -265,7 +265,7 @@ func TestToolFailureIsReportedToRecipient(t *testing.T) {
 				t.Fatal(err)
 			}
 			uid, gid := serverOwner(t)
-			d := newTestDonor(t, serverInfo{Flavor: "mariadb", VersionNumber: 101118, UID: uid, GID: gid},
+			d := newTestDonor(t, serverInfo{Flavor: "mariadb", VersionNumber: 101118, Datadir: ownedTempDir(t), UID: uid, GID: gid},
 				func(o *options) { o.Tools.Dirs = append([]string{dir}, o.Tools.Dirs...) })
 			job := newJob(t, d.open)
 			_, err := mariabackup(t).Stage(t.Context(), job, func(int64, int64) {})

@@ -20,6 +20,9 @@ import (
 	"resilver/watchdog/model"
 )
 
+// ErrCopyFailed means that a method could not write the data that the donor had sent, and cannot tell why.
+var ErrCopyFailed = errors.New("the copy failed")
+
 // Method is one way to clone a donor.
 type Method interface {
 	// Name returns the method's name in the configuration, the journal and the history.

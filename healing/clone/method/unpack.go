@@ -16,9 +16,6 @@ import (
 // extractorExitGrace is how long an extractor that has closed its input may take to print its error and exit.
 const extractorExitGrace = 2 * time.Second
 
-// ErrUnpack means that the extractor could not unpack a backup that the donor had sent.
-var ErrUnpack = errors.New("unpack the backup")
-
 var errExtractorExited = errors.New("exited before the end of its input")
 
 // unpack extracts the backup that arrives on conn into job.CloneDir, and returns the backup's size. program is the
@@ -62,12 +59,12 @@ func (p *Physical) unpack(
 	ctx, cancel := context.WithTimeoutCause(ctx, tool.ExitTimeout, timeoutErr)
 	defer cancel()
 	if err := extractor.Wait(ctx); err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrUnpack, err)
+		return 0, fmt.Errorf("%w: %w", ErrCopyFailed, err)
 	}
 
 	// The extractor also exits with status 0 if it stops at a file name that it rejects. On success it prints nothing.
 	if extractor.ErrorOutput() != "" {
-		return 0, fmt.Errorf("%w: %w", ErrUnpack, extractor.WrapError(errors.New("exited with status 0 but reported errors")))
+		return 0, fmt.Errorf("%w: %w", ErrCopyFailed, extractor.WrapError(errors.New("exited with status 0 but reported errors")))
 	}
 	return received, nil
 }
@@ -120,5 +117,5 @@ func (p *Physical) abortExtractor(extractor *tool.Process, streamErr error) erro
 	if exitErr == nil {
 		exitErr = extractor.WrapError(errExtractorExited)
 	}
-	return fmt.Errorf("%w: %w", ErrUnpack, errors.Join(exitErr, killErr))
+	return fmt.Errorf("%w: %w", ErrCopyFailed, errors.Join(exitErr, killErr))
 }
