@@ -63,8 +63,11 @@ var schemaSteps = []step{
 	}},
 	{"recreate schema", 1, func(g *Generator, t table) []string {
 		keep := fmt.Sprintf("RENAME TABLE %s TO %s", t, g.randomName())
-		// If a foreign key stops MariaDB's DROP DATABASE halfway, replicas keep the views that it has removed.
-		return []string{pick(g, keep, "DO 0"), "SET foreign_key_checks = 0", "DROP DATABASE " + quote(t.schema), "SET foreign_key_checks = 1",
+		// If a foreign key stops MariaDB's DROP DATABASE halfway, replicas keep the views that it has removed. MySQL keeps
+		// the checks: without them a parent's name can go to a table that is not InnoDB, and 9.7 then crashes on a write
+		// to the child.
+		checks := fmt.Sprint("SET foreign_key_checks = ", g.opts.Flavor == "mysql")
+		return []string{pick(g, keep, "DO 0"), checks, "DROP DATABASE " + quote(t.schema), "SET foreign_key_checks = 1",
 			pick(g, "CREATE DATABASE "+quote(t.schema), "DO 0")}
 	}},
 	{"alter schema", 1, func(g *Generator, t table) []string {
@@ -83,6 +86,26 @@ var schemaSteps = []step{
 		return "DROP COLUMN g_virtual"
 	}),
 	alterStep("modify column", 1, func(g *Generator, _ table) string { return "MODIFY n " + pick(g, "INT", "BIGINT") + " NOT NULL" }),
+	alterStep("auto-increment", 1, func(g *Generator, _ table) string { return "MODIFY id INT NOT NULL" + pick(g, " AUTO_INCREMENT", "") }),
+	alterStep("primary key", 1, func(g *Generator, _ table) string {
+		return pick(g, "ADD PRIMARY KEY (id)", "DROP PRIMARY KEY, ADD PRIMARY KEY (words, id DESC)", "DROP PRIMARY KEY, ADD PRIMARY KEY (id, words(3))")
+	}),
+	alterStep("check constraint", 1, func(*Generator, table) string { return "ADD CHECK (n >= 0)" }),
+	alterStep("invisible column", 1, func(*Generator, table) string { return "ADD COLUMN hidden INT DEFAULT 7 INVISIBLE" }),
+	alterStep("special index", 1, func(g *Generator, _ table) string { return pick(g, specialIndexes[g.opts.Flavor]...) }),
+	{"sequence", 1, func(g *Generator, t table) []string {
+		if g.opts.Flavor != "mariadb" {
+			return nil
+		}
+		name := t.sibling("numbers")
+		return []string{"CREATE SEQUENCE IF NOT EXISTS " + name + " NOCACHE", "DO NEXTVAL(" + name + ")"}
+	}},
+	{"system versioning", 1, func(g *Generator, t table) []string {
+		if g.opts.Flavor != "mariadb" {
+			return nil
+		}
+		return []string{fmt.Sprintf("ALTER TABLE %s %s SYSTEM VERSIONING", t, pick(g, "ADD", "DROP"))}
+	}},
 	alterStep("index", 3, func(g *Generator, _ table) string { return pick(g, "ADD INDEX by_n (n, id)", "DROP INDEX by_n") }),
 	alterStep("full-text index", 2, func(g *Generator, _ table) string {
 		return pick(g, "ADD FULLTEXT INDEX by_words (words)", "DROP INDEX by_words")
@@ -120,6 +143,12 @@ var schemaSteps = []step{
 		return []string{"DROP EVENT IF EXISTS " + name,
 			fmt.Sprintf("CREATE EVENT %s ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01 02:00:00' DO DELETE FROM %s WHERE n = 0", name, t)}
 	}},
+}
+
+// specialIndexes are, by flavor, the indexes that the server builds on a hidden column or that the optimizer ignores.
+var specialIndexes = map[string][]string{
+	"mysql":   {"ADD INDEX by_expression ((n + 1))", "ADD INDEX unused (words) INVISIBLE"},
+	"mariadb": {"ADD UNIQUE by_hash (id, words) USING HASH", "ADD INDEX unused (words) IGNORED"},
 }
 
 var partitionings = []string{
