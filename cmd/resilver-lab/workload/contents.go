@@ -138,6 +138,12 @@ func (c Contents) OmitRows(schema, name string) {
 	}
 }
 
+// MarkFileMissing replaces a table's definition with the error that the server gives if the table's file does not exist.
+func (c Contents) MarkFileMissing(schema, name string) {
+	const errnoFileNotFound = 1017
+	c["table "+table{schema: schema, name: name}.String()] = fmt.Sprintf("error %d", errnoFileNotFound)
+}
+
 // Differences describes how c differs from want.
 func (c Contents) Differences(want Contents) []string {
 	var differences []string
