@@ -220,6 +220,7 @@ type schemaResponse struct {
 	DDLCount       uint64       `json:"ddl_count,omitempty"`
 	BinlogDoDB     []string     `json:"logged,omitempty"`
 	BinlogIgnoreDB []string     `json:"unlogged,omitempty"`
+	ForeignDirs    []string     `json:"foreign_dirs,omitempty"`
 	Hashes         []objectHash `json:"defined"`
 }
 
@@ -239,6 +240,7 @@ func newSchemaResponse(snapshot model.SchemaSnapshot) schemaResponse {
 		DDLCount:       snapshot.DDLCount,
 		BinlogDoDB:     snapshot.BinlogDoDB,
 		BinlogIgnoreDB: snapshot.BinlogIgnoreDB,
+		ForeignDirs:    snapshot.ForeignDirs,
 		Hashes:         make([]objectHash, 0, len(snapshot.Hashes)),
 	}
 	for object, hash := range snapshot.Hashes {
@@ -258,6 +260,7 @@ func (r schemaResponse) toSnapshot() model.SchemaSnapshot {
 		DDLCount:       r.DDLCount,
 		BinlogDoDB:     r.BinlogDoDB,
 		BinlogIgnoreDB: r.BinlogIgnoreDB,
+		ForeignDirs:    r.ForeignDirs,
 		Hashes:         make(map[model.SchemaObject]string, len(r.Hashes)),
 	}
 	for _, entry := range r.Hashes {

@@ -40,6 +40,9 @@ type SchemaSnapshot struct {
 	// these filter out.
 	BinlogDoDB     []string `json:"Logged"`
 	BinlogIgnoreDB []string `json:"Unlogged"`
+	// ForeignDirs lists the directories that MariaDB shows as schemas although they are none. Replicas need not have
+	// them. Hashes includes them, because a primary of release 0.6 expects its own on every replica.
+	ForeignDirs []string `json:",omitempty"`
 	// HashFormat identifies how the sidecar has computed Hashes. Hashes of different formats cannot be compared.
 	HashFormat int
 	// Hashes holds a hash of each definition. A table's hash has eight digits per column.
@@ -101,7 +104,7 @@ func (s SchemaSnapshot) Missing(other SchemaSnapshot) []string {
 
 	var problems []string
 	for object, hash := range s.Hashes {
-		if s.filteredFromBinlog(object.Schema) {
+		if s.filteredFromBinlog(object.Schema) || slices.Contains(s.ForeignDirs, object.Schema) {
 			continue
 		}
 

@@ -38,7 +38,7 @@ func (o Object) String() string {
 
 // Objects lists all accounts and user schemas, and the tables, views, sequences, routines, triggers and events in those
 // schemas. It fails if the sidecar's account lacks the privileges to see all of them. It takes long on a server with
-// many tables.
+// many tables. It omits the directories that MariaDB shows as schemas but that a rebuild leaves in place.
 func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 	const what = "list objects"
 	return inSessionWithCurrentGrants(ctx, s, func(ss *session) ([]Object, error) {
@@ -60,7 +60,7 @@ func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 		if err != nil {
 			return nil, err
 		}
-		return objects, nil
+		return ss.withoutForeignDirs(ctx, objects)
 	})
 }
 

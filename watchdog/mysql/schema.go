@@ -40,6 +40,10 @@ func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, erro
 		}
 		snapshot.Hashes = hashes
 
+		if survey, err := ss.surveyDatadir(ctx); err == nil { // otherwise every directory counts, as it does for the server
+			snapshot.ForeignDirs = survey.Foreign
+		}
+
 		serverID, err := ss.queryRow(ctx, what, "SELECT @@GLOBAL.server_id AS id")
 		if err != nil {
 			return snapshot, err

@@ -87,10 +87,20 @@ type Report struct {
 	Certificates CertificateExpiry `json:"certs,omitzero"`
 	// VirtualIP is absent without node.virtual_ip, from older releases, and if space is short.
 	VirtualIP VirtualIPReport `json:"vip,omitzero"`
+	// CloneObstacle is absent unless the datadir has one, from older releases, and if space is short.
+	CloneObstacle CloneObstacle `json:"obstacle,omitzero"`
 	// Shortened is true if text was left out to fit into a gossip packet. The sender has the rest; see
 	// [Report.CompletedBy].
 	Shortened bool `json:"cut,omitempty"`
 }
+
+// CloneObstacle is an entry of a node's datadir that prevents clones and backups of that node.
+type CloneObstacle struct {
+	Problem string `json:"problem"`
+	Fix     string `json:"fix"` // what to do on the node
+}
+
+func (o CloneObstacle) String() string { return o.Problem + ": " + o.Fix }
 
 // VirtualIPReport says whether a node's host has the address in its node.virtual_ip, according to the kernel.
 type VirtualIPReport struct {
@@ -192,6 +202,7 @@ func (r Report) shortened(maxBytes int) Report {
 	r.Shortened = true
 	if maxBytes == 0 { // it is only displayed, so it must not displace what other sidecars decide by
 		r.VirtualIP = VirtualIPReport{}
+		r.CloneObstacle = CloneObstacle{}
 	}
 	if r.Readiness != nil {
 		readiness := *r.Readiness
@@ -212,6 +223,7 @@ func (r Report) CompletedBy(full Report) Report {
 	r.Description = full.Description
 	r.Readiness = full.Readiness
 	r.VirtualIP = full.VirtualIP
+	r.CloneObstacle = full.CloneObstacle
 	if full.SameConditionTable() {
 		r.Conditions = full.Conditions
 		r.Outlook = full.Outlook

@@ -172,6 +172,7 @@ func (m ManagedDir) IsServerFile(name string) bool { return m.serverEntryMatcher
 //   - hidden names, which belong to the staging area, the file system or the operator
 //   - lost+found
 //   - the marker file that forbids starting mysqld, which must stay in place throughout the swap
+//   - the foreign directories that only their contents reveal; see [ManagedDir.isForeign]
 //
 // In any other directory, only the names that m.Files lists or m.Patterns match belong to mysqld.
 func (m ManagedDir) serverEntryMatcher() func(name string) bool {
@@ -444,7 +445,7 @@ func (m ManagedDir) TotalSize(sizeOf func(asuser.Info) int64) (sum int64, err er
 		if err != nil {
 			return err
 		}
-		sum, err = datadir.TotalSize(dir, names, sizeOf)
+		sum, err = datadir.TotalSize(dir, slices.DeleteFunc(names, m.isForeign), sizeOf)
 		return err
 	})
 	return sum, err

@@ -31,6 +31,9 @@ func (s *Swap) Revert() error {
 		return err
 	}
 
+	if err := s.returnForeignDirs(); err != nil {
+		return err
+	}
 	return s.setPlan(RenamePlan{})
 }
 
@@ -79,6 +82,10 @@ func (s *Swap) reverseRenames() error {
 // goes to old/found-<id> in the staging area.
 func (s *Swap) planEvictions() (evictions []Rename, err error) {
 	oldEntries, newEntries := s.plannedEntries()
+	oldPaths := map[string]bool{}
+	for entry := range oldEntries {
+		oldPaths[entry.path] = true
+	}
 	openDirs := dirCache{}
 	defer openDirs.close()
 
@@ -95,7 +102,10 @@ func (s *Swap) planEvictions() (evictions []Rename, err error) {
 				return nil, err
 			}
 			entry := liveEntry{r.From, r.Ino}
-			if oldEntries[entry] {
+			// A directory that the new server has filled with other files must still make room for the old one.
+			blocksOldEntry := oldPaths[r.From]
+			isForeign := dir.isForeign(filepath.Base(r.From)) && !newEntries[entry] && !blocksOldEntry
+			if oldEntries[entry] || isForeign {
 				continue
 			}
 

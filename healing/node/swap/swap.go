@@ -56,6 +56,9 @@ func (s *Swap) Apply() error {
 	}
 
 	if s.Renames == nil {
+		if err := s.clearIncomingNames(); err != nil {
+			return err
+		}
 		renames, err := s.planRenames()
 		if err != nil {
 			return err
@@ -86,6 +89,9 @@ func (s *Swap) Apply() error {
 		s.Failpoint(step.failpointAfter)
 	}
 
+	if err := s.returnForeignDirs(); err != nil {
+		return err
+	}
 	return s.setPlan(RenamePlan{Renames: s.Renames, Completed: true})
 }
 
@@ -108,9 +114,9 @@ func (s *Swap) planRenames() ([]Rename, error) {
 			return nil, err
 		}
 
-		outStage = append(outStage, outgoing...)
+		outStage = append(outStage, dir.withoutForeign(outgoing)...)
 		if dir.IsDatadir {
-			dataStage = incoming
+			dataStage = dir.withoutForeign(incoming)
 		} else {
 			inStage = append(inStage, incoming...)
 		}
@@ -224,7 +230,7 @@ func (s *Swap) checkOnlyNewEntries() error {
 			return err
 		}
 
-		for _, r := range present {
+		for _, r := range dir.withoutForeign(present) {
 			if !newEntries[liveEntry{r.From, r.Ino}] {
 				return fmt.Errorf("%s was created unexpectedly", r.From)
 			}

@@ -553,7 +553,7 @@ func TestSystemTablespaceLeavesLastAndArrivesFirst(t *testing.T) {
 // swap or a deletion.
 func TestDirOwnedByRootIsSwappedAndDiscarded(t *testing.T) {
 	n := newNode(t, layout{mountPoint: true})
-	writeFile(t, n.path("mysql/dump/all.sql"), "old")
+	writeFile(t, n.path("mysql/restored/t.ibd"), "old")
 	n.runUntilCrash(0, (*Swap).Apply)
 	if must(t, n.loadSwap().Discard(n.staging)); n.countFiles("old") > 0 {
 		t.Errorf("left: %v, %v", n.files(true), n.files(false))

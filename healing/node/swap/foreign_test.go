@@ -1,0 +1,78 @@
+package swap
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"resilver/healing/node/datadir"
+)
+
+// newNodeWithForeignDirs adds directories that are not schemas to the live datadir. It returns the paths at which
+// their files must be after a swap. The clone has a schema named dumps, and its own directories log and certs.
+func newNodeWithForeignDirs(t *testing.T, l layout) (n *node, kept []string) {
+	n = newNode(t, l)
+	kept = []string{"mysql/.ssh/id", "mysql/backups/all.sql", "mysql/log/slow.log", "mysql/certs/ca.key"}
+	for _, path := range append(kept, "mysql/dumps/all.sql") {
+		n.replaceFile(path, foreign)
+	}
+	uid, gid := otherUser()
+	must(t, os.Chown(n.path("mysql/backups"), uid, gid))
+
+	clone, err := filepath.Rel(n.base, n.staging.Path(datadir.NameNew))
+	must(t, err)
+	n.replaceFile(clone+"/dumps/t.ibd", "new")
+	n.replaceFile(clone+"/certs/ca.key", foreign)
+	n.replaceFile(clone+"/log/x", foreign)
+	must(t, os.Remove(n.path(clone+"/log/x")))
+	return n, append(kept, "mysql/dumps.before-r1/all.sql")
+}
+
+func (n *node) requireLive(paths []string, dataSet string) {
+	n.t.Helper()
+	live := n.files(true)
+	for _, path := range paths {
+		if live[path] != foreign {
+			n.t.Fatalf("%s is not in the datadir: %v", path, live)
+		}
+	}
+	if sets := n.liveDataSets(); len(sets) != 1 || sets[0] != dataSet {
+		n.t.Fatalf("the live files are %v, want only %s ones", live, dataSet)
+	}
+}
+
+func TestForeignDirsSurviveSwapAndDeletionOfTheOldData(t *testing.T) {
+	for _, l := range []layout{{}, {mountPoint: true}} {
+		for point, crashed := 1, true; crashed; point++ {
+			n, kept := newNodeWithForeignDirs(t, l)
+			crashed = n.runUntilCrash(point, (*Swap).Apply)
+			n.runUntilCrash(0, (*Swap).Apply)
+			must(t, n.loadSwap().Discard(n.staging))
+			n.requireLive(kept, "new")
+		}
+	}
+}
+
+func TestForeignDirsSurviveRevertAndDeletionOfTheClone(t *testing.T) {
+	for _, l := range []layout{{}, {mountPoint: true}} {
+		for point, crashed := 1, true; crashed; point++ {
+			n, kept := newNodeWithForeignDirs(t, l)
+			n.runUntilCrash(0, (*Swap).Apply)
+			crashed = n.runUntilCrash(point, (*Swap).Revert)
+			n.runUntilCrash(0, (*Swap).Revert)
+			must(t, n.staging.Discard(n.loadSwap().Incoming))
+			n.requireLive(kept, "old")
+		}
+	}
+}
+
+// A directory that is empty during the swap is moved like a schema. It must also be moved back.
+func TestRevertMovesADirectoryThatTheNewServerFilled(t *testing.T) {
+	n, _ := newNodeWithForeignDirs(t, layout{mountPoint: true})
+	must(t, os.Remove(n.path("mysql/log/slow.log")))
+	n.runUntilCrash(0, (*Swap).Apply)
+	n.replaceFile("mysql/log/slow.log", "new")
+
+	n.runUntilCrash(0, (*Swap).Revert)
+	n.requireLive(nil, "old")
+}
