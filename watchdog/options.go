@@ -105,6 +105,8 @@ type LoopOptions struct {
 	ThreadHolders func() state.ThreadHolders
 	// VirtualIP returns whether this host has the virtual IP.
 	VirtualIP func() state.VirtualIPReport
+	// CloneObstacle returns what in the datadir prevents clones of this node, if anything does. It must not block.
+	CloneObstacle func() state.CloneObstacle
 	// RoleConditions returns the conditions that concern this node's role.
 	RoleConditions func() []state.Condition
 	// FirstStart returns the current stage of a container's first start.

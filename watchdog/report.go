@@ -37,6 +37,7 @@ func (l *Loop) Report() state.Report {
 	report.CannotConnectTo = callOptional(l.opts.CannotConnectTo)
 	report.ThreadHolders = callOptional(l.opts.ThreadHolders)
 	report.VirtualIP = callOptional(l.opts.VirtualIP)
+	report.CloneObstacle = callOptional(l.opts.CloneObstacle)
 	report.Readiness = callOptional(l.opts.Readiness)
 
 	if rebuild == nil {

@@ -67,6 +67,8 @@ type Status struct {
 	// Secret lists problems with the secret of a cluster of containers, and a rotation in progress. A failing
 	// finding means that this node's secret is not the cluster's.
 	Secret []Finding `json:"secret" api:"always"`
+	// CloneObstacles names the nodes that cannot be cloned because of an entry in their datadir; absent if there are none.
+	CloneObstacles []CloneObstacle `json:"clone_obstacles,omitempty"`
 	// Certificates are the certificates and CAs that have expired or soon will; absent if there are none.
 	Certificates []CertificateWarning `json:"certificates,omitempty" api:"public"`
 	// RecentFailovers are the last failover, for a day, and all with an unacknowledged data loss.

@@ -28,14 +28,15 @@ type Facts struct {
 	ChecksumGrants []string // the same, for comparing rows with the primary's
 	GrantsErr      string   // why the account's privileges could not be read
 
-	LocalOnly       bool                // mysqld listens only on an address that other hosts cannot reach
-	MissingForDonor []string            // why this server cannot be cloned
-	UnitProblems    []Problem           // what mysqld's systemd unit lacks
-	Sockets         []string            // socket units that would restart a failing mysqld endlessly
-	ReadOnlySources []string            // the places that make mysqld read-only at its next start
-	LostSettings    []model.LostSetting // the settings that the next start would undo
-	StartsWritable  bool                // nothing makes mysqld read-only at its next start
-	AutoSetWritable bool                // the sidecar makes the primary writable after a start
+	LocalOnly       bool                  // mysqld listens only on an address that other hosts cannot reach
+	MissingForDonor []string              // why this server cannot be cloned
+	CloneObstacles  []state.CloneObstacle // what in the datadir prevents clones of this server
+	UnitProblems    []Problem             // what mysqld's systemd unit lacks
+	Sockets         []string              // socket units that would restart a failing mysqld endlessly
+	ReadOnlySources []string              // the places that make mysqld read-only at its next start
+	LostSettings    []model.LostSetting   // the settings that the next start would undo
+	StartsWritable  bool                  // nothing makes mysqld read-only at its next start
+	AutoSetWritable bool                  // the sidecar makes the primary writable after a start
 
 	Guards           []model.Guard // the safety checks of a rebuild; empty on the primary
 	UnverifiedReason string        // set if no clone of this release series has been test-started on this node
@@ -198,11 +199,15 @@ func (f *Findings) checkDonor(facts Facts) {
 		}
 	}
 
+	for _, obstacle := range facts.CloneObstacles {
+		f.Warn(id, facts.Node+" cannot be a donor: "+obstacle.Problem, "on "+facts.Node+", "+obstacle.Fix)
+	}
+
 	blockers := facts.State.Blockers(state.Donate)
 	if len(blockers) > 0 && blockers[0].Is(state.DataFault) {
 		f.Warn(id, facts.Node+" is not used as a donor: "+facts.State.MessageFor(blockers[0]),
 			cmp.Or(blockers[0].HintOn(facts.Node), "run `resilver status` for details"))
-	} else if len(facts.MissingForDonor) == 0 {
+	} else if len(facts.MissingForDonor) == 0 && len(facts.CloneObstacles) == 0 {
 		f.Pass(id, "%s can be a donor for other nodes", facts.Node)
 	}
 }

@@ -273,6 +273,10 @@ func printClusterProblems(w io.Writer, status admin.Status) {
 	printArchiveNotices(w, status.BinlogArchive)
 	printSecretFindings(w, status.Secret)
 	printCertificateWarnings(w, status, false)
+	for _, obstacle := range status.CloneObstacles {
+		safeFprintf(w, "donors: %s\n", obstacle.Text)
+		printStatusFix(w, obstacle.Fix)
+	}
 }
 
 // printQuorumProblem prints a problem and its fix if the cluster has no Raft leader, or if this node has lost contact

@@ -182,6 +182,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		DataConditions:      s.dataConditions,
 		ThreadHolders:       s.threads.Holders,
 		VirtualIP:           s.virtualIPReport,
+		CloneObstacle:       s.cloneObstacle,
 		RoleConditions:      s.roleConditions,
 		FirstStart:          s.firstStartCondition,
 		NoData:              withDiskTimeout(func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }),

@@ -7,6 +7,7 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -31,6 +32,7 @@ type contentsCache struct {
 
 	mu            sync.Mutex
 	last          model.Contents
+	obstacles     []state.CloneObstacle
 	queriedAt     time.Time
 	queryDuration time.Duration
 }
@@ -73,8 +75,36 @@ func (c *contentsCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last = model.Contents{Err: "not queried yet"}
+	c.obstacles = nil
 	c.queriedAt = time.Time{}
 	c.requestRefresh()
+}
+
+// findObstacles looks for entries of the datadir that prevent clones, and caches the result, so that status agrees with
+// doctor. It ignores an error: a donor repeats the survey before each backup, and reports one then.
+func (c *contentsCache) findObstacles(ctx context.Context, server *mysql.Server) []state.CloneObstacle {
+	survey, _ := server.SurveyDatadir(ctx)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.obstacles = survey.Obstacles
+	return c.obstacles
+}
+
+// cloneObstacles returns the entries of the datadir that prevented clones at the last query. It requests no refresh.
+func (c *contentsCache) cloneObstacles() []state.CloneObstacle {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.obstacles
+}
+
+// cloneObstacle returns the obstacle that this node reports to the cluster: the first, unless it is never a donor.
+func (s *Sidecar) cloneObstacle() state.CloneObstacle {
+	obstacles := s.contents.cloneObstacles()
+	if len(obstacles) == 0 || !s.cfg.Node.Donor {
+		return state.CloneObstacle{}
+	}
+	return obstacles[0]
 }
 
 func (c *contentsCache) requestRefresh() {
@@ -90,6 +120,7 @@ func (c *contentsCache) run(ctx context.Context, server *mysql.Server) error {
 	for {
 		startedAt := time.Now()
 		contents := queryContents(ctx, server)
+		c.findObstacles(ctx, server)
 		interval := contentsRefreshInterval
 		if contents.Err != "" {
 			interval = contentsRetryInterval

@@ -241,6 +241,7 @@ func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 
 	if facts.Server.Reachable && s.cfg.Node.Donor {
 		facts.MissingForDonor = s.donorServer.MissingPrerequisites(ctx, facts.Server)
+		facts.CloneObstacles = s.contents.findObstacles(ctx, s.server)
 	}
 }
 

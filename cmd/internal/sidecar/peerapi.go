@@ -66,6 +66,9 @@ func (s *Sidecar) handleState(ctx context.Context, caller string) (model.PeerSta
 
 	contents = s.contents.awaitLatest(ctx)
 	contents.MissingForClone = s.missingPrerequisites(ctx, obs)
+	for _, obstacle := range s.contents.cloneObstacles() {
+		contents.MissingForClone = append(contents.MissingForClone, obstacle.String())
+	}
 	if stuck, err := s.server.StuckCommits(ctx, obs); err != nil {
 		s.opts.Logger.Debug("cannot check for blocked commits", "error", err)
 	} else {

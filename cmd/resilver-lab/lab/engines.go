@@ -271,7 +271,7 @@ func mariadbEngine() *engine {
 		splitOptions: func(n *Node) []string {
 			return []string{"innodb_undo_tablespaces=2", "aria_log_dir_path=" + n.InnoDBDir()}
 		},
-		mountOptions:         []string{"ignore_db_dirs=.resilver", "ignore_db_dirs=lost+found"},
+		mountOptions:         []string{"ignore_db_dirs=.resilver"},
 		dataDirectoryOptions: func(string) []string { return nil }, // MariaDB accepts any DATA DIRECTORY
 
 		initialise:            mariadbInitialise,

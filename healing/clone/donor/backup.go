@@ -235,9 +235,10 @@ func (b *backup) startInventoryRelay(ctx context.Context, abort context.CancelCa
 	}
 
 	running := &inventory.Backup{
-		Datadir:  b.server.Datadir,
-		Excluded: b.server.IgnoredDirs,
-		Decode:   func(names []string) ([]string, error) { return b.donor.opts.Server.DecodeFileNames(ctx, names) },
+		Datadir:    b.server.Datadir,
+		Excluded:   b.server.IgnoredDirs,
+		ExcludedAt: b.server.SurveyedAt,
+		Decode:     func(names []string) ([]string, error) { return b.donor.opts.Server.DecodeFileNames(ctx, names) },
 	}
 	if err := asuser.RunAs(b.server.UID, b.server.GID, running.Begin); err != nil {
 		return nil, fmt.Errorf("list the donor's tables: %w", err)

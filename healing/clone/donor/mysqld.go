@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/service"
@@ -28,10 +29,11 @@ type ServerInfo struct {
 	VersionNumber  int    // 10.11.18 is 101118
 	Socket         string
 	Datadir        string
-	IgnoredDirs    []string // MariaDB's ignore_db_dirs, which the tool skips
-	Args           []string // mysqld's command line
-	UID, GID       uint32   // the datadir's owner, as whom the tool runs
-	IsReplica      bool     // the server has a replication source
+	IgnoredDirs    []string  // what mariadb-backup skips: ignore_db_dirs, and the directories that are not schemas
+	SurveyedAt     time.Time // when IgnoredDirs held no readable table
+	Args           []string  // mysqld's command line
+	UID, GID       uint32    // the datadir's owner, as whom the tool runs
+	IsReplica      bool      // the server has a replication source
 	Writable       bool
 	ApplierRunning bool  // the SQL thread is running
 	Bytes          int64 // the estimated size of the data; 0 if unknown
@@ -82,7 +84,21 @@ func (m *Mysqld) Info(ctx context.Context) (ServerInfo, error) {
 		return ServerInfo{}, errors.New("the server " + reason)
 	}
 
-	return m.serverInfo(ctx, obs)
+	server, err := m.serverInfo(ctx, obs)
+	if err != nil {
+		return ServerInfo{}, err
+	}
+	survey, err := m.SQL.SurveyDatadir(ctx)
+	if err != nil {
+		return ServerInfo{}, err
+	}
+	if len(survey.Obstacles) > 0 {
+		return ServerInfo{}, fmt.Errorf("%w: %s", model.ErrNoDonor, survey.Obstacles[0])
+	}
+
+	server.IgnoredDirs = append(server.IgnoredDirs, survey.Foreign...)
+	server.SurveyedAt = survey.At
+	return server, nil
 }
 
 // checkPrivilegesAndLocks returns an error if the backup account lacks a privilege, or another session holds a lock

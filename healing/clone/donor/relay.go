@@ -3,12 +3,15 @@ package donor
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -28,8 +31,20 @@ var relayArgs = []string{"--socket=" + relaySocketName, "--protocol=socket", "--
 // blockStatements are the statements after which DDL is blocked. Tools before 10.11.8 skip the first.
 var blockStatements = []string{"BACKUP STAGE BLOCK_DDL", "BACKUP STAGE BLOCK_COMMIT"}
 
+// showVariables is the statement with which the tool reads ignore_db_dirs, among other variables.
+const showVariables = "SHOW VARIABLES"
+
+// variablesQuery returns a replacement for showVariables, in whose result ignore_db_dirs lists dirs. The real variable
+// changes only with a restart. The tool's --databases-exclude cannot serve: it takes a name with a dot for a table's,
+// so it would enter .ssh, and would skip the schema shop when given shop.old.
+func variablesQuery(dirs []string) string {
+	return fmt.Sprintf("SELECT LOWER(VARIABLE_NAME), IF(VARIABLE_NAME = 'IGNORE_DB_DIRS', x'%x', CAST(VARIABLE_VALUE AS BINARY)) "+
+		"FROM information_schema.SESSION_VARIABLES", strings.Join(dirs, ","))
+}
+
 // relay passes mariadb-backup's connections on to mysqld. It exists because the tool has no hook for the moment at which
-// it has blocked DDL, and only the session that holds the lock can know that moment.
+// it has blocked DDL, and only the session that holds the lock can know that moment. It also tells the tool which
+// directories to skip.
 type relay struct {
 	server       ServerInfo
 	listener     *net.UnixListener
@@ -95,7 +110,8 @@ func (r *relay) serve(ctx context.Context, conn *net.UnixConn) {
 	if err != nil {
 		return
 	}
-	_ = transfer.Proxy(ctx, server, &toolConn{UnixConn: conn, onDDLBlocked: r.onDDLBlocked}, transfer.Flow{})
+	fromTool := &toolConn{UnixConn: conn, onDDLBlocked: r.onDDLBlocked, ignoredDirs: r.server.IgnoredDirs}
+	_ = transfer.Proxy(ctx, server, fromTool, transfer.Flow{})
 }
 
 // close ends all connections, and removes the socket.
@@ -111,6 +127,8 @@ func (r *relay) close() {
 type toolConn struct {
 	*net.UnixConn
 	onDDLBlocked func() error
+	ignoredDirs  []string
+	unread       []byte      // the rest of a replaced statement
 	blocking     atomic.Bool // the last statement was one of blockStatements
 }
 
@@ -122,13 +140,30 @@ const (
 )
 
 func (c *toolConn) Read(b []byte) (int, error) {
-	n, err := c.UnixConn.Read(b)
-	for _, statement := range blockStatements {
-		if n > packetHeaderBytes && string(b[packetHeaderBytes:n]) == commandQuery+statement {
+	if len(c.unread) == 0 {
+		n, err := c.UnixConn.Read(b)
+		isStatement := func(statement string) bool {
+			return n > packetHeaderBytes && string(b[packetHeaderBytes:n]) == commandQuery+statement
+		}
+		if slices.ContainsFunc(blockStatements, isStatement) {
 			c.blocking.Store(true)
 		}
+		if !isStatement(showVariables) {
+			return n, err
+		}
+		c.unread = queryPacket(variablesQuery(c.ignoredDirs))
 	}
-	return n, err
+
+	n := copy(b, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
+
+// queryPacket returns the packet that sends a statement of less than 16 MiB. The header's last byte, the sequence
+// number, is 0.
+func queryPacket(statement string) []byte {
+	payload := commandQuery + statement
+	return append(binary.LittleEndian.AppendUint32(nil, uint32(len(payload))), payload...)
 }
 
 func (c *toolConn) Write(b []byte) (int, error) {

@@ -101,6 +101,8 @@ func (b *Backup) creationLSN(t table) (lsn ariaLSN, err error) {
 func (b *Backup) pathOf(t table, ext string) string { return filepath.Join(b.Datadir, t.path()+ext) }
 
 // isRecent reports whether a file was changed during the backup.
-func (b *Backup) isRecent(file os.FileInfo) bool {
-	return time.Unix(file.Sys().(*syscall.Stat_t).Ctim.Unix()).After(b.started.Add(-ctimeSlack))
+func (b *Backup) isRecent(file os.FileInfo) bool { return changedSince(file, b.started) }
+
+func changedSince(file os.FileInfo, since time.Time) bool {
+	return time.Unix(file.Sys().(*syscall.Stat_t).Ctim.Unix()).After(since.Add(-ctimeSlack))
 }

@@ -20,6 +20,7 @@ import (
 	"strings"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/sys/asuser"
 )
 
@@ -59,8 +60,6 @@ const (
 var metadataExts = []string{definitionExt, linkExt, ".par", ".opt", ".TRG", ".TRN"}
 
 var (
-	// encodedName matches a name in MariaDB's file name encoding. The server creates no other schema directory.
-	encodedName = regexp.MustCompile(`^[0-9A-Za-z_@]+$`)
 	// tableFileName matches the files of a table and of its partitions. It does not match the #sql files of a running
 	// ALTER TABLE, which a backup omits.
 	tableFileName = regexp.MustCompile(`^[0-9A-Za-z_@][0-9A-Za-z_@#]*\.[A-Za-z]{3}$`)
@@ -87,7 +86,7 @@ func listFiles(datadir string, excluded []string) (map[string][]string, error) {
 	files := map[string][]string{}
 	for _, entry := range entries {
 		dir := filepath.Join(datadir, entry.Name())
-		if !encodedName.MatchString(entry.Name()) || slices.Contains(excluded, entry.Name()) {
+		if !schemadir.IsEncoded(entry.Name()) || slices.Contains(excluded, entry.Name()) {
 			continue
 		}
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {

@@ -44,7 +44,18 @@ func newBackup(datadir string) *Backup {
 		}
 		return decoded, nil
 	}
-	return &Backup{Datadir: datadir, Excluded: []string{"ignored"}, Decode: decode, started: time.Now().Add(time.Hour)}
+	later := time.Now().Add(time.Hour)
+	return &Backup{Datadir: datadir, Excluded: []string{"ignored"}, ExcludedAt: later, Decode: decode, started: later}
+}
+
+func TestTableCreatedInASkippedDirectoryFailsTheBackup(t *testing.T) {
+	for file, fails := range map[string]bool{"ignored/t.frm": true, "ignored/db.opt": true, "ignored/all.sql": false} {
+		backup := newBackup(makeDir(t, file))
+		backup.ExcludedAt = time.Now().Add(-time.Minute)
+		if _, err := backup.Take(); (err != nil) != fails {
+			t.Errorf("%s: %v", file, err)
+		}
+	}
 }
 
 func TestCloneIsComparedWithTheDonorsFiles(t *testing.T) {

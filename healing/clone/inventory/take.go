@@ -27,8 +27,9 @@ const ddlLogName = "ddl.log"
 
 // Backup follows one run of mariadb-backup. Its methods must run with the permissions of the datadir's owner.
 type Backup struct {
-	Datadir  string
-	Excluded []string // the datadir's directories that the tool skips
+	Datadir    string
+	Excluded   []string  // the datadir's directories that the tool skips
+	ExcludedAt time.Time // when Excluded was chosen
 	// Decode converts names from the server's file name encoding.
 	Decode func(names []string) ([]string, error)
 
@@ -67,6 +68,9 @@ func (t table) path() string { return t.schema + "/" + t.name }
 // Take returns the datadir's inventory, and replaces ddl.log. Call it when the server has begun to block DDL, and
 // before the tool learns that.
 func (b *Backup) Take() (*Inventory, error) {
+	if err := b.checkExcluded(); err != nil {
+		return nil, err
+	}
 	files, err := listFiles(b.Datadir, b.Excluded)
 	if err != nil {
 		return nil, err
@@ -101,6 +105,26 @@ func (b *Backup) Take() (*Inventory, error) {
 		return nil, err
 	}
 	return inv, os.WriteFile(logPath, []byte(newLog), 0o660)
+}
+
+// checkExcluded returns an error if DDL may have created a schema or table in a directory that the tool skips.
+func (b *Backup) checkExcluded() error {
+	for _, dir := range b.Excluded {
+		if dir == "" {
+			continue
+		}
+
+		entries, _ := os.ReadDir(filepath.Join(b.Datadir, dir)) // what this user cannot read, the server cannot use
+		for _, entry := range entries {
+			if filepath.Ext(entry.Name()) != definitionExt && entry.Name() != "db.opt" {
+				continue
+			}
+			if info, err := entry.Info(); err == nil && changedSince(info, b.ExcludedAt) {
+				return fmt.Errorf("%s/%s was created during the backup, which skips that directory", dir, entry.Name())
+			}
+		}
+	}
+	return nil
 }
 
 // tables returns the inventory's tables and views, sorted by name.

@@ -114,6 +114,7 @@ function collectNotices(status) {
   const add = (subject, text, fix, since) => notices.push({ subject, text, fix, since });
 
   for (const certificate of status.certificates ?? []) add("Certificates", certificate.text, certificate.fix);
+  for (const obstacle of status.clone_obstacles ?? []) add("Donors", obstacle.text, obstacle.fix);
   if (status.writes?.reason) add("Writes", status.writes.reason, status.writes.cure);
   if (status.breaker.open) add("Circuit breaker open", status.breaker.reason, status.breaker.cure, status.breaker.since);
   if (status.cut_off_since) {
