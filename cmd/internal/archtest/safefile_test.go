@@ -27,7 +27,7 @@ func TestServerFilesAreOpenedWithSafefile(t *testing.T) {
 	tree := os.DirFS(filepath.Join("..", "..", ".."))
 	for _, dir := range []string{"healing", "watchdog/mysql", "watchdog/sys"} {
 		err := fs.WalkDir(tree, dir, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "/testdata/") || strings.Contains(path, "/xtrabackuptest/") ||
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "/testdata/") || strings.Contains(path, "/xtrabackuptest/") || strings.Contains(path, "/storetest/") ||
 				slices.ContainsFunc(exemptSources, func(own string) bool { return strings.HasPrefix(path, own) }) {
 				return err
 			}

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
+
+	"resilver/config/quote"
 )
 
 // Contents maps a part of a server's user schemas, such as "rows of `shop`.`a`", to a description of it.
@@ -54,7 +56,7 @@ func Describe(ctx context.Context, db *sql.DB) (Contents, error) {
 		return nil, err
 	}
 	for _, schema := range schemas {
-		d.addDefinition(ctx, "DATABASE", quote(schema[0]))
+		d.addDefinition(ctx, "DATABASE", quote.Identifier(schema[0]))
 	}
 
 	for _, query := range objectQueries {

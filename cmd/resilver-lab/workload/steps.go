@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"resilver/config/quote"
 )
 
 const (
@@ -67,11 +69,11 @@ var schemaSteps = []step{
 		// the checks: without them a parent's name can go to a table that is not InnoDB, and 9.7 then crashes on a write
 		// to the child.
 		checks := fmt.Sprint("SET foreign_key_checks = ", g.opts.Flavor == "mysql")
-		return []string{pick(g, keep, "DO 0"), checks, "DROP DATABASE " + quote(t.schema), "SET foreign_key_checks = 1",
-			pick(g, "CREATE DATABASE "+quote(t.schema), "DO 0")}
+		return []string{pick(g, keep, "DO 0"), checks, "DROP DATABASE " + quote.Identifier(t.schema), "SET foreign_key_checks = 1",
+			pick(g, "CREATE DATABASE "+quote.Identifier(t.schema), "DO 0")}
 	}},
 	{"alter schema", 1, func(g *Generator, t table) []string {
-		return []string{"ALTER DATABASE " + quote(t.schema) + " CHARACTER SET " + pick(g, "latin1", "utf8mb4")}
+		return []string{"ALTER DATABASE " + quote.Identifier(t.schema) + " CHARACTER SET " + pick(g, "latin1", "utf8mb4")}
 	}},
 	alterStep("convert engine", 4, func(g *Generator, _ table) string { return "ENGINE=" + pick(g, g.opts.Engines...) }),
 	alterStep("convert character set", 1, func(*Generator, table) string { return "CONVERT TO CHARACTER SET utf8mb4" }),
@@ -198,7 +200,7 @@ func (g *Generator) createTable(table) []string {
 	}
 
 	return []string{
-		"CREATE DATABASE IF NOT EXISTS " + quote(t.schema),
+		"CREATE DATABASE IF NOT EXISTS " + quote.Identifier(t.schema),
 		fmt.Sprintf("CREATE TABLE %s (%s) %s", t, strings.Join(definitions, ", "), options),
 		g.insert("INSERT IGNORE", t),
 	}

@@ -1,7 +1,7 @@
 // Package workload runs a seeded stream of the SQL that applications and migration tools use, and describes a server's
 // contents so that two servers can be compared. Start with workload.go.
 //
-// It shares no code with the product, so that it can judge the product's results.
+// It uses none of the product's queries, so that it can judge the product's results.
 package workload
 
 import (
@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"resilver/config/quote"
 )
 
 // Options configures a [Generator].
@@ -163,12 +165,10 @@ type table struct {
 	columns      []string // those that can be written
 }
 
-func (t table) String() string { return quote(t.schema) + "." + quote(t.name) }
+func (t table) String() string { return quote.Identifier(t.schema) + "." + quote.Identifier(t.name) }
 
 // sibling returns the quoted name of another object in the table's schema.
 func (t table) sibling(name string) string { return table{schema: t.schema, name: name}.String() }
-
-func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
 // randomName returns a name for a table, which may exist.
 func (g *Generator) randomName() table {

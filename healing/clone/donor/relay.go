@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"resilver/healing/clone/transfer"
 	"resilver/watchdog/sys/asuser"
@@ -80,7 +81,7 @@ func (r *relay) listen() error {
 	if err := r.removeSocket(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	datadir, err := os.Open(r.server.Datadir)
+	datadir, err := os.OpenFile(r.server.Datadir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"resilver/watchdog/sys/safefile"
 )
 
 const (
@@ -88,7 +90,7 @@ func (b *Backup) hasUnloggedChange(t table) (bool, error) {
 // creationLSN returns the position at which a transactional Aria table's files were created or rebuilt. It is zero for
 // other Aria tables.
 func (b *Backup) creationLSN(t table) (lsn ariaLSN, err error) {
-	index, err := os.OpenFile(b.pathOf(t, ".MAI"), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	index, err := safefile.OpenFollowingLinks(b.pathOf(t, ".MAI"))
 	if err != nil {
 		return lsn, err
 	}

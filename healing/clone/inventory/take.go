@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/sys/safefile"
 )
 
 // mariadb-backup copies most tables before it blocks DDL. It follows InnoDB's DDL by tablespace id. For the other
@@ -78,7 +79,7 @@ func (b *Backup) Take() (*Inventory, error) {
 	inv := &Inventory{Files: files}
 
 	logPath := filepath.Join(b.Datadir, ddlLogName)
-	log, err := os.ReadFile(logPath)
+	log, err := safefile.ReadFile(logPath, maxFileBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return inv, nil // the server writes no log, and its tool blocks DDL before it copies such tables
 	}
@@ -104,7 +105,20 @@ func (b *Backup) Take() (*Inventory, error) {
 	if err != nil {
 		return nil, err
 	}
-	return inv, os.WriteFile(logPath, []byte(newLog), 0o660)
+	return inv, replaceFile(logPath, newLog)
+}
+
+// replaceFile replaces a file that nothing reads meanwhile.
+func replaceFile(path, text string) error {
+	if err := os.Remove(path); err != nil {
+		return err
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o660)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(text)
+	return errors.Join(err, file.Close())
 }
 
 // checkExcluded returns an error if DDL may have created a schema or table in a directory that the tool skips.

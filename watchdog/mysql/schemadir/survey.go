@@ -14,6 +14,7 @@ import (
 
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/safefile"
 )
 
 const (
@@ -181,7 +182,7 @@ func isCopiedTablespace(path string, innodb Dictionary) bool {
 func tableOf(file string) string { return file[:strings.IndexAny(file, "#.")] }
 
 func readAt(path string, offset int64, length int) ([]byte, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	file, err := safefile.OpenFollowingLinks(path)
 	if err != nil {
 		return nil, err
 	}

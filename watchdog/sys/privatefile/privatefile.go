@@ -79,7 +79,7 @@ func CreateAt(dir *os.File, name string) (*os.File, error) {
 // poller, which any thread may have to wake. Any other copy would keep a connection open or a lock held.
 func leaveSharedTable() error {
 	// This also makes the runtime create its poller while the table is still shared.
-	probe, err := os.Open(threadFDs)
+	probe, err := os.OpenFile(threadFDs, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return &fs.PathError{Op: "open", Path: threadFDs, Err: unix.ENOTSUP} // ENOENT would mean that the file is missing
 	}
