@@ -207,13 +207,19 @@ func gtidAfter(t *testing.T, position string) string {
 	return strings.Replace(position[:end], ":1-", ":", 1) + strconv.Itoa(last+1)
 }
 
+// awaitHealthyVerdict waits until the verdict is healthy, or degraded if the newest backup is incomplete.
 func (w *workloadLab) awaitHealthyVerdict(t *testing.T) {
 	t.Helper()
 	for _, n := range w.Nodes {
 		must(t, lab.WaitFor(t.Context(), 2*time.Minute, n.Name+" to report a healthy cluster", func(ctx context.Context) (bool, string) {
 			s, err := n.Status(ctx)
+			want := admin.ClusterHealthy
+			if s.Backups.IsIncomplete() {
+				want = admin.ClusterDegraded
+			}
+
 			isReady := s.Failover != nil && s.Failover.Ready
-			return s.Verdict.State == admin.ClusterHealthy && isReady && s.Lease == nil, fmt.Sprintf("%+v, %+v, %v", s.Verdict, s.Failover, err)
+			return s.Verdict.State == want && isReady && s.Lease == nil, fmt.Sprintf("%+v, %+v, %v", s.Verdict, s.Failover, err)
 		}))
 	}
 }
