@@ -76,3 +76,26 @@ func TestRevertMovesADirectoryThatTheNewServerFilled(t *testing.T) {
 	n.runUntilCrash(0, (*Swap).Revert)
 	n.requireLive(nil, "old")
 }
+
+func TestMyRocksDirectoryMovesWithItsData(t *testing.T) {
+	for _, l := range []layout{{}, {mountPoint: true}} {
+		n := newNode(t, l)
+		clone, err := filepath.Rel(n.base, n.staging.Path(datadir.NameNew))
+		must(t, err)
+		n.replaceFile("mysql/.rocksdb/1.sst", "old")
+		n.replaceFile(clone+"/.rocksdb/2.sst", "new")
+
+		requireOnly := func(want string) {
+			t.Helper()
+			entries, err := os.ReadDir(n.path("mysql/.rocksdb"))
+			if err != nil || len(entries) != 1 || entries[0].Name() != want {
+				t.Fatalf("%+v: .rocksdb holds %v, want only %s: %v", l, entries, want, err)
+			}
+		}
+
+		n.runUntilCrash(0, (*Swap).Apply)
+		requireOnly("2.sst")
+		n.runUntilCrash(0, (*Swap).Revert)
+		requireOnly("1.sst")
+	}
+}

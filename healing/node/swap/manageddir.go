@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/healing/node/datadir"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/sys/asuser"
 )
 
@@ -169,7 +170,7 @@ func (m ManagedDir) IsServerFile(name string) bool { return m.serverEntryMatcher
 // The name of a subdirectory must be passed with a trailing slash.
 //
 // In a datadir, everything belongs to mysqld except:
-//   - hidden names, which belong to the staging area, the file system or the operator
+//   - hidden names other than a storage engine's, which belong to the staging area, the file system or the operator
 //   - lost+found
 //   - the marker file that forbids starting mysqld, which must stay in place throughout the swap
 //   - the foreign directories that only their contents reveal; see [ManagedDir.isForeign]
@@ -188,7 +189,8 @@ func (m ManagedDir) serverEntryMatcher() func(name string) bool {
 		case base == datadir.NameInnerStagingArea:
 			return false
 		case m.IsDatadir:
-			return !strings.HasPrefix(base, ".") && base != "lost+found" && base != datadir.NoStartMarkerName
+			isHidden := strings.HasPrefix(base, ".") && !schemadir.IsEngineDir(base)
+			return !isHidden && base != "lost+found" && base != datadir.NoStartMarkerName
 		}
 		return isTablespace[name] || compileErr == nil && pattern.MatchString(name)
 	}

@@ -25,8 +25,9 @@ var encodedName = regexp.MustCompile(`^[0-9A-Za-z_@]+$`)
 // IsEncoded reports whether a name is in the servers' file name encoding. They create no other schema directory.
 func IsEncoded(name string) bool { return encodedName.MatchString(name) }
 
-// isEngineDir reports whether a directory of that name belongs to a storage engine, as #innodb_redo and #rocksdb do.
-func isEngineDir(name string) bool { return strings.HasPrefix(name, "#") }
+// IsEngineDir reports whether a directory of that name belongs to a storage engine, as #innodb_redo and #rocksdb do.
+// Percona Server keeps MyRocks in .rocksdb.
+func IsEngineDir(name string) bool { return strings.HasPrefix(name, "#") || name == ".rocksdb" }
 
 // IsForeign reports whether path, an entry of a datadir, is a directory that a rebuild must leave in that datadir. It
 // needs no server, so a directory with table files counts as a schema, unless it is hidden.
@@ -34,7 +35,7 @@ func IsForeign(path string) bool {
 	name := filepath.Base(path)
 	info, err := os.Lstat(path)
 	switch {
-	case err != nil, !info.IsDir(), isEngineDir(name):
+	case err != nil, !info.IsDir(), IsEngineDir(name):
 		return false
 	case strings.HasPrefix(name, "."), name == "lost+found":
 		return true

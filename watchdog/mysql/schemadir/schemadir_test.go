@@ -45,6 +45,7 @@ func TestOnlyDirectoriesWithoutAReadableTableAreSkipped(t *testing.T) {
 		{dir: "leftover", files: "db.opt #sql-ib1.ibd"},
 		{dir: "shop.old", files: "m.frm m.MYD m.MYI"},
 		{dir: "#rocksdb", files: "1.sst"},
+		{dir: ".rocksdb", files: "1.sst"},
 		{dir: "stale", files: "db.opt old.frm old.ibd m.frm m.MYD"},
 		{dir: "lost+found", skipped: true, kept: true},
 		{dir: ".ssh", files: "id", skipped: true, kept: true},

@@ -59,7 +59,7 @@ func Take(datadir string, ignored []string, innodb Dictionary) (Survey, error) {
 		entries, err := os.ReadDir(datadir)
 		for _, entry := range entries {
 			name := entry.Name()
-			if entry.Type().IsRegular() || isEngineDir(name) || slices.Contains(ignored, name) {
+			if entry.Type().IsRegular() || IsEngineDir(name) || slices.Contains(ignored, name) {
 				continue
 			}
 
