@@ -21,7 +21,7 @@ import (
 
 // stage clones the donor into the staging area, leaving mysqld and its replication threads as they are. If a clone
 // method fails, stage tries the next eligible one, unless the failure was a cancellation, an interruption or a
-// transient fault of the donor.
+// transient fault of the donor, or DDL may have caused it. In that last case the same method gets another try.
 func (r *Rebuild) stage(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	space := r.newSpaceMonitor(cancel)
@@ -61,6 +61,9 @@ func (r *Rebuild) stage(ctx context.Context) error {
 		r.log.Warn("clone method failed", "method", m.Name(), "error", err)
 		if err := r.dropPartialClone(); err != nil {
 			return errors.Join(append(failures, err)...)
+		}
+		if r.spoiledByDDL(ctx, err) {
+			return failures[len(failures)-1]
 		}
 	}
 

@@ -176,10 +176,11 @@ func (r *Rebuild) runCancellableJob() error {
 
 	for clones := 1; err != nil && ctx.Err() == nil; clones++ {
 		nextMethod := ""
-		if mayCloneAgain(clones, time.Since(began)) && r.spoiledByDDL(ctx, err) {
+		switch spoiled := r.spoiledByDDL(ctx, err); {
+		case spoiled && mayCloneAgain(clones, time.Since(began)):
 			nextMethod = r.journal.Record.Method
-		} else if errors.Is(err, errPrepareFailed) {
-			nextMethod = r.nextMethod(ctx)
+		case spoiled, errors.Is(err, errPrepareFailed):
+			nextMethod, clones = r.nextMethod(ctx), 0
 		}
 		if nextMethod == "" {
 			break
