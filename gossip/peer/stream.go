@@ -23,6 +23,8 @@ const (
 	headerToken    = "Resilver-Token"
 	headerTool     = "Resilver-Tool"
 	headerParallel = "Resilver-Parallel"
+	// headerInventory is sent by every recipient that checks a backup against the donor's list of tables.
+	headerInventory = "Resilver-Inventory"
 
 	// admitTimeout is how long a donor may take to accept a stream. It waits until its Raft has applied the lease's
 	// token, and until its mysqld responds.
@@ -44,6 +46,8 @@ type BackupRequest struct {
 	TunnelRequest
 	Tool     string // the donor refuses a tool that it does not have
 	Parallel int    // the number of threads; 0 lets the donor choose
+	// SkipsInventory is set for a recipient of release 0.6, which does not know the donor's list of tables.
+	SkipsInventory bool
 }
 
 // streamKind describes a kind of byte stream. A stream begins as a request of the peer API with an HTTP upgrade.
@@ -74,7 +78,8 @@ var backupStream = streamKind{
 		if err != nil || parallel < 0 || parallel > maxParallel || CheckName("tool", tool) != nil {
 			return nil, fmt.Errorf("%w: expected %s and %s", errBadRequest, headerTool, headerParallel)
 		}
-		return h.Backup(ctx, BackupRequest{TunnelRequest: lease, Tool: tool, Parallel: parallel})
+		skipsInventory := r.Header.Get(headerInventory) == ""
+		return h.Backup(ctx, BackupRequest{TunnelRequest: lease, Tool: tool, Parallel: parallel, SkipsInventory: skipsInventory})
 	},
 }
 
@@ -190,6 +195,7 @@ func (c *Client) Backup(
 	headers := leaseHeaders(clusterID, token)
 	headers[headerTool] = tool
 	headers[headerParallel] = strconv.Itoa(parallel)
+	headers[headerInventory] = "1"
 
 	conn, err := c.openStream(ctx, node, backupStream, headers)
 	if err != nil {

@@ -45,7 +45,8 @@ func (s *Sidecar) handlers() peer.Handlers {
 			return s.donor.BufferPoolDump(ctx, donor.Lease(req), open)
 		},
 		Backup: func(ctx context.Context, req peer.BackupRequest) (peer.Serve, error) {
-			return s.donor.Backup(ctx, donor.Lease(req.TunnelRequest), tool.Name(req.Tool), req.Parallel)
+			request := donor.Request{Tool: tool.Name(req.Tool), Parallel: req.Parallel, SkipsInventory: req.SkipsInventory}
+			return s.donor.Backup(ctx, donor.Lease(req.TunnelRequest), request)
 		},
 	}
 }

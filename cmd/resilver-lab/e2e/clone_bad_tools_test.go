@@ -41,10 +41,10 @@ func TestBadToolsAreRefused(t *testing.T) {
 		{"prints success and fails", versionIs + `REAL "$@"; exit 1`, "exit status 1"},
 		{"fails after its last byte", versionIs + `REAL "$@"; echo 'Error: cannot release the lock' >&2; exit 3`, "cannot release the lock"},
 		{"ends without its word", versionIs + `REAL "$@" 2>/dev/null`, "but did not print"},
-		{"a stream cut off", versionIs + `REAL "$@" | head -c 1000000; ` + ok, "exit status 1"},
-		{"a garbled stream", versionIs + "head -c 1000000 /dev/urandom; " + ok, "exit status 1"},
-		{"an empty stream", versionIs + ok, "empty"},
-		{"an error's text", versionIs + "echo 'ERROR 2002 (HY000): cannot connect'; " + ok, "exit status 1"},
+		{"a stream cut off", versionIs + `REAL "$@" | { head -c 1000000; cat >/dev/null; }; ` + ok, "exit status 1"},
+		{"a garbled stream", versionIs + `REAL "$@" >/dev/null; head -c 1000000 /dev/urandom; ` + ok, "exit status 1"},
+		{"an empty stream", versionIs + ok, "did not block DDL"},
+		{"an error's text", versionIs + "echo 'ERROR 2002 (HY000): cannot connect'; " + ok, "did not block DDL"},
 		{"a complaint, and nothing else", versionIs + "echo 'FATAL ERROR: no' >&2; exit 1", "FATAL ERROR: no"},
 	} {
 		script := "#!/bin/sh\n" + strings.ReplaceAll(bad.script, "REAL", real) + "\n"

@@ -29,6 +29,15 @@ const (
 
 var errRecipientGone = errors.New("the recipient closed the stream")
 
+// Request holds what a recipient may choose about its backup.
+type Request struct {
+	Tool     tool.Name
+	Parallel int // can lower the donor's configured thread count; 0 keeps it
+	// SkipsInventory is set if the recipient would not remove the tables that were dropped during the backup. The tool
+	// must then do that itself, from the server's own ddl.log.
+	SkipsInventory bool
+}
+
 // backup is an accepted backup request. It holds the donor's backup slot until serve returns.
 type backup struct {
 	donor          *Donor
@@ -37,21 +46,20 @@ type backup struct {
 	server         ServerInfo
 	argv           []string
 	mayStopApplier bool // the tool runs with --safe-slave-backup
+	needsInventory bool
 	// inventory is set when mariadb-backup has blocked DDL. It is sent after the tool's output.
 	inventory atomic.Pointer[inventory.Inventory]
 }
 
 // Backup accepts a recipient's request for a backup. It checks that the recipient's token belongs to the current
-// rebuild lease, and that the named backup tool is compatible with the server. parallel can lower the donor's
-// configured thread count; 0 keeps it.
+// rebuild lease, and that the named backup tool is compatible with the server.
 //
 // The caller must call the returned function, which runs the tool and streams its output. The stream is marked as
 // complete only if the tool exits with status 0 and prints its success message. The function aborts when the token
 // becomes invalid, the recipient disconnects or stops reading, or ctx is cancelled. When it returns, the connection is
 // closed and the tool has exited. If the backup had exclusive control of the SQL thread, it has released that too.
-func (d *Donor) Backup(
-	ctx context.Context, lease Lease, name tool.Name, parallel int,
-) (func(context.Context, net.Conn) error, error) {
+func (d *Donor) Backup(ctx context.Context, lease Lease, req Request) (func(context.Context, net.Conn) error, error) {
+	name := req.Tool
 	settings, enabled := d.opts.Backups[name]
 	if !enabled {
 		return nil, fmt.Errorf("%w: backup tool %q is not enabled on the donor", model.ErrNoDonor, name)
@@ -82,13 +90,14 @@ func (d *Donor) Backup(
 		return nil, context.Cause(ctx)
 	}
 
-	argv := backupArgv(name, binaries.Backup, settings, server, parallel)
+	argv := backupArgv(name, binaries.Backup, settings, server, req.Parallel)
 	b := &backup{
 		donor:          d,
 		tool:           name,
 		gate:           gate,
 		server:         server,
 		argv:           argv,
+		needsInventory: name == tool.Mariabackup && !req.SkipsInventory,
 		mayStopApplier: stopsApplier(argv) || stopsApplier(fileArgs),
 	}
 	return b.serve, nil
@@ -245,6 +254,9 @@ func (b *backup) startInventoryRelay(ctx context.Context, abort context.CancelCa
 	}
 
 	takeInventory := func() error {
+		if !b.needsInventory {
+			return nil
+		}
 		taken, err := running.Take()
 		b.inventory.Store(taken)
 		return err
@@ -264,11 +276,15 @@ func (b *backup) startInventoryRelay(ctx context.Context, abort context.CancelCa
 	return relay.close, nil
 }
 
-// inventoryFile returns the inventory as the last file of the backup, or nothing if none was taken.
+// inventoryFile returns the inventory as the last file of a MariaDB backup. Without one, the backup may lack tables.
 func (b *backup) inventoryFile() ([]byte, error) {
 	taken := b.inventory.Load()
-	if taken == nil {
+	switch {
+	case !b.needsInventory:
 		return nil, nil
+	case taken == nil:
+		return nil, errors.New("cannot tell whether the backup is complete: mariadb-backup did not block DDL through the " +
+			"sidecar's socket; make sure that no wrapper script changes its --socket or --ssl options")
 	}
 	return taken.StreamFile()
 }

@@ -66,7 +66,7 @@ func newScriptDonor(t *testing.T, script string, change func(*Options)) *scriptD
 // open starts a backup, and returns the recipient's end of its connection.
 func (d *scriptDonor) open(ctx context.Context, t *testing.T) (net.Conn, error) {
 	t.Helper()
-	serve, err := d.Backup(ctx, Lease{}, tool.Mariabackup, 0)
+	serve, err := d.Backup(ctx, Lease{}, Request{Tool: tool.Mariabackup})
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +178,7 @@ func TestAbortedBackupKillsToolAndRestartsApplier(t *testing.T) {
 func TestBackupIsRefusedBeforeToolRuns(t *testing.T) {
 	d := newScriptDonor(t, endlessScript, nil)
 	for _, name := range []tool.Name{"sh", "", tool.Xtrabackup} {
-		if _, err := d.Backup(t.Context(), Lease{}, name, 0); err == nil || !strings.Contains(err.Error(), "is not enabled on the donor") {
+		if _, err := d.Backup(t.Context(), Lease{}, Request{Tool: name}); err == nil || !strings.Contains(err.Error(), "is not enabled on the donor") {
 			t.Errorf("tool %q: %v", name, err)
 		}
 	}
@@ -223,7 +223,7 @@ func donateUntilKilled(state string, dirs []string) int {
 	})
 	if err == nil {
 		var serve func(context.Context, net.Conn) error
-		if serve, err = d.Backup(context.Background(), Lease{}, tool.Mariabackup, 0); err == nil {
+		if serve, err = d.Backup(context.Background(), Lease{}, Request{Tool: tool.Mariabackup}); err == nil {
 			near, far := net.Pipe()
 			defer func() { _ = far.Close() }()
 			fmt.Println("serving")
@@ -344,7 +344,7 @@ func TestFailoverEndsAnXtrabackup(t *testing.T) {
 		o.Backups = map[tool.Name]Settings{tool.Xtrabackup: {}}
 	})
 	d.server.info.Flavor, d.server.info.VersionNumber = "mysql", 80400
-	serve, err := d.Backup(t.Context(), Lease{}, tool.Xtrabackup, 0)
+	serve, err := d.Backup(t.Context(), Lease{}, Request{Tool: tool.Xtrabackup})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ import (
 const relaySocketName = ".resilver-backup.sock"
 
 // relayArgs make mariadb-backup connect to the relay, in plain text.
-var relayArgs = []string{"--socket=" + relaySocketName, "--protocol=socket", "--skip-ssl"}
+var relayArgs = []string{"--socket=" + relaySocketName, "--protocol=socket", "--skip-ssl", "--skip-ssl-verify-server-cert"}
 
 // blockStatements are the statements after which DDL is blocked. Tools before 10.11.8 skip the first.
 var blockStatements = []string{"BACKUP STAGE BLOCK_DDL", "BACKUP STAGE BLOCK_COMMIT"}
@@ -130,6 +130,7 @@ type toolConn struct {
 	onDDLBlocked func() error
 	ignoredDirs  []string
 	unread       []byte      // the rest of a replaced statement
+	greeted      bool        // the server's first packet has passed
 	blocking     atomic.Bool // the last statement was one of blockStatements
 }
 
@@ -168,6 +169,11 @@ func queryPacket(statement string) []byte {
 }
 
 func (c *toolConn) Write(b []byte) (int, error) {
+	if !c.greeted {
+		c.greeted = true
+		b = withoutTLS(b)
+	}
+
 	isOK := len(b) > packetHeaderBytes && bytes.HasPrefix(b[packetHeaderBytes:], []byte(answerOK))
 	if c.blocking.Swap(false) && isOK {
 		if err := c.onDDLBlocked(); err != nil {
@@ -175,4 +181,24 @@ func (c *toolConn) Write(b []byte) (int, error) {
 		}
 	}
 	return c.UnixConn.Write(b)
+}
+
+// withoutTLS returns the server's greeting without the offer of TLS. From 11.4 on, the tool accepts that offer whatever
+// its options say, and the relay could not read its statements.
+func withoutTLS(greeting []byte) []byte {
+	const (
+		protocolVersion = "\x0a" // an error packet begins differently
+		flagsOffset     = 14     // from the NUL that ends the server's version
+		flagTLS         = 0x0800
+	)
+	payload := greeting[min(len(greeting), packetHeaderBytes):]
+	versionEnd := bytes.IndexByte(payload, 0)
+	if !bytes.HasPrefix(payload, []byte(protocolVersion)) || versionEnd < 0 || len(payload) < versionEnd+flagsOffset+2 {
+		return greeting
+	}
+
+	changed := slices.Clone(greeting)
+	flags := changed[packetHeaderBytes+versionEnd+flagsOffset:]
+	binary.LittleEndian.PutUint16(flags, binary.LittleEndian.Uint16(flags)&^flagTLS)
+	return changed
 }

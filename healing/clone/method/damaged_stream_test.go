@@ -254,8 +254,8 @@ func TestToolFailureIsReportedToRecipient(t *testing.T) {
 		"is killed after its last byte": {"cat STREAM; " + ok + "; kill -9 $$", "killed"},
 		"killed in the middle":          {"head -c 100000 STREAM; kill -9 $$", "killed"},
 		"wrong password":                {"echo 'Failed to connect to MariaDB server: Access denied for user x' >&2; exit 1", "Access denied"},
-		"nothing, and success":          {ok, "empty"},
-		"a text, and success":           {"echo 'usage: mariadb-backup'; " + ok, "exit status 1"}, // mbstream's
+		"nothing, and success":          {ok, "did not block DDL"},
+		"a text, and success":           {"echo 'usage: mariadb-backup'; " + ok, "did not block DDL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := ownedTempDir(t)

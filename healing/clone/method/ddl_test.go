@@ -130,7 +130,8 @@ func TestMariabackupCloneHasTablesThatDDLTouched(t *testing.T) {
 func awaitOldCtimes() { time.Sleep(1100 * time.Millisecond) }
 
 func TestMariabackupCloneWithoutAFileIsRejected(t *testing.T) {
-	source := withTestTables(newMaria(t, "log_bin=binlog").start().withBackupAccount())
+	// The client's options must not hide the tool's statements from the sidecar.
+	source := withTestTables(newMaria(t, "log_bin=binlog", "[client]", "ssl", "ssl-verify-server-cert", "ssl-cipher=HIGH").start().withBackupAccount())
 	d := newTestDonor(t, source.serverInfo("mariadb", source.version()), nil)
 	m, job := mariabackup(t), newJob(t, d.open)
 	_, err := m.Stage(t.Context(), job, func(int64, int64) {})
@@ -141,5 +142,18 @@ func TestMariabackupCloneWithoutAFileIsRejected(t *testing.T) {
 	err = m.Prepare(t.Context(), job)
 	if !errors.Is(err, inventory.ErrMismatch) || !strings.Contains(err.Error(), "t/aria.MAD is missing") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestMariabackupDropsSchemasForAnOlderRecipient(t *testing.T) {
+	source := withTestTables(newMaria(t, "log_bin=binlog").start().withBackupAccount())
+	d := newTestDonor(t, source.serverInfo("mariadb", source.version()), nil)
+	d.skipsInventory = true
+	d.server.Socket = source.socketWithHooks(map[string]func(){"BACKUP STAGE BLOCK_DDL": source.script("DROP DATABASE t")})
+
+	job := newJob(t, d.open)
+	copied, err := mariabackup(t).Stage(t.Context(), job, func(int64, int64) {})
+	if err := errors.Join(err, d.served()); err != nil || copied.SelfContained || exists(job.CloneDir+"/t/aria.MAD") {
+		t.Errorf("%+v, %v; the dropped table is left: %t", copied, err, exists(job.CloneDir+"/t/aria.MAD"))
 	}
 }

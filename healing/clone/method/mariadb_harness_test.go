@@ -159,6 +159,8 @@ type testDonor struct {
 	restore func() error // the applier; nil: nothing restores it
 	result  chan error   // of each stream served
 	limit   *rate.Limiter
+	// skipsInventory makes open ask as a recipient of release 0.6 does.
+	skipsInventory bool
 }
 
 func (d *testDonor) Dial(context.Context) (net.Conn, error)   { return nil, errors.New("not here") }
@@ -205,7 +207,7 @@ func newTestDonor(t *testing.T, live serverInfo, change func(*options)) *testDon
 
 // open stands in for the peer client. It starts a backup, and returns the recipient's end of its connection.
 func (d *testDonor) open(ctx context.Context, req method.BackupRequest) (net.Conn, error) {
-	serve, err := d.Backup(ctx, donor.Lease{}, req.Tool, req.Parallel)
+	serve, err := d.Backup(ctx, donor.Lease{}, donor.Request{Tool: req.Tool, Parallel: req.Parallel, SkipsInventory: d.skipsInventory})
 	if err != nil {
 		return nil, err
 	}
@@ -328,7 +330,7 @@ func overPeers(t *testing.T, d *testDonor) func(context.Context, method.BackupRe
 			if req.Caller != "db1" || req.ClusterID != "c1" || req.Token != 7 {
 				t.Errorf("asked by %+v", req)
 			}
-			serve, err := d.Backup(ctx, donor.Lease(req.TunnelRequest), tool.Name(req.Tool), req.Parallel)
+			serve, err := d.Backup(ctx, donor.Lease(req.TunnelRequest), donor.Request{Tool: tool.Name(req.Tool), Parallel: req.Parallel, SkipsInventory: req.SkipsInventory})
 			return func(ctx context.Context, conn net.Conn) error {
 				err := serve(ctx, conn)
 				d.result <- err
