@@ -1,9 +1,12 @@
 package schemadir
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -26,7 +29,8 @@ const (
 	// viewHeader starts the .frm file of a view.
 	viewHeader = "TYPE=VIEW"
 
-	moveOut = "move the directory out of the datadir with `mv`"
+	moveOut   = "move the directory out of the datadir with `mv`"
+	fixAccess = "correct its owner and mode with `chown` and `chmod`"
 )
 
 var none state.CloneObstacle
@@ -100,7 +104,7 @@ func examine(path string, innodb Dictionary) (isForeign bool, obstacle state.Clo
 	case errors.Is(err, fs.ErrPermission) && (hasInnoDBTables || mayBeCreatedByServer(path, info)):
 		return false, state.CloneObstacle{
 			Problem: fmt.Sprintf("mysqld's user cannot read the schema directory %q", path),
-			Fix:     "correct its owner and mode with `chown` and `chmod`",
+			Fix:     fixAccess,
 		}
 	case err != nil:
 		return errors.Is(err, fs.ErrPermission), none
@@ -114,47 +118,131 @@ func examine(path string, innodb Dictionary) (isForeign bool, obstacle state.Clo
 	return examineTables(path, entries, innodb)
 }
 
-// examineTables is examine for a directory that has table files, but no table that InnoDB knows.
+// examineTables is examine for a directory that has table files, but no table that InnoDB knows. With db.opt or a view,
+// it may be a real schema that holds stray files, so it is foreign only if it is evidently a copy.
 func examineTables(path string, entries []fs.DirEntry, innodb Dictionary) (isForeign bool, obstacle state.CloneObstacle) {
+	files := classifyFiles(path, entries, innodb)
+	hasCopiedTablespace := len(files.copiedTablespaces) > 0
+	mayBeSchema := files.hasOptions || len(files.views) > 0
+
+	switch {
+	case files.readableTable != "" && hasCopiedTablespace:
+		return false, state.CloneObstacle{
+			Problem: fmt.Sprintf("%q has copied InnoDB files, which stop mariadb-backup, beside the readable table %q", path, files.readableTable),
+			Fix:     moveOut,
+		}
+	case files.readableTable != "":
+		return false, none
+	case !mayBeSchema:
+		return files.hasUnreadableTable || files.hasTablespace, none
+	case !files.hasUnreadableTable:
+		return false, none
+	case hasCopiedTablespace && files.hasOnlyCopiedViews(path, innodb):
+		return true, none
+	case hasCopiedTablespace:
+		return false, state.CloneObstacle{
+			Problem: fmt.Sprintf("%q has copied InnoDB files, which stop mariadb-backup, beside views that may belong to a real schema", path),
+			Fix:     fmt.Sprintf("if it is a schema, remove the files of copied tables such as %q; otherwise %s", files.copiedTablespaces[0], moveOut),
+		}
+	case files.forbidden != "":
+		return false, state.CloneObstacle{
+			Problem: fmt.Sprintf("mysqld's user cannot read %q", filepath.Join(path, files.forbidden)),
+			Fix:     fixAccess,
+		}
+	}
+	return false, none
+}
+
+// tableFiles describes the files of a directory in which InnoDB knows no table.
+type tableFiles struct {
+	hasOptions         bool
+	hasTablespace      bool
+	hasUnreadableTable bool
+	readableTable      string   // one table that mysqld may be able to read
+	forbidden          string   // one definition file that mysqld's user may not read
+	views              []string // file names
+	copiedTablespaces  []string // file names; see isCopiedTablespace
+}
+
+func classifyFiles(path string, entries []fs.DirEntry, innodb Dictionary) (files tableFiles) {
 	var definitions []string
 	hasTablespace := map[string]bool{}
-	hasOptions, hasCopiedTablespace := false, false
 	for _, entry := range entries {
 		name := entry.Name()
 		switch filepath.Ext(name) {
 		case ".opt":
-			hasOptions = true
+			files.hasOptions = true
 		case ".frm":
 			definitions = append(definitions, name)
 		case ".ibd", ".isl":
+			files.hasTablespace = true
 			hasTablespace[tableOf(name)] = true
-			hasCopiedTablespace = hasCopiedTablespace || isCopiedTablespace(filepath.Join(path, name), innodb)
+			if isCopiedTablespace(filepath.Join(path, name), innodb) {
+				files.copiedTablespaces = append(files.copiedTablespaces, name)
+			}
 		}
 	}
 
 	// Any table without a tablespace may be readable, because some engines keep no file beside the definition.
-	readable, hasUnreadable := "", false
 	for _, name := range definitions {
 		header, err := readAt(filepath.Join(path, name), 0, len(viewHeader))
 		switch {
-		case errors.Is(err, fs.ErrPermission), hasTablespace[tableOf(name)]:
-			hasUnreadable = true
-		case string(header) != viewHeader:
-			readable = tableOf(name)
+		case errors.Is(err, fs.ErrPermission):
+			files.hasUnreadableTable = true
+			files.forbidden = name
+		case string(header) == viewHeader:
+			files.views = append(files.views, name)
+		case hasTablespace[tableOf(name)]:
+			files.hasUnreadableTable = true
+		default:
+			files.readableTable = tableOf(name)
 		}
+	}
+	return files
+}
+
+// hasOnlyCopiedViews reports whether every view in path is a copy from one live schema, which also has one of the copied
+// tablespaces. A view's file does not name its schema, but holds its creation time, so only a copy has the same bytes.
+// Tablespace ids alone would not tell, because a table's files can be copied into a real schema.
+func (f tableFiles) hasOnlyCopiedViews(path string, innodb Dictionary) bool {
+	if len(f.views) == 0 {
+		return true
 	}
 
-	if readable == "" {
-		hasOnlyTablespaces := len(hasTablespace) > 0 && len(definitions) == 0 && !hasOptions
-		return hasUnreadable || hasOnlyTablespaces, none
-	}
-	if hasCopiedTablespace {
-		return false, state.CloneObstacle{
-			Problem: fmt.Sprintf("%q has copied InnoDB files, which stop mariadb-backup, beside the readable table %q", path, readable),
-			Fix:     moveOut,
+	for dir := range innodb.Dirs {
+		original := filepath.Join(filepath.Dir(path), dir)
+		isInOriginal := func(name string) bool {
+			_, err := os.Lstat(filepath.Join(original, name))
+			return err == nil
+		}
+		differs := func(name string) bool { return !isSameView(filepath.Join(original, name), filepath.Join(path, name)) }
+		if !slices.ContainsFunc(f.views, differs) && slices.ContainsFunc(f.copiedTablespaces, isInOriginal) {
+			return true
 		}
 	}
-	return false, none
+	return false
+}
+
+// isSameView reports whether two files are readable and have the same content.
+func isSameView(a, b string) bool {
+	first, err := digest(a)
+	if err != nil {
+		return false
+	}
+	second, err := digest(b)
+	return err == nil && bytes.Equal(first, second)
+}
+
+func digest(path string) ([]byte, error) {
+	file, err := safefile.OpenFollowingLinks(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }()
+
+	hash := sha256.New()
+	_, err = io.Copy(hash, file)
+	return hash.Sum(nil), err
 }
 
 // unskippableObstacle returns the obstacle that a foreign directory is if the tool enters it, or none.
