@@ -22,17 +22,11 @@ import (
 
 var ddlRounds = flag.Int("ddl.rounds", 5, "how many rebuilds and backups TestRebuildsAndBackupsDuringDDL takes on each engine")
 
-// rebuildableEngines lists the storage engines whose rows a clone has.
-var rebuildableEngines = map[string][]string{
-	lab.MySQL:   {"InnoDB"},
-	lab.MariaDB: {"InnoDB", "InnoDB", "MyISAM", "Aria", "CSV"},
-}
-
 // newDDLGenerator returns a generator for the primary, half of whose steps are DDL.
 func newDDLGenerator(t *testing.T, primary *lab.Node) *workload.Generator {
 	t.Helper()
 	return workload.New(openAsRoot(t, primary), workload.Options{
-		Flavor: primary.Engine(), Seed: seedOfRun(), Engines: rebuildableEngines[primary.Engine()], DDLPercent: 50,
+		Flavor: primary.Engine(), Seed: seedOfRun(), Engines: clonedEngines[primary.Engine()], DDLPercent: 50,
 	})
 }
 

@@ -15,7 +15,9 @@ const (
 )
 
 var rowSteps = []step{
-	{"insert", 8, func(g *Generator, t table) []string { return []string{g.insert(pick(g, "INSERT IGNORE", "REPLACE"), t)} }},
+	{"insert", 8, func(g *Generator, t table) []string {
+		return []string{g.insert(pick(g, "INSERT IGNORE", "REPLACE"), t)}
+	}},
 	{"upsert", 1, func(g *Generator, t table) []string {
 		return []string{g.insert("INSERT", t) + " ON DUPLICATE KEY UPDATE n = n + 1"}
 	}},
