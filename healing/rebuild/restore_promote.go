@@ -31,12 +31,12 @@ var errNotPromoted = errors.New("the restored server was not promoted")
 func (r *Rebuild) fenceCluster(ctx context.Context) error {
 	defer r.setWaiting("", "")
 	for {
-		err := r.whyRestoreMustWait()
+		// Writes are not stopped for a swap that would fail or wait.
+		mustWait, err := r.runUnlessRestoreMustWait(ctx, r.prepareToGoOffline)
+		if err != nil && !mustWait {
+			return err
+		}
 		if err == nil {
-			// Writes are not stopped for a swap that would fail or wait.
-			if err := r.prepareToGoOffline(ctx); err != nil {
-				return err
-			}
 			err = r.opts.Leases.BeginRestore(ctx, r.journal.Token, r.restoreRecord())
 		}
 		if _, refused := errors.AsType[*model.Refusal](err); refused {
@@ -54,6 +54,24 @@ func (r *Rebuild) fenceCluster(ctx context.Context) error {
 	}
 	r.opts.Failpoint("fence.recorded")
 	return r.awaitFenced(ctx)
+}
+
+// runUnlessRestoreMustWait runs prepare, and cancels it as soon as the restore must wait. In that case mustWait is true,
+// and err says why. A failover cannot pre-empt a rebuild's hold on the replication threads, so a restore must not keep
+// that hold while it waits for the SQL thread.
+func (r *Rebuild) runUnlessRestoreMustWait(ctx context.Context, prepare func(context.Context) error) (mustWait bool, err error) {
+	if err := r.whyRestoreMustWait(); err != nil {
+		return true, err
+	}
+
+	watchedCtx, stopWatching := cancelOnError(ctx, r.whyRestoreMustWait)
+	defer stopWatching()
+
+	err = prepare(watchedCtx)
+	if cause := context.Cause(watchedCtx); cause != nil && ctx.Err() == nil {
+		return true, cause
+	}
+	return false, err
 }
 
 // whyRestoreMustWait returns an error if the restore cannot be recorded in Raft now.

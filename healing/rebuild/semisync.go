@@ -5,8 +5,11 @@ import "context"
 // leaveSemiSync takes the node out of semi-sync replication until the rebuild ends, if resilver manages semi-sync.
 // Stopping the node's I/O thread then neither blocks the primary's commits nor misleads a failover. After an error the
 // server is unchanged.
+//
+// A restore stays in semi-sync. Its I/O thread keeps acknowledging commits until the primary is fenced, and there are
+// none after that.
 func (r *Rebuild) leaveSemiSync(ctx context.Context) (err error) {
-	if r.opts.LeaveSemiSync == nil || r.rejoinSemiSync != nil || r.journal.Restore != nil { // a restore has stopped all commits
+	if r.opts.LeaveSemiSync == nil || r.rejoinSemiSync != nil || r.journal.Restore != nil {
 		return nil
 	}
 

@@ -84,8 +84,11 @@ func (r *Rebuild) enterCritical(ctx context.Context) error {
 }
 
 // prepareToGoOffline does all that can fail or take long while the server is still online. It runs the checks, takes the
-// node out of semi-sync replication, takes control of the replication threads, and ends the SQL thread's transaction.
-// It can be repeated.
+// node out of semi-sync replication except in a restore, takes control of the replication threads, and ends the SQL
+// thread's transaction. It can be repeated.
+//
+// A restore first calls it while the primary is writable and this node may acknowledge commits. A failover may then need
+// this node's threads; see [Rebuild.runUnlessRestoreMustWait].
 func (r *Rebuild) prepareToGoOffline(ctx context.Context) error {
 	if err := r.checkBeforeOffline(ctx, policy.BeforeOffline); err != nil {
 		return err
