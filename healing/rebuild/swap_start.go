@@ -30,13 +30,15 @@ func (r *Rebuild) swap(context.Context) error { return r.journaledSwap().Apply()
 // journaledSwap returns the exchange of the live and the staged datadir, set up to record its renames in the journal
 // and to call the hooks for crash tests.
 func (r *Rebuild) journaledSwap() *swap.Swap {
-	return r.journal.JournaledSwap(r.updateJournal, func(point string) {
+	exchange := r.journal.JournaledSwap(r.updateJournal, func(point string) {
 		if r.journal.Wiping() {
 			r.opts.Failpoint("wipe.moving")
 		} else {
 			r.opts.Failpoint("swap." + point)
 		}
 	})
+	exchange.Log = r.log
+	return exchange
 }
 
 // start starts mysqld on the new data. If mysqld crashes maxStartCrashes times or its startup stalls, start fails and

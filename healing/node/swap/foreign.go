@@ -68,28 +68,34 @@ func (s *Swap) returnForeignDirs() error {
 		if err != nil || len(names) == 0 {
 			return err
 		}
-		return asuser.With(s.Live.Path, func(live *asuser.Dir) error { return mergeInto(live, displaced, names) })
+		return asuser.With(s.Live.Path, func(live *asuser.Dir) error { return s.mergeInto(live, displaced, names) })
 	})
 }
 
 // mergeInto moves the named entries from one directory to another. If a directory exists in both, as one of
 // rebuild.preserve does, it moves the entries that the target lacks. An entry that this process may not move is
-// skipped, because it must not keep mysqld down.
-func mergeInto(to, from *asuser.Dir, names []string) error {
+// logged and skipped, because it must not keep mysqld down.
+func (s *Swap) mergeInto(to, from *asuser.Dir, names []string) error {
 	for _, name := range names {
 		err := from.Rename(name, to, name)
 		if errors.Is(err, fs.ErrExist) {
-			err = mergeSubdir(to, from, name)
+			err = s.mergeSubdir(to, from, name)
 		}
-		if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EXDEV) {
+
+		isUnmovable := errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS) || errors.Is(err, unix.EXDEV)
+		if err != nil && !isUnmovable {
 			return err
+		}
+		if isUnmovable && s.Log != nil {
+			s.Log.Warn("cannot keep an entry in the datadir; it stays with the replaced data and will be deleted with it",
+				"path", to.Join(name), "error", err)
 		}
 	}
 	return errors.Join(to.Sync(), from.Sync())
 }
 
 // mergeSubdir merges an entry that both directories have, if it is a directory in both. It adds nothing to a schema.
-func mergeSubdir(to, from *asuser.Dir, name string) error {
+func (s *Swap) mergeSubdir(to, from *asuser.Dir, name string) error {
 	target, _ := to.Stat(name)
 	source, _ := from.Stat(name)
 	if !target.IsDir() || !source.IsDir() || schemadir.HasServerFiles(to.Join(name)) {
@@ -101,6 +107,6 @@ func mergeSubdir(to, from *asuser.Dir, name string) error {
 		if err != nil {
 			return err
 		}
-		return asuser.With(to.Join(name), func(toSubdir *asuser.Dir) error { return mergeInto(toSubdir, fromSubdir, names) })
+		return asuser.With(to.Join(name), func(toSubdir *asuser.Dir) error { return s.mergeInto(toSubdir, fromSubdir, names) })
 	})
 }

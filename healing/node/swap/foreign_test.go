@@ -1,8 +1,10 @@
 package swap
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"resilver/healing/node/datadir"
@@ -97,5 +99,21 @@ func TestMyRocksDirectoryMovesWithItsData(t *testing.T) {
 		requireOnly("2.sst")
 		n.runUntilCrash(0, (*Swap).Revert)
 		requireOnly("1.sst")
+	}
+}
+
+// A rename to another file system fails for root too, unlike one that lacks a permission.
+func TestForeignDirThatCannotBeMovedIsLogged(t *testing.T) {
+	live, displaced := mustRef(t, t.TempDir()), mustRef(t, tempDirInMemory(t))
+	if live.Dev == displaced.Dev {
+		t.Skip("needs two file systems")
+	}
+	writeFile(t, filepath.Join(displaced.Path, "dumps", "all.sql"), foreign)
+
+	var logged strings.Builder
+	s := Swap{Live: live, Incoming: displaced, Log: slog.New(slog.NewTextHandler(&logged, nil))}
+	must(t, s.returnForeignDirs())
+	if !strings.Contains(logged.String(), "path="+filepath.Join(live.Path, "dumps")) {
+		t.Errorf("the log does not name the directory: %q", logged.String())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
 	"slices"
 
@@ -26,6 +27,7 @@ type Swap struct {
 	RenamePlan
 	SavePlan  func(RenamePlan) error // writes the plan to the journal
 	Failpoint func(point string)     // is called at each step, for crash tests
+	Log       *slog.Logger           // optional; names the foreign directories that cannot be kept
 }
 
 // setPlan replaces the swap's list of renames, and saves it in the rebuild's journal.

@@ -170,7 +170,7 @@ func (f *finisher) finishSwap() error {
 			return err
 		}
 	}
-	if err := j.JournaledSwap(f.update, noFailpoint).Apply(); err != nil {
+	if err := f.journaledSwap().Apply(); err != nil {
 		return err
 	}
 
@@ -185,10 +185,17 @@ func (f *finisher) finishSwap() error {
 	return f.beginStep(state.StepStart)
 }
 
+// journaledSwap returns the datadir swap, set up to record its renames in the journal.
+func (f *finisher) journaledSwap() *swap.Swap {
+	exchange := f.journal.JournaledSwap(f.update, noFailpoint)
+	exchange.Log = f.log
+	return exchange
+}
+
 // revertSwap undoes the datadir swap, and so moves the old data back. If the swap had begun, it locks both datadirs
 // meanwhile. No mysqld is running on the new data: either none was started, or the sidecar has stopped it.
 func (f *finisher) revertSwap() error {
-	exchange := f.journal.JournaledSwap(f.update, noFailpoint)
+	exchange := f.journaledSwap()
 
 	var locks swap.Locks
 	begun, err := exchange.Begun()
