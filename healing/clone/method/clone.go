@@ -90,7 +90,8 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 
-	relay, err := transfer.OpenRelay(ctx, transfer.RelayOptions{UID: job.CommandLine.UID, Dial: job.Tunnel, Logger: c.opts.Logger})
+	exits := &exitFilter{}
+	relay, err := transfer.OpenRelay(ctx, transfer.RelayOptions{UID: job.CommandLine.UID, Dial: exits.wrap(job.Tunnel), Logger: c.opts.Logger})
 	if err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
@@ -100,6 +101,7 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 		method:   c,
 		job:      job,
 		relay:    relay,
+		exits:    exits,
 		report:   report,
 		settings: map[string]string{},
 	}
@@ -120,6 +122,7 @@ type cloneRun struct {
 	method *Clone
 	job    Job
 	relay  *transfer.Relay
+	exits  *exitFilter
 	report func(done, total int64)
 	// settings holds the variables that must have the donor's value on the scratch server. The donor names them when
 	// it refuses a clone.
@@ -202,6 +205,7 @@ func (r *cloneRun) attempt(ctx context.Context) error {
 		return err
 	}
 
+	r.exits.failed.Store(false)
 	err = r.runClone(ctx, scratch)
 	return errors.Join(err, scratch.Kill()) // its own data is disposable, so it needs no clean shutdown
 }

@@ -3,10 +3,16 @@
 package method_test
 
 import (
+	"context"
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"math"
+	"net"
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -155,5 +161,64 @@ func TestServerNamesTablesWithoutTheirTablespace(t *testing.T) {
 				t.Errorf("got %v, %v", got, err)
 			}
 		})
+	}
+}
+
+// errorReportConn calls onError before it passes on the command with which a recipient reports its error.
+type errorReportConn struct {
+	net.Conn
+	onError func()
+}
+
+func (c errorReportConn) Write(b []byte) (int, error) {
+	if len(b) > 9 && b[3] == 0 && b[4] == 5 && binary.LittleEndian.Uint32(b[5:]) != 0 {
+		c.onError()
+	}
+	return c.Conn.Write(b)
+}
+
+// TestFailedCloneReleasesTheDonorsDDL makes CLONE fail in its page copy, by moving a table to a new schema. An ALTER
+// TABLE waits for that stage on the donor.
+func TestFailedCloneReleasesTheDonorsDDL(t *testing.T) {
+	source := startDonor(t)
+	node := startReplicaOf(t, source)
+	source.exec("CREATE TABLE d.moved (id INT PRIMARY KEY)", "CREATE TABLE d.altered (id INT PRIMARY KEY)")
+
+	v := &valve{}
+	v.limit.Store(8 << 20)
+	v.onFull = sync.OnceFunc(func() {
+		source.script("CREATE DATABASE n; RENAME TABLE d.moved TO n.moved")()
+		v.limit.Store(math.MaxInt64)
+	})
+	altered := make(chan error, 1)
+	startAlter := sync.OnceFunc(func() {
+		go func() { _, err := source.db.Exec("ALTER TABLE d.altered ENGINE=InnoDB"); altered <- err }()
+		_, _ = source.db.Exec("DO SLEEP(2)")
+		if len(altered) > 0 {
+			t.Error("the ALTER TABLE did not wait for the clone")
+		}
+	})
+	tunnel := func(ctx context.Context) (net.Conn, error) {
+		conn, err := v.wrapDial(source.tunnel(cloneUser(t)))(ctx)
+		return errorReportConn{conn, startAlter}, err
+	}
+
+	area := node.data + ".resilver"
+	job := method.Job{ID: "r1", StagingArea: area, CloneDir: area + "/new", CommandLine: node.commandLine(), Paths: node.paths(t), Tunnel: tunnel}
+	if _, err := newClone(t, time.Minute).Stage(t.Context(), job, ignoreProgress); !errors.Is(err, method.ErrCopyFailed) {
+		t.Fatalf("the first clone: %v", err)
+	}
+
+	select {
+	case err := <-altered:
+		if err != nil {
+			t.Error(err)
+		}
+	case <-time.After(20 * time.Second):
+		t.Fatal("the ALTER TABLE still waits")
+	}
+	job.CloneDir = area + "/second"
+	if _, err := newClone(t, time.Minute).Stage(t.Context(), job, ignoreProgress); err != nil {
+		t.Errorf("the second clone: %v", err)
 	}
 }
