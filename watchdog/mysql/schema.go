@@ -103,7 +103,7 @@ func (ss *session) definitionHashes(ctx context.Context, what string) (map[model
 
 // ddlCountersQuery selects the counters of the statements that change schema objects. It omits ALTER EVENT, with which
 // [Server.BackupState] probes the server.
-const ddlCountersQuery = `SHOW GLOBAL STATUS WHERE Variable_name RLIKE
+const ddlCountersQuery = `SHOW GLOBAL STATUS WHERE Variable_name REGEXP
 	'^Com_(truncate|optimize|(create|drop)_event|(alter|create|drop|rename)_(db|table|index|view|sequence|trigger|function|procedure))$'`
 
 // splitSchemaList splits a comma-separated list of schema names, such as a value of Binlog_Do_DB. It drops empty names.
