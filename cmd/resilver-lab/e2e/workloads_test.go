@@ -70,8 +70,11 @@ func workloads(t *testing.T, engine string) {
 func (w *workloadLab) runRound(t *testing.T, engines []string, rebuild func(*testing.T)) {
 	const warmUpSteps = 150
 	w.seed += 1 << 32
-	generator := workload.New(openAsRoot(t, w.Node(1)),
-		workload.Options{Flavor: w.Engine(), Seed: w.seed, Engines: engines, DDLPercent: 50, IdleFactor: 1})
+	options := workload.Options{Flavor: w.Engine(), Seed: w.seed, Engines: engines, DDLPercent: 50, IdleFactor: 1}
+	if engines == nil {
+		options.Prefix = "all_" // the other rounds' tables have keys that not every engine can replicate
+	}
+	generator := workload.New(openAsRoot(t, w.Node(1)), options)
 	for range warmUpSteps {
 		must(t, generator.Step(t.Context()))
 	}

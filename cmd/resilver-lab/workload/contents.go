@@ -140,10 +140,18 @@ func (c Contents) OmitRows(schema, name string) {
 	}
 }
 
-// MarkFileMissing replaces a table's definition with the error that the server gives if the table's file does not exist.
+// MarkFileMissing replaces the definitions of a table and its triggers with the error that the server gives if the
+// table's file does not exist.
 func (c Contents) MarkFileMissing(schema, name string) {
 	const errnoFileNotFound = 1017
-	c["table "+table{schema: schema, name: name}.String()] = fmt.Sprintf("error %d", errnoFileNotFound)
+	for key, definition := range c {
+		isTable := key == "table "+table{schema: schema, name: name}.String()
+		isItsTrigger := strings.HasPrefix(key, "trigger "+quote.Identifier(schema)+".") &&
+			strings.Contains(definition, " ON "+quote.Identifier(name)+" ")
+		if isTable || isItsTrigger {
+			c[key] = fmt.Sprintf("error %d", errnoFileNotFound)
+		}
+	}
 }
 
 // Differences describes how c differs from want.

@@ -92,7 +92,11 @@ var schemaSteps = []step{
 	alterStep("modify column", 1, func(g *Generator, _ table) string { return "MODIFY n " + pick(g, "INT", "BIGINT") + " NOT NULL" }),
 	alterStep("auto-increment", 1, func(g *Generator, _ table) string { return "MODIFY id INT NOT NULL" + pick(g, " AUTO_INCREMENT", "") }),
 	alterStep("primary key", 1, func(g *Generator, _ table) string {
-		return pick(g, "ADD PRIMARY KEY (id)", "DROP PRIMARY KEY, ADD PRIMARY KEY (words, id DESC)", "DROP PRIMARY KEY, ADD PRIMARY KEY (id, words(3))")
+		changes := []string{"ADD PRIMARY KEY (id)", "DROP PRIMARY KEY, ADD PRIMARY KEY (words, id DESC)"}
+		if !slices.Contains(g.opts.Engines, "MEMORY") { // MySQL's replicas do not find such a table's rows by a prefix
+			changes = append(changes, "DROP PRIMARY KEY, ADD PRIMARY KEY (id, words(3))")
+		}
+		return pick(g, changes...)
 	}),
 	alterStep("check constraint", 1, func(*Generator, table) string { return "ADD CHECK (n >= 0)" }),
 	alterStep("invisible column", 1, func(*Generator, table) string { return "ADD COLUMN hidden INT DEFAULT 7 INVISIBLE" }),
