@@ -44,7 +44,7 @@ func TestBadToolsAreRefused(t *testing.T) {
 		{"a stream cut off", versionIs + `REAL "$@" | { head -c 1000000; cat >/dev/null; }; ` + ok, "exit status 1"},
 		{"a garbled stream", versionIs + `REAL "$@" >/dev/null; head -c 1000000 /dev/urandom; ` + ok, "exit status 1"},
 		{"an empty stream", versionIs + ok, "did not block DDL"},
-		{"an error's text", versionIs + "echo 'ERROR 2002 (HY000): cannot connect'; " + ok, "did not block DDL"},
+		{"an error's text", versionIs + `REAL "$@" >/dev/null; echo 'ERROR 2002 (HY000): cannot connect'; ` + ok, "exit status 1"},
 		{"a complaint, and nothing else", versionIs + "echo 'FATAL ERROR: no' >&2; exit 1", "FATAL ERROR: no"},
 	} {
 		script := "#!/bin/sh\n" + strings.ReplaceAll(bad.script, "REAL", real) + "\n"

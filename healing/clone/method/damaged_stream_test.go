@@ -246,6 +246,7 @@ func TestToolFailureIsReportedToRecipient(t *testing.T) {
 		t.Fatal(err)
 	}
 	const ok = "echo '[00] 2026-11-23 09:15:46 completed OK!' >&2"
+	const withoutInventory = "never connects to the server"
 	for name, c := range map[string]struct{ script, says string }{
 		"prints success and fails":      {"cat STREAM; " + ok + "; exit 1", "exit status 1"},
 		"fails after its last byte":     {"cat STREAM; echo 'Error: cannot release the lock' >&2; exit 3", "cannot release the lock"},
@@ -254,8 +255,9 @@ func TestToolFailureIsReportedToRecipient(t *testing.T) {
 		"is killed after its last byte": {"cat STREAM; " + ok + "; kill -9 $$", "killed"},
 		"killed in the middle":          {"head -c 100000 STREAM; kill -9 $$", "killed"},
 		"wrong password":                {"echo 'Failed to connect to MariaDB server: Access denied for user x' >&2; exit 1", "Access denied"},
-		"nothing, and success":          {ok, "did not block DDL"},
-		"a text, and success":           {"echo 'usage: mariadb-backup'; " + ok, "did not block DDL"},
+		"nothing, and success":          {ok, "empty"},
+		withoutInventory:                {"cat STREAM; " + ok, "did not block DDL"},
+		"a text, and success":           {"echo 'usage: mariadb-backup'; " + ok, "exit status 1"}, // mbstream's
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := ownedTempDir(t)
@@ -267,6 +269,7 @@ func TestToolFailureIsReportedToRecipient(t *testing.T) {
 			uid, gid := serverOwner(t)
 			d := newTestDonor(t, serverInfo{Flavor: "mariadb", VersionNumber: 101118, Datadir: ownedTempDir(t), UID: uid, GID: gid},
 				func(o *options) { o.Tools.Dirs = append([]string{dir}, o.Tools.Dirs...) })
+			d.skipsInventory = name != withoutInventory // or the donor's complaint would race with mbstream's
 			job := newJob(t, d.open)
 			_, err := mariabackup(t).Stage(t.Context(), job, func(int64, int64) {})
 			if err == nil || !strings.Contains(err.Error(), c.says) {
