@@ -22,11 +22,10 @@ func TestSizeOfManySmallTables(t *testing.T) {
 	for engine, start := range map[string]func(*testing.T) *node{"mysql": startEmptyMySQL, "mariadb": startEmptyMariaDB} {
 		t.Run(engine, func(t *testing.T) {
 			n := start(t)
-			list := []string{"CREATE DATABASE small"}
+			n.mustExec(t, "CREATE DATABASE small")
 			for i := range 400 {
-				list = append(list, fmt.Sprintf("CREATE TABLE small.t%d (id INT PRIMARY KEY, v INT, KEY (v)) ENGINE=InnoDB", i))
+				n.mustExec(t, fmt.Sprintf("CREATE TABLE small.t%d (id INT PRIMARY KEY, v INT, KEY (v)) ENGINE=InnoDB", i))
 			}
-			n.mustExec(t, list...)
 			said, err := n.server.DataBytes(t.Context())
 			if err != nil {
 				t.Fatal(err)
