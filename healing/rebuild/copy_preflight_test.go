@@ -16,6 +16,7 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/journal/journaltest"
 	"resilver/healing/rebuild/preflight"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -93,5 +94,21 @@ func TestExternalTablespaceIsPlacedAtItsLinkTarget(t *testing.T) {
 	h.Must(t, err)
 	if err := r.stageTablespaces(nil, links); err == nil || !strings.Contains(err.Error(), "did not exist when the rebuild began") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// TestPreflightKeepsThePrimaryAfterALateProbe covers a probe that times out after the safety checks have passed. This
+// node's report then names no source.
+func TestPreflightKeepsThePrimaryAfterALateProbe(t *testing.T) {
+	r := newRebuildWithLease(t, &fakeCluster{})
+	r.journal.Primary = ""
+	r.facts.Self.Datadir = t.TempDir()
+	if err := os.Mkdir(filepath.Join(r.facts.Self.Datadir, "mysql"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	r.facts.Primary = &model.PeerState{Report: state.Report{Node: "db1"}}
+
+	if err := r.recordLiveServer(); err != nil || r.journal.Primary != "db1" {
+		t.Errorf("the primary is %q: %v", r.journal.Primary, err)
 	}
 }
