@@ -106,7 +106,7 @@ func TestMyRocksDirectoryMovesWithItsData(t *testing.T) {
 func TestForeignDirThatCannotBeMovedIsLogged(t *testing.T) {
 	live, displaced := mustRef(t, t.TempDir()), mustRef(t, tempDirInMemory(t))
 	if live.Dev == displaced.Dev {
-		t.Skip("needs two file systems")
+		t.Fatal("this test needs TMPDIR and /dev/shm on different file systems")
 	}
 	writeFile(t, filepath.Join(displaced.Path, "dumps", "all.sql"), foreign)
 
