@@ -134,7 +134,7 @@ func (b *Backup) checkExcluded() error {
 				continue
 			}
 			if info, err := entry.Info(); err == nil && changedSince(info, b.ExcludedAt) {
-				return fmt.Errorf("%s/%s was created during the backup, which skips that directory", dir, entry.Name())
+				return fmt.Errorf("%s/%s was created during the backup, which skips that directory because it held no schema; try again", dir, entry.Name())
 			}
 		}
 	}
@@ -202,7 +202,8 @@ func recopyLog(tables []table, names []model.TableName) (string, error) {
 			continue
 		}
 		if strings.ContainsAny(names[i].String(), "\t\n") {
-			return "", fmt.Errorf("%s table %q was changed during the backup, and its name has a tab or newline", t.engine, names[i])
+			return "", fmt.Errorf("DDL changed the %s table %q during the backup, and mariadb-backup cannot copy a table again "+
+				"whose name has a tab or newline: rename the table", t.engine, names[i])
 		}
 
 		for _, file := range t.dataFiles {
