@@ -17,7 +17,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/schemadir"
@@ -71,9 +70,6 @@ func isTableFile(name string) bool {
 	isCopied := ext == tablespaceExt || engineOf[ext] != "" || slices.Contains(metadataExts, ext)
 	return isCopied && tableFileName.MatchString(name)
 }
-
-// tableOf returns the encoded name of the table to which a file belongs.
-func tableOf(file string) string { return file[:strings.IndexAny(file, "#.")] }
 
 // listFiles returns the table files of each schema in datadir, but for the directories in excluded. It follows symbolic
 // links, as the server does, so it must run with the permissions of the datadir's owner.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -146,7 +147,7 @@ func (inv *Inventory) tables() []table {
 	byPath := map[string]table{}
 	for schema, files := range inv.Files {
 		for _, file := range files {
-			key := table{schema: schema, name: tableOf(file)}
+			key := table{schema: schema, name: schemadir.TableOf(file)}
 			if !inv.has(schema, key.name+definitionExt) {
 				continue
 			}

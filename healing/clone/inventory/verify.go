@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/sys/asuser"
 )
 
@@ -98,7 +99,7 @@ func (inv *Inventory) requiredFiles(schema string, names []string) []string {
 	var required []string
 	for _, name := range names {
 		isMetadata := slices.Contains(metadataExts, filepath.Ext(name))
-		if isMetadata || inv.has(schema, tableOf(name)+definitionExt) && !isTransient(name) {
+		if isMetadata || inv.has(schema, schemadir.TableOf(name)+definitionExt) && !isTransient(name) {
 			required = append(required, name)
 		}
 		if stem, isLink := strings.CutSuffix(name, linkExt); isLink {

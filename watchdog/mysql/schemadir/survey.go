@@ -176,7 +176,7 @@ func classifyFiles(path string, entries []fs.DirEntry, innodb Dictionary) (files
 			definitions = append(definitions, name)
 		case ".ibd", ".isl":
 			files.hasTablespace = true
-			hasTablespace[tableOf(name)] = true
+			hasTablespace[TableOf(name)] = true
 			if isCopiedTablespace(filepath.Join(path, name), innodb) {
 				files.copiedTablespaces = append(files.copiedTablespaces, name)
 			}
@@ -192,10 +192,10 @@ func classifyFiles(path string, entries []fs.DirEntry, innodb Dictionary) (files
 			files.forbidden = name
 		case string(header) == viewHeader:
 			files.views = append(files.views, name)
-		case hasTablespace[tableOf(name)]:
+		case hasTablespace[TableOf(name)]:
 			files.hasUnreadableTable = true
 		default:
-			files.readableTable = tableOf(name)
+			files.readableTable = TableOf(name)
 		}
 	}
 	return files
@@ -266,8 +266,8 @@ func isCopiedTablespace(path string, innodb Dictionary) bool {
 	return innodb.SpaceIDs[binary.BigEndian.Uint32(id)]
 }
 
-// tableOf returns the encoded name of the table to which a file belongs. The file's name must have an extension.
-func tableOf(file string) string { return file[:strings.IndexAny(file, "#.")] }
+// TableOf returns the encoded name of the table to which a file belongs. The file's name must have an extension.
+func TableOf(file string) string { return file[:strings.IndexAny(file, "#.")] }
 
 func readAt(path string, offset int64, length int) ([]byte, error) {
 	file, err := safefile.OpenFollowingLinks(path)
