@@ -23,7 +23,7 @@ import (
 )
 
 // These tests clone a primary that runs random DDL. A plain replica then stops at the clone's GTID, and the two must be
-// equal. A clone that the method itself rejects is taken again, as in a rebuild.
+// equal. A clone that the method or the tablespace check rejects is taken again, as in a rebuild.
 
 const (
 	clonesUnderDDL = 15
@@ -40,6 +40,22 @@ type ddlTrial struct {
 	clone func(t *testing.T) (start func() (*testServer, string), err error)
 	// replicateTo makes the control apply everything up to a position, and no more.
 	replicateTo func(position string)
+}
+
+// tablesWithoutTablespace runs the check with which a rebuild validates its clone.
+func (s *testServer) tablesWithoutTablespace(changed []model.TableName) []string {
+	s.t.Helper()
+	db, err := mysql.Open(mysql.Options{Socket: s.socket, User: s.root, Timeout: 10 * time.Second, Logger: quiet})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer func() { _ = db.Disconnect() }()
+
+	missing, err := db.TablesWithoutTablespace(s.t.Context(), changed)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return missing
 }
 
 func (d ddlTrial) run(t *testing.T) {
@@ -67,6 +83,12 @@ func (d ddlTrial) run(t *testing.T) {
 			}
 
 			clone, position := start()
+			if missing := clone.tablesWithoutTablespace(nil); len(missing) > 0 {
+				rejections++
+				t.Logf("rejected: no tablespace for %v", missing)
+				return
+			}
+
 			d.replicateTo(position)
 			for _, difference := range clone.contents().Differences(d.control.contents()) {
 				t.Errorf("at %s: %s", position, difference)
@@ -150,15 +172,9 @@ func TestServerNamesTablesWithoutTheirTablespace(t *testing.T) {
 			}
 			s.start()
 
-			db, err := mysql.Open(mysql.Options{Socket: s.socket, User: s.root, Timeout: 10 * time.Second, Logger: quiet})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = db.Disconnect() }()
 			changed := []model.TableName{{Schema: "d", Table: "whole"}, {Schema: "d", Table: "lost"}, {Schema: "d", Table: "parts"}}
-			got, err := db.TablesWithoutTablespace(t.Context(), changed)
-			if err != nil || len(got) != 1 || !strings.HasSuffix(got[0], "lost") {
-				t.Errorf("got %v, %v", got, err)
+			if got := s.tablesWithoutTablespace(changed); len(got) != 1 || !strings.HasSuffix(got[0], "lost") {
+				t.Errorf("got %v", got)
 			}
 		})
 	}
