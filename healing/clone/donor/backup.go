@@ -237,7 +237,8 @@ func (b *backup) createTargetDir() (string, error) {
 }
 
 // startInventoryRelay makes mariadb-backup connect through a relay, which takes the datadir's inventory once DDL is
-// blocked. If that fails, the relay calls abort. It does nothing for xtrabackup, whose clone has a data dictionary.
+// blocked. If that fails, or mysqld is unreachable, the relay calls abort. It does nothing for xtrabackup, whose clone
+// has a data dictionary.
 func (b *backup) startInventoryRelay(ctx context.Context, abort context.CancelCauseFunc) (stop func(), err error) {
 	if b.tool != tool.Mariabackup {
 		return func() {}, nil
@@ -267,7 +268,7 @@ func (b *backup) startInventoryRelay(ctx context.Context, abort context.CancelCa
 			abort(fmt.Errorf("list the donor's tables: %w", err))
 		}
 		return err
-	})
+	}, abort)
 	if err != nil {
 		return nil, err
 	}

@@ -50,14 +50,16 @@ type relay struct {
 	server       ServerInfo
 	listener     *net.UnixListener
 	onDDLBlocked func() error // runs once
+	abort        func(error)  // ends the backup
 	cancel       context.CancelFunc
 	running      sync.WaitGroup
 }
 
 // startRelay starts a relay to the server. When the server confirms that it blocks DDL, the relay calls onDDLBlocked
-// before it passes that answer on. If that fails, the tool loses its connection, and the server releases the lock.
-func startRelay(ctx context.Context, server ServerInfo, onDDLBlocked func() error) (*relay, error) {
-	r := &relay{server: server, onDDLBlocked: sync.OnceValue(onDDLBlocked)}
+// before it passes that answer on. If that fails, the tool loses its connection, and the server releases the lock. If
+// the relay cannot reach the server, it calls abort.
+func startRelay(ctx context.Context, server ServerInfo, onDDLBlocked func() error, abort func(error)) (*relay, error) {
+	r := &relay{server: server, onDDLBlocked: sync.OnceValue(onDDLBlocked), abort: abort}
 	if err := asuser.RunAs(server.UID, server.GID, r.listen); err != nil {
 		return nil, fmt.Errorf("create a socket for the backup tool: %w", err)
 	}
@@ -100,7 +102,7 @@ func (r *relay) removeSocket() error {
 }
 
 // serve relays one connection. mysqld authenticates the tool by its system user, so serve accepts only that user, and
-// connects as that user. The tool reports any failure as a lost connection.
+// connects as that user.
 func (r *relay) serve(ctx context.Context, conn *net.UnixConn) {
 	defer func() { _ = conn.Close() }()
 	if peer, err := unixhttp.Peer(conn); err != nil || peer.Uid != r.server.UID {
@@ -109,6 +111,7 @@ func (r *relay) serve(ctx context.Context, conn *net.UnixConn) {
 
 	server, err := dialAsIDs(ctx, r.server.UID, r.server.GID, r.server.Socket)
 	if err != nil {
+		r.abort(fmt.Errorf("relay the backup tool's connection: %w", err)) // the tool would report only a lost connection
 		return
 	}
 	fromTool := &toolConn{UnixConn: conn, onDDLBlocked: r.onDDLBlocked, ignoredDirs: r.server.IgnoredDirs}
