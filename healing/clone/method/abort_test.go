@@ -93,6 +93,28 @@ func (c *valveConn) CloseWrite() error {
 
 type dialFunc = func(context.Context) (net.Conn, error)
 
+// testDDLIsNotBlocked runs DDL on the donor while a clone is under way.
+func testDDLIsNotBlocked(t *testing.T, source *testServer, job func(dialFunc) method.Job, plain dialFunc) {
+	ctx, cancel := context.WithCancel(t.Context())
+	begun, ended := make(chan struct{}), make(chan struct{})
+	v := &valve{drips: true, onFull: sync.OnceFunc(func() { close(begun) })}
+	v.limit.Store(8 << 20)
+	clone := newClone(t, time.Minute)
+	var err error
+	go func() {
+		defer close(ended)
+		_, err = clone.Stage(ctx, job(v.wrapDial(plain)), ignoreProgress)
+	}()
+	defer func() { cancel(); <-ended }()
+
+	select {
+	case <-begun:
+		source.exec("SET SESSION lock_wait_timeout=2", "CREATE TABLE d.during_clone (id INT PRIMARY KEY)")
+	case <-ended:
+		t.Fatalf("the clone ended early: %v", err)
+	}
+}
+
 // testStall blocks the tunnel after a clone has begun.
 func testStall(t *testing.T, job func(dialFunc) method.Job, plain dialFunc) {
 	v := &valve{onFull: func() {}}

@@ -132,7 +132,7 @@ func fileHashes(t *testing.T, dir string) map[string]string {
 // TestClone runs a complete clone, and then every way in which one can be refused or aborted, against one donor.
 func TestClone(t *testing.T) {
 	source := startDonor(t)
-	node := startReplicaOf(t, source)
+	node := startReplicaOf(t, source, "loose-clone_block_ddl=ON")
 	paths := node.paths(t)
 	area := node.data + ".resilver"
 	job := func(tunnel func(context.Context) (net.Conn, error)) method.Job {
@@ -184,6 +184,11 @@ func TestClone(t *testing.T) {
 	})
 	run("tunnel refused", func(t *testing.T) {
 		wantRefused(t, job(func(context.Context) (net.Conn, error) { return nil, errors.New("token is stale") }), "token is stale")
+	})
+	run("DDL runs on the donor despite clone_block_ddl", func(t *testing.T) {
+		source.exec("SET GLOBAL clone_block_ddl=ON") // the node has it in its option file
+		defer source.exec("SET GLOBAL clone_block_ddl=OFF")
+		testDDLIsNotBlocked(t, source, job, plain)
 	})
 	run("stall", func(t *testing.T) { testStall(t, job, plain) })
 	run("cancelled midway", func(t *testing.T) {
