@@ -115,7 +115,7 @@ verify:
   exclude: [percona]            # schemas and tables to skip in checksum comparisons because their rows differ intentionally, such as those of pt-table-checksum; accepts `*` and `?`, as in `reports.tmp_*`
 
 donor:
-  primary: last-resort          # whether to clone from the primary: never | last-resort (only if no replica is eligible) | allowed
+  primary: last-resort          # whether to clone from the primary: never | last-resort (only if no replica is eligible) | allowed (also with xtrabackup, which blocks DDL, if no other method is usable)
   max_lag: 30s                  # a replica with more lag is not used as a donor
   max_rate: ""                  # maximum bytes per second that this node sends as a donor, such as 100M; empty: no limit
   os_user: resilver-donor       # system user that connects to mysqld's socket for cloning; its MySQL account has only BACKUP_ADMIN

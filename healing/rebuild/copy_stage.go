@@ -20,7 +20,7 @@ import (
 )
 
 // stage clones the donor into the staging area, leaving mysqld and its replication threads as they are. If a clone
-// method fails, stage tries the next eligible one, unless the failure was a cancellation, an interruption or a
+// method fails, stage tries the next usable one, unless the failure was a cancellation, an interruption or a
 // transient fault of the donor, or DDL may have caused it. In that last case the same method gets another try.
 func (r *Rebuild) stage(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -32,16 +32,20 @@ func (r *Rebuild) stage(ctx context.Context) error {
 	defer watchers.Wait()
 	defer cancel(nil)
 
+	checkMethod := r.methodCheck(ctx)
+	noneLeft := errors.New("no usable clone method is left")
 	var failures []error
 	for _, m := range methodsFrom(r.opts.Methods, r.journal.Record.Method) {
-		if r.requestedMethod != "" && m.Name() != r.requestedMethod {
-			continue
-		}
-		if eligible, _ := m.Eligible(ctx, r.methodFacts); !eligible {
+		if err := checkMethod(m.Name()); err != nil {
+			if errors.Is(err, errClusterChanged) {
+				noneLeft = err
+			}
 			continue
 		}
 
+		stopWatching := watchMethod(ctx, func() error { return checkMethod(m.Name()) }, cancel)
 		err := r.stageWith(ctx, m, &link, space.wrapProgress(r.reportProgress))
+		stopWatching()
 		if err == nil {
 			return nil
 		}
@@ -68,7 +72,7 @@ func (r *Rebuild) stage(ctx context.Context) error {
 	}
 
 	if len(failures) == 0 {
-		return errors.New("no usable clone method is left")
+		return noneLeft
 	}
 	return errors.Join(failures...)
 }
@@ -201,13 +205,11 @@ func (r *Rebuild) prepare(ctx context.Context) error {
 	return nil
 }
 
-// nextMethod returns the eligible method that follows the journaled one, or "" if there is none to try.
+// nextMethod returns the usable method that follows the journaled one, or "" if there is none to try.
 func (r *Rebuild) nextMethod(ctx context.Context) string {
-	if r.requestedMethod != "" {
-		return ""
-	}
+	checkMethod := r.methodCheck(ctx)
 	for _, m := range methodsFrom(r.opts.Methods, r.journal.Record.Method)[1:] {
-		if eligible, _ := m.Eligible(ctx, r.methodFacts); eligible {
+		if checkMethod(m.Name()) == nil {
 			return m.Name()
 		}
 	}

@@ -181,6 +181,7 @@ func (r *Rebuild) policyInput(facts *policy.Facts) policy.Input {
 		RebuildRequest: r.request(),
 		State:          r.journal.Record.Cause.State(),
 		OwnRebuildID:   r.journal.Record.ID,
+		AutomaticDonor: r.requestedDonor == "",
 		PastPreflight:  !r.journal.At(state.StepPreflight),
 	}
 	input.State.Escalation.Remedy = state.RemedyRebuild

@@ -27,9 +27,7 @@ func Decide(in Input, now time.Time) model.Decision {
 	localRole := in.LocalRole()
 	d := model.Decision{Remedy: chooseRemedy(in)}
 	d.Donors = rankDonors(in, localRole, now)
-	if len(d.Donors) > 0 && d.Donors[0].Eligible {
-		d.Donor = d.Donors[0].Name
-	}
+	d.Donor = bestDonor(d.Donors)
 	if in.Facts != nil {
 		planFromFacts(&d, in, localRole.Primary, now)
 	}
@@ -78,7 +76,7 @@ func chooseRemedy(in Input) state.Remedy {
 // It needs in.Facts, the results of querying the servers.
 func planFromFacts(d *model.Decision, in Input, primary string, now time.Time) {
 	d.FullyEvaluated = true
-	d.Method = in.cloneMethod()
+	d.Method = in.cloneMethod(d.Donor, primary)
 	d.Bytes = in.Facts.DataBytes
 	d.Warnings = in.warnings(primary, now)
 	d.Unlogged = in.unloggedCondition(primary)
@@ -115,7 +113,7 @@ func (e *evaluator) checkRebuild(donors []model.Candidate) {
 	e.checkServer()
 	if e.in.Facts == nil || e.in.Facts.serverKnown() {
 		e.checkDonors(donors)
-		e.checkFacts()
+		e.checkFacts(donors)
 	}
 
 	e.checkWipeFirst(donors)
@@ -156,7 +154,7 @@ func adjustIfNoClone(d *model.Decision, in Input, primary string) {
 
 	// Every lease names a donor, even if nothing is cloned.
 	if d.Donor == "" {
-		d.Donor = primary
+		d.Donor, d.Method = primary, in.cloneMethod(primary, primary)
 	}
 }
 

@@ -169,7 +169,7 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 	}
 
 	contents := facts.State.Contents
-	method := d.in.cloneMethod()
+	method := d.in.cloneMethod(node.Node, d.primary)
 	switch {
 	case current.Is(state.DataFault) && current.May(state.Donate) == state.No:
 		// checkConditions has rejected the node for this data fault. Ignore contents.Err, in which the node repeats the

@@ -22,6 +22,14 @@ func rankDonors(in Input, localRole state.RoleVerdict, now time.Time) []model.Ca
 	return candidates
 }
 
+// bestDonor returns the first of the ranked candidates, or "" if none is eligible.
+func bestDonor(ranked []model.Candidate) string {
+	if len(ranked) > 0 && ranked[0].Eligible {
+		return ranked[0].Name
+	}
+	return ""
+}
+
 // evaluateDonors evaluates the other nodes as donors, or only the one that the operator chose, and returns them best
 // first. If applyBackoff is set, a donor that recently made a clone fail is rejected, unless the operator chose it.
 func evaluateDonors(in Input, localRole state.RoleVerdict, now time.Time, applyBackoff bool) []model.Candidate {
@@ -57,7 +65,7 @@ func evaluateDonors(in Input, localRole state.RoleVerdict, now time.Time, applyB
 // applyPrimaryDonorPolicy marks the primary as ineligible among the donor candidates if the configuration key
 // donor.primary requires that. With "never", it is always ineligible. With "last-resort", it is ineligible while a
 // replica is eligible, or while resilver still waits for one to become eligible. An operator's choice of donor
-// overrides "last-resort".
+// overrides "last-resort". The primary is also ineligible if cloning it would block its DDL throughout.
 func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary string) {
 	rule := in.Policy.Donor.Primary
 	if rule == config.PrimaryNever && in.predatesRestore() {
@@ -72,6 +80,7 @@ func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary str
 		}
 	}
 
+	blockedDDL := in.blockedDDLReason(primary)
 	for i := range candidates {
 		if candidates[i].Name != primary {
 			continue
@@ -85,6 +94,10 @@ func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary str
 			candidates[i].Eligible = false
 			candidates[i].Reasons = append(candidates[i].Reasons,
 				fmt.Sprintf("is the primary, which is the donor of last resort; %s is preferred", replica))
+		case blockedDDL != "":
+			candidates[i].Eligible = false
+			candidates[i].TemporarilyIneligible = false
+			candidates[i].Reasons = append(candidates[i].Reasons, blockedDDL)
 		}
 	}
 }

@@ -24,15 +24,6 @@ type evaluator struct {
 // node returns the name of the node being checked.
 func (e *evaluator) node() string { return e.in.View.Self }
 
-// request returns the rebuild request as an operator would type it, for use in hints. Its Override list omits the safety
-// checks that are overridden automatically.
-func (e *evaluator) request() RebuildRequest {
-	req := e.in.RebuildRequest
-	automatic := e.in.automaticOverrides()
-	req.Override = slices.DeleteFunc(slices.Clone(req.Override), func(id string) bool { return slices.Contains(automatic, id) })
-	return req
-}
-
 // require records the result of the safety check id: it passes if ok is true, and otherwise fails with reason. value is
 // what the check found.
 func (e *evaluator) require(id string, ok bool, value, reason string) *model.Guard {
@@ -56,7 +47,7 @@ func (e *evaluator) record(id string, verdict model.Verdict, value, reason strin
 	spec := SpecOf(id)
 	hint := ""
 	if verdict != model.Pass {
-		hint = e.request().GuardHint(id, e.node())
+		hint = e.in.operatorRequest().GuardHint(id, e.node())
 	}
 
 	e.results = append(e.results, model.Guard{

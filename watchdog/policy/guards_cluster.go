@@ -207,7 +207,7 @@ func (e *evaluator) setWaitHint(g *model.Guard, clearsAt state.Stamp) {
 		return
 	}
 
-	quotedCommand := e.request().overriding(g.ID).QuotedCommand()
+	quotedCommand := e.in.operatorRequest().overriding(g.ID).QuotedCommand()
 	if !e.in.mayRepairRows() {
 		g.Hint = fmt.Sprintf("%s; to start now, run `%s` on %s", model.WaitHint(clearsAt), quotedCommand, e.node())
 		return

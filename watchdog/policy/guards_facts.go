@@ -3,7 +3,6 @@ package policy
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"resilver/config"
@@ -13,7 +12,7 @@ import (
 
 // checkFacts evaluates the safety checks that need responses from servers and disks. It does nothing until those have
 // been gathered in Input.Facts.
-func (e *evaluator) checkFacts() {
+func (e *evaluator) checkFacts(donors []model.Candidate) {
 	facts := e.in.Facts
 	if facts == nil {
 		return
@@ -41,7 +40,7 @@ func (e *evaluator) checkFacts() {
 
 	e.checkDiskSpace()
 	e.fromResult("memory", facts.Memory)
-	e.checkVersions()
+	e.checkVersions(donors)
 }
 
 // checkEncryption refuses to clone encrypted data to a node without usable keys. If the node needs a clone only because a
@@ -80,7 +79,7 @@ func (e *evaluator) checkDonors(candidates []model.Candidate) {
 
 	guard := e.require("donor", false, "none", textOrNone(strings.Join(reasons, " | ")))
 	if len(temporary) > 0 {
-		chosen := e.request()
+		chosen := e.in.operatorRequest()
 		chosen.From = "NODE"
 		chosen.Rejoin = false // `resilver rejoin` has no --from
 		guard.Hint = "wait for a donor to become eligible, or choose one with `" + chosen.QuotedCommand() + "` on " + e.node()
@@ -211,24 +210,19 @@ func (e *evaluator) checkSemiSync() {
 }
 
 // checkVersions requires that the requested clone method, or else any configured one, supports the server.
-func (e *evaluator) checkVersions() {
-	var reasons []string
-	for method, reason := range e.in.Facts.MethodReasons {
-		if e.in.Method == "" || e.in.Method == method {
-			reasons = append(reasons, method+": "+reason)
-		}
-	}
-
-	slices.Sort(reasons)
+// It shows the method for the best of the donors.
+func (e *evaluator) checkVersions(donors []model.Candidate) {
+	reasons := e.in.incompatibleMethods()
 	if len(reasons) == 0 {
 		reasons = append(reasons, "not in rebuild.methods")
 	}
 
-	value := textOrNone(e.in.cloneMethod())
+	method := e.in.cloneMethod(bestDonor(donors), e.localRole.Primary)
+	value := textOrNone(method)
 	if unverified := e.in.Facts.VerifiedSeries.UnverifiedReason(&e.in.Facts.Self); unverified != "" {
 		value += "; " + unverified
 	}
 
-	guard := e.require("versions", e.in.cloneMethod() != "", value, strings.Join(reasons, "; "))
+	guard := e.require("versions", method != "", value, strings.Join(reasons, "; "))
 	guard.Want = cmp.Or(e.in.Method, guard.Want)
 }

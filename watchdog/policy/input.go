@@ -27,6 +27,8 @@ type Input struct {
 	// PastPreflight means that mysqld responded during this rebuild's preflight. The clone is still wanted if
 	// mysqld has died since.
 	PastPreflight bool
+	// AutomaticDonor means that From names the donor that resilver has reserved, and not an operator's choice.
+	AutomaticDonor bool
 	// DonorWaitExpired means that resilver has waited long enough for a replica to become eligible as the donor,
 	// and may use the primary.
 	DonorWaitExpired bool
@@ -105,17 +107,12 @@ func (in Input) automaticOverrides() (ids []string) {
 
 var overriddenIfWiped = []string{"keep-serving", "budget-node", "budget-cluster", "cooldown", "size"}
 
-// cloneMethod returns the requested method or, if none was requested, the first compatible one. It returns "" if
-// that method is incompatible or there is none.
-func (in Input) cloneMethod() string {
-	compatible := in.Facts.Methods
-	switch {
-	case slices.Contains(compatible, in.Method):
-		return in.Method
-	case in.Method != "" || len(compatible) == 0:
-		return ""
-	}
-	return compatible[0]
+// operatorRequest returns the request without the overrides that apply automatically, as an operator would type it.
+func (in Input) operatorRequest() RebuildRequest {
+	req := in.RebuildRequest
+	automatic := in.automaticOverrides()
+	req.Override = slices.DeleteFunc(slices.Clone(req.Override), func(id string) bool { return slices.Contains(automatic, id) })
+	return req
 }
 
 // LocalRole returns whether the local node is the primary or a replica, and which node is its primary, as seen for this

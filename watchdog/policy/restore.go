@@ -48,7 +48,7 @@ func (e *evaluator) checkRestoreRole() {
 	case view.Primary.Node == view.Self:
 		replicas := view.NamesWhere(func(name string, n state.NodeView) bool { return name != view.Self && n.Alive })
 		guard := e.require("not-primary", false, string(state.RolePrimary), e.node()+" is the primary, and a backup is restored on a replica")
-		guard.Hint = "run `" + e.request().QuotedCommand() + "` on a replica: " + listOrNone(replicas)
+		guard.Hint = "run `" + e.in.operatorRequest().QuotedCommand() + "` on a replica: " + listOrNone(replicas)
 	case writable:
 		guard := e.require("not-primary", false, "writable", e.node()+" is writable and may have been promoted")
 		guard.Hint = "if it was not promoted, set `read_only` on " + e.node()
@@ -80,7 +80,7 @@ func (e *evaluator) checkRestoreCluster() {
 			"wait for the first rebuild; `resilver status` shows how to do without it")
 	case !view.Nodes[view.Self].MayDonate:
 		refuse("node.donor is false on "+e.node()+", so the other nodes could not be rebuilt from it",
-			"run `"+e.request().QuotedCommand()+"` on another replica")
+			"run `"+e.in.operatorRequest().QuotedCommand()+"` on another replica")
 	default:
 		e.pass(id, "the sidecar of "+view.Primary.Node+" fences the primary")
 	}
@@ -142,7 +142,7 @@ func (e *evaluator) checkBackupComplete() {
 	guard := e.require(id, false, incomplete.String(), "backup "+e.in.Restore.ID+" is incomplete: it lacks the rows of "+incomplete.String())
 	guard.Want = "a complete backup"
 	guard.Hint = "choose a complete backup from `resilver backup list`, or restore without these rows with `" +
-		e.request().overriding(id).QuotedCommand() + "` on " + e.node() + "; for complete backups in future, " + incomplete.Conversion()
+		e.in.operatorRequest().overriding(id).QuotedCommand() + "` on " + e.node() + "; for complete backups in future, " + incomplete.Conversion()
 }
 
 // recheckRestore requires that the local server is still the one that the backup was prepared for. Its replication and

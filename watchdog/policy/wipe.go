@@ -65,7 +65,7 @@ func (e *evaluator) wipeBlocker(facts *Facts) string {
 		return e.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + e.node() + " without --wipe-first"
 	case e.in.Lease.Restore.Keeps(e.node()) && !slices.Contains(e.in.Override, "local-objects"):
 		return e.node() + " has the one copy of the data from before the restore that resilver keeps; " +
-			"save what you need of it, then run `" + e.request().overriding("local-objects").QuotedCommand() + "`"
+			"save what you need of it, then run `" + e.in.operatorRequest().overriding("local-objects").QuotedCommand() + "`"
 	case facts.Down != nil || !facts.Self.Reachable:
 		return "resilver cannot query mysqld to check for data that exists only on " + e.node()
 	case e.localRole.Role != state.RoleReplica:

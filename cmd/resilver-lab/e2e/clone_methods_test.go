@@ -61,6 +61,40 @@ func TestNextCloneMethodIsTried(t *testing.T) {
 	requireEqualData(t, c)
 }
 
+// TestXtrabackupRunsOnThePrimaryOnlyOnRequest has no replica that could be the donor.
+func TestXtrabackupRunsOnThePrimaryOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	c := upWith(t, lab.Options{Engine: lab.MySQL, Nodes: 2, DataMB: 1,
+		SidecarConfig: map[string]string{"policy.mode": "observe", "rebuild.methods": "[xtrabackup, clone]"}})
+	db1, db2 := c.Node(1), c.Node(2)
+	dir := installFakeXtrabackup(t, c)
+	for _, n := range []*lab.Node{db1, db2} {
+		must(t, n.StopSidecar(t.Context()))
+		n.SetSidecarEnv("PATH=" + dir + ":" + os.Getenv("PATH"))
+		must(t, n.StartSidecar())
+	}
+	awaitMembership(t, c)
+	must(t, db1.ExecSQL(t.Context(), xtrabackuptest.AccountStatements(t, ownerName(t, db1.Datadir))...))
+
+	drill := func(want string, flags ...string) {
+		t.Helper()
+		awaitCommand(t, db2, 0, "", append([]string{"drill", "--follow"}, flags...)...)
+		rs, err := endedRebuilds(t.Context(), db2, db2.Name)
+		must(t, err)
+		if r := rs[0]; r.Outcome != model.Passed || r.Donor != db1.Name || r.Method != want {
+			t.Fatalf("drill %v: %s from %s by %s, want it passed by %s", flags, r.Outcome, r.Donor, r.Method, want)
+		}
+	}
+	drill("clone")
+
+	code, said := runResilver(t, db2, "drill", "--method", "xtrabackup")
+	if code == 0 || !strings.Contains(said, "`resilver drill --from db1 --method xtrabackup`") {
+		t.Fatalf("exit code %d: %s", code, said)
+	}
+	t.Log(said)
+	drill("xtrabackup", "--from", "db1", "--method", "xtrabackup")
+}
+
 // installFakeXtrabackup returns a directory with imitations of Percona's tools. Its xtrabackup is a script that the
 // test can replace.
 func installFakeXtrabackup(t *testing.T, c *lab.Cluster) string {
