@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"resilver/healing/clone/transfer"
+	"resilver/healing/node/datadir"
 	"resilver/watchdog/sys/asuser"
 
 	"github.com/go-sql-driver/mysql"
@@ -272,7 +273,7 @@ func checkCloneComplete(cloneDir string) error {
 		return errors.Join(errors.New("check the clone: it is marked as unfinished"), err)
 	}
 
-	for _, name := range []string{"#clone/#status_fix", "ibdata1", "mysql.ibd"} {
+	for _, name := range []string{datadir.FirstStartMarker, "ibdata1", "mysql.ibd"} {
 		info, err := stat(name)
 		if err != nil {
 			return fmt.Errorf("check the clone: %w", err)

@@ -43,10 +43,14 @@ func StartOnClone(ctx context.Context, opts Options, datadir string) (*Server, e
 	return server, nil
 }
 
-// startWithRecovery starts a temporary mysqld on the clone. If prepared transactions keep MariaDB from starting, they
-// are rolled back, and the start is tried once more.
+// startWithRecovery starts a temporary mysqld on the clone, after a separate run for whatever recovery is left: that of
+// MySQL's CLONE, or the rollback of prepared transactions that keep MariaDB from starting.
 func (o *Options) startWithRecovery(ctx context.Context, datadir string) (*Server, error) {
 	engine := detectEngine(o.Paths)
+	if err := o.recoverPluginClone(ctx, engine, datadir); err != nil {
+		return nil, err
+	}
+
 	server, err := o.startOnCloneOnce(ctx, engine, datadir)
 	var failure *ServerError
 	if engine.failedOnPrepared == nil || !errors.As(err, &failure) || !engine.failedOnPrepared(failure.Tail) {
@@ -58,6 +62,22 @@ func (o *Options) startWithRecovery(ctx context.Context, datadir string) (*Serve
 		return nil, err
 	}
 	return o.startOnCloneOnce(ctx, engine, datadir)
+}
+
+// recoverPluginClone starts and stops mysqld on a clone that MySQL's clone plugin has made, unless one has run there.
+//
+// That first start is a crash recovery, which rolls back the DDL that was under way on the donor. If it renames a table
+// back whose name is encoded on disk, such as é or t-1, that mysqld cannot open the table (error 1812 or 1146). The
+// files are sound, and the next mysqld can.
+func (o *Options) recoverPluginClone(ctx context.Context, engine *engine, dir string) error {
+	if !datadir.AwaitsFirstStart(dir) {
+		return nil
+	}
+	server, err := o.startOnCloneOnce(ctx, engine, dir)
+	if err != nil {
+		return err
+	}
+	return server.Shutdown(ctx)
 }
 
 // startOnCloneOnce makes one attempt to start a temporary mysqld on the clone in datadir.

@@ -3,10 +3,22 @@ package datadir
 import (
 	"errors"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"resilver/watchdog/sys/asuser"
 )
+
+// FirstStartMarker is the file that MySQL's clone plugin leaves in a finished clone. The first mysqld that starts there
+// removes it.
+const FirstStartMarker = "#clone/#status_fix"
+
+// AwaitsFirstStart reports whether dir is a clone by MySQL's clone plugin on which no mysqld has started yet.
+func AwaitsFirstStart(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, FirstStartMarker))
+	return err == nil
+}
 
 // RemoveEmptySchemaDirs removes the empty schema directories that MySQL's clone plugin has left in a clone. Call it
 // before mysqld first starts there.
