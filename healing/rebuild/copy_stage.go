@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"resilver/config"
 	"resilver/healing/clone/method"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
@@ -188,8 +187,7 @@ func (r *Rebuild) cloneJob() method.Job {
 	}
 }
 
-// prepare makes the clone startable. For a physical backup, that applies the redo log. MySQL's clone plugin has already
-// done so.
+// prepare makes the clone startable. For a backup tool's clone, that applies the redo log.
 func (r *Rebuild) prepare(ctx context.Context) error {
 	m, err := methodNamed(r.opts.Methods, r.journal.Record.Method)
 	if err != nil {
@@ -197,10 +195,6 @@ func (r *Rebuild) prepare(ctx context.Context) error {
 	}
 	if err := m.Prepare(ctx, r.cloneJob()); err != nil {
 		return fmt.Errorf("%w: method %s: %w", errPrepareFailed, m.Name(), r.withKeysHint(ctx, err))
-	}
-
-	if m.Name() == config.MethodClone {
-		return datadir.RemoveEmptySchemaDirs(r.journal.Staged)
 	}
 	return nil
 }

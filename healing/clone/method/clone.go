@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"resilver/healing/clone/transfer"
+	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/series"
@@ -114,8 +115,15 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 	return Copy{Bytes: done, SelfContained: true}, nil
 }
 
-// Prepare does nothing, because CLONE applies the redo log itself.
-func (c *Clone) Prepare(context.Context, Job) error { return nil }
+// Prepare removes the directories of schemas that were dropped during CLONE. The first mysqld on the clone applies the
+// redo log.
+func (c *Clone) Prepare(_ context.Context, job Job) error {
+	clone, err := datadir.RefOf(job.CloneDir)
+	if err != nil {
+		return err
+	}
+	return datadir.RemoveEmptySchemaDirs(clone)
+}
 
 // cloneRun is the state of one call of [Clone.Stage].
 type cloneRun struct {
