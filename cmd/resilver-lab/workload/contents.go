@@ -119,7 +119,23 @@ func (d *describer) addRows(ctx context.Context, name, definition string) {
 	})
 	if strings.Contains(definition, "FULLTEXT KEY `by_words`") {
 		query := fmt.Sprintf("SELECT id FROM %s WHERE MATCH (words) AGAINST ('%s' IN BOOLEAN MODE)", name, searchWord)
-		d.add(ctx, "search in "+name, query, summarizeRows)
+		key := "search in " + name
+		scanned := d.add(ctx, key, fmt.Sprintf("SELECT id FROM %s WHERE words LIKE '%%%s%%'", name, searchWord), summarizeRows)
+		if d.add(ctx, key, query, summarizeRows) != scanned {
+			d.contents[key] = wrongSearch
+		}
+	}
+}
+
+// wrongSearch describes a full-text index that disagrees with its table. MySQL's can miss rows, on any one server.
+const wrongSearch = "differs from a scan"
+
+// ExcuseWrongSearchesOf marks the full-text indexes that are wrong on a donor. Its clones need not have them right.
+func (c Contents) ExcuseWrongSearchesOf(donor Contents) {
+	for key := range c {
+		if donor[key] == wrongSearch {
+			c[key] = wrongSearch
+		}
 	}
 }
 
@@ -154,13 +170,13 @@ func (c Contents) MarkFileMissing(schema, name string) {
 	}
 }
 
-// Differences describes how c differs from want.
+// Differences describes how c differs from want. A full-text index that is wrong in want is not compared.
 func (c Contents) Differences(want Contents) []string {
 	var differences []string
 	for key, wanted := range want {
 		if got, exists := c[key]; !exists {
 			differences = append(differences, key+" is missing")
-		} else if got != wanted {
+		} else if got != wanted && wanted != wrongSearch {
 			differences = append(differences, fmt.Sprintf("%s is %q, want %q", key, got, wanted))
 		}
 	}

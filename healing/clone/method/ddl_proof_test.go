@@ -90,7 +90,9 @@ func (d ddlTrial) run(t *testing.T) {
 			}
 
 			d.replicateTo(position)
-			for _, difference := range clone.contents().Differences(d.control.contents()) {
+			want := d.control.contents()
+			want.ExcuseWrongSearchesOf(d.source.contents())
+			for _, difference := range clone.contents().Differences(want) {
 				t.Errorf("at %s: %s", position, difference)
 			}
 		})
@@ -143,8 +145,11 @@ func TestCloneEqualsAReplicaAtItsGTID(t *testing.T) {
 		source: source, control: control, workload: workload.Options{Flavor: "mysql", Engines: []string{"InnoDB"}},
 		clone: func(t *testing.T) (func() (*testServer, string), error) {
 			t.Cleanup(func() { _ = os.RemoveAll(job.CloneDir) })
-			_, err := newClone(t, time.Minute).Stage(t.Context(), job, func(int64, int64) {})
+			m := newClone(t, time.Minute)
+			_, err := m.Stage(t.Context(), job, ignoreProgress)
 			return func() (*testServer, string) {
+				must(t, m.Prepare(t.Context(), job))
+				must(t, testStartClone(t, source, job, nil))
 				clone := newTestServer(t, "datadir="+job.CloneDir).start()
 				return clone, clone.read("SELECT @@gtid_executed")
 			}, err
