@@ -217,20 +217,20 @@ var encodedCharPattern = regexp.MustCompile("@([0-9a-f]{4}|..)")
 // encodeTableName returns a table's name as InnoDB stores it, which is "schema/table" in the server's file name
 // encoding. Unlike InnoDB, it replaces every character beyond ASCII with "?".
 func encodeTableName(table model.TableName) string {
+	return encodeName(table.Schema) + "/" + encodeName(table.Table)
+}
+
+// encodeName is encodeTableName for the name of only a schema or table.
+func encodeName(plain string) string {
 	var name strings.Builder
-	for i, part := range []string{table.Schema, table.Table} {
-		if i > 0 {
-			name.WriteByte('/')
-		}
-		for _, char := range part {
-			switch {
-			case char >= 0x80:
-				name.WriteByte('?')
-			case char == '_', '0' <= char && char <= '9', 'a' <= char && char <= 'z', 'A' <= char && char <= 'Z':
-				name.WriteRune(char)
-			default:
-				fmt.Fprintf(&name, "@%04x", char)
-			}
+	for _, char := range plain {
+		switch {
+		case char >= 0x80:
+			name.WriteByte('?')
+		case char == '_', '0' <= char && char <= '9', 'a' <= char && char <= 'z', 'A' <= char && char <= 'Z':
+			name.WriteRune(char)
+		default:
+			fmt.Fprintf(&name, "@%04x", char)
 		}
 	}
 	return name.String()

@@ -30,14 +30,14 @@ func IsEncoded(name string) bool { return encodedName.MatchString(name) }
 func IsEngineDir(name string) bool { return strings.HasPrefix(name, "#") || name == ".rocksdb" }
 
 // IsForeign reports whether path, an entry of a datadir, is a directory that a rebuild must leave in that datadir. It
-// needs no server, so a directory with table files counts as a schema, unless it is hidden.
+// needs no server, so a directory with table files counts as a schema, unless it is hidden or a recorded copy.
 func IsForeign(path string) bool {
 	name := filepath.Base(path)
 	info, err := os.Lstat(path)
 	switch {
 	case err != nil, !info.IsDir(), IsEngineDir(name):
 		return false
-	case strings.HasPrefix(name, "."), name == "lost+found":
+	case isHidden(name), name == "lost+found":
 		return true
 	}
 
@@ -45,7 +45,7 @@ func IsForeign(path string) bool {
 	if err != nil {
 		return os.IsPermission(err) && !mayBeCreatedByServer(path, info)
 	}
-	return lacksSchema(path, info, entries)
+	return lacksSchema(path, info, entries) || isRecordedCopy(path)
 }
 
 // HasServerFiles reports whether a directory holds a file of a schema or table.

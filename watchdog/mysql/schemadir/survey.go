@@ -47,6 +47,9 @@ type Survey struct {
 	At time.Time
 	// Foreign lists the directories that a clone leaves out. No name contains a comma.
 	Foreign []string
+	// Copies lists the foreign directories that have table files, including those that the server ignores or that a
+	// clone cannot leave out.
+	Copies []string
 	// Obstacles lists the entries that make mariadb-backup fail and cannot be left out.
 	Obstacles []state.CloneObstacle
 }
@@ -59,16 +62,24 @@ func Take(datadir string, ignored []string, innodb Dictionary) (Survey, error) {
 		return survey, err
 	}
 
+	var foreign []string
 	err = asuser.RunAs(statOf(info).Uid, statOf(info).Gid, func() error {
 		entries, err := os.ReadDir(datadir)
 		for _, entry := range entries {
 			name := entry.Name()
-			if entry.Type().IsRegular() || IsEngineDir(name) || slices.Contains(ignored, name) {
+			if entry.Type().IsRegular() || IsEngineDir(name) {
 				continue
 			}
 
 			path := filepath.Join(datadir, name)
 			isForeign, obstacle := examine(path, innodb)
+			if isForeign {
+				foreign = append(foreign, name)
+			}
+			if slices.Contains(ignored, name) {
+				continue
+			}
+
 			if isForeign && strings.Contains(name, ",") { // the tool splits its list at commas
 				isForeign, obstacle = false, unskippableObstacle(path)
 			}
@@ -80,6 +91,11 @@ func Take(datadir string, ignored []string, innodb Dictionary) (Survey, error) {
 			}
 		}
 		return err
+	})
+
+	// This process may see table files that the datadir's owner cannot, as in a copy that belongs to root.
+	survey.Copies = slices.DeleteFunc(foreign, func(name string) bool {
+		return isHidden(name) || !HasServerFiles(filepath.Join(datadir, name))
 	})
 	return survey, err
 }
@@ -110,9 +126,9 @@ func examine(path string, innodb Dictionary) (isForeign bool, obstacle state.Clo
 		return errors.Is(err, fs.ErrPermission), none
 	case hasInnoDBTables:
 		return false, none
-	case lacksSchema(path, info, entries):
+	case lacksSchema(path, info, entries), isRecordedCopy(path):
 		return true, none
-	case time.Unix(statOf(info).Ctim.Unix()).After(innodb.ReadAt.Add(-settleTime)):
+	case !isSettled(path, innodb.ReadAt):
 		return false, none
 	}
 	return examineTables(path, entries, innodb)
