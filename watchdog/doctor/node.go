@@ -9,6 +9,7 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/state"
 )
 
@@ -31,6 +32,7 @@ type Facts struct {
 	LocalOnly       bool                  // mysqld listens only on an address that other hosts cannot reach
 	MissingForDonor []string              // why this server cannot be cloned
 	CloneObstacles  []state.CloneObstacle // what in the datadir prevents clones of this server
+	ScannedCopies   []string              // directories in a MySQL datadir with tablespace files that the server does not use
 	UnitProblems    []Problem             // what mysqld's systemd unit lacks
 	Sockets         []string              // socket units that would restart a failing mysqld endlessly
 	ReadOnlySources []string              // the places that make mysqld read-only at its next start
@@ -71,6 +73,7 @@ func Evaluate(facts Facts) Findings {
 	f.checkServer(facts)
 	f.checkUnit(facts)
 	f.checkLostSettings(facts)
+	f.checkScannedCopies(facts)
 	f.checkEncryption(facts)
 	if facts.Observe {
 		f.Warn("mode", "policy.mode is observe, so automatic healing is off", guardHint("mode", facts.Node))
@@ -146,6 +149,16 @@ func (f *Findings) checkLostSettings(facts Facts) {
 			report = f.Fail
 		}
 		report("next-start", lost.Message(facts.Node), lost.Hint(facts.Node))
+	}
+}
+
+// checkScannedCopies warns of each directory with copied tablespaces that MySQL would find at its next start.
+func (f *Findings) checkScannedCopies(facts Facts) {
+	for _, path := range facts.ScannedCopies {
+		f.Warn("next-start",
+			fmt.Sprintf("%q on %s has copied InnoDB files, which can keep mysqld from starting; a rebuild would rename the directory", path, facts.Node),
+			fmt.Sprintf("on %s, move it out of the datadir, or hide it from mysqld: `mv -T %s %s`",
+				facts.Node, quote.Shell(path), quote.Shell(schemadir.HiddenPath(path))))
 	}
 }
 

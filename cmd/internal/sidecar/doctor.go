@@ -239,6 +239,10 @@ func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 		s.opts.Logger.Debug("cannot read the server variables", "error", err)
 	}
 
+	if facts.Server.Reachable && facts.Server.Flavor == "mysql" {
+		copies, _ := s.server.SchemaCopies(ctx) // facts.Grants has the privileges that this lacks
+		facts.ScannedCopies = copies.Scanned
+	}
 	if facts.Server.Reachable && s.cfg.Node.Donor {
 		facts.MissingForDonor = s.donorServer.MissingPrerequisites(ctx, facts.Server)
 		facts.CloneObstacles = s.contents.findObstacles(ctx, s.server)
