@@ -91,6 +91,9 @@ type jobState struct {
 	donorGTIDsAfter string                // the donor's executed GTIDs after cloning
 	primarySchema   *model.SchemaSnapshot // before cloning; nil if the primary's sidecar cannot provide it
 
+	// scannedCopies are the directories to rename before the live server stops; see [Rebuild.hideScannedCopies].
+	scannedCopies []string
+
 	// Used by a point-in-time restore and a restore test.
 	archived       *backup.Recovery
 	endSegmentHold func() // nil unless the segments are held; may be called repeatedly

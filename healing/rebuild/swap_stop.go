@@ -102,9 +102,9 @@ func (r *Rebuild) prepareToGoOffline(ctx context.Context) error {
 	return r.quiesceApplier(ctx)
 }
 
-// checkBeforeOffline evaluates the safety checks of stage, updates the journal's list of tablespaces and reserves disk
-// space for the journal. It also identifies the mysqld process again, because mysqld may have restarted or died during
-// cloning.
+// checkBeforeOffline evaluates the safety checks of stage, updates the journal's list of tablespaces, records the
+// copies of schemas and reserves disk space for the journal. It also identifies the mysqld process again, because mysqld
+// may have restarted or died during cloning.
 func (r *Rebuild) checkBeforeOffline(ctx context.Context, stage policy.GuardStage) error {
 	if err := r.requireGuards(ctx, stage, allFacts); err != nil {
 		return err
@@ -118,6 +118,9 @@ func (r *Rebuild) checkBeforeOffline(ctx context.Context, stage policy.GuardStag
 		}
 	}
 	if err := r.refreshTablespaces(ctx); err != nil {
+		return err
+	}
+	if err := r.recordSchemaCopies(ctx); err != nil {
 		return err
 	}
 	if err := r.growJournalReserve(); err != nil {
@@ -213,6 +216,10 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 // stopOldServer kills or shuts down exactly the mysqld process in r.process, and locks both datadirs until the start
 // step. A clean shutdown cannot be undone, so if it does not finish, the process is killed.
 func (r *Rebuild) stopOldServer(ctx context.Context) error {
+	if err := r.hideScannedCopies(); err != nil {
+		return err
+	}
+
 	mode := service.Kill
 	if r.opts.Shutdown && !r.journal.Wiping() {
 		mode = service.Shutdown
@@ -297,5 +304,5 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 	}
 
 	r.opts.Failpoint("stop.ending")
-	return nil
+	return r.hideScannedCopies()
 }

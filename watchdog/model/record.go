@@ -41,6 +41,8 @@ type Record struct {
 	Test *TestRun `json:"test,omitempty" api:"public"`
 	// KeptDatadir is the node's data from before a restore, which stays until an operator deletes it.
 	KeptDatadir string `json:"kept_datadir,omitempty" api:"public"`
+	// HiddenDirs lists the new paths of the directories with copied tablespaces that were renamed so that MySQL starts.
+	HiddenDirs []string `json:"hidden_dirs,omitempty" api:"history"`
 	// Archive describes the data that existed only on the node; nil if there was none.
 	Archive *Archive `json:"archive,omitempty" api:"always,public"`
 	// ExtraRows describes the rows that scans had found only on this replica; nil if there were none.

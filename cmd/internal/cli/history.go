@@ -213,6 +213,9 @@ func historyDataRows(record model.Record) [][]string {
 		addRow("repaired", record.Repaired.String())
 	}
 
+	for _, path := range record.HiddenDirs {
+		addRow("renamed", path+": copied tablespaces that MySQL must not find at startup; resilver never deletes them")
+	}
 	if len(record.LostSettings) > 0 {
 		addRow("lost settings", strings.Join(record.LostSettings, ", ")+": runtime settings that were not in an option file")
 	}

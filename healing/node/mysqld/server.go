@@ -5,6 +5,7 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 )
@@ -15,6 +16,7 @@ type Server interface {
 	PathVariables(ctx context.Context) (map[string]string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 	ExternalTablespaces(ctx context.Context) ([]string, error)
+	SchemaCopies(ctx context.Context) (schemadir.Copies, error)
 	WhyNotReadOnlyAtStart(ctx context.Context) (string, error)
 	Objects(ctx context.Context) ([]mysql.Object, error)
 	Extensions(ctx context.Context) (mysql.Extensions, error)

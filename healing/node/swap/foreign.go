@@ -1,6 +1,7 @@
 package swap
 
 import (
+	"bytes"
 	"errors"
 	"io/fs"
 	"os"
@@ -9,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/healing/node/datadir"
 	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/sys/asuser"
 )
@@ -48,11 +50,42 @@ func (s *Swap) clearIncomingNames() error {
 			if !isNeeded {
 				continue
 			}
-			if err := errors.Join(live.Rename(name, live, name+".before-"+s.ID), live.Sync()); err != nil {
+			if err := errors.Join(live.Rename(name, live, name+schemadir.RenamedInfix+s.ID), live.Sync()); err != nil {
 				return err
 			}
 		}
 		return nil
+	})
+}
+
+// RecordCopies records the named directories of a datadir as copies of schemas, which makes them foreign directories
+// for this and later swaps. It replaces an earlier record.
+func RecordCopies(live datadir.Ref, names []string) error {
+	return writeRecord(live, schemadir.Record(live.Path, names))
+}
+
+// passOnRecord gives the record of copies to the directory that becomes the datadir, and so will hold them.
+func (s *Swap) passOnRecord() error {
+	if ManagedDatadir(s.Dirs) != nil {
+		return nil
+	}
+	record, _ := schemadir.ReadRecord(s.Live.Path) // an unreadable record makes no directory foreign
+	return writeRecord(s.Incoming, record)
+}
+
+// writeRecord writes only what has changed, so that it normally needs no disk space.
+func writeRecord(target datadir.Ref, record []byte) error {
+	if old, _ := schemadir.ReadRecord(target.Path); bytes.Equal(old, record) {
+		return nil
+	}
+	return target.With(func(dir *asuser.Dir) error { return dir.Write(schemadir.RecordName, record, 0o640) })
+}
+
+// HideDir renames a directory to .NAME.before-ID, which MySQL does not scan for tablespaces, and returns its new path.
+func HideDir(path, id string) (string, error) {
+	hidden := schemadir.HiddenPath(path) + schemadir.RenamedInfix + id
+	return hidden, asuser.With(filepath.Dir(path), func(parent *asuser.Dir) error {
+		return errors.Join(parent.Rename(filepath.Base(path), parent, filepath.Base(hidden)), parent.Sync())
 	})
 }
 

@@ -11,23 +11,28 @@ import (
 )
 
 // newNodeWithForeignDirs adds directories that are not schemas to the live datadir. It returns the paths at which
-// their files must be after a swap. The clone has a schema named dumps, and its own directories log and certs.
+// their files must be after a swap. The clone has schemas named dumps and taken, and its own directories log and certs.
 func newNodeWithForeignDirs(t *testing.T, l layout) (n *node, kept []string) {
 	n = newNode(t, l)
 	kept = []string{"mysql/.ssh/id", "mysql/backups/all.sql", "mysql/log/slow.log", "mysql/certs/ca.key"}
 	for _, path := range append(kept, "mysql/dumps/all.sql") {
 		n.replaceFile(path, foreign)
 	}
+	for _, path := range []string{"mysql/db_bak/t.ibd", "mysql/taken/t.ibd"} {
+		n.replaceFile(path, foreign)
+	}
+	must(t, RecordCopies(n.staging.Live.Ref, []string{"db_bak", "taken"}))
 	uid, gid := otherUser()
 	must(t, os.Chown(n.path("mysql/backups"), uid, gid))
 
 	clone, err := filepath.Rel(n.base, n.staging.Path(datadir.NameNew))
 	must(t, err)
 	n.replaceFile(clone+"/dumps/t.ibd", "new")
+	n.replaceFile(clone+"/taken/t.ibd", "new")
 	n.replaceFile(clone+"/certs/ca.key", foreign)
 	n.replaceFile(clone+"/log/x", foreign)
 	must(t, os.Remove(n.path(clone+"/log/x")))
-	return n, append(kept, "mysql/dumps.before-r1/all.sql")
+	return n, append(kept, "mysql/dumps.before-r1/all.sql", "mysql/db_bak/t.ibd", "mysql/taken.before-r1/t.ibd")
 }
 
 func (n *node) requireLive(paths []string, dataSet string) {

@@ -58,7 +58,7 @@ func (s *Swap) Apply() error {
 	}
 
 	if s.Renames == nil {
-		if err := s.clearIncomingNames(); err != nil {
+		if err := errors.Join(s.passOnRecord(), s.clearIncomingNames()); err != nil {
 			return err
 		}
 		renames, err := s.planRenames()

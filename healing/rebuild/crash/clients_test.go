@@ -14,6 +14,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/state"
 )
 
@@ -276,3 +277,7 @@ func (s serverClient) KeyNames(context.Context) ([]string, error)          { ret
 func (s serverClient) RotateMasterKey(context.Context) error               { return errors.ErrUnsupported }
 func (s serverClient) WhyCannotReadTables(context.Context) (string, error) { return "", nil }
 func (s serverClient) CheckTablesReadable(context.Context) error           { return nil }
+
+func (serverClient) SchemaCopies(context.Context) (schemadir.Copies, error) {
+	return schemadir.Copies{}, nil
+}
