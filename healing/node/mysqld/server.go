@@ -5,8 +5,8 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/state"
 )
 
