@@ -67,9 +67,11 @@ var mariadbSyntax = sqlSyntax{
 		UNION ALL SELECT 'account', User, Host, '' FROM mysql.global_priv`,
 	// The server opens every table to report TABLE_CONSTRAINTS or certain columns, such as an index's COLLATION, which
 	// takes ten times as long. CHECK constraints are therefore not read, and foreign keys come from InnoDB's dictionary.
+	// Without BINARY, names that differ only in case or accents would fall into one group.
 	extraDefinitions: `UNION ALL SELECT 'index', TABLE_SCHEMA, TABLE_NAME, INDEX_NAME,
 			SUM(CRC32(CONCAT_WS('|', SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, NON_UNIQUE)))
-			FROM information_schema.STATISTICS GROUP BY TABLE_SCHEMA, TABLE_NAME, INDEX_NAME
+			FROM information_schema.STATISTICS
+			GROUP BY TABLE_SCHEMA, TABLE_NAME, INDEX_NAME, BINARY TABLE_SCHEMA, BINARY TABLE_NAME, BINARY INDEX_NAME
 		UNION ALL SELECT 'constraint', SUBSTRING_INDEX(FOR_NAME, '/', 1), SUBSTRING_INDEX(FOR_NAME, '/', -1), SUBSTRING_INDEX(ID, '/', -1), REF_NAME
 			FROM information_schema.INNODB_SYS_FOREIGN
 		UNION ALL SELECT LOWER(type), db, '', name, CRC32(CONCAT_WS('|', param_list, returns, body)) FROM mysql.proc
