@@ -40,8 +40,9 @@ type SchemaSnapshot struct {
 	// these filter out.
 	BinlogDoDB     []string `json:"Logged"`
 	BinlogIgnoreDB []string `json:"Unlogged"`
-	// ForeignDirs lists the directories that MariaDB shows as schemas although they are none. Replicas need not have
-	// them. Hashes includes them, because a primary of release 0.6 expects its own on every replica.
+	// ForeignDirs lists the directories that MariaDB shows as schemas although they are none, by their names as
+	// schemas. Replicas need not have them. Hashes includes them, because a primary of release 0.6 expects its own on
+	// every replica.
 	ForeignDirs []string `json:",omitempty"`
 	// HashFormat identifies how the sidecar has computed Hashes. Hashes of different formats cannot be compared.
 	HashFormat int

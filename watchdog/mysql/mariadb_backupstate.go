@@ -3,7 +3,6 @@ package mysql
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -66,20 +65,24 @@ func (ss *session) disableLockWaitAndBinlog(ctx context.Context) error {
 // example, a@002db becomes a-b.
 func (s *Server) DecodeFileNames(ctx context.Context, names []string) ([]string, error) {
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
-		decoded := slices.Clone(names)
+		decoded := make([]string, len(names))
 		for i, name := range names {
-			if !strings.Contains(name, "@") {
-				continue
-			}
-			r, err := ss.queryRow(ctx, "decode a file name", "SELECT CONVERT(CONVERT(BINARY ? USING filename) USING utf8mb4) AS name", name)
-			if err != nil {
-				return nil, err
-			}
-			decoded[i] = r.text("name")
-			if err := r.err(); err != nil {
+			var err error
+			if decoded[i], err = ss.decodeFileName(ctx, name); err != nil {
 				return nil, err
 			}
 		}
 		return decoded, nil
 	})
+}
+
+func (ss *session) decodeFileName(ctx context.Context, name string) (string, error) {
+	if !strings.Contains(name, "@") {
+		return name, nil
+	}
+	r, err := ss.queryRow(ctx, "decode a file name", "SELECT CONVERT(CONVERT(BINARY ? USING filename) USING utf8mb4) AS name", name)
+	if err != nil {
+		return "", err
+	}
+	return r.text("name"), r.err()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/schemadir"
 )
 
 // schemaReadTimeout allows for a server with several hundred thousand tables.
@@ -40,8 +41,11 @@ func (s *Server) SchemaSnapshot(ctx context.Context) (model.SchemaSnapshot, erro
 		}
 		snapshot.Hashes = hashes
 
-		if survey, err := ss.surveyDatadir(ctx); err == nil { // otherwise every directory counts, as it does for the server
-			snapshot.ForeignDirs = survey.Foreign
+		survey, _ := ss.surveyDatadir(ctx) // after an error, every directory counts, as it does for the server
+		for _, dir := range survey.Foreign {
+			if name, err := ss.decodeFileName(ctx, dir); err == nil && schemadir.IsEncoded(dir) {
+				snapshot.ForeignDirs = append(snapshot.ForeignDirs, name)
+			}
 		}
 
 		serverID, err := ss.queryRow(ctx, what, "SELECT @@GLOBAL.server_id AS id")
