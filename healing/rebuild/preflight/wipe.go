@@ -3,12 +3,15 @@ package preflight
 import (
 	"errors"
 	"path/filepath"
+	"slices"
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
 	"resilver/healing/node/swap"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/mysql/schemadir"
 	"resilver/watchdog/policy"
+	"resilver/watchdog/sys/asuser"
 )
 
 // checkWipe runs the additional checks for --wipe-first, which deletes this node's data before the clone. The
@@ -48,16 +51,14 @@ func (c *factCollector) bytesFreedByWipe() (total int64, err error) {
 		return 0, err
 	}
 
-	// If the staging area is inside the datadir, the datadir's entries are counted as one of dirs.
-	if !c.area.IsInsideDatadir() {
-		total, err = datadir.DiskUsage(c.area.Live.Ref)
-		if err != nil {
-			return total, err
-		}
+	copies, _ := c.checker.Server.SchemaCopies(c.ctx) // after an error, the wipe keeps only the recorded ones
+	total, err = bytesFreedInDatadir(c.area.Live.Ref, copies.Names)
+	if err != nil {
+		return total, err
 	}
 
 	for _, dir := range dirs {
-		if dir.Dir.Dev != c.area.Live.Dev {
+		if dir.IsDatadir || dir.Dir.Dev != c.area.Live.Dev {
 			continue
 		}
 		bytes, err := dir.TotalSize(datadir.ReclaimableSize)
@@ -67,6 +68,21 @@ func (c *factCollector) bytesFreedByWipe() (total int64, err error) {
 		}
 	}
 	return total, nil
+}
+
+// bytesFreedInDatadir returns the space that a wipe frees in the datadir itself. It keeps the foreign directories, such
+// as a staging area, and the named copies of schemas.
+func bytesFreedInDatadir(live datadir.Ref, copies []string) (sum int64, err error) {
+	err = live.With(func(dir *asuser.Dir) error {
+		names, err := dir.Names()
+		if err != nil {
+			return err
+		}
+		isKept := func(name string) bool { return slices.Contains(copies, name) || schemadir.IsForeign(dir.Join(name)) }
+		sum, err = datadir.TotalSize(dir, slices.DeleteFunc(names, isKept), datadir.ReclaimableSize)
+		return err
+	})
+	return sum, err
 }
 
 // verifySourceLogin tests the replication login, without the cache, before --wipe-first deletes this node's data. An
