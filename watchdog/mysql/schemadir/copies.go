@@ -64,8 +64,9 @@ func isRecordedCopy(path string) bool {
 	return err == nil && bytes.Contains(record, []byte(sum))
 }
 
-// fingerprint identifies a directory and its table files. It changes if the directory becomes a schema: if a table or
-// view is created or written there, or if the operator renames it. The inode tells a copy from its original.
+// fingerprint identifies a directory and its table files. It changes if the directory may have become a schema: if a
+// table or view is created or written there, or if the operator changes a name, an owner or a mode. The inode tells a
+// copy from its original.
 func fingerprint(path string) (string, error) {
 	dir, err := os.Lstat(path)
 	if err != nil {
@@ -77,7 +78,7 @@ func fingerprint(path string) (string, error) {
 	}
 
 	name, _, _ := strings.Cut(dir.Name(), RenamedInfix)
-	text := fmt.Appendf(nil, "%q %d\n", name, statOf(dir).Ino)
+	text := fmt.Appendf(nil, "%q %d %s\n", name, statOf(dir).Ino, access(dir))
 	for _, entry := range entries {
 		if !isServerFile(entry) {
 			continue
@@ -86,9 +87,13 @@ func fingerprint(path string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		text = fmt.Appendf(text, "%q %d %d\n", file.Name(), file.Size(), file.ModTime().UnixNano())
+		text = fmt.Appendf(text, "%q %d %d %s\n", file.Name(), file.Size(), file.ModTime().UnixNano(), access(file))
 	}
 	return fmt.Sprintf("%x", sha256.Sum256(text)), nil
+}
+
+func access(info fs.FileInfo) string {
+	return fmt.Sprintf("%d:%d %s", statOf(info).Uid, statOf(info).Gid, info.Mode())
 }
 
 // HiddenPath returns the path to which a directory can be renamed so that MySQL no longer scans it.
@@ -106,9 +111,35 @@ type Catalog struct {
 	Tablespaces map[uint32]string
 }
 
-// FindCopies finds the copies in a MySQL datadir.
+// withRealPaths returns the catalog without symbolic links in its paths, so that they can be compared as text.
+func (c Catalog) withRealPaths() Catalog {
+	var paths []string
+	for _, path := range c.Paths {
+		paths = append(paths, realPath(path))
+	}
+	tablespaces := make(map[uint32]string, len(c.Tablespaces))
+	for id, path := range c.Tablespaces {
+		tablespaces[id] = realPath(path)
+	}
+	c.Paths, c.Tablespaces = paths, tablespaces
+	return c
+}
+
+// realPath resolves the symbolic links in the part of an absolute path that exists.
+func realPath(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(realPath(parent), filepath.Base(path))
+	}
+	return path
+}
+
+// FindCopies finds the copies in a MySQL datadir. The paths that it returns contain no symbolic link.
 func FindCopies(datadir string, catalog Catalog) (Copies, error) {
 	var copies Copies
+	datadir, catalog = realPath(datadir), catalog.withRealPaths()
 	info, err := os.Stat(datadir)
 	if err != nil {
 		return copies, err

@@ -16,6 +16,8 @@ func TestRecordAppliesOnlyToTheUnchangedCopy(t *testing.T) {
 		"unchanged":     {func(string) error { return nil }, true},
 		"a note":        {func(dir string) error { return os.WriteFile(dir+"/README", nil, 0o600) }, true},
 		"a new table":   {func(dir string) error { return os.WriteFile(dir+"/m.frm", nil, 0o600) }, false},
+		"a new mode":    {func(dir string) error { return os.Chmod(dir, 0o750) }, false},
+		"a file's mode": {func(dir string) error { return os.Chmod(dir+"/old.frm", 0o640) }, false},
 		"a written one": {func(dir string) error { return os.Chtimes(dir+"/old.ibd", time.Time{}, time.Unix(1, 0)) }, false},
 	} {
 		dir := makeDir(t, "bak", "db.opt old.frm old.ibd")
@@ -34,6 +36,37 @@ func TestRecordAppliesOnlyToTheUnchangedCopy(t *testing.T) {
 		}
 		if survey, err := Take(datadir, nil, Dictionary{Dirs: map[string]bool{"bak": true}}); err != nil || len(survey.Copies) > 0 {
 			t.Errorf("%s, with a table that InnoDB knows: %+v: %v", name, survey, err)
+		}
+	}
+}
+
+// A schema can be recorded while mysqld may not read it, and become readable in ways that its files do not show.
+func TestRecordHidesNoReadableTableFromAClone(t *testing.T) {
+	datadir := filepath.Dir(makeDir(t, "old", "db.opt m.frm m.MYD m.MYI"))
+	if err := os.WriteFile(filepath.Join(datadir, RecordName), Record(datadir, []string{"old"}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	survey, err := Take(datadir, nil, Dictionary{ReadAt: time.Now().Add(time.Hour)})
+	if err != nil || len(survey.Foreign) > 0 || len(survey.Copies) > 0 {
+		t.Errorf("%+v: %v", survey, err)
+	}
+}
+
+func TestMySQLCopiesInALinkedDatadirHaveTheirRealPaths(t *testing.T) {
+	datadir := filepath.Dir(makeDir(t, "bak", "t.ibd"))
+	makeDirIn(t, datadir, "logs", "t.ibd")
+	makeDirIn(t, datadir, "undo", "u.ibu")
+	link := filepath.Join(t.TempDir(), "mysql")
+	if err := os.Symlink(datadir, link); err != nil {
+		t.Fatal(err)
+	}
+
+	catalog := Catalog{ReadAt: time.Now().Add(time.Hour), Paths: []string{link + "/logs/binlog"}, Tablespaces: map[uint32]string{9: link + "/undo/u.ibu"}}
+	for _, path := range []string{link, datadir} {
+		copies, err := FindCopies(path, catalog)
+		if err != nil || !slices.Equal(copies.Scanned, []string{datadir + "/bak"}) {
+			t.Errorf("%s: %+v: %v", path, copies, err)
 		}
 	}
 }

@@ -126,7 +126,9 @@ func examine(path string, innodb Dictionary) (isForeign bool, obstacle state.Clo
 		return errors.Is(err, fs.ErrPermission), none
 	case hasInnoDBTables:
 		return false, none
-	case lacksSchema(path, info, entries), isRecordedCopy(path):
+	case lacksSchema(path, info, entries):
+		return true, none
+	case isRecordedCopy(path) && classifyFiles(path, entries, innodb).readableTable == "":
 		return true, none
 	case !isSettled(path, innodb.ReadAt):
 		return false, none
