@@ -23,7 +23,10 @@ func (r *Rebuild) recordSchemaCopies(ctx context.Context) error {
 		copies, err := r.opts.Server.SchemaCopies(ctx)
 		if err == nil {
 			r.scannedCopies = copies.Scanned
-			return swap.RecordCopies(live, copies.Names)
+			if err := swap.RecordCopies(live, copies.Names); err != nil {
+				return fmt.Errorf("record the copies of schemas that must stay in the datadir %q: %w", copies.Names, err)
+			}
+			return nil
 		}
 		r.log.Warn("cannot tell copies of schemas from schemas; any new copy will go with the old datadir", "error", err)
 	}

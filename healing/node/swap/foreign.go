@@ -50,8 +50,13 @@ func (s *Swap) clearIncomingNames() error {
 			if !isNeeded {
 				continue
 			}
-			if err := errors.Join(live.Rename(name, live, name+schemadir.RenamedInfix+s.ID), live.Sync()); err != nil {
+			renamed := name + schemadir.RenamedInfix + s.ID
+			if err := errors.Join(live.Rename(name, live, renamed), live.Sync()); err != nil {
 				return err
+			}
+			if s.Log != nil {
+				s.Log.Warn("renamed a directory whose name the new data needs; resilver will not delete it",
+					"from", live.Join(name), "to", live.Join(renamed))
 			}
 		}
 		return nil
