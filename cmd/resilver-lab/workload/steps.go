@@ -67,12 +67,14 @@ var schemaSteps = []step{
 	}},
 	{"recreate schema", 1, func(g *Generator, t table) []string {
 		keep := fmt.Sprintf("RENAME TABLE %s TO %s", t, g.randomName())
-		// If a foreign key stops MariaDB's DROP DATABASE halfway, replicas keep the views that it has removed. MySQL keeps
-		// the checks: without them a parent's name can go to a table that is not InnoDB, and 9.7 then crashes on a write
-		// to the child.
-		checks := fmt.Sprint("SET foreign_key_checks = ", g.opts.Flavor == "mysql")
-		return []string{pick(g, keep, "DO 0"), checks, "DROP DATABASE " + quote.Identifier(t.schema), "SET foreign_key_checks = 1",
-			pick(g, "CREATE DATABASE "+quote.Identifier(t.schema), "DO 0")}
+		// If another schema's foreign key stops MariaDB's DROP DATABASE halfway, replicas keep the views that it has
+		// removed. Turning the checks off is no way out: a key without its parent can crash MariaDB 10.11 and MySQL 9.7.
+		drop := "DROP DATABASE " + quote.Identifier(t.schema)
+		if g.opts.Flavor == "mariadb" {
+			drop = fmt.Sprintf(`IF NOT EXISTS (SELECT 1 FROM information_schema.REFERENTIAL_CONSTRAINTS
+				WHERE UNIQUE_CONSTRAINT_SCHEMA = '%s' AND CONSTRAINT_SCHEMA <> '%[1]s') THEN %s; END IF`, t.schema, drop)
+		}
+		return []string{pick(g, keep, "DO 0"), drop, pick(g, "CREATE DATABASE IF NOT EXISTS "+quote.Identifier(t.schema), "DO 0")}
 	}},
 	{"alter schema", 1, func(g *Generator, t table) []string {
 		return []string{"ALTER DATABASE " + quote.Identifier(t.schema) + " CHARACTER SET " + pick(g, "latin1", "utf8mb4")}
