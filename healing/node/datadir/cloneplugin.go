@@ -3,7 +3,6 @@ package datadir
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -15,9 +14,18 @@ import (
 const FirstStartMarker = "#clone/#status_fix"
 
 // AwaitsFirstStart reports whether dir is a clone by MySQL's clone plugin on which no mysqld has started yet.
-func AwaitsFirstStart(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, FirstStartMarker))
-	return err == nil
+func AwaitsFirstStart(dir string) (awaits bool, err error) {
+	defer wrapError(&err, "check whether the clone needs recovery")
+
+	marker := filepath.Join(dir, FirstStartMarker)
+	err = asuser.With(filepath.Dir(marker), func(status *asuser.Dir) error {
+		_, err := status.Stat(filepath.Base(marker))
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // RemoveEmptySchemaDirs removes the empty schema directories that MySQL's clone plugin has left in a clone. Call it

@@ -70,8 +70,8 @@ func (o *Options) startWithRecovery(ctx context.Context, datadir string) (*Serve
 // back whose name is encoded on disk, such as é or t-1, that mysqld cannot open the table (error 1812 or 1146). The
 // files are sound, and the next mysqld can.
 func (o *Options) recoverPluginClone(ctx context.Context, engine *engine, dir string) error {
-	if !datadir.AwaitsFirstStart(dir) {
-		return nil
+	if awaits, err := datadir.AwaitsFirstStart(dir); !awaits {
+		return err
 	}
 	server, err := o.startOnCloneOnce(ctx, engine, dir)
 	if err != nil {
