@@ -24,7 +24,8 @@ func (r *Rebuild) recordSchemaCopies(ctx context.Context) error {
 		if err == nil {
 			r.scannedCopies = copies.Scanned
 			if err := swap.RecordCopies(live, copies.Names); err != nil {
-				return fmt.Errorf("record the copies of schemas that must stay in the datadir %q: %w", copies.Names, err)
+				return fmt.Errorf("cannot record that %q are copies of schemas (%w); on %s, move them out of the datadir with `mv`",
+					copies.Names, err, r.journal.Record.Node)
 			}
 			return nil
 		}
