@@ -151,7 +151,7 @@ func (c *effectCollector) addStatement(e event) {
 	schema := schemaOf(e.body)
 	table, empties := emptiedTable(text, schema)
 	switch {
-	case !readable:
+	case !readable, e.partial: // the rest of a statement may change its meaning
 		c.markDataChange()
 	case empties:
 		c.emptied = append(c.emptied, table)

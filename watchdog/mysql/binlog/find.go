@@ -51,7 +51,7 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, reachedSt
 // come from a first pass over the logs, and must be ordered oldest first. Each file is read again, but only as far as
 // that pass got.
 func assembleTransactions(o opener, summaries []fileSummary, relay bool) ([]Transaction, error) {
-	assembler := transactionAssembler{}
+	assembler := transactionAssembler{relay: relay}
 	shared := &window{opener: o}
 	for _, summary := range summaries {
 		assembler.decrypted = nil

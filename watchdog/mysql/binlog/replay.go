@@ -18,6 +18,7 @@ type ReplaySource interface {
 // Piece describes what one call of [ReplaySource.Next] has written.
 type Piece struct {
 	Name         string      // for messages
+	Number       int         // by which the source knows it
 	Executed     gtidset.Set // of the backup, once this piece and all earlier ones are applied
 	Transactions int
 }

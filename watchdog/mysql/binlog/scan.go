@@ -82,7 +82,8 @@ func (l Logs) NewestAfter(ctx context.Context, accept func(previous gtidset.Set)
 // Scan reads the binary logs once, from a position between two transactions to their end, and verifies their checksums.
 // Unlike [Logs.Find], it keeps nothing in memory. The server may keep writing meanwhile.
 //
-// A transaction that is cut off at the end of a file is left out. Visitor.File tells whether it was committed.
+// A transaction that is cut off at the end of a file is left out. Visitor.File tells whether it was committed. An unfinished
+// transaction anywhere else is an error.
 func (l Logs) Scan(ctx context.Context, from rowlog.Position, visit Visitor) error {
 	files, err := l.files()
 	if err != nil {
@@ -156,6 +157,7 @@ func (s *fileScanner) addEvent(e event) error {
 			return fmt.Errorf("%w at position %d", ErrIncident, e.offset)
 		}
 		s.visit.Incident(s.assembler.file)
+		s.assembler.dropCurrent()
 		return nil
 	case rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent:
 		return s.visitFile(e)

@@ -44,9 +44,11 @@ func (t *Transaction) addEventRange(e FileRange) {
 	t.Events = append(t.Events, e)
 }
 
-// transactionAssembler groups the events of consecutive log files into transactions. It drops an incomplete transaction,
-// which either is received again later, or is reported as missing by the caller.
+// transactionAssembler groups the events of consecutive log files into transactions. It drops an incomplete transaction
+// only where a server can leave one: in a relay log, at an incident event, or at the end of a binary log that a crash cut
+// off. Such a transaction is received again later, was rolled back, or is reported as missing by the caller.
 type transactionAssembler struct {
+	relay     bool
 	file      string
 	decrypted *decryptedLog    // of that file, if it is encrypted
 	wanted    map[int64]string // the GTIDs of this file's wanted transactions, by their offset
@@ -56,8 +58,9 @@ type transactionAssembler struct {
 	current    *Transaction // the wanted transaction that is being read, if any
 	ended      bool         // a wanted transaction has ended, and no other has begun
 	mariaDB    bool
-	afterBegin bool // MySQL: BEGIN has been read
-	standalone bool // MariaDB: a single statement without BEGIN and COMMIT
+	length     int64 // of the whole transaction according to its GTID event; 0 if that does not say
+	read       int64 // how much of that has been read
+	standalone bool  // a single statement without BEGIN and COMMIT; on MySQL, until BEGIN is read
 	found      []Transaction
 }
 
@@ -73,10 +76,15 @@ func (a *transactionAssembler) addEvent(e event) error {
 	case rowlog.FormatEvent:
 		a.format = a.rangeOf(e)
 		a.checksum = checksumBytes(e.body)
-	case rowlog.StopEvent, rowlog.RotateEvent, rowlog.HeartbeatEvent, rowlog.Heartbeat2Event,
+	case rowlog.StopEvent, rowlog.RotateEvent:
+		return a.checkNoneIsUnfinished()
+	case rowlog.HeartbeatEvent, rowlog.Heartbeat2Event,
 		rowlog.PreviousGTIDsEvent, rowlog.CheckpointEvent, rowlog.GTIDListEvent, rowlog.StartEncryptionEvent:
 		// These belong to no transaction.
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
+		if err := a.checkNoneIsUnfinished(); err != nil {
+			return err
+		}
 		a.begin(e)
 	default:
 		return a.addInnerEvent(e)
@@ -84,14 +92,25 @@ func (a *transactionAssembler) addEvent(e event) error {
 	return nil
 }
 
+// checkNoneIsUnfinished fails if a binary log continues after a transaction whose end has not been found.
+func (a *transactionAssembler) checkNoneIsUnfinished() error {
+	if a.relay || a.current == nil || a.current.Events[0].File != a.file {
+		return nil
+	}
+	return fmt.Errorf("transaction %s at position %d has no end", a.current.GTID, a.current.Events[0].Offset)
+}
+
+// dropCurrent forgets the transaction that is being read, if any.
+func (a *transactionAssembler) dropCurrent() { a.current = nil }
+
 // begin starts a new transaction at a GTID event, and drops an unfinished one. The new transaction's events are
 // collected only if a.wanted lists the offset of its GTID event.
 func (a *transactionAssembler) begin(e event) {
 	a.current = nil
 	a.ended = false
-	a.afterBegin = false
 	a.mariaDB = e.kind == rowlog.MariaDBGTIDEvent
-	a.standalone = a.mariaDB && isStandalone(e)
+	a.standalone = !a.mariaDB || isStandalone(e)
+	a.length, a.read = rowlog.TransactionLength(e.kind, e.body), e.length
 
 	if gtid, wanted := a.wanted[e.offset]; wanted {
 		a.current = &Transaction{GTID: gtid, Format: a.format}
@@ -112,11 +131,17 @@ func (a *transactionAssembler) addInnerEvent(e event) error {
 	if a.ended { // endsTransaction was wrong, so the recorded transaction would be incomplete
 		return fmt.Errorf("the event at position %d is outside any transaction", e.offset)
 	}
+	if e.kind == rowlog.IncidentEvent { // it stands for changes that the log lacks
+		a.dropCurrent()
+	}
 	if a.current == nil {
 		return nil
 	}
 
 	a.current.addEventRange(a.rangeOf(e))
+	if a.read += e.length; a.length > 0 && a.read > a.length {
+		return fmt.Errorf("the event at position %d extends past the end of transaction %s", e.offset, a.current.GTID)
+	}
 	if a.endsTransaction(e) {
 		a.found = append(a.found, *a.current)
 		a.current = nil
@@ -125,28 +150,25 @@ func (a *transactionAssembler) addInnerEvent(e event) error {
 	return nil
 }
 
-// endsTransaction reports whether e is the last event of its transaction. As a side effect, it sets a.afterBegin if e
-// is the statement that opens a MySQL transaction, such as BEGIN.
+// endsTransaction reports whether e is the last event of its transaction. MySQL 8.0 and later record a transaction's
+// length. Without one, the rules are those of the servers' own replication threads. They rely only on statements that the
+// server generates, and that a client's statement can neither equal nor begin with.
 func (a *transactionAssembler) endsTransaction(e event) bool {
+	if a.length > 0 {
+		return a.read == a.length
+	}
+
 	switch e.kind {
 	case rowlog.XIDEvent, rowlog.XAPrepareEvent:
 		return true
-	case rowlog.PayloadEvent:
-		return !a.afterBegin
-	case rowlog.QueryCompressedEvent: // a COMMIT is too short to be compressed
+	case rowlog.PayloadEvent, rowlog.QueryCompressedEvent: // a COMMIT is too short to be compressed on its own
 		return a.standalone
 	case rowlog.QueryEvent:
-		text, readable := statementOf(e.body, a.checksum)
-		if a.mariaDB {
-			return a.standalone || readable && (isCommitOrRollback(text) || strings.HasPrefix(text, "XA COMMIT") || strings.HasPrefix(text, "XA ROLLBACK"))
+		text, _ := statementOf(e.body, a.checksum)
+		if !a.mariaDB && (text == "BEGIN" || strings.HasPrefix(text, "XA START")) {
+			a.standalone = false
 		}
-		if a.afterBegin {
-			return readable && isCommitOrRollback(text)
-		}
-
-		// CREATE TABLE ... SELECT is logged with START TRANSACTION at its end.
-		a.afterBegin = !readable || text == "BEGIN" || strings.HasPrefix(text, "XA START") || strings.HasSuffix(text, "START TRANSACTION")
-		return !a.afterBegin
+		return a.standalone || isCommitOrRollback(text) || strings.HasPrefix(text, "XA COMMIT") || strings.HasPrefix(text, "XA ROLLBACK")
 	}
 	return false
 }

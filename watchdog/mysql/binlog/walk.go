@@ -25,13 +25,18 @@ type event struct {
 	time   uint32 // in seconds since 1970
 	server uint32 // the server_id of the original writer
 	// body follows the header, and includes the checksum. It is nil unless it was requested and is at most maxBodyBytes.
-	body []byte
+	// Of a larger query event it has the start, and then partial is set.
+	body    []byte
+	partial bool
 	// checksumValid means that the event ends with the checksum of the rest.
 	checksumValid bool
 }
 
 // maxBodyBytes is the size of the largest body that is kept in memory.
 const maxBodyBytes = 1 << 20
+
+// queryHeadBytes is how much of a larger query event is kept. The statement follows at most 64 KiB of status variables.
+const queryHeadBytes = 128 << 10
 
 // walk passes each complete event in the first limit bytes of a file to visit, until visit returns an error. The result
 // has the offset at which the last complete event ends. relay says that the file is a relay log.
@@ -126,12 +131,19 @@ func readEvents(file io.Reader, start, size int64, relay bool, visit func(event)
 	return e, nil
 }
 
-// readEvent consumes the next event of r, given its header and its offset in the file. It keeps the event's body only
-// if withBody is set and the body has at most maxBodyBytes.
+// readEvent consumes the next event of r, given its header and its offset in the file. It keeps nothing of the event's
+// body unless withBody is set; see [event] for the limits.
 func readEvent(r *rowlog.EventReader, header rowlog.Header, at int64, withBody bool) (event, error) {
 	e := event{offset: at, length: header.Length, kind: header.Type, time: header.Time, server: header.ServerID}
 
 	if !withBody || header.Length-rowlog.HeaderSize > maxBodyBytes {
+		if withBody && header.Type == rowlog.QueryEvent {
+			head, err := r.Head(queryHeadBytes)
+			if err != nil {
+				return e, err
+			}
+			e.body, e.partial = head[rowlog.HeaderSize:], true
+		}
 		var err error
 		e.checksumValid, err = r.Verify(header)
 		return e, err

@@ -44,19 +44,21 @@ func Origins(ctx context.Context, server Server, path string, visit func(Origin)
 	}, GTIDEvent, MariaDBGTIDEvent, annotateRowsEvent, rowsQueryEvent, TableMapEvent, PayloadEvent, QueryEvent, QueryCompressedEvent)
 }
 
+// The commit times in the body of a MySQL GTID event.
+const commitTimeOffset, commitTimeSize, hasOriginalCommitTime = 42, 7, 1 << 55
+
 // OriginalCommitTime returns the original_commit_timestamp from the body of a MySQL GTID event, or 0 if it has none. The
 // immediate timestamp follows the GTID and the logical clock. If its top bit is set, a different original one follows.
 func OriginalCommitTime(body []byte) int64 {
-	const immediateOffset, size, hasOriginal = 42, 7, 1 << 55
 	timestampAt := func(offset int) int64 {
-		if len(body) < offset+size {
+		if len(body) < offset+commitTimeSize {
 			return 0
 		}
-		return int64(littleEndian(body[offset : offset+size]))
+		return int64(littleEndian(body[offset : offset+commitTimeSize]))
 	}
 
-	if immediate := timestampAt(immediateOffset); immediate&hasOriginal == 0 {
+	if immediate := timestampAt(commitTimeOffset); immediate&hasOriginalCommitTime == 0 {
 		return immediate
 	}
-	return timestampAt(immediateOffset + size)
+	return timestampAt(commitTimeOffset + commitTimeSize)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
+	"slices"
 )
 
 // Header is the fixed part at the start of every event.
@@ -76,6 +77,13 @@ func (r *EventReader) Peek() (Header, error) {
 		return Header{}, err
 	}
 	return ParseHeader(b), nil
+}
+
+// Head returns a copy of the first n bytes of the next event without consuming it. n must exceed neither the event's length
+// nor 256 KiB.
+func (r *EventReader) Head(n int) ([]byte, error) {
+	head, err := r.r.Peek(n)
+	return slices.Clone(head), err
 }
 
 // Read consumes the next event and returns all of its bytes, including header and checksum. h is that event's header,

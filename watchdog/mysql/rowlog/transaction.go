@@ -110,6 +110,9 @@ func (r *reader) addEvent(e event) error {
 		GTIDListEvent, StartEncryptionEvent, annotateRowsEvent, rowsQueryEvent:
 		return nil
 	case GTIDEvent, TaggedGTIDEvent, MariaDBGTIDEvent:
+		if r.current != nil && r.current.TruncatedReason == "" { // only a statement needs no commit
+			r.current.TruncatedReason = "no commit"
+		}
 		if err := r.finishTransaction(); err != nil {
 			return err
 		}
