@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -28,7 +31,7 @@ type Backup struct {
 	// ArchiveBinlogs makes the primary store its transactions once per ArchiveInterval.
 	ArchiveBinlogs  bool          `yaml:"archive_binlogs"`
 	ArchiveInterval time.Duration `yaml:"archive_interval"`
-	TestSchedule    string        `yaml:"test_schedule"` // of restore tests; has an effect only with ArchiveBinlogs
+	TestSchedule    string        `yaml:"test_schedule"` // of restore tests; has an effect only with Store
 	S3              S3            `yaml:"s3"`
 	Age             Age           `yaml:"age"`
 }
@@ -47,6 +50,8 @@ type S3 struct {
 type Age struct {
 	Recipients   []string `yaml:"recipients"`    // public keys; empty: no encryption
 	IdentityFile string   `yaml:"identity_file"` // secret; needed only to restore
+	// AllowPlaintext lets a node without Recipients write to the store although its cluster encrypts, or has done so.
+	AllowPlaintext bool `yaml:"allow_plaintext"`
 }
 
 var (
@@ -74,6 +79,31 @@ func parseBackupWindow(text string) (time.Duration, error) {
 		return 0, errors.New("this is a time window, not a number of backups, so it needs a unit")
 	}
 	return ParseDuration(text)
+}
+
+// FormatKeep spells a value of backup.keep as an operator would.
+func FormatKeep(keep time.Duration) string {
+	const day = 24 * time.Hour
+	if keep%day == 0 {
+		return fmt.Sprintf("%dd", keep/day)
+	}
+	return formatValue(reflect.ValueOf(keep))
+}
+
+// BackupFromKeys returns the default backup section with keys such as backup.store set to values in YAML, and its
+// problems. It accesses no file, so it also serves a host that is not a node.
+func BackupFromKeys(keys map[string]string) (Backup, Problems) {
+	var text []byte
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		text = fmt.Appendf(text, "%s: %s\n", key, keys[key])
+	}
+
+	c := Default()
+	c.origin = origin{text: text, positions: map[string]position{}}
+	problems, _ := c.parse(text)
+	k := &checker{origin: c.origin}
+	c.checkBackup(k)
+	return c.Backup, c.origin.blameInvisible(append(problems, dropKnownPaths(k.found, problems)...))
 }
 
 // checkBackup checks the section backup. Messages omit values into which a secret may have been pasted.
@@ -199,6 +229,9 @@ func (c *Config) checkBackupFiles(k *checker) {
 	}
 	if _, err := os.Stat(b.S3.CAFile); b.S3.CAFile != "" && err != nil {
 		k.report("backup.s3.ca_file", fmt.Sprintf("%s is not accessible: %v", b.S3.CAFile, errors.Unwrap(err)), "use the path of the PEM file")
+	}
+	if b.Age.AllowPlaintext && len(b.Age.Recipients) > 0 {
+		k.report("backup.age.allow_plaintext", "has no effect, because backup.age.recipients is set", "remove this key, or the recipients to turn encryption off")
 	}
 	if _, _, isS3 := b.Bucket(); !isS3 && b.S3 != (S3{}) {
 		k.report("backup.s3", "has no effect, because backup.store is not an S3 bucket", "set backup.store to s3://BUCKET/PREFIX, or remove this section")

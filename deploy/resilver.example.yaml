@@ -132,7 +132,7 @@ backup:
   keep: 7d                      # a time window, not a count: older scheduled backups expire, except the newest of them; at least two always stay
   archive_binlogs: false        # true: also store every transaction, for point-in-time restores; needs schedule; set it on every data node
   archive_interval: 1m          # how often the primary stores its new transactions; each time adds two objects to the store
-  test_schedule: "0 5 * * 0"    # when one replica tests a restore of the whole restorable window, in the syntax of policy.drill; only with archive_binlogs; empty: never
+  test_schedule: "0 5 * * 0"    # when one replica restores from the store and reads the rest of it back, in the syntax of policy.drill; empty: never
   s3:                           # only for an s3:// store
     endpoint: ""                # URL of the server, such as https://s3.example.com:9000; empty: Amazon S3
     region: ""                  # region of the bucket; empty: ask the server
@@ -143,6 +143,7 @@ backup:
   age:                          # encryption of the backups in the store
     recipients: []              # public keys (age1...) from age-keygen; any one of their identities decrypts; empty: no encryption
     identity_file: ""           # file with an identity (private key), mode 0600; needed only to restore
+    allow_plaintext: false      # true: without recipients, write plain text even if the cluster has encrypted backups or another node has recipients
 
 admin:
   socket: /run/resilver/resilver.sock  # Unix socket through which commands reach the sidecar

@@ -67,6 +67,9 @@ func New(opts rebuild.Options) (*Healer, error) {
 		checker:  &preflight.Checker{Options: opts.Options},
 		jobEnded: make(chan struct{}, 1),
 	}
+	if opts.Healthy != nil {
+		h.checker.NewestExpires = h.newestExpires
+	}
 	h.lifetime, h.stop = context.WithCancelCause(context.Background())
 	return h, nil
 }
@@ -106,7 +109,7 @@ func (h *Healer) Begin(ctx context.Context, plan watchdog.RebuildPlan) (model.Re
 		return h.startPending(id, func(r *rebuild.Rebuild) error { return r.BeginSwap(ctx, plan.RebuildRequest) })
 	}
 
-	if !plan.Drill {
+	if plan.Kind.ChangesServer() {
 		h.YieldUpload(ctx, h.opts.Node+" is being rebuilt")
 	}
 	r, err := rebuild.New(h.currentOptions(), h.checker, plan)
@@ -231,7 +234,7 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	if h.running == r {
 		h.running = nil
 	}
-	if !state.IsDrill(r.CurrentRecord().Trigger) {
+	if record := r.CurrentRecord(); record.Kind().ChangesServer() {
 		h.healthy = healthyPeriod{} // PruneNewest must wait for another full day of good health
 	}
 

@@ -66,6 +66,17 @@ func (h *Healer) PruneNewest(ctx context.Context) error {
 	}
 }
 
+// newestExpires returns when PruneNewest acts, if the node stays healthy.
+func (h *Healer) newestExpires() time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if h.healthy.since.IsZero() {
+		return time.Now().Add(healthyDay)
+	}
+	return h.healthy.since.Add(healthyDay)
+}
+
 // pruneNewest removes the newest old datadir, or returns the reason for keeping it.
 func (h *Healer) pruneNewest(ctx context.Context) error {
 	obs := h.opts.Server.Observe(ctx)

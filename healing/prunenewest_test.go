@@ -19,6 +19,7 @@ import (
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -104,7 +105,7 @@ func (node *healedNode) expectOldDataAfter(d time.Duration, wantExists bool) {
 func TestNewestOldDatadirIsRemovedOnlyAfterAHealthyDay(t *testing.T) {
 	const hour = time.Hour
 	endRebuild := func(node *healedNode, trigger string) {
-		r, err := rebuild.New(&node.healer.opts, nil, watchdog.RebuildPlan{Trigger: trigger})
+		r, err := rebuild.New(&node.healer.opts, nil, watchdog.RebuildPlan{RebuildRequest: policy.RebuildRequest{Kind: state.KindOf(trigger, false)}})
 		if err != nil {
 			node.t.Fatal(err)
 		}
@@ -181,6 +182,17 @@ func TestNewestOldDatadirIsRemovedOnlyAfterAHealthyDay(t *testing.T) {
 		"old datadir has unique data": {"objects that existed on no other node: a.b", func(node *healedNode) { node.expectOldDataAfter(1000*hour, true) }},
 		"live server lacks transactions of the old datadir": {"", func(node *healedNode) {
 			node.server.lacksTransactions.Store(true)
+			node.expectOldDataAfter(100*hour, true)
+		}},
+		"kept by a restore": {"", func(node *healedNode) {
+			label := node.oldDatadir.Path + ".json"
+			text, err := os.ReadFile(label)
+			if err == nil {
+				err = os.WriteFile(label, []byte(strings.Replace(string(text), `"judged":`, `"keep_forever":true,"judged":`, 1)), 0o600)
+			}
+			if err != nil {
+				node.t.Fatal(err)
+			}
 			node.expectOldDataAfter(100*hour, true)
 		}},
 		"mysqld down": {"", func(node *healedNode) { node.server.down.Store(true); node.expectOldDataAfter(100*hour, true) }},

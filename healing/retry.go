@@ -122,7 +122,7 @@ func (h *Healer) repeatRequest(ctx context.Context, original watchdog.RebuildPla
 		return fmt.Errorf("%s must replicate from the primary %s first", h.opts.Node, plan.Primary)
 	}
 
-	plan.Trigger, plan.By, plan.BackupDir, plan.Store = original.Trigger, original.By, original.BackupDir, original.Store
+	plan.By, plan.Store = original.By, original.Store
 	record, err := h.Begin(ctx, plan)
 	if err != nil {
 		return err
@@ -153,9 +153,9 @@ func (h *Healer) updateRetryAfterStart(started watchdog.RebuildPlan, id string) 
 // samePurpose reports whether the started rebuild makes the clone that was requested: both replace the node's data,
 // both are drills (test rebuilds), or both are backups to the same destination.
 func samePurpose(requested, started watchdog.RebuildPlan) bool {
-	clones := !started.Rollback && started.Restore == nil && !started.Decision.RepairRows && !started.Decision.Flashback
-	return clones && requested.Drill == started.Drill && requested.BackupDir == started.BackupDir &&
-		requested.BackupToStore == started.BackupToStore
+	clones := started.Kind.NeedsDonor() && !started.Decision.RepairRows && !started.Decision.Flashback
+	sameKind := requested.Kind == started.Kind || requested.Kind.ReplacesData() && started.Kind.ReplacesData()
+	return clones && sameKind && requested.BackupTo == started.BackupTo
 }
 
 // cancelRetry cancels the scheduled retry of an interrupted rebuild, and returns that rebuild's id. It returns "" if no

@@ -29,16 +29,23 @@ const (
 	// Each attempt makes a full clone, so a slot is given up after this many failures, or attempts of any outcome.
 	maxBackupFailures = 3
 	maxBackupAttempts = 6
+
+	// A fault may outlast the backup that is to cure it, or recur. So each such backup quadruples the time until the next.
+	firstCureDelay = time.Minute
+	maxCureDelay   = 6 * time.Hour
+	cureMemory     = 24 * time.Hour
 )
 
 // BackupScheduler takes the backups of backup.schedule. It runs on every data node, and the Raft leader lets one
 // replica make each attempt. Unlike a drill, a backup that was missed is made up for as soon as possible. Several
-// missed slots get one backup. A new timeline of the binary log archive adds a slot.
+// missed slots get one backup. A fault that a new backup would cure adds a slot.
 type BackupScheduler struct {
 	Starter
 	Node string
 	// Schedule returns the current value of backup.schedule and its meaning, or "" if it is not set.
 	Schedule func() (cron string, schedule Schedule)
+	// Config returns a comparable value that changes whenever the configuration does.
+	Config func() any
 	// CheckStore returns an error, with a fix, unless this node can write to the store.
 	CheckStore   func(context.Context) error
 	View         func() state.View
@@ -48,6 +55,9 @@ type BackupScheduler struct {
 
 	notBefore time.Time // of this node's next try
 	blockedBy string    // identifies the blocker that was last published, whose text may change at every try
+
+	ahead             lookAhead
+	obstaclePublished time.Time
 }
 
 // Run takes the scheduled backups that fall to this node, until ctx ends.
@@ -61,7 +71,8 @@ func (b *BackupScheduler) Run(ctx context.Context) error {
 	return nil
 }
 
-// tick keeps this node's schedule in Raft up to date, and starts a backup if one is due and it is this node's turn.
+// tick keeps this node's schedule in Raft up to date, with any obstacle to its next backup. It starts a backup if one is
+// due and it is this node's turn.
 func (b *BackupScheduler) tick(ctx context.Context, now time.Time) error {
 	cluster := b.State()
 	if !cluster.Quorum {
@@ -72,18 +83,37 @@ func (b *BackupScheduler) tick(ctx context.Context, now time.Time) error {
 	entry := cluster.Backups.Schedules[b.Node]
 	served := cluster.Backups.ServedUntil(now)
 	due := nextDue(entry, cron, schedule, served, now)
-	if wanted := cluster.Backups.BackupWanted(); wanted.After(served) && wanted.Before(due) {
-		due = wanted
+	wanted := cluster.BackupWanted(now)
+	switch {
+	case due.IsZero():
+	case !wanted.IsZero():
+		due = earliest(due, latest(wanted, nextCure(cluster.History, schedule, now)))
+	case !isSlot(schedule, due) && cluster.Backups.Failure == nil: // the fault is gone, and only a backup ends a failure
+		due = schedule.Next(due)
 	}
 	if cron != entry.Cron || !due.Equal(entry.Due.Time) {
 		b.blockedBy = ""
-		entry = model.BackupSchedule{Cron: cron, Due: state.StampOf(due)}
+		entry = model.BackupSchedule{Cron: cron, Due: state.StampOf(due), Obstacle: entry.Obstacle}
 		if !due.IsZero() {
 			entry.Next = state.StampOf(schedule.Next(due))
 		}
 		return b.Update(ctx, model.BackupUpdate{Schedule: &entry})
 	}
-	if entry.Due.IsZero() || now.Before(entry.Due.Time) {
+	if entry.Due.IsZero() {
+		return nil
+	}
+	if obstacle := b.checkAhead(ctx, cluster, entry, now); obstacle != entry.Obstacle && ctx.Err() == nil {
+		if obstacle.ID != "" && obstacle.ID != entry.Obstacle.ID {
+			b.Logger.Warn("this node cannot take the next backup", "reason", obstacle.Reason)
+		}
+		entry.Obstacle = obstacle
+		err := b.Update(ctx, model.BackupUpdate{Schedule: &entry})
+		if err != nil {
+			b.ahead.notBefore = now
+		}
+		return err
+	}
+	if now.Before(entry.Due.Time) {
 		return nil
 	}
 	if model.RunningBackup(cluster.History, b.View(), b.MaxReportAge()) != nil {
@@ -95,8 +125,14 @@ func (b *BackupScheduler) tick(ctx context.Context, now time.Time) error {
 	entry.Next = state.StampOf(schedule.Next(slot))
 	attempts := model.BackupAttempts(cluster.History, slot)
 	if reason := whyGivenUp(attempts); reason != "" {
-		reason += "; the next attempt is at " + entry.Next.String()
-		return b.publishBlocker(ctx, entry, reason, reason)
+		next := entry.Next.Time
+		if !wanted.IsZero() { // the next slot may be a week away, and nothing can be restored until then
+			next = earliest(next, attempts[0].Ended.Add(maxCureDelay))
+		}
+		if now.Before(next) {
+			reason += "; the next attempt is at " + state.StampOf(next).String()
+			return b.publishBlocker(ctx, entry, reason, reason)
+		}
 	}
 	if now.Before(b.notBefore) || now.Before(b.turn(cluster.Backups, slot, attempts)) {
 		return nil
@@ -126,7 +162,28 @@ func nextDue(entry model.BackupSchedule, cron string, schedule Schedule, served,
 	return entry.Due.Time
 }
 
-func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+// nextCure returns the earliest time for a backup outside the schedule. The delay starts again after a regular or a manual
+// backup, so a daily schedule gains at most nine a day.
+func nextCure(history []model.Record, schedule Schedule, now time.Time) time.Time {
+	var last time.Time
+	var delay time.Duration
+	for _, r := range history {
+		if r.Store == nil || r.Outcome != model.Passed || r.Started.After(now) {
+			continue
+		}
+		slot := r.Store.Slot.Time
+		if slot.IsZero() || isSlot(schedule, slot) || now.Sub(r.Started.Time) > cureMemory {
+			break
+		}
+		last, delay = latest(last, r.Started.Time), min(max(firstCureDelay, 4*delay), maxCureDelay)
+	}
+	return last.Add(delay)
+}
+
+func isSlot(schedule Schedule, t time.Time) bool { return schedule.Next(t.Add(-time.Second)).Equal(t) }
+
+func latest(times ...time.Time) time.Time   { return slices.MaxFunc(times, time.Time.Compare) }
+func earliest(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }
 
 // latestSlot returns the last slot that is not after now. first is such a slot.
 func latestSlot(schedule Schedule, first, now time.Time) time.Time {
@@ -173,16 +230,16 @@ func (b *BackupScheduler) turn(backups model.Backups, slot time.Time, attempts [
 // try makes one attempt to start the backup, and records what prevents it.
 func (b *BackupScheduler) try(ctx context.Context, entry model.BackupSchedule, backup model.StoreBackup) error {
 	// The schedule is an operator's request, and a backup changes no server. It therefore also runs in observe mode.
-	request := policy.RebuildRequest{Manual: true, Drill: true, BackupToStore: true}
+	request := policy.RebuildRequest{Kind: state.KindBackup, Manual: true}
 
 	var storeErr, raftErr error
 	record, failing, err := b.start(ctx, request, func(plan *RebuildPlan) error {
-		plan.Trigger, plan.By, plan.Store = state.TriggerBackup, model.ByBackupSchedule, &backup
+		plan.By, plan.Store = model.ByBackupSchedule, &backup
 		if storeErr = b.CheckStore(ctx); storeErr != nil {
 			return storeErr
 		}
 		// Write even if nothing changes: a leader of an older release refuses this, and would not check the slot.
-		b.blockedBy, entry.Blocker = "", ""
+		b.blockedBy, entry.Blocker, entry.Obstacle = "", "", model.BackupObstacle{}
 		raftErr = b.Update(ctx, model.BackupUpdate{Schedule: &entry})
 		return raftErr
 	})

@@ -26,6 +26,7 @@ type backupCluster struct {
 
 	failing  []model.Guard
 	storeErr error
+	config   int
 	outcome  func(*model.Record) // ends each backup at once; by default it passes
 }
 
@@ -44,6 +45,7 @@ func newBackupCluster(t *testing.T) *backupCluster {
 				Begin: func(_ context.Context, plan RebuildPlan) (model.Record, error) { return c.take(node, plan), nil },
 			},
 			Schedule:     func() (string, Schedule) { return "0 2 * * *", schedule },
+			Config:       func() any { return c.config },
 			CheckStore:   func(context.Context) error { return c.storeErr },
 			View:         c.view,
 			State:        func() model.ConsensusState { return c.raft },
@@ -66,7 +68,7 @@ func (c *backupCluster) view() state.View {
 func (c *backupCluster) take(node string, plan RebuildPlan) model.Record {
 	now := state.StampOf(time.Now())
 	rec := model.Record{
-		ID: fmt.Sprint("b", len(c.raft.History)+1), Node: node, Trigger: plan.Trigger, By: plan.By,
+		ID: fmt.Sprint("b", len(c.raft.History)+1), Node: node, Trigger: plan.Trigger(), By: plan.By,
 		Store: plan.Store, Started: now, Ended: now, Outcome: model.Passed,
 	}
 	rec.Store.Taken = now
@@ -84,6 +86,11 @@ func (c *backupCluster) runUntil(end time.Time) {
 			}
 		}
 	}
+}
+
+// loseBackups reports that the store has no backup.
+func (c *backupCluster) loseBackups() {
+	c.raft.Backups = c.raft.Backups.WithUpdate("db2", model.BackupUpdate{Found: &model.FoundBackup{Replaces: c.raft.Backups.NewestID()}}, time.Now())
 }
 
 // requireAttempts runs until the given time after the first slot, and checks which nodes have started backups, oldest
@@ -114,9 +121,49 @@ func TestBackupScheduler(t *testing.T) {
 			}
 		},
 		"a new timeline gets one backup at once, and the schedule goes on": func(_ *testing.T, c *backupCluster) {
+			c.raft.Backups.Archivers = map[string]state.Stamp{"db1": state.StampOf(time.Now())}
 			c.raft.Backups.Archive = &model.BinlogArchive{BackupWanted: state.StampOf(time.Now())}
 			c.requireAttempts(-time.Hour, "db2")
 			c.requireAttempts(time.Hour, "db2", "db2")
+		},
+		"the loss of the last good backup makes one due at once": func(t *testing.T, c *backupCluster) {
+			c.requireAttempts(time.Minute, "db2")
+			c.loseBackups()
+			if s := c.requireAttempts(0, "db2"); !s.NoneGood {
+				t.Errorf("status: %+v", s)
+			}
+			if s := c.requireAttempts(2*time.Minute, "db2", "db2"); s.NoneGood || !s.Due.Equal(c.slot.Add(day)) {
+				t.Errorf("status: %+v", s)
+			}
+		},
+		"a fault that goes away needs no backup": func(t *testing.T, c *backupCluster) {
+			newest := c.requireAttempts(time.Minute, "db2").Newest
+			c.failing = []model.Guard{{ID: "paused", Verdict: model.Fail}}
+			c.loseBackups()
+			c.requireAttempts(2*time.Minute, "db2")
+			c.raft.Backups = c.raft.Backups.WithUpdate("db2", model.BackupUpdate{Found: &model.FoundBackup{Newest: newest}}, time.Now())
+			c.failing = nil
+			if s := c.requireAttempts(time.Hour, "db2"); !s.Due.Equal(c.slot.Add(day)) {
+				t.Errorf("status: %+v", s)
+			}
+		},
+		"a fault that recurs costs few backups": func(t *testing.T, c *backupCluster) {
+			c.requireAttempts(time.Minute, "db2")
+			for time.Now().Before(c.slot.Add(day - time.Minute)) {
+				c.loseBackups()
+				c.runUntil(time.Now().Add(30 * time.Second))
+			}
+			if cures := len(c.raft.History) - 1; cures != 9 {
+				t.Errorf("%d backups outside the schedule in a day", cures)
+			}
+		},
+		"a cure that fails is tried again before the next slot": func(_ *testing.T, c *backupCluster) {
+			c.requireAttempts(time.Minute, "db2")
+			c.outcome = func(r *model.Record) { r.Outcome = model.Failed }
+			c.loseBackups()
+			c.requireAttempts(6*time.Hour, "db2", "db2", "db3", "db2")
+			c.outcome = func(*model.Record) {}
+			c.requireAttempts(7*time.Hour, "db2", "db2", "db3", "db2", "db2")
 		},
 		"the next slot is known as soon as a backup has passed": func(t *testing.T, c *backupCluster) {
 			c.schedulers = c.schedulers[:1]

@@ -21,12 +21,10 @@ const (
 
 // RebuildPlan is a decision together with everything else that [Healer.Begin] needs.
 type RebuildPlan struct {
-	Trigger   string // one of the state.Trigger constants
 	By        string // who asked for it
 	Cause     state.Cause
 	Decision  model.Decision
 	Primary   string
-	BackupDir string             // the directory of a backup with --to
 	Store     *model.StoreBackup // set for a backup into backup.store
 	BackupRef string             // the ID or path by which an operator has named the backup to restore
 	policy.RebuildRequest
@@ -82,7 +80,7 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 	}
 
 	needsRepoint := l.State().Escalation.RepointTo != ""
-	if needsRepoint && !req.Rollback && req.Restore == nil && !req.WipeFirst && !req.Provision {
+	if needsRepoint && req.Kind.NeedsDonor() && req.Kind != state.KindProvision && !req.WipeFirst {
 		req.Rejoin = true
 	}
 

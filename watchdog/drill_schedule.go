@@ -105,8 +105,8 @@ func (d DrillScheduler) startWithRetries(ctx context.Context, due time.Time) {
 // succeed. A node that is broken or is not a replica skips this drill, so again is false. loggedGuards holds the
 // failing safety checks that were logged last, so that they are not logged on every try.
 func (d DrillScheduler) tryStart(ctx context.Context, loggedGuards *string) (again bool) {
-	record, failing, err := d.start(ctx, policy.RebuildRequest{Drill: true}, func(plan *RebuildPlan) error {
-		plan.Trigger, plan.By = state.TriggerDrill, "policy.drill"
+	record, failing, err := d.start(ctx, policy.RebuildRequest{Kind: state.KindDrill}, func(plan *RebuildPlan) error {
+		plan.By = "policy.drill"
 		return nil
 	})
 	switch {

@@ -42,7 +42,7 @@ func TestDrillsBySchedule(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				asked++
-				if !w.Drill || w.Manual {
+				if w.Kind != state.KindDrill || w.Manual {
 					t.Errorf("weighed for %+v", w)
 				}
 				return model.Decision{WouldAct: len(failing) == 0, Guards: failing}, RebuildPlan{RebuildRequest: w}
@@ -50,7 +50,7 @@ func TestDrillsBySchedule(t *testing.T) {
 			Begin: func(_ context.Context, o RebuildPlan) (model.Record, error) {
 				mu.Lock()
 				defer mu.Unlock()
-				if o.Trigger != state.TriggerDrill || !o.Drill {
+				if o.Trigger() != state.TriggerDrill {
 					t.Errorf("begun as %+v", o)
 				}
 				if refuse != nil {

@@ -107,6 +107,8 @@ type LoopOptions struct {
 	VirtualIP func() state.VirtualIPReport
 	// CloneObstacle returns what in the datadir prevents clones of this node, if anything does. It must not block.
 	CloneObstacle func() state.CloneObstacle
+	// Backup is reported to the other nodes. It changes only with a restart of the sidecar.
+	Backup state.BackupSettings
 	// RoleConditions returns the conditions that concern this node's role.
 	RoleConditions func() []state.Condition
 	// FirstStart returns the current stage of a container's first start.

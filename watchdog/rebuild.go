@@ -22,7 +22,6 @@ const (
 // swapping in a clone that is waiting, it has the healer keep or discard that clone.
 func (l *Loop) evaluateAndHeal(ctx context.Context) {
 	decision, plan := l.Evaluate(ctx, policy.RebuildRequest{})
-	plan.Trigger = state.TriggerAuto
 	plan.By = "resilver"
 
 	rebuildStarted := false
@@ -92,7 +91,7 @@ func (l *Loop) finishAttempt(decision model.Decision, rebuildStarted bool) {
 // swapped in. A drill (test rebuild) changes only lastRebuildEnd.
 func (l *Loop) recordRebuildEndLocked(rebuild model.Record, now time.Time) {
 	l.lastRebuildEnd = rebuild.Ended
-	if rebuild.IsDrill() {
+	if !rebuild.Kind().ChangesServer() {
 		return
 	}
 

@@ -77,7 +77,7 @@ func (l *Loop) Repoint(ctx context.Context, plan RebuildPlan) error {
 	defer l.mu.Unlock()
 
 	l.remedies = l.remedies.WithAttempt(l.opts.Node, state.RemedyRepoint, cause, err, now)
-	l.remedies[0].Trigger = plan.Trigger
+	l.remedies[0].Trigger = plan.Trigger()
 	l.remedies[0].By = plan.By
 	l.saveRemediesLocked()
 

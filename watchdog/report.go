@@ -28,6 +28,7 @@ func (l *Loop) Report() state.Report {
 	report.Seq = l.reportSeq
 	report.Zone = l.opts.Zone
 	report.MayDonate = l.opts.MayDonate
+	report.Backup = l.opts.Backup
 	report.Epoch = l.epoch
 
 	report.Log = binlog

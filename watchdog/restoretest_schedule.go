@@ -18,6 +18,8 @@ const (
 	testRetryInterval = time.Minute
 	// keyCheckInterval is how soon the status shows that a node's key files have changed. Each check lists the store.
 	keyCheckInterval = time.Hour
+	// missingKeys identifies the blocker of a node that lacks the age identity or the keyring.
+	missingKeys = "keys"
 )
 
 // MissingKeysError says why a node cannot decrypt what a restore test needs.
@@ -26,13 +28,14 @@ type MissingKeysError struct{ Reason string }
 func (e *MissingKeysError) Error() string { return e.Reason }
 
 // TestScheduler runs the restore tests of backup.test_schedule. It runs on every data node, and the rebuild lease lets one
-// replica make each attempt. Slots are served, made up for and given up like those of [BackupScheduler].
+// replica make each attempt. Slots are served, made up for and given up like those of [BackupScheduler]. A failed
+// test adds a slot.
 type TestScheduler struct {
 	Starter
 	Node string
 	// Schedule returns the current value of backup.test_schedule and its meaning, or "" if it is not in effect.
 	Schedule func() (cron string, schedule Schedule)
-	// Request returns the request for a test of the present restorable window. The error may be a [MissingKeysError].
+	// Request returns the request for a test of what the store has now. The error may be a [MissingKeysError].
 	Request func(context.Context) (policy.RebuildRequest, error)
 	State   func() model.ConsensusState
 	Update  func(context.Context, model.BackupUpdate) error
@@ -45,8 +48,7 @@ type TestScheduler struct {
 
 // keyCheckSubject is what decides which keys are needed, and by whom.
 type keyCheckSubject struct {
-	windowStart int64
-	primary     string
+	backup, primary string
 }
 
 // Run runs the scheduled tests that fall to this node, until ctx ends.
@@ -70,6 +72,9 @@ func (s *TestScheduler) tick(ctx context.Context, now time.Time) error {
 	cron, schedule := s.Schedule()
 	entry := cluster.Backups.TestSchedules[s.Node]
 	due := nextDue(model.BackupSchedule{Cron: entry.Cron, Due: entry.Due}, cron, schedule, lastPassed(cluster.Backups.Test, now), now)
+	if test := cluster.Backups.Test; test.HasFailed() && !due.IsZero() {
+		due = earliest(due, test.Time.Time) // the next test shows whether what is left can be restored
+	}
 	if cron != entry.Cron || !due.Equal(entry.Due.Time) {
 		s.blockedBy, s.keysCheckedAt = "", time.Time{}
 		return s.Update(ctx, model.BackupUpdate{TestSchedule: &model.TestSchedule{Cron: cron, Due: state.StampOf(due)}})
@@ -115,19 +120,15 @@ func lastPassed(test *model.RestoreTest, now time.Time) time.Time {
 
 // checkKeys publishes whether this node lacks the keys, so that an operator need not wait for the slot to learn that.
 func (s *TestScheduler) checkKeys(ctx context.Context, cluster model.ConsensusState, entry model.TestSchedule, now time.Time) error {
-	archive := cluster.Backups.Archive
-	if archive == nil || archive.From.IsZero() {
-		return nil
-	}
-	subject := keyCheckSubject{archive.From.Unix(), cluster.Primary.Node}
-	if subject == s.keysCheckedOn && now.Sub(s.keysCheckedAt) < keyCheckInterval {
+	subject := keyCheckSubject{cluster.Backups.NewestID(), cluster.Primary.Node}
+	if subject.backup == "" || subject == s.keysCheckedOn && now.Sub(s.keysCheckedAt) < keyCheckInterval {
 		return nil
 	}
 	s.keysCheckedAt, s.keysCheckedOn = now, subject
 
 	request, err := s.Request(ctx)
 	if missing, ok := errors.AsType[*MissingKeysError](err); ok {
-		return s.publishBlocker(ctx, entry, missing.Reason, missing.Reason)
+		return s.publishBlocker(ctx, entry, missingKeys, missing.Reason)
 	}
 	if err != nil {
 		return nil // reported once a test is due
@@ -136,13 +137,19 @@ func (s *TestScheduler) checkKeys(ctx context.Context, cluster model.ConsensusSt
 	var reason string
 	if request.Restore.Encrypted {
 		decision, _ := s.Evaluate(ctx, request)
-		for _, g := range decision.Guards {
-			if g.ID == "encryption" && g.Verdict == model.Fail {
-				reason = g.Reason
-			}
+		reason = whyKeysAreMissing(decision.Guards)
+	}
+	return s.publishBlocker(ctx, entry, missingKeys, reason)
+}
+
+// whyKeysAreMissing returns the reason of the safety check for encrypted tables, or "" unless that has failed.
+func whyKeysAreMissing(guards []model.Guard) string {
+	for _, g := range guards {
+		if g.ID == "encryption" && g.Verdict == model.Fail {
+			return g.Reason
 		}
 	}
-	return s.publishBlocker(ctx, entry, reason, reason)
+	return ""
 }
 
 // try makes one attempt to start the test, and records what prevents it.
@@ -152,14 +159,18 @@ func (s *TestScheduler) try(ctx context.Context, entry model.TestSchedule) error
 	request, err := s.Request(ctx)
 	if err == nil {
 		record, failing, err = s.start(ctx, request, func(plan *RebuildPlan) error {
-			plan.Trigger, plan.By = state.TriggerRestoreTest, model.ByTestSchedule
+			plan.By = model.ByTestSchedule
 			return nil
 		})
 	}
 
-	switch {
+	switch missing, lacksIdentity := errors.AsType[*MissingKeysError](err); {
 	case ctx.Err() != nil:
 		return nil
+	case lacksIdentity:
+		return s.publishBlocker(ctx, entry, missingKeys, missing.Reason)
+	case whyKeysAreMissing(failing) != "":
+		return s.publishBlocker(ctx, entry, missingKeys, whyKeysAreMissing(failing))
 	case err != nil:
 		return s.publishBlocker(ctx, entry, err.Error(), err.Error())
 	case len(failing) > 0:
@@ -172,14 +183,14 @@ func (s *TestScheduler) try(ctx context.Context, entry model.TestSchedule) error
 // publishBlocker records in Raft why this node cannot run the test, unless the last reason had the same id. An empty
 // reason removes the blocker.
 func (s *TestScheduler) publishBlocker(ctx context.Context, entry model.TestSchedule, id, reason string) error {
-	if reason == entry.Blocker || reason != "" && entry.Blocker != "" && id == s.blockedBy {
+	if reason == "" && entry.Blocker == "" || reason != "" && entry.Blocker != "" && id == s.blockedBy {
 		return nil
 	}
 
 	if reason != "" {
 		s.Logger.Info("this node cannot run the restore test", "reason", reason)
 	}
-	entry.Blocker = reason
+	entry.Blocker, entry.LacksKeys = reason, reason != "" && id == missingKeys
 	err := s.Update(ctx, model.BackupUpdate{TestSchedule: &entry})
 	if err == nil {
 		s.blockedBy = id

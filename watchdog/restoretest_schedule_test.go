@@ -32,7 +32,7 @@ func newTestingCluster(t *testing.T) *testingCluster {
 	schedule := dailyAt(2 * time.Hour)
 	c := &testingCluster{t: t, slot: schedule.Next(time.Now()), cron: "0 2 * * *", outcome: func(*model.Record) {}}
 	c.raft = model.ConsensusState{Quorum: true, Members: []string{"db1", "db2", "db3"}, Primary: &state.PrimaryRecord{Node: "db1"}}
-	c.raft.Backups.Archive = &model.BinlogArchive{From: state.StampOf(time.Now())}
+	c.raft.Backups.Newest = &model.StoredBackup{ID: "b1"}
 	for _, node := range c.raft.Members {
 		c.schedulers = append(c.schedulers, &TestScheduler{
 			Node: node,
@@ -48,7 +48,7 @@ func newTestingCluster(t *testing.T) *testingCluster {
 				if c.noIdentity[node] {
 					return policy.RebuildRequest{}, &MissingKeysError{Reason: "no identity"}
 				}
-				return policy.RebuildRequest{Drill: true, Restore: &model.BackupSummary{Encrypted: true}}, nil
+				return policy.RebuildRequest{Kind: state.KindRestoreTest, Restore: &model.BackupSummary{Encrypted: true}}, nil
 			},
 			State: func() model.ConsensusState { return c.raft },
 			Update: func(_ context.Context, update model.BackupUpdate) error {
@@ -63,7 +63,7 @@ func newTestingCluster(t *testing.T) *testingCluster {
 func (c *testingCluster) run(node string, plan RebuildPlan) model.Record {
 	now := state.StampOf(time.Now())
 	rec := model.Record{
-		ID: fmt.Sprint("t", len(c.raft.History)+1), Node: node, Trigger: plan.Trigger, By: plan.By,
+		ID: fmt.Sprint("t", len(c.raft.History)+1), Node: node, Trigger: plan.Trigger(), By: plan.By,
 		Test: &model.TestRun{}, Started: now, Ended: now, Outcome: model.Passed,
 	}
 	c.outcome(&rec)
@@ -110,8 +110,8 @@ func TestRestoreTestScheduler(t *testing.T) {
 		"missing keys show before the slot, are no failure, and are made up for": func(t *testing.T, c *testingCluster) {
 			c.failing, c.noIdentity = map[string][]model.Guard{"db2": lacksKey}, map[string]bool{"db3": true}
 			c.require(-time.Hour, "", "db2: the keyring lacks the key; db3: no identity")
-			c.require(2*day+time.Hour, "", "db2: safety check encryption: the keyring lacks the key; db3: no identity")
-			if c.raft.Backups.Test != nil {
+			c.require(2*day+time.Hour, "", "db2: the keyring lacks the key; db3: no identity")
+			if c.raft.Backups.Test != nil || !c.raft.RestoreTestOverdue(time.Now()).IsZero() {
 				t.Errorf("result: %+v", c.raft.Backups.Test)
 			}
 			c.noIdentity = nil
@@ -129,6 +129,32 @@ func TestRestoreTestScheduler(t *testing.T) {
 			c.require(2*day+time.Hour, "db2 db3 db2 db2 db2", "")
 			if result := c.raft.Backups.Test; result.Outcome != model.Passed || result.Reason != "" {
 				t.Errorf("result: %+v", result)
+			}
+		},
+		"a failed manual test is followed by one of what is left": func(_ *testing.T, c *testingCluster) {
+			c.require(-time.Hour, "", "")
+			c.raft.Backups.Test = &model.RestoreTest{Outcome: model.Failed, Time: state.StampOf(time.Now())}
+			c.require(-time.Minute, "db2", "")
+			c.require(time.Hour, "db2 db2", "")
+		},
+		"tests that are skipped or cancelled become overdue": func(t *testing.T, c *testingCluster) {
+			paused := []model.Guard{{ID: "paused", Verdict: model.Fail, Reason: "by ann"}}
+			c.failing = map[string][]model.Guard{"db2": paused}
+			c.outcome = func(r *model.Record) { r.Outcome, r.Test.CancelledBy = model.Cancelled, "ann" }
+			c.require(day-time.Hour, "db3", "db2, db3: ann cancelled")
+			if due := c.raft.RestoreTestOverdue(time.Now()); !due.IsZero() {
+				t.Errorf("overdue within a day: %s", due)
+			}
+			c.require(day+time.Hour, "db3 db3", "db2, db3: ann cancelled")
+			if due := c.raft.RestoreTestOverdue(time.Now()); !due.Equal(c.slot) {
+				t.Errorf("overdue since %s", due)
+			}
+
+			c.schedulers = c.schedulers[2:] // a node that is down keeps its entry
+			c.outcome = func(*model.Record) {}
+			c.require(2*day+time.Hour, "db3 db3 db3", "")
+			if due := c.raft.RestoreTestOverdue(time.Now()); !due.IsZero() {
+				t.Errorf("overdue after a test has passed: %s", due)
 			}
 		},
 		"a test that yields is repeated": func(_ *testing.T, c *testingCluster) {

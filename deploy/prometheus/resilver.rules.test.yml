@@ -253,6 +253,31 @@ tests:
       - {alertname: ResilverBackupFailed, eval_time: 102m}
       - {alertname: ResilverBackupOverdue, eval_time: 102m}
 
+  - name: no good backup is left, and a restore test is overdue, for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'resilver_backup_none_good{job="resilver",instance="db1:7375",cluster="orders"}', values: '0x9 1x10 0x10'}
+      - {series: 'resilver_restore_test_overdue{job="resilver",instance="db1:7375",cluster="orders"}', values: '0x9 1x10 0x10'}
+    alert_rule_test:
+      - {alertname: ResilverNoGoodBackup, eval_time: 12m}
+      - alertname: ResilverNoGoodBackup
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: no good backup is left"
+              description: "Every backup is gone or has a fault. Run on any node: resilver status"
+      - {alertname: ResilverNoGoodBackup, eval_time: 25m}
+      - {alertname: ResilverRestoreTestOverdue, eval_time: 12m}
+      - alertname: ResilverRestoreTestOverdue
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: a scheduled restore test is overdue"
+              description: "No test has passed since it was due, more than a day ago. Run on any node: resilver status"
+      - {alertname: ResilverRestoreTestOverdue, eval_time: 25m}
+
   - name: the newest backup is incomplete, until a complete one follows
     interval: 1m
     input_series:
@@ -299,7 +324,7 @@ tests:
           - exp_labels: {severity: ticket, job: resilver, cluster: orders}
             exp_annotations:
               summary: "orders: the last restore test failed"
-              description: "A point-in-time restore would probably fail, too. Run on any node: resilver status"
+              description: "A restore may fail, too. Run on any node: resilver status"
       - {alertname: ResilverRestoreTestFailed, eval_time: 25m}
 
   - name: db2 has extra rows, and db3 lacks some for a moment

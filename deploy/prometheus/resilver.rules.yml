@@ -192,6 +192,16 @@ groups:
           summary: "{{ $labels.cluster }}: the last backup failed"
           description: "No backup has succeeded since. Run on any node: resilver status"
 
+      # With a schedule, resilver takes a new backup at once.
+      - alert: ResilverNoGoodBackup
+        expr: max by (job, cluster) (resilver_backup_none_good) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: no good backup is left"
+          description: "Every backup is gone or has a fault. Run on any node: resilver status"
+
       - alert: ResilverBackupIncomplete
         expr: max by (job, cluster, table) (resilver_backup_incomplete) == 1
         for: 1m
@@ -226,7 +236,16 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.cluster }}: the last restore test failed"
-          description: "A point-in-time restore would probably fail, too. Run on any node: resilver status"
+          description: "A restore may fail, too. Run on any node: resilver status"
+
+      - alert: ResilverRestoreTestOverdue
+        expr: max by (job, cluster) (resilver_restore_test_overdue) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.cluster }}: a scheduled restore test is overdue"
+          description: "No test has passed since it was due, more than a day ago. Run on any node: resilver status"
 
       # Rows that are missing or different on only one replica are normally repaired within
       # minutes.

@@ -36,6 +36,8 @@ func (s *clusterState) updateBackups(_ uint64, cmd command) commandResult {
 	if update.Schedule != nil {
 		update.Schedule = new(*update.Schedule)
 		update.Schedule.Blocker = truncateText(update.Schedule.Blocker)
+		obstacle := &update.Schedule.Obstacle
+		obstacle.ID, obstacle.Reason, obstacle.Fix = truncateText(obstacle.ID), truncateText(obstacle.Reason), truncateText(obstacle.Fix)
 	}
 	if update.TestSchedule != nil {
 		update.TestSchedule = new(*update.TestSchedule)

@@ -47,7 +47,7 @@ func (s *clusterState) closeBreaker() {
 func (s *clusterState) openBreakerForOutcome(lease *grant, rec *model.Record) {
 	node := lease.Holder
 	detail := truncateText(rec.Error)
-	isOperatorRollback := lease.Trigger == state.TriggerRollback
+	isOperatorRollback := lease.Kind() == state.KindRollback
 	failedWhileCritical := rec.Outcome == model.Failed && lease.Phase == model.PhaseCritical
 
 	switch {
@@ -56,7 +56,7 @@ func (s *clusterState) openBreakerForOutcome(lease *grant, rec *model.Record) {
 		s.openBreaker(fmt.Sprintf("%s was rolled back by an operator: %s", node, detail))
 	case isOperatorRollback && failedWhileCritical:
 		s.openBreaker(fmt.Sprintf("the rollback of %s failed: %s", node, detail))
-	case lease.Trigger == state.TriggerRestore && rec.Outcome == model.RolledBack:
+	case lease.Kind() == state.KindRestore && rec.Outcome == model.RolledBack:
 		// The backup is at fault, which says nothing about rebuilds.
 	case rec.Outcome == model.RolledBack:
 		s.openBreaker(fmt.Sprintf("the rebuild of %s was rolled back: %s", node, detail))

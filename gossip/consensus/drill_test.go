@@ -69,3 +69,23 @@ func TestDrillNeverEntersCritical(t *testing.T) {
 	}
 	fx.wantGuard("paused", fx.drill("db2", "e", state.TriggerDrill))
 }
+
+func TestOpenBreakerStopsDrillsButNoBackups(t *testing.T) {
+	for trigger, granted := range map[string]bool{state.TriggerDrill: false, state.TriggerBackup: true} {
+		fx := newStateFixture(t)
+		for i := range maxConsecutiveFailures {
+			fx.rebuild("db2", fmt.Sprint("r", i), false, model.Record{Outcome: model.Failed})
+		}
+
+		result := fx.drill("db2", "d", trigger)
+		if (result.Code == codeOK) != granted {
+			t.Fatalf("%s: %+v", trigger, result)
+		}
+		if granted {
+			fx.wantCode(codeOK, fx.release("db2", result.Lease.Token, model.Record{Outcome: model.Passed}))
+		}
+		if !fx.state.Breaker.Open {
+			t.Errorf("a %s has closed the breaker", trigger)
+		}
+	}
+}

@@ -88,7 +88,7 @@ func (s *clusterState) acquire(serial uint64, cmd command) commandResult {
 		s.RepairLease = lease
 	}
 
-	if req.Trigger != state.TriggerRestart { // a restart has no rate limit and no history record
+	if req.Kind().Recorded() {
 		s.recordStart(lease, req)
 	}
 	return lease.okResult()
@@ -101,7 +101,8 @@ func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model
 	if refusal := s.checkLeaseAvailable(node, req); refusal != nil {
 		return refusal
 	}
-	if req.Trigger == state.TriggerRestart {
+	kind := req.Kind()
+	if kind == state.KindRestart {
 		return nil // only an operator requests a restart, and may do so during a pause
 	}
 
@@ -113,19 +114,15 @@ func (s *clusterState) checkAcquire(node string, req *model.LeaseRequest) *model
 		return refusalf("lease", "%s has already been rebuilt since the restore", node) // its copy of the state is behind
 	}
 
-	needsDonor := state.NeedsDonor(req.Trigger)
-	if needsDonor && (req.Donor == "" || req.Donor == node) {
+	if kind.NeedsDonor() && (req.Donor == "" || req.Donor == node) {
 		return refusalf("donor", "the donor must be another node")
 	}
 	if pause := s.activePause(node); pause != nil {
 		return refusalf("paused", "by %s: %s", pause.By, pause.Reason)
 	}
-	if !needsDonor {
-		return nil // a rollback or restore takes no clone, and only an operator requests it
-	}
 
-	if !slices.Contains(req.Override, "breaker") {
-		if !state.IsDrill(req.Trigger) {
+	if kind.StoppedByBreaker() && !slices.Contains(req.Override, "breaker") {
+		if kind.ChangesData() {
 			s.openBreakerOnRecurrence(node, req.Cause)
 		}
 		if s.Breaker.Open {
@@ -146,7 +143,7 @@ func (s *clusterState) checkLeaseAvailable(node string, req *model.LeaseRequest)
 		return refusalf("lease", "the cluster has no id yet")
 	case s.RecoverySerial != 0:
 		return refusalf("lease", "the cluster was re-formed, and an earlier rebuild lease may still be valid: it expires within lease.ttl")
-	case s.Lease != nil && s.Lease.Trigger == state.TriggerRestart:
+	case s.Lease != nil && s.Lease.Kind() == state.KindRestart:
 		return refusalf("lease", "held by %s for a restart of its mysqld", s.Lease.Holder)
 	case s.Lease == nil && s.RepairLease != nil:
 		// A leader of an older release has left the repair lease behind. It will expire.
@@ -165,14 +162,14 @@ func (s *clusterState) checkLeaseAvailable(node string, req *model.LeaseRequest)
 // checkRateLimits returns a refusal if the request exceeds a rate limit that it does not override. A limit is a budget
 // (a number of attempts per period) or a cooldown (a wait after the previous attempt).
 func (s *clusterState) checkRateLimits(node string, req *model.LeaseRequest) *model.Refusal {
-	if state.IsDrill(req.Trigger) || req.Provisioning {
-		return nil // no limits apply to test rebuilds and backups (IsDrill), or to seeding an empty server
+	if !req.Kind().Budgeted() {
+		return nil
 	}
 	if slices.ContainsFunc(s.History, func(rec model.Record) bool { return rec.ID == req.ID && rec.CopyPending }) {
 		return nil // the rebuild resumes to swap in its finished clone, and was counted when it started
 	}
 
-	for _, limit := range s.RateLimits(req.Kind(), req.Budget, node, time.UnixMilli(s.Clock)) {
+	for _, limit := range s.RateLimits(req.Attempt(), req.Budget, node, time.UnixMilli(s.Clock)) {
 		if limit.Exhausted && !slices.Contains(req.Override, limit.Guard) {
 			return refusalf(limit.Guard, "%s", limit.Message(node))
 		}
@@ -301,12 +298,12 @@ func (s *clusterState) endLease(lease *grant, rec model.Record) {
 	}
 	s.RepairLease = nil
 
-	if lease.Trigger == state.TriggerRestart {
+	if !lease.Kind().Recorded() {
 		return
 	}
 	rec = s.finishRecord(lease.Token, rec)
 	rec.Token = lease.Token
-	if lease.Trigger == state.TriggerRestore {
+	if lease.Kind() == state.KindRestore {
 		s.abortRestore(cmp.Or(rec.Error, "its rebuild lease has ended"))
 	}
 	if s.noteRebuiltAfterRestore(rec) {

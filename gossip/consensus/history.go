@@ -37,7 +37,7 @@ func (s *clusterState) recordStart(lease *grant, req *model.LeaseRequest) {
 		s.MoveCharge(previous.Token, rec.Token)
 	} else {
 		charge := model.BudgetCharge{Token: rec.Token, Node: lease.Holder, At: s.Clock}
-		s.Charge(req.Kind(), charge, rec.IsHealAttempt())
+		s.Charge(req.Attempt(), charge, rec.Kind().Budgeted())
 	}
 
 	s.History = slices.Insert(s.History, 0, rec)
@@ -55,7 +55,7 @@ func (s *clusterState) trimHistory() {
 			backups++
 			return backups > maxBackupRecords
 		}
-		if rec.Trigger == state.TriggerScan {
+		if rec.Kind() == state.KindScanRepair {
 			if scans++; scans > maxScanRecords {
 				return true
 			}
@@ -131,7 +131,7 @@ func (s *clusterState) recordLateOutcome(cmd command) {
 // lastAttemptFailed reports whether the node's most recent finished healing attempt failed or was rolled back.
 func (s *clusterState) lastAttemptFailed(node string) bool {
 	for _, rec := range s.History {
-		if rec.Node == node && rec.Outcome != "" && rec.IsHealAttempt() {
+		if rec.Node == node && rec.Outcome != "" && rec.Kind().Budgeted() {
 			return rec.Outcome == model.Failed || rec.Outcome == model.RolledBack
 		}
 	}

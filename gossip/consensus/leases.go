@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
-	"resilver/watchdog/state"
 )
 
 // maxRecordBytes limits the size of a rebuild's record in the Raft log.
@@ -22,7 +21,7 @@ func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
 	}
-	if state.NeedsDonor(req.Trigger) && (req.Donor == "" || req.Donor == n.opts.Name) {
+	if req.Kind().NeedsDonor() && (req.Donor == "" || req.Donor == n.opts.Name) {
 		return nil, &model.Refusal{Guard: "donor", Reason: "the donor must be another node"}
 	}
 	if lease := n.findHeldLease(req.ID); lease != nil && lease.isUsable() {

@@ -33,7 +33,7 @@ func (n *Node) CancelRestore(ctx context.Context, id, operator string) error {
 
 // holdsRestoreLease reports whether the command's sender holds the rebuild lease for the restore that it names.
 func (s *clusterState) holdsRestoreLease(cmd command) bool {
-	return s.senderHoldsLease(cmd) && s.Lease != nil && s.Lease.Trigger == state.TriggerRestore && s.Lease.ID == cmd.Restore.ID
+	return s.senderHoldsLease(cmd) && s.Lease != nil && s.Lease.Kind() == state.KindRestore && s.Lease.ID == cmd.Restore.ID
 }
 
 // restoring returns the restore that is at state.StageRestoring, or nil.
@@ -181,7 +181,7 @@ func (s *clusterState) replacePrimary(serial uint64, next state.PrimaryRecord) c
 // noteRebuiltAfterRestore takes a node off the list of those with data from before the last restore, if rec is a
 // successful clone. It reports whether the node was on that list.
 func (s *clusterState) noteRebuiltAfterRestore(rec model.Record) bool {
-	cloned := rec.Outcome == model.Healed && model.IsRebuildTrigger(rec.Trigger) && !rec.ClonesNothing()
+	cloned := rec.Outcome == model.Healed && rec.Kind().Reseeds() && !rec.ClonesNothing()
 	if !cloned || !s.Restore.Replaces(rec.Node) || rec.Token < s.Restore.Token {
 		return false
 	}

@@ -81,6 +81,16 @@ func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
 	return response.Objects, err
 }
 
+// DataSettings asks the named node for the settings of its mysqld that a backup records.
+func (c *Client) DataSettings(ctx context.Context, node string) (*model.DataSettings, error) {
+	request := rpc[*model.DataSettings]{
+		path:       dataSettingsPath,
+		purpose:    "for its server's settings",
+		isComplete: func(s *model.DataSettings) bool { return s != nil && len(s.Variables) > 0 },
+	}
+	return request.call(ctx, c, node, nil)
+}
+
 // Structure asks the named node for hashes of the definitions of its schema objects. It implements [model.Peers].
 func (c *Client) Structure(ctx context.Context, node string) (model.SchemaSnapshot, error) {
 	request := rpc[schemaResponse]{

@@ -27,6 +27,7 @@ const (
 	schemaPath        = "/v1/structure"
 	objectsPath       = "/v1/objects"
 	checksumsPath     = "/v1/checksums"
+	dataSettingsPath  = "/v1/data-settings"
 	originPath        = "/v1/origin"
 
 	switchoverPath       = "/v1/switch"
@@ -90,6 +91,9 @@ var routes = map[string]rpcHandler{
 	},
 	"GET " + peerCheckPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		return h.PeerCheck(ctx, callerName(r))
+	},
+	"GET " + dataSettingsPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {
+		return h.DataSettings(ctx)
 	},
 	"GET " + accountPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {
 		return h.ReplicationAccount(ctx)

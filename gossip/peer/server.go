@@ -34,6 +34,8 @@ type Handlers struct {
 	Objects func(ctx context.Context) ([]string, error)
 	// Structure returns hashes of the definitions of this node's schema objects.
 	Structure func(ctx context.Context) (model.SchemaSnapshot, error)
+	// DataSettings returns the settings of this node's mysqld that a backup records.
+	DataSettings func(ctx context.Context) (*model.DataSettings, error)
 	// ReplicationState is State without Contents.
 	ReplicationState func(ctx context.Context, caller string) (model.PeerState, error)
 	// Consensus serves the requests of package consensus, which are opaque to this package.

@@ -6,6 +6,7 @@
 //	ID/data.tar.zst[.age]  manifest.json and data/
 //	ID/manifest.json       written last and deleted first; a backup without it does not exist
 //	ID/hold-*.json         keeps the backup from expiring
+//	ID/finding-*.json      says why the backup cannot be relied on
 //	ID/upload-*.json       names the cluster that is writing the backup
 //	ID/expire-*.json       names the cluster that is deleting the backup
 //
@@ -15,11 +16,13 @@
 //	NUMBER-RANDOM.binlog.zst[.age] the transactions of a segment, as a binary log
 //	NUMBER.json                   describes them, and is written last; only one writer can create it
 //	hold-*.json                   keeps the segments from expiring
+//	finding-*.json                says why a segment cannot be relied on
 //
 // Where to start:
 //   - manifest.go, find.go: what a backup is, and how it is listed
 //   - save.go, unpack.go: the two directions of the data
 //   - expire.go, hold.go, marker.go: retention
-//   - timeline.go, segment.go, window.go: the binary log archive; package archiver writes it
+//   - catalog.go, finding.go, restorable.go: what can be restored; restoretest.go checks that
+//   - timeline.go, segment.go: the binary log archive; package archiver writes it
 //   - recovery_plan.go, recovery_point.go, recovery.go: a point-in-time restore
 package backup

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"resilver/watchdog/model"
 )
 
 // minBackups is how many backups stay, however old they are.
@@ -15,8 +17,8 @@ const minBackups = 2
 // Expire deletes this cluster's scheduled backups that are older than keep, and returns their IDs. Call it only after a
 // backup has succeeded. These stay:
 //
-//   - the two newest, and the newest that is older than keep, so that the whole window can be restored
-//   - the newest complete one, if all of those are incomplete
+//   - the two newest, and the newest that [Judged.coversWindow], so that the whole window can be restored
+//   - the newest complete one with nothing against it, if none of those is
 //   - those with a hold
 //   - those dated after now, which do not count as the newest either
 //   - everything that it cannot parse, or that is not in the directory named after its ID
@@ -43,16 +45,17 @@ func (r *Repository) Expire(ctx context.Context, clusterID string, keep time.Dur
 	var expired []*Backup
 	kept, windowCovered, hasComplete := 0, false, false
 	for _, b := range backups {
-		intact := b.checkSize(dirs[b.dir]) == nil
-		isLastComplete := intact && b.Incomplete == nil && !hasComplete
+		judged := b.Judge(model.BackupEvidence{})
+		intact := b.checkSize(dirs[b.dir]) == nil && judged.IsUsable()
+		isLastComplete := intact && judged.IsGood() && b.Incomplete == nil && !hasComplete
 
 		switch {
 		case !b.Scheduled || b.ClusterID != clusterID || b.Archive == nil || b.ID != b.dir || b.Taken.After(now):
 		case kept >= minBackups && windowCovered && !isLastComplete:
 			expired = append(expired, b)
-		case intact: // a damaged backup replaces none
+		case intact: // a backup that cannot be restored replaces none
 			kept++
-			windowCovered = b.Taken.Before(now.Add(-keep))
+			windowCovered = windowCovered || judged.coversWindow(keep, now)
 			hasComplete = hasComplete || isLastComplete
 		}
 	}
@@ -67,6 +70,15 @@ func (r *Repository) Expire(ctx context.Context, clusterID string, keep time.Dur
 		}
 	}
 	return deletedIDs, errors.Join(err, r.removeLeftovers(ctx, dirs, clusterID, now))
+}
+
+// coversWindow reports whether the backup makes all older ones unnecessary for restoring the last period of keep. One with
+// drift does so only a period later. If it never did, recurring drift would fill the store.
+func (b Judged) coversWindow(keep time.Duration, now time.Time) bool {
+	if !b.IsGood() {
+		keep *= 2
+	}
+	return b.IsUsable() && b.Taken.Before(now.Add(-keep))
 }
 
 // deleteUnlessHeld deletes the backup unless it has a live hold, and reports whether its manifest is gone. See
@@ -99,7 +111,7 @@ func (b *Backup) deleteUnlessHeld(ctx context.Context, now time.Time) (bool, err
 	if err != nil {
 		return true, err
 	}
-	markers, err := r.readMarkers(ctx, b.dir, objects, holdPrefix, uploadPrefix, expirePrefix)
+	markers, err := r.readMarkers(ctx, b.dir, objects, holdPrefix, uploadPrefix, expirePrefix, findingPrefix)
 	if err != nil {
 		return true, err
 	}

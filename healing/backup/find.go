@@ -39,6 +39,8 @@ type Backup struct {
 	Manifest
 	repo *Repository
 	dir  string // its directory in the store: the ID, unless an operator has renamed or copied it
+
+	findings []finding
 }
 
 // Location returns the backup's directory, such as /mnt/backups/ID or s3://bucket/prefix/ID.
@@ -66,7 +68,7 @@ func List(ctx context.Context, cfg config.Backup) ([]*Backup, error) {
 }
 
 // Find returns the backup that ref names: an ID in backup.store or backup.dirs, or the path or s3:// URL of a backup's
-// directory. It reads only the manifest; see [Backup.CheckReadable].
+// directory. It reads none of the data; see [Backup.CheckReadable].
 func Find(ctx context.Context, cfg config.Backup, ref string) (*Backup, error) {
 	if strings.Contains(ref, "/") || ref == "." {
 		return findByLocation(ctx, cfg, ref)
@@ -75,7 +77,7 @@ func Find(ctx context.Context, cfg config.Backup, ref string) (*Backup, error) {
 	repos, failures := configured(cfg)
 	var places []string
 	for _, r := range repos {
-		b, err := r.load(ctx, ref)
+		b, err := r.find(ctx, ref)
 		if err == nil {
 			return b, nil
 		}
@@ -104,7 +106,7 @@ func findByLocation(ctx context.Context, cfg config.Backup, location string) (*B
 		if err != nil {
 			return nil, err
 		}
-		return r.load(ctx, filepath.Base(rest))
+		return r.find(ctx, filepath.Base(rest))
 	}
 
 	dir, err := filepath.Abs(location)
@@ -117,7 +119,7 @@ func findByLocation(ctx context.Context, cfg config.Backup, location string) (*B
 	if err != nil {
 		return nil, err
 	}
-	return inDir(cfg, filepath.Dir(dir)).load(ctx, filepath.Base(dir))
+	return inDir(cfg, filepath.Dir(dir)).find(ctx, filepath.Base(dir))
 }
 
 // configured returns the repositories of backup.store and backup.dirs. An error concerns only the store.
@@ -189,6 +191,9 @@ func (r *Repository) loadAll(ctx context.Context, dirs map[string]contents) (bac
 		}
 		switch b, err := r.load(ctx, dir); {
 		case err == nil:
+			if b.findings, err = r.readFindings(ctx, dir, dirs[dir]); err != nil {
+				return nil, err
+			}
 			backups = append(backups, b)
 		case !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrDamaged) && !errors.Is(err, errUnknownVersion):
 			return nil, err
@@ -200,6 +205,19 @@ func (r *Repository) loadAll(ctx context.Context, dirs map[string]contents) (bac
 
 func sortNewestFirst(backups []*Backup) {
 	slices.SortStableFunc(backups, func(a, b *Backup) int { return cmp.Or(b.Taken.Compare(a.Taken.Time), strings.Compare(b.ID, a.ID)) })
+}
+
+// find returns the backup in dir, with its findings.
+func (r *Repository) find(ctx context.Context, dir string) (*Backup, error) {
+	b, err := r.load(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	objects, err := r.listDir(ctx, dir)
+	if err == nil {
+		b.findings, err = r.readFindings(ctx, dir, objects)
+	}
+	return b, err
 }
 
 // load reads and checks the manifest in dir.

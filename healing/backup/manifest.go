@@ -57,7 +57,10 @@ type Manifest struct {
 	Incomplete *model.EngineTables `json:"incomplete,omitempty"`
 	// MemoryTables are empty, as after a restart. They do not make a backup incomplete.
 	MemoryTables *model.EngineTables `json:"memory_tables,omitempty"`
-	Restore      []string            `json:"restore"`
+	// Settings are the primary's when the backup was taken. Next to an archive, they have only Unrecorded. They are nil in
+	// backups of release 0.6.
+	Settings *model.DataSettings `json:"settings,omitempty"`
+	Restore  []string            `json:"restore"`
 }
 
 // Archive describes the object that holds a backup's files, or a segment's transactions.

@@ -85,7 +85,9 @@ func TestFullStore(t *testing.T) {
 func TestStockToolsOpenBackup(t *testing.T) {
 	onBothStores(t, func(t *testing.T, newFixture func(*testing.T, string) fixture) {
 		f, data := newFixture(t, t.TempDir()), newDatadir(t, 9<<20)
-		for id, cfg := range map[string]config.Backup{"plain": f.cfg, "age": withAge(t, f.cfg)} {
+		plain := f.cfg
+		plain.Age.AllowPlaintext = true // the encrypted backup may come first
+		for id, cfg := range map[string]config.Backup{"plain": plain, "age": withAge(t, f.cfg)} {
 			b, out := save(t, open(t, cfg), data, scheduled(id, 0)), t.TempDir()
 			for _, advice := range b.Restore {
 				_, command, _ := strings.Cut(advice, ": ")

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -9,13 +10,17 @@ import (
 	"resilver/watchdog/mysql/binlog"
 )
 
+// ErrDiscarded means that a replay has shown its backup not to be a point in the timeline.
+var ErrDiscarded = errors.New("transactions that a failover has discarded")
+
 // Recovery is the plan of a point-in-time restore: a backup, and the archived transactions to apply to it.
 type Recovery struct {
-	Backup   *Backup
+	Backup Judged
+	// Timeline is nil if the backup has everything that is archived, and more.
 	Timeline *Timeline
 	Point
-	// Warning says why the archive may end earlier than the operator expects.
-	Warning string
+	// Warnings say why the restore may fail, or have less than the operator expects. They omit the backup's faults.
+	Warnings []string
 
 	firstSegment int
 }
@@ -31,8 +36,19 @@ func (rec *Recovery) lastNeeded() int {
 // Segments returns how many segments the restore reads.
 func (rec *Recovery) Segments() int { return max(0, rec.lastNeeded()-rec.firstSegment+1) }
 
+// TimelineNumber returns the number of the timeline that the restore reads, or 0.
+func (rec *Recovery) TimelineNumber() int {
+	if rec.Timeline == nil {
+		return 0
+	}
+	return rec.Timeline.Number
+}
+
 // Hold keeps the segments from expiring until release is called. The backup needs [Backup.HoldWhileRestoring].
 func (rec *Recovery) Hold(ctx context.Context) (release func(), err error) {
+	if rec.Timeline == nil {
+		return func() {}, nil
+	}
 	if release, err = rec.Timeline.repo.holdUntilReleased(ctx, rec.Timeline.dir()); err != nil {
 		return nil, fmt.Errorf("hold timeline %d: %w", rec.Timeline.Number, err)
 	}
@@ -70,7 +86,7 @@ func (r *replaySource) Next(ctx context.Context, w io.Writer) (binlog.Piece, err
 	}
 
 	if !r.executed.Reaches(r.Executed) {
-		return binlog.Piece{}, archiveDamage{fmt.Errorf("the segments in %s lead to %s instead of %s", r.Timeline.Location(), r.executed, r.Executed)}
+		return binlog.Piece{}, archiveDamage{error: fmt.Errorf("the segments in %s lead to %s instead of %s", r.Timeline.Location(), r.executed, r.Executed)}
 	}
 	return binlog.Piece{}, io.EOF
 }
@@ -91,7 +107,7 @@ func (r *replaySource) copySegment(ctx context.Context, w io.Writer) (binlog.Pie
 	if s.Number == r.lastSegment.Number {
 		wanted = r.lastCount
 	}
-	piece := binlog.Piece{Name: t.segmentName(s.Number)}
+	piece := binlog.Piece{Name: t.segmentName(s.Number), Number: s.Number}
 	if wanted == 0 {
 		return piece, nil
 	}
@@ -118,8 +134,8 @@ func (r *replaySource) copySegment(ctx context.Context, w io.Writer) (binlog.Pie
 	}
 
 	if diverged {
-		return binlog.Piece{}, fmt.Errorf("%w: backup %s has transactions that a failover has discarded; name an earlier one from `resilver backup list`",
-			ErrUnreachable, r.Backup.ID)
+		return binlog.Piece{}, fmt.Errorf("%w: backup %s has %w; name an earlier one from `resilver backup list`",
+			ErrUnreachable, r.Backup.ID, ErrDiscarded)
 	}
 
 	r.executed = r.executed.Union(copied.Set())

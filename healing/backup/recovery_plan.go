@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
 )
 
 // ErrUnreachable means that the binary log archive cannot reach the target of a restore.
@@ -28,69 +29,143 @@ type RecoveryRequest struct {
 	Target
 	// Cluster is the name of the cluster whose timelines count, or "" for any. It is ignored if Backup is set.
 	Cluster string
-	// Backup is the ID of the backup to start from, or "" for the newest that precedes the target. An older complete
-	// backup that can reach the target is preferred to an incomplete one.
+	// Backup is the ID of the backup to start from, or "" for the best one that precedes the target.
 	Backup string
+	// Evidence is what a running cluster knows against its backups.
+	Evidence model.BackupEvidence
 }
 
 // PlanRecovery finds the backup and the segments that reach a target, and checks that none is missing from the listing. It
 // reads the segment with the target, and so needs the age identity. The error is [ErrUnreachable], [ErrDamaged] or
 // [ErrIdentity] if the store is not at fault.
 func (r *Repository) PlanRecovery(ctx context.Context, req RecoveryRequest) (*Recovery, error) {
-	t, err := r.FindTimeline(ctx, req)
+	listed, err := r.readStore(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t, err := r.findTimeline(ctx, listed, req)
 	if err != nil {
 		return nil, err
 	}
 
-	rec := &Recovery{Timeline: t}
-	if rec.Point, err = t.Locate(ctx, req.Target); err != nil {
-		return nil, err
-	}
-	if req.Target == (Target{}) && t.undescribed {
-		rec.Warning = t.undescribedText() + "; the restore ends before it"
-	}
-	if err := rec.chooseBackup(ctx, req.Backup); err != nil {
-		return nil, err
-	}
-
-	if req.Backup == "" && rec.Backup.Incomplete != nil {
-		if complete, err := rec.fromCompleteBackup(ctx); complete != nil || err != nil {
-			return complete, err
+	var warnings []string
+	if req.Target == (Target{}) {
+		var newer *Recovery
+		if newer, warnings = t.beyondEnd(listed.backups, req); newer != nil {
+			return newer, nil
 		}
 	}
-	if err := rec.findSegments(ctx); err != nil {
+
+	point, err := t.Locate(ctx, req.Target)
+	if err != nil {
 		return nil, err
 	}
+	rec, err := t.bestRecovery(ctx, point, req)
+	if err != nil {
+		return nil, err
+	}
+	rec.Warnings = append(rec.Warnings, warnings...)
 	return rec, nil
 }
 
-// fromCompleteBackup returns the plan that reaches rec's target from the newest complete backup before it. It returns
-// nil if there is no such backup, or if the archive no longer has all that follows it.
-func (rec *Recovery) fromCompleteBackup(ctx context.Context) (*Recovery, error) {
-	for _, b := range slices.Backward(rec.Timeline.Backups()) {
-		if executed, _ := b.executed(); b.Incomplete != nil || !rec.Executed.Reaches(executed) {
+// beyondEnd looks for what a restore to the end of the timeline would miss. If a good backup has all that is archived and
+// more, and the request names no other, it returns the plan to restore that alone. Otherwise it returns warnings.
+func (t *Timeline) beyondEnd(backups []*Backup, req RecoveryRequest) (newer *Recovery, warnings []string) {
+	if t.undescribed {
+		warnings = append(warnings, t.undescribedText()+"; the restore ends before it")
+	}
+
+	var hasMore string // names the newest backup that has more
+	archived, end := t.Last.After, t.end()
+	for _, b := range Judge(Catalog{Backups: backups}, req.Evidence).Backups {
+		executed, err := b.executed()
+		if err != nil || b.ClusterID != t.ClusterID || !b.Taken.After(end.Time) || archived.Reaches(executed) {
 			continue
 		}
-		if continues, err := rec.Timeline.continuesFrom(ctx, b); err != nil {
-			return nil, err
-		} else if !continues {
-			continue
+		if req.Backup == "" && b.IsGood() && b.Incomplete == nil && executed.Reaches(archived) {
+			newer = withoutReplay(b)
+			newer.Warnings = append(warnings, fmt.Sprintf("the binary log archive ends at %s; backup %s has later transactions, and is restored instead", end, b.ID))
+			return newer, nil
 		}
 
-		other := *rec
-		other.Backup = b
-		switch err := other.findSegments(ctx); {
-		case err == nil:
-			return &other, nil
-		case !errors.Is(err, ErrUnreachable) && !errors.Is(err, ErrDamaged):
-			return nil, err
+		warning := fmt.Sprintf("backup %s of %s has transactions that the archive lacks; to get those, restore it by its ID, without --time", b.ID, b.Taken)
+		if !b.IsGood() {
+			warning += ", although " + b.Faults.String()
 		}
-		break // an older backup needs the same segments
+		hasMore = cmp.Or(hasMore, warning)
 	}
-	return nil, nil
+	if hasMore != "" {
+		warnings = append(warnings, hasMore)
+	}
+	return nil, warnings
 }
 
-// findSegments finds the first segment that rec.Backup needs, and checks that none up to the target is missing.
+// withoutReplay returns the plan that restores only the backup.
+func withoutReplay(b Judged) *Recovery {
+	executed, _ := b.executed()
+	return &Recovery{Backup: b, Point: Point{Executed: executed, Time: b.Taken}}
+}
+
+// bestRecovery returns the plan that reaches a point of the timeline with the least risk, and among equals from the newest
+// backup.
+func (t *Timeline) bestRecovery(ctx context.Context, point Point, req RecoveryRequest) (best *Recovery, failure error) {
+	bases, err := t.bases(ctx)
+	if err != nil {
+		return nil, err
+	}
+	bases = slices.DeleteFunc(bases, func(b *Backup) bool {
+		executed, _ := b.executed()
+		return !point.Executed.Reaches(executed)
+	})
+	if len(bases) == 0 {
+		return nil, fmt.Errorf("%w: no backup precedes it in its timeline; %s", ErrUnreachable, describeWindows(ctx, t.siblings))
+	}
+	slices.Reverse(bases)
+
+	restorable := Judge(Catalog{Backups: bases}, req.Evidence)
+	for _, b := range restorable.Backups {
+		if req.Backup != "" && b.ID != req.Backup {
+			continue
+		}
+		rec := &Recovery{Backup: b, Timeline: t, Point: point}
+		if err := rec.findSegments(ctx); errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDamaged) {
+			failure = err
+			break // an older backup needs the same segments
+		} else if err != nil {
+			return nil, err
+		}
+		if best == nil || rec.risk() < best.risk() {
+			best = rec
+		}
+		if best.risk() == 0 {
+			break
+		}
+	}
+
+	if best != nil {
+		if passedOver := restorable.PassedOver(best.Backup); passedOver != "" && req.Backup == "" {
+			best.Warnings = append(best.Warnings, passedOver)
+		}
+		return best, nil
+	}
+	return nil, cmp.Or(failure, fmt.Errorf("%w: backup %s already has later transactions, or ones that the archive lacks; use backup %s",
+		ErrUnreachable, req.Backup, bases[0].ID))
+}
+
+// risk ranks plans. Each item outweighs all later ones together. A plan that is expected to fail remains the last resort,
+// because an operator may have put a file back, and the restore verifies every checksum anyway.
+func (rec *Recovery) risk() (rank int) {
+	b := rec.Backup
+	for _, applies := range []bool{!b.IsUsable(), len(rec.Warnings) > 0, b.Incomplete != nil, !b.IsGood()} {
+		if rank *= 2; applies {
+			rank++
+		}
+	}
+	return rank
+}
+
+// findSegments finds the first segment that rec.Backup needs, and checks that none up to the target is missing. It
+// warns of those that are known to be bad.
 func (rec *Recovery) findSegments(ctx context.Context) (err error) {
 	t := rec.Timeline
 	executed, _ := rec.Backup.executed()
@@ -104,6 +179,11 @@ func (rec *Recovery) findSegments(ctx context.Context) (err error) {
 	for _, number := range t.missing {
 		if rec.firstSegment <= number && number <= rec.lastNeeded() {
 			return t.missingError(number)
+		}
+	}
+	for _, f := range t.findings {
+		if rec.firstSegment <= f.Segment && f.Segment <= rec.lastNeeded() {
+			rec.Warnings = append(rec.Warnings, "the restore will probably fail at "+t.findingError(f).Error())
 		}
 	}
 
@@ -120,12 +200,17 @@ func (rec *Recovery) findSegments(ctx context.Context) (err error) {
 // FindTimeline returns the timeline that has the request's target. The error is [ErrUnreachable] if none or several have it,
 // and [ErrDamaged] if damage may hide it.
 func (r *Repository) FindTimeline(ctx context.Context, req RecoveryRequest) (*Timeline, error) {
-	req.Time = req.Time.Truncate(time.Second)
-	timelines, unreadable, err := r.readTimelines(ctx)
+	listed, err := r.readStore(ctx)
 	if err != nil {
 		return nil, err
 	}
-	timelines = slices.DeleteFunc(timelines, func(t *Timeline) bool {
+	return r.findTimeline(ctx, listed, req)
+}
+
+func (r *Repository) findTimeline(ctx context.Context, listed listing, req RecoveryRequest) (*Timeline, error) {
+	req.Time = req.Time.Truncate(time.Second)
+	unreadable := listed.unreadable
+	timelines := slices.DeleteFunc(listed.timelines, func(t *Timeline) bool {
 		if req.Backup != "" {
 			return !slices.ContainsFunc(t.Backups(), func(b *Backup) bool { return b.ID == req.Backup })
 		}
@@ -186,7 +271,7 @@ func (t *Timeline) undescribedText() string {
 }
 
 func (r *Repository) unreadableTimelineError(dir string) error {
-	return archiveDamage{fmt.Errorf("%s/%s/%s is missing, damaged or of a later release", strings.TrimSuffix(r.String(), "/"), dir, timelineName)}
+	return archiveDamage{error: fmt.Errorf("%s/%s/%s is missing, damaged or of a later release", strings.TrimSuffix(r.String(), "/"), dir, timelineName)}
 }
 
 // Has reports whether the target lies between the timeline's start and its end.
@@ -205,9 +290,9 @@ func describeWindows(ctx context.Context, timelines []*Timeline) string {
 	var windows []string
 	why := "its timeline has no usable backup yet"
 	for _, t := range timelines {
-		w, err := t.Window(ctx)
-		if err = cmp.Or(err, w.Broken); w.Oldest != nil {
-			windows = append(windows, fmt.Sprintf("%s (timeline %d, which begins with backup %s)", w, t.Number, w.Oldest.ID))
+		w, err := t.Window(ctx, model.BackupEvidence{})
+		if err = cmp.Or(err, w.Excluded, w.Broken); w.Oldest() != nil {
+			windows = append(windows, fmt.Sprintf("%s (timeline %d, which begins with backup %s)", w, t.Number, w.Oldest().ID))
 		} else if err != nil {
 			why = err.Error()
 		}
@@ -216,30 +301,4 @@ func describeWindows(ctx context.Context, timelines []*Timeline) string {
 		return "it has no restorable window, because " + why + "; see `resilver status`"
 	}
 	return "it can restore from " + strings.Join(windows, ", and from ") + "; see `resilver backup list`"
-}
-
-// chooseBackup takes the backup with this ID, or the newest if id is empty, provided that it has nothing after the target.
-func (rec *Recovery) chooseBackup(ctx context.Context, id string) error {
-	var newest *Backup
-	for _, b := range slices.Backward(rec.Timeline.Backups()) {
-		chosen := id == "" || b.ID == id
-		if executed, _ := b.executed(); !rec.Executed.Reaches(executed) || !chosen && newest != nil {
-			continue
-		}
-		continues, err := rec.Timeline.continuesFrom(ctx, b)
-		switch {
-		case err != nil:
-			return err
-		case continues && chosen:
-			rec.Backup = b
-			return nil
-		case continues:
-			newest = b
-		}
-	}
-
-	if newest == nil {
-		return fmt.Errorf("%w: no backup precedes it in its timeline; %s", ErrUnreachable, describeWindows(ctx, rec.Timeline.siblings))
-	}
-	return fmt.Errorf("%w: backup %s already has later transactions, or ones that the archive lacks; use backup %s", ErrUnreachable, id, newest.ID)
 }

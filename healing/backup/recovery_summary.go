@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
@@ -27,22 +28,48 @@ func RecoveryRequestFor(target model.RestoreTarget, cluster, backupID string) (r
 	return req, err
 }
 
+// Summary describes the backup for the plan and the safety checks of a restore.
+func (b Judged) Summary() model.BackupSummary {
+	summary := model.BackupSummary{
+		ID:             b.ID,
+		Location:       b.Location(),
+		Cluster:        b.Cluster,
+		ClusterID:      b.ClusterID,
+		Node:           b.Node,
+		Taken:          b.Taken,
+		Flavor:         b.Flavor,
+		ServerVersion:  b.ServerVersion,
+		Executed:       b.Executed,
+		Bytes:          b.Bytes,
+		Encrypted:      b.Encryption != nil,
+		StartupOptions: b.StartupOptions,
+		Incomplete:     b.Incomplete,
+		MemoryTables:   b.MemoryTables.Abbreviated(),
+		Faults:         b.Faults,
+	}
+	summary.SettingsWarning = b.SettingsWarning()
+	if b.Encryption != nil {
+		summary.MasterKey = b.Encryption.MasterKey
+	}
+	return summary
+}
+
 // Summary describes the plan for an operator, and lets [Repository.PlanAgain] repeat it.
 func (rec *Recovery) Summary(ctx context.Context, target model.RestoreTarget) (*model.Replay, error) {
 	replay := &model.Replay{
 		Target:        target,
-		Timeline:      rec.Timeline.Number,
+		Timeline:      rec.TimelineNumber(),
 		LastSegment:   rec.lastSegment.Number,
 		Segments:      rec.Segments(),
 		Executed:      rec.Executed.String(),
 		Time:          rec.Time,
-		Warning:       rec.Warning,
+		Warning:       strings.Join(rec.Warnings, "; "),
 		LastIncluded:  rec.LastIncluded,
 		FirstExcluded: rec.FirstExcluded,
 	}
 
 	stride := replay.Segments/sizeSamples + 1
-	for number := rec.firstSegment; number <= replay.LastSegment; number += stride {
+	for number := rec.firstSegment; rec.Timeline != nil && number <= replay.LastSegment; number += stride {
 		s, err := rec.Timeline.Segment(ctx, number)
 		if err != nil {
 			return nil, err
@@ -59,7 +86,16 @@ func (r *Repository) PlanAgain(ctx context.Context, backupID string, replay mode
 	if err != nil {
 		return nil, err
 	}
-	rec, err := r.PlanRecovery(ctx, req)
+
+	var rec *Recovery
+	if replay.Timeline == 0 {
+		var b *Backup
+		if b, err = r.find(ctx, backupID); err == nil {
+			rec = withoutReplay(b.Judge(req.Evidence))
+		}
+	} else {
+		rec, err = r.PlanRecovery(ctx, req)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +107,7 @@ func (r *Repository) PlanAgain(ctx context.Context, backupID string, replay mode
 		}
 		rec.lastSegment, rec.lastCount, rec.Executed, rec.Time = s, s.Transactions, s.After, s.Until
 	}
-	if rec.Timeline.Number != replay.Timeline || rec.Executed.String() != replay.Executed {
+	if rec.TimelineNumber() != replay.Timeline || rec.Executed.String() != replay.Executed {
 		return nil, fmt.Errorf("%w: it has changed since the plan was made, and now leads to %s instead of %s; run the command again",
 			ErrUnreachable, rec.Executed, replay.Executed)
 	}

@@ -17,6 +17,8 @@ type Repository struct {
 	store        store.Store
 	recipients   []age.Recipient
 	identityFile string
+	// allowPlaintext is backup.age.allow_plaintext.
+	allowPlaintext bool
 }
 
 // Open returns the repository in backup.store, without accessing the store. The error is [store.ErrNotConfigured] if
@@ -31,7 +33,7 @@ func Open(cfg config.Backup) (*Repository, error) {
 	if err != nil {
 		return nil, fmt.Errorf("backup.age.recipients: %w: run `resilver check-config`", err)
 	}
-	return &Repository{store: s, recipients: recipients, identityFile: cfg.Age.IdentityFile}, nil
+	return &Repository{store: s, recipients: recipients, identityFile: cfg.Age.IdentityFile, allowPlaintext: cfg.Age.AllowPlaintext}, nil
 }
 
 // inDir returns the repository in a directory other than backup.store, for reading.

@@ -20,6 +20,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"resilver/healing/node/datadir"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -51,6 +52,9 @@ func (r *Repository) Save(ctx context.Context, dir string, m Manifest, progress 
 	}
 	if dirs[m.ID].has(manifestName) {
 		return nil, fmt.Errorf("%s/%s: %w", r, m.ID, fs.ErrExist)
+	}
+	if err := r.checkPlaintextIn(ctx, dirs, m.Node, m.ClusterID); err != nil {
+		return nil, err
 	}
 	// Expire runs only after a success, which never comes if killed uploads have filled the store. It reports a failure
 	// of this clean-up when it tries again.
@@ -97,7 +101,7 @@ func (r *Repository) describe(ctx context.Context, dir string, m *Manifest) erro
 
 	err := walk(ctx, dir, func(e entry) error {
 		if e.IsFile() {
-			m.Files = append(m.Files, datadir.BackupFile{Path: e.path, Bytes: e.Size})
+			m.Files = append(m.Files, datadir.BackupFile{Path: e.path, Bytes: e.Size, Sparse: e.IsSparse()})
 			m.Bytes += e.Size
 		}
 		return nil
@@ -124,6 +128,9 @@ func (b *Backup) upload(ctx context.Context, dir string, progress func(done, tot
 
 	b.Archive = archive
 	b.Files = nil
+	if b.Settings != nil { // they are large for a listing, and can name tables
+		b.Settings = &model.DataSettings{Unrecorded: b.Settings.Unrecorded}
+	}
 	if encrypted {
 		b.Events = nil
 		b.Incomplete, b.MemoryTables = b.Incomplete.WithoutNames(), b.MemoryTables.WithoutNames()

@@ -41,6 +41,8 @@ type Segment struct {
 	Bytes        int64       `json:"bytes"` // of the transactions, uncompressed
 	// Commits says when the transactions were committed, in their order. The times never go back within a timeline.
 	Commits []Commits `json:"commits,omitempty"`
+	// Gapless means that the writer has checked that no transaction is missing before any of these. 0.6 did not.
+	Gapless bool `json:"gapless,omitempty"`
 	// TemporaryTables means that a transaction creates a temporary table.
 	TemporaryTables bool     `json:"temporary_tables,omitempty"`
 	Archive         *Archive `json:"archive"`
@@ -108,16 +110,24 @@ func (t *Timeline) segmentName(number int) string {
 }
 
 // archiveDamage is an error in the binary log archive. It is also [ErrDamaged].
-type archiveDamage struct{ error }
+type archiveDamage struct {
+	error
+	timeline *Timeline // nil if it is in no one segment
+	segment  int
+}
 
 func (archiveDamage) Is(target error) bool { return target == ErrDamaged }
 
 func (t *Timeline) missingError(number int) error {
-	return archiveDamage{fmt.Errorf("%s is missing", t.segmentName(number))}
+	return archiveDamage{fmt.Errorf("%s is missing", t.segmentName(number)), t, number}
 }
 
 func (t *Timeline) damagedError(number int, format string, args ...any) error {
-	return archiveDamage{fmt.Errorf("%s is damaged: %s", t.segmentName(number), fmt.Sprintf(format, args...))}
+	return archiveDamage{fmt.Errorf("%s is damaged: %s", t.segmentName(number), fmt.Sprintf(format, args...)), t, number}
+}
+
+func (t *Timeline) findingError(f finding) error {
+	return archiveDamage{fmt.Errorf("%s: %s", t.segmentName(f.Segment), f.fault().Text), t, f.Segment}
 }
 
 // Segment reads the description of a segment. The error is [ErrDamaged] if it is missing or invalid.
@@ -154,6 +164,9 @@ func (t *Timeline) readSegment(ctx context.Context, number int) (Segment, error)
 // Refresh moves Last to the newest segment, which another node may have written. Unlike a listing, it costs little. The
 // error is [ErrDamaged] if Last is gone, as it is from an unmounted store.
 func (t *Timeline) Refresh(ctx context.Context) error {
+	if t.hasHole {
+		return nil
+	}
 	if t.Last.Number > 0 {
 		if _, err := t.Segment(ctx, t.Last.Number); err != nil {
 			return err
@@ -162,7 +175,7 @@ func (t *Timeline) Refresh(ctx context.Context) error {
 	for {
 		next, err := t.readSegment(ctx, t.Last.Number+1)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil
+			return t.endAtSkippedNumber(ctx)
 		}
 		if err != nil {
 			return err
@@ -235,7 +248,7 @@ func (t *Timeline) Read(ctx context.Context, s Segment, use func(log io.Reader) 
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return t.missingError(s.Number)
-	case errors.Is(err, ErrDamaged), errors.Is(err, ErrIdentity) && t.hasWrongChecksum(ctx, s): // no identity fits a damaged header
+	case errors.Is(err, ErrDamaged), errors.Is(err, ErrIdentity) && errors.Is(t.repo.checkStored(ctx, t.dir(), s.Archive, nil), ErrDamaged): // no identity fits a damaged header
 		return t.damagedError(s.Number, "%s does not match its checksum", s.Archive.Name)
 	case err == nil:
 		err = useErr
@@ -244,19 +257,6 @@ func (t *Timeline) Read(ctx context.Context, s Segment, use func(log io.Reader) 
 		return fmt.Errorf("read %s: %w", t.segmentName(s.Number), err)
 	}
 	return nil
-}
-
-// hasWrongChecksum reports whether the segment's object is known to be damaged. It needs no age identity.
-func (t *Timeline) hasWrongChecksum(ctx context.Context, s Segment) bool {
-	object, err := t.repo.store.Open(ctx, t.dir()+"/"+s.Archive.Name)
-	if err != nil {
-		return false
-	}
-	defer object.Close()
-
-	stored := &hashingReader{from: object, sum: sha256.New()}
-	_, err = io.Copy(io.Discard, stored)
-	return err == nil && stored.checksum() != s.Archive.SHA256
 }
 
 // search returns the number of the first segment for which isAtOrAfter holds, or Last.Number+1 if there is none. It must

@@ -67,7 +67,9 @@ func testStore(t *testing.T, newFixture func(t *testing.T, disk string) fixture)
 func testRoundTrip(t *testing.T, f fixture) {
 	data := newDatadir(t, 9<<20)
 	must(t, os.WriteFile(data+"/latin1-\xe9", []byte("x"), 0o600))
-	for id, cfg := range map[string]config.Backup{"plain": f.cfg, "age": withAge(t, f.cfg)} {
+	plain := f.cfg
+	plain.Age.AllowPlaintext = true // the encrypted backup may come first
+	for id, cfg := range map[string]config.Backup{"plain": plain, "age": withAge(t, f.cfg)} {
 		r := open(t, cfg)
 		must(t, r.CheckWritable(t.Context()))
 		m := scheduled(id, 0)

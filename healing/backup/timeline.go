@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -43,15 +44,17 @@ type Timeline struct {
 	TimelineInfo
 	// Last is the newest segment. If there is none, it has the number 0 and describes the timeline's start.
 	Last Segment
-	// Damage is why the newest segment in the store cannot be read, if so. Last is then an earlier one.
+	// Damage is why the newest segment in the store cannot be read or follows a hole, if so. Last is then an earlier one.
 	Damage error
 
+	hasHole     bool // the segments after Last follow a transaction that the archive lacks
 	undescribed bool // the segment after Last has its transactions, but no description
 
 	repo     *Repository
 	siblings []*Timeline // all of its cluster, including itself, by number
 	first    int         // the number of the oldest segment that has not expired
 	missing  []int       // the segments that lack an object, in ascending order
+	findings []finding   // against segments that have not expired
 	backups  []*Backup   // those that may belong to it, oldest first
 }
 
@@ -79,19 +82,24 @@ func (r *Repository) StartTimeline(ctx context.Context, info TimelineInfo) (*Tim
 // Timelines returns the timelines of all clusters in the store, oldest first. It leaves out those whose timeline.json is
 // damaged or of a later release.
 func (r *Repository) Timelines(ctx context.Context) ([]*Timeline, error) {
-	timelines, _, err := r.readTimelines(ctx)
-	return timelines, err
+	listed, err := r.readStore(ctx)
+	return listed.timelines, err
 }
 
-// readTimelines is like [Repository.Timelines], and also returns the directories that it has left out.
-func (r *Repository) readTimelines(ctx context.Context) (timelines []*Timeline, unreadable []string, _ error) {
+// listing is the result of listing the whole store once.
+type listing struct {
+	backups    []*Backup   // newest first
+	timelines  []*Timeline // see [Repository.Timelines]
+	unreadable []string    // the directories of the other timelines
+}
+
+func (r *Repository) readStore(ctx context.Context) (l listing, _ error) {
 	dirs, err := r.listDirs(ctx, "")
 	if err != nil {
-		return nil, nil, err
+		return listing{}, err
 	}
-	backups, err := r.listIn(ctx, dirs)
-	if err != nil {
-		return nil, nil, err
+	if l.backups, err = r.listIn(ctx, dirs); err != nil {
+		return listing{}, err
 	}
 
 	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
@@ -101,19 +109,20 @@ func (r *Repository) readTimelines(ctx context.Context) (timelines []*Timeline, 
 		t := &Timeline{repo: r}
 		err := r.readJSON(ctx, dir+"/"+timelineName, maxSegmentJSONBytes, &t.TimelineInfo)
 		if errors.Is(err, errUnparsable) || errors.Is(err, fs.ErrNotExist) || err == nil && (t.Version != timelineVersion || t.dir() != dir) {
-			unreadable = append(unreadable, dir)
+			l.unreadable = append(l.unreadable, dir)
 			continue
 		}
 		if err == nil {
-			err = t.load(ctx, dirs[dir], backups)
+			err = t.load(ctx, dirs[dir], l.backups)
 		}
 		if err != nil {
-			return nil, nil, err
+			return listing{}, err
 		}
-		timelines = append(timelines, t)
+		l.timelines = append(l.timelines, t)
 	}
 
-	return orderByCluster(timelines), unreadable, nil
+	l.timelines = orderByCluster(l.timelines)
+	return l, nil
 }
 
 // orderByCluster sorts the clusters by the start of their last timelines. Within a cluster the number counts, because a
@@ -168,6 +177,16 @@ func (t *Timeline) load(ctx context.Context, objects contents, all []*Backup) er
 		t.Damage = cmp.Or(t.Damage, err)
 	}
 	t.undescribed = stored[t.Last.Number+1] && !described[t.Last.Number+1]
+
+	findings, err := t.repo.readFindings(ctx, t.dir(), objects)
+	if err == nil {
+		err = t.endAtFirstHole(ctx, findings)
+	}
+	if err != nil {
+		return err
+	}
+	t.findings = slices.DeleteFunc(findings, func(f finding) bool { return f.Segment < t.first || f.Segment > t.Last.Number })
+
 	for number := t.first; number <= t.Last.Number; number++ {
 		if !described[number] || !stored[number] {
 			t.missing = append(t.missing, number)
@@ -221,19 +240,19 @@ func (r *Repository) ExpireTimelines(ctx context.Context, clusterID string, keep
 
 	for i, t := range timelines {
 		// The newest timeline stays even if archiving was turned off, but loses its segments.
-		if expireErr := t.expire(ctx, now.Add(-keep), i == len(timelines)-1, now); expireErr != nil {
+		if expireErr := t.expire(ctx, keep, i == len(timelines)-1, now); expireErr != nil {
 			err = errors.Join(err, fmt.Errorf("delete expired segments in %s: %w", t.Location(), expireErr))
 		}
 	}
 	return err
 }
 
-// expire deletes the segments that no restore to a time after windowStart needs, oldest first.
-func (t *Timeline) expire(ctx context.Context, windowStart time.Time, isNewest bool, now time.Time) error {
+// expire deletes the segments that no restore to a time within keep needs, oldest first.
+func (t *Timeline) expire(ctx context.Context, keep time.Duration, isNewest bool, now time.Time) error {
 	if held, err := t.repo.hasLiveMarker(ctx, t.dir(), holdPrefix, now); held || err != nil {
 		return err
 	}
-	firstKept, err := t.firstNeeded(ctx, windowStart)
+	firstKept, err := t.firstNeeded(ctx, keep, now)
 	if err != nil {
 		return err
 	}
@@ -255,8 +274,12 @@ func (t *Timeline) expire(ctx context.Context, windowStart time.Time, isNewest b
 			}
 		}
 	}
-	if !whole {
-		return nil
+	findings, err := t.repo.readFindings(ctx, t.dir(), objects)
+	if err == nil {
+		err = t.repo.withdrawFindings(ctx, t.dir(), findings, func(f finding) bool { return whole || f.Segment < min(firstKept, t.Last.Number) })
+	}
+	if err != nil || !whole {
+		return err
 	}
 
 	lapsed, err := t.repo.readMarkers(ctx, t.dir(), objects, holdPrefix)
@@ -266,20 +289,21 @@ func (t *Timeline) expire(ctx context.Context, windowStart time.Time, isNewest b
 	return errors.Join(t.repo.deleteMarkers(ctx, lapsed), t.repo.store.DeleteUnfinished(ctx, t.dir()), t.repo.store.Delete(ctx, t.dir()+"/"+timelineName))
 }
 
-// firstNeeded returns the oldest segment that a restore to a time after windowStart may need.
-func (t *Timeline) firstNeeded(ctx context.Context, windowStart time.Time) (int, error) {
+// firstNeeded returns the oldest segment that a restore to a time within keep may need.
+func (t *Timeline) firstNeeded(ctx context.Context, keep time.Duration, now time.Time) (int, error) {
+	windowStart := now.Add(-keep)
 	if t.Last.Until.Before(windowStart) {
 		return t.Last.Number + 1, nil
 	}
 
+	bases, err := t.bases(ctx)
+	if err != nil {
+		return 0, err
+	}
 	var base *Backup
-	for _, b := range t.Backups() {
-		if base != nil && (!b.Scheduled || !b.Taken.Before(windowStart)) { // an operator may delete a manual backup at any time
-			continue
-		}
-		if continues, err := t.continuesFrom(ctx, b); err != nil {
-			return 0, err
-		} else if continues {
+	for _, b := range bases {
+		// An operator may delete a manual backup at any time.
+		if base == nil || b.Scheduled && b.Judge(model.BackupEvidence{}).coversWindow(keep, now) {
 			base = b
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"resilver/healing/backup/store"
+	"resilver/watchdog/model"
 )
 
 // reload returns the timeline as a new listing shows it, or nil if it is gone.
@@ -72,9 +73,9 @@ func TestWindowBeginsAfterAMissingSegment(t *testing.T) {
 			oldest string
 		}{{1, "b1"}, {4, "b2"}, {8, ""}} {
 			must(t, os.Remove(h.dataPath(c.remove)))
-			w, err := h.reload().Window(t.Context())
+			w, err := h.reload().Window(t.Context(), model.BackupEvidence{})
 			must(t, err)
-			if (w.Oldest == nil) != (c.oldest == "") || w.Oldest != nil && (w.Oldest.ID != c.oldest || !w.Until.Equal(at(80))) || (w.Broken == nil) != (c.oldest == "b1") {
+			if (w.Oldest() == nil) != (c.oldest == "") || w.Oldest() != nil && (w.Oldest().ID != c.oldest || !w.Until.Equal(at(80))) || (w.Broken == nil) != (c.oldest == "b1") {
 				t.Errorf("without segment %d: %+v", c.remove, w)
 			}
 		}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -142,15 +143,50 @@ func (w *treeWriter) mkdir(name string) error {
 }
 
 // create creates a file, and calls fill to write its content. Its owner can always read and write it, and other users
-// than its group never can.
-func (w *treeWriter) create(name string, mode uint32, fill func(io.Writer) error) error {
+// than its group never can. If it is sparse or page-compressed, its blocks of zeros become holes.
+func (w *treeWriter) create(name string, mode uint32, sparse bool, fill func(io.Writer) error) error {
 	return w.inParent(name, func(parent *asuser.Dir, base string) error {
 		file, err := parent.Create(base, mode&0o660|0o600)
 		if err != nil {
 			return err
 		}
-		return errors.Join(fill(&store.Writeback{File: file}), file.Close())
+		return errors.Join(fill(&fileWriter{Writeback: store.Writeback{File: file, Sparse: sparse}, name: name}), file.Close())
 	})
+}
+
+// fileWriter writes a file of a backup, and restores the holes of MariaDB's page-compressed tables. mariadb-backup fills
+// those when it streams a clone, so the backup's file was not sparse.
+type fileWriter struct {
+	store.Writeback
+	name    string
+	started bool
+}
+
+func (w *fileWriter) Write(p []byte) (int, error) {
+	if !w.started && path.Ext(w.name) == ".ibd" && isPageCompressed(p) {
+		w.Sparse = true
+	}
+	w.started = true
+	return w.Writeback.Write(p)
+}
+
+// isPageCompressed reports whether a tablespace that begins with firstPage has MariaDB's PAGE_COMPRESSED. MySQL never sets
+// these flags.
+func isPageCompressed(firstPage []byte) bool {
+	const (
+		flagsOffset        = 54
+		fullCRC32          = 1 << 4 // selects the layout of the other flags
+		fullCRC32Algorithm = 7 << 5
+		olderCompression   = 1 << 16
+	)
+	if len(firstPage) < flagsOffset+4 {
+		return false
+	}
+	flags := binary.BigEndian.Uint32(firstPage[flagsOffset:])
+	if flags&fullCRC32 != 0 {
+		return flags&fullCRC32Algorithm != 0
+	}
+	return flags&olderCompression != 0
 }
 
 // undo removes everything that w has created.

@@ -272,8 +272,8 @@ func (b *Backup) extractTar(archive *tar.Reader, tree *treeWriter, meter *meter)
 		case len(expected) == 0 || expected[0].Path != string([]rune(name)) || expected[0].Bytes != header.Size:
 			err = damaged("%q in the archive does not match the manifest", name)
 		default:
+			err = tree.create(name, uint32(header.Mode), expected[0].Sparse, func(file io.Writer) error { return meter.copy(file, archive, header.Size) })
 			expected = expected[1:]
-			err = tree.create(name, uint32(header.Mode), func(file io.Writer) error { return meter.copy(file, archive, header.Size) })
 		}
 		if err != nil {
 			return full, err
@@ -289,7 +289,7 @@ func (b *Backup) copyDirectory(tree *treeWriter, meter *meter) error {
 		}
 		return e.read(func(source io.Reader) error {
 			hashed := &hashingReader{from: source, sum: sha256.New()}
-			err := tree.create(e.path, e.Mode, func(file io.Writer) error { return meter.copy(file, hashed, e.Size) })
+			err := tree.create(e.path, e.Mode, e.IsSparse(), func(file io.Writer) error { return meter.copy(file, hashed, e.Size) })
 			if err == nil && hashed.checksum() != checksum {
 				return damaged("the SHA-256 of %s is %s instead of %s", e.path, hashed.checksum(), checksum)
 			}

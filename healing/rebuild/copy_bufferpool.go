@@ -17,7 +17,7 @@ const bufferPoolGrace = 3 * time.Second
 //
 // The dump is only an optimisation, so failures are logged and the rebuild continues.
 func (r *Rebuild) fetchBufferPoolDump(ctx context.Context) (finish func()) {
-	if r.opts.BufferPoolDump == nil || r.journal.Record.IsDrill() {
+	if r.opts.BufferPoolDump == nil || !r.kind().ChangesServer() {
 		return func() {}
 	}
 	name, err := bufferpool.Filename(r.journal.Paths)

@@ -112,7 +112,7 @@ func (r *Rebuild) checksumClone(ctx context.Context, db *mysql.Server) error {
 		Primary:  r.journal.Primary,
 		Mode:     r.opts.Checksum,
 		First:    r.namedInApplierError,
-		Replaces: !r.journal.Record.IsDrill(),
+		Replaces: r.kind().ChangesServer(),
 	}
 	if r.opts.Checksum == ChecksumSample {
 		clone.Sample = r.opts.Sample

@@ -89,7 +89,7 @@ const maxInterruptions = 3
 // clones of this node have been interrupted. donorErr is the error that the donor sent, or nil.
 func (r *Rebuild) wasInterrupted(err error, donorErr *transfer.DonorError) bool {
 	// A drill (test rebuild) must fail on an overrun, to reveal that the donor's redo log is too small.
-	overrun := donorErr != nil && method.IsRedoOverrun(donorErr.Text) && !r.journal.Record.IsDrill()
+	overrun := donorErr != nil && method.IsRedoOverrun(donorErr.Text) && r.kind().ChangesServer()
 	endedByDonor := donorErr != nil && donorErr.Blameless
 	if !overrun && !endedByDonor && !errors.Is(err, transfer.ErrConnectionLost) {
 		return false
@@ -113,7 +113,7 @@ func (r *Rebuild) wasInterrupted(err error, donorErr *transfer.DonorError) bool 
 // cancelOnDonorRepair returns a child of ctx that is cancelled when the donor turns out to have wrong rows that need a
 // repair. The clone is then discarded. The attempt does not count towards the limit on this node's rebuild attempts.
 func (r *Rebuild) cancelOnDonorRepair(ctx context.Context) (_ context.Context, stop func()) {
-	if r.journal.Record.IsDrill() || r.journal.Record.Donor == "" {
+	if !r.kind().ChangesServer() || r.journal.Record.Donor == "" {
 		return ctx, func() {} // for a drill (test rebuild), cancelOnDrillBlocker watches the donor
 	}
 

@@ -31,7 +31,7 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 		return err
 	}
 	facts := r.facts
-	onlyIfBroken := !r.journal.Record.IsDrill() && !r.continuesIfReplicating()
+	onlyIfBroken := r.kind().ChangesServer() && !r.continuesIfReplicating()
 	if onlyIfBroken && facts.Down == nil && facts.Self.BothThreadsRunning() {
 		return outcomef(errCancelled, policy.ReasonReplicationResumed)
 	}

@@ -45,7 +45,7 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 			return err
 		}
 	}
-	if r.journal.Record.Trigger == state.TriggerBackup {
+	if r.kind() == state.KindBackup {
 		opts.AllowNonInnoDB, opts.Inspect = true, r.findOmittedRows
 	}
 	var loginErr error
@@ -60,7 +60,7 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 	if err := r.stageTablespaces(result.ExternalTablespaces, links); err != nil {
 		return err
 	}
-	if r.journal.Record.Trigger != state.TriggerBackup { // a backup stays in one directory
+	if r.kind() != state.KindBackup { // a backup stays in one directory
 		if err := r.stageExternalFiles(); err != nil {
 			return err
 		}
@@ -87,7 +87,7 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 	if err := r.checkGTIDReuse(r.journal.Dataless.GTIDs); err != nil {
 		return err
 	}
-	if r.journal.Record.IsDrill() {
+	if !r.kind().ChangesServer() {
 		return nil // a drill or backup; without FinishedAt, its clone cannot be swapped in
 	}
 

@@ -38,7 +38,7 @@
 //
 //	repair.go     step repair: fix single rows, which may make the clone unnecessary
 //	drill.go      the copy job only; the clone is discarded
-//	backup.go     step keep: a drill that saves its clone
+//	backup.go     step keep: a backup saves its clone
 //	rollback.go   swap the previous datadir back in
 //	restore.go    swap a backup in and become the primary; restore_promote.go has the steps fence and verify
 //	wipe.go       step wipe: remove the live data before cloning

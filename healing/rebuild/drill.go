@@ -36,10 +36,7 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 	ticker := time.NewTicker(drillPollInterval)
 	defer ticker.Stop()
 	var blockedSince time.Time
-	name := "drill"
-	if r.journal.Record.IsRestoreTest() {
-		name = "restore test"
-	}
+	kind := r.kind()
 	for {
 		select {
 		case <-ctx.Done():
@@ -48,13 +45,13 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 		}
 
 		view := r.opts.Cluster.View()
-		if r.journal.Record.IsRestoreTest() {
+		if kind.Yielding() == state.YieldsToRebuildsAndBackups {
 			if work := policy.RestoreTestYields(view, r.opts.Leases.State(), time.Now()); work != "" {
-				cancel(outcomef(errCancelled, "%s cancelled for higher-priority work: %s", name, work))
+				cancel(outcomef(errCancelled, "%s cancelled for higher-priority work: %s", kind, work))
 				return
 			}
 		}
-		blocker := policy.DrillBlocker(view, r.opts.Policy().MaxReportAge, r.journal.Record.Trigger == state.TriggerBackup)
+		blocker := policy.YieldReason(kind, view, r.opts.Policy().MaxReportAge)
 		if r.isUploading() { // it holds no lease, so only this node's own rebuild has to wait for it
 			blocker = ""
 			if view.NeedsClone(view.Self) {
@@ -72,7 +69,7 @@ func (r *Rebuild) watchDrillBlockers(ctx context.Context, cancel context.CancelC
 			blockedSince = time.Now()
 		case time.Since(blockedSince) >= drillBlockerGrace:
 			r.log.Info("cancelling the drill for higher-priority work", "reason", blocker)
-			cancel(outcomef(errCancelled, "%s cancelled for higher-priority work: %s", name, blocker))
+			cancel(outcomef(errCancelled, "%s cancelled for higher-priority work: %s", kind, blocker))
 			return
 		}
 	}

@@ -56,7 +56,7 @@ func (r *Rebuild) settle() (done bool) {
 	// Files that cannot be removed, as on a failed disk, must not block the lease. Cleanup therefore gets one
 	// attempt before the release, and as many as it needs afterwards.
 	beforeRelease := r.tryCleanUp
-	if r.journal.Record.IsDrill() {
+	if !r.kind().ChangesServer() {
 		beforeRelease = r.tryReleaseResources // another node's rebuild must not wait while a whole clone is deleted
 	}
 	if !r.runUntilDone(beforeRelease, r.releaseLease) {

@@ -213,12 +213,10 @@ func (r *Rebuild) request() policy.RebuildRequest {
 		restore = &r.journal.Restore.Backup
 	}
 	return policy.RebuildRequest{
+		Kind:      r.kind(),
 		Restore:   restore,
 		Manual:    r.journal.Manual,
-		Drill:     r.journal.Record.IsDrill(),
-		Rollback:  r.journal.Record.IsRollback(),
 		WipeFirst: r.journal.Wiping(),
-		Provision: r.journal.Provision,
 		Rejoin:    r.journal.Rejoin,
 		Archive:   r.journal.ArchiveErrant,
 		From:      r.journal.Record.Donor,
@@ -227,7 +225,6 @@ func (r *Rebuild) request() policy.RebuildRequest {
 
 		AfterRoleChange: r.journal.NewPrimaryAddress != "",
 		BackupTo:        r.journal.BackupDir.Path,
-		BackupToStore:   r.journal.Record.Store != nil,
 	}
 }
 

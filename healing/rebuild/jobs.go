@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/healing/backup"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/model"
@@ -59,21 +60,20 @@ var (
 // and normally makes the clone. The sequence critical then changes the live server, and cannot be cancelled. It is nil
 // for drills (test rebuilds) and backups.
 func (r *Rebuild) jobs() (cancellable, critical job) {
-	rec := &r.journal.Record
-	switch {
-	case rec.Trigger == state.TriggerBackup:
+	switch kind := r.kind(); {
+	case kind == state.KindBackup:
 		return append(cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), r.keepStep()), nil
 
-	case rec.IsRestoreTest():
+	case kind == state.KindRestoreTest:
 		return r.stageBackupJob(), nil
 
-	case rec.IsDrill(): // the live data stays, so nothing needs saving
+	case kind == state.KindDrill: // the live data stays, so nothing needs saving
 		return cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil
 
-	case rec.IsRestore():
+	case kind == state.KindRestore:
 		return r.restoreJobs()
 
-	case rec.IsRollback(): // no attach step: the old datadir has its own replication configuration
+	case kind == state.KindRollback: // no attach step: the old datadir has its own replication configuration
 		return cancellableJob.before(state.StepQuarantine).with(state.StepPreflight, (*Rebuild).preflightRollback),
 			swapJob.before(state.StepAttach).with(state.StepStart, (*Rebuild).startRolledBack)
 
@@ -154,7 +154,7 @@ func (r *Rebuild) Run() (ended bool) {
 func (r *Rebuild) runCancellableJob() error {
 	defer r.releaseSegments()
 	ctx := r.ctx
-	if r.journal.Record.IsDrill() {
+	if r.kind().Yielding() != state.YieldsNever {
 		var stop func()
 		ctx, stop = r.cancelOnDrillBlocker(ctx)
 		defer stop()
@@ -162,7 +162,13 @@ func (r *Rebuild) runCancellableJob() error {
 
 	began := time.Now()
 	steps, _ := r.jobs()
+	if r.kind() == state.KindRestoreTest {
+		return r.runRestoreTest(ctx, steps)
+	}
 	err := r.runSteps(ctx, steps)
+	if storeErr := backup.RecordDamage(ctx, r.restoring, err); storeErr != nil {
+		r.log.Warn("cannot record the damage in the store", "error", storeErr)
+	}
 	if errors.Is(err, errNeedsClone) && ctx.Err() == nil {
 		err = r.fallBackToClone(err)
 		if err == nil {

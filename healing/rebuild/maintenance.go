@@ -12,7 +12,7 @@ import (
 // needs no recovery, because an unfinished clone is discarded. For drills (test rebuilds) and backups it returns the
 // zero value: their clones never go into service on this host, and keep the donor's accounts.
 func (r *Rebuild) maintenanceLogin() (mysql.MaintenanceLogin, error) {
-	if r.journal.Record.IsDrill() { // also true for a backup
+	if !r.kind().ChangesServer() {
 		return mysql.MaintenanceLogin{}, nil
 	}
 	return r.opts.MaintenanceLogin()

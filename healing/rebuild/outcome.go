@@ -29,7 +29,7 @@ func (r *Rebuild) recordOutcome(err error) {
 	}
 
 	rec := r.journal.Record
-	if rec.IsDrill() && !rec.IsRestoreTest() && rec.Outcome == model.Failed && !r.journal.At(state.StepKeep) {
+	if rec.TestsCloning() && rec.Outcome == model.Failed && !r.journal.At(state.StepKeep) {
 		r.log.Warn("drill failed: a rebuild of this node would currently fail", "error", rec.Error, "step", r.journal.Step)
 	}
 	r.log.Info("rebuild ended", "trigger", rec.Trigger, "outcome", rec.Outcome, "error", rec.Error, "step", r.journal.Step)
@@ -52,13 +52,13 @@ func (r *Rebuild) completeRecord(err error) {
 	}
 
 	// After a donor fault the live server is untouched, so the next donor can be tried immediately.
-	tryNextDonor := rec.DonorFault != "" && (!rec.IsDrill() || rec.DonorFaultTransient)
+	tryNextDonor := rec.DonorFault != "" && (r.kind().ChangesServer() || rec.DonorFaultTransient)
 	r.interrupted = partitioned || (errors.Is(err, errInterrupted) && !errors.Is(err, errCancelled))
 	if tryNextDonor || r.interrupted {
 		rec.Outcome = model.Cancelled
 	}
 	switch {
-	case rec.IsDrill() && rec.Outcome == model.Healed:
+	case !r.kind().ChangesServer() && rec.Outcome == model.Healed:
 		rec.Outcome = model.Passed
 	case rec.IsRestoreTest() && leavesUntested(err):
 		rec.Outcome = model.Cancelled

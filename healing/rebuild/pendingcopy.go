@@ -101,7 +101,7 @@ func (r *Rebuild) EvaluatePending(ctx context.Context, req policy.RebuildRequest
 // conflictsWithPending reports whether req cannot be satisfied by swapping in this rebuild's finished clone, because
 // req asks for another operation, donor or clone method.
 func (r *Rebuild) conflictsWithPending(req policy.RebuildRequest) bool {
-	otherOperation := req.Drill || req.Rollback || req.WipeFirst || (req.Provision && !r.journal.Provision)
+	otherOperation := req.WipeFirst || req.Kind != state.KindRebuild && req.Kind != r.kind()
 	otherDonor := req.From != "" && req.From != r.journal.Record.Donor
 	otherMethod := req.Method != "" && req.Method != r.journal.Record.Method
 	return otherOperation || otherDonor || otherMethod

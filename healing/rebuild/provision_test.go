@@ -91,13 +91,11 @@ func TestProvisioningDetectsClusterChangesBeforeTheSwap(t *testing.T) {
 
 func TestProvisioningIsManualAndExcludesWiping(t *testing.T) {
 	for _, o := range []watchdog.RebuildPlan{
-		{Trigger: state.TriggerAuto, RebuildRequest: policy.RebuildRequest{Provision: true}},
-		{Trigger: state.TriggerDrill, RebuildRequest: policy.RebuildRequest{Provision: true}},
-		{Trigger: state.TriggerRollback, RebuildRequest: policy.RebuildRequest{Provision: true}},
-		{Trigger: state.TriggerManual, RebuildRequest: policy.RebuildRequest{Provision: true, WipeFirst: true}},
+		{RebuildRequest: policy.RebuildRequest{Kind: state.KindProvision}},
+		{RebuildRequest: policy.RebuildRequest{Kind: state.KindProvision, Manual: true, WipeFirst: true}},
 	} {
 		if _, err := New(&Options{}, nil, o); err == nil {
-			t.Errorf("%s: %v", o.Trigger, err)
+			t.Errorf("%+v is accepted", o.RebuildRequest)
 		}
 	}
 }

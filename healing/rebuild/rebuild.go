@@ -67,6 +67,7 @@ type Rebuild struct {
 	rate         rateMeter
 	uploaded     uploadProgress
 	replayed     replayProgress
+	tested       model.TestedPeriod
 	omitted      omittedRows // known after the test-start of a backup
 }
 
@@ -94,9 +95,11 @@ type jobState struct {
 	// scannedCopies are the directories to rename before the live server stops; see [Rebuild.hideScannedCopies].
 	scannedCopies []string
 
-	// Used by a point-in-time restore and a restore test.
+	// Used by a restore and a restore test.
+	restoring      *backup.Backup
 	archived       *backup.Recovery
-	endSegmentHold func() // nil unless the segments are held; may be called repeatedly
+	unpacked       backup.Manifest // from inside the archive, without Files
+	endSegmentHold func()          // nil unless the segments are held; may be called repeatedly
 
 	// Used by the swap job.
 	unnecessary        bool                // see [policy.Recheck.Unnecessary]
@@ -110,9 +113,10 @@ type jobState struct {
 
 // New creates the rebuild that plan describes, without starting it.
 func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (*Rebuild, error) {
-	manualOnly := plan.WipeFirst || plan.Provision
-	conflicting := plan.WipeFirst && plan.Provision
-	if conflicting || (manualOnly && plan.Trigger != state.TriggerManual) {
+	provision := plan.Kind == state.KindProvision
+	manualOnly := plan.WipeFirst || provision
+	conflicting := plan.WipeFirst && plan.Kind != state.KindRebuild
+	if conflicting || (manualOnly && !plan.Manual) {
 		return nil, errors.New("wipe-first and provision require a manual rebuild and cannot be combined")
 	}
 
@@ -125,7 +129,7 @@ func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (
 	r.journal.Record = model.Record{
 		ID:      model.NewID(time.Now()),
 		Node:    opts.Node,
-		Trigger: plan.Trigger,
+		Trigger: plan.Trigger(),
 		By:      plan.By,
 		Cause:   plan.Cause,
 		Donor:   plan.Decision.Donor,
@@ -137,7 +141,7 @@ func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (
 		Manual:        plan.Manual,
 		Override:      plan.Override,
 		WipeFirst:     plan.WipeFirst,
-		Provision:     plan.Provision,
+		Provision:     provision,
 		Rejoin:        plan.Rejoin,
 		ArchiveErrant: plan.Archive,
 	}
@@ -148,14 +152,14 @@ func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (
 	if plan.Restore != nil {
 		r.journal.Restore = &journal.Restore{Ref: plan.BackupRef, Backup: *plan.Restore}
 	}
-	if plan.Restore != nil && !plan.Drill {
+	if plan.Kind == state.KindRestore {
 		r.journal.Record.Backup = plan.Restore.Location
 	}
 	if plan.Decision.Flashback {
 		r.journal.Flashback = &journal.Flashback{}
 	}
-	if plan.BackupDir != "" {
-		dir, err := datadir.ResolveBackupDir(plan.BackupDir, []string{plan.BackupDir})
+	if plan.BackupTo != "" {
+		dir, err := datadir.ResolveBackupDir(plan.BackupTo, []string{plan.BackupTo})
 		if err != nil {
 			return nil, fmt.Errorf("inspect the backup directory: %w", err)
 		}
@@ -166,6 +170,11 @@ func New(opts *Options, checker *preflight.Checker, plan watchdog.RebuildPlan) (
 
 // Record returns the history entry of a rebuild that has ended. While it runs, use [Rebuild.CurrentRecord].
 func (r *Rebuild) Record() model.Record { return r.journal.Record }
+
+// kind returns the kind of operation. It comes from the journal, so that it is also known after a crash.
+func (r *Rebuild) kind() state.Kind {
+	return state.KindOf(r.journal.Record.Trigger, r.journal.Provision)
+}
 
 // ID returns the rebuild's identifier.
 func (r *Rebuild) ID() string { return r.journal.Record.ID }
@@ -273,7 +282,7 @@ func (r *Rebuild) commit() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.journal.Record.IsDrill() {
+	if !r.kind().ChangesServer() {
 		return errDrillNeverSwaps
 	}
 	if err := context.Cause(r.ctx); err != nil {

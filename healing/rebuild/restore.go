@@ -11,6 +11,7 @@ import (
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
@@ -26,7 +27,7 @@ func (r *Rebuild) restoreJobs() (cancellable, critical job) {
 	return append(r.stageBackupJob(), fence), swapJob.without(state.StepAttach).with(state.StepVerify, (*Rebuild).promoteRestored)
 }
 
-// stageBackupJob returns the steps that make test-started data from a backup. They are all that a restore test does.
+// stageBackupJob returns the steps that make test-started data from a backup. A restore test runs only these.
 func (r *Rebuild) stageBackupJob() job {
 	steps := cancellableJob.without(state.StepPrepare).
 		with(state.StepPreflight, (*Rebuild).preflightRestore).
@@ -65,6 +66,7 @@ func (r *Rebuild) unpackBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.restoring = b
 	if release, err := b.HoldWhileRestoring(ctx); err == nil {
 		defer release()
 	} else {
@@ -87,6 +89,8 @@ func (r *Rebuild) unpackBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.unpacked, r.unpacked.Files = manifest, nil
+	r.warnOfSettings(ctx)
 	return r.updateJournal(func(j *journal.Journal) {
 		j.Record.Bytes = manifest.Bytes
 		j.DonorPosition = &journal.DonorPosition{}
@@ -102,7 +106,7 @@ func (r *Rebuild) findBackup(ctx context.Context) (*backup.Backup, error) {
 	if err := r.planReplay(ctx); err != nil {
 		return nil, err
 	}
-	return r.archived.Backup, nil
+	return r.archived.Backup.Backup, nil
 }
 
 // adaptToRestore changes the options of a test-start, so that it makes the backup's data fit for this cluster. The data
@@ -187,6 +191,9 @@ func (r *Rebuild) restoreSummary() string {
 	}
 	if incomplete := restore.Backup.Incomplete; incomplete != nil {
 		data += ", without the rows of " + incomplete.String()
+	}
+	if faults := restore.Backup.Faults; faults.Has(model.FaultDrift) {
+		data += " (" + faults.String() + ")"
 	}
 	return fmt.Sprintf("the cluster went back to %s; %s keeps its data from before as an old datadir until you delete it", data, restore.Keeper)
 }

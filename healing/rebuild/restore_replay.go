@@ -9,12 +9,10 @@ import (
 	"resilver/healing/backup"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
-	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// A point-in-time restore applies archived transactions to the unpacked backup, before its test-start. A restore test
-// does the same, and then discards the data.
+// A point-in-time restore applies archived transactions to the unpacked backup, before its test-start.
 
 // replayProgress says how far the replay step is.
 type replayProgress struct {
@@ -70,14 +68,17 @@ func (r *Rebuild) replay(ctx context.Context) error {
 	report(func(p *replayProgress) { p.segments = int64(r.archived.Segments()) })
 
 	restore := r.journal.Restore
-	result, err := sandbox.ReplayOnClone(ctx, r.sandboxOptions(), r.journal.Staged.Path, sandbox.Replay{
+	result, err := r.runReplay(ctx, sandbox.Replay{
+		Settings:   r.unpacked.Settings,
 		Executed:   restore.Backup.Executed,
 		Events:     restore.Events,
 		Incomplete: restore.Backup.Incomplete.Names(),
 		Source:     r.archived.Source(func(read, _ int64) { report(func(p *replayProgress) { p.segmentsRead = read }) }),
 		Progress:   func(applied int) { report(func(p *replayProgress) { p.applied = applied }) },
 	})
-	if err != nil {
+	if _, rejected := errors.AsType[*sandbox.RejectedError](err); rejected {
+		return err
+	} else if err != nil {
 		return r.explainTestStartError(ctx, err)
 	}
 
@@ -86,6 +87,30 @@ func (r *Rebuild) replay(ctx context.Context) error {
 		j.Restore.Events = result.Events
 		j.Restore.Replayed = &journal.Replayed{Executed: result.Executed, Transactions: result.Transactions, PreparedXA: result.PreparedXA}
 	})
+}
+
+// runReplay runs the replay's temporary mysqld. A restore test uses none of this node's options, because they would hide
+// what the backup lacks.
+func (r *Rebuild) runReplay(ctx context.Context, replay sandbox.Replay) (sandbox.ReplayResult, error) {
+	if r.journal.Record.IsRestoreTest() {
+		return sandbox.ReplayAsOnBareHost(ctx, r.sandboxOptions(), r.unpacked.MysqldOptions(), r.journal.Staged.Path, replay)
+	}
+	return sandbox.ReplayOnClone(ctx, r.sandboxOptions(), r.journal.Staged.Path, replay)
+}
+
+// warnOfSettings logs the settings that the unpacked backup lacks, and those that this node's server does not share.
+func (r *Rebuild) warnOfSettings(ctx context.Context) {
+	if warning := r.unpacked.SettingsWarning(); warning != "" {
+		r.log.Warn("the backup lacks settings", "detail", warning)
+	}
+	if r.unpacked.Settings == nil {
+		return
+	}
+	if own, err := r.opts.Server.DataSettings(ctx); err == nil {
+		if names := r.unpacked.Settings.Differences(own); len(names) > 0 {
+			r.log.Warn("this node's mysqld has other settings than the backup's primary, so the same queries can give other results", "settings", names)
+		}
+	}
 }
 
 // replaySummary describes the data after the replay step, to follow "went back to".
@@ -99,21 +124,4 @@ func replaySummary(restore *journal.Restore) string {
 		text += fmt.Sprintf("; prepared XA transactions (%d) keep their locks until you commit them or roll them back: see XA RECOVER", prepared)
 	}
 	return text
-}
-
-// testRun returns what a restore test has covered, for its history entry. The caller must hold r.mu.
-func (r *Rebuild) testRun() *model.TestRun {
-	restore := r.journal.Restore
-	run := &model.TestRun{CancelledBy: r.journal.CancelledBy}
-	run.Backup, run.From, run.Until = restore.Backup.ID, restore.Backup.Taken, restore.Reached
-	if restore.Replayed != nil {
-		run.Transactions = restore.Replayed.Transactions
-	}
-	return run
-}
-
-// leavesUntested reports whether a restore test that ended with err says nothing about the archive: this node lacks a
-// key, or the backup has expired since the test was planned.
-func leavesUntested(err error) bool {
-	return errors.Is(err, backup.ErrIdentity) || errors.Is(err, backup.ErrNotFound) || errors.Is(err, backup.ErrUnreachable)
 }

@@ -257,7 +257,7 @@ func TestWipeStepPrecedesStageUntilItIsDone(t *testing.T) {
 		t.Errorf("steps %v", got)
 	}
 	for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill, state.TriggerBackup, state.TriggerRollback} {
-		if _, err := New(&Options{}, nil, watchdog.RebuildPlan{Trigger: trigger, RebuildRequest: policy.RebuildRequest{WipeFirst: true}}); err == nil {
+		if _, err := New(&Options{}, nil, watchdog.RebuildPlan{RebuildRequest: policy.RebuildRequest{Kind: state.KindOf(trigger, false), Manual: trigger != state.TriggerAuto, WipeFirst: true}}); err == nil {
 			t.Errorf("%s may wipe", trigger)
 		}
 	}

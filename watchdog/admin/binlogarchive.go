@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/config/quote"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -24,13 +23,7 @@ type ArchiveStatus struct {
 	Gap *model.ArchiveGap `json:"gap" api:"public"`
 	// Test is the last restore test that has ended.
 	Test    *model.RestoreTest `json:"test" api:"public"`
-	Notices []ArchiveNotice    `json:"notices" api:"always,public"`
-}
-
-// ArchiveNotice is something that an operator should know about the binary log archive.
-type ArchiveNotice struct {
-	Title string `json:"title" api:"public"`
-	Text  string `json:"text" api:"status"`
+	Notices []BackupNotice     `json:"notices" api:"always,public"`
 }
 
 // NewArchiveStatus returns the status of the binary log archive, or nil if no node has backup.archive_binlogs.
@@ -41,16 +34,17 @@ func NewArchiveStatus(cluster model.ConsensusState, now time.Time) *ArchiveStatu
 	}
 
 	s := &ArchiveStatus{Timeline: report.Timeline, From: report.From, Until: report.Until, Stuck: cluster.ArchiveStuck(now), Test: cluster.Backups.Test}
+	if cluster.Backups.HasNoGoodBackup() { // the primary has not reported that yet, or cannot read the store
+		s.From = state.Stamp{}
+	}
 	if gap := report.Gap; gap != nil && (s.From.IsZero() || now.Sub(gap.Time.Time) < gapShownFor) {
 		s.Gap = gap
 	}
-	s.Summary = "binary logs: " + s.describeWindow(now) + "; " + s.describeTest(cluster, now)
+	// A test of an earlier window says nothing about this one.
+	tested := s.Test != nil && !s.From.IsZero() && !s.Test.Until.Before(s.From.Time)
+	s.Summary = "binary logs: " + s.describeWindow(now) + "; " + describeTest(cluster, tested, now)
 
-	add := func(title, text string) {
-		if text != "" {
-			s.Notices = append(s.Notices, ArchiveNotice{title, text})
-		}
-	}
+	add := func(title, text string) { s.Notices = withNotice(s.Notices, title, text) }
 	if problem := whyNotArchiving(cluster, report); s.Stuck && problem == "" {
 		add("STUCK", "the primary does not report on the archive. Fix: restore the primary and its sidecar")
 	} else if s.Stuck {
@@ -61,13 +55,6 @@ func NewArchiveStatus(cluster model.ConsensusState, now time.Time) *ArchiveStatu
 	if s.Gap != nil {
 		add("GAP", fmt.Sprintf("at %s UTC: %s. Fix: run `resilver backup list` to see what can be restored",
 			s.Gap.Time.UTC().Format(time.DateTime), s.Gap.Reason))
-	}
-	if s.TestFailed() {
-		add("RESTORE TEST FAILED", fmt.Sprintf("on %s: %s. Fix: see `resilver history %s`; after a fix, run `resilver backup test --follow` on a replica",
-			s.Test.Node, s.Test.Reason, quote.Shell(s.Test.ID)))
-	}
-	if cluster.RunningRestoreTest() == nil {
-		add("not tested", cluster.RestoreTestBlockers())
 	}
 	add("warning", report.Caveat)
 	return s
@@ -85,21 +72,11 @@ func (s *ArchiveStatus) describeWindow(now time.Time) string {
 	case s.Until.IsZero():
 		return "nothing is archived yet"
 	case s.From.IsZero():
-		return fmt.Sprintf("timeline %d is not restorable until it has a backup, and the archive has caught up with that", s.Timeline)
+		return fmt.Sprintf("timeline %d is not restorable until it has a good backup, and the archive has caught up with that", s.Timeline)
 	}
 	// Only whole seconds can be targets.
 	from := s.From.Add(time.Second - 1).Truncate(time.Second)
 	return fmt.Sprintf("restorable from %s to %s UTC (%s ago)", from.Format(time.DateTime), s.Until.Format(time.DateTime), ageText(s.Until, now))
-}
-
-func (s *ArchiveStatus) describeTest(cluster model.ConsensusState, now time.Time) string {
-	switch running := cluster.RunningRestoreTest(); {
-	case running != nil:
-		return running.Node + " is running a restore test"
-	case s.Test == nil, s.Test.Outcome == model.Passed && (s.From.IsZero() || s.Test.Until.Before(s.From.Time)):
-		return "not tested" // a test of an earlier window says nothing about this one
-	}
-	return fmt.Sprintf("the last restore test %s %s ago", s.Test.Outcome, ageText(s.Test.Time, now))
 }
 
 func ageText(t state.Stamp, now time.Time) string {
@@ -109,10 +86,11 @@ func ageText(t state.Stamp, now time.Time) string {
 // IsStuck reports whether the archive has not advanced for too long. s may be nil.
 func (s *ArchiveStatus) IsStuck() bool { return s != nil && s.Stuck }
 
+// HasNoWindow reports whether the archive has no good backup to replay from. s may be nil.
+func (s *ArchiveStatus) HasNoWindow() bool { return s != nil && s.From.IsZero() }
+
 // HasOpenGap reports whether the archive has had no restorable window since its last gap. s may be nil.
-func (s *ArchiveStatus) HasOpenGap() bool { return s != nil && s.Gap != nil && s.From.IsZero() }
+func (s *ArchiveStatus) HasOpenGap() bool { return s.HasNoWindow() && s.Gap != nil }
 
 // TestFailed reports whether the last restore test has failed. s may be nil.
-func (s *ArchiveStatus) TestFailed() bool {
-	return s != nil && s.Test != nil && s.Test.Outcome == model.Failed
-}
+func (s *ArchiveStatus) TestFailed() bool { return s != nil && s.Test.HasFailed() }

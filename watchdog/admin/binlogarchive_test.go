@@ -39,7 +39,21 @@ func TestArchiveStatus(t *testing.T) {
 			change: func(b *model.Backups) {
 				b.Archive.From, b.Archive.Gap = state.Stamp{}, &model.ArchiveGap{Time: ago(48 * time.Hour)}
 			},
-			summary: "not restorable until it has a backup", notices: []string{"GAP"}, degraded: true,
+			summary: "not restorable until it has a good backup", notices: []string{"GAP"}, degraded: true,
+		},
+		"no backup to replay from": {
+			change:  func(b *model.Backups) { b.Archive.From = state.Stamp{} },
+			summary: "not restorable", degraded: true,
+		},
+		"no good backup": {
+			change:  func(b *model.Backups) { b.Newest.Faults = model.BackupFaults{{Kind: model.FaultDrift}} },
+			notices: []string{"NO GOOD BACKUP"}, degraded: true,
+		},
+		"an overdue test": {
+			change: func(b *model.Backups) {
+				b.TestSchedules = map[string]model.TestSchedule{"db2": {Cron: "@weekly", Due: ago(25 * time.Hour)}}
+			},
+			notices: []string{"RESTORE TEST OVERDUE"}, degraded: true,
 		},
 		"a recent gap": {
 			change:  func(b *model.Backups) { b.Archive.Gap = &model.ArchiveGap{Time: ago(time.Hour)} },
@@ -60,17 +74,18 @@ func TestArchiveStatus(t *testing.T) {
 		},
 	} {
 		cluster := model.ConsensusState{Members: []string{"db1", "db2"}, Primary: &state.PrimaryRecord{Node: "db1"}, Backups: model.Backups{
+			Newest:    &model.StoredBackup{ID: "b1"},
 			Archivers: map[string]state.Stamp{"db1": ago(100 * time.Hour), "db2": ago(100 * time.Hour)},
 			Archive:   &model.BinlogArchive{Timeline: 1, Interval: time.Minute, From: ago(24 * time.Hour), Until: ago(30 * time.Second)},
 		}}
 		c.change(&cluster.Backups)
 
-		s := NewArchiveStatus(cluster, now)
+		s, backups := NewArchiveStatus(cluster, now), NewBackupStatus(cluster, state.View{}, time.Minute, now)
 		var titles []string
-		for _, notice := range s.Notices {
+		for _, notice := range slices.Concat(s.Notices, backups.Notices) {
 			titles = append(titles, notice.Title)
 		}
-		degraded := len((&Status{BinlogArchive: s}).problems()) > len(new(Status).problems())
+		degraded := len((&Status{BinlogArchive: s, Backups: backups}).problems()) > len(new(Status).problems())
 		if !strings.Contains(s.Summary, c.summary) || !slices.Equal(titles, c.notices) || degraded != c.degraded {
 			t.Errorf("%s: degraded %t, %+v", name, degraded, s)
 		}

@@ -69,7 +69,7 @@ func recoveryStep(change state.RoleChange, history []model.Record) string {
 		if r.Archive != nil {
 			return fmt.Sprintf("review the archived transactions in %s on %s, and replay them on the primary", r.Archive.Path, change.From)
 		}
-		if r.ReplacesData() && r.Outcome == model.Healed {
+		if r.Kind().ReplacesData() && r.Outcome == model.Healed {
 			return checkApplication
 		}
 	}

@@ -65,6 +65,8 @@ func TestPublicStringsAreAllowListed(t *testing.T) {
 	if got, want := visiblePaths(t, PublicJSON(s)), slices.Sorted(strings.FieldsSeq(conditions+`
 		Arbiters.Address Arbiters.Health Arbiters.Hint Arbiters.Name Arbiters.Plain
 		Backups.Failure.ID Backups.Failure.Node Backups.Fix Backups.Newest.ID Backups.Newest.Node Backups.Running Backups.Summary
+		Backups.Newest.Faults.Kind Backups.Notices.Title Backups.Test.ID Backups.Test.Node Backups.Test.Outcome Backups.Test.Backup
+		Backups.Test.FirstBackup BinlogArchive.Test.FirstBackup
 		BinlogArchive.Notices.Title BinlogArchive.Summary
 		BinlogArchive.Test.ID BinlogArchive.Test.Node BinlogArchive.Test.Outcome BinlogArchive.Test.Backup
 		Certificates.Fix Certificates.Kind Certificates.Nodes Certificates.Text
@@ -88,7 +90,7 @@ func TestPublicStringsAreAllowListed(t *testing.T) {
 		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Checksum.Mode Checksum.Position Checksum.Primary Donor
 		Failover.AckedBy Failover.DataLoss Failover.CauseMessage Failover.From Failover.DataLossMessage Failover.MissingGTIDs
 		Guards.Hint Guards.ID Guards.Verdict Guards.Want SchemaCheck.Primary ID KeptDatadir Method Node ExtraRows.File Outcome Repaired.File Repaired.Replicas Repaired.From Repaired.Unlogged
-		Steps.Name Test.Backup Test.CancelledBy Trigger`)); !slices.Equal(got, want) {
+		Steps.Name Test.Backup Test.FirstBackup Test.CancelledBy Trigger`)); !slices.Equal(got, want) {
 		t.Errorf("the open history has\n%s\nwant\n%s", got, want)
 	}
 }

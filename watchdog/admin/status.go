@@ -75,6 +75,8 @@ type Status struct {
 	RecentFailovers []RecentFailover `json:"recent_failovers" api:"always,public"`
 	// Backups describes the backups in backup.store; absent if there is neither a backup nor a schedule.
 	Backups *BackupStatus `json:"backups,omitempty" api:"public"`
+	// BackupDifferences are the backup keys on which the data nodes disagree; absent if there are none.
+	BackupDifferences []BackupDifference `json:"backup_differences,omitempty"`
 	// BinlogArchive is absent unless backup.archive_binlogs is set.
 	BinlogArchive *ArchiveStatus `json:"binlog_archive,omitempty" api:"public"`
 	// Retry is set if the last clone that an operator requested on this node was interrupted.

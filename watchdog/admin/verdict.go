@@ -121,12 +121,19 @@ func (s *Status) problems() []string {
 	add(s.Failover != nil && !s.Failover.Ready, "failover is not ready")
 	add(s.Breaker.Open, "the circuit breaker is open")
 	add(len(s.Pauses) > 0, "automatic recovery is paused for "+s.pausedNodes())
+	add(s.Backups.HasNoneGood(), "no good backup is left")
 	add(s.Backups.IsFailing(), "the last backup failed")
 	add(s.Backups.IsIncomplete(), "the newest backup is incomplete")
 	add(s.Backups.IsOverdue(), "a backup is overdue")
+	add(s.Backups.IsBlocked(), "no replica can take the next backup")
 	add(s.BinlogArchive.IsStuck(), "the binary log archive is stuck")
 	add(s.BinlogArchive.HasOpenGap(), "the binary log archive has a gap")
-	add(s.BinlogArchive.TestFailed(), "the last restore test failed")
+	add(s.BinlogArchive.HasNoWindow() && !s.BinlogArchive.HasOpenGap(), "the binary log archive has no backup to replay from")
+	add(s.Backups.TestFailed() || s.BinlogArchive.TestFailed(), "the last restore test failed") // an older release has only the latter
+	add(s.Backups.IsTestOverdue(), "a restore test is overdue")
+	for _, d := range s.BackupDifferences {
+		add(d.Harmful, d.Key+" differs between the nodes")
+	}
 	add(len(s.Secret) > 0, "the cluster secret needs attention")
 	return out
 }

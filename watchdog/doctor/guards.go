@@ -25,7 +25,11 @@ var measuredGuards = []string{"keep-serving", "single-source", "not-delayed", "s
 // (drill), which would leave out the checks that protect the node's clients.
 func PlanRebuild(server state.Observation, wasPrimary bool, evaluate func(policy.RebuildRequest) model.Decision) model.Decision {
 	noSource := server.Reachable && len(server.Sources) == 0
-	decision := evaluate(policy.RebuildRequest{Manual: true, Provision: noSource})
+	request := policy.RebuildRequest{Manual: true}
+	if noSource {
+		request.Kind = state.KindProvision
+	}
+	decision := evaluate(request)
 
 	// Provisioning requires an empty server. A former primary may hold the only copy of its last writes, so doctor must
 	// not suggest emptying it.

@@ -24,7 +24,7 @@ func TestFormerPrimaryIsNotAskedToBeEmpty(t *testing.T) {
 			return model.Decision{Guards: []model.Guard{guard}}
 		})
 
-		if last.Rejoin != c.wantRejoin || last.Provision == c.wantRejoin {
+		if last.Rejoin != c.wantRejoin || (last.Kind == state.KindProvision) == c.wantRejoin {
 			t.Errorf("%s: evaluated %+v", name, last)
 		}
 	}

@@ -12,10 +12,11 @@ import (
 type reportedBackups struct {
 	Overdue  bool        `json:"overdue,omitempty"`
 	FailedAt state.Stamp `json:"failed_at,omitzero"`
+	NoneGood bool        `json:"none_good,omitempty"`
 }
 
-// backupEvents returns events if a scheduled backup has become overdue or could not start, or if backups work again.
-// The start and the end of each backup come from the history instead.
+// backupEvents returns events if no good backup is left, if a scheduled backup has become overdue or could not start, or
+// if backups work again. The start and the end of each backup come from the history instead.
 func (r *ReportedState) backupEvents(s Snapshot, now time.Time) (events []model.Event) {
 	if !s.Lease.Quorum || s.Lease.Applied < r.Applied { // see raftEvents
 		return nil
@@ -27,7 +28,7 @@ func (r *ReportedState) backupEvents(s Snapshot, now time.Time) (events []model.
 	backups, previous := s.Lease.Backups, r.Backups
 	due := backups.Due(s.Lease.Members, now)
 	running := model.RunningBackup(s.Lease.History, s.View, s.MaxReportAge)
-	r.Backups = reportedBackups{Overdue: model.BackupOverdue(due, running, now)}
+	r.Backups = reportedBackups{Overdue: model.BackupOverdue(due, running, now), NoneGood: backups.HasNoGoodBackup()}
 
 	if failure := backups.Failure; failure != nil {
 		r.Backups.FailedAt = failure.Time
@@ -36,11 +37,15 @@ func (r *ReportedState) backupEvents(s Snapshot, now time.Time) (events []model.
 		}
 	}
 
+	if r.Backups.NoneGood && !previous.NoneGood {
+		add("", "no good backup is left", "run `resilver status` for the reason")
+	}
+
 	switch {
 	case r.Backups.Overdue && !previous.Overdue:
 		add("", "the backup that was due at "+due.String()+" is overdue", "run `resilver status` for the reason")
 	case r.Backups != (reportedBackups{}), previous == (reportedBackups{}):
-	case previous.FailedAt.IsZero():
+	case previous.FailedAt.IsZero() && !previous.NoneGood:
 		add("", "no backup is overdue any more", "")
 	default:
 		add("", "backups work again: the newest is "+backups.NewestID(), "")

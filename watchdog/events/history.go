@@ -53,30 +53,17 @@ func failoverEvents(r model.Record) []model.Event {
 	}
 }
 
-// operationName names the kind of operation in a history record, such as "rebuild" or "drill".
-func operationName(r model.Record) string {
-	if !model.IsRebuildTrigger(r.Trigger) {
-		return r.Trigger
-	}
-	if r.Trigger == state.TriggerScan {
-		return "row repair"
-	}
-	return "rebuild"
-}
-
 // startEvent returns the event for the start of the operation in a history record.
 func startEvent(r model.Record) model.Event {
 	if remedy := state.Remedy(r.Method).Message(); remedy != "" {
 		return operationEvent(r, r.Started, remedy+" because of "+string(r.Cause.Reason))
 	}
-	if r.Trigger == state.TriggerScan {
+	if r.Kind() == state.KindScanRepair {
 		return operationEvent(r, r.Started, fmt.Sprintf("rows differ from the primary's: row repair from %s started (token %d)", r.Donor, r.Token))
 	}
 
-	text := operationName(r) + " started"
-	if r.Provisioning {
-		text = "provisioning started"
-	} else if r.Cause.Reason != "" && r.ReplacesData() && !r.IsRollback() {
+	text := r.Kind().String() + " started"
+	if r.Cause.Reason != "" && r.Kind() == state.KindRebuild {
 		text += " for " + string(r.Cause.Reason)
 	}
 
@@ -113,7 +100,7 @@ func endEvent(r model.Record) model.Event {
 
 	var text string
 	switch {
-	case r.Result() == model.Healed && r.Trigger == state.TriggerScan:
+	case r.Result() == model.Healed && r.Kind() == state.KindScanRepair:
 		text = "rows repaired in " + elapsed
 		if r.Repaired != nil {
 			text += ": " + r.Repaired.String()
@@ -132,12 +119,12 @@ func endEvent(r model.Record) model.Event {
 			text += "; " + r.Error
 		}
 	case r.Outcome == model.Passed:
-		text = r.Trigger + " passed in " + elapsed
+		text = r.Kind().String() + " passed in " + elapsed
 	case r.IsRollback() && r.Outcome == model.RolledBack:
 		text = "restored its old datadir in " + elapsed + downtime
 	default:
 		reason := abbreviateError(cmp.Or(r.Error, "no reason was given"))
-		event := operationEvent(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", operationName(r), r.Outcome, elapsed, downtime, reason))
+		event := operationEvent(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", r.Kind(), r.Outcome, elapsed, downtime, reason))
 		event.Hint = r.NextAction()
 		return event
 	}

@@ -196,6 +196,17 @@ func (s Set) Gaps() Set {
 	return gaps
 }
 
+// Skipped returns the transactions that a MySQL set lacks before the last one that it has from the same source.
+func (s Set) Skipped() Set {
+	upToLast := Set{mysql: map[Source][]span{}}
+	for source, spans := range s.mysql {
+		if len(spans) > 0 {
+			upToLast.mysql[source] = []span{{1, spans[len(spans)-1].last}}
+		}
+	}
+	return upToLast.Subtract(s)
+}
+
 // Without returns the set without the transactions of the matching sources.
 func (s Set) Without(matches func(Source) bool) Set {
 	rest := s.clone()

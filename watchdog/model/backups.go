@@ -38,7 +38,7 @@ type StoreBackup struct {
 
 // IsScheduledBackup reports whether backup.schedule has started the operation.
 func (r *Record) IsScheduledBackup() bool {
-	return r.Trigger == state.TriggerBackup && r.By == ByBackupSchedule
+	return r.Kind() == state.KindBackup && r.By == ByBackupSchedule
 }
 
 // AwaitsUpload reports whether the record lacks its final outcome, because the backup was still being uploaded.
@@ -67,8 +67,13 @@ func RunningBackup(history []Record, view state.View, maxAge time.Duration) *Rec
 // Backups is what Raft records about the backups in backup.store. It outlasts the history, and lets every node report
 // on backups without access to the store. Its methods never modify what its fields point to, so copies may share it.
 type Backups struct {
-	// Newest is nil if the cluster has no backup.
+	// Newest is the newest backup with nothing against it, or else the best of the others. It is nil if there is none.
 	Newest *StoredBackup `json:"newest,omitempty"`
+	// NoneGoodSince is when the last good backup was found to be gone or faulty. It is zero while there is one, and before
+	// the first.
+	NoneGoodSince state.Stamp `json:"none_good_since,omitzero"`
+	// Drifts has the periods in which each node's data may have differed from the primary's, oldest first.
+	Drifts map[string][]Drift `json:"drifts,omitempty"`
 	// Failure is nil if no backup has failed since the last success.
 	Failure *BackupFailure `json:"failure,omitempty"`
 	// Served is the time up to which all slots have their backup.
@@ -93,7 +98,13 @@ type StoredBackup struct {
 	Location string      `json:"location" api:"always"`
 	// Incomplete lists the tables whose rows it lacks, abbreviated.
 	Incomplete *EngineTables `json:"incomplete,omitempty"`
+	// Faults are what is known against it. PassedOver says why a newer backup does not count.
+	Faults     BackupFaults `json:"faults,omitempty" api:"public"`
+	PassedOver string       `json:"passed_over,omitempty" api:"status"`
 }
+
+// IsGood reports whether there is a backup, and nothing is known against it. b may be nil.
+func (b *StoredBackup) IsGood() bool { return b != nil && len(b.Faults) == 0 }
 
 // BackupFailure describes a backup that failed.
 type BackupFailure struct {
@@ -112,6 +123,16 @@ type BackupSchedule struct {
 	Next state.Stamp `json:"next"`
 	// Blocker says why the node cannot take that backup; empty if nothing is known to prevent it.
 	Blocker string `json:"blocker,omitempty"`
+	// Obstacle is known before the backup is due. Older releases neither write nor store it.
+	Obstacle BackupObstacle `json:"obstacle,omitzero"`
+}
+
+// BackupObstacle keeps a node from taking backups until an operator removes it. The zero value is none.
+type BackupObstacle struct {
+	// ID identifies the cause, whose text may change at every check.
+	ID     string `json:"id"`
+	Reason string `json:"reason"`
+	Fix    string `json:"fix,omitempty"` // empty if Reason includes it
 }
 
 // BackupUpdate is a node's change of [Backups]. It has one of the changes below.
@@ -124,6 +145,8 @@ type BackupUpdate struct {
 	Failure string `json:"failure,omitempty"`
 	// Found corrects the newest backup.
 	Found *FoundBackup `json:"found,omitempty"`
+	// Drifts replaces the sender's entry.
+	Drifts []Drift `json:"drifts,omitempty"`
 	// Archiver is the sender's value of backup.archive_binlogs.
 	Archiver *bool `json:"archiver,omitempty"`
 	// Archive replaces the report on the binary log archive. Only the recorded primary may send it.
@@ -143,6 +166,11 @@ func (b Backups) NewestID() string {
 		return ""
 	}
 	return b.Newest.ID
+}
+
+// HasNoGoodBackup reports whether the cluster has had a backup, but is left without a good one.
+func (b Backups) HasNoGoodBackup() bool {
+	return !b.Newest.IsGood() && (b.Newest != nil || !b.Served.IsZero())
 }
 
 // ServedUntil returns the time up to which all slots have their backup. It disregards a time far in the future, which
@@ -176,7 +204,7 @@ func (b Backups) WithOutcome(rec Record, now time.Time) Backups {
 	case rec.Store == nil:
 	case rec.Outcome == Passed:
 		b.Newest = &StoredBackup{ID: rec.ID, Node: rec.Node, Taken: rec.Store.Taken, Location: rec.Backup, Incomplete: rec.Store.Incomplete}
-		b.Failure = nil
+		b.Failure, b.NoneGoodSince = nil, state.Stamp{}
 		b.serve(now, rec.Store.Slot.Time, rec.Started.Time)
 	case rec.Outcome == Failed:
 		b.Failure = &BackupFailure{ID: rec.ID, Node: rec.Node, Time: state.StampOf(now), Reason: rec.Error}
@@ -198,7 +226,16 @@ func (b Backups) WithUpdate(node string, update BackupUpdate, now time.Time) Bac
 	case update.Failure != "":
 		b.Failure = &BackupFailure{Node: node, Time: state.StampOf(now), Reason: update.Failure}
 	case update.Found != nil && update.Found.Replaces == b.NewestID():
-		b.Newest = update.Found.Newest
+		if b.Newest = update.Found.Newest; !b.HasNoGoodBackup() {
+			b.NoneGoodSince = state.Stamp{}
+		} else if b.NoneGoodSince.IsZero() {
+			b.NoneGoodSince = state.StampOf(now)
+		}
+	case update.Drifts != nil:
+		drifts := map[string][]Drift{}
+		maps.Copy(drifts, b.Drifts)
+		drifts[node] = update.Drifts
+		b.Drifts = drifts
 	case update.Archiver != nil:
 		archivers := map[string]state.Stamp{node: state.StampOf(now)}
 		maps.Copy(archivers, b.Archivers)

@@ -24,8 +24,8 @@ type BinlogArchive struct {
 	// Gap is the last time that a timeline could not continue, other than after an operator's restore or accept.
 	Gap *ArchiveGap `json:"gap,omitempty"`
 
-	// BackupWanted is when the primary last asked for a backup, because the timeline had none. It counts as a slot of
-	// backup.schedule.
+	// BackupWanted is when the primary last asked for a backup, because the timeline had no good one. It is zero while
+	// there is a window.
 	BackupWanted state.Stamp `json:"backup_wanted,omitzero"`
 	// Wanted asks the replicas to archive up to these GTIDs, because the primary's binary logs lack some of them.
 	Wanted string `json:"wanted,omitempty"`
@@ -39,12 +39,19 @@ type ArchiveGap struct {
 	Reason string      `json:"reason" api:"status"`
 }
 
-// BackupWanted returns when the binary log archive last asked for a backup, or zero.
-func (b Backups) BackupWanted() time.Time {
-	if b.Archive == nil {
-		return time.Time{}
+// BackupWanted returns since when a new backup would cure a fault: no good one is left, or the binary log archive has none
+// to replay from. It is zero if there is no such fault, or if a backup has been taken since.
+func (s ConsensusState) BackupWanted(now time.Time) (since time.Time) {
+	faults := []state.Stamp{s.Backups.NoneGoodSince}
+	if report, enabled := s.BinlogArchive(); enabled {
+		faults = append(faults, report.BackupWanted)
 	}
-	return b.Archive.BackupWanted.Time
+	for _, at := range faults {
+		if at.After(s.Backups.ServedUntil(now)) && (since.IsZero() || at.Before(since)) {
+			since = at.Time
+		}
+	}
+	return since
 }
 
 // archiveGrace is how long the archive may fall behind, or have a problem, before it counts as stuck. It covers a failover,

@@ -193,7 +193,7 @@ func (a *Attempts) RecordOutcome(rec Record, endedMillis int64) {
 		node.HealedCause = nil // the healed fault is expected to return with the old datadir
 	}
 
-	if rec.IsHealAttempt() {
+	if rec.Kind().Budgeted() {
 		switch rec.Outcome {
 		case Healed:
 			node.ConsecutiveFailures = 0

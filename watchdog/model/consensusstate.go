@@ -110,7 +110,7 @@ func (s ConsensusState) PausedOn(node string) bool {
 // ClusterRecord returns the part of the Raft state that is needed to diagnose the given node, such as the quorum, the
 // primary and the results of the node's past rebuilds.
 func (s ConsensusState) ClusterRecord(node string) state.ClusterRecord {
-	replacesNodeData := func(r Record) bool { return r.Node == node && r.ReplacesData() }
+	replacesNodeData := func(r Record) bool { return r.Node == node && r.Kind().ReplacesData() }
 	record := state.ClusterRecord{Quorum: s.Quorum, Primary: s.Primary, FormerPrimaries: s.FormerPrimaries, Members: s.Members}
 	record.Restore = s.Restore
 	record.Removed = s.Refused != ""

@@ -64,6 +64,10 @@ type Candidate struct {
 	Reasons  []string `json:"reasons" api:"always"`
 	// TemporarilyIneligible means that all reasons are transient, such as a backup in progress.
 	TemporarilyIneligible bool `json:"-"`
+	// Unsuitable means that a reason is in the node's configuration or software, and not in its health.
+	Unsuitable bool `json:"-"`
+	// ExternalTablespaces are the donor's tablespaces outside its datadir, which a backup would lack.
+	ExternalTablespaces []string `json:"-"`
 }
 
 // AffectedNode replaces the node name in a hint if none is available, as in the manual.

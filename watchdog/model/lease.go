@@ -116,9 +116,12 @@ type LeaseRequest struct {
 	Store *StoreBackup `json:"store,omitempty"`
 }
 
-// Kind returns what the lease is requested for: a flashback (undoing errant transactions), a row repair or a clone. The
-// rate limits count each kind separately.
-func (r *LeaseRequest) Kind() AttemptKind {
+// Kind returns the kind of operation that the lease is requested for.
+func (r *LeaseRequest) Kind() state.Kind { return state.KindOf(r.Trigger, r.Provisioning) }
+
+// Attempt returns what a rebuild tries first: a flashback (undoing errant transactions), a row repair or a clone. The
+// rate limits count each separately.
+func (r *LeaseRequest) Attempt() AttemptKind {
 	switch {
 	case r.Flashback:
 		return AttemptFlashback
@@ -148,10 +151,10 @@ type LeaseInfo struct {
 	CopyOnly bool `json:"copy_only,omitempty" api:"-"`
 }
 
-// ReplacesData reports whether the operation under this lease may change the data of the node that holds it. It is
-// false for a restart and for a drill (a test rebuild). A backup counts as a drill. If it is true, the lease can enter
-// the critical phase, in which it does not expire. Only then can it open the circuit breaker, or keep a failover from
-// promoting its holder.
-func (l *LeaseInfo) ReplacesData() bool {
-	return !state.IsDrill(l.Trigger) && l.Trigger != state.TriggerRestart
-}
+// Kind returns the kind of operation that holds the lease.
+func (l *LeaseInfo) Kind() state.Kind { return state.KindOf(l.Trigger, false) }
+
+// ReplacesData reports whether the operation under this lease may change the data of the node that holds it. If so, the
+// lease can enter the critical phase, in which it does not expire. Only then can it open the circuit breaker, or keep a
+// failover from promoting its holder.
+func (l *LeaseInfo) ReplacesData() bool { return l.Kind().ChangesData() }

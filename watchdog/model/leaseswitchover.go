@@ -14,9 +14,9 @@ func (l *LeaseInfo) SwitchoverBlocker(forShutdown bool) string {
 	switch {
 	case l.YieldsToShutdown(forShutdown):
 		return ""
-	case l.Trigger == state.TriggerRestart:
+	case l.Kind() == state.KindRestart:
 		return l.Holder + " is being restarted"
-	case l.Trigger == state.TriggerRollback:
+	case l.Kind() == state.KindRollback:
 		return l.Holder + " is restoring its old datadir"
 	case l.Phase == PhaseCritical:
 		return l.Holder + " is in the critical phase of its rebuild"

@@ -83,7 +83,15 @@ type Retry struct {
 
 // NewID returns a rebuild id: the start time, and a random suffix to avoid collisions.
 func NewID(now time.Time) string {
-	return now.UTC().Format("20060102-150405") + "-" + rand.Text()[:6]
+	return now.UTC().Format(idLayout) + "-" + rand.Text()[:6]
+}
+
+const idLayout = "20060102-150405"
+
+// TimeOfID returns the second in which the operation with this id started. ok is false unless [NewID] has made it.
+func TimeOfID(id string) (started time.Time, ok bool) {
+	started, err := time.Parse(idLayout, id[:min(len(id), len(idLayout))])
+	return started, err == nil
 }
 
 // MethodRepair is the method of a rebuild that repaired rows instead of cloning.
@@ -110,7 +118,7 @@ func Results() []Result { return []Result{Healed, Failed, Cancelled, RolledBack,
 // Result returns the outcome to show to users. That is r.Outcome, with one exception. If a checksum scan has repaired
 // rows, the outcome is recorded as Passed but shown as Healed.
 func (r *Record) Result() Result {
-	if r.Trigger == state.TriggerScan && r.Outcome == Passed {
+	if r.Kind() == state.KindScanRepair && r.Outcome == Passed {
 		return Healed
 	}
 	return r.Outcome
@@ -121,42 +129,27 @@ func (r *Record) NextAction() string {
 	return "run `resilver history " + quote.Shell(r.ID) + "` for details"
 }
 
-// IsDrill reports whether the record describes a drill: a test rebuild, which takes and validates a clone but does not
-// touch the live server.
-func (r *Record) IsDrill() bool { return state.IsDrill(r.Trigger) }
+// Kind returns the kind of operation that the record describes.
+func (r *Record) Kind() state.Kind { return state.KindOf(r.Trigger, r.Provisioning) }
 
 // IsRollback reports whether the record describes a rollback: a return to the old datadir that a rebuild set aside.
-func (r *Record) IsRollback() bool { return r.Trigger == state.TriggerRollback }
+func (r *Record) IsRollback() bool { return r.Kind() == state.KindRollback }
 
 // IsRestore reports whether the record describes the return of the whole cluster to a backup.
-func (r *Record) IsRestore() bool { return r.Trigger == state.TriggerRestore }
-
-// IsHealAttempt reports whether the record describes a rebuild that was meant to fix a node. It is false for a drill (a
-// test rebuild), for a rollback to the old datadir, and for the first clone into an empty server (provisioning).
-func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
+func (r *Record) IsRestore() bool { return r.Kind() == state.KindRestore }
 
 // ClonesNothing reports whether the rebuild cloned no data, because it only repaired rows or undid errant transactions
 // (flashback). Its donor was only reserved, in case a clone became necessary.
 func (r *Record) ClonesNothing() bool { return r.Method == MethodRepair || r.Method == MethodFlashback }
 
-// ReplacesData reports whether the record describes a rebuild, or a rollback to the old datadir. It is false for a
-// drill (a test rebuild), a failover, and the repair of rows that a checksum scan found to differ.
-func (r *Record) ReplacesData() bool {
-	return !r.IsDrill() && r.Trigger != state.TriggerScan && r.Failover == nil
-}
-
-// IsRebuildTrigger reports whether the trigger starts a real rebuild, as opposed to a drill (a test rebuild), a
-// restore or a rollback to the old datadir. A real rebuild takes a donor and counts against the rate limits, and its
-// failures are counted.
-func IsRebuildTrigger(trigger string) bool {
-	return !state.IsDrill(trigger) && trigger != state.TriggerRollback && trigger != state.TriggerRestore
-}
+// TestsCloning reports whether the record describes a clone that was not meant to go live: a drill or a backup.
+func (r *Record) TestsCloning() bool { return r.Kind().NeedsDonor() && !r.Kind().ChangesServer() }
 
 // LastDrill returns the node's newest drill (test rebuild) that passed or failed, or nil if the history has none. It
 // omits restore tests, and failed backups into backup.store: [Backups] reports those, until any node has succeeded.
 func LastDrill(history []Record, node string) *Record {
 	i := slices.IndexFunc(history, func(r Record) bool {
-		return r.Node == node && r.IsDrill() && !r.IsRestoreTest() && (r.Outcome == Passed || r.Outcome == Failed && r.Store == nil)
+		return r.Node == node && r.TestsCloning() && (r.Outcome == Passed || r.Outcome == Failed && r.Store == nil)
 	})
 	if i < 0 {
 		return nil

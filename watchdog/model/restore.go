@@ -19,9 +19,13 @@ type BackupSummary struct {
 	MasterKey string `json:"master_key,omitempty" api:"-"`
 	// StartupOptions are the options without which mysqld cannot use the data.
 	StartupOptions map[string]string `json:"startup_options,omitempty" api:"-"`
+	// SettingsWarning says which of the primary's settings the backup lacks.
+	SettingsWarning string `json:"settings_warning,omitempty"`
 	// Incomplete and MemoryTables list the tables whose rows the backup lacks.
 	Incomplete   *EngineTables `json:"incomplete,omitempty"`
 	MemoryTables *EngineTables `json:"memory_tables,omitempty"`
+	// Faults are what is known against the backup.
+	Faults BackupFaults `json:"faults,omitempty" api:"public"`
 	// Replay is set if archived transactions are applied to the backup.
 	Replay *Replay `json:"replay,omitempty" api:"public"`
 }
@@ -49,10 +53,10 @@ type Replay struct {
 	// LastIncluded and FirstExcluded are the transactions on either side of the target, if the archive has them.
 	LastIncluded  *ArchivedTransaction `json:"last_included" api:"public"`
 	FirstExcluded *ArchivedTransaction `json:"first_excluded" api:"public"`
-	// Warning says why the archive may end earlier than the operator expects.
+	// Warning says why the restore may fail, or have less than the operator expects.
 	Warning string `json:"warning,omitempty" api:"status"`
 
-	Timeline    int   `json:"timeline"`
+	Timeline    int   `json:"timeline"` // 0 if the backup is newer than the archive, so that nothing is replayed
 	LastSegment int   `json:"last_segment"`
 	Segments    int   `json:"segments"` // how many are read
 	Bytes       int64 `json:"bytes"`    // of those segments, uncompressed; an estimate

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"resilver/watchdog/state"
 )
@@ -11,7 +12,10 @@ import (
 // ByTestSchedule is the requester of a scheduled restore test, in [Record.By].
 const ByTestSchedule = "backup.test_schedule"
 
-// RestoreTest is the result of a restore test, in which a replica replays the binary log archive onto a backup.
+// TestGrace is how late a scheduled restore test may be before it is overdue. It leaves time for a backup, which goes first.
+const TestGrace = 24 * time.Hour
+
+// RestoreTest is the result of a restore test, in which a replica restores from backup.store and reads the rest of it back.
 type RestoreTest struct {
 	ID      string      `json:"id" api:"public"`
 	Node    string      `json:"node" api:"public"`
@@ -21,13 +25,21 @@ type RestoreTest struct {
 	Reason string `json:"reason" api:"always,status"` // why it failed
 }
 
+// HasFailed reports whether there was a test, and it has failed. t may be nil.
+func (t *RestoreTest) HasFailed() bool { return t != nil && t.Outcome == Failed }
+
 // TestedPeriod is what a restore test has restored, or has tried to.
 type TestedPeriod struct {
-	Backup string `json:"backup" api:"public"` // its ID
-	// From is the time of the backup, and Until is the end of the archive. Until is zero if the test failed to find that.
+	// Backup is the ID of the last backup that it restored. FirstBackup is that of the newer one before it, if any.
+	Backup      string `json:"backup" api:"public"`
+	FirstBackup string `json:"first_backup,omitempty" api:"public"`
+	// From is the time of Backup, and Until is the time to which it was restored. Until is zero if the test failed to find
+	// that.
 	From         state.Stamp `json:"from"`
 	Until        state.Stamp `json:"until"`
 	Transactions int         `json:"transactions"` // replayed
+	// ReadNext is the object at which the next test continues to read the store back. It is empty if all were read.
+	ReadNext string `json:"read_next,omitempty" api:"-"`
 }
 
 // TestRun is the part of a [Record] that only a restore test has.
@@ -43,10 +55,12 @@ type TestSchedule struct {
 	Due state.Stamp `json:"due"`
 	// Blocker says why the node cannot run the test. Missing keys are reported at any time, and anything else while a test is due.
 	Blocker string `json:"blocker,omitempty"`
+	// LacksKeys means that the blocker is a key that is kept elsewhere, which is no fault.
+	LacksKeys bool `json:"lacks_keys,omitempty"`
 }
 
 // IsRestoreTest reports whether the record describes a restore test.
-func (r *Record) IsRestoreTest() bool { return r.Trigger == state.TriggerRestoreTest }
+func (r *Record) IsRestoreTest() bool { return r.Kind() == state.KindRestoreTest }
 
 // CancelledBy returns the operator who has cancelled a restore test or a backup into backup.store, or "".
 func (r *Record) CancelledBy() string {
@@ -88,6 +102,32 @@ func (s ConsensusState) RunningRestoreTest() *Record {
 		return &s.History[i]
 	}
 	return nil
+}
+
+// RestoreTestOverdue returns the slot of a scheduled restore test that is more than [TestGrace] late, or zero. A test that
+// started in time is not overdue while it runs. Neither is one for which there is no backup, or no replica has the keys.
+func (s ConsensusState) RestoreTestOverdue(now time.Time) (due state.Stamp) {
+	keysElsewhere := false
+	for _, name := range s.Members {
+		switch entry := s.Backups.TestSchedules[name]; {
+		case entry.Due.IsZero():
+		case entry.LacksKeys:
+			keysElsewhere = true
+		case s.Primary != nil && s.Primary.Node == name: // it does not check its keys
+		case s.Backups.Test != nil && s.Backups.Test.Outcome == Passed && !s.Backups.Test.Time.Before(entry.Due.Time): // the node is down
+		case due.IsZero() || entry.Due.Before(due.Time):
+			due = entry.Due
+		}
+	}
+	if due.IsZero() && !keysElsewhere && s.Primary != nil {
+		due = s.Backups.TestSchedules[s.Primary.Node].Due
+	}
+
+	deadline, running := due.Add(TestGrace), s.RunningRestoreTest()
+	if s.Backups.Newest == nil || !now.After(deadline) || running != nil && !running.Started.After(deadline) {
+		return state.Stamp{}
+	}
+	return due
 }
 
 // RestoreTestBlockers returns why no replica can run the scheduled restore test, such as "db2, db3: REASON". It returns ""

@@ -173,8 +173,15 @@ func (r *Replayer) failure(ctx context.Context, channel *row) error {
 		}
 	}
 	message, _, _ = strings.Cut(message, " Query: '")
-	return fmt.Errorf("error %d: %s", number, message)
+	err := fmt.Errorf("error %d: %s", number, message)
+	if state.IsResourceError(int(number), message) {
+		return fmt.Errorf("%w: %w", ErrOutOfResources, err)
+	}
+	return err
 }
+
+// ErrOutOfResources means that a replay has stopped for lack of disk space, memory or files, and not because of its data.
+var ErrOutOfResources = errors.New("the host lacks resources")
 
 // Finish removes the replication settings and relay logs, and lets the [Server] log in again.
 func (r *Replayer) Finish(ctx context.Context) error {

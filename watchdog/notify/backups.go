@@ -5,8 +5,7 @@ import (
 	"resilver/watchdog/model"
 )
 
-// backupProblems returns the problems of the backups in backup.store: the last one has failed, one is overdue, or the
-// newest is incomplete.
+// backupProblems returns the problems of the backups in backup.store, and of their restore test.
 func backupProblems(backups *admin.BackupStatus) (all []Problem) {
 	if backups == nil {
 		return nil
@@ -15,6 +14,9 @@ func backupProblems(backups *admin.BackupStatus) (all []Problem) {
 	newest := " The cluster has no backup."
 	if backups.Newest != nil {
 		newest = " The newest backup is " + backups.Newest.ID + "."
+	}
+	if backups.HasNoneGood() {
+		all = append(all, Problem{Kind: KindBackupNoneGood, After: afterGossip, Text: "No good backup is left." + seeStatus})
 	}
 	if backups.IsFailing() {
 		all = append(all, Problem{Kind: KindBackupFailed, After: afterGossip, Text: "A backup failed on " + backups.Failure.Node + "." + newest + seeStatus})
@@ -25,16 +27,19 @@ func backupProblems(backups *admin.BackupStatus) (all []Problem) {
 	if backups.IsIncomplete() {
 		all = append(all, Problem{Kind: KindBackupIncomplete, After: afterGossip, Text: "The newest backup is " + backups.Newest.Incomplete.IncompleteText()})
 	}
+	if backups.TestFailed() {
+		all = append(all, Problem{Kind: KindRestoreTestFailed, After: afterGossip, Text: "The restore test on " + backups.Test.Node + " failed." + seeStatus})
+	}
+	if backups.IsTestOverdue() {
+		all = append(all, Problem{Kind: KindRestoreTestOverdue, After: afterOutage, Text: "A scheduled restore test is overdue." + seeStatus})
+	}
 	return all
 }
 
-// archiveProblems returns the problems of the binary log archive: it is stuck, or its last restore test has failed.
+// archiveProblems returns the problem of a binary log archive that is stuck.
 func archiveProblems(archive *admin.ArchiveStatus) (all []Problem) {
 	if archive.IsStuck() {
 		all = append(all, Problem{Kind: KindArchiveStuck, After: afterOutage, Text: "The binary log archive is stuck, so recent transactions cannot be restored." + seeStatus})
-	}
-	if archive.TestFailed() {
-		all = append(all, Problem{Kind: KindRestoreTestFailed, After: afterGossip, Text: "The restore test on " + archive.Test.Node + " failed." + seeStatus})
 	}
 	return all
 }

@@ -134,9 +134,9 @@ func historyEvent(r model.Record) (event, bool) {
 			e.severity = Warning
 			e.text += " Data that existed only on " + r.Node + " was set aside for you to review." + seeHistory
 		}
-	case failed && r.Store == nil && !r.IsRestoreTest(): // see backupProblems and archiveProblems
+	case failed && r.Store == nil && !r.IsRestoreTest(): // see backupProblems
 		e.kind = KindHealFailed
-		if r.IsDrill() {
+		if r.TestsCloning() {
 			e.kind = KindDrillFailed
 		}
 		e.text = fmt.Sprintf("The %s of %s failed%s.%s", operationName(r), r.Node, causeSuffix(r), seeHistory)
@@ -151,22 +151,18 @@ func historyEvent(r model.Record) (event, bool) {
 // operationName returns the name that messages use for the operation in a history record, such as "rebuild" or "row
 // repair".
 func operationName(r model.Record) string {
-	switch {
-	case !model.IsRebuildTrigger(r.Trigger):
-		return r.Trigger
-	case r.Provisioning:
-		return "provisioning"
-	case r.Trigger == state.TriggerScan, r.Method == model.MethodRepair:
+	switch r.Method {
+	case model.MethodRepair:
 		return "row repair"
-	case r.Method == model.MethodFlashback:
+	case model.MethodFlashback:
 		return "flashback"
 	}
-	return "rebuild"
+	return r.Kind().String()
 }
 
 // causeSuffix returns the fault that triggered an operation as a suffix for a message, or "" if there was none.
 func causeSuffix(r model.Record) string {
-	if r.Cause.Reason == "" || r.IsDrill() || r.Provisioning {
+	if r.Cause.Reason == "" || !r.Kind().ChangesServer() || r.Provisioning {
 		return ""
 	}
 	return " (fault: " + string(r.Cause.Reason) + ")"

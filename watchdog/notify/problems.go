@@ -61,21 +61,23 @@ var problemKinds = map[Kind]struct {
 	severity Severity
 	resolved string
 }{
-	KindNoQuorum:          {Critical, "Quorum is restored."},
-	KindNoWrites:          {Critical, "The primary accepts writes again."},
-	KindSplitBrain:        {Critical, "The risk of split brain has ended."},
-	KindDataLoss:          {Critical, "The data loss was acknowledged or ruled out."},
-	KindUnprotected:       {Critical, "Semi-sync protects writes again, or an operator has turned it off."},
-	KindNoHealthyReplica:  {Critical, "At least two servers are healthy again."},
-	KindFailoverNotReady:  {Warning, "Automatic failover is ready again, or an operator has turned it off."},
-	KindBreakerOpen:       {Warning, "The circuit breaker is closed."},
-	KindPaused:            {Warning, "Automatic recovery is no longer paused."},
-	KindBackupFailed:      {Warning, "Backups work again."},
-	KindBackupOverdue:     {Warning, "No backup is overdue any more."},
-	KindBackupIncomplete:  {Warning, "The newest backup is no longer incomplete."},
-	KindArchiveStuck:      {Warning, "The binary log archive is no longer stuck."},
-	KindRestoreTestFailed: {Warning, "The last restore test no longer shows a failure."},
-	KindNodeProblem:       {Warning, "no longer needs attention."}, // follows the node's name
+	KindNoQuorum:           {Critical, "Quorum is restored."},
+	KindNoWrites:           {Critical, "The primary accepts writes again."},
+	KindSplitBrain:         {Critical, "The risk of split brain has ended."},
+	KindDataLoss:           {Critical, "The data loss was acknowledged or ruled out."},
+	KindUnprotected:        {Critical, "Semi-sync protects writes again, or an operator has turned it off."},
+	KindNoHealthyReplica:   {Critical, "At least two servers are healthy again."},
+	KindFailoverNotReady:   {Warning, "Automatic failover is ready again, or an operator has turned it off."},
+	KindBreakerOpen:        {Warning, "The circuit breaker is closed."},
+	KindPaused:             {Warning, "Automatic recovery is no longer paused."},
+	KindBackupFailed:       {Warning, "Backups work again."},
+	KindBackupNoneGood:     {Warning, "There is a good backup again."},
+	KindBackupOverdue:      {Warning, "No backup is overdue any more."},
+	KindBackupIncomplete:   {Warning, "The newest backup is no longer incomplete."},
+	KindArchiveStuck:       {Warning, "The binary log archive is no longer stuck."},
+	KindRestoreTestFailed:  {Warning, "The last restore test no longer shows a failure."},
+	KindRestoreTestOverdue: {Warning, "No restore test is overdue any more."},
+	KindNodeProblem:        {Warning, "no longer needs attention."}, // follows the node's name
 
 	KindCertificateExpiring: {Warning, "No node's certificate expires within 30 days."},
 	KindCAExpiring:          {Warning, "No node's CA expires within a year."},

@@ -14,16 +14,20 @@ func Decide(in Input, now time.Time) model.Decision {
 	// Ignore an expired rebuild lease, so that its donor does not count as busy. This cannot let a second rebuild
 	// start: ActiveLease drops a lease only while no Raft leader is known, and checkLease then refuses anyway.
 	in.Lease.Lease = in.Lease.ActiveLease()
-	if in.Rollback {
+	switch in.Kind {
+	case state.KindRollback:
 		return decideRollback(in, now)
-	}
-	if in.IsRestoreTest() {
+	case state.KindRestoreTest:
 		return decideRestoreTest(in, now)
-	}
-	if in.Restore != nil {
+	case state.KindRestore:
 		return decideRestore(in, now)
+	default:
+		return decideClone(in, now)
 	}
+}
 
+// decideClone decides on the kinds of operation that clone a donor. A rebuild may turn out to need a lesser remedy.
+func decideClone(in Input, now time.Time) model.Decision {
 	localRole := in.LocalRole()
 	d := model.Decision{Remedy: chooseRemedy(in)}
 	d.Donors = rankDonors(in, localRole, now)
@@ -49,7 +53,7 @@ func Decide(in Input, now time.Time) model.Decision {
 		d.WouldAct = len(model.Failing(d.Guards)) == 0
 
 	default:
-		e.checkRebuild(d.Donors)
+		e.checkClone(d.Donors)
 		d.Guards = applyOverrides(e.results, in.Overrides())
 		adjustIfNoClone(&d, in, localRole.Primary)
 		in.explainRejoinByClone(d.Guards)
@@ -66,7 +70,7 @@ func chooseRemedy(in Input) state.Remedy {
 	switch {
 	case in.AvoidsClone() && in.Wiped == nil && (in.Manual || in.State.Escalation.Remedy == state.RemedyRepoint):
 		return in.rejoinRemedy()
-	case in.Manual || in.Drill || in.Wiped != nil:
+	case in.Manual || in.Kind != state.KindRebuild || in.Wiped != nil:
 		return state.RemedyRebuild
 	}
 	return in.State.Escalation.Remedy
@@ -95,19 +99,13 @@ func planFromFacts(d *model.Decision, in Input, primary string, now time.Time) {
 	}
 }
 
-// checkRebuild evaluates the safety checks of a rebuild or a drill (a test rebuild), in the order that `resilver plan`
-// shows them.
-func (e *evaluator) checkRebuild(donors []model.Candidate) {
+// checkClone evaluates the safety checks of an operation that clones a donor, in the order that `resilver plan` shows
+// them. guardTable says which of them the requested kind has.
+func (e *evaluator) checkClone(donors []model.Candidate) {
 	e.checkSettings()
-	switch {
-	case e.in.Drill:
-		e.checkRole()
-		e.checkDrill()
-	case !e.in.Provision: // an empty server has no role and no fault; checkProvision checks it instead
-		e.checkRole()
-		e.checkFault()
-	}
-
+	e.checkRole()
+	e.checkDrill()
+	e.checkFault()
 	e.checkCluster()
 	e.checkLimits()
 	e.checkServer()
@@ -115,6 +113,7 @@ func (e *evaluator) checkRebuild(donors []model.Candidate) {
 		e.checkDonors(donors)
 		e.checkFacts(donors)
 	}
+	e.results = slices.DeleteFunc(e.results, func(g model.Guard) bool { return !SpecOf(g.ID).AppliesTo(e.in.Kind) })
 
 	e.checkWipeFirst(donors)
 	e.checkProvision()

@@ -318,17 +318,17 @@ func TestWritableServerWithoutSourceIsNeverRebuilt(t *testing.T) {
 }
 
 func TestOtherEnginesStopADrillButNoBackup(t *testing.T) {
-	for _, req := range []policy.RebuildRequest{{}, {BackupToStore: true}, {BackupTo: "/backups"}} {
+	for _, req := range []policy.RebuildRequest{{Kind: state.KindDrill}, {Kind: state.KindBackup}} {
 		in := Broken()
 		in.RebuildRequest = req
-		in.Manual, in.Drill = true, true
+		in.Manual = true
 		in.Facts.Engines.Problem = "a.t (MEMORY)"
 		for _, donor := range in.Facts.Donors {
 			donor.State.Contents.Engines = []string{"a.t (MEMORY)"}
 		}
 
 		failing := failingGuards(in)
-		isBackup := req.BackupToStore || req.BackupTo != ""
+		isBackup := req.Kind == state.KindBackup
 		if strings.Contains(failing, "engines") == isBackup || strings.Contains(failing, "donor") == isBackup {
 			t.Errorf("%s: these safety checks fail: %s", in.QuotedCommand(), failing)
 		}

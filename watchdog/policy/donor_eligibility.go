@@ -20,6 +20,13 @@ type donorEvaluation struct {
 	primary    string // node name
 	reasons    []string
 	persistent bool // at least one reason does not clear automatically
+	unsuitable bool // see [model.Candidate.Unsuitable]
+}
+
+// rejectAsUnsuitable rules the node out as a donor, however healthy it is.
+func (d *donorEvaluation) rejectAsUnsuitable(format string, args ...any) {
+	d.reject(format, args...)
+	d.unsuitable = true
 }
 
 // reject rules the node out as a donor, for a reason that needs an operator or lasts long.
@@ -59,11 +66,13 @@ func (d *donorEvaluation) evaluate(node state.NodeView, facts DonorFacts) model.
 	case d.checkResponded(facts):
 		current = facts.State.State(node.Node, d.primary)
 		d.checkResponse(node, current, facts)
+		candidate.ExternalTablespaces = facts.State.Contents.ExternalTablespaces
 	}
 
 	candidate.Reasons = append([]string{}, d.reasons...)
 	candidate.Eligible = len(d.reasons) == 0
 	candidate.TemporarilyIneligible = len(d.reasons) > 0 && !d.persistent
+	candidate.Unsuitable = d.unsuitable
 	if !candidate.Eligible || d.in.Facts == nil {
 		return candidate
 	}
@@ -86,7 +95,7 @@ func (d *donorEvaluation) checkReport(node state.NodeView) {
 	}
 
 	if !node.MayDonate {
-		d.reject("configured never to be a donor")
+		d.rejectAsUnsuitable("configured never to be a donor")
 	}
 
 	// A downgraded sidecar cannot validate the lease token.
@@ -165,7 +174,7 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 	}
 
 	if obs.Flavor != self.Flavor || obs.VersionNumber/100 != self.VersionNumber/100 {
-		d.reject("runs %s %s, but %s runs %s %s", obs.Flavor, obs.Version, d.in.View.Self, self.Flavor, self.Version)
+		d.rejectAsUnsuitable("runs %s %s, but %s runs %s %s", obs.Flavor, obs.Version, d.in.View.Self, self.Flavor, self.Version)
 	}
 
 	contents := facts.State.Contents
@@ -178,7 +187,7 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 		d.rejectForNow("its tables could not be inspected: %s", contents.Err)
 	case method == "clone" || method == "mariabackup":
 		for _, missing := range contents.MissingForClone {
-			d.reject("%s", missing)
+			d.rejectAsUnsuitable("%s", missing)
 		}
 	}
 
@@ -186,7 +195,7 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 		d.rejectForNow("%s", reason)
 	}
 
-	if tables := contents.Engines; len(tables) > 0 && !d.in.isBackup() && !slices.Contains(d.in.Override, "engines") {
+	if tables := contents.Engines; len(tables) > 0 && SpecOf("engines").AppliesTo(d.in.Kind) && !slices.Contains(d.in.Override, "engines") {
 		d.reject("has tables that would be empty in a clone: %s", strings.Join(tables, ", "))
 	}
 
@@ -205,7 +214,7 @@ func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State
 // checkGTIDs rejects the node as a donor if it lacks needed transactions or has errant ones. Lacking transactions that
 // the local node needs is only a temporary reason, because the donor may just have to catch up.
 func (d *donorEvaluation) checkGTIDs(facts DonorFacts) {
-	if !d.in.Drill { // a drill (a test rebuild) replaces no data, so it cannot lose transactions
+	if d.in.Kind.ReplacesData() { // otherwise no transaction can be lost
 		d.applyResult(facts.Missing, "lacks transactions that "+d.in.View.Self+" needs", d.rejectForNow)
 	}
 	if facts.Node != d.primary {

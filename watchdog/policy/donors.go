@@ -89,6 +89,7 @@ func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary str
 		case rule == config.PrimaryNever:
 			candidates[i].Eligible = false
 			candidates[i].TemporarilyIneligible = false
+			candidates[i].Unsuitable = true
 			candidates[i].Reasons = append(candidates[i].Reasons, "is the primary (donor.primary: never)")
 		case rule == config.PrimaryLastResort && replica != "" && in.From == "":
 			candidates[i].Eligible = false
@@ -97,6 +98,7 @@ func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary str
 		case blockedDDL != "":
 			candidates[i].Eligible = false
 			candidates[i].TemporarilyIneligible = false
+			candidates[i].Unsuitable = true
 			candidates[i].Reasons = append(candidates[i].Reasons, blockedDDL)
 		}
 	}
@@ -127,7 +129,7 @@ func busyReason(leases model.ConsensusState, node string) string {
 		return ""
 	case leases.Lease.Donor == node:
 		return fmt.Sprintf("is BACKUPING for %s", leases.Lease.Holder)
-	case leases.Lease.Holder == node && leases.Lease.Trigger == state.TriggerRestart:
+	case leases.Lease.Holder == node && leases.Lease.Kind() == state.KindRestart:
 		return "is being restarted"
 	case leases.Lease.Holder == node:
 		return "is being rebuilt"
@@ -186,7 +188,7 @@ func donorBackoff(history []model.Record, donor string) (until time.Time, reason
 // eligible donor is preferred. Drills (test rebuilds) are ignored, whether they passed or failed.
 func lastRebuildFailedWith(in Input, donor string) bool {
 	for _, rec := range in.Lease.History {
-		isRebuild := model.IsRebuildTrigger(rec.Trigger) && rec.Trigger != state.TriggerScan
+		isRebuild := rec.Kind().NeedsDonor() && rec.Kind().ReplacesData()
 		if rec.Node == in.View.Self && !rec.Ended.IsZero() && isRebuild {
 			return rec.Donor == donor && rec.Outcome == model.Failed
 		}

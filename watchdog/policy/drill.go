@@ -8,10 +8,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// DrillBlocker returns why a drill (a test rebuild) may not start or continue, or "" if it may. A drill is refused if
-// the local node is the primary or is not replicating, or if a node may need the cluster's rebuild lease for a real
-// rebuild. isBackup says that the drill keeps its clone.
-func DrillBlocker(view state.View, maxAge time.Duration, isBackup bool) string {
+// YieldReason returns why an operation that yields to rebuilds, such as a drill or a backup, may not start or continue,
+// or "" if it may. It is refused if the local node is the primary or is not replicating, or if a node may need the
+// cluster's rebuild lease.
+func YieldReason(kind state.Kind, view state.View, maxAge time.Duration) string {
 	if s := state.RoleOf(view, view.Self, maxAge); s.Role == state.RolePrimary {
 		return view.Self + " is the primary: " + s.Why
 	}
@@ -19,10 +19,10 @@ func DrillBlocker(view state.View, maxAge time.Duration, isBackup bool) string {
 	self := view.Nodes[view.Self]
 	if s := self.ReportedState(); !s.Replicates() {
 		class := cmp.Or(string(self.Class), "not diagnosed yet")
-		return fmt.Sprintf("%s is %s; a drill needs a replica with working replication", view.Self, class)
+		return fmt.Sprintf("%s is %s; a %s needs a replica with working replication", view.Self, class, kind)
 	}
 
-	return leaseNeededReason(view, isBackup)
+	return leaseNeededReason(kind, view)
 }
 
 // backupYieldsFor is how long a node that needs a rebuild delays backups. After that it probably waits for an operator,
@@ -32,11 +32,11 @@ const backupYieldsFor = 15 * time.Minute
 // leaseNeededReason returns a message that names a node in need of a clone, or "" if there is none. Such a node may
 // need the cluster's rebuild lease, which allows one rebuild at a time. The local node is ignored while it is itself
 // running a rebuild or a drill (a test rebuild).
-func leaseNeededReason(view state.View, isBackup bool) string {
+func leaseNeededReason(kind state.Kind, view state.View) string {
 	for _, name := range view.Names() {
 		node := view.Nodes[name]
 		ownJobRunning := name == view.Self && node.Progress != nil
-		waitedEnough := isBackup && !node.Since.IsZero() && node.Time.Sub(node.Since.Time) > backupYieldsFor
+		waitedEnough := kind.Yielding() == state.YieldsToNewRebuilds && !node.Since.IsZero() && node.Time.Sub(node.Since.Time) > backupYieldsFor
 		if node.Alive && view.NeedsClone(name) && !ownJobRunning && !waitedEnough {
 			return fmt.Sprintf("%s is %s and may need the rebuild lease", name, node.Class)
 		}
@@ -44,9 +44,9 @@ func leaseNeededReason(view state.View, isBackup bool) string {
 	return ""
 }
 
-// checkDrill requires that nothing blocks a drill (a test rebuild). A drill runs on a healthy replica, so this check
-// replaces those that require a fault.
+// checkDrill requires that nothing blocks a drill, a backup or a restore test. These run on a healthy replica, so this
+// check replaces those that require a fault.
 func (e *evaluator) checkDrill() {
-	reason := DrillBlocker(e.in.View, e.in.Policy.MaxReportAge, e.in.BackupTo != "" || e.in.BackupToStore)
+	reason := YieldReason(e.in.Kind, e.in.View, e.in.Policy.MaxReportAge)
 	e.require("drill", reason == "", textOrNone(reason), reason)
 }

@@ -18,7 +18,7 @@ func drillInput() policy.Input {
 	in := Broken()
 	in.View = Cluster()
 	in.State = InState("")
-	in.Drill = true
+	in.Kind = state.KindDrill
 	return in
 }
 
@@ -28,7 +28,7 @@ func TestDrillNeedsNoFault(t *testing.T) {
 		t.Fatalf("would act %t, donor %q, method %q; failing: %+v", d.WouldAct, d.Donor, d.Method, model.Failing(d.Guards))
 	}
 	in := drillInput()
-	in.Drill = false
+	in.Kind = state.KindRebuild
 	if policy.Decide(in, Now).WouldAct {
 		t.Error("a healthy node would be rebuilt")
 	}
@@ -140,7 +140,9 @@ func TestBackupStopsYieldingToANodeThatIsNeverRebuilt(t *testing.T) {
 		allowed   bool
 	}{{true, time.Minute, false}, {true, time.Hour, true}, {false, time.Hour, false}} {
 		in := drillInput()
-		in.BackupToStore = c.backup
+		if c.backup {
+			in.Kind = state.KindBackup
+		}
 		Change(in.View, "db3", func(n *state.NodeView) {
 			n.Health, n.Class, n.Reason = state.HealthBroken, state.ClassDivergent, state.PredatesRestore
 			n.Time, n.Since = state.StampOf(Now), state.StampOf(Now.Add(-c.brokenFor))

@@ -48,7 +48,7 @@ func (e *evaluator) checkErrant() {
 		return
 	}
 
-	archives := e.in.Policy.ArchivesErrant() || facts.ErrantTransactions.Unacknowledged && !e.in.Rollback
+	archives := e.in.Policy.ArchivesErrant() || facts.ErrantTransactions.Unacknowledged && e.in.Kind != state.KindRollback
 	if !archives || facts.Errant.UnknownReason() != "" || facts.Errant.Problem == "" {
 		e.checkNoErrantData()
 		return
@@ -127,7 +127,7 @@ func (e *evaluator) checkNoErrantData() {
 		guard.Hint = cmp.Or(facts.ErrantTransactions.Hint, guard.Hint)
 	case e.in.Rejoin:
 		guard.Hint = RejoinHint(e.node(), e.localRole.Primary)
-	case e.in.Rollback:
+	case e.in.Kind == state.KindRollback:
 		guard.Hint = "replay them on the primary with their original GTIDs (MySQL), or run `resilver rebuild` on " + e.node() + "; see docs/errant.md"
 	}
 }

@@ -88,8 +88,8 @@ func (e *evaluator) checkLease() {
 		raft.RepairLease != nil && raft.RepairLease.ID == e.in.OwnRebuildID
 	if !free {
 		status = fmt.Sprintf("rebuild lease held by %s since %s", raft.Lease.Holder, raft.Lease.Since)
-		if state.IsDrill(raft.Lease.Trigger) || raft.Lease.Trigger == state.TriggerRestart || raft.Lease.Trigger == state.TriggerRestore {
-			status += ", for a " + raft.Lease.Trigger
+		if kind := raft.Lease.Kind(); kind != state.KindRebuild {
+			status += ", for a " + kind.String()
 		}
 		if e.in.mayRepairRows() {
 			blocker := raft.RepairLeaseBlocker(e.node())
@@ -105,7 +105,7 @@ func (e *evaluator) checkLease() {
 	guard := e.require("lease", free, status, status)
 	if guard.Verdict != model.Pass {
 		guard.Hint = "wait: this clears automatically when that operation finishes"
-		if raft.Lease != nil && raft.Lease.Trigger == state.TriggerRestoreTest {
+		if raft.Lease != nil && raft.Lease.Kind() == state.KindRestoreTest {
 			guard.Hint = "wait for the restore test, or run `resilver cancel` on " + raft.Lease.Holder
 		}
 	}
@@ -130,9 +130,7 @@ func (e *evaluator) servingNodes() []string {
 
 // checkLimits evaluates the limits on how often and how much resilver may clone.
 func (e *evaluator) checkLimits() {
-	if !e.in.Drill && !e.in.Provision { // the rate limits count neither a test rebuild nor filling an empty server
-		e.checkRateLimits()
-	}
+	e.checkRateLimits()
 
 	facts := e.in.Facts
 	maxBytes := int64(e.in.Policy.MaxBytes)

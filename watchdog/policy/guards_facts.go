@@ -19,24 +19,18 @@ func (e *evaluator) checkFacts(donors []model.Candidate) {
 	}
 
 	e.checkPrimaryAlive()
-	if !e.in.Provision { // checkProvision checks an empty server for errant transactions and objects
-		e.checkErrant()
-		e.listLocalObjects()
-	}
+	e.checkErrant()
+	e.listLocalObjects()
 
 	e.fromResult("staging-place", facts.Staging)
 	e.fromResult("starts-read-only", facts.StartsReadOnly)
 	e.checkEncryption()
-	if !e.in.isBackup() { // a backup records which rows it lacks, and is better than none
-		e.fromResult("engines", facts.Engines)
-	}
+	e.fromResult("engines", facts.Engines)
 	e.fromResult("service", facts.Service)
 	e.fromResult("source-account", facts.Account)
-	if !e.in.Drill { // during a drill (a test rebuild) the node keeps serving and acknowledging commits
-		e.checkServerID()
-		e.checkOfflineBlockers()
-		e.checkSemiSync()
-	}
+	e.checkServerID()
+	e.checkOfflineBlockers()
+	e.checkSemiSync()
 
 	e.checkDiskSpace()
 	e.fromResult("memory", facts.Memory)
@@ -122,7 +116,7 @@ func (e *evaluator) checkPrimaryAlive() {
 	switch {
 	case facts.PrimaryErr != "":
 		e.unknown(id, facts.PrimaryErr)
-	case facts.Primary != nil && facts.Primary.State(primary, primary).Has(state.RepairUnfinished) && !e.in.Drill:
+	case facts.Primary != nil && facts.Primary.State(primary, primary).Has(state.RepairUnfinished) && e.in.Kind.ReplacesData():
 		// The rows that the primary lacks may exist only on the local node.
 		c := state.Condition{ID: state.RepairAtPrimary, Node: primary, Quoted: facts.Primary.Diagnosis.Detail}
 		e.record(id, model.Fail, string(state.RepairUnfinished), c.Detail()).Hint = c.HintOn(primary)

@@ -46,13 +46,13 @@ func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
 		e.results = append(e.results, Decide(in, now).Guards...)
 	case in.Restore != nil:
 		e.checkRestoreRole()
-	case !in.Provision: // an empty server has no role
+	case !in.provisions(): // an empty server has no role
 		e.checkRole()
 	}
 
 	// A replica may have connected since in.Facts was gathered. Check again, because going offline would disconnect it.
 	recheck := in.Recheck
-	if in.Provision && recheck != nil && len(recheck.Self.Attached) > 0 {
+	if in.provisions() && recheck != nil && len(recheck.Self.Attached) > 0 {
 		e.require("provision", false, "refused",
 			"other servers replicate from "+e.node()+": "+model.AbbreviateList(recheck.Self.Attached))
 	}

@@ -12,8 +12,8 @@ import (
 // checkRole requires that the local node is a replica and has no replicas itself.
 func (e *evaluator) checkRole() {
 	e.checkIsReplica()
-	if e.in.Drill || e.localRole.Role == state.RolePrimary {
-		return // mysqld stays up: a drill only tests a clone, and a primary is never rebuilt
+	if e.localRole.Role == state.RolePrimary {
+		return // a primary is never rebuilt, so its replicas do not matter
 	}
 
 	attached := e.attachedReplicas()

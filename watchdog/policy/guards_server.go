@@ -79,10 +79,7 @@ func (e *evaluator) checkChannels(suffix string) {
 		reason = e.node() + " has no replication source and may have been promoted"
 	}
 
-	if !e.in.Provision { // checkProvision requires that there is no channel
-		e.require("single-source", channels == 1 || channels == 0 && e.in.Rejoin, fmt.Sprint(channels)+suffix, reason)
-	}
-
+	e.require("single-source", channels == 1 || channels == 0 && e.in.Rejoin, fmt.Sprint(channels)+suffix, reason)
 	e.require("asynchronous", !facts.Self.GroupMember, fmt.Sprint(facts.Self.GroupMember)+suffix,
 		e.node()+" is a Group Replication or Galera member")
 }

@@ -14,7 +14,7 @@ import (
 // A server that rejects the sidecar is running, so the advice to start it would not help.
 func TestRefusalNamesWhyServerCannotBeQueried(t *testing.T) {
 	restoreTest := restoreInput()
-	restoreTest.Drill = true
+	restoreTest.Kind = state.KindRestoreTest
 	operations := map[string]policy.Input{
 		"rebuild": Broken(), "rollback": rollbackInput(), "restore": restoreInput(), "restore test": restoreTest,
 	}
@@ -55,7 +55,10 @@ func TestNoCloneForAServerThatCannotGoOffline(t *testing.T) {
 		"drill":          {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil)}, drill: true},
 	} {
 		in := Broken()
-		in.Facts.OfflineBlockers, in.Drill = c.found, c.drill
+		in.Facts.OfflineBlockers = c.found
+		if c.drill {
+			in.Kind = state.KindDrill
+		}
 		d := policy.Decide(in, Now)
 		i := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == "closable" })
 		if i < 0 {

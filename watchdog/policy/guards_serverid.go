@@ -1,6 +1,10 @@
 package policy
 
-import "fmt"
+import (
+	"fmt"
+
+	"resilver/watchdog/state"
+)
 
 // NextServerID is the server_id that the local server will have after a restart. The zero value was never queried.
 type NextServerID struct {
@@ -58,7 +62,7 @@ func (e *evaluator) checkServerID() {
 // serverIDHint says how to make a usable server_id persistent, depending on where it is set.
 func (e *evaluator) serverIDHint() string {
 	next := e.in.Facts.NextServerID
-	if next.Source == ByPersisted && e.in.Rollback {
+	if next.Source == ByPersisted && e.in.Kind == state.KindRollback {
 		return "that server_id is persisted in the old datadir; run `resilver rebuild` on " + e.node() + " to clone from a donor instead"
 	}
 

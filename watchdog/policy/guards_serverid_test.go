@@ -8,6 +8,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
+	"resilver/watchdog/state"
 )
 
 // TestServerIDAtTheNextStart checks that nothing is cloned for a server that would restart with another server_id, and
@@ -35,13 +36,13 @@ func TestServerIDAtTheNextStart(t *testing.T) {
 			f := in.Facts
 			f.Self.Flavor, f.Self.ServerID, f.NextServerID = c.flavor, c.now, c.next
 			f.Primary.Observation.ServerID, f.Donors[1].State.Observation.ServerID = 1, 3
-			if in.Rollback && c.next.Source == policy.ByPersisted {
+			if in.Kind == state.KindRollback && c.next.Source == policy.ByPersisted {
 				c.cure = "`resilver rebuild`" // no statement reaches the old datadir
 			}
 			guards := policy.Decide(in, Now).Guards
 			g := guards[slices.IndexFunc(guards, func(g model.Guard) bool { return g.ID == "server-id" })]
 			if (g.Verdict == model.Pass) != (c.says == "") || !strings.Contains(g.Reason, c.says) || !strings.Contains(g.Hint, c.cure) {
-				t.Errorf("%s, rollback %t: %+v", name, in.Rollback, g)
+				t.Errorf("%s, %s: %+v", name, in.Kind, g)
 			}
 		}
 	}

@@ -17,7 +17,17 @@ type OldDatadir struct {
 	SizeIncomplete bool // measuring stopped early, so Bytes is a lower bound
 	// UniqueDataReason is why it may hold the only copy of some data; empty if nothing suggests that.
 	UniqueDataReason string
+	// KeptAsLast means that only quarantine.keep_last keeps it.
+	KeptAsLast bool
+	// Expires is when resilver removes it if the node stays healthy; zero if that is not planned.
+	Expires time.Time
 }
+
+// removalGrace is how long the removal of an old datadir may take to begin. After that, something is preventing it.
+const removalGrace = 10 * time.Minute
+
+// willExpire reports whether resilver can still be expected to remove the datadir.
+func (o OldDatadir) willExpire(now time.Time) bool { return now.Before(o.Expires.Add(removalGrace)) }
 
 // checkDiskSpace requires space for the clone next to the live data. A failure lists the old datadirs that take up
 // space.
@@ -35,6 +45,12 @@ func (e *evaluator) checkDiskSpace() {
 		value = size.Text(available) + " free after wiping the datadir"
 	}
 
+	for _, old := range facts.OldDatadirs {
+		if old.willExpire(e.now) && old.Expires.Before(e.in.PlannedFor) {
+			available += old.Bytes
+		}
+	}
+
 	reason := "not enough free space on " + e.node() + " for a clone next to the datadir: " +
 		size.Text(facts.RequiredBytes-available) + " more is needed"
 	for _, old := range listedDatadirs(facts.OldDatadirs) {
@@ -43,11 +59,11 @@ func (e *evaluator) checkDiskSpace() {
 
 	guard := e.require(id, available >= facts.RequiredBytes, value, reason)
 	guard.Want = "at least " + size.Text(facts.RequiredBytes)
-	if guard.Verdict == model.Fail && (e.in.Drill || e.in.Provision || e.in.WipeFirst) { // do not suggest --wipe-first
+	if guard.Verdict == model.Fail && (!e.in.Kind.ReplacesData() || e.in.provisions() || e.in.WipeFirst) { // do not suggest --wipe-first
 		guard.Hint = "free disk space on " + e.node() + " (check the old datadirs with `du`, see docs/files.md)"
 	}
 	if guard.Verdict == model.Fail && mayFreeEnough(facts.OldDatadirs, facts.RequiredBytes-available) {
-		guard.Hint = removeOldDatadirsHint(facts.OldDatadirs, e.node())
+		guard.Hint = removeOldDatadirsHint(facts.OldDatadirs, e.node(), e.now)
 	}
 }
 
@@ -86,19 +102,24 @@ func (o OldDatadir) describe(now time.Time) string {
 	return text
 }
 
-// removeOldDatadirsHint says how to remove the old datadirs now, and how to have that done automatically.
-func removeOldDatadirsHint(datadirs []OldDatadir, node string) string {
+// removeOldDatadirsHint says how to remove the old datadirs now, and whether that can be done automatically.
+func removeOldDatadirsHint(datadirs []OldDatadir, node string, now time.Time) string {
 	var paths []string
-	warnings := ""
+	var warnings, automatic string
 	for _, old := range listedDatadirs(datadirs) {
 		paths = append(paths, old.Path)
 		if old.UniqueDataReason != "" {
 			warnings += fmt.Sprintf("; check first, because %s may hold the only copy of some data", quote.Shell(old.Path))
 		}
+		if old.KeptAsLast {
+			automatic = fmt.Sprintf(". Or set `quarantine.keep_last: false` in resilver.yaml on %[1]s and run `systemctl restart resilver`: resilver then removes the newest old datadir once %[1]s has been healthy for a day", node)
+		} else if old.willExpire(now) {
+			automatic = ". Otherwise resilver removes it once " + node + " has been healthy for a day"
+		}
 	}
 
-	return fmt.Sprintf("run `rm -rf %s` on %s if you do not need to roll back (docs/files.md)%s. With `quarantine.keep_last: false`, resilver removes old datadirs once the node has been healthy for a day",
-		quote.Shell(paths...), node, warnings)
+	return fmt.Sprintf("run `rm -rf %s` on %s if you do not need to roll back (docs/files.md)%s%s",
+		quote.Shell(paths...), node, warnings, automatic)
 }
 
 // listedDatadirs returns the first few datadirs, so that a message fits on one line.

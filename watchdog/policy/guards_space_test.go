@@ -15,7 +15,7 @@ func TestSpaceRefusalNamesOldDatadirs(t *testing.T) {
 	in := Broken()
 	in.Facts.FreeBytes, in.Facts.RequiredBytes = 100<<30, 135<<30
 	in.Facts.OldDatadirs = []policy.OldDatadir{
-		{Path: "/var/lib/mysql.resilver/old/r2", Since: Now.Add(-3 * 24 * time.Hour), Bytes: 101 << 30},
+		{Path: "/var/lib/mysql.resilver/old/r2", Since: Now.Add(-3 * 24 * time.Hour), Bytes: 101 << 30, KeptAsLast: true},
 		{Path: "/var/lib/mysql.resilver/old/r1", Since: Now.Add(-5 * time.Hour), Bytes: 2 << 30, SizeIncomplete: true, UniqueDataReason: "objects made there alone: table a.b"},
 	}
 	space := func() model.Guard {
@@ -57,5 +57,40 @@ func TestSpaceRefusalNamesOldDatadirs(t *testing.T) {
 	in.Facts.FreeBytes = in.Facts.RequiredBytes
 	if g := space(); g.Verdict != model.Pass || g.Reason != "" || g.Hint != "" {
 		t.Errorf("with room: %+v", g)
+	}
+}
+
+// TestSpaceHintFitsTheOldDatadir expects quarantine.keep_last to be suggested only if it would free the space.
+func TestSpaceHintFitsTheOldDatadir(t *testing.T) {
+	const setKey, removed = "set `quarantine.keep_last: false`", "resilver removes it"
+	tomorrow := Now.Add(20 * time.Hour)
+	for name, c := range map[string]struct {
+		old        policy.OldDatadir
+		plannedFor time.Time
+		says       string
+		passes     bool
+	}{
+		"kept for a rollback":         {old: policy.OldDatadir{KeptAsLast: true}, says: setKey},
+		"unique data":                 {old: policy.OldDatadir{UniqueDataReason: "errant transactions"}},
+		"expires later":               {old: policy.OldDatadir{Expires: tomorrow}, says: removed},
+		"expires after the next slot": {old: policy.OldDatadir{Expires: tomorrow}, plannedFor: Now.Add(time.Hour), says: removed},
+		"expires before it":           {old: policy.OldDatadir{Expires: tomorrow}, plannedFor: Now.Add(23 * time.Hour), passes: true},
+		"should have expired":         {old: policy.OldDatadir{Expires: Now.Add(-time.Hour)}, plannedFor: tomorrow},
+	} {
+		in := backupInput()
+		c.old.Path, c.old.Bytes = "/old/r1", 100
+		in.Facts.FreeBytes, in.Facts.RequiredBytes, in.Facts.OldDatadirs = 50, 135, []policy.OldDatadir{c.old}
+		in.PlannedFor = c.plannedFor
+		d := policy.Decide(in, Now)
+		if d.WouldAct != c.passes {
+			t.Fatalf("%s: failing: %s", name, failingGuards(in))
+		}
+		for _, g := range model.Failing(d.Guards) {
+			for _, text := range []string{setKey, removed} {
+				if strings.Contains(g.Hint, text) != (text == c.says) || !strings.Contains(g.Hint, "`rm -rf /old/r1`") {
+					t.Errorf("%s: %s", name, g.Hint)
+				}
+			}
+		}
 	}
 }

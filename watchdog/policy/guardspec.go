@@ -1,25 +1,34 @@
 package policy
 
 import (
+	"slices"
 	"strings"
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // GuardSpec is the static definition of a guard.
 type GuardSpec struct {
 	ID              string
-	Want            string     // the expected value; a decision that knows the actual limit shows that instead
-	Overridable     bool       // an operator may override a failure
-	SkippedIfManual bool       // a manual rebuild passes without an override
-	Cheap           bool       // needs only gossip and Raft; no server is queried while it fails
-	CheckedAt       GuardStage // the stages that evaluate it
-	InvalidatesCopy bool       // a failure makes a finished clone useless
-	OnlyForCopy     bool       // only a clone needs it: disk space, a complete donor, a swappable datadir
-	Clears          resolution // how a failure ends
-	PassesIf        string     // the pass condition, for the manual
-	Hint            string     // how to fix a failure, for the manual; the override command is added automatically
+	For             []state.Kind // the kinds of operation that have it
+	Want            string       // the expected value; a decision that knows the actual limit shows that instead
+	Overridable     bool         // an operator may override a failure
+	SkippedIfManual bool         // a manual rebuild passes without an override
+	Cheap           bool         // needs only gossip and Raft; no server is queried while it fails
+	CheckedAt       GuardStage   // the stages that evaluate it
+	InvalidatesCopy bool         // a failure makes a finished clone useless
+	OnlyForCopy     bool         // only a clone needs it: disk space, a complete donor, a swappable datadir
+	AboutState      bool         // it fails on a pause, a role or the health of a node, all of which the status shows
+	Clears          resolution   // how a failure ends
+	PassesIf        string       // the pass condition, for the manual
+	Hint            string       // how to fix a failure, for the manual; the override command is added automatically
+}
+
+// AppliesTo reports whether an operation of this kind has the guard. A guard without a row applies to all.
+func (s GuardSpec) AppliesTo(kind state.Kind) bool {
+	return s.For == nil || slices.Contains(s.For, kind)
 }
 
 // GuardStage is a bit set of the points in a rebuild at which a guard is evaluated.
@@ -128,6 +137,7 @@ func ClearsAutomatically(g model.Guard) bool {
 // GuardDoc is a guard's row in the manual.
 type GuardDoc struct {
 	ID          string
+	For         []state.Kind
 	PassesWhen  string
 	Hint        string
 	Overridable bool
@@ -141,6 +151,7 @@ func GuardDocs() []GuardDoc {
 	for _, spec := range guardTable {
 		docs = append(docs, GuardDoc{
 			ID:          spec.ID,
+			For:         spec.For,
 			PassesWhen:  spec.PassesIf,
 			Hint:        withNode(spec.Hint, model.AffectedNode),
 			Overridable: spec.Overridable,

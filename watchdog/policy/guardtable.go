@@ -1,12 +1,31 @@
 package policy
 
-import "resilver/watchdog/model"
+import (
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+type kinds = []state.Kind
+
+const (
+	rebuild     = state.KindRebuild
+	provision   = state.KindProvision
+	rollback    = state.KindRollback
+	restore     = state.KindRestore
+	drill       = state.KindDrill
+	backup      = state.KindBackup
+	restoreTest = state.KindRestoreTest
+)
 
 // guardTable defines every guard, in the order of `resilver plan`. A new guard needs a row here. `make docs`
 // generates docs/guards.md from these texts.
+//
+// A drill has most checks of a rebuild, because it is to show whether one would work. A backup has only those that
+// protect the donor, the lease and the disk, or that its clone and test-start depend on.
 var guardTable = []GuardSpec{
 	{
 		ID:        "mode",
+		For:       kinds{rebuild, provision, rollback, drill},
 		Want:      "heal",
 		Cheap:     true,
 		CheckedAt: atStart | BeforeOffline,
@@ -15,6 +34,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "node-excluded",
+		For:         kinds{rebuild, provision, rollback, drill},
 		Want:        "false",
 		Overridable: true,
 		Cheap:       true,
@@ -23,23 +43,28 @@ var guardTable = []GuardSpec{
 		Hint:        "on {node}, set `node.rebuild: true` and run `systemctl reload resilver`",
 	},
 	{
-		ID:        "paused",
-		Want:      "no",
-		Cheap:     true,
-		CheckedAt: atStart | AtResume,
-		PassesIf:  "neither the cluster nor the node is paused",
-		Hint:      "run `resilver resume`, or `resilver resume --node NODE` for one node",
+		ID:         "paused",
+		For:        kinds{rebuild, provision, rollback, restore, drill, backup, restoreTest},
+		Want:       "no",
+		Cheap:      true,
+		AboutState: true,
+		CheckedAt:  atStart | AtResume,
+		PassesIf:   "neither the cluster nor the node is paused",
+		Hint:       "run `resilver resume`, or `resilver resume --node NODE` for one node",
 	},
 	{
-		ID:        "role-known",
-		Want:      "replica",
-		Cheap:     true,
-		CheckedAt: atStart | BeforeOffline | AfterOffline,
-		PassesIf:  "resilver is certain whether the node is a replica or the primary",
-		Hint:      "start any unreachable sidecar (see `resilver status`), point {node} at the primary, or set `read_only` on all nodes but the primary; to declare the primary, run `resilver accept --role-only NODE`",
+		ID:         "role-known",
+		For:        kinds{rebuild, rollback, drill, backup, restoreTest},
+		Want:       "replica",
+		Cheap:      true,
+		AboutState: true,
+		CheckedAt:  atStart | BeforeOffline | AfterOffline,
+		PassesIf:   "resilver is certain whether the node is a replica or the primary",
+		Hint:       "start any unreachable sidecar (see `resilver status`), point {node} at the primary, or set `read_only` on all nodes but the primary; to declare the primary, run `resilver accept --role-only NODE`",
 	},
 	{
 		ID:        "not-primary",
+		For:       kinds{rebuild, rollback, restore, drill, backup, restoreTest},
 		Want:      "replica",
 		Cheap:     true,
 		CheckedAt: atStart | BeforeOffline | AfterOffline,
@@ -48,6 +73,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "no-replicas-attached",
+		For:         kinds{rebuild, rollback},
 		Want:        "none",
 		Overridable: true,
 		Cheap:       true,
@@ -56,15 +82,18 @@ var guardTable = []GuardSpec{
 		Hint:        "repoint those replicas to the primary",
 	},
 	{
-		ID:        "drill",
-		Want:      "none",
-		Cheap:     true,
-		CheckedAt: atStart,
-		PassesIf:  "drills, backups and restore tests only: the replica is healthy or lagging, and no other node is waiting for a rebuild; a backup ignores a node that has waited for 15 minutes",
-		Hint:      "fix replication on {node}, or wait until the other nodes are healed; resilver never runs a drill on the primary",
+		ID:         "drill",
+		For:        kinds{drill, backup, restoreTest},
+		Want:       "none",
+		Cheap:      true,
+		AboutState: true,
+		CheckedAt:  atStart,
+		PassesIf:   "the replica is healthy or lagging, and no other node is waiting for a rebuild; a backup ignores a node that has waited for 15 minutes",
+		Hint:       "fix replication on {node}, or wait until the other nodes are healed; resilver never runs a drill on the primary",
 	},
 	{
 		ID:        "fixable-by-rebuild",
+		For:       kinds{rebuild},
 		Want:      "a fault that only a rebuild fixes",
 		Cheap:     true,
 		CheckedAt: atStart,
@@ -73,6 +102,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "broken-long-enough",
+		For:       kinds{rebuild},
 		Want:      "policy.broken_for",
 		Cheap:     true,
 		Clears:    onSchedule,
@@ -82,6 +112,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "not-systemic",
+		For:         kinds{rebuild},
 		Want:        "none",
 		Overridable: true,
 		Cheap:       true,
@@ -91,6 +122,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "lease",
+		For:       kinds{rebuild, provision, rollback, restore, drill, backup, restoreTest},
 		Want:      "free",
 		Cheap:     true,
 		Clears:    soon,
@@ -100,6 +132,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "breaker",
+		For:         kinds{rebuild, provision, drill},
 		Want:        "closed",
 		Overridable: true,
 		Cheap:       true,
@@ -109,6 +142,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "keep-serving",
+		For:         kinds{rebuild, provision, rollback, drill},
 		Want:        "policy.keep_serving other nodes",
 		Overridable: true,
 		Cheap:       true,
@@ -118,6 +152,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "budget-node",
+		For:         kinds{rebuild},
 		Want:        "policy.budget.node_per_day",
 		Overridable: true,
 		Cheap:       true,
@@ -128,6 +163,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "budget-cluster",
+		For:         kinds{rebuild},
 		Want:        "policy.budget.cluster_per_hour",
 		Overridable: true,
 		Cheap:       true,
@@ -138,6 +174,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "cooldown",
+		For:         kinds{rebuild},
 		Want:        "over",
 		Overridable: true,
 		Cheap:       true,
@@ -148,6 +185,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:              "size",
+		For:             kinds{rebuild, provision, drill},
 		Want:            "policy.max_bytes",
 		Overridable:     true,
 		SkippedIfManual: true,
@@ -157,14 +195,17 @@ var guardTable = []GuardSpec{
 		Hint:            "run `resilver rebuild` on {node}, or raise policy.max_bytes",
 	},
 	{
-		ID:        "server",
-		Want:      "responding, or confirmed dead",
-		CheckedAt: atStart | BeforeOffline | AfterOffline,
-		PassesIf:  "mysqld responds, or it is dead and resilver knows enough of its last state",
-		Hint:      "start mysqld on {node}; if it does not start, run `resilver rebuild` on {node}; see [rebuilding a dead server](modes.md#a-dead-server)",
+		ID:         "server",
+		For:        kinds{rebuild, provision, rollback, restore, drill, backup, restoreTest},
+		Want:       "responding, or confirmed dead",
+		AboutState: true,
+		CheckedAt:  atStart | BeforeOffline | AfterOffline,
+		PassesIf:   "mysqld responds, or it is dead and resilver knows enough of its last state",
+		Hint:       "start mysqld on {node}; if it does not start, run `resilver rebuild` on {node}; see [rebuilding a dead server](modes.md#a-dead-server)",
 	},
 	{
 		ID:        "single-source",
+		For:       kinds{rebuild, rollback, drill, backup},
 		Want:      "1",
 		CheckedAt: atStart | BeforeOffline,
 		PassesIf:  "the replica has one replication channel",
@@ -172,6 +213,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "asynchronous",
+		For:       kinds{rebuild, provision, rollback, restore, drill, backup},
 		Want:      "false",
 		CheckedAt: atStart | BeforeOffline,
 		PassesIf:  "the server is not a Group Replication or Galera member",
@@ -179,6 +221,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "not-delayed",
+		For:         kinds{rebuild, restore, drill},
 		Want:        "0s",
 		Overridable: true,
 		CheckedAt:   atStart | BeforeOffline,
@@ -187,6 +230,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "same-filters",
+		For:         kinds{rebuild, restore, drill, backup},
 		Want:        "none",
 		Overridable: true,
 		CheckedAt:   atStart | BeforeOffline,
@@ -195,8 +239,10 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "retention",
+		For:         kinds{rebuild, provision, rollback, drill, backup},
 		Want:        "the primary still has the binary logs that the clone needs",
 		OnlyForCopy: true,
+		AboutState:  true,
 		CheckedAt:   atStart,
 		PassesIf:    "the clone (for a rollback, the old datadir) has every transaction that the primary has purged",
 		Hint:        "use a donor that has the purged transactions; `donor.primary: last-resort` allows cloning from the primary",
@@ -204,6 +250,7 @@ var guardTable = []GuardSpec{
 	// The donor guard is also evaluated without facts, but is not Cheap: only the servers can confirm a donor.
 	{
 		ID:          "donor",
+		For:         kinds{rebuild, provision, drill, backup},
 		Want:        "an eligible donor",
 		OnlyForCopy: true,
 		Clears:      sometimesSoon,
@@ -213,6 +260,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "donor-not-backuping",
+		For:         kinds{rebuild, provision, drill, backup},
 		Want:        "NONE",
 		OnlyForCopy: true,
 		Clears:      soon,
@@ -221,14 +269,17 @@ var guardTable = []GuardSpec{
 		Hint:        "wait: this clears automatically",
 	},
 	{
-		ID:        "primary-alive",
-		Want:      "alive and writable",
-		CheckedAt: atStart | BeforeOffline,
-		PassesIf:  "the primary's sidecar responds and reports it writable, and the primary has no unfinished row repair from an older release",
-		Hint:      "start resilver on the primary, or turn off `read_only` on the primary",
+		ID:         "primary-alive",
+		For:        kinds{rebuild, provision, rollback, drill, backup},
+		Want:       "alive and writable",
+		AboutState: true,
+		CheckedAt:  atStart | BeforeOffline,
+		PassesIf:   "the primary's sidecar responds and reports it writable, and the primary has no unfinished row repair from an older release",
+		Hint:       "start resilver on the primary, or turn off `read_only` on the primary",
 	},
 	{
 		ID:        "errant",
+		For:       kinds{rebuild, rollback, drill},
 		Want:      "no errant transactions",
 		CheckedAt: atStart | BeforeOffline,
 		PassesIf:  "the node has no [errant transactions](errant.md) that change data, or `policy.errant: archive` can archive them all",
@@ -236,6 +287,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "local-objects",
+		For:         kinds{rebuild, rollback, drill},
 		Want:        "known",
 		Overridable: true,
 		OnlyForCopy: true,
@@ -245,13 +297,15 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "old-datadir",
+		For:       kinds{rollback},
 		Want:      "a usable old datadir",
 		CheckedAt: atStart | BeforeOffline,
-		PassesIf:  "rollbacks only: the newest old datadir is usable",
+		PassesIf:  "the newest old datadir is usable",
 		Hint:      "run `resilver rebuild` on {node} to clone from a donor instead; see [rollback](modes.md#rollback)",
 	},
 	{
 		ID:          "staging-place",
+		For:         kinds{rebuild, provision, restore, drill, backup, restoreTest},
 		Want:        "a directory that can be swapped with the datadir",
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
@@ -260,6 +314,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "starts-read-only",
+		For:         kinds{rebuild, provision, restore, drill},
 		Want:        "read-only at startup",
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
@@ -268,6 +323,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "encryption",
+		For:         kinds{rebuild, provision, restore, drill, backup, restoreTest},
 		Want:        "no encryption, or usable keys",
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
@@ -276,15 +332,17 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "engines",
+		For:         kinds{rebuild, provision, restore, drill},
 		Want:        "InnoDB only",
 		Overridable: true,
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
-		PassesIf:    "the primary has no tables that would be empty in a clone (on MySQL, any non-InnoDB table); a backup skips this check, and a restore needs a [complete backup](backups.md#tables-that-are-not-innodb)",
+		PassesIf:    "the primary has no tables that would be empty in a clone (on MySQL, any non-InnoDB table); a restore needs a [complete backup](backups.md#tables-that-are-not-innodb)",
 		Hint:        "convert the tables to InnoDB",
 	},
 	{
 		ID:          "service",
+		For:         kinds{rebuild, provision, rollback, restore, drill},
 		Want:        "a service manager that can stop and start mysqld",
 		OnlyForCopy: true,
 		CheckedAt:   atStart | BeforeOffline,
@@ -293,6 +351,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "server-id",
+		For:         kinds{rebuild, provision, rollback, restore},
 		Want:        "unique and persistent",
 		Overridable: true,
 		OnlyForCopy: true,
@@ -302,6 +361,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "closable",
+		For:         kinds{rebuild, provision, restore},
 		Want:        "no long-running lock or statement",
 		OnlyForCopy: true,
 		Clears:      soon,
@@ -311,6 +371,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "source-account",
+		For:         kinds{rebuild, provision, drill, backup},
 		Want:        "a working replication account",
 		OnlyForCopy: true,
 		CheckedAt:   atStart | BeforeOffline,
@@ -319,6 +380,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "semi-sync",
+		For:         kinds{rebuild, provision, rollback},
 		Want:        "enough semi-sync replicas remain",
 		Overridable: true,
 		OnlyForCopy: true,
@@ -328,6 +390,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "disk-space",
+		For:         kinds{rebuild, provision, restore, drill, backup, restoreTest},
 		Want:        "enough space for the clone",
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
@@ -336,6 +399,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "memory",
+		For:         kinds{rebuild, provision, restore, drill, backup, restoreTest},
 		Want:        "enough memory for a temporary mysqld",
 		Overridable: true,
 		OnlyForCopy: true,
@@ -345,6 +409,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:          "versions",
+		For:         kinds{rebuild, provision, drill, backup},
 		Want:        "a compatible clone method",
 		OnlyForCopy: true,
 		CheckedAt:   atStart,
@@ -353,6 +418,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "restore",
+		For:       kinds{restore},
 		Want:      "a primary that can be fenced",
 		Cheap:     true,
 		Clears:    sometimesSoon,
@@ -362,21 +428,24 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "restore-test",
+		For:       kinds{restoreTest},
 		Want:      "none",
 		Cheap:     true,
 		CheckedAt: atStart,
-		PassesIf:  "[restore tests](point-in-time.md#the-restore-test) only: no backup is due, no node is waiting for a rebuild, and all sidecars run the same release",
+		PassesIf:  "[restore tests](backups.md#the-restore-test) only: no backup is due, no node is waiting for a rebuild, and all sidecars run the same release",
 		Hint:      "wait for that work; `resilver status` shows it",
 	},
 	{
 		ID:        "backup",
+		For:       kinds{restore, restoreTest},
 		Want:      "the same release series and startup options",
 		CheckedAt: atStart,
-		PassesIf:  "restores and restore tests only: the node's mysqld can be the primary on the backup's data",
+		PassesIf:  "the node's mysqld can be the primary on the backup's data",
 		Hint:      "change the option files on all nodes, or choose another backup; to get at single tables, use `resilver restore --to DIR --serve`",
 	},
 	{
 		ID:        "wipe-first",
+		For:       kinds{rebuild},
 		Want:      "a replica with no replicas and no local-only data, two other healthy nodes, and a donor",
 		CheckedAt: atStart | BeforeOffline | AfterOffline,
 		PassesIf:  "`rebuild --wipe-first` only: [no data would be lost](modes.md#rebuild-without-enough-disk-space)",
@@ -384,6 +453,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "provision",
+		For:       kinds{provision},
 		Want:      "an empty server with no source and no replicas, and exactly one primary",
 		CheckedAt: atStart | BeforeOffline | AfterOffline,
 		PassesIf:  "`rebuild --provision` only: [the server is empty](modes.md#an-empty-server), and exactly one other node is the primary",
@@ -391,6 +461,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:              "copy",
+		For:             kinds{rebuild, provision, rollback, restore},
 		Want:            "complete, matching its label, with enough space left",
 		CheckedAt:       BeforeOffline,
 		InvalidatesCopy: true,
@@ -399,6 +470,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:              "same-server",
+		For:             kinds{rebuild, provision, rollback, restore},
 		Want:            "unchanged since the rebuild started",
 		CheckedAt:       BeforeOffline | AfterOffline,
 		InvalidatesCopy: true,
@@ -407,6 +479,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:              "same-primary",
+		For:             kinds{rebuild, provision, rollback},
 		Want:            "unchanged, or a new primary whose history includes the clone",
 		CheckedAt:       BeforeOffline | AfterOffline,
 		InvalidatesCopy: true,
@@ -415,6 +488,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "still-broken",
+		For:       kinds{rebuild, provision, rollback},
 		Want:      "a stopped replication thread",
 		CheckedAt: BeforeOffline | AfterOffline,
 		PassesIf:  "the fault persists, or an operator requested the rebuild while mysqld was running",
@@ -422,6 +496,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:              "copy-fits",
+		For:             kinds{rebuild, provision, rollback},
 		Want:            "every transaction that the primary has purged, and no errant ones",
 		CheckedAt:       BeforeOffline | AfterOffline,
 		InvalidatesCopy: true,
@@ -431,6 +506,7 @@ var guardTable = []GuardSpec{
 	},
 	{
 		ID:        "nothing-lost",
+		For:       kinds{rebuild, provision, rollback},
 		Want:      "none",
 		CheckedAt: AfterOffline,
 		Clears:    withinSeconds,

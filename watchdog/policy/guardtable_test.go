@@ -6,6 +6,7 @@ import (
 
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
+	"resilver/watchdog/state"
 )
 
 // TestGuardTableIsComplete checks that guards and table rows correspond one to one. The rows marked `cheap` must be
@@ -46,12 +47,48 @@ func TestGuardTableIsComplete(t *testing.T) {
 		if r.PassesIf == "" || r.Hint == "" {
 			t.Errorf("the manual does not say when guard %s passes, or what ends its refusal", r.ID)
 		}
-		if r.Want == "" || r.Cheap != looked[r.ID] {
+		if r.Want == "" || len(r.For) == 0 || r.Cheap != looked[r.ID] {
 			t.Errorf("guard %s: a look without facts asks it: %t; its row: %+v", r.ID, looked[r.ID], r)
 		}
 		delete(weighed, r.ID)
 	}
 	if len(weighed) > 0 {
 		t.Errorf("guards without a row: %v", weighed)
+	}
+}
+
+// The column For selects the checks of the kinds that clone. For the other kinds, only this test keeps it true.
+func TestEachKindHasTheGuardsOfItsRows(t *testing.T) {
+	for _, in := range []policy.Input{wipeFirstInput(), provisionInput(), rollbackInput(), restoreInput(), drillInput(), backupInput(), restoreTestInput()} {
+		in.Policy.MaxBytes = 1
+		var got, want []string
+		for _, g := range policy.Decide(in, Now).Guards {
+			got = append(got, g.ID)
+		}
+		for _, r := range policy.GuardTable {
+			if r.AppliesTo(in.Kind) && r.CheckedAt&policy.AtPlan != 0 {
+				want = append(want, r.ID)
+			}
+		}
+
+		slices.Sort(got)
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
+			t.Errorf("a %s has the checks\n%v, but the table lists\n%v", in.Kind, got, want)
+		}
+	}
+}
+
+// The Raft leader checks the breaker and the rate limits again, and goes by the kind's traits.
+func TestGuardTableAgreesWithTheTraits(t *testing.T) {
+	for _, kind := range policy.SpecOf("lease").For {
+		for id, want := range map[string]bool{
+			"breaker": kind.StoppedByBreaker(), "donor": kind.NeedsDonor(), "drill": kind.Yielding() != state.YieldsNever,
+			"budget-node": kind.Budgeted(), "budget-cluster": kind.Budgeted(), "cooldown": kind.Budgeted(),
+		} {
+			if policy.SpecOf(id).AppliesTo(kind) != want {
+				t.Errorf("by its traits, a %s has check %s: %t", kind, id, want)
+			}
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // GuardHint returns how to fix the failing safety check with this id, as text for a terminal. The text is the same as
@@ -41,29 +42,19 @@ func (r RebuildRequest) overriding(id string) RebuildRequest {
 
 // QuotedCommand returns the shell command line with which an operator makes this request.
 func (r RebuildRequest) QuotedCommand() string {
-	args := []string{"resilver"}
+	args := strings.Fields("resilver " + r.Kind.Command())
 	switch {
 	case r.BackupTo != "":
-		args = append(args, "backup", "--to", r.BackupTo)
-	case r.BackupToStore:
-		args = append(args, "backup")
-	case r.IsRestoreTest():
-		args = append(args, "backup", "test")
-	case r.Drill:
-		args = append(args, "drill")
-	case r.Restore != nil:
-		args = append(args, "restore", r.Restore.ID, "--cluster")
+		args = append(args, "--to", r.BackupTo)
+	case r.Kind == state.KindRestore:
+		args = append(args, r.Restore.ID, "--cluster")
 		args = append(args, targetFlags(r.Restore.Replay)...)
-	case r.Rollback:
-		args = append(args, "rollback")
+	case r.provisions():
+		args = append(args, "--provision")
 	case r.WipeFirst:
-		args = append(args, "rebuild", "--wipe-first")
-	case r.Provision:
-		args = append(args, "rebuild", "--provision")
-	case r.AvoidsClone():
-		args = append(args, "rejoin")
-	default:
-		args = append(args, "rebuild")
+		args = append(args, "--wipe-first")
+	case r.Kind == state.KindRebuild && r.AvoidsClone():
+		args = []string{"resilver", "rejoin"}
 	}
 
 	if r.From != "" {

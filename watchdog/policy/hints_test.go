@@ -8,6 +8,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
+	"resilver/watchdog/state"
 )
 
 func TestLinksInHintsBecomePageNames(t *testing.T) {
@@ -59,9 +60,8 @@ func TestRefusalAdvisesTheRequestedCommand(t *testing.T) {
 		"resilver rebuild --override cooldown --override breaker":       {Manual: true, Override: []string{"cooldown"}},
 		"resilver rebuild --from db3 --method clone --override breaker": {Manual: true, From: "db3", Method: "clone"},
 		"resilver rebuild --wipe-first --override breaker":              {Manual: true, WipeFirst: true},
-		"resilver rebuild --provision --override breaker":               {Manual: true, Provision: true},
-		"resilver drill --override breaker":                             {Manual: true, Drill: true},
-		"resilver backup --to '/my backups' --override breaker":         {Manual: true, Drill: true, BackupTo: "/my backups"},
+		"resilver rebuild --provision --override breaker":               {Manual: true, Kind: state.KindProvision},
+		"resilver drill --override breaker":                             {Manual: true, Kind: state.KindDrill},
 	} {
 		in := Broken()
 		in.RebuildRequest = req
@@ -72,7 +72,7 @@ func TestRefusalAdvisesTheRequestedCommand(t *testing.T) {
 		}
 	}
 
-	rollback := policy.RebuildRequest{Manual: true, Rollback: true}
+	rollback := policy.RebuildRequest{Manual: true, Kind: state.KindRollback}
 	if hint := rollback.GuardHint("local-objects", "db2"); !strings.Contains(hint, "`resilver rollback --override local-objects`") {
 		t.Error(hint)
 	}

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"slices"
+	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -36,22 +37,16 @@ type Input struct {
 	UpstreamFault bool
 }
 
-// RebuildRequest holds the options of a rebuild. The zero value is an automatic rebuild.
+// RebuildRequest holds the kind and options of an operation. The zero value is an automatic rebuild.
 type RebuildRequest struct {
+	Kind state.Kind
 	// Manual means that an operator requested the rebuild. The guards that substitute for an operator's judgement
 	// pass: mode, broken-long-enough, fixable-by-rebuild and size.
 	Manual bool
-	// Drill makes and test-starts a clone that never goes live.
-	Drill bool
-	// Rollback restores the datadir that the last rebuild quarantined, instead of cloning.
-	Rollback bool
-	// Restore takes the whole cluster back to this backup, instead of cloning. With Drill, it only tests that.
+	// Restore is the backup that a restore or a restore test reads; nil for other kinds.
 	Restore *model.BackupSummary
 	// WipeFirst removes the live data before cloning. It is never automatic, and adds the wipe-first guard.
 	WipeFirst bool
-	// Provision turns an empty server into a replica. It is never automatic, and the provision guard replaces the
-	// role and fault guards.
-	Provision bool
 	// Rejoin is set for a node that should replicate from the recorded primary and does not yet. See
 	// [RebuildRequest.AvoidsClone] for whether it is cloned.
 	Rejoin bool
@@ -64,17 +59,21 @@ type RebuildRequest struct {
 	RowsOnly bool
 	// Listings says how current the facts must be that take longer to gather with more tables.
 	Listings Listings
+	// PlannedFor is set if the checks are evaluated ahead of the operation, which cannot start on that decision. Space
+	// that resilver will have freed by then counts as free.
+	PlannedFor time.Time
 
 	From     string   // the requested donor; empty for the best one
 	Method   string   // the requested clone method; empty for the first compatible one
 	Override []string // ids of overridable guards that are allowed to fail
-	BackupTo string   // the destination of a drill that is a backup
-	// BackupToStore means that the drill is a backup into backup.store.
-	BackupToStore bool
+	BackupTo string   // the directory of a backup; empty for backup.store
 }
 
-// isBackup reports whether the request is for a backup.
-func (r RebuildRequest) isBackup() bool { return r.BackupToStore || r.BackupTo != "" }
+// Trigger returns the form in which the request's kind is stored.
+func (r RebuildRequest) Trigger() string { return r.Kind.Trigger(r.Manual) }
+
+// provisions reports whether the request is to turn an empty server into a replica.
+func (r RebuildRequest) provisions() bool { return r.Kind == state.KindProvision }
 
 // Listings says how current the lists of external tablespaces and local objects must be. A rebuild always reads both
 // again under its lease, before it clones.
@@ -124,7 +123,7 @@ func (in Input) LocalRole() state.RoleVerdict {
 // LocalRoleOf returns the local node's role and its primary, for a rebuild request. The request changes the usual
 // result in four cases. If the node is to rejoin (req.Rejoin), being read-only is enough to count as a replica. The
 // same holds if its role is unknown because the primary changed during its rebuild (req.AfterRoleChange). An empty
-// server that is to be cloned into a replica (req.Provision) has no role, and its primary is its future source. For
+// server that is to be cloned into a replica ([state.KindProvision]) has no role, and its primary is its future source. For
 // a restore, the primary is the recorded one, even if that is read-only or down.
 func LocalRoleOf(view state.View, req RebuildRequest, p Policy) state.RoleVerdict {
 	role := state.RoleOf(view, view.Self, p.MaxReportAge)
@@ -136,11 +135,11 @@ func LocalRoleOf(view state.View, req RebuildRequest, p Policy) state.RoleVerdic
 		return view.RoleForRejoin(role, p.MaxReportAge)
 	}
 
-	if req.AfterRoleChange && !req.Provision && role.Role == state.RoleUnknown {
+	if req.AfterRoleChange && !req.provisions() && role.Role == state.RoleUnknown {
 		return view.RoleForRejoin(role, p.MaxReportAge)
 	}
 
-	if !req.Provision {
+	if !req.provisions() {
 		return role
 	}
 

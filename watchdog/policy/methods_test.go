@@ -24,7 +24,7 @@ func TestMethodThatBlocksDDLIsNotRunOnThePrimary(t *testing.T) {
 		reserved       = func(in *policy.Input) { in.From, in.AutomaticDonor = "db1", true }
 		allowed        = func(in *policy.Input) { in.Policy.Donor.Primary = config.PrimaryAllowed }
 		never          = func(in *policy.Input) { in.Policy.Donor.Primary = config.PrimaryNever }
-		backup         = func(in *policy.Input) { in.Manual, in.Drill, in.BackupToStore = true, true, true }
+		backup         = func(in *policy.Input) { in.Kind, in.Manual = state.KindBackup, true }
 		restored       = func(in *policy.Input) { in.Facts.PredatesRestore = true }
 	)
 	const fix = "run `resilver rebuild --from db1 --method xtrabackup` on db2, or set `donor.primary: allowed`"

@@ -19,7 +19,7 @@ type ProvisionFacts struct {
 // is not a replica. The check replaces those of the node's role and fault, because an empty server has neither. It
 // cannot be overridden, and anything unknown blocks the rebuild.
 func (e *evaluator) checkProvision() {
-	if !e.in.Provision || e.in.Facts == nil {
+	if !e.in.provisions() || e.in.Facts == nil {
 		return
 	}
 
@@ -42,7 +42,7 @@ func (e *evaluator) checkProvision() {
 // it may. The server must be empty and unused. known is false if the answer could not be determined.
 func (e *evaluator) provisionBlocker(facts *Facts) (reason string, known bool) {
 	switch {
-	case !e.in.Manual || e.in.Drill || e.in.Rollback || e.in.WipeFirst:
+	case !e.in.Manual || e.in.WipeFirst:
 		return "--provision requires a manual rebuild and cannot be combined with --wipe-first", true
 	case e.in.Wiped != nil:
 		return e.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + e.node() + " without --provision", true

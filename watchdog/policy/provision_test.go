@@ -17,7 +17,7 @@ import (
 func provisionInput() policy.Input {
 	in := Broken()
 	in.State = InState("")
-	in.Manual, in.Provision = true, true
+	in.Kind, in.Manual = state.KindProvision, true
 	in.Facts.Provision = policy.ProvisionFacts{UserObjects: NoProblem}
 	self := &in.Facts.Self
 	self.Executed, self.Sources, self.ServerUUID = "", nil, "uuid-db2"
@@ -46,7 +46,6 @@ func TestProvisionGuard(t *testing.T) {
 		{"read-only", func(in *policy.Input) { Change(in.View, "db2", func(n *state.NodeView) { n.Writable = false }) }, "", ""},
 		{"observe", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, "", ""},
 		{"a policy's", func(in *policy.Input) { in.Manual = false }, "provision", "requires a manual rebuild"},
-		{"a drill's", func(in *policy.Input) { in.Drill = true }, "provision role-known not-primary", "requires a manual rebuild"},
 		{"wiping first", func(in *policy.Input) { in.WipeFirst = true }, "provision wipe-first", "requires a manual rebuild"},
 		{"wiped", func(in *policy.Input) { in.Wiped = &model.Wiped{Rebuild: "r1"} }, "provision", "without --provision"},
 		{"dead", MakeDead, "provision", "cannot query mysqld"},
@@ -156,7 +155,7 @@ func TestProvisionGuard(t *testing.T) {
 func TestEmptyNodeIsLeftAloneWithoutProvision(t *testing.T) {
 	for _, manual := range []bool{false, true} {
 		in := provisionInput()
-		in.Manual, in.Provision, in.Facts.LocalObjects = manual, false, policy.LocalObjects{Checked: true}
+		in.Manual, in.Kind, in.Facts.LocalObjects = manual, state.KindRebuild, policy.LocalObjects{Checked: true}
 		in.Override = policy.GuardIDs()
 		if d := policy.Decide(in, Now); d.WouldAct {
 			t.Errorf("by an operator %t: it would act: %+v", manual, d.Guards)

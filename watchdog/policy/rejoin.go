@@ -92,7 +92,7 @@ func (in Input) explainRejoinByClone(guards []model.Guard) {
 // datadir (a rollback) if that is newer. It skips the rebuild that is being evaluated.
 func (in Input) previousRebuild() (model.Record, bool) {
 	for _, rec := range in.Lease.History {
-		if rec.Node == in.View.Self && rec.ID != in.OwnRebuildID && rec.ReplacesData() {
+		if rec.Node == in.View.Self && rec.ID != in.OwnRebuildID && rec.Kind().ReplacesData() {
 			return rec, true
 		}
 	}

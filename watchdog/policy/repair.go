@@ -8,7 +8,7 @@ import "resilver/watchdog/state"
 // back to a clone.
 func (in Input) canRepairRows() (ok bool, whyNot string) {
 	facts := in.Facts
-	if facts == nil || in.Manual || in.Drill || in.Wiped != nil {
+	if facts == nil || in.Manual || in.Kind != state.KindRebuild || in.Wiped != nil {
 		return false, ""
 	}
 	if !in.State.MainCondition().Is(state.RowFault) || !facts.Repair.Checked {
@@ -57,5 +57,5 @@ func (in Input) mayRepairRows() bool {
 		ok, _ := in.canRepairRows()
 		return ok
 	}
-	return in.Policy.RepairRows && in.Recheck == nil && !in.Manual && !in.Drill && in.State.MainCondition().Is(state.RowFault)
+	return in.Policy.RepairRows && in.Recheck == nil && !in.Manual && in.Kind == state.KindRebuild && in.State.MainCondition().Is(state.RowFault)
 }

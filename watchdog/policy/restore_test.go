@@ -19,6 +19,7 @@ func restoreInput() policy.Input {
 	}
 	in.Lease.Primary = in.View.Primary
 	in.Manual = true
+	in.Kind = state.KindRestore
 	in.Restore = &model.BackupSummary{ID: "b1"}
 	in.Facts.Backup = NoProblem
 	return in

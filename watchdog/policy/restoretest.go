@@ -7,9 +7,6 @@ import (
 	"resilver/watchdog/state"
 )
 
-// IsRestoreTest reports whether the request is for a restore test: a drill whose data comes from backup.store.
-func (r RebuildRequest) IsRestoreTest() bool { return r.Drill && r.Restore != nil }
-
 // RestoreTestYields returns the more important work that needs the rebuild lease, or "" if there is none. A restore
 // test does not start then, and one that is running is cancelled at once.
 func RestoreTestYields(view state.View, cluster model.ConsensusState, now time.Time) string {
@@ -19,7 +16,7 @@ func RestoreTestYields(view state.View, cluster model.ConsensusState, now time.T
 	if view.NeedsClone(view.Self) {
 		return view.Self + " needs a rebuild"
 	}
-	return leaseNeededReason(view, false)
+	return leaseNeededReason(state.KindRestoreTest, view)
 }
 
 // decideRestoreTest decides whether the local node may run a restore test. That changes no server and needs no donor.
@@ -61,6 +58,7 @@ func (e *evaluator) checkRestoreTestFacts() {
 		return
 	}
 
+	e.pass("server", "responding").Want = "responding"
 	e.fromResult("backup", facts.Backup)
 	e.fromResult("staging-place", facts.Staging)
 	if guard := e.fromResult("encryption", facts.Encrypted); guard.Verdict != model.Pass {

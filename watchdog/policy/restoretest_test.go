@@ -16,7 +16,7 @@ func restoreTestInput() policy.Input {
 		Change(in.View, name, func(n *state.NodeView) { n.TableChecksum = state.Report{}.AsUnreachable().TableChecksum })
 	}
 	in.State = InState("")
-	in.Drill = true
+	in.Kind = state.KindRestoreTest
 	return in
 }
 

@@ -16,7 +16,7 @@ import (
 // rollbackInput returns a request to restore db2's old datadir.
 func rollbackInput() policy.Input {
 	in := Broken()
-	in.Manual, in.Rollback = true, true
+	in.Kind, in.Manual = state.KindRollback, true
 	in.Facts.Quarantined = policy.QuarantinedDatadir{ID: "r1", Since: state.StampOf(Now), Usable: NoProblem, Purged: NoProblem, Behind: "uuid-db1:101"}
 	return in
 }

@@ -59,7 +59,7 @@ func (e *evaluator) checkWipeFirst(candidates []model.Candidate) {
 func (e *evaluator) wipeBlocker(facts *Facts) string {
 	attached := e.attachedReplicas()
 	switch {
-	case !e.in.Manual || e.in.Drill || e.in.Rollback:
+	case !e.in.Manual || e.in.Kind != state.KindRebuild:
 		return "--wipe-first requires a manual rebuild"
 	case e.in.Wiped != nil:
 		return e.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + e.node() + " without --wipe-first"

@@ -36,7 +36,7 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"as it is", func(*policy.Input) {}, ""},
 		{"observe", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, ""},
 		{"a policy's", func(in *policy.Input) { in.Manual = false }, "wipe-first"},
-		{"a drill's", func(in *policy.Input) { in.Drill = true }, "wipe-first drill"},
+		{"a drill's", func(in *policy.Input) { in.Kind = state.KindDrill }, "wipe-first drill"},
 		{"wiped already", func(in *policy.Input) { in.Wiped = &model.Wiped{Rebuild: "r1"} }, "wipe-first"},
 		{"dead", MakeDead, "wipe-first"},
 		{"down, and unknown", func(in *policy.Input) { MakeDead(in); in.Facts.Down.Dead = policy.CheckResult{} }, "wipe-first server"},

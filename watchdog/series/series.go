@@ -79,6 +79,15 @@ func Name(flavor string, version int) string {
 	return fmt.Sprintf("%s %s", names[flavor], Format(version/100))
 }
 
+// Of returns the release series of a version text: 1011 for "10.11.18-MariaDB". It is 0 if the text is no version.
+func Of(version string) int {
+	var major, minor int
+	if _, err := fmt.Sscanf(version, "%d.%d", &major, &minor); err != nil {
+		return 0
+	}
+	return major*100 + minor
+}
+
 // Format formats a release series for display: 907 becomes "9.7".
 func Format(series int) string { return fmt.Sprintf("%d.%d", series/100, series%100) }
 

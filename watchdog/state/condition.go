@@ -43,6 +43,7 @@ const (
 	RowFault                           // affects individual rows, which may be repairable
 	ChecksumMismatch                   // a scan found rows that differ from the primary's
 	Diverged                           // data differs from the source's; on several nodes, the cause is upstream
+	Drifted                            // data has differed from the primary's since some unknown time, so its earlier clones may too
 	NeedsCopy                          // a rebuild fixes it, and usually nothing less does
 	LoginFault                         // the source rejects the replication account
 	Unresponsive                       // mysqld does not answer its sidecar

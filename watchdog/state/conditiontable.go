@@ -413,7 +413,7 @@ var (
 		id:      "rows-surplus",
 		reason:  sameAsID,
 		forbids: Donate,
-		traits:  DataFault | ChecksumMismatch,
+		traits:  DataFault | ChecksumMismatch | Drifted,
 		message: "it has extra rows that the primary lacks",
 		hint:    hintScan,
 	})
@@ -421,7 +421,7 @@ var (
 		id:      "rows-alike",
 		reason:  sameAsID,
 		forbids: Donate | HoldOnlyCopy,
-		traits:  DataFault | ChecksumMismatch,
+		traits:  DataFault | ChecksumMismatch | Drifted,
 		message: "its rows differ from the primary's, and so do those of other replicas",
 		hint:    hintScan,
 	})
@@ -444,7 +444,7 @@ var (
 		id:      "rows-differ",
 		reason:  sameAsID,
 		forbids: Donate | HoldOnlyCopy | PromoteFirst,
-		traits:  DataFault | ChecksumMismatch,
+		traits:  DataFault | ChecksumMismatch | Drifted,
 		message: "its rows differ from the primary's",
 		hint:    hintScan,
 	})
@@ -453,7 +453,7 @@ var (
 		reason:  sameAsID,
 		health:  HealthBroken,
 		forbids: CountAsServing | Donate | HoldOnlyCopy | PromoteFirst,
-		traits:  DataFault | noExtraData,
+		traits:  DataFault | noExtraData | Drifted,
 		message: "it lacks tables, indexes or routines of the primary[ {node}]",
 		hint:    "run `resilver rebuild` on {self}, or create a missing index or routine on {self} with sql_log_bin=0; list intended differences in verify.primary_only",
 	})
@@ -489,7 +489,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenOutsideTopology | PromoteFirst,
 		remedies: rebuildOnly,
-		traits:   DataFault | NeedsCopy | noExtraData,
+		traits:   DataFault | NeedsCopy | noExtraData | Drifted,
 		message:  "replication has skipped transactions without an error, so its data is wrong",
 		hint:     hintRebuild,
 	})
@@ -676,7 +676,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits | RowFault | noExtraData,
+		traits:   divergenceTraits | RowFault | noExtraData | Drifted,
 		message:  "replication stopped at a missing row",
 		hint:     hintRebuildOrFix,
 	})
@@ -686,7 +686,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits | RowFault,
+		traits:   divergenceTraits | RowFault | Drifted,
 		message:  "replication stopped at a duplicate key",
 		hint:     hintRebuildOrFix,
 	})
@@ -696,7 +696,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits,
+		traits:   divergenceTraits | Drifted,
 		message:  "replication stopped at an extra row that the source lacks",
 		hint:     hintRebuildOrFix,
 	})
@@ -706,7 +706,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits | FileFault | noExtraData,
+		traits:   divergenceTraits | FileFault | noExtraData | Drifted,
 		message:  "replication stopped at a missing table",
 		hint:     hintRebuildOrFix,
 	})
@@ -716,7 +716,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits | noExtraData,
+		traits:   divergenceTraits | noExtraData | Drifted,
 		message:  "replication stopped at a missing database",
 		hint:     hintRebuildOrFix,
 	})
@@ -726,7 +726,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits,
+		traits:   divergenceTraits | Drifted,
 		message:  "replication stopped because an object to create already exists",
 		hint:     hintRebuildOrFix,
 	})
@@ -736,7 +736,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits,
+		traits:   divergenceTraits | Drifted,
 		message:  "replication stopped because an object to alter or drop is missing",
 		hint:     hintRebuildOrFix,
 	})
@@ -746,7 +746,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits,
+		traits:   divergenceTraits | Drifted,
 		message:  "a table definition differs from the source's",
 		hint:     hintRebuildOrFix,
 	})
@@ -756,7 +756,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits,
+		traits:   divergenceTraits | Drifted,
 		message:  "accounts or privileges differ from the source's",
 		hint:     hintRebuildOrFix,
 	})
@@ -766,7 +766,7 @@ var (
 		class:    ClassDivergent,
 		forbids:  forbiddenByFault,
 		remedies: rebuildOnly,
-		traits:   divergenceTraits,
+		traits:   divergenceTraits | Drifted,
 		message:  "a transaction had a different result than on the source",
 		hint:     hintRebuildOrFix,
 	})

@@ -146,3 +146,8 @@ func ErrorDocs() []ErrorDoc {
 	})
 	return entries
 }
+
+// IsResourceError reports whether an applier's error comes from a lack of disk space, memory or files.
+func IsResourceError(errno int, message string) bool {
+	return classifyError(anyEngine, applier, errno, message).spec().class == ClassResource
+}

@@ -164,9 +164,6 @@ func (v View) whyNoFailover(maxAge time.Duration) Condition {
 	return Condition{}
 }
 
-// TriggerFailover marks a failover in the history. It takes no rebuild lease and counts against no budget.
-const TriggerFailover = "failover"
-
 // StartFenceHint returns instructions for starting `resilver fence` on a node. If the sidecar crashes or hangs, that
 // process renews the primary's lease or stops its writes.
 func StartFenceHint(node string) string {

@@ -15,7 +15,7 @@ import (
 // then false, unless a rebuild stopped those threads.
 func isLeftoverSource(n, source NodeView) bool {
 	looksPromoted := n.Writable && n.BothStopped && n.Channels == 1
-	sourceRebuilding := source.Progress != nil && !source.Progress.IsDrill()
+	sourceRebuilding := source.Progress.ChangesServer()
 	sourceIsReplica := source.Reachable && !source.Writable && (!source.BothStopped || sourceRebuilding)
 	return looksPromoted && sourceIsReplica && pointsTo(n, source) && pointsTo(source, n)
 }

@@ -73,9 +73,9 @@ type Progress struct {
 // shortly before the live mysqld is stopped. Beginning there gives load balancers time to drain the node.
 func (p *Progress) OutOfService() bool {
 	switch {
-	case p.IsDrill(), p.StillServing:
+	case !p.ChangesServer(), p.StillServing:
 		return false
-	case p.Trigger == TriggerRollback, p.Step == StepWipe:
+	case p.Kind() == KindRollback, p.Step == StepWipe:
 		return true
 	case p.Step == StepStop && p.WaitingFor != "":
 		return false // the live server keeps serving while a safety check is retried
@@ -83,50 +83,14 @@ func (p *Progress) OutOfService() bool {
 	return slices.Index(Steps(), p.Step) >= slices.Index(Steps(), StepTestStart)
 }
 
-// The triggers of a rebuild.
-const (
-	TriggerAuto   = "auto"
-	TriggerManual = "manual"
-	TriggerDrill  = "drill"
-	TriggerBackup = "backup"
-)
+// Kind returns the kind of the running operation.
+func (p *Progress) Kind() Kind { return KindOf(p.Trigger, false) }
 
-// IsDrill reports whether a rebuild with this trigger is only a drill (test rebuild). A drill takes a clone, starts a
-// temporary mysqld on it to validate it, and does not touch the live server. A backup is a drill that keeps its clone.
-// A restore test is a drill whose data comes from backup.store.
-func IsDrill(trigger string) bool {
-	return trigger == TriggerDrill || trigger == TriggerBackup || trigger == TriggerRestoreTest
-}
-
-// IsDrill reports whether the running rebuild is only a drill (test rebuild), during which the node keeps serving. p
-// may be nil.
-func (p *Progress) IsDrill() bool { return p != nil && IsDrill(p.Trigger) }
+// ChangesServer reports whether an operation is running that touches the live server. p may be nil.
+func (p *Progress) ChangesServer() bool { return p != nil && p.Kind().ChangesServer() }
 
 // BlocksRecovery reports whether the node's other recovery actions must wait for this rebuild. They need not wait for a
 // backup that only saves its clone, which can take hours, or for a restore test. p may be nil.
 func (p *Progress) BlocksRecovery() bool {
-	return p != nil && p.Step != StepKeep && p.Trigger != TriggerRestoreTest
+	return p != nil && p.Step != StepKeep && p.Kind() != KindRestoreTest
 }
-
-// TriggerRollback restores the datadir that the last rebuild quarantined. Only an operator requests it.
-const TriggerRollback = "rollback"
-
-// TriggerRestore takes the whole cluster back to a backup. Only an operator requests it.
-const TriggerRestore = "restore"
-
-// TriggerRestoreTest replays the binary log archive onto a backup, and discards the result.
-const TriggerRestoreTest = "restore-test"
-
-// NeedsDonor reports whether an operation with this trigger reserves another node to clone from.
-func NeedsDonor(trigger string) bool {
-	return trigger != TriggerRollback && trigger != TriggerRestore && trigger != TriggerRestoreTest && trigger != TriggerRestart
-}
-
-// TriggerRestart holds the rebuild lease while `resilver restart` restarts a replica. It has no donor, no budget charge
-// and no history record.
-const TriggerRestart = "restart"
-
-// TriggerScan repairs rows that a scan found to differ from the primary's. Nothing is cloned, and the server
-// keeps serving. So that all releases agree, the lease state machine has no special rules for it. It counts
-// as a rebuild that was not needed: the budget is refunded and the outcome is Passed.
-const TriggerScan = "scan"

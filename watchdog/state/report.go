@@ -89,6 +89,8 @@ type Report struct {
 	VirtualIP VirtualIPReport `json:"vip,omitzero"`
 	// CloneObstacle is absent unless the datadir has one, from older releases, and if space is short.
 	CloneObstacle CloneObstacle `json:"obstacle,omitzero"`
+	// Backup is absent from arbiters, from older releases, and if space is short.
+	Backup BackupSettings `json:"backup,omitzero"`
 	// Shortened is true if text was left out to fit into a gossip packet. The sender has the rest; see
 	// [Report.CompletedBy].
 	Shortened bool `json:"cut,omitempty"`
@@ -200,9 +202,10 @@ func (r Report) Abbreviated(maxBytes int) Report {
 func (r Report) shortened(maxBytes int) Report {
 	r = r.Abbreviated(maxBytes)
 	r.Shortened = true
-	if maxBytes == 0 { // it is only displayed, so it must not displace what other sidecars decide by
+	if maxBytes == 0 { // these must not displace what failovers and rebuilds are decided by
 		r.VirtualIP = VirtualIPReport{}
 		r.CloneObstacle = CloneObstacle{}
+		r.Backup = BackupSettings{}
 	}
 	if r.Readiness != nil {
 		readiness := *r.Readiness
@@ -224,6 +227,7 @@ func (r Report) CompletedBy(full Report) Report {
 	r.Readiness = full.Readiness
 	r.VirtualIP = full.VirtualIP
 	r.CloneObstacle = full.CloneObstacle
+	r.Backup = full.Backup
 	if full.SameConditionTable() {
 		r.Conditions = full.Conditions
 		r.Outlook = full.Outlook

@@ -96,13 +96,13 @@ func (s State) With(more ...Condition) State {
 // WithProgress returns s with the conditions that a running rebuild or drill (test rebuild) implies. [Assess] does not
 // add them, because it runs only after a probe, and a rebuild advances between probes. p may be nil.
 func (s State) WithProgress(p *Progress) State {
-	if p == nil || p.IsDrill() && (p.Step == StepKeep || p.Step == StepSettle) { // it only saves or deletes its clone
+	if p == nil || !p.ChangesServer() && (p.Step == StepKeep || p.Step == StepSettle) { // it only saves or deletes its clone
 		return s
 	}
-	if p.Trigger == TriggerRestoreTest {
+	if p.Kind() == KindRestoreTest {
 		return s.With(Condition{ID: TestingRestore})
 	}
-	if p.IsDrill() {
+	if !p.ChangesServer() {
 		return s.With(Condition{ID: Drilling})
 	}
 

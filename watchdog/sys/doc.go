@@ -4,6 +4,7 @@
 //	asuser       file operations as mysqld's user
 //	safefile     opens files in directories that another user can write to
 //	privatefile  open files that no child process inherits
+//	sparse       writes files with holes
 //	statedir     the sidecar's own state files
 //	unixhttp     HTTP over Unix sockets
 //	connlimit    limits on unauthenticated connections

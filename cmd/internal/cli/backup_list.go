@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"resilver/config"
 	"resilver/config/size"
 	"resilver/healing/backup"
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/state"
@@ -24,7 +26,8 @@ no configuration file either.
 SIZE is the space that a restore needs. ENCRYPTED is "age" if a restore needs an
 identity, and "tables" if a server needs a keyring to read the data. A backup
 that is HELD does not expire. One whose KIND says "incomplete" lacks the rows of
-some non-InnoDB tables.
+some non-InnoDB tables. FAULTS are what is known against a backup: "drift" of
+its donor, "damaged", "test-failed", or "other-series" than this host's mysqld.
 
 With backup.archive_binlogs, each timeline's restorable window follows: the
 period to which "resilver restore --time" can restore.`
@@ -45,7 +48,7 @@ func (a *app) backupListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.printBackups(c.Context(), cfg.Backup)
+			return a.printBackups(c.Context(), cfg)
 		},
 	}
 	source.addFlags(c)
@@ -73,16 +76,18 @@ type listedBackup struct {
 	Held            bool        `json:"held"`
 	// Incomplete lists the tables whose rows the backup lacks.
 	Incomplete *model.EngineTables `json:"incomplete,omitempty"`
+	// Faults are what is known against the backup.
+	Faults model.BackupFaults `json:"faults,omitempty"`
 	// Window is the period to which this backup and the binary log archive can restore, if there is one.
 	Window *listedWindow `json:"restorable_window,omitempty"`
 }
 
-func listedBackupOf(b *backup.Backup) listedBackup {
+func listedBackupOf(b backup.Judged) listedBackup {
 	listed := listedBackup{
 		ID: b.ID, Location: b.Location(), Taken: b.Taken, AgeSeconds: int64(time.Since(b.Taken.Time).Seconds()),
 		Bytes: b.Bytes, StoredBytes: b.Bytes, Cluster: b.Cluster, ClusterID: b.ClusterID, Node: b.Node,
 		Flavor: b.Flavor, ServerVersion: b.ServerVersion, Executed: b.Executed,
-		Scheduled: b.Scheduled, TablesEncrypted: b.Encryption != nil, Incomplete: b.Incomplete,
+		Scheduled: b.Scheduled, TablesEncrypted: b.Encryption != nil, Incomplete: b.Incomplete, Faults: b.Faults,
 	}
 	if b.Archive != nil {
 		listed.StoredBytes, listed.AgeEncrypted = b.Archive.Bytes, b.Archive.Encrypted
@@ -91,21 +96,23 @@ func listedBackupOf(b *backup.Backup) listedBackup {
 }
 
 // printBackups prints the backups. If a place is unreadable, it prints those of the others and returns the error.
-func (a *app) printBackups(ctx context.Context, cfg config.Backup) error {
-	backups, err := listBackups(ctx, cfg)
+func (a *app) printBackups(ctx context.Context, cfg *config.Config) error {
+	backups, err := listBackups(ctx, cfg.Backup)
 	if err != nil && len(backups) == 0 {
 		return err
 	}
 
-	windows, windowsErr := listWindows(ctx, cfg)
-	err = errors.Join(err, windowsErr)
+	chains, chainsErr := listChains(ctx, cfg.Backup)
+	err = errors.Join(err, chainsErr)
+	restorable := backup.Judge(backup.Catalog{Backups: backups, Chains: chains}, localEvidence(cfg, backups))
+	windows := timelineWindows(restorable.Windows)
 
 	list := []listedBackup{}
-	for _, b := range backups {
+	for _, b := range restorable.Backups {
 		listed := listedBackupOf(b)
 		held, heldErr := b.IsHeld(ctx)
 		listed.Held, err = held, errors.Join(err, heldErr)
-		listed.Window = windows.of(b)
+		listed.Window = windows.of(b.Backup)
 		list = append(list, listed)
 	}
 
@@ -113,17 +120,36 @@ func (a *app) printBackups(ctx context.Context, cfg config.Backup) error {
 	case a.wantsJSON():
 		return errors.Join(err, a.printJSON(list))
 	case len(list) == 0:
-		a.printf("There is no backup in %s.\n", backupPlaces(cfg))
+		a.printf("There is no backup in %s.\n", backupPlaces(cfg.Backup))
 		windows.print(a.Stdout)
 		return err
 	}
-	rows := [][]string{{"ID", "TAKEN", "AGE", "SIZE", "CLUSTER", "NODE", "SERVER", "KIND", "ENCRYPTED", "HELD"}}
+	rows := [][]string{{"ID", "TAKEN", "AGE", "SIZE", "CLUSTER", "NODE", "SERVER", "KIND", "ENCRYPTED", "HELD", "FAULTS"}}
 	for _, listed := range list {
 		rows = append(rows, listed.row())
 	}
 	printTable(a.Stdout, rows)
 	windows.print(a.Stdout)
+	for _, listed := range list {
+		if len(listed.Faults) > 0 {
+			a.printf("WARNING: backup %s: %s.\n", listed.ID, listed.Faults)
+		}
+	}
 	return err
+}
+
+// localEvidence returns what this host knows against the configured cluster's backups without its sidecar: the release
+// series of its own server.
+func localEvidence(cfg *config.Config, backups []*backup.Backup) (evidence model.BackupEvidence) {
+	i := slices.IndexFunc(backups, func(b *backup.Backup) bool { return b.Cluster == cfg.Cluster.Name })
+	if i < 0 || cfg.StateDir == "" {
+		return evidence
+	}
+	last, _ := mysqld.LoadLastSeen(cfg.StateDir) // only root may read it
+	if own := series.Of(last.Observation.Version); own != 0 {
+		evidence = model.BackupEvidence{ClusterID: backups[i].ClusterID, Series: []int{own}}
+	}
+	return evidence
 }
 
 func (b *listedBackup) row() []string {
@@ -147,8 +173,13 @@ func (b *listedBackup) row() []string {
 	case b.TablesEncrypted:
 		encrypted = "tables"
 	}
+
+	var faults []string
+	for _, f := range b.Faults {
+		faults = append(faults, string(f.Kind))
+	}
 	return []string{b.ID, takenText(b.Taken), takenAgoText(b.Taken), size.Text(b.Bytes), b.Cluster, b.Node,
-		serverVersionText(b.Flavor, b.ServerVersion), kind, encrypted, held}
+		serverVersionText(b.Flavor, b.ServerVersion), kind, encrypted, held, orDash(strings.Join(faults, ","))}
 }
 
 func takenText(taken state.Stamp) string { return taken.UTC().Format("2006-01-02 15:04:05 UTC") }

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"slices"
 	"strconv"
@@ -20,16 +19,11 @@ type listedWindow struct {
 	Until    state.Stamp `json:"until"`
 }
 
-// timelineWindow is a timeline with its restorable window.
-type timelineWindow struct {
-	timeline *backup.Timeline
-	backup.Window
-}
+// timelineWindows has the restorable window of each timeline, oldest first.
+type timelineWindows []backup.Window
 
-type timelineWindows []timelineWindow
-
-// listWindows returns the windows of the timelines in backup.store, newest first. Damage is part of the result.
-func listWindows(ctx context.Context, cfg config.Backup) (windows timelineWindows, _ error) {
+// listChains returns the catalog's part about the binary log archive in backup.store.
+func listChains(ctx context.Context, cfg config.Backup) ([]backup.Chain, error) {
 	if cfg.Store == "" {
 		return nil, nil
 	}
@@ -37,24 +31,16 @@ func listWindows(ctx context.Context, cfg config.Backup) (windows timelineWindow
 	if err != nil {
 		return nil, err
 	}
-	timelines, err := repo.Timelines(ctx)
-	for _, t := range slices.Backward(timelines) {
-		window, err := t.Window(ctx)
-		if err != nil && !errors.Is(err, backup.ErrDamaged) {
-			return windows, err
-		}
-		window.Broken = cmp.Or(err, window.Broken, t.Damage)
-		windows = append(windows, timelineWindow{t, window})
-	}
-	return windows, err
+	catalog, err := repo.Catalog(ctx, "")
+	return catalog.Chains, err
 }
 
 // of returns the part of a window that a restore from this backup can reach, or nil if there is none.
 func (windows timelineWindows) of(b *backup.Backup) *listedWindow {
 	isThis := func(other *backup.Backup) bool { return other.Location() == b.Location() }
-	for _, w := range windows {
-		if w.Oldest != nil && !b.Taken.Before(w.From.Time) && slices.ContainsFunc(w.timeline.Backups(), isThis) {
-			return &listedWindow{w.timeline.Number, b.Taken, w.Until}
+	for _, w := range slices.Backward(windows) {
+		if !b.Taken.Before(w.From.Time) && slices.ContainsFunc(w.Bases, isThis) {
+			return &listedWindow{w.Timeline.Number, b.Taken, w.Until}
 		}
 	}
 	return nil
@@ -65,24 +51,28 @@ func (windows timelineWindows) print(out io.Writer) {
 		return
 	}
 	rows := [][]string{{"TIMELINE", "CLUSTER", "RESTORABLE WINDOW", "OLDEST BACKUP"}}
-	for _, w := range windows {
+	var holes []error
+	for _, w := range slices.Backward(windows) {
+		hole := cmp.Or(w.Broken, w.Timeline.Damage)
+		if hole != nil {
+			holes = append(holes, hole)
+		}
+
 		period, oldest := "none: no backup of this timeline", "-"
 		switch {
-		case w.Oldest != nil:
-			period, oldest = w.String()+" ("+takenAgoText(w.Until)+" ago)", w.Oldest.ID
-		case w.Broken != nil:
+		case w.Oldest() != nil:
+			period, oldest = w.String()+" ("+takenAgoText(w.Until)+" ago)", w.Oldest().ID
+		case hole != nil, w.Excluded != nil:
 			period = "none: see below"
-		case w.timeline.HasBackup():
+		case w.Timeline.HasBackup():
 			period = "none yet: the archive has not caught up with a backup"
 		}
-		rows = append(rows, []string{strconv.Itoa(w.timeline.Number), w.timeline.Cluster, period, oldest})
+		rows = append(rows, []string{strconv.Itoa(w.Timeline.Number), w.Timeline.Cluster, period, oldest})
 	}
 	safeFprintf(out, "\n")
 	printTable(out, rows)
 
-	for _, w := range windows {
-		if w.Broken != nil {
-			safeFprintf(out, "WARNING: %v. No restore can pass that segment.\n", w.Broken)
-		}
+	for _, hole := range holes {
+		safeFprintf(out, "WARNING: %v. Choose a target before that segment, or within a window above.\n", hole)
 	}
 }

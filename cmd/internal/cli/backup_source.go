@@ -111,9 +111,10 @@ func listBackups(ctx context.Context, cfg config.Backup) ([]*backup.Backup, erro
 	return backup.List(ctx, cfg)
 }
 
-// newestBackup returns the newest backup of the configured cluster. Without a configuration file, all backups must be of one
-// cluster. It fails if any place is unreadable, because that may hold a newer one.
-func newestBackup(ctx context.Context, cfg *config.Config) (*backup.Backup, error) {
+// backupsOfCluster returns the backups of the configured cluster, newest first, without those of a predecessor of the same
+// name. Without a configuration file, all backups must be of one cluster. It fails if any place is unreadable, because
+// that may hold a newer one.
+func backupsOfCluster(ctx context.Context, cfg *config.Config) ([]*backup.Backup, error) {
 	backups, err := listBackups(ctx, cfg.Backup)
 	if err != nil {
 		return nil, err
@@ -122,16 +123,19 @@ func newestBackup(ctx context.Context, cfg *config.Config) (*backup.Backup, erro
 		return nil, fmt.Errorf("there is no backup in %s: name another place with --from", backupPlaces(cfg.Backup))
 	}
 
+	sameCluster := func(newest *backup.Backup) []*backup.Backup {
+		return slices.DeleteFunc(backups, func(b *backup.Backup) bool { return b.Cluster != newest.Cluster || b.ClusterID != newest.ClusterID })
+	}
 	var clusters []string
 	for _, b := range backups {
 		if b.Cluster == cfg.Cluster.Name {
-			return b, nil
+			return sameCluster(b), nil
 		}
 		clusters = append(clusters, b.Cluster)
 	}
 	clusters = slices.Compact(slices.Sorted(slices.Values(clusters)))
 	if cfg.Cluster.Name == "" && len(clusters) == 1 {
-		return backups[0], nil
+		return sameCluster(backups[0]), nil
 	}
 
 	problem := "several clusters"

@@ -16,6 +16,7 @@ import (
 	"resilver/config/quote"
 	"resilver/config/size"
 	"resilver/healing/backup"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 )
@@ -278,7 +279,7 @@ func (s *transactionSearch) print(ctx context.Context, out transactionsOutput) {
 		return
 	}
 
-	if window, err := t.Window(ctx); err == nil && window.Oldest == nil {
+	if window, err := t.Window(ctx, model.BackupEvidence{}); err == nil && window.Oldest() == nil {
 		s.printf("\nThis timeline has no restorable window; see `resilver backup list`.\n")
 	} else if err == nil && out.Transactions[0].Committed.Before(window.From.Truncate(time.Second)) {
 		s.printf("\nThe restorable window begins only at %s.\n", timeText(window.From.In(zone)))

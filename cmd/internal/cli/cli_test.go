@@ -92,7 +92,7 @@ func (d *fakeDaemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.R
 	if r.Trigger != state.TriggerRollback {
 		answer.Donor, answer.Method = "db3", "clone"
 	}
-	return answer, d.recordRequest("%s%s from=%s method=%s override=%v", commandForTrigger(r.Trigger), r.To, r.From, r.Method, r.Override)
+	return answer, d.recordRequest("%s%s from=%s method=%s override=%v", state.KindOf(r.Trigger, false).Command(), r.To, r.From, r.Method, r.Override)
 }
 func (d *fakeDaemon) Cancel(context.Context, string) (admin.CancelResponse, error) {
 	return admin.CancelResponse{InProgress: new(true), ID: "r1"}, d.recordRequest("cancel")

@@ -206,6 +206,10 @@ To add, change or remove it later, use the flag together with --renew.
 With --webhook-file, all nodes post notifications to the URL in that file, also
 nodes that are added later. Change or remove it with --renew too.
 
+The --backup flags configure backups on all data nodes, also those that are
+added later. With --renew, they change an existing cluster. A flag that you omit
+leaves its setting unchanged.
+
 The CA key is stored in the directory CLUSTER.ca. Keep it: you need it to add
 nodes and to renew certificates. If it is lost, --replace-ca gives the running
 cluster a new CA without downtime.`

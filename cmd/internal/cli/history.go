@@ -161,6 +161,9 @@ func historySummaryRows(record model.Record) [][]string {
 // testedText describes what a restore test has restored.
 func testedText(tested model.TestedPeriod) string {
 	text := "backup " + tested.Backup + " of " + stampText(tested.From)
+	if tested.FirstBackup != "" {
+		text = "backup " + tested.FirstBackup + "; then " + text
+	}
 	if tested.Transactions > 0 {
 		text += fmt.Sprintf(", and %s up to %s", state.TransactionCount(int64(tested.Transactions)), stampText(tested.Until))
 	}

@@ -82,27 +82,12 @@ func rebuildLeaseText(status admin.Status) string {
 		return ""
 	}
 
-	operation := "rebuilds"
-	switch lease.Trigger {
-	case state.TriggerDrill, state.TriggerBackup:
-		operation = "runs a " + lease.Trigger
-	case state.TriggerRollback:
-		operation = "restores its old datadir"
-	case state.TriggerRestore:
-		operation = "restores a backup"
-	case state.TriggerRestoreTest:
-		operation = "runs a restore test"
-	case state.TriggerRestart:
-		operation = "restarts its mysqld"
-	case state.TriggerScan:
-		operation = "repairs rows from " + lease.Donor
+	kind := lease.Kind()
+	operation := kind.Activity()
+	if lease.Donor != "" {
+		operation += " from " + lease.Donor
 	}
-
-	// Scans and restarts clone nothing, so their donor and phase are left out.
-	if lease.Trigger != state.TriggerScan && lease.Trigger != state.TriggerRestart {
-		if lease.Donor != "" {
-			operation += " from " + lease.Donor
-		}
+	if kind != state.KindScanRepair && kind != state.KindRestart { // these clone nothing, and so have no phases
 		operation += ", " + string(lease.Phase)
 	}
 

@@ -247,7 +247,7 @@ func (w *progressWatcher) printOutcome(record model.Record) {
 		if record.Outcome == model.Passed && record.Error != "" {
 			effect += "; " + record.Error
 		}
-	case record.IsDrill():
+	case !record.Kind().ChangesServer():
 		effect = "the live server was not changed"
 	}
 	if record.Test != nil {

@@ -12,7 +12,6 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
-	"resilver/watchdog/state"
 )
 
 func (a *app) rebuildCommand() *cobra.Command {
@@ -55,10 +54,11 @@ func (a *app) backupCommand() *cobra.Command {
 	return c
 }
 
-const backupTestHelp = `Test the restorable window on this replica: unpack its oldest backup from
-backup.store, replay the binary log archive to its end, test-start the result and
-delete it. No server is changed. The test needs disk space for a second copy of
-the data, and the keys if the backups are encrypted.
+const backupTestHelp = `Test backup.store on this replica: restore the newest backup and the oldest of
+the window, each with the binary log archive, test-start and delete the results,
+and verify the checksums of everything else. No server is changed. The test needs
+disk space for a second copy of the data, and the keys if the backups are
+encrypted. A backup or segment that fails no longer counts as restorable.
 
 The test is cancelled if a node needs a rebuild or a backup is due. The status
 shows the last result. Set backup.test_schedule to run tests on a schedule.`
@@ -156,7 +156,7 @@ func (a *app) printOperationStarted(command string, started admin.RebuildRespons
 		a.printf("%s %s resumed (lease token %d): swapping in the existing clone from %s\n",
 			command, started.ID, started.Token, started.Donor)
 	case command == "backup test":
-		a.printf("restore test %s started (lease token %d): replaying the binary log archive onto its oldest backup\n", started.ID, started.Token)
+		a.printf("restore test %s started (lease token %d): restoring from backup.store, the newest backup first\n", started.ID, started.Token)
 	case started.Donor == "":
 		a.printf("%s %s started (lease token %d): restoring the datadir from before the last rebuild\n",
 			command, started.ID, started.Token)
@@ -230,19 +230,7 @@ func outcomeError(record model.Record) error {
 		return fmt.Errorf("rebuild %s of %s: %s; see `resilver plan`", record.ID, record.Node, reason)
 	}
 	return fmt.Errorf("%s %s of %s ended with outcome %s: %s; see `resilver history %s`",
-		commandForTrigger(record.Trigger), record.ID, record.Node, record.Outcome, reason, record.ID)
-}
-
-// commandForTrigger returns the name of the resilver command that matches an operation's trigger. The triggers "drill"
-// (a test rebuild), "backup", "restore" and "rollback" are command names themselves. Any other trigger gives "rebuild".
-func commandForTrigger(trigger string) string {
-	if trigger == state.TriggerRestoreTest {
-		return "backup test"
-	}
-	if !model.IsRebuildTrigger(trigger) {
-		return trigger
-	}
-	return "rebuild"
+		record.Kind().Command(), record.ID, record.Node, record.Outcome, reason, record.ID)
 }
 
 func (a *app) cancelCommand() *cobra.Command {

@@ -14,11 +14,11 @@ import (
 
 const restoreHelp = `Verify a backup and unpack it into --to, a directory that is empty or new. The
 backup is an ID from "resilver backup list" or the path of a backup's directory;
-the default is this cluster's newest. No sidecar or cluster is needed, and the
-live server is not touched.
+the default is this cluster's newest one with nothing against it. No sidecar or
+cluster is needed, and the live server is not touched.
 
 --time or --before makes it a point-in-time restore: a temporary mysqld applies
-the binary log archive to the newest backup that precedes the target.
+the binary log archive to the best backup that precedes the target.
 "resilver backup transactions" finds the target. A time is in this host's zone
 unless it names another: "2027-01-01 14:03:05", "14:03 UTC", "yesterday 14:03
 Europe/Berlin", "10 minutes ago", "@1798811234", or "latest".

@@ -103,13 +103,18 @@ func printReplayPlan(w io.Writer, plan admin.RestorePlan, target backup.Target, 
 	b, replay := plan.Backup, plan.Backup.Replay
 	zone := cmp.Or(target.Time, now).Location()
 	moment := targetText(target)
+	if replay.Timeline == 0 {
+		moment = "its newest backup"
+	}
 	if target.Time.IsZero() {
 		moment += ", " + timeText(replay.Time.In(zone))
 	}
 
 	safeFprintf(w, "Cluster %s goes back to %s, %s ago.\n", plan.Cluster, moment, state.FormatDuration(now.Sub(replay.Time.Time).Round(time.Second)))
 	safeFprintf(w, "  From backup:    %s of %s, %s\n", b.ID, timeText(b.Taken.In(zone)), size.Text(b.Bytes))
-	safeFprintf(w, "  Binary logs:    about %s from timeline %d\n", size.Text(replay.Bytes), replay.Timeline)
+	if replay.Timeline != 0 {
+		safeFprintf(w, "  Binary logs:    about %s from timeline %d\n", size.Text(replay.Bytes), replay.Timeline)
+	}
 	if t := replay.LastIncluded; t != nil {
 		safeFprintf(w, "  Last restored:  %s, committed %s\n", t.GTID, timeText(t.Committed.In(zone)))
 	}
@@ -131,6 +136,12 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, target *backup.Target
 	} else {
 		safeFprintf(w, "Cluster %s goes back to backup %s of %s (%s ago, %s).\n",
 			plan.Cluster, b.ID, b.Taken, state.FormatDuration(now.Sub(b.Taken.Time).Round(time.Second)), size.Text(b.Bytes))
+	}
+	if b.SettingsWarning != "" {
+		safeFprintf(w, "WARNING: %s.\n", b.SettingsWarning)
+	}
+	if len(b.Faults) > 0 {
+		safeFprintf(w, "WARNING: backup %s: %s.\n", b.ID, b.Faults)
 	}
 	if b.Cluster != plan.Cluster {
 		safeFprintf(w, "WARNING: the backup is of another cluster, %s.\n", b.Cluster)

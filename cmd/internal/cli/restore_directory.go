@@ -28,10 +28,11 @@ import (
 // directoryRestore is one run of `resilver restore --to`.
 type directoryRestore struct {
 	*app
-	flags  *restoreFlags
-	host   restoredir.Host
-	target *restoredir.Target
-	owner  asuser.Owner
+	flags    *restoreFlags
+	host     restoredir.Host
+	target   *restoredir.Target
+	owner    asuser.Owner
+	warnings []string // about the choice of the data
 }
 
 // restoreOutput is the JSON of `restore --to`. With --serve, it is printed once the server is ready.
@@ -42,6 +43,10 @@ type restoreOutput struct {
 	Server    *serveOutput `json:"server"`
 
 	PointInTime *restoredir.Replayed `json:"point_in_time,omitempty"`
+	// Faults are what is known against the backup.
+	Faults model.BackupFaults `json:"faults,omitempty"`
+	// Warnings say why the restore may have less than expected.
+	Warnings []string `json:"warnings,omitempty"`
 	// Incomplete and MemoryTables list the tables whose rows were not restored.
 	Incomplete   *model.EngineTables `json:"incomplete,omitempty"`
 	MemoryTables *model.EngineTables `json:"memory_tables,omitempty"`
@@ -50,10 +55,10 @@ type restoreOutput struct {
 func (r *directoryRestore) output(server *serveOutput) restoreOutput {
 	m := r.target.Restored
 	return restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path, Server: server, PointInTime: r.target.Replayed,
-		Incomplete: m.Incomplete, MemoryTables: m.MemoryTables}
+		Faults: r.target.Faults, Warnings: r.warnings, Incomplete: m.Incomplete, MemoryTables: m.MemoryTables}
 }
 
-// restoreToDirectory restores the backup that ref names, or the newest if ref is empty.
+// restoreToDirectory restores the backup that ref names, or the best if ref is empty.
 func (a *app) restoreToDirectory(c *cobra.Command, ref string, flags *restoreFlags) error {
 	ctx := c.Context()
 	needsNoStore := strings.Contains(ref, "/") || ref == "." || restoredir.IsRestored(flags.to)
@@ -109,18 +114,39 @@ func (r *directoryRestore) say(format string, args ...any) {
 }
 
 // choose finds the backup, and says which it is.
-func (r *directoryRestore) choose(ctx context.Context, cfg *config.Config, ref string) (b *backup.Backup, err error) {
-	title := "Backup"
-	if ref == "" {
-		title = "Newest backup"
-		b, err = newestBackup(ctx, cfg)
+func (r *directoryRestore) choose(ctx context.Context, cfg *config.Config, ref string) (*backup.Backup, error) {
+	if ref != "" {
+		b, err := backup.Find(ctx, cfg.Backup, ref)
+		if err == nil {
+			r.sayBackup("Backup", b.Judge(model.BackupEvidence{}))
+		}
+		return b, err
+	}
+
+	backups, err := backupsOfCluster(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	restorable := backup.Judge(backup.Catalog{Backups: backups}, model.BackupEvidence{})
+	best, _ := restorable.Best()
+	if passedOver := restorable.PassedOver(best); passedOver != "" {
+		r.sayBackup("Best backup", best, passedOver+"; to restore it anyway, give its ID")
 	} else {
-		b, err = backup.Find(ctx, cfg.Backup, ref)
+		r.sayBackup("Newest backup", best)
 	}
-	if err == nil {
-		r.say("%s: %s", title, describeManifest(&b.Manifest))
+	return best.Backup, nil
+}
+
+// sayBackup says which backup is restored, and what is known against it or the plan.
+func (r *directoryRestore) sayBackup(title string, b backup.Judged, warnings ...string) {
+	r.say("%s: %s", title, describeManifest(&b.Manifest))
+	if !b.IsGood() {
+		r.warnf("backup %s: %s", b.ID, b.Faults)
 	}
-	return b, err
+	for _, warning := range warnings {
+		r.warnf("%s", warning)
+	}
+	r.warnings = warnings
 }
 
 func describeManifest(m *backup.Manifest) string {
@@ -135,6 +161,10 @@ func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay 
 	}
 	if err := b.CheckReadable(ctx); err != nil {
 		return withOtherBackupHint(withIdentityHint(err))
+	}
+
+	if warning := b.SettingsWarning(); warning != "" {
+		r.warnf("%s", warning)
 	}
 
 	release, err := b.HoldWhileRestoring(ctx)
@@ -156,17 +186,21 @@ func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay 
 		return errors.New("interrupted, and nothing was restored: repeat the command to start again")
 	}
 	if err != nil {
+		_ = backup.RecordDamage(ctx, b, err) // the store may be read-only for this host
 		return withOtherBackupHint(err)
 	}
 	r.say("Restored into %s in %s. All checksums match, and the files belong to %s.",
 		r.target.Path, secondsText(time.Since(started).Seconds()), ownerName(r.owner))
-	r.sayOmittedRows()
+	r.sayDoubtfulRows()
 	return nil
 }
 
-// sayOmittedRows names the tables whose rows the restored directory lacks.
-func (r *directoryRestore) sayOmittedRows() {
+// sayDoubtfulRows names the tables whose rows the restored directory lacks, or may have wrong.
+func (r *directoryRestore) sayDoubtfulRows() {
 	m := r.target.Restored
+	if len(r.target.Faults) > 0 {
+		r.say("WARNING: backup %s: %s", m.ID, r.target.Faults)
+	}
 	for _, line := range omittedRowsLines(m.Incomplete, m.MemoryTables) {
 		r.say("%s", line)
 	}
@@ -259,7 +293,7 @@ func (r *directoryRestore) serveAgain(ctx context.Context, ref string) error {
 			r.target.Path, held, r.serveCommand())
 	}
 	r.say("%s already holds %s", r.target.Path, described)
-	r.sayOmittedRows()
+	r.sayDoubtfulRows()
 	if err := r.target.CheckUnused(); err != nil {
 		return err
 	}

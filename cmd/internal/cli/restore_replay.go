@@ -41,7 +41,7 @@ func (r *directoryRestore) restoreToTarget(ctx context.Context, cfg *config.Conf
 		r.warnf("the segments may expire during the restore: %v", err)
 		release = func() {}
 	}
-	err = r.unpack(ctx, plan.Backup, func(datadir string, m *backup.Manifest) (*restoredir.Replayed, error) {
+	err = r.unpack(ctx, plan.Backup.Backup, func(datadir string, m *backup.Manifest) (*restoredir.Replayed, error) {
 		replayed, err := r.replay(ctx, plan, server, datadir, m)
 		if err != nil {
 			return nil, replayError{withDamagedArchiveHint(withIdentityHint(r.withServerHint(err, server, m)))}
@@ -71,13 +71,13 @@ func withDamagedArchiveHint(err error) error {
 }
 
 func (r *directoryRestore) sayPlan(plan *backup.Recovery) {
-	r.say("Backup: %s", describeManifest(&plan.Backup.Manifest))
+	r.sayBackup("Backup", plan.Backup, plan.Warnings...)
+	if plan.Timeline == nil {
+		return
+	}
 	r.say("Archive: %s, of which the restore needs %s", plan.Timeline.Location(), segmentCount(plan.Segments()))
 	if *r.flags.until == (backup.Target{}) {
 		r.say("The archive ends at %s (%s ago).", timeText(plan.Time.Local()), takenAgoText(plan.Time))
-	}
-	if plan.Warning != "" {
-		r.warnf("%s", plan.Warning)
 	}
 	zone := zoneOf(*r.flags.until)
 	if t := plan.LastIncluded; t != nil {
@@ -110,6 +110,7 @@ func (r *directoryRestore) replay(ctx context.Context, plan *backup.Recovery, se
 	result, err := sandbox.ReplayInDirectory(ctx, server, datadir, sandbox.Replay{
 		Executed:   m.Executed,
 		Events:     m.Events,
+		Settings:   m.Settings,
 		Incomplete: m.Incomplete.Names(),
 		Source:     plan.Source(func(done, _ int64) { read.Store(done) }),
 		Progress: func(applied int) {
@@ -121,14 +122,18 @@ func (r *directoryRestore) replay(ctx context.Context, plan *backup.Recovery, se
 	}
 
 	return &restoredir.Replayed{
-		TargetTime: state.StampOf(r.flags.until.Time), Before: beforeText(*r.flags.until), Timeline: plan.Timeline.Number,
+		TargetTime: state.StampOf(r.flags.until.Time), Before: beforeText(*r.flags.until), Timeline: plan.TimelineNumber(),
 		Time: plan.Time, LastIncluded: plan.LastIncluded, FirstExcluded: plan.FirstExcluded,
 		Executed: result.Executed, Transactions: result.Transactions, PreparedXA: result.PreparedXA,
 	}, nil
 }
 
 func (r *directoryRestore) sayResult(replayed *restoredir.Replayed) {
-	r.say("Verified: %s applied, and the data has the GTID set %s", state.TransactionCount(int64(replayed.Transactions)), orDash(replayed.Executed))
+	verdict := "Verified"
+	if len(r.target.Faults) > 0 {
+		verdict = "Replayed onto a doubtful backup"
+	}
+	r.say("%s: %s applied, and the data has the GTID set %s", verdict, state.TransactionCount(int64(replayed.Transactions)), orDash(replayed.Executed))
 	if replayed.PreparedXA > 0 {
 		r.say("Prepared XA transactions at the target: %d. Their changes are not visible, and they keep their locks. "+
 			"If this data gets a writable server, list them there with XA RECOVER, and end each with XA COMMIT or XA ROLLBACK.", replayed.PreparedXA)

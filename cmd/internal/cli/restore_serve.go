@@ -58,6 +58,7 @@ func (r *directoryRestore) planServer(ctx context.Context, m *backup.Manifest) (
 // serve runs the temporary mysqld until ctx is cancelled.
 func (r *directoryRestore) serve(ctx context.Context, server sandbox.ServeOptions) error {
 	m := r.target.Restored
+	server.Settings = m.Settings
 	if m.Encryption != nil {
 		if err := (restoredir.Keys{File: server.KeyFile, PasswordFile: server.KeyPasswordFile}).Check(m, r.target.Path); err != nil {
 			return r.explainServeFailure(err, server)

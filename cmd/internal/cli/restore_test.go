@@ -101,7 +101,7 @@ func TestBackupListShowsEachBackup(t *testing.T) {
 	f.save(manual)
 
 	lines := strings.Split(f.run(0, "", "backup", "list"), "\n")
-	for i, want := range []string{"UTC 1h00m 8 B b db2 MySQL 8.4.3 manual tables no", "UTC 2d02h 8 B a db2 MySQL 8.4.3 scheduled no yes"} {
+	for i, want := range []string{"UTC 1h00m 8 B b db2 MySQL 8.4.3 manual tables no -", "UTC 2d02h 8 B a db2 MySQL 8.4.3 scheduled no yes -"} {
 		if got := strings.Join(strings.Fields(lines[i+1]), " "); !strings.HasSuffix(got, want) {
 			t.Errorf("line %q, want %q", got, want)
 		}

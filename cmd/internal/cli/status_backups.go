@@ -7,12 +7,14 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// printBackupProblems prints what the newest backup lacks, the last failure, and why the backup that is due has not started.
+// printBackupProblems prints what is wrong with the backups and their test, the last failure, and why the backup that is
+// due has not started.
 func printBackupProblems(w io.Writer, backups *admin.BackupStatus) {
 	if backups == nil {
 		return
 	}
 
+	printBackupNotices(w, "backups", backups.Notices)
 	if backups.Incomplete != "" {
 		safeFprintf(w, "backups: the newest is INCOMPLETE: %s\n", backups.Incomplete)
 		printStatusFix(w, backups.IncompleteFix)
@@ -34,12 +36,15 @@ func printBackupProblems(w io.Writer, backups *admin.BackupStatus) {
 
 // printArchiveNotices prints the problems and warnings of the binary log archive.
 func printArchiveNotices(w io.Writer, archive *admin.ArchiveStatus) {
-	if archive == nil {
-		return
+	if archive != nil {
+		printBackupNotices(w, "binary logs", archive.Notices)
 	}
-	for _, notice := range archive.Notices {
+}
+
+func printBackupNotices(w io.Writer, subject string, notices []admin.BackupNotice) {
+	for _, notice := range notices {
 		text, fix, _ := strings.Cut(notice.Text, ". Fix: ")
-		safeFprintf(w, "binary logs: %s: %s\n", notice.Title, text)
+		safeFprintf(w, "%s: %s: %s\n", subject, notice.Title, text)
 		printStatusFix(w, fix)
 	}
 }

@@ -271,6 +271,10 @@ func printClusterProblems(w io.Writer, status admin.Status) {
 
 	printBackupProblems(w, status.Backups)
 	printArchiveNotices(w, status.BinlogArchive)
+	for _, difference := range status.BackupDifferences {
+		safeFprintf(w, "backups: %s\n", difference.Text)
+		printStatusFix(w, difference.Fix)
+	}
 	printSecretFindings(w, status.Secret)
 	printCertificateWarnings(w, status, false)
 	for _, obstacle := range status.CloneObstacles {
@@ -314,9 +318,9 @@ func nodeNoteText(node admin.NodeStatus) string {
 	if rebuild := node.Rebuild; rebuild != nil {
 		progress := progressText(*rebuild)
 		switch {
-		case !state.NeedsDonor(rebuild.Trigger):
+		case !rebuild.Kind().NeedsDonor():
 			return rebuild.Trigger + ": " + progress
-		case rebuild.IsDrill():
+		case !rebuild.ChangesServer():
 			return rebuild.Trigger + " from " + rebuild.Donor + ": " + progress
 		default:
 			return "from " + rebuild.Donor + ": " + progress

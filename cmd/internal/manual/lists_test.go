@@ -19,13 +19,17 @@ import (
 
 func guardsTable(*testing.T) string {
 	var b strings.Builder
-	b.WriteString("| Check | Runs at | Passes if | Fix |\n|---|---|---|---|\n")
+	b.WriteString("| Check | Applies to | Runs at | Passes if | Fix |\n|---|---|---|---|---|\n")
 	for _, g := range policy.GuardDocs() {
 		fix := g.Hint
 		if g.Overridable {
 			fix += "; or use `--override " + g.ID + "`"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", g.ID, g.Stages, g.PassesWhen, fix)
+		var kinds []string
+		for _, kind := range g.For {
+			kinds = append(kinds, kind.String())
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", g.ID, strings.Join(kinds, ", "), g.Stages, g.PassesWhen, fix)
 	}
 	return b.String()
 }

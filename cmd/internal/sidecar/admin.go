@@ -28,11 +28,15 @@ func refusedError(message string) error {
 func (d *daemon) Plan(ctx context.Context, req admin.PlanRequest) (admin.Plan, error) {
 	rebuildReq := policy.RebuildRequest{
 		Manual:    req.Rollback || req.WipeFirst || req.Provision || req.Rejoin,
-		Rollback:  req.Rollback,
 		WipeFirst: req.WipeFirst,
-		Provision: req.Provision,
 		Rejoin:    req.Rejoin,
 		Archive:   req.Rejoin,
+	}
+	switch {
+	case req.Rollback:
+		rebuildReq.Kind = state.KindRollback
+	case req.Provision:
+		rebuildReq.Kind = state.KindProvision
 	}
 	// Tables, accounts and other SQL objects that only this node has block a rollback and a wipe-first rebuild. Those
 	// two therefore need a current listing of the objects. For other plans, a recent listing is enough.
@@ -120,6 +124,12 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 		return admin.RebuildResponse{}, err
 	}
 
+	if req.Trigger == state.TriggerBackup && backupDir == "" {
+		if err := d.checkPlaintext(ctx, d.currentConfig().Backup); err != nil {
+			return admin.RebuildResponse{}, admin.UsageErrorf("%v", err)
+		}
+	}
+
 	policyReq := manualRebuildRequest(req, backupDir)
 	decision, plan := d.loop.Evaluate(ctx, policyReq)
 	primary := d.alreadyRejoinedTo(decision)
@@ -130,10 +140,8 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 		return admin.RebuildResponse{}, refuseManual(decision, policyReq)
 	}
 
-	plan.Trigger = req.Trigger
 	plan.By = d.rebuildRequester(req)
-	plan.BackupDir = backupDir
-	if policyReq.BackupToStore {
+	if plan.Kind == state.KindBackup && backupDir == "" {
 		plan.Store = &model.StoreBackup{}
 	}
 	if decision.Remedy == state.RemedyRepoint {
@@ -165,7 +173,7 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 // refuseManual returns the error for an operator's request whose safety checks have failed.
 func refuseManual(decision model.Decision, req policy.RebuildRequest) error {
 	failing := model.Failing(decision.Guards)
-	if i := slices.IndexFunc(failing, func(g model.Guard) bool { return g.ID == "not-primary" }); i >= 0 && req.Drill {
+	if i := slices.IndexFunc(failing, func(g model.Guard) bool { return g.ID == "not-primary" }); i >= 0 && !req.Kind.ChangesServer() {
 		failing[i].Hint = "run `" + req.QuotedCommand() + "` on a replica"
 	}
 	return admin.Refuse(failing)
@@ -196,19 +204,15 @@ func (d *daemon) validateRebuild(req admin.RebuildRequest) error {
 // manualRebuildRequest converts an operator's request into the form that package policy evaluates.
 func manualRebuildRequest(req admin.RebuildRequest, backupDir string) policy.RebuildRequest {
 	converted := policy.RebuildRequest{
+		Kind:      state.KindOf(req.Trigger, req.Provision),
 		Manual:    true,
-		Drill:     state.IsDrill(req.Trigger),
-		Rollback:  req.Trigger == state.TriggerRollback,
 		From:      req.From,
 		Method:    req.Method,
 		Override:  req.Override,
 		WipeFirst: req.WipeFirst,
-		Provision: req.Provision,
 		Rejoin:    req.Rejoin,
 		Archive:   req.Rejoin,
 		BackupTo:  backupDir,
-
-		BackupToStore: req.Trigger == state.TriggerBackup && backupDir == "",
 	}
 	if req.Method == "auto" {
 		converted.Method = ""

@@ -19,8 +19,11 @@ func (s *Sidecar) newArchiver() *archiver.Archiver {
 		MaySupply: s.maySupplyArchive,
 		PeerState: s.replicationPeers().State,
 		State:     s.raft.State,
+		Evidence:  s.backupEvidence,
 		Update:    s.raft.UpdateBackups,
 		Logger:    s.opts.Logger,
+
+		EncryptingPeers: s.encryptingPeers,
 	})
 }
 

@@ -6,10 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
-	"slices"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,25 +17,12 @@ import (
 	"resilver/watchdog/doctor"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
-	"resilver/watchdog/sys/stall"
 )
 
 const (
 	// storeProbeTimeout limits the check that a backup's destination is writable, for which an operator may be waiting.
 	storeProbeTimeout = 15 * time.Second
-	// storeListInterval is how soon a backup that was deleted from the store disappears from the status.
-	storeListInterval = 5 * time.Minute
-	storeListTimeout  = 2 * time.Minute
-	expireTimeout     = 30 * time.Minute
-	storeTick         = 5 * time.Second
 )
-
-// backupStoreState is what the sidecar remembers about its work on backup.store.
-type backupStoreState struct {
-	expiryDue atomic.Bool // a scheduled backup of this node has succeeded
-	expiryErr atomic.Pointer[error]
-}
 
 // newBackupScheduler returns the component that takes the backups of backup.schedule.
 func (s *Sidecar) newBackupScheduler(starter watchdog.Starter) *watchdog.BackupScheduler {
@@ -58,6 +41,7 @@ func (s *Sidecar) newBackupScheduler(starter watchdog.Starter) *watchdog.BackupS
 			}
 			return cron, parsed
 		},
+		Config:       func() any { return s.currentConfig() },
 		CheckStore:   s.checkBackupStore,
 		View:         s.gossip.View,
 		State:        s.raft.State,
@@ -95,7 +79,11 @@ func (s *Sidecar) checkBackupDestination(ctx context.Context, cfg config.Backup,
 
 // checkBackupStore returns an error, with a fix, unless this node can write to backup.store.
 func (s *Sidecar) checkBackupStore(ctx context.Context) error {
-	return s.checkWritable(ctx, s.currentConfig().Backup)
+	cfg := s.currentConfig().Backup
+	if err := s.checkWritable(ctx, cfg); err != nil {
+		return err
+	}
+	return s.checkPlaintext(ctx, cfg)
 }
 
 // checkWritable returns an error, with a fix, unless this node can write to cfg.Store.
@@ -144,6 +132,7 @@ func (s *Sidecar) describeServers(ctx context.Context, m *backup.Manifest) error
 	m.Plugins, pluginsErr = s.server.LoadedPlugins(ctx)
 
 	record := s.raft.Primary()
+	optionsErr = errors.Join(optionsErr, s.describeSettings(ctx, m, record))
 	if record == nil {
 		return errors.Join(optionsErr, pluginsErr, errors.New("the primary is unknown"))
 	}
@@ -166,100 +155,6 @@ func (s *Sidecar) describeServers(ctx context.Context, m *backup.Manifest) error
 	return errors.Join(optionsErr, pluginsErr, err)
 }
 
-// maintainBackupStore deletes expired backups after each scheduled backup of this node, and periodically compares the
-// newest backup in Raft with the store.
-func (s *Sidecar) maintainBackupStore(ctx context.Context) error {
-	var listedAt time.Time
-	for retry.Wait(ctx, retry.UntilNextTick(storeTick)) == nil {
-		cfg := s.currentConfig().Backup
-		if cfg.Store == "" {
-			continue
-		}
-
-		if s.backupStore.expiryDue.Swap(false) {
-			err := s.expireBackups(ctx, cfg)
-			s.backupStore.expiryErr.Store(&err)
-			if err != nil {
-				s.opts.Logger.Warn("cannot delete expired backups", "error", err)
-			}
-		}
-		if time.Since(listedAt) >= storeListInterval && s.raft.CatchUp(ctx) {
-			listedAt = time.Now()
-			if err := s.correctNewestBackup(ctx, cfg); err != nil && ctx.Err() == nil {
-				s.opts.Logger.Warn("cannot check that the newest backup is still in the store", "error", err)
-			}
-		}
-	}
-	return nil
-}
-
-func (s *Sidecar) expireBackups(ctx context.Context, cfg config.Backup) error {
-	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
-	defer cancel()
-
-	repo, err := backup.Open(cfg)
-	if err != nil {
-		return err
-	}
-	if err := s.holdBackupsBeforeRestores(ctx, repo); err != nil {
-		return err
-	}
-	clusterID := s.raft.State().ClusterID
-	deleted, err := repo.Expire(ctx, clusterID, cfg.Keep, time.Now())
-	if len(deleted) > 0 {
-		s.opts.Logger.Info("deleted expired backups", "ids", deleted)
-	}
-	return errors.Join(err, repo.ExpireTimelines(ctx, clusterID, cfg.Keep, time.Now()))
-}
-
-// correctNewestBackup lists the store, and updates Raft if that names the wrong backup as the newest.
-func (s *Sidecar) correctNewestBackup(ctx context.Context, cfg config.Backup) error {
-	ctx, cancel := context.WithTimeout(ctx, storeListTimeout)
-	defer cancel()
-
-	cluster := s.raft.State()
-	repo, err := backup.Open(cfg)
-	if err != nil {
-		return err
-	}
-	listed, err := repo.List(ctx)
-	if err != nil && !isMissingDir(ctx, cfg.Store) {
-		return err
-	}
-
-	var newest *model.StoredBackup
-	if i := slices.IndexFunc(listed, func(b *backup.Backup) bool { return b.ClusterID == cluster.ClusterID }); i >= 0 {
-		b := listed[i]
-		newest = &model.StoredBackup{ID: b.ID, Node: b.Node, Taken: b.Taken, Location: b.Location(), Incomplete: b.Incomplete.Abbreviated()}
-	}
-	if cluster.ClusterID == "" || !replacesNewestBackup(newest, cluster, s.cfg.Node.Name) {
-		return nil
-	}
-	return s.raft.UpdateBackups(ctx, model.BackupUpdate{Found: &model.FoundBackup{Newest: newest, Replaces: cluster.Backups.NewestID()}})
-}
-
-// isMissingDir reports whether store names a directory that does not exist, and so holds no backup. Its mount may hang.
-func isMissingDir(ctx context.Context, store string) bool {
-	_, err := stall.Call(ctx, "inspect "+store, storeProbeTimeout, func(context.Context, func()) (fs.FileInfo, error) { return os.Stat(store) })
-	return filepath.IsAbs(store) && errors.Is(err, fs.ErrNotExist)
-}
-
-// replacesNewestBackup reports whether found, the newest backup that the node self sees in its store or nil, should
-// replace the one in Raft. The store may be a local directory, so only the node that took a backup can tell that it is
-// gone, unless that node has left the cluster.
-func replacesNewestBackup(found *model.StoredBackup, cluster model.ConsensusState, self string) bool {
-	recorded := cluster.Backups.Newest
-	switch {
-	case recorded == nil:
-		return found != nil
-	case found != nil && found.ID == recorded.ID:
-		return found.Incomplete != nil && recorded.Incomplete == nil // a Raft leader of an older release drops the field
-	case found != nil && found.Taken.After(recorded.Taken.Time):
-		return true
-	}
-	return recorded.Node == self || !slices.Contains(cluster.Members, recorded.Node)
-}
-
 // backupFindings checks backup.store for `resilver doctor`. It reports problems as warnings, because a failed doctor
 // check can keep the node from starting to heal.
 func (s *Sidecar) backupFindings(ctx context.Context) (found doctor.Findings) {
@@ -270,7 +165,7 @@ func (s *Sidecar) backupFindings(ctx context.Context) (found doctor.Findings) {
 	}
 
 	expiryErr := *cmp.Or(s.backupStore.expiryErr.Load(), new(error))
-	if unwritable, ok := errors.AsType[*unwritableError](s.checkBackupStore(ctx)); ok {
+	if unwritable, ok := errors.AsType[*unwritableError](s.checkWritable(ctx, s.currentConfig().Backup)); ok {
 		found.Warn(id, unwritable.problem, unwritable.fix)
 	} else if expiryErr != nil {
 		found.Warn(id, "expired backups were not deleted: "+expiryErr.Error(), "let "+s.cfg.Node.Name+" list and delete objects in "+store+"; resilver tries again after the next scheduled backup")

@@ -32,6 +32,11 @@ func TestWhoCorrectsTheNewestBackup(t *testing.T) {
 	taken := func(id, node string, age time.Duration) *model.StoredBackup {
 		return &model.StoredBackup{ID: id, Node: node, Taken: state.StampOf(now.Add(-age))}
 	}
+	faulty := func(b *model.StoredBackup) *model.StoredBackup {
+		b = new(*b)
+		b.Faults = model.BackupFaults{{Kind: model.FaultDamaged}}
+		return b
+	}
 	own, others := taken("b2", "db2", time.Hour), taken("b2", "db3", time.Hour)
 	older, newer := taken("b1", "db2", 2*time.Hour), taken("b3", "db3", 0)
 
@@ -47,10 +52,14 @@ func TestWhoCorrectsTheNewestBackup(t *testing.T) {
 		"another node's is not here":     {others, older, false},
 		"a newer one is here":            {others, newer, true},
 		"it was recorded as complete":    {others, &model.StoredBackup{ID: others.ID, Incomplete: &model.EngineTables{Count: 1}}, true},
+		"one that it has seen is gone":   {taken("b7", "db3", time.Hour), nil, true},
+		"it has a fault":                 {others, faulty(others), true},
+		"a newer one here has a fault":   {others, faulty(newer), false},
+		"an older one here has none":     {faulty(others), older, true},
 		"that of a removed node is lost": {taken("b2", "db9", time.Hour), older, true},
 	} {
 		cluster := model.ConsensusState{Members: []string{"db2", "db3"}, Backups: model.Backups{Newest: c.recorded}}
-		if got := replacesNewestBackup(c.found, cluster, "db2"); got != c.want {
+		if got := replacesNewestBackup(c.found, cluster, "db2", "b7"); got != c.want {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}

@@ -156,6 +156,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Node:      s.cfg.Node.Name,
 		Zone:      s.cfg.Node.Zone,
 		MayDonate: s.cfg.Node.Donor,
+		Backup:    backupSettingsOf(s.cfg.Backup),
 		Interval:  s.cfg.Probe.Interval,
 		Timeout:   s.cfg.Probe.Timeout,
 		BootTime:  proc.InitStartTime(),

@@ -34,7 +34,7 @@ func operationInProgress(cluster model.ConsensusState) string {
 	if lease == nil || lease.Phase == model.PhaseCritical && cluster.Breaker.Open {
 		return ""
 	}
-	if lease.Trigger == state.TriggerRestart {
+	if lease.Kind() == state.KindRestart {
 		return "a restart of mysqld on " + lease.Holder + " is in progress"
 	}
 	return fmt.Sprintf("rebuild %s of %s from %s is in progress", lease.ID, lease.Holder, lease.Donor)

@@ -105,7 +105,7 @@ func uncountedFailover(cluster model.ConsensusState, node string, observedAt tim
 	latest := cluster.Primary.RoleChange
 	demotedAgain := latest != nil && latest.From == node && latest.StartEpoch != failover.StartEpoch
 	rebuilt := slices.ContainsFunc(cluster.History, func(r model.Record) bool {
-		return r.Node == node && r.ReplacesData() && !r.NotAttempted &&
+		return r.Node == node && r.Kind().ReplacesData() && !r.NotAttempted &&
 			r.Started.After(failedAt) && r.Started.Before(observedAt)
 	})
 	return failover, observedAt.After(failedAt) && cluster.Primary.Node != node && !demotedAgain && !rebuilt

@@ -140,7 +140,7 @@ func (s *Sidecar) testLoginTo(
 func canBePrimary(node model.PeerState, role state.Role) bool {
 	obs := node.Observation
 	hasData := role == state.RolePrimary || len(obs.Sources) > 0
-	isRebuilding := node.Report.Progress != nil && !node.Report.Progress.IsDrill()
+	isRebuilding := node.Report.Progress.ChangesServer()
 	return obs.Reachable && obs.LogBin && hasData && !isRebuilding
 }
 

@@ -31,7 +31,7 @@ func (s *Sidecar) buildDoctorReport(facts doctor.Facts) *admin.Report {
 
 	history := s.raft.State().History
 	i := slices.IndexFunc(history, func(r model.Record) bool {
-		return r.Node == s.cfg.Node.Name && r.Outcome != "" && !r.IsRestoreTest() && (r.IsDrill() || hasStep(r, state.StepStage))
+		return r.Node == s.cfg.Node.Name && r.Outcome != "" && !r.IsRestoreTest() && (r.TestsCloning() || hasStep(r, state.StepStage))
 	})
 	if i >= 0 {
 		clone := history[i]

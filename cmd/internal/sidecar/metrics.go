@@ -179,11 +179,11 @@ func (m *metrics) setLastDrill(last *model.Record) {
 
 // recordOutcome counts a finished rebuild, drill (test rebuild) or backup, and exports the downtime that it caused.
 func (m *metrics) recordOutcome(r model.Record) {
-	if r.IsDrill() {
+	if !r.Kind().ChangesServer() {
 		m.drills.WithLabelValues(r.Trigger, string(r.Outcome)).Inc()
 		return
 	}
-	if model.IsRebuildTrigger(r.Trigger) {
+	if r.Kind().Reseeds() {
 		m.rebuilds.WithLabelValues(string(r.Outcome)).Inc()
 	}
 	if r.OutageSeconds != nil {

@@ -23,6 +23,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 		ReplicationState:   s.handleReplicationState,
 		Objects:            s.handleObjects,
 		Structure:          s.server.SchemaSnapshot,
+		DataSettings:       s.server.DataSettings,
 		Consensus:          s.raft.Handle,
 		Checksums:          s.handleChecksums,
 		PeerCheck:          s.handlePeerCheck,

@@ -33,8 +33,7 @@ func (s *Sidecar) buildThreads() error {
 // rebuild, unless it is only a drill (a test rebuild). It is also so while another part of the sidecar has briefly
 // stopped the replication threads.
 func (s *Sidecar) mustLeaveServerAlone() bool {
-	rebuild := s.healer.Progress()
-	return s.threads.IsBrieflyStoppingThreads() || rebuild != nil && !rebuild.IsDrill()
+	return s.threads.IsBrieflyStoppingThreads() || s.healer.Progress().ChangesServer()
 }
 
 // runReconnector restarts this replica's I/O thread whenever a restarted primary answers again, until ctx is cancelled.

@@ -27,7 +27,7 @@ func (d *daemon) Restore(ctx context.Context, req admin.RestoreRequest, by strin
 		return admin.RestorePlan{}, err
 	}
 
-	policyReq := policy.RebuildRequest{Manual: true, Restore: &summary, Override: req.Override}
+	policyReq := policy.RebuildRequest{Kind: state.KindRestore, Manual: true, Restore: &summary, Override: req.Override}
 	decision, plan := d.loop.Evaluate(ctx, policyReq)
 	response := d.describeRestore(summary, decision)
 	switch {
@@ -38,7 +38,6 @@ func (d *daemon) Restore(ctx context.Context, req admin.RestoreRequest, by strin
 	}
 
 	record, err := d.healer.Begin(ctx, watchdog.RebuildPlan{
-		Trigger:        state.TriggerRestore,
 		By:             by,
 		Decision:       decision,
 		BackupRef:      req.Backup,
@@ -94,13 +93,16 @@ func (d *daemon) findDataToRestore(ctx context.Context, req admin.RestoreRequest
 	}
 
 	var rec *backup.Recovery
-	replay := req.Confirmed
+	replay, evidence := req.Confirmed, d.backupEvidence()
 	if replay != nil {
 		rec, err = repo.PlanAgain(ctx, req.Backup, *replay)
 	} else if request, invalid := backup.RecoveryRequestFor(*req.Target, d.cfg.Cluster.Name, req.Backup); invalid != nil {
 		return model.BackupSummary{}, admin.UsageErrorf("%v", invalid)
-	} else if rec, err = repo.PlanRecovery(ctx, request); err == nil {
-		replay, err = rec.Summary(ctx, *req.Target)
+	} else {
+		request.Evidence = evidence
+		if rec, err = repo.PlanRecovery(ctx, request); err == nil {
+			replay, err = rec.Summary(ctx, *req.Target)
+		}
 	}
 	if err == nil {
 		err = rec.Backup.CheckReadable(ctx)
@@ -114,7 +116,7 @@ func (d *daemon) findDataToRestore(ctx context.Context, req admin.RestoreRequest
 	case err != nil:
 		return model.BackupSummary{}, err
 	}
-	summary := summarizeBackup(rec.Backup)
+	summary := rec.Backup.Judge(evidence).Summary()
 	summary.Replay = replay
 	return summary, nil
 }
@@ -145,30 +147,7 @@ func (d *daemon) findBackupToRestore(ctx context.Context, ref string) (model.Bac
 	if err != nil {
 		return model.BackupSummary{}, err
 	}
-	return summarizeBackup(b), nil
-}
-
-func summarizeBackup(b *backup.Backup) model.BackupSummary {
-	summary := model.BackupSummary{
-		ID:             b.ID,
-		Location:       b.Location(),
-		Cluster:        b.Cluster,
-		ClusterID:      b.ClusterID,
-		Node:           b.Node,
-		Taken:          b.Taken,
-		Flavor:         b.Flavor,
-		ServerVersion:  b.ServerVersion,
-		Executed:       b.Executed,
-		Bytes:          b.Bytes,
-		Encrypted:      b.Encryption != nil,
-		StartupOptions: b.StartupOptions,
-		Incomplete:     b.Incomplete,
-		MemoryTables:   b.MemoryTables.Abbreviated(),
-	}
-	if b.Encryption != nil {
-		summary.MasterKey = b.Encryption.MasterKey
-	}
-	return summary
+	return b.Judge(d.backupEvidence()).Summary(), nil
 }
 
 // describeRestore returns what restoring the backup through this node would do to the cluster.

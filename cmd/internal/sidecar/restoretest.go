@@ -3,8 +3,6 @@ package sidecar
 import (
 	"context"
 	"errors"
-	"io"
-	"slices"
 
 	"resilver/config"
 	"resilver/healing/backup"
@@ -14,9 +12,6 @@ import (
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
-
-// errNoWindow means that there is nothing for a restore test to restore.
-var errNoWindow = errors.New("the binary log archive has no restorable window yet; see `resilver status`")
 
 // newTestScheduler returns the component that runs the restore tests of backup.test_schedule.
 func (s *Sidecar) newTestScheduler(starter watchdog.Starter) *watchdog.TestScheduler {
@@ -31,7 +26,7 @@ func (s *Sidecar) newTestScheduler(starter watchdog.Starter) *watchdog.TestSched
 				cron = cfg.TestSchedule
 				parsed, _ = cfg.TestCronSchedule() // package config has already rejected an invalid schedule
 			}
-			if parsed == nil || !cfg.ArchiveBinlogs {
+			if parsed == nil || cfg.Store == "" {
 				return "", nil
 			}
 			return cron, parsed
@@ -47,9 +42,9 @@ func (d *daemon) startRestoreTest(ctx context.Context, req admin.RebuildRequest)
 	if err := d.validateRebuild(req); err != nil {
 		return admin.RebuildResponse{}, err
 	}
-	if !d.currentConfig().Backup.ArchiveBinlogs {
-		return admin.RebuildResponse{}, admin.UsageErrorf("a restore test replays the binary log archive: set backup.archive_binlogs in %s, "+
-			"and run `systemctl reload resilver`; to test a backup alone, run `resilver restore --to DIR --serve`", d.configPath())
+	if d.currentConfig().Backup.Store == "" {
+		return admin.RebuildResponse{}, admin.UsageErrorf("a restore test reads backup.store: set it in %s, and run `resilver install`; "+
+			"to test a backup in another place, run `resilver restore PATH --to DIR --serve`", d.configPath())
 	}
 
 	policyReq, err := d.restoreTestRequest(ctx)
@@ -67,7 +62,7 @@ func (d *daemon) startRestoreTest(ctx context.Context, req admin.RebuildRequest)
 		return admin.RebuildResponse{}, refuseManual(decision, policyReq)
 	}
 
-	plan.Trigger, plan.By = state.TriggerRestoreTest, req.By
+	plan.By = req.By
 	record, err := d.healer.Begin(ctx, plan)
 	if refusal, ok := errors.AsType[*model.Refusal](err); ok {
 		return admin.RebuildResponse{}, explainLeaseRefusal(decision, refusal, policyReq.GuardHint(refusal.Guard, d.cfg.Node.Name))
@@ -75,17 +70,17 @@ func (d *daemon) startRestoreTest(ctx context.Context, req admin.RebuildRequest)
 	return admin.RebuildResponse{ID: record.ID, Token: record.Token}, err
 }
 
-// restoreTestRequest returns the request for a test of the current timeline's restorable window. Damage is no error here:
-// the test is to find it again, and so to record a failure.
+// restoreTestRequest returns the request for a test that begins with the backup that a restore would use. Damage is no
+// error here: the test is to find it again, and so to record a failure.
 func (s *Sidecar) restoreTestRequest(ctx context.Context) (policy.RebuildRequest, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeListTimeout)
 	defer cancel()
 
-	clusterID := s.raft.State().ClusterID
-	if clusterID == "" { // the sidecar has only just started
+	evidence := s.backupEvidence()
+	if evidence.ClusterID == "" { // the sidecar has only just started
 		return policy.RebuildRequest{}, model.ErrNoQuorum
 	}
-	summary, err := planRestoreTest(ctx, s.currentConfig().Backup, clusterID)
+	summary, err := planRestoreTest(ctx, s.currentConfig().Backup, evidence)
 	if errors.Is(err, backup.ErrIdentity) {
 		for inner := errors.Unwrap(err); errors.Unwrap(inner) != nil; inner = errors.Unwrap(err) {
 			err = inner // which object was read is of no interest
@@ -93,58 +88,13 @@ func (s *Sidecar) restoreTestRequest(ctx context.Context) (policy.RebuildRequest
 		err = &watchdog.MissingKeysError{Reason: err.Error()}
 	}
 	// Even a scheduled test is an operator's request, and changes no server. It therefore also runs in observe mode.
-	return policy.RebuildRequest{Manual: true, Drill: true, Restore: &summary}, err
+	return policy.RebuildRequest{Kind: state.KindRestoreTest, Manual: true, Restore: &summary}, err
 }
 
-func planRestoreTest(ctx context.Context, cfg config.Backup, clusterID string) (summary model.BackupSummary, err error) {
+func planRestoreTest(ctx context.Context, cfg config.Backup, evidence model.BackupEvidence) (model.BackupSummary, error) {
 	repo, err := backup.Open(cfg)
 	if err != nil {
-		return summary, err
+		return model.BackupSummary{}, err
 	}
-	timelines, err := repo.Timelines(ctx)
-	if err != nil {
-		return summary, err
-	}
-	timelines = slices.DeleteFunc(timelines, func(t *backup.Timeline) bool { return t.ClusterID != clusterID })
-	if len(timelines) == 0 {
-		return summary, errNoWindow
-	}
-
-	timeline := timelines[len(timelines)-1]
-	b, err := backupToTest(ctx, timeline)
-	if err != nil {
-		return summary, err
-	}
-	// The recipients may have changed since the backup.
-	for _, err := range []error{b.CheckReadable(ctx), timeline.Read(ctx, timeline.Last, func(io.Reader) error { return nil })} {
-		if err != nil && !errors.Is(err, backup.ErrDamaged) {
-			return summary, err
-		}
-	}
-
-	summary = summarizeBackup(b)
-	rec, err := repo.PlanRecovery(ctx, backup.RecoveryRequest{Backup: b.ID})
-	if err == nil {
-		summary.Replay, err = rec.Summary(ctx, model.RestoreTarget{})
-	}
-	if errors.Is(err, backup.ErrDamaged) {
-		summary.Replay, err = &model.Replay{}, nil
-	}
-	return summary, err
-}
-
-// backupToTest returns the oldest backup of the timeline's restorable window. If damage has left no window, it returns a
-// backup from which a restore then fails.
-func backupToTest(ctx context.Context, timeline *backup.Timeline) (*backup.Backup, error) {
-	window, err := timeline.Window(ctx)
-	backups := timeline.Backups()
-	switch {
-	case window.Oldest != nil:
-		return window.Oldest, nil
-	case err != nil && !errors.Is(err, backup.ErrDamaged):
-		return nil, err
-	case len(backups) == 0, err == nil && window.Broken == nil:
-		return nil, errNoWindow
-	}
-	return backups[0], nil
+	return (&backup.Test{Repository: repo, Evidence: evidence}).Newest(ctx)
 }

@@ -239,7 +239,7 @@ func (s *Sidecar) runRoleHook(ctx context.Context, hook role.HookState) error {
 // s.role, s.externalSource, the virtual IP manager and the operator's role hook. During a rebuild it skips s.role and
 // s.externalSource, unless the rebuild is only a drill (a test rebuild).
 func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
-	if rebuild := s.healer.Progress(); rebuild == nil || rebuild.IsDrill() {
+	if !s.healer.Progress().ChangesServer() {
 		s.rememberIfDemoted(obs)
 		s.role.Notify(obs)
 		s.externalSource.Notify(obs)

@@ -14,6 +14,7 @@ import (
 
 // buildScan builds the scanner, which compares this node's rows with the primary's.
 func (s *Sidecar) buildScan() (err error) {
+	s.backupStore.wake = make(chan struct{}, 1)
 	s.scanner, err = scan.New(scan.Options{
 		Threads:         s.threads,
 		LeaveSemiSync:   s.leaveSemiSync,
@@ -33,6 +34,7 @@ func (s *Sidecar) buildScan() (err error) {
 		State:           s.peerPort.Client().State,
 		AfterCrash:      s.unverifiedCrashForScan,
 		LastCrash:       s.crashes.LastCrash,
+		Examined:        s.backupStore.wakeUp,
 		Failpoint:       s.opts.Failpoint,
 		Logger:          s.opts.Logger,
 	})

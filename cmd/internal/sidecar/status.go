@@ -89,6 +89,7 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 
 	status.Certificates = admin.CertificateWarnings(certificateExpiries(view), s.certificateRenewal(), now)
 	status.CloneObstacles = admin.CloneObstaclesOf(view)
+	status.BackupDifferences = admin.BackupDifferencesOf(s.cfg.Cluster.Name, view)
 	status.Backups = admin.NewBackupStatus(cluster, view, s.maxReportAge(), now)
 	status.BinlogArchive = admin.NewArchiveStatus(cluster, now)
 	status.NeverSeen = s.neverSeenAddresses()

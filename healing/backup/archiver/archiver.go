@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -40,6 +41,10 @@ type Options struct {
 	State     func() model.ConsensusState
 	Update    func(context.Context, model.BackupUpdate) error
 	Logger    *slog.Logger
+	// EncryptingPeers returns the other nodes that have backup.age.recipients.
+	EncryptingPeers func() []string
+	// Evidence returns what the cluster knows against its backups.
+	Evidence func() model.BackupEvidence
 }
 
 // Server is this node's mysqld.
@@ -55,6 +60,8 @@ type Server interface {
 type Archiver struct {
 	opts    Options
 	samples sampleLog
+	// segmentBytes is maxSegmentBytes, except in tests.
+	segmentBytes int64
 
 	// The rest is used only by the goroutine that archives.
 	nextRound time.Time
@@ -62,14 +69,17 @@ type Archiver struct {
 	repo      *backup.Repository
 	timeline  *backup.Timeline // the current one; nil if the store has none, or has not been listed
 	listedAt  time.Time
+	evidence  model.BackupEvidence
 	cursor    cursor
 	keyStore  keyStoreReading
 	foundEnd  foundEnd
 	primaryState
+
+	plaintextAllowedIn storeEpoch
 }
 
 // New returns an Archiver.
-func New(opts Options) *Archiver { return &Archiver{opts: opts} }
+func New(opts Options) *Archiver { return &Archiver{opts: opts, segmentBytes: maxSegmentBytes} }
 
 // Run archives whenever backup.archive_binlogs is set and it is this node's turn, until ctx ends.
 func (a *Archiver) Run(ctx context.Context) error {
@@ -126,6 +136,9 @@ func (a *Archiver) tick(ctx context.Context, now time.Time) {
 	cfg, cluster := a.opts.Config(), a.opts.State()
 	// A longer wait means that the clock has been set back, or that the interval has been shortened.
 	wait := a.nextRound.Sub(now)
+	if evidence := a.opts.Evidence(); !reflect.DeepEqual(evidence, a.evidence) { // the window may have changed
+		a.evidence, a.listedAt, a.window, wait = evidence, time.Time{}, backup.Window{}, 0
+	}
 	if !cluster.Quorum || cluster.ClusterID == "" || wait > 0 && wait <= max(cfg.ArchiveInterval, retryInterval) {
 		return
 	}
@@ -200,7 +213,10 @@ func (a *Archiver) open(ctx context.Context, cfg config.Backup, self state.Obser
 		return errors.New("mysqld has loaded " + keyStore + ", and the archive would hold its encrypted rows in plain text. " +
 			"Fix: set backup.age.recipients on every data node, and run `systemctl reload resilver`")
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return a.refusePlaintext(ctx)
 }
 
 // keyStoreReading is the answer of one mysqld process to [Server.KeyStore].

@@ -39,6 +39,7 @@ type cursor struct {
 	next         rowlog.Position
 	last         binlog.Fingerprint // of the transaction before next
 	selectedUpTo map[uint32]uint64  // see [collector]
+	gapless      gtidset.Set        // see [holeCheck]
 }
 
 // continues reports whether the timeline still ends at the cursor, and the logs have not been replaced.
@@ -79,6 +80,7 @@ type collector struct {
 	selected  gtidset.Builder
 	segment   backup.Segment
 	last      binlog.Scanned // the last selected one
+	holeCheck
 
 	postponed      bool // a transaction beyond the target has been skipped
 	skippedEarlier bool // a later one has been selected
@@ -90,11 +92,17 @@ func (c *collector) after() gtidset.Set { return c.archived.Union(c.selected.Set
 // enterFile fails if a wanted transaction precedes a log, but has not been found.
 func (c *collector) enterFile(previous gtidset.Set) error {
 	after := c.after()
-	if after.Reaches(c.target) && !c.resumed {
+	mayStop := !c.afterOldHole || previous.Reaches(c.archived)
+	if after.Reaches(c.target) && !c.resumed && mayStop {
 		return binlog.ErrStopScan
 	}
 	if !after.Reaches(wantedOf(previous, c.target)) {
-		return lacks("some of %s are in no binary log", wantedOf(previous, c.target).Subtract(after))
+		return c.notFound(wantedOf(previous, c.target))
+	}
+	if mayStop && !c.skipsWanted() {
+		if err := c.confirm(); err != nil {
+			return err
+		}
 	}
 	c.anchored = c.anchored || !previous.IsEmpty()
 	for _, gtid := range previous.MariaDB() {
@@ -121,6 +129,9 @@ func (c *collector) visit(t binlog.Scanned) error {
 			fix:   "give each external source its own gtid_domain_id, and set gtid_strict_mode=ON",
 		}
 	case c.archived.HasReached(t.GTID):
+		if c.afterOldHole && c.selection.Count > 0 && !c.start.HasReached(t.GTID) {
+			return &oldHoleError{missing: c.first, archived: t.GTID}
+		}
 		c.anchored = true
 		if t.GTID.IsMariaDB() {
 			c.notePassed(t.GTID.MariaDB())
@@ -133,11 +144,11 @@ func (c *collector) visit(t binlog.Scanned) error {
 	}
 
 	c.anchored = true
-	c.add(t)
-	if c.selection.Bytes >= maxSegmentBytes {
-		return binlog.ErrStopScan
+	if err := c.enterSampleOf(t.GTID); err != nil {
+		return err
 	}
-	return nil
+	c.add(t)
+	return c.stopIfFull()
 }
 
 // isOutOfOrder reports whether a MariaDB transaction follows a later one of its domain, without being in the archive.
@@ -175,6 +186,9 @@ func (c *collector) postpone() error {
 }
 
 func (c *collector) add(t binlog.Scanned) {
+	if c.selection.Count == 0 {
+		c.first = t.GTID
+	}
 	c.selection.Add(t)
 	c.selected.Add(t.GTID)
 	c.last = t
@@ -193,8 +207,8 @@ func (c *collector) add(t binlog.Scanned) {
 	c.segment.Commits[len(c.segment.Commits)-1].Count++
 }
 
-// scan selects transactions until the segment is full or reaches the target. Otherwise it returns an error, but what it
-// has selected is still valid.
+// scan selects transactions until the segment is full or reaches the target. Otherwise it returns an error. In either
+// case it may have selected more than may be stored; see [collector.collect].
 func (c *collector) scan(ctx context.Context, logs binlog.Logs, from cursor) error {
 	// A GTID that is out of order does not advance the target. It is looked for if that takes no search.
 	c.resumed = from.next.File != ""
@@ -222,13 +236,14 @@ func (c *collector) scan(ctx context.Context, logs binlog.Logs, from cursor) err
 	}
 
 	_, lacking := errors.AsType[*lackError](err)
+	_, afterHole := errors.AsType[*oldHoleError](err)
 	switch {
-	case lacking, ctx.Err() != nil, isAccessError(err):
+	case lacking, afterHole, ctx.Err() != nil, isAccessError(err):
 		return err
 	case err != nil:
 		return &lackError{error: err, damaged: !errors.Is(err, fs.ErrNotExist)}
-	case c.selection.Bytes < maxSegmentBytes && !c.after().Reaches(c.target):
-		return lacks("some of %s are in no binary log", c.target.Subtract(c.after()))
+	case !c.isFull() && !c.after().Reaches(c.target):
+		return c.notFound(c.target)
 	}
 	return nil
 }
@@ -252,7 +267,8 @@ func (a *Archiver) appendUpTo(ctx context.Context, self state.Observation, sampl
 	}
 }
 
-// appendSegment adds one segment. If the logs end early, it stores what they have, and fails at the next call.
+// appendSegment adds one segment. If the logs end early, it stores what precedes the first missing transaction, and
+// fails at the next call. If it finds a hole in the timeline, it stores nothing, and the timeline's Damage says so.
 func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, samples []sample, checkpoint *backup.Checkpoint) (reached bool, err error) {
 	logs, err := a.opts.Logs()
 	if err != nil {
@@ -260,7 +276,8 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 	}
 	previous, target := a.timeline.Last, samples[len(samples)-1]
 	c := &collector{archived: previous.After, target: target.executed, clock: commitClock{samples, previous.Until.Time}, skipsReplicated: !self.LogUpdates}
-	if c.unlogged, err = gtidset.Parse(self.Purged); err != nil {
+	c.holeCheck = holeCheck{samples: samples, segmentBytes: a.segmentBytes, afterOldHole: previous.MayFollowHole(), start: a.timeline.Start}
+	if err := gtidset.ParseAll(gtidset.Texts{&c.unlogged: self.Purged, &c.executed: self.Executed}); err != nil {
 		return false, err
 	}
 
@@ -270,7 +287,11 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 	if err := a.checkIncident(ctx, logs, c.archived, a.cursor); err != nil {
 		return false, err
 	}
-	if err := c.scan(ctx, logs, a.cursor); err != nil && c.selection.Count == 0 {
+	err = c.collect(ctx, logs, a.cursor)
+	if hole, found := errors.AsType[*oldHoleError](err); found {
+		return true, a.timeline.RecordHole(ctx, hole.missing, hole.archived)
+	}
+	if err != nil {
 		if ctx.Err() == nil && a.cursor.next.File != "" && !errors.Is(err, errReusedGTID) {
 			a.cursor = cursor{}
 			return false, nil // search the logs before concluding anything
@@ -279,7 +300,7 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 	}
 
 	segment := c.segment
-	segment.Node, segment.After = a.opts.Node, c.after()
+	segment.Node, segment.After, segment.Gapless = a.opts.Node, c.after(), true
 	segment.Transactions, segment.Bytes = c.selection.Count, c.selection.Bytes
 	segment.Until = state.StampOf(later(previous.Until.Time, c.clock.earliest.Truncate(time.Second)))
 
@@ -325,7 +346,7 @@ func (a *Archiver) appendSegment(ctx context.Context, self state.Observation, sa
 // that precedes a selected one.
 func (c *collector) cursor() (next cursor, err error) {
 	if !c.skippedEarlier {
-		next.next, next.selectedUpTo = c.last.End(), c.selectedUpTo
+		next.next, next.selectedUpTo, next.gapless = c.last.End(), c.selectedUpTo, c.gapless
 	}
 	next.last, err = c.last.Fingerprint()
 	return next, err

@@ -108,12 +108,15 @@ func (n *testNode) restartSidecar() {
 		PeerState: func(ctx context.Context, name string) (model.PeerState, error) {
 			return model.PeerState{Observation: n.nodes[slices.Index(n.raft.Members, name)].Observe(ctx)}, nil
 		},
-		State: func() model.ConsensusState { return n.raft },
+		State:    func() model.ConsensusState { return n.raft },
+		Evidence: func() model.BackupEvidence { return model.BackupEvidenceOf(n.raft, state.View{}) },
 		Update: func(_ context.Context, update model.BackupUpdate) error {
 			n.raft.Backups = n.raft.Backups.WithUpdate(n.name, update, time.Now())
 			return nil
 		},
 		Logger: slog.New(slog.DiscardHandler),
+
+		EncryptingPeers: func() []string { return nil },
 	})
 }
 

@@ -27,8 +27,6 @@ const (
 	gapInterval = time.Hour
 	// mountTimeout is how long the store may lack all timelines before a new one begins. It may only be unmounted.
 	mountTimeout = time.Hour
-	// backupRetryDelay is the least time between two requests for a backup of the same timeline.
-	backupRetryDelay = 5 * time.Minute
 	// caveatPeriod is how long the status mentions temporary tables.
 	caveatPeriod    = 24 * time.Hour
 	maxProblemBytes = 1000
@@ -38,7 +36,7 @@ const (
 type primaryState struct {
 	window       backup.Window
 	listedBackup string // the newest backup in Raft when the store was listed
-	broken       string // window.Broken at the previous listing
+	shrunk       bool   // the previous listing showed a shorter window than the report has
 	cleaned      bool   // the remains of killed uploads have been removed
 
 	lackingSince   time.Time // zero unless this node's logs lack what follows lackingSegment
@@ -106,8 +104,13 @@ func (r *round) noteProblem(err error) {
 		r.opts.Logger.Warn("the binary log archive does not advance", "error", err)
 		r.report.ProblemSince = state.StampOf(r.now)
 	}
+	r.report.Problem = abbreviate(err)
+}
+
+// abbreviate returns an error's text for the report.
+func abbreviate(err error) string {
 	text := []rune(state.OneLine(err.Error()))
-	r.report.Problem = string(text[:min(len(text), maxProblemBytes)])
+	return string(text[:min(len(text), maxProblemBytes)])
 }
 
 // extend archives what is durable, in the current timeline if that can continue.
@@ -128,7 +131,10 @@ func (r *round) extend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.timeline == nil && r.report.Store == r.cfg.Store && (r.report.Problem == "" || r.now.Sub(r.report.ProblemSince.Time) < mountTimeout) {
+	if r.timeline == nil {
+		r.report.From = state.Stamp{}
+	}
+	if r.timeline == nil && r.mayBeUnmounted(ctx) {
 		return fmt.Errorf("%s. Fix: mount the store; otherwise a new timeline begins within %s", end.reason, state.FormatDuration(mountTimeout))
 	}
 	if end.reason != "" {
@@ -153,7 +159,26 @@ func (r *round) extend(ctx context.Context) error {
 	if err != nil {
 		return r.storeError(err)
 	}
+	if damage := r.timeline.Damage; damage != nil {
+		return r.startTimeline(ctx, gap("%v", damage))
+	}
 	return nil
+}
+
+// mayBeUnmounted reports whether a store without timelines is to be waited for. It is mounted if it has the newest backup,
+// which another node has taken.
+func (r *round) mayBeUnmounted(ctx context.Context) bool {
+	if r.report.Store != r.cfg.Store || r.report.Problem != "" && r.now.Sub(r.report.ProblemSince.Time) >= mountTimeout {
+		return false
+	}
+	newest := r.cluster.Backups.Newest
+	return newest == nil || newest.Node == r.opts.Node || r.findBackup(ctx, newest.ID) != nil
+}
+
+// findBackup returns an error unless this node's store has the backup.
+func (r *round) findBackup(ctx context.Context, id string) error {
+	_, err := backup.Find(ctx, config.Backup{Store: r.cfg.Store, S3: r.cfg.S3}, id)
+	return err
 }
 
 // storeError makes the next round open the store again, in case its credentials have changed.
@@ -165,8 +190,7 @@ func (r *round) storeError(err error) error {
 // refresh brings the timeline up to date. It lists the store only now and then.
 func (r *round) refresh(ctx context.Context) error {
 	newest := r.cluster.Backups.NewestID()
-	unconfirmed := r.window.Broken != nil && r.window.Broken.Error() != r.broken
-	if r.timeline != nil && r.now.Sub(r.listedAt) < listRounds*r.cfg.ArchiveInterval && newest == r.listedBackup && !unconfirmed {
+	if r.timeline != nil && r.now.Sub(r.listedAt) < listRounds*r.cfg.ArchiveInterval && newest == r.listedBackup && !r.shrunk {
 		if err := r.timeline.Refresh(ctx); !errors.Is(err, backup.ErrDamaged) {
 			return err
 		}
@@ -175,11 +199,7 @@ func (r *round) refresh(ctx context.Context) error {
 	if err := r.list(ctx, r.cluster.ClusterID); err != nil {
 		return err
 	}
-	r.listedBackup, r.broken = newest, ""
-	if r.window.Broken != nil {
-		r.broken = r.window.Broken.Error()
-	}
-	r.window = backup.Window{}
+	r.listedBackup, r.window = newest, backup.Window{}
 
 	if r.timeline != nil && !r.cleaned && r.cluster.Backups.Archive != nil && r.cluster.Backups.Archive.Wanted == "" {
 		r.cleaned = r.timeline.RemoveUnfinished(ctx) == nil
@@ -270,6 +290,9 @@ func (r *round) startTimeline(ctx context.Context, end timelineEnd) error {
 	}
 
 	r.opts.Logger.Info("new timeline in the binary log archive", "timeline", info.Number, "reason", end.reason)
+	if ended := r.timeline; ended != nil && ended.Number == r.report.Timeline && ended.Damage != nil {
+		r.report.Until = ended.Last.Until // the gap begins before the end that was reported
+	}
 	r.timeline, r.window = timeline, backup.Window{}
 	r.adoptTimeline()
 	return nil
@@ -291,26 +314,26 @@ func (r *round) adoptTimeline() {
 
 // checkWindow reports the restorable window, and asks for a backup if there is none.
 func (r *round) checkWindow(ctx context.Context) (err error) {
-	if r.window.Oldest == nil {
-		if r.window, err = r.timeline.Window(ctx); err != nil {
+	if r.window.Oldest() == nil {
+		if r.window, err = r.timeline.Window(ctx, r.evidence); err != nil {
 			return r.storeError(err)
 		}
 	}
 
 	// Expiry never takes a time within backup.keep.
-	from := r.window.From
-	if before := r.report.From; r.window.Broken == nil && !before.IsZero() && (from.IsZero() || from.After(before.Time) && r.now.Sub(from.Time) < r.cfg.Keep) {
-		r.window.Broken = fmt.Errorf("the backup or the segments for %s were deleted before they had expired", before)
-	}
-
-	// A listing that overlaps an upload or an expiry may miss objects, so it takes two.
-	if broken := r.window.Broken; broken != nil && broken.Error() != r.broken {
+	from, before := r.window.From, r.report.From
+	shrunk := !before.IsZero() && (from.IsZero() || from.After(before.Time) && r.now.Sub(from.Time) < r.cfg.Keep)
+	if r.shrunk = shrunk && !r.shrunk; r.shrunk { // a listing that overlaps an upload or an expiry may miss objects, so it takes two
+		r.nextRound = time.Time{}
 		return nil
-	} else if broken != nil && (r.report.Gap == nil || r.report.Gap.Reason != r.broken) {
-		r.report.Gap = &model.ArchiveGap{Time: state.StampOf(r.now), Reason: r.broken}
+	}
+	if shrunk {
+		reason := cmp.Or(r.window.Excluded, r.window.Broken, fmt.Errorf("the backup or the segments for %s were deleted before they had expired", before))
+		r.report.Gap = &model.ArchiveGap{Time: state.StampOf(r.now), Reason: abbreviate(reason)}
 	}
 	r.report.From = from
-	if r.window.Oldest != nil {
+	if r.window.Oldest() != nil {
+		r.report.BackupWanted = state.Stamp{}
 		return nil
 	}
 	return cmp.Or(r.askForBackup(ctx), r.checkBackupsFit())
@@ -326,26 +349,23 @@ func (r *round) checkBackupsFit() error {
 		"Fix: let the replicas catch up (see `resilver status`); on MariaDB, also delete a GTID domain on all nodes or on none", r.timeline.Number, newest.ID)
 }
 
-// askForBackup asks for a backup, unless one is under way or the last one may yet become usable.
+// askForBackup asks for a backup, unless one is under way or the last one may yet become usable. The scheduler limits how
+// often one is taken.
 func (r *round) askForBackup(ctx context.Context) error {
 	backups, wanted := r.cluster.Backups, r.report.BackupWanted.Time
 	newest := backups.Newest
-	if wanted.After(backups.ServedUntil(r.now)) || newest != nil && newest.Taken.After(r.timeline.Last.Until.Time) {
+	if wanted.After(backups.ServedUntil(r.now)) || newest.IsGood() && newest.Taken.After(r.timeline.Last.Until.Time) {
 		return nil
 	}
 
 	if newest != nil {
-		if _, err := backup.Find(ctx, config.Backup{Store: r.cfg.Store, S3: r.cfg.S3}, newest.ID); errors.Is(err, backup.ErrNotFound) {
+		if errors.Is(r.findBackup(ctx, newest.ID), backup.ErrNotFound) {
 			return fmt.Errorf("backup %s of %s is not in backup.store on %s, so the archive has nothing to restore onto. "+
 				"Fix: set backup.store to a mount or a bucket that all nodes share", newest.ID, newest.Node, r.opts.Node)
 		}
 	}
 
-	// A lagging donor gives a backup from before the timeline. The delay doubles, because each attempt is a full clone.
-	delay := min(max(backupRetryDelay, wanted.Sub(r.timeline.Started.Time)), time.Hour)
-	if r.now.Sub(wanted) >= delay || r.report.Gap != nil && r.report.Gap.Time.After(wanted) {
-		r.report.BackupWanted = state.StampOf(r.now)
-	}
+	r.report.BackupWanted = state.StampOf(r.now)
 	return nil
 }
 

@@ -220,7 +220,7 @@ func TestRestoreToEndWarnsOfDeletedDescription(t *testing.T) {
 		descriptions, err := filepath.Glob(c.cfg.Store + "/binlogs-*/0*.json")
 		must(t, err)
 		must(t, os.Remove(descriptions[len(descriptions)-1]))
-		if plan, _, err := c.restore(backup.Target{}); err != nil || !strings.Contains(plan.Warning, "has no description") {
+		if plan, _, err := c.restore(backup.Target{}); err != nil || !strings.Contains(fmt.Sprint(plan.Warnings), "has no description") {
 			t.Errorf("%+v, %v", plan, err)
 		}
 	})
@@ -293,6 +293,22 @@ func TestUnmountedStoreIsAnOutage(t *testing.T) {
 		if report := c.report(); report.Timeline != 3 {
 			t.Errorf("with an emptied store: %+v", report)
 		}
+	})
+}
+
+func TestEmptiedStoreGetsANewTimelineOnceItHasABackup(t *testing.T) {
+	onEngines(t, func(t *testing.T, c *testCluster, _, _, db3 *testNode) {
+		db3.takeBackup(c.cfg.Store)
+		c.run(2 * time.Minute)
+		must(t, errors.Join(os.RemoveAll(c.cfg.Store), os.Mkdir(c.cfg.Store, 0o700)))
+		c.run(2 * time.Minute)
+		if report := c.report(); !report.From.IsZero() || report.Timeline != 1 {
+			t.Errorf("with an empty store: %+v", report)
+		}
+
+		db3.takeBackup(c.cfg.Store)
+		c.run(time.Minute)
+		c.requireGap("is not in backup.store")
 	})
 }
 

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -96,7 +94,7 @@ func (h *Host) FindServer(ctx context.Context, m *backup.Manifest, binary string
 	var problems []string
 	for _, server := range candidates {
 		server.Flavor = m.Flavor
-		server.CommandLine.UID, server.CommandLine.GID, server.CommandLine.Args = owner.UID, owner.GID, startupOptions(m)
+		server.CommandLine.UID, server.CommandLine.GID, server.CommandLine.Args = owner.UID, owner.GID, m.MysqldOptions()
 		err := checkFits(ctx, server.CommandLine, m)
 		if err == nil {
 			return server, nil
@@ -143,31 +141,6 @@ func checkFits(ctx context.Context, command sandbox.CommandLine, m *backup.Manif
 		return fmt.Errorf("%s is %s %s", command.Prefix[len(command.Prefix)-1], series.Engine(flavor), version)
 	}
 	return nil
-}
-
-// Whoever can write to the store can edit a manifest. So it may only describe the data's format, and may name no path.
-var (
-	formatOption = regexp.MustCompile(`^((innodb|aria)_\w+|lower_case_table_names|file_key_management_(encryption_algorithm|digest|use_pbkdf2)|` +
-		`default_storage_engine|ngram_token_size|old_mode|partial_revokes)$`)
-	plainValue = regexp.MustCompile(`^[\w:;,.-]*$`)
-	// neededPlugin matches the libraries with which MariaDB reads compressed tables, and those that a replayed CREATE USER may
-	// name. Option files often load them.
-	neededPlugin = regexp.MustCompile(`(?:^|=)((?:provider|auth|authentication)_\w+|mysql_no_login)(?:\.so)?$`)
-)
-
-// startupOptions returns the options that mysqld needs to open the backup, and to replay transactions on it.
-func startupOptions(m *backup.Manifest) (options []string) {
-	for _, name := range slices.Sorted(maps.Keys(m.StartupOptions)) {
-		if value := m.StartupOptions[name]; formatOption.MatchString(name) && plainValue.MatchString(value) {
-			options = append(options, "--loose-"+name+"="+value)
-		}
-	}
-	for _, plugin := range m.Plugins {
-		if match := neededPlugin.FindStringSubmatch(plugin); match != nil {
-			options = append(options, "--plugin-load-add="+match[1]+".so")
-		}
-	}
-	return options
 }
 
 // ClientPrograms returns the server's client and dump programs, as words for a shell.

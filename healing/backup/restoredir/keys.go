@@ -56,7 +56,10 @@ func (h *Host) AddKeys(ctx context.Context, server *sandbox.ServeOptions, m *bac
 		if keys, options = h.ownKeys(ctx, m.Flavor); keys.File == "" {
 			return fmt.Errorf("backup %s is encrypted, and resilver has found no keys on this host: %s", m.ID, KeysHint(m))
 		}
-		server.CommandLine.Args = append(options, server.CommandLine.Args...)
+		// How the key file itself is encrypted is this host's choice.
+		server.CommandLine.Args = append(options, slices.DeleteFunc(server.CommandLine.Args, func(option string) bool {
+			return strings.HasPrefix(option, "--loose-file_key_management_digest=") || strings.HasPrefix(option, "--loose-file_key_management_use_pbkdf2=")
+		})...)
 	}
 	if err := keys.Check(m, ""); err != nil {
 		return err
@@ -89,7 +92,7 @@ func (h *Host) ownKeys(ctx context.Context, flavor string) (keys Keys, options [
 		value := own.PluginOptions[name]
 		if path, isPassword := strings.CutPrefix(value, "FILE:"); isPassword {
 			keys.PasswordFile = path
-		} else if formatOption.MatchString(name) {
+		} else if backup.IsFormatOption(name) {
 			options = append(options, "--"+name+"="+value)
 		}
 	}

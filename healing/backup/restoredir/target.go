@@ -34,6 +34,8 @@ type Target struct {
 	Restored *backup.Manifest
 	// Replayed is set if archived transactions have been applied to that backup.
 	Replayed *Replayed
+	// Faults are what was known against that backup when it was restored.
+	Faults model.BackupFaults
 
 	dir     *asuser.Dir
 	lock    *os.File
@@ -58,7 +60,8 @@ type Replayed struct {
 // record is the content of recordName.
 type record struct {
 	backup.Manifest
-	Replayed *Replayed `json:"point_in_time,omitempty"`
+	Replayed *Replayed          `json:"point_in_time,omitempty"`
+	Faults   model.BackupFaults `json:"faults,omitempty"`
 }
 
 // IsRestored reports whether the directory at path looks as if it holds a restored backup.
@@ -167,7 +170,7 @@ func (t *Target) inspect() error {
 		var found record
 		text, err := t.dir.Read(recordName, datadir.MaxSmallFileBytes)
 		if err == nil && json.Unmarshal(text, &found) == nil && found.ID != "" {
-			t.Restored, t.Replayed = &found.Manifest, found.Replayed
+			t.Restored, t.Replayed, t.Faults = &found.Manifest, found.Replayed, found.Faults
 			return nil
 		}
 	}

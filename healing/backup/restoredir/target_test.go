@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -71,14 +70,4 @@ func TestOnlyPlacesBelowAnEmptyLiveDatadirAreRefused(t *testing.T) {
 	target, err := Open(live, live)
 	must(t, err)
 	target.Close()
-}
-
-func TestManifestSetsOnlyTheDataFormat(t *testing.T) {
-	got := startupOptions(&backup.Manifest{
-		StartupOptions: map[string]string{"innodb_page_size": "8192", "init_file": "x.sql", "innodb_undo_directory": "/var/lib/mysql"},
-		Plugins:        []string{"provider_lz4=provider_lz4.so", "SERVER_AUDIT=server_audit.so", "ed25519=auth_ed25519.so", "x=../auth_x.so"},
-	})
-	if want := []string{"--loose-innodb_page_size=8192", "--plugin-load-add=provider_lz4.so", "--plugin-load-add=auth_ed25519.so"}; !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
-	}
 }

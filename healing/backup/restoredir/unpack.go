@@ -10,6 +10,7 @@ import (
 	"resilver/config/size"
 	"resilver/healing/backup"
 	"resilver/healing/node/datadir"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/asuser"
 )
 
@@ -83,8 +84,10 @@ func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(don
 		}
 	}
 
+	// The checksums have just shown that it is not damaged.
+	faults := slices.DeleteFunc(b.Judge(model.BackupEvidence{}).Faults, func(f model.BackupFault) bool { return f.Kind == model.FaultDamaged })
 	manifest.Files, manifest.Events, manifest.Restore = nil, nil, nil
-	text, err := json.MarshalIndent(record{manifest, replayed}, "", "  ")
+	text, err := json.MarshalIndent(record{manifest, replayed, faults}, "", "  ")
 	if err != nil {
 		return err
 	}
@@ -99,7 +102,7 @@ func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(don
 	if err := t.dir.Write(recordName, append(text, '\n'), 0o640); err != nil {
 		return err
 	}
-	t.Restored, t.Replayed = &manifest, replayed
+	t.Restored, t.Replayed, t.Faults = &manifest, replayed, faults
 	return errors.Join(t.dir.Remove(workName), t.dir.Sync())
 }
 

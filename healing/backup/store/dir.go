@@ -16,6 +16,7 @@ import (
 
 	"resilver/watchdog/sys/privatefile"
 	"resilver/watchdog/sys/safefile"
+	"resilver/watchdog/sys/sparse"
 )
 
 // tempPrefix begins the name of a file that is still being written.
@@ -135,11 +136,16 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 // data is produced, and the final sync is short.
 type Writeback struct {
 	File    *os.File
+	Sparse  bool // blocks of zeros become holes
 	pending int
 }
 
 func (w *Writeback) Write(p []byte) (int, error) {
-	n, err := w.File.Write(p)
+	write := (*os.File).Write
+	if w.Sparse {
+		write = sparse.Append
+	}
+	n, err := write(w.File, p)
 	if w.pending += n; w.pending >= 8<<20 {
 		w.pending = 0
 		_ = unix.SyncFileRange(fd(w.File), 0, 0, unix.SYNC_FILE_RANGE_WRITE) // only a hint

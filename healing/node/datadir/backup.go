@@ -32,6 +32,8 @@ type BackupFile struct {
 	Path   string `json:"path"` // relative to the backup's data directory
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256,omitempty"`
+	// Sparse means that the file had holes. An archive stores them as zeros, so that any tar can read it.
+	Sparse bool `json:"sparse,omitempty"`
 }
 
 // BackupOptions are the arguments of SaveBackup. The backup is the directory Dir/ID, which contains data/ and

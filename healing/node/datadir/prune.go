@@ -189,6 +189,8 @@ func (q Quarantined) UniqueDataReason() string {
 		return "it had errant transactions or local objects, which are archived next to it"
 	case q.ServerState == nil:
 		return "it was not checked for unique data, because mysqld was down or it was not moved aside by a normal rebuild"
+	case q.ServerState.KeepForever:
+		return cmp.Or(q.ServerState.UniqueData, "a restore keeps it")
 	case !q.ServerState.UniqueDataChecked:
 		return cmp.Or(q.ServerState.UniqueData, "an older resilver release moved it aside without recording whether it had unique data")
 	}

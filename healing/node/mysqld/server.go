@@ -15,6 +15,7 @@ type Server interface {
 	Observe(ctx context.Context) state.Observation
 	PathVariables(ctx context.Context) (map[string]string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
+	DataSettings(ctx context.Context) (*model.DataSettings, error)
 	ExternalTablespaces(ctx context.Context) ([]string, error)
 	SchemaCopies(ctx context.Context) (schemadir.Copies, error)
 	WhyNotReadOnlyAtStart(ctx context.Context) (string, error)

@@ -11,6 +11,7 @@ import (
 
 	"resilver/config/secret"
 	"resilver/healing/node/keystore"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 )
 
@@ -43,6 +44,10 @@ type Options struct {
 	firstSQL secret.Secret
 	// replayOptions, if set, make the server one that replays archived transactions. They override all other options.
 	replayOptions []string
+	// settings, if set, override the option files.
+	settings *model.DataSettings
+	// timeZone, if set, is the server's TZ, unless settings have a zone.
+	timeZone string
 }
 
 func (o *Options) validate() error {

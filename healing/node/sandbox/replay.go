@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"resilver/config/secret"
 	"resilver/watchdog/gtidset"
@@ -25,7 +26,9 @@ type Replay struct {
 	// Incomplete are the tables whose rows the backup lacks, according to the manifest. Their row changes are skipped
 	// like those of MEMORY tables, because a change to a missing row would stop the applier.
 	Incomplete []model.TableName
-	Source     binlog.ReplaySource
+	// Settings are the primary's, according to the manifest. They may be nil.
+	Settings *model.DataSettings
+	Source   binlog.ReplaySource
 	// Progress, if set, is told how many transactions have been applied so far.
 	Progress func(applied int)
 }
@@ -42,7 +45,8 @@ type ReplayResult struct {
 }
 
 // ReplayOnClone applies transactions to a backup that is unpacked in the staging area. The temporary mysqld gets the live
-// server's options, as in a test-start.
+// server's options, as in a test-start, so that new tables are encrypted and plugins are loaded as on this node. But
+// replay.Settings override those, because the transactions first ran with them.
 //
 // On success the data has been shut down cleanly and synced, and is like a backup that was taken after the last
 // transaction. After an error it must be discarded. No process and no relay log is left.
@@ -55,14 +59,29 @@ func ReplayOnClone(ctx context.Context, opts Options, datadir string, replay Rep
 	}
 	return replay.run(ctx, engine, datadir, func(accountSQL secret.Secret) (*Server, error) {
 		opts.firstSQL, opts.Maintenance, opts.ReplicaServerID = accountSQL, mysql.MaintenanceLogin{}, 0
-		opts.replayOptions = engine.replayOptions(replayMemory(datadir, opts.SpareMemory))
+		opts.replayOptions, opts.settings = engine.replayOptions(replayMemory(datadir, opts.SpareMemory)), replay.Settings
 		return StartOnClone(ctx, opts, datadir)
 	})
+}
+
+// ReplayAsOnBareHost is [ReplayOnClone] with the options of [ReplayInDirectory], and so fails if that would on another host.
+// Of the live server it uses only the installation and the keys. options are those that the data needs, such as its page size.
+func ReplayAsOnBareHost(ctx context.Context, opts Options, options []string, datadir string, replay Replay) (ReplayResult, error) {
+	engine := detectEngine(opts.Paths)
+	hasKeys := opts.Keys.File != ""
+	args := slices.Concat(opts.minimalOptions(), options, engine.noOptionFileOptions(),
+		engine.bareReplayOptions(replayMemory(datadir, opts.SpareMemory), hasKeys))
+	if hasKeys && engine.flavor == mariaDB.flavor {
+		args = slices.Concat(args, keyPluginOptions(), formatOptions(opts.Keys.PluginOptions))
+	}
+	opts.CommandLine.Args, opts.Extensions, opts.timeZone = args, nil, "UTC0"
+	return ReplayOnClone(ctx, opts, datadir, replay)
 }
 
 // ReplayInDirectory is [ReplayOnClone] for a backup in any directory. Like [Serve], it reads no option file and needs no
 // live server. After a [ServerError], the log that it names is kept.
 func ReplayInDirectory(ctx context.Context, opts ServeOptions, datadir string, replay Replay) (ReplayResult, error) {
+	opts.Settings = replay.Settings
 	home, err := newServeHome(opts)
 	if err != nil {
 		return ReplayResult{}, err

@@ -19,6 +19,14 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
+// RejectedError means that the server has rejected or skipped an archived transaction, as it would on any host.
+type RejectedError struct {
+	Piece int // the number of the piece with that transaction, or of a later one
+	error
+}
+
+func (e *RejectedError) Unwrap() error { return e.error }
+
 // batchBytes is the size from which a relay log gets no further piece. Tests lower it.
 var batchBytes int64 = 16 << 20
 
@@ -165,9 +173,9 @@ func (f *relayFeed) apply(ctx context.Context, b batch) error {
 	}
 	switch want := last.Executed.Position(); {
 	case !executed.Equal(want):
-		return fmt.Errorf("GTID check: after %s the data has executed %q instead of %q", name, executed, want)
+		return &RejectedError{last.Number, fmt.Errorf("GTID check: after %s the data has executed %q instead of %q", name, executed, want)}
 	case applied != f.applied+b.transactions:
-		return fmt.Errorf("GTID check: the server has applied %d transactions of %s instead of %d", applied-f.applied, name, b.transactions)
+		return &RejectedError{last.Number, fmt.Errorf("GTID check: the server has applied %d transactions of %s instead of %d", applied-f.applied, name, b.transactions)}
 	}
 	f.executed, f.applied = last.Executed, applied
 	f.report(applied)
@@ -239,8 +247,14 @@ func (f *relayFeed) applierError(b batch, failure error) error {
 			break
 		}
 	}
-	if gtid == "" {
-		return fmt.Errorf("the server cannot apply %s: %w", piece.Name, failure)
+	what := piece.Name
+	if gtid != "" {
+		what = "transaction " + gtid + " of " + what
 	}
-	return fmt.Errorf("the server cannot apply transaction %s of %s: %w", gtid, piece.Name, failure)
+
+	err := fmt.Errorf("the server cannot apply %s: %w", what, failure)
+	if errors.Is(failure, stall.ErrStalled) || errors.Is(failure, mysql.ErrOutOfResources) {
+		return err
+	}
+	return &RejectedError{piece.Number, err}
 }

@@ -39,6 +39,7 @@ func (e *engine) replayOptions(poolSize int64) []string {
 			"--gtid-strict-mode=OFF", "--gtid-ignore-duplicates=OFF", "--slave-parallel-threads=0",
 			"--slave-transaction-retries=0", // a retry would be counted as another transaction
 			"--slave-max-allowed-packet=1G", "--loose-slave-max-statement-time=0", "--slave-sql-verify-checksum=ON", "--encrypt-binlog=OFF",
+			"--secure-timestamp=NO", "--innodb-force-primary-key=OFF", // statements keep their times, and tables need no key
 			"--loose-plugin-spider=OFF", "--loose-plugin-connect=OFF",
 			"--sync-relay-log-info=0", "--debug-no-sync",
 		})
@@ -68,24 +69,32 @@ func checkNoFixedRewrite(ctx context.Context, commandLine CommandLine) error {
 	return err
 }
 
-// replayOptions returns the options of a replay without option files. Those would size the redo log, and make MariaDB
-// encrypt new tables.
+// replayOptions returns the options of a replay without option files.
 func (h *serveHome) replayOptions(datadir string) ([]string, error) {
 	poolSize := replayMemory(datadir, func() int64 {
 		spare, _ := SpareMemory(LiveMemory{})
 		return spare
 	})
-	options := h.engine().replayOptions(poolSize)
-	redoSize := strconv.FormatInt(min(max(poolSize/4, minReplayRedo), maxReplayRedo), 10)
-
-	if h.Flavor != mariaDB.flavor {
-		encryption, err := persistedEncryptionOptions(datadir)
-		return slices.Concat(options, encryption, []string{"--loose-innodb-redo-log-capacity=" + redoSize}), err
+	options := append(h.engine().replayOptions(poolSize), h.engine().bareReplayOptions(poolSize, h.KeyFile != "")...)
+	if h.Flavor == mariaDB.flavor {
+		return options, nil
 	}
-	if h.KeyFile != "" {
+	encryption, err := persistedEncryptionOptions(datadir)
+	return append(options, encryption...), err
+}
+
+// bareReplayOptions returns what a replay needs in place of option files. Those would size the redo log, and make MariaDB
+// encrypt new tables.
+func (e *engine) bareReplayOptions(poolSize int64, hasKeys bool) []string {
+	redoSize := strconv.FormatInt(min(max(poolSize/4, minReplayRedo), maxReplayRedo), 10)
+	if e.flavor != mariaDB.flavor {
+		return []string{"--loose-innodb-redo-log-capacity=" + redoSize}
+	}
+	options := []string{"--innodb-log-file-size=" + redoSize}
+	if hasKeys {
 		options = append(options, "--innodb-encrypt-tables=ON", "--innodb-encrypt-log=ON", "--aria-encrypt-tables=ON")
 	}
-	return append(options, "--innodb-log-file-size="+redoSize), nil
+	return options
 }
 
 const (

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/config/secret"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/sys/asuser"
 )
@@ -31,6 +32,8 @@ type ServeOptions struct {
 	// CommandLine names the binary and the datadir's owner. Its Args are the options that the data needs, such as its page
 	// size. No option file is read.
 	CommandLine CommandLine
+	// Settings, if set, are those of the backup's primary. CommandLine.Args override them.
+	Settings *model.DataSettings
 	// Paths may name the directories of the installation, such as plugin_dir. The binary's defaults apply otherwise.
 	Paths map[string]string
 	// KeyFile, if set, is MySQL's keyring or MariaDB's key file. KeyPasswordFile holds the password of the latter, if it has
@@ -104,14 +107,21 @@ func (h *serveHome) engine() *engine {
 	return &mySQL
 }
 
+// noOptionFileOptions returns what a server on a backup needs in place of option files, whatever the backup.
+func (e *engine) noOptionFileOptions() []string {
+	if e.flavor == mariaDB.flavor {
+		return []string{"--skip-log-bin"}
+	}
+	return []string{"--persisted-globals-load=OFF", "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--secure-file-priv=NULL"}
+}
+
 // launchSpec returns how to start an isolated server on datadir.
 func (h *serveHome) launchSpec(ctx context.Context, datadir string) (launchSpec, error) {
 	engine := h.engine()
-	options := []string{"--persisted-globals-load=OFF", "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--secure-file-priv=NULL"}
+	options := engine.noOptionFileOptions()
 	install := h.installMySQL
 	if h.Flavor == mariaDB.flavor {
 		install = h.installMariaDB
-		options = []string{"--skip-log-bin"}
 	}
 	keyOptions, err := install(ctx)
 	if err != nil {
@@ -126,8 +136,15 @@ func (h *serveHome) launchSpec(ctx context.Context, datadir string) (launchSpec,
 		options = append(options, formatOption(name, work.paths.resolve(engine.outputPaths[name])))
 	}
 
+	work.timeZone = os.Getenv("TZ") // lets an operator supply the zone that a backup lacks
+	settings, err := work.useSettings(h.Settings)
+	if err != nil {
+		work.close()
+		return launchSpec{}, err
+	}
+
 	// A dump needs the largest packets, and may wait long for a slow reader.
-	argv := h.CommandLine.argv((&Options{Paths: h.Paths}).minimalOptions(),
+	argv := h.CommandLine.argv((&Options{Paths: h.Paths}).minimalOptions(), settings,
 		[]string{"--max-allowed-packet=1G", "--net-write-timeout=86400"},
 		withoutDroppedOptions(h.CommandLine.Args), keyOptions, options, engine.isolationOptions())
 	return launchSpec{role: roleServe, work: work, argv: argv, stallTimeout: serveStallTimeout, logger: h.Logger}, nil

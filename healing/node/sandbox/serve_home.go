@@ -100,15 +100,17 @@ func (h *serveHome) installMariaDB(context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := []string{
-		"--plugin-load-add=" + keystore.FileKeyManagement, "--file-key-management=FORCE", "--file-key-management-filename=" + keys,
-		"--encrypt-tmp-files=ON", "--encrypt-tmp-disk-tables=ON",
-	}
+	options := append(keyPluginOptions(), "--file-key-management-filename="+keys)
 	if h.KeyPasswordFile == "" {
 		return options, nil
 	}
 	password, err := h.copyKeys(h.KeyPasswordFile, keyPasswordCopyName)
 	return append(options, "--file-key-management-filekey=FILE:"+password), err
+}
+
+// keyPluginOptions returns the options that make MariaDB load a key file, apart from those that describe the file.
+func keyPluginOptions() []string {
+	return []string{"--plugin-load-add=" + keystore.FileKeyManagement, "--file-key-management=FORCE", "--encrypt-tmp-files=ON", "--encrypt-tmp-disk-tables=ON"}
 }
 
 // installMySQL makes the server load the copy of the keyring, if any, instead of the host's. No option can do that. MySQL

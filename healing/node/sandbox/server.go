@@ -52,6 +52,9 @@ func startProcess(spec launchSpec) (*Server, error) {
 		"LC_ALL=C",
 		"TMPDIR=" + spec.work.paths.tmpDir(),
 	}
+	if zone := spec.work.timeZone; zone != "" {
+		cmd.Env = append(cmd.Env, "TZ="+zone)
+	}
 	cmd.Stdout, cmd.Stderr = s.output, s.output
 	cmd.WaitDelay = proc.PipeGrace
 

@@ -2,10 +2,13 @@ package sandbox
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"os/exec"
 	"regexp"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"resilver/watchdog/sys/safefile"
@@ -36,6 +39,16 @@ func (e *ServerError) Error() string {
 }
 
 func (e *ServerError) Unwrap() error { return e.Err }
+
+// GaveUp reports whether the server has failed by itself, and was neither killed nor too slow.
+func (e *ServerError) GaveUp() bool {
+	exit, failed := errors.AsType[*exec.ExitError](e.Err)
+	if !failed {
+		return false
+	}
+	status, _ := exit.Sys().(syscall.WaitStatus)
+	return !status.Signaled() || status.Signal() != syscall.SIGKILL
+}
 
 // exitError returns a [ServerError] for a server that has exited during action.
 func (s *Server) exitError(action string) error {

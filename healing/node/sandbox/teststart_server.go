@@ -138,9 +138,16 @@ func (o *Options) testStartArgv(engine *engine, work *workDir, extraOptions []st
 		return nil, err
 	}
 
+	work.timeZone = o.timeZone
+	settings, err := work.useSettings(o.settings)
+	if err != nil {
+		return nil, err
+	}
+
 	poolSize := RecoveryMemory(work.paths.Datadir, o.SpareMemory)
 	return o.CommandLine.argv(
 		withoutDroppedOptions(o.CommandLine.Args),
+		settings,
 		pathOverrides,
 		initFileOptions,
 		encryptionOptions,

@@ -43,6 +43,8 @@ type workDir struct {
 	commandLine CommandLine
 	// outerDatadir is the datadir if that is outside the staging area, as a restored backup is.
 	outerDatadir string
+	// timeZone is the server's TZ. If it is empty, the server has the zone of /etc/localtime.
+	timeZone string
 }
 
 // openWorkDir opens the directory for the logs, socket and temporary files of a temporary mysqld. It creates the
@@ -107,7 +109,7 @@ func (w *workDir) prepare() error {
 
 // serverFilePatterns match the files in a work directory, except the error log and the process record. The files of a
 // replication channel, or of a named MariaDB connection, contain its name.
-var serverFilePatterns = []string{"tmp", "mysqld.sock", "mysqld.sock.lock", "mysqld.pid", "general.log", "slow.log", "binlog.*",
+var serverFilePatterns = []string{zoneFileName, stopwordsFileName, "tmp", "mysqld.sock", "mysqld.sock.lock", "mysqld.pid", "general.log", "slow.log", "binlog.*",
 	"relay.*", "relay-*", "master.info", "master-*.info", "multi-master.info", initFileName}
 
 // removeMatching removes the entries of dir whose names match one of the glob patterns. It stops at the first error.

@@ -52,6 +52,10 @@ func (s serverClient) Objects(context.Context) ([]mysql.Object, error) {
 
 func (s serverClient) Extensions(context.Context) (mysql.Extensions, error) { return nil, nil }
 
+func (s serverClient) DataSettings(context.Context) (*model.DataSettings, error) {
+	return &model.DataSettings{}, nil
+}
+
 func (s serverClient) AccountDefinitions(context.Context, []string) ([]mysql.AccountDefinition, error) {
 	return nil, nil
 }

@@ -333,7 +333,6 @@ func (p *rpcClient) rejoin() error {
 		err = p.remediator.ReplicateFrom(ctx, primary)
 	} else {
 		_, err = p.healer.Begin(ctx, watchdog.RebuildPlan{
-			Trigger:        state.TriggerAuto,
 			By:             "resilver",
 			Cause:          assessed.Cause(),
 			Decision:       decision,

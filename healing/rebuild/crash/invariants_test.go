@@ -100,7 +100,7 @@ func (h *harness) checkHistory(data string) {
 
 	succeeded := last.Outcome == successOutcome[last.Trigger]
 	swapped := data != h.initialData
-	if replacesData && succeeded != swapped && !last.IsDrill() {
+	if replacesData && succeeded != swapped && last.Kind().ChangesServer() {
 		h.violationf("the outcome is %s, but the %s data is live: %s", last.Outcome, data, last.Error)
 	}
 

@@ -183,7 +183,6 @@ var cloneDecision = model.Decision{Donor: "db3", Method: "clone"}
 
 // automaticRebuild heals a replica whose applier has stopped at failingGTID.
 var automaticRebuild = watchdog.RebuildPlan{
-	Trigger:  state.TriggerAuto,
 	Cause:    state.Cause{Class: state.ClassDivergent, GTID: failingGTID},
 	Decision: cloneDecision,
 }
@@ -194,26 +193,22 @@ var plans = map[string]watchdog.RebuildPlan{
 	"wait":    automaticRebuild,
 	"give-up": automaticRebuild,
 	"repair": {
-		Trigger:  state.TriggerAuto,
 		Cause:    state.Cause{Class: state.ClassDivergent, Reason: state.DuplicateKey, GTID: failingGTID},
 		Decision: model.Decision{Donor: "db3", Method: "clone", RepairRows: true},
 	},
 	"wipe": {
-		Trigger:        state.TriggerManual,
 		By:             "ann",
 		Decision:       cloneDecision,
 		RebuildRequest: policy.RebuildRequest{Manual: true, WipeFirst: true},
 	},
 	"drill": {
-		Trigger:        state.TriggerDrill,
 		Cause:          state.Cause{Class: state.ClassHealthy},
 		Decision:       cloneDecision,
-		RebuildRequest: policy.RebuildRequest{Drill: true},
+		RebuildRequest: policy.RebuildRequest{Kind: state.KindDrill},
 	},
 	"rollback": {
-		Trigger:        state.TriggerRollback,
 		By:             "ann",
-		RebuildRequest: policy.RebuildRequest{Manual: true, Rollback: true},
+		RebuildRequest: policy.RebuildRequest{Manual: true, Kind: state.KindRollback},
 	},
 }
 

@@ -44,7 +44,7 @@ func (j *Journal) RecoveryAction() RecoveryAction {
 		return DropCopy
 	case j.Reverting, j.At(state.StepWipe, state.StepStop) && !j.Done:
 		return Revert
-	case j.Record.IsDrill(), j.beforeStop():
+	case !j.Record.Kind().ChangesServer(), j.beforeStop():
 		return DropCopy
 	case j.At(state.StepStop, state.StepSwap):
 		return FinishSwap

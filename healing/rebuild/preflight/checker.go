@@ -3,6 +3,7 @@ package preflight
 import (
 	"context"
 	"sync"
+	"time"
 
 	"resilver/config/secret"
 	"resilver/healing/clone/method"
@@ -68,6 +69,9 @@ func (o *Options) ConfiguredPassword() secret.Secret {
 // Checker gathers the facts for a rebuild's safety checks. It caches those that are expensive to obtain.
 type Checker struct {
 	Options
+	// NewestExpires returns when the newest old datadir is removed, if the node stays healthy and that datadir has no
+	// unique data. It is nil if quarantine.keep_last keeps it.
+	NewestExpires func() time.Time
 
 	mu              sync.Mutex
 	verifiedDatadir datadir.Ref // the datadir for which the swap has been tested
@@ -99,9 +103,9 @@ func (c *Checker) GatherFacts(ctx context.Context, view state.View, req policy.R
 		ctx:         ctx,
 		view:        view,
 		role:        policy.LocalRoleOf(view, req, c.Policy()),
-		rollback:    req.Rollback,
+		rollback:    req.Kind == state.KindRollback,
 		wipeFirst:   req.WipeFirst,
-		provision:   req.Provision,
+		provision:   req.Kind == state.KindProvision,
 		manual:      req.Manual,
 		rowsOnly:    req.RowsOnly,
 		rejoin:      req.Rejoin,

@@ -2,11 +2,11 @@ package preflight
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
+	"resilver/watchdog/series"
 )
 
 // collectForRestore runs the checks that decide whether the backup can replace this node's data. The other nodes are
@@ -42,7 +42,7 @@ func restoredBytes(b *model.BackupSummary, presentBytes int64) int64 {
 // whyCannotRestore returns why this node's mysqld cannot be the primary on the backup's data, or "".
 func (c *factCollector) whyCannotRestore(b *model.BackupSummary) (string, error) {
 	self := c.facts.Self
-	if b.Flavor != self.Flavor || seriesOf(b.ServerVersion) != seriesOf(self.Version) {
+	if b.Flavor != self.Flavor || series.Of(b.ServerVersion) != series.Of(self.Version) {
 		return fmt.Sprintf("the backup is of %s %s, but %s runs %s %s", b.Flavor, b.ServerVersion, c.checker.Node, self.Flavor, self.Version), nil
 	}
 	if !self.LogBin {
@@ -60,12 +60,6 @@ func (c *factCollector) whyCannotRestore(b *model.BackupSummary) (string, error)
 		}
 	}
 	return "", nil
-}
-
-// seriesOf returns the release series of a server version, such as "10.11" for "10.11.18-MariaDB".
-func seriesOf(version string) string {
-	parts := strings.SplitN(version, ".", 3)
-	return strings.Join(parts[:min(2, len(parts))], ".")
 }
 
 // checkBackupKeys checks that this node has keys for an encrypted backup. Whether they are the right ones shows on

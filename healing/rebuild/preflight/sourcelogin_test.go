@@ -42,7 +42,7 @@ func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 		}}}
 		g := factCollector{checker: &Checker{}, ctx: t.Context(), facts: policy.Facts{Self: obs}}
 		g.checkReplicationAccount()
-		d := policy.Decide(policy.Input{Facts: &g.facts, RebuildRequest: policy.RebuildRequest{Manual: true, Drill: true}}, time.Now())
+		d := policy.Decide(policy.Input{Facts: &g.facts, RebuildRequest: policy.RebuildRequest{Manual: true, Kind: state.KindDrill}}, time.Now())
 		seen := false
 		for _, got := range d.Guards {
 			if got.ID == "source-account" {

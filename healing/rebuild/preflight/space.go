@@ -113,7 +113,13 @@ func (c *factCollector) listOldDatadirs(device uint64) {
 		return
 	}
 
-	for _, old := range quarantined {
+	for i, old := range quarantined {
+		removable := i == 0 && !old.Deleting && old.UniqueDataReason() == ""
+		var expires time.Time
+		if removable && c.checker.NewestExpires != nil {
+			expires = c.checker.NewestExpires()
+		}
+
 		for _, recorded := range append([]datadir.Ref{old.Ref}, old.ExternalQuarantines...) {
 			// ExternalQuarantines hold the old files from outside the datadir. A reboot may have changed their device
 			// numbers, so each directory is looked up again.
@@ -132,6 +138,8 @@ func (c *factCollector) listOldDatadirs(device uint64) {
 				Bytes:            usage.bytes,
 				SizeIncomplete:   !usage.complete,
 				UniqueDataReason: old.UniqueDataReason(),
+				KeptAsLast:       removable && expires.IsZero(),
+				Expires:          expires,
 			})
 		}
 	}

@@ -25,6 +25,8 @@ type difference struct {
 	RepairedRows     model.RowDiff      `json:"was"`
 	RepairedRowsFile string             `json:"was_in"` // has the old versions of RepairedRows
 
+	// EqualAt is the start of the last comparison before the one that first found the rows, or zero if there was none.
+	EqualAt state.Stamp `json:"equal,omitzero"`
 	// Pass is the start of the comparison that found the rows. The next comparison replaces Ranges.
 	Pass state.Stamp `json:"pass"`
 	// Tries counts the failed repairs since that comparison.
@@ -204,6 +206,9 @@ func (s *persistentState) differenceFor(name model.TableName) *difference {
 	}
 
 	d := &difference{TableDiff: model.TableDiff{TableName: name, Since: state.StampOf(time.Now()), AlsoOn: []string{}}}
+	if table := s.find(name); table != nil {
+		d.EqualAt = table.VerifiedAt
+	}
 	s.Differences = append(s.Differences, d)
 	return d
 }
@@ -251,6 +256,9 @@ func (s *Scanner) examineDifferences(ctx context.Context, primary string) error 
 		}
 
 		s.updateDifference(d, updated)
+		if s.opts.Examined != nil {
+			s.opts.Examined()
+		}
 		if err := s.save(); err != nil {
 			return err
 		}

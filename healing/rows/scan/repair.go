@@ -339,7 +339,7 @@ func (s *Scanner) saveRepairing(repairing bool) error {
 // happens if an earlier sidecar process died in the middle of the repair.
 func (s *Scanner) releaseOrphanedLease(ctx context.Context) error {
 	lease := s.opts.Leases.State().LeaseOf(s.opts.Node)
-	if lease == nil || lease.Trigger != state.TriggerScan {
+	if lease == nil || lease.Kind() != state.KindScanRepair {
 		return nil
 	}
 

@@ -67,6 +67,8 @@ type Options struct {
 	AfterCrash func() AfterCrash
 	// LastCrash returns when this node's server last crashed, whatever its durability settings, or zero. It may be nil.
 	LastCrash func() time.Time
+	// Examined is called when [Scanner.Drifts] may have changed. It must not block, and may be nil.
+	Examined func()
 	// LeaveSemiSync is required if semi-sync may be managed.
 	LeaveSemiSync model.LeaveSemiSync
 	// Failpoint is called at named points of a repair, for crash tests. It may be nil.

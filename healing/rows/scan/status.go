@@ -105,6 +105,23 @@ func (s *Scanner) VerifiedSince() state.Stamp {
 	return status.VerifiedAt
 }
 
+// Drifts returns a period for each table whose rows differ from the primary's, or did until a recent repair.
+func (s *Scanner) Drifts() (drifts []model.Drift) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, d := range s.stored.Differences {
+		drift := model.Drift{Since: d.EqualAt, Until: d.RepairedAt, Tables: []string{d.TableName.String()}}
+		if d.Any() {
+			drift.Until = d.CheckedAt
+		}
+		if !drift.Until.IsZero() && s.stored.DataID == s.opts.DataID() {
+			drifts = append(drifts, drift)
+		}
+	}
+	return drifts
+}
+
 // DataCondition returns the health condition for the most severe unresolved difference, or nil if there is none. The
 // replica keeps serving clients despite the condition, because other replicas may be no better. The health probe waits
 // for this method, so the method must not ask for the probe's result through Options.LastObservation.

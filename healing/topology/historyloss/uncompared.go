@@ -146,7 +146,7 @@ func (d *Detector) requireApplied(gtid string, local state.Observation) error {
 // clonedSince reports whether a rebuild that started after time t has replaced this node's data with a clone.
 func (d *Detector) clonedSince(t state.Stamp) bool {
 	return slices.ContainsFunc(d.opts.Leases.State().History, func(r model.Record) bool {
-		cloned := r.ReplacesData() && !r.IsRollback() && r.Method != model.MethodRepair && r.Method != model.MethodFlashback
+		cloned := r.Kind().ReplacesData() && !r.IsRollback() && !r.ClonesNothing()
 		replaced := r.Outcome == model.Healed || r.Outcome == "" && d.dataChangedAt.After(r.Started.Time)
 		return r.Node == d.opts.Node && cloned && replaced && r.Started.After(t.Time)
 	})

@@ -379,7 +379,7 @@ func (p *planner) mustBeRepointed(n *Node) bool {
 	if n == p.Primary.Node {
 		return true
 	}
-	if n.LeaseTrigger != "" && !state.IsDrill(n.LeaseTrigger) { // a real rebuild, not a test, attaches it to the new primary
+	if n.LeaseTrigger != "" && state.KindOf(n.LeaseTrigger, false).ChangesServer() { // a real rebuild, not a test, attaches it to the new primary
 		return false
 	}
 	src := n.Observation.Source()

@@ -186,7 +186,7 @@ func alreadyPurged(deadline time.Time) bool { return deadline.Unix() == 0 }
 // unhealthy or lagging. The lag is unknown if the replica reports none, is unreachable or is being rebuilt.
 func (m *Monitor) atRisk(node state.NodeView) (state.Lag, bool) {
 	switch {
-	case node.Progress != nil && !node.Progress.IsDrill():
+	case node.Progress.ChangesServer():
 		// The replica is being rebuilt and gets the missing transactions with the clone.
 		return state.Lag{}, false
 	case !node.Fresh(m.opts.MaxReportAge):

@@ -96,8 +96,7 @@ func (e *ReadOnlyEnforcer) enabledForFormerPrimary() bool {
 // consecutive probes have found it writable. If the policy forbids that, it only logs a warning. It does nothing during
 // a rebuild.
 func (e *ReadOnlyEnforcer) enforceOnFormerPrimary(ctx context.Context, tasks *sync.WaitGroup) {
-	rebuild := e.Rebuild()
-	rebuilding := rebuild != nil && !rebuild.IsDrill()
+	rebuilding := e.Rebuild().ChangesServer()
 	current := e.Loop.State()
 	enabled := e.enabledForFormerPrimary()
 

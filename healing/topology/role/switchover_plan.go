@@ -191,7 +191,7 @@ func (f *switchoverFacts) checkClusterIdle() (value, reason, hint string) {
 // of mysqld, a checksum scan, or work that is in model.PhaseCritical.
 func blockedByLease(lease *model.LeaseInfo, blocker string) (value, reason, hint string) {
 	hint = "wait for it to finish; `resilver status` shows its progress"
-	if lease.Phase != model.PhaseCritical && lease.Trigger != state.TriggerRestart && lease.Trigger != state.TriggerScan {
+	if lease.Phase != model.PhaseCritical && lease.Kind() != state.KindRestart && lease.Kind() != state.KindScanRepair {
 		hint = "wait for it to finish, or run `resilver cancel` on " + lease.Holder
 	}
 	return "held", fmt.Sprintf("%s (%s, %s)", blocker, lease.Trigger, lease.ID), hint

@@ -23,6 +23,7 @@ import (
 	"resilver/watchdog/sys/privatefile"
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/safefile"
+	"resilver/watchdog/sys/sparse"
 )
 
 // TempPrefix begins the name of a file that is still being written.
@@ -36,6 +37,9 @@ func (i Info) IsDir() bool { return i.Mode&unix.S_IFMT == unix.S_IFDIR }
 
 // IsFile reports whether the entry is a regular file.
 func (i Info) IsFile() bool { return i.Mode&unix.S_IFMT == unix.S_IFREG }
+
+// IsSparse reports whether a file takes less space than its size, which means that it may have holes.
+func (i Info) IsSparse() bool { return i.Blocks*512 < i.Size }
 
 // IsLink reports whether the entry is a symbolic link.
 func (i Info) IsLink() bool { return i.Mode&unix.S_IFMT == unix.S_IFLNK }
@@ -320,8 +324,9 @@ type CopyOptions struct {
 }
 
 // Copy recursively copies the named file or subdirectory of d to the destination in opts. A copied directory keeps its
-// owner. A copied file belongs to the owner of its new directory, and has no set-user-ID bit. Copy fails on anything
-// that a copy of a datadir must not contain: a symbolic link, a special file, or an entry on another file system.
+// owner. A copied file belongs to the owner of its new directory, and has no set-user-ID bit. Holes stay holes. Copy
+// fails on anything that a copy of a datadir must not contain: a symbolic link, a special file, or an entry on another
+// file system.
 func (d *Dir) Copy(ctx context.Context, name string, opts CopyOptions) error {
 	return d.copy(ctx, name, ".", opts)
 }
@@ -384,6 +389,21 @@ type syncedFile interface {
 	Sync() error
 }
 
+// sparseWriter leaves holes in a new file.
+type sparseWriter struct{ file syncedFile }
+
+func (w sparseWriter) Write(p []byte) (n int, err error) {
+	private, isPrivate := w.file.(*privatefile.File)
+	if !isPrivate {
+		return sparse.Append(w.file.(*os.File), p)
+	}
+	err = private.Do(func(file *os.File) error {
+		n, err = sparse.Append(file, p)
+		return err
+	})
+	return n, err
+}
+
 // copyFile copies the regular file name into the directory opts.To, if that is set. If opts.Tee is set, it also writes
 // the content to the writer that opts.Tee returns for pathInTree. It stops if ctx is cancelled.
 func (d *Dir) copyFile(ctx context.Context, name, pathInTree string, info Info, opts CopyOptions) error {
@@ -406,6 +426,9 @@ func (d *Dir) copyFile(ctx context.Context, name, pathInTree string, info Info, 
 		}
 		defer created.Close()
 		to = created // without Tee, the kernel copies the data, and uses reflinks if it can
+		if info.IsSparse() {
+			to = sparseWriter{created}
+		}
 	}
 	if opts.Tee != nil {
 		to = io.MultiWriter(to, opts.Tee(pathInTree))

@@ -95,8 +95,8 @@ function severity(status) {
   const noWrites = status.verdict.state === "no-writes" || status.writes?.reason;
   const cannotHeal = status.breaker.open || !status.quorum || status.unheard.length
     || status.certificates?.some(certificate => certificate.expired);
-  const noBackup = status.backups?.overdue || status.backups?.failure
-    || status.binlog_archive?.stuck || status.binlog_archive?.test?.outcome === "failed";
+  const noBackup = status.backups?.overdue || status.backups?.failure || status.backups?.none_good
+    || status.binlog_archive?.stuck || status.backups?.test?.outcome === "failed";
   return broken || lostData || noWrites || cannotHeal || noBackup ? "bad" : "busy";
 }
 
@@ -115,6 +115,7 @@ function collectNotices(status) {
 
   for (const certificate of status.certificates ?? []) add("Certificates", certificate.text, certificate.fix);
   for (const obstacle of status.clone_obstacles ?? []) add("Donors", obstacle.text, obstacle.fix);
+  for (const difference of status.backup_differences ?? []) add("Backups", difference.text, difference.fix);
   if (status.writes?.reason) add("Writes", status.writes.reason, status.writes.cure);
   if (status.breaker.open) add("Circuit breaker open", status.breaker.reason, status.breaker.cure, status.breaker.since);
   if (status.cut_off_since) {
@@ -130,9 +131,11 @@ function collectNotices(status) {
     add(backups.overdue ? "Backup overdue" : "Backup waiting", backups.waiting ?? "none has succeeded", backups.failure ? null : backups.fix, backups.due);
   }
 
-  for (const notice of status.binlog_archive?.notices ?? []) {
-    const [, text, fix] = notice.text.match(/^(.*)\. Fix: (.*)$/s) ?? [null, notice.text];
-    add(`Binary logs, ${notice.title.toLowerCase()}`, text, fix);
+  for (const [subject, notices] of [["Backups", backups?.notices], ["Binary logs", status.binlog_archive?.notices]]) {
+    for (const notice of notices ?? []) {
+      const [, text, fix] = notice.text.match(/^(.*)\. Fix: (.*)$/s) ?? [null, notice.text];
+      add(`${subject}, ${notice.title.toLowerCase()}`, text, fix);
+    }
   }
 
   for (const node of status.nodes) {

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -116,17 +117,21 @@ func (s *Server) Restart() {
 	server.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKeyID, "ROOT_SECRET_KEY=" + s.SecretKey, "VGW_CERT=" + s.opts.Cert, "VGW_KEY=" + s.opts.Key}
 	server.Stdout, server.Stderr = &output, &output
 	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := server.Start(); err != nil {
-		s.t.Fatal(err)
-	}
 
 	running, cancel := context.WithTimeout(context.Background(), time.Minute)
-	exited := make(chan struct{})
+	started, exited := make(chan error), make(chan struct{})
 	go func() {
-		_ = server.Wait()
-		cancel()
-		close(exited)
+		defer close(exited)
+		defer cancel()
+		runtime.LockOSThread() // Pdeathsig fires when the forking thread exits, and other tests destroy unlocked ones
+		err := server.Start()
+		if started <- err; err == nil {
+			_ = server.Wait()
+		}
 	}()
+	if err := <-started; err != nil {
+		s.t.Fatal(err)
+	}
 	s.stop = func() {
 		_ = server.Process.Kill()
 		<-exited
