@@ -19,7 +19,7 @@ import (
 )
 
 // Format is the newest bundle format that this release reads. Every later release reads it too.
-const Format = formatWebhook
+const Format = formatBackup
 
 // A bundle has the oldest format that can express it, so that older binaries refuse only what they would misread.
 const (
@@ -27,6 +27,7 @@ const (
 	formatRoles     = 2 // adds arbiters and [Bootstrap]
 	formatVirtualIP = 3 // adds an address in [Bundle.VirtualIP]
 	formatWebhook   = 4 // adds a format in [Bundle.Webhook], and [WebhookFile]
+	formatBackup    = 5 // adds [BackupFile]
 )
 
 // ConfigDir is the directory of a node's configuration, keys and passwords.

@@ -41,6 +41,8 @@ type Cluster struct {
 	Mode string `yaml:"mode,omitempty"`
 	// VirtualIP is node.virtual_ip of the data nodes, or [NoVirtualIP]; empty if setup was never given one.
 	VirtualIP string `yaml:"virtual_ip,omitempty"`
+	// KeepLast is quarantine.keep_last of the data nodes; nil, and so the default, in a cluster from an older release.
+	KeepLast *bool `yaml:"keep_last,omitempty"`
 	// Bootstrap is nil if the operator sets up replication.
 	Bootstrap *Bootstrap `yaml:"bootstrap,omitempty"`
 	// Draft is set while `resilver setup --ssh` has installed nothing. Until then the cluster may be defined again.
@@ -54,6 +56,8 @@ type Cluster struct {
 	newReplicationPassword string
 	// newWebhook is in the bundles, but not yet in Dir.
 	newWebhook *Webhook
+	// newBackup is in the bundles, but not yet in Dir.
+	newBackup Backup
 }
 
 // ErrNoCluster means that the directory holds no cluster yet.
@@ -133,7 +137,7 @@ func (c *Cluster) Recreate(ctx context.Context, nodeFiles map[string]string) err
 			return err
 		}
 	}
-	if err := c.saveWebhook(); err != nil {
+	if err := errors.Join(c.saveWebhook(), c.saveBackup()); err != nil {
 		return err
 	}
 	return c.Create(ctx)
@@ -153,11 +157,11 @@ func (c *Cluster) Node(name string) (Node, bool) {
 	return c.Nodes[i], true
 }
 
-// Commit saves a changed virtual IP, node address, webhook or replication password in c.Dir. It must be called before
-// the first bundle is installed. It also clears c.Draft, the flag that lets setup define the cluster again while no
-// node is installed.
+// Commit saves a changed virtual IP, node address, webhook, backup setting or replication password in c.Dir. It must be
+// called before the first bundle is installed. It also clears c.Draft, the flag that lets setup define the cluster
+// again while no node is installed.
 func (c *Cluster) Commit() error {
-	if err := c.saveWebhook(); err != nil {
+	if err := errors.Join(c.saveWebhook(), c.saveBackup()); err != nil {
 		return err
 	}
 	if c.newReplicationPassword != "" {

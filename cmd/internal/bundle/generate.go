@@ -2,6 +2,7 @@ package bundle
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -70,7 +71,7 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 		b.Files[ReplicationFile] = c.newReplicationPassword
 	}
 
-	if err := c.addWebhook(&b); err != nil {
+	if err := errors.Join(c.addWebhook(&b), c.addBackup(&b)); err != nil {
 		return b, err
 	}
 	b.Files[ConfigFile], err = c.renderConfig(ctx, node)
@@ -80,7 +81,7 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 // bundleFormat returns the lowest version of the bundle file format that can describe this cluster. A virtual IP needs
 // formatVirtualIP. An arbiter, or replication that resilver sets up (c.Bootstrap), needs formatRoles. An arbiter raises
 // the version of every node's bundle, because the data nodes also need a binary that supports arbiters.
-// [Cluster.addWebhook] may raise the version further.
+// [Cluster.addWebhook] and [Cluster.addBackup] may raise the version further.
 func (c *Cluster) bundleFormat() int {
 	if c.hasVirtualIP() {
 		return formatVirtualIP
@@ -137,6 +138,9 @@ func (c *Cluster) renderConfig(ctx context.Context, node Node) (string, error) {
 		"    cert: "+ConfigDir+node.Name+".crt",
 		"    key: "+ConfigDir+node.Name+".key",
 	)
+	if c.KeepLast != nil && !node.Arbiter { // dotted, so that an operator can still append a quarantine section
+		lines = append(lines, "quarantine.keep_last: "+strconv.FormatBool(*c.KeepLast))
+	}
 	return strings.Join(lines, "\n") + "\n" + policyComment + c.renderPolicy(), nil
 }
 

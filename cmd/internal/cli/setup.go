@@ -28,6 +28,7 @@ type setupFlags struct {
 	primary   string
 	virtualIP string
 	webhook   webhookFlags
+	backup    backupFlags
 	arbiters  []string // NODE=ADDRESS
 	ssh       bool
 	replaceCA bool
@@ -54,13 +55,17 @@ func (a *app) setupCommand() *cobra.Command {
 			"  resilver setup --cluster orders --add db4=10.0.0.14\n" +
 			"  resilver setup --cluster orders --renew\n" +
 			"  resilver setup --cluster orders --renew --ssh --virtual-ip 10.0.0.100\n" +
-			"  resilver setup --cluster orders --renew --ssh --webhook-file slack.url",
+			"  resilver setup --cluster orders --renew --ssh --webhook-file slack.url\n" +
+			"  resilver setup --cluster orders --renew --ssh --backup-store /mnt/backups/orders --backup-schedule '0 2 * * *'",
 		RunE: func(c *cobra.Command, args []string) error {
 			if flags.remove != "" && flags.virtualIP != "" {
 				return &usageError{errors.New("--remove and --virtual-ip cannot be combined: run them separately")}
 			}
 			if flags.remove != "" && flags.webhook.isSet() {
 				return &usageError{errors.New("--remove cannot be combined with --webhook-file or --webhook-format: run them separately")}
+			}
+			if flags.remove != "" && flags.backup.isSet() {
+				return &usageError{errors.New("--remove cannot be combined with the --backup flags: run them separately")}
 			}
 			if flags.remove != "" && (flags.replaceCA || flags.remote.newReplicationPassword) {
 				return &usageError{errors.New("--remove cannot be combined with --replace-ca or --new-replication-password: run them separately")}
@@ -82,6 +87,7 @@ func (a *app) setupCommand() *cobra.Command {
 	c.Flags().StringVar(&flags.virtualIP, "virtual-ip", "",
 		"an unused `ADDRESS` for the writable primary to hold, or \"ADDRESS dev INTERFACE\"; none removes it (default: unchanged)")
 	flags.webhook.register(c)
+	flags.backup.register(c)
 	c.Flags().BoolVar(&flags.add, "add", false, "add nodes to the cluster")
 	c.Flags().BoolVar(&flags.renew, "renew", false,
 		"create bundles with new certificates for the named nodes, or for all")
@@ -125,7 +131,7 @@ type bundleOutput struct {
 // invalid value.
 func (flags setupFlags) check() error {
 	changesCluster := flags.add || flags.renew || flags.primary != "" || flags.virtualIP != "" ||
-		flags.webhook.isSet() || flags.failover != "" || flags.remote != installFlags{}
+		flags.webhook.isSet() || flags.backup.isSet() || flags.failover != "" || flags.remote != installFlags{}
 	needsSSH := flags.remote.restart || flags.remote.provision || flags.remote.grantSysAdmin ||
 		flags.remote.mode != "" && flags.primary == ""
 
@@ -145,6 +151,8 @@ func (flags setupFlags) check() error {
 		problem = "--add and --virtual-ip cannot be combined: a new node gets the cluster's virtual IP automatically, and --renew --virtual-ip changes it"
 	case flags.add && flags.webhook.isSet():
 		problem = "--add cannot be combined with --webhook-file or --webhook-format: a new node gets the cluster's webhook automatically, and --renew --webhook-file changes it"
+	case flags.add && flags.backup.isSet():
+		problem = "--add cannot be combined with the --backup flags: a new node gets the cluster's backup settings automatically, and --renew with those flags changes them"
 	case flags.primary != "" && (flags.add || flags.renew):
 		problem = "--primary applies only to a new cluster: omit it with --add and --renew, and use `resilver switch` to change the primary"
 	case needsSSH && !flags.ssh:
@@ -178,6 +186,10 @@ func (a *app) setup(ctx context.Context, flags setupFlags, args []string) error 
 	if err != nil {
 		return &usageError{err}
 	}
+	backup, err := flags.backup.read(flags.dir)
+	if err != nil {
+		return &usageError{err}
+	}
 
 	cluster, selected, err := a.defineCluster(ctx, flags, given.nodes)
 	if err != nil {
@@ -193,8 +205,11 @@ func (a *app) setup(ctx context.Context, flags setupFlags, args []string) error 
 		}
 	}
 
-	// All data nodes must agree on the virtual IP and the password, even if the operator has named only some.
-	if flags.virtualIP != "" || flags.remote.newReplicationPassword {
+	cluster.SetBackup(backup)
+
+	// All data nodes must agree on the virtual IP, the backup settings and the password, even if the operator has named
+	// only some.
+	if flags.virtualIP != "" || flags.backup.isSet() || flags.remote.newReplicationPassword {
 		selected = slices.Concat(selected, bundle.DataNodes(cluster.Nodes))
 	}
 	if webhook != nil { // any node may send a message, so all need the same URL
@@ -349,6 +364,8 @@ func (a *app) printSetupHeading(flags setupFlags, out setupOutput, listedNodes [
 		a.printf("added %s to cluster %s\n\ninstall on each new node:\n", nodeList, out.Cluster)
 	case flags.remote.newReplicationPassword:
 		a.printf("created bundles with a new replication password for %s\n\ninstall them, the primary first:\n", nodeList)
+	case flags.renew && flags.backup.isSet():
+		a.printf("created bundles with the new backup settings for %s\n\ninstall them:\n", nodeList)
 	case flags.renew:
 		a.printf("issued new certificates for %s\n\ninstall them:\n", nodeList)
 	default:

@@ -121,6 +121,7 @@ func (a *app) createCluster(ctx context.Context, flags setupFlags, nodes []bundl
 		Nodes:     nodes,
 		Failover:  flags.failover,
 		VirtualIP: flags.virtualIP,
+		KeepLast:  new(false), // so that room for two copies of the data is enough for backups after a rebuild
 	}
 	if flags.primary != "" {
 		cluster.Bootstrap = &bundle.Bootstrap{Primary: flags.primary}
@@ -166,6 +167,8 @@ func checkRepeatedSetup(cluster *bundle.Cluster, flags setupFlags, nodes []bundl
 		problem = ": run `" + quote.Shell(append(flags.commandWords(), "--renew", "--virtual-ip", flags.virtualIP)...) + "` to change its virtual IP, with --ssh to also install it"
 	case !resumable && flags.webhook.isSet():
 		problem = ": run `" + quote.Shell(slices.Concat(flags.commandWords(), []string{"--renew"}, flags.webhook.commandLineArgs())...) + "` to change its webhook, with --ssh to also install it"
+	case !resumable && flags.backup.isSet():
+		problem = ": add --renew to change its backup settings, and --ssh to also install them"
 	case !resumable:
 		problem = ": use --add NODE=ADDRESS to add a node, or --renew to recreate all bundles"
 	case flags.primary != firstPrimary:

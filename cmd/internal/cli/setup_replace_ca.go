@@ -57,6 +57,7 @@ func recoverCluster(ctx context.Context, flags setupFlags, given nodeArguments) 
 	files := map[string]string{}
 	names := []string{
 		bundle.ConfigFile, bundle.GossipKeyFile, bundle.PasswordFile, bundle.ReplicationFile, bundle.WebhookFile,
+		bundle.BackupFile,
 	}
 	for _, name := range names {
 		text, err := read(name)
@@ -76,6 +77,11 @@ func recoverCluster(ctx context.Context, flags setupFlags, given nodeArguments) 
 	if err := install.RecoverWebhook(cluster, files); err != nil {
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}
+	backup, err := bundle.ParseBackup(files[bundle.BackupFile])
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", source, err)
+	}
+	cluster.SetBackup(backup)
 	if err := cluster.Recreate(ctx, files); err != nil {
 		return nil, fmt.Errorf("recreate %s from %s: %w", flags.dir, source, err)
 	}

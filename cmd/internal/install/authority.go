@@ -188,6 +188,7 @@ func RecoverCluster(cluster *bundle.Cluster, configuration string) error {
 		getKey(configuration, "policy.failover", &cluster.Failover),
 		getKey(configuration, "policy.semi_sync", &cluster.SemiSync),
 		getKey(configuration, "policy.switchover_on_shutdown", &cluster.SwitchoverOnShutdown),
+		getKey(configuration, "quarantine.keep_last", &cluster.KeepLast),
 	)
 
 	switch {

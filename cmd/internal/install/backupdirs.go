@@ -22,6 +22,10 @@ func hiddenFromSidecar(path string) bool {
 	return slices.ContainsFunc(hiddenDirs, func(parent string) bool { return datadir.IsWithin(path, parent) })
 }
 
+func hiddenBackupDirError(dir string) error {
+	return fmt.Errorf("under systemd, the sidecar cannot keep backups in %s. Fix: use a directory such as /var/backups/resilver", dir)
+}
+
 // checkBackupFiles refuses files that root can read, but the sidecar would not find under systemd.
 func checkBackupFiles(cfg config.Backup) error {
 	var problems []error
@@ -61,7 +65,7 @@ func (p *planner) planBackupDirs(ctx context.Context) error {
 	var writable []string
 	for _, dir := range backupDirs(cfg) {
 		if hiddenFromSidecar(dir) && !p.NoSystemd {
-			problem := fmt.Errorf("under systemd, the sidecar cannot keep backups in %s. Fix: use a directory such as /var/backups/resilver", dir)
+			problem := hiddenBackupDirError(dir)
 			if dir == filepath.Clean(cfg.Store) {
 				return &checkError{[]error{problem}}
 			}

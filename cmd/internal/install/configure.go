@@ -68,8 +68,8 @@ func (p *planner) configure(ctx context.Context) error {
 
 // unpackBundle reads p.Bundle, the node's installation file from `resilver setup`. It copies the configuration into
 // p.configText, and the keys, certificates and passwords into p.credentialFiles. On an installed node it keeps the
-// existing configuration, and updates only the nodes' addresses, the virtual IP and the webhook. It writes nothing to
-// disk.
+// existing configuration, and updates only the nodes' addresses, the virtual IP, the webhook and the backup settings.
+// It writes nothing to disk.
 func (p *planner) unpackBundle(ctx context.Context) error {
 	if err := p.refuseOtherNodesBundle(ctx); err != nil {
 		return err
@@ -98,7 +98,10 @@ func (p *planner) unpackBundle(ctx context.Context) error {
 	default:
 		p.configText = b.Files[bundle.ConfigFile] + p.mysqlSection()
 	}
-	return p.adoptWebhook(ctx)
+	if err := p.adoptWebhook(ctx); err != nil {
+		return err
+	}
+	return p.adoptBackup(ctx)
 }
 
 // refuseOtherNodesBundle returns an error if p.Bundle, the installation file for one node, is meant for another host.
@@ -261,6 +264,9 @@ func (p *planner) loadConfig() error {
 	for _, warning := range cfg.PasswordWarnings() {
 		p.Notes = append(p.Notes, restorePaths(config.Problems{warning}.Error()))
 	}
+
+	// The unit's drop-in has a digest of the backup settings, which must not depend on a file descriptor.
+	cfg.Backup.S3.SecretAccessKeyFile = restorePaths(cfg.Backup.S3.SecretAccessKeyFile)
 
 	p.Config = cfg
 	p.Node = cfg.Node.Name

@@ -44,7 +44,7 @@ func (p *planner) adoptWebhook(ctx context.Context) error {
 		return p.planWebhookRemoval(current)
 	}
 
-	if err := p.refusePackageWithoutWebhook(ctx); err != nil {
+	if err := p.refuseOlderPackage(ctx, "--webhook-format", "webhook"); err != nil {
 		return err
 	}
 	if current.WebhookFile != clusterWebhookPath {
@@ -80,19 +80,19 @@ func (p *planner) planWebhookRemoval(current config.Notify) error {
 	return p.setConfigKey(webhookFileKey, `""`)
 }
 
-// refusePackageWithoutWebhook returns an error if the resilver binary that a package has installed is too old for the
-// bundle's webhook. With configuration keys that it does not know, its sidecar would not start again.
-func (p *planner) refusePackageWithoutWebhook(ctx context.Context) error {
+// refuseOlderPackage returns an error if the resilver binary that a package has installed lacks the setup flag that came
+// with a feature of the bundle. With configuration keys that it does not know, its sidecar would not start again.
+func (p *planner) refuseOlderPackage(ctx context.Context, flag, feature string) error {
 	if !p.packaged || p.binaryPath == p.Binary {
 		return nil
 	}
 
 	help, err := p.Run(ctx, p.binaryPath, "setup", "--help")
 	if err != nil {
-		return fmt.Errorf("check whether %s supports the bundle's webhook: %w", p.binaryPath, err)
+		return fmt.Errorf("check whether %s supports the bundle's %s: %w", p.binaryPath, feature, err)
 	}
-	if !strings.Contains(help, "--webhook-format") {
-		return fmt.Errorf("%s is an older release that does not support the bundle's webhook. Fix: upgrade the resilver package on %s first", p.binaryPath, p.Bundle.Node)
+	if !strings.Contains(help, flag) {
+		return fmt.Errorf("%s is an older release that does not support the bundle's %s. Fix: upgrade the resilver package on %s first", p.binaryPath, feature, p.Bundle.Node)
 	}
 	return nil
 }

@@ -9,6 +9,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
+const nullTag = "!!null"
+
 // setKey sets a key such as policy.mode in the text of a configuration, and leaves the rest unchanged, including the
 // comments. The value is one line of YAML. On an error, it returns the original text.
 func setKey(text, path, value string) (string, error) {
@@ -27,27 +29,37 @@ func setKey(text, path, value string) (string, error) {
 	keyEnd, foundKeyEnd := endOffset(lines, keyNode)
 	valueEnd, foundValueEnd := endOffset(lines, valueNode)
 	colon := strings.IndexByte(text[keyEnd:], ':')
+	if valueNode.Tag == nullTag && valueNode.Value == "" { // nothing follows the colon
+		valueEnd, foundValueEnd = keyEnd+colon+1, true
+	}
 	if !foundKeyEnd || !foundValueEnd || colon < 0 {
 		return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its current value", path, value)
 	}
 	return text[:keyEnd+colon+1] + " " + value + text[valueEnd:], nil
 }
 
-// addKey adds a missing key as the first entry of its section. It appends the section if that is missing too. root is
-// the parsed text.
+// addKey adds a missing key as the first entry of its innermost section, with the rest of its path as a dotted key. It
+// appends the outermost section if that is missing too. root is the parsed text.
 func addKey(text string, root *yaml.Node, path, value string) (string, error) {
-	sectionName, key, _ := strings.Cut(path, ".")
-	_, section := findKey(root, sectionName)
-	if section == nil {
-		return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s:\n  %s: %s\n", sectionName, key, value), nil
-	}
-	if section.Kind != yaml.MappingNode || len(section.Content) == 0 {
-		return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its section", path, value)
+	for dot := strings.LastIndexByte(path, '.'); dot > 0; dot = strings.LastIndexByte(path[:dot], '.') {
+		_, section := findDottedKey(root, path[:dot])
+		switch {
+		case section == nil, section.Tag == nullTag, section.Kind == yaml.MappingNode && len(section.Content) == 0:
+			continue
+		case section.Kind != yaml.MappingNode:
+			return text, fmt.Errorf("set %s: %s manually: resilver cannot edit the format of its section", path, value)
+		}
+
+		firstKey := section.Content[0]
+		isFlowStyle := section.Style&yaml.FlowStyle != 0
+		return insertKey(strings.SplitAfter(text, "\n"), firstKey.Line, firstKey.Column, path[dot+1:]+": "+value, isFlowStyle), nil
 	}
 
-	firstKey := section.Content[0]
-	isFlowStyle := section.Style&yaml.FlowStyle != 0
-	return insertKey(strings.SplitAfter(text, "\n"), firstKey.Line, firstKey.Column, key+": "+value, isFlowStyle), nil
+	sectionName, key, _ := strings.Cut(path, ".")
+	if _, empty := findKey(root, sectionName); empty != nil { // a second section would be a duplicate key
+		return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s: %s\n", path, value), nil
+	}
+	return strings.TrimRight(text, "\n") + fmt.Sprintf("\n%s:\n  %s: %s\n", sectionName, key, value), nil
 }
 
 // insertKey joins the lines, with a "key: value" entry inserted before the entry that starts at line and column.
@@ -82,16 +94,18 @@ func getKey(text, path string, target any) error {
 	return nil
 }
 
-// findDottedKey returns the key and value nodes of a key such as policy.mode, which may be nested in its section or
-// written with the dot. Both are nil if the key is missing.
-func findDottedKey(root *yaml.Node, path string) (name, value *yaml.Node) {
-	section, key, _ := strings.Cut(path, ".")
-	if _, parent := findKey(root, section); parent != nil && parent.Kind == yaml.MappingNode {
-		if name, value = findKey(parent, key); value != nil {
-			return name, value
+// findDottedKey returns the key and value nodes of a key such as backup.age.recipients, each of whose dots may be written
+// as such or as a nested section. Both are nil if the key is missing.
+func findDottedKey(mapping *yaml.Node, path string) (name, value *yaml.Node) {
+	for i := 0; i+1 < len(mapping.Content); i += 2 {
+		rest, isParent := strings.CutPrefix(path, mapping.Content[i].Value+".")
+		if parent := mapping.Content[i+1]; isParent && parent.Kind == yaml.MappingNode {
+			if name, value = findDottedKey(parent, rest); value != nil {
+				return name, value
+			}
 		}
 	}
-	return findKey(root, path)
+	return findKey(mapping, path)
 }
 
 // findKey returns the key and value nodes of one entry of a mapping, or nil if the mapping lacks the key.
@@ -126,7 +140,11 @@ func endOffset(lines []string, node *yaml.Node) (offset int, found bool) {
 	start := byteOffset(lines, node.Line, node.Column)
 	text := strings.Join(lines, "")
 
-	if node.Kind == yaml.SequenceNode && len(node.Content) > 0 {
+	if node.Kind == yaml.SequenceNode {
+		if len(node.Content) == 0 {
+			bracket := strings.IndexByte(text[start:], ']')
+			return start + bracket + 1, bracket >= 0
+		}
 		lastItemEnd, ok := endOffset(lines, node.Content[len(node.Content)-1])
 		if !ok || node.Style&yaml.FlowStyle == 0 {
 			return lastItemEnd, ok
