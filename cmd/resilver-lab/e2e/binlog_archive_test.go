@@ -55,7 +55,7 @@ func (c *restoreLab) unmountStore(t *testing.T) (mount func()) {
 
 func hasNotice(text string) func(*admin.ArchiveStatus) bool {
 	return func(s *admin.ArchiveStatus) bool {
-		return slices.ContainsFunc(s.Notices, func(n admin.ArchiveNotice) bool { return strings.Contains(n.Text, text) })
+		return slices.ContainsFunc(s.Notices, func(n admin.BackupNotice) bool { return strings.Contains(n.Text, text) })
 	}
 }
 

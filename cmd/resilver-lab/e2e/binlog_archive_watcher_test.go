@@ -22,6 +22,7 @@ import (
 	"resilver/healing/backup"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 )
 
@@ -53,7 +54,8 @@ type rowsSnapshot struct {
 type archiveWatcher struct {
 	cluster  *lab.Cluster
 	store    string
-	timeline int // at the last awaitRestorable
+	timeline int  // at the last awaitRestorable
+	hasHoles bool // the test damages the archive, so that only its window can be read
 
 	mu        sync.Mutex
 	snapshots []rowsSnapshot
@@ -169,11 +171,16 @@ func (w *archiveWatcher) restorePoints(t *testing.T) (points []restorePoint) {
 	timelines, err := repo.Timelines(t.Context())
 	must(t, err)
 	timeline := timelines[len(timelines)-1]
-	window, err := timeline.Window(t.Context())
-	must(t, errors.Join(err, window.Broken))
+	window, err := timeline.Window(t.Context(), model.BackupEvidence{})
+	must(t, err)
+	from := window.From.Time
+	if !w.hasHoles {
+		must(t, window.Broken)
+		from = time.Time{}
+	}
 
 	following := map[string]gtidset.GTID{} // by position
-	must(t, timeline.Segments(t.Context(), time.Time{}, time.Now(), func(s backup.Segment) error {
+	must(t, timeline.Segments(t.Context(), from, time.Now(), func(s backup.Segment) error {
 		var seen gtidset.Builder
 		return timeline.Read(t.Context(), s, func(log io.Reader) error {
 			return binlog.Filter(io.Discard, log, func(gtid gtidset.GTID) bool {

@@ -52,8 +52,8 @@ func (c *restoreLab) awaitWindowAfter(t *testing.T, began time.Time) (timeline *
 			return false, fmt.Sprint("no timeline: ", err)
 		}
 		timeline = timelines[len(timelines)-1]
-		window, err := timeline.Window(ctx)
-		return timeline.Started.After(began) && window.Oldest != nil && window.Until.After(now), fmt.Sprint(timeline.TimelineInfo, window.Until, err)
+		window, err := timeline.Window(ctx, model.BackupEvidence{})
+		return timeline.Started.After(began) && window.Oldest() != nil && window.Until.After(now), fmt.Sprint(timeline.TimelineInfo, window.Until, err)
 	}))
 	return timeline
 }
@@ -170,7 +170,7 @@ func pointInTimeOntoNewMachines(t *testing.T, engine string) {
 func TestRestoreTest(t *testing.T) { onEngines(t, restoreTest) }
 
 func restoreTest(t *testing.T, engine string) {
-	c := upForPointInTime(t, lab.Options{Engine: engine}, t.TempDir(), map[string]string{"policy.mode": "observe"})
+	c := upForPointInTime(t, lab.Options{Engine: engine}, t.TempDir(), map[string]string{"policy.mode": "observe", "backup.test_schedule": `""`})
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
 	c.awaitReplicated(t)
 	timeline := c.awaitWindowAfter(t, time.Time{})
@@ -180,14 +180,23 @@ func restoreTest(t *testing.T, engine string) {
 
 	requireResult(t, db1, 3, []string{"`resilver backup test` on a replica"}, "backup", "test")
 	name, repair := damageLastSegmentWithTransactions(t, timeline)
-	requireResult(t, db2, 1, []string{name + " is damaged"}, "backup", "test", "--follow")
-	requireStagingEmpty(t, db2)
 	requireResult(t, db3, 1, []string{name + " is damaged", "the cluster keeps its data"}, "restore", "--cluster", "--before", mistake, "--yes")
 	if primary := c.writablePrimary(t); primary != db1 {
 		t.Errorf("the primary is %s", primary.Name)
 	}
 	c.requireOrderIDs(t, "1,2", c.Nodes...)
+
+	c.awaitWindowAfter(t, time.Time{}) // from a new backup
 	repair()
+	c.commitAlone(t, "INSERT INTO shop.orders VALUES (3)")
+	c.commitAlone(t, "DELETE FROM shop.orders WHERE id = 3")
+	name, repair = damageLastSegmentWithTransactions(t, c.awaitWindowAfter(t, time.Time{}))
+	requireResult(t, db2, 1, []string{name + " is damaged"}, "backup", "test", "--follow")
+	requireStagingEmpty(t, db2)
+	repair()
+	c.takeBackup(t) // sooner than the rate limit allows
+	c.commitAlone(t, "CREATE TABLE shop.later (id INT PRIMARY KEY)")
+	c.awaitWindowAfter(t, time.Time{})
 
 	gate := filepath.Join(t.TempDir(), "gate")
 	restartWithFailpoint(t, db2, "replay.begin=wait:"+gate)
@@ -223,11 +232,14 @@ func restoreTest(t *testing.T, engine string) {
 	})
 
 	requireOutput(t, db1, name+" is damaged", "status") // cancelled tests leave the last result
-	requireResult(t, db2, 0, []string{"passed", "transactions up to"}, "backup", "test", "--follow")
+	requireResult(t, db2, 0, []string{"passed", "1 transaction up to"}, "backup", "test", "--follow")
 	requireStagingEmpty(t, db2)
 	requireOutput(t, db1, "restore-test", "history")
-	if code, said := runResilver(t, db1, "status"); strings.Contains(said, "damaged") {
+	if code, said := runResilver(t, db1, "status"); strings.Contains(said, "RESTORE TEST FAILED") {
 		t.Errorf("exit code %d: %s", code, said)
+	}
+	if findings, _ := filepath.Glob(timeline.Location() + "/finding-*"); len(findings) > 0 {
+		t.Errorf("the segment was put back, but the store has %v", findings)
 	}
 	c.requireOrderIDs(t, "1,2", c.Nodes...)
 }

@@ -28,17 +28,23 @@ func clientEnv(c *lab.Cluster) []string {
 // ready, and a function that presses Ctrl-C.
 func serveRestored(t *testing.T, c *lab.Cluster, n *lab.Node, args ...string) (output string, stop func()) {
 	t.Helper()
+	return serveRestoredWith(t, c.ResilverBinary(), c, n, args...)
+}
+
+// serveRestoredWith is like serveRestored, with another build of resilver.
+func serveRestoredWith(t *testing.T, program string, c *lab.Cluster, n *lab.Node, args ...string) (output string, stop func()) {
+	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	must(t, err)
 	defer log.Close()
-	cmd := exec.CommandContext(t.Context(), c.ResilverBinary(), append([]string{"restore", "--serve", "--config", n.Config}, args...)...)
+	cmd := exec.CommandContext(t.Context(), program, append([]string{"restore", "--serve", "--config", n.Config}, args...)...)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Env = clientEnv(c)
 	must(t, cmd.Start())
 
 	must(t, lab.WaitFor(t.Context(), 3*time.Minute, "the temporary server", func(context.Context) (bool, string) {
 		output = readFileOrError(log.Name())
-		return strings.Contains(output, "Press Ctrl-C") || strings.Contains(output, "resilver: "), output
+		return strings.Contains(output, "Press Ctrl-C") || strings.Count(output, "resilver: ") > strings.Count(output, "resilver: warning: "), output
 	}))
 	t.Log(output)
 	home := serveHomePattern.FindString(output)

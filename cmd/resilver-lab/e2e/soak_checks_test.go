@@ -5,7 +5,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -17,12 +16,13 @@ import (
 // This file says what must hold at the end of a round of `make soak`.
 
 // checkRecovered returns an error until all sidecars report full protection, and nothing is left to heal.
-func (r *soakRound) checkRecovered() error {
+func (r *soakRound) checkRecovered(ignore func(*admin.Status)) error {
 	for _, n := range r.Members() {
 		status, err := n.Status(r.ctx)
 		if err != nil {
 			return err
 		}
+		ignore(&status)
 		if err := fullyRecovered(&status); err != nil {
 			return fmt.Errorf("%s reports: %w", n.Name, err)
 		}
@@ -91,7 +91,8 @@ func (r *soakRound) verify(primary *lab.Node) {
 	r.claims.checkDowntime(r.ctx, primary)
 }
 
-// verifyArchive waits until the round's writes can be restored, and restores to a random GTID of the cluster's past.
+// verifyArchive waits until the round's writes can be restored, and restores to both ends of the window and to a
+// random GTID within it.
 func (r *soakRound) verifyArchive(primary *lab.Node) {
 	before := r.archive.timeline
 	status := r.archive.awaitRestorable(r.t, primary)
@@ -105,13 +106,13 @@ func (r *soakRound) verifyArchive(primary *lab.Node) {
 		}
 	case unloggedWrite && status.Gap != nil:
 		r.counts.add("reported gaps in the archive")
-		r.archive.awaitSnapshot(r.t) // the new timeline has nothing to compare yet
-		r.awaitCommits(false)
-		r.archive.awaitRestorable(r.t, primary)
 	default:
 		r.t.Errorf("the binary log archive went from timeline %d to %d: %+v", before, status.Timeline, status.Gap)
 	}
 
-	r.archive.restoreRandom(r.t, primary, rand.New(rand.NewPCG(seedOfRun(), uint64(r.number))), false)
+	r.archive.awaitSnapshot(r.t) // a new window has nothing to compare yet
+	r.awaitCommits(false)
+	r.verifyWindow(primary, r.archive.awaitRestorable(r.t, primary))
+	r.archive.restoreRandom(r.t, primary, r.random, false)
 	r.counts.add("point-in-time restores")
 }

@@ -79,6 +79,11 @@ func (r *soakRound) brokeSeveral(n *lab.Node) bool {
 func (r *soakRound) decide(ctx context.Context, n *lab.Node, decision string, command ...string) {
 	if err := n.RunResilver(r.ctx, command...); err != nil {
 		r.logStep(n.Name + ": " + err.Error())
+		for id := range soakLimits { // the plan may be for a row repair, which has limits of its own
+			if strings.Contains(err.Error(), id) {
+				r.raiseLimit(n, id, "it refuses `resilver "+command[0]+"`")
+			}
+		}
 		r.raiseLimits(ctx, n)
 		return
 	}
@@ -100,18 +105,25 @@ func (r *soakRound) raiseLimits(ctx context.Context, n *lab.Node) {
 	}
 
 	for _, guard := range plan.Guards {
-		limit, isLimit := soakLimits[guard.ID]
-		if !isLimit || guard.Verdict != model.Fail || slices.Contains(r.raised, guard.ID) {
-			continue
+		if _, isLimit := soakLimits[guard.ID]; isLimit && guard.Verdict == model.Fail {
+			r.raiseLimit(n, guard.ID, guard.Reason)
 		}
-		if err := n.RunResilver(r.ctx, "config", "set", limit.key+"="+limit.raised); err != nil {
-			r.logStep(n.Name + ": " + err.Error())
-			continue
-		}
-		r.logStep("raised " + limit.key + ": " + guard.Reason)
-		r.raised = append(r.raised, guard.ID)
-		r.counts.add("limits raised (" + guard.ID + ")")
 	}
+}
+
+// raiseLimit raises the limit of a safety check until the round ends.
+func (r *soakRound) raiseLimit(n *lab.Node, id, reason string) {
+	if slices.Contains(r.raised, id) {
+		return
+	}
+	limit := soakLimits[id]
+	if err := n.RunResilver(r.ctx, "config", "set", limit.key+"="+limit.raised); err != nil {
+		r.logStep(n.Name + ": " + err.Error())
+		return
+	}
+	r.logStep("raised " + limit.key + ": " + reason)
+	r.raised = append(r.raised, id)
+	r.counts.add("limits raised (" + id + ")")
 }
 
 // restoreLimits lets the next round start at the defaults.

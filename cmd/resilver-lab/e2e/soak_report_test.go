@@ -61,13 +61,13 @@ func (r *soakRound) report(totals *soakCounts) {
 	}
 
 	r.countHistory()
-	r.t.Logf("soak: %s round %d %s in %.0f s: %s; write downtime %.1f s; %s", r.cell, r.number, result,
-		time.Since(r.began).Seconds(), r.plan, r.clients.Commits().LongestGap(r.began).Seconds(), &r.counts)
+	r.t.Logf("soak: %s round %d %s in %.0f s: %s; %s; write downtime %.1f s; %s", r.cell, r.number, result,
+		time.Since(r.began).Seconds(), r.plan, r.backupFault.name, r.clients.Commits().LongestGap(r.began).Seconds(), &r.counts)
 	totals.merge(r.counts.byName)
 	totals.add("rounds " + result)
 }
 
-// countHistory counts the round's failovers, and its successful remedies by method.
+// countHistory counts the round's failovers and unscheduled backups, and its successful remedies by method.
 func (r *soakRound) countHistory() {
 	history, _ := r.db1.RebuildHistory(r.ctx) // its sidecar may be down after a failed round
 	for _, record := range history {
@@ -75,6 +75,8 @@ func (r *soakRound) countHistory() {
 		case record.Ended.Before(r.began):
 		case record.Failover != nil:
 			r.counts.add("failovers")
+		case record.IsScheduledBackup() && record.Outcome == model.Passed:
+			r.counts.add("backups that cured a fault")
 		case record.Outcome == model.Healed:
 			r.counts.add("healed (" + record.Method + ")")
 		}
@@ -87,6 +89,7 @@ func (r *soakRound) reportFailure() {
 	for _, n := range r.Members() {
 		r.t.Logf("status on %s:\n%s", n.Name, r.saveOutput(n, "status.txt", "status"))
 		r.saveOutput(n, "status.json", "status", "-o", "json")
+		r.saveOutput(n, "backups.txt", "backup", "list", "--config", n.Config)
 		r.saveOutput(n, "plan.txt", "plan")
 		r.saveOutput(n, "history.txt", "history")
 		r.t.Logf("events on %s:\n%s", n.Name, r.saveOutput(n, "events.txt", "events", "--since", r.began.UTC().Format(time.RFC3339)))

@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 )
 
@@ -49,7 +51,8 @@ func (c soakCell) run(t *testing.T, totals *soakCounts) {
 		t.Run(fmt.Sprint("from-", first), func(t *testing.T) {
 			cluster := c.start(t, first)
 			for next < end && !t.Failed() {
-				round := &soakRound{soakCluster: cluster, number: next, plan: c.plan(seedOfRun(), next), began: time.Now()}
+				round := &soakRound{soakCluster: cluster, number: next, plan: c.plan(seedOfRun(), next), began: time.Now(),
+					backupFault: c.backupFault(seedOfRun(), next), random: rand.New(rand.NewPCG(seedOfRun(), uint64(next)))}
 				next++
 				round.run(totals)
 			}
@@ -69,12 +72,14 @@ type soakCluster struct {
 	columns    atomic.Int64            // added to lab.accounts
 	brokenAt   map[*lab.Node]time.Time // the last replication fault of each node
 	archive    *archiveWatcher
+	hasTables  time.Time // a whole second by which the clients' tables existed
 }
 
 // startServers returns a protected cluster without clients, in which each node has its own disk. It archives
 // its binary logs into store.
 func (c soakCell) startServers(t *testing.T, store string) *incidentRun {
-	setup := incident{arbiter: c.hasArbiter(), managed: state.SemiSyncAuto, policy: archiveConfig(store, 15*time.Second)}
+	setup := incident{arbiter: c.hasArbiter(), managed: state.SemiSyncAuto, policy: archiveConfig(store, soakArchiveInterval)}
+	setup.policy["backup.test_schedule"] = "0 0 29 2 *" // only a failed test causes another
 	setup.policy["policy.broken_for"] = "5s"
 	r := &incidentRun{failoverLab: newFailoverLab(t, false), ctx: t.Context()}
 	r.Cluster = upWith(t, setup.labOptions(c.engine))
@@ -100,6 +105,7 @@ func (c soakCell) start(t *testing.T, firstRound int) *soakCluster {
 		pools: map[*lab.Node]*sql.DB{}, brokenAt: map[*lab.Node]time.Time{},
 	}
 
+	s.createStock()
 	clients, err := s.StartTransferClients(s.ctx, soakClients)
 	must(t, err)
 	t.Cleanup(clients.Stop)
@@ -114,7 +120,9 @@ func (c soakCell) start(t *testing.T, firstRound int) *soakCluster {
 		s.pools[n] = pool
 	}
 	s.awaitCommits(false)
+	s.hasTables = time.Now().Add(2 * time.Second).Truncate(time.Second)
 	s.archive = watchArchive(t, s.Cluster, store)
+	s.archive.hasHoles = true
 
 	var watcher sync.WaitGroup
 	watcher.Go(func() { s.watchSplitBrain(s.ctx, 500*time.Millisecond) })
@@ -125,13 +133,15 @@ func (c soakCell) start(t *testing.T, firstRound int) *soakCluster {
 
 type soakRound struct {
 	*soakCluster
-	number int
-	plan   soakPlan
-	began  time.Time
-	roles  []*lab.Node // see soakStep.role
-	counts soakCounts
-	raised []string          // the guards whose limits were raised
-	saved  map[string][]byte // logs by file name, in case the round fails
+	number      int
+	plan        soakPlan
+	backupFault backupFault
+	random      *rand.Rand
+	began       time.Time
+	roles       []*lab.Node // see soakStep.role
+	counts      soakCounts
+	raised      []string          // the guards whose limits were raised
+	saved       map[string][]byte // logs by file name, in case the round fails
 }
 
 func (r *soakRound) run(totals *soakCounts) {
@@ -141,6 +151,13 @@ func (r *soakRound) run(totals *soakCounts) {
 	must(r.t, err)
 	r.roles = append([]*lab.Node{primary}, r.peersOf(primary)...)
 
+	r.takeNightlyBackup()
+	liftStoreFault := func() {}
+	if r.backupFault.overlap != nil {
+		r.logStep(r.backupFault.name)
+		liftStoreFault = r.backupFault.overlap(r)
+	}
+
 	pending := r.injectAndLift()
 	r.logStep("the faults are lifted")
 	r.startProcesses()
@@ -148,10 +165,19 @@ func (r *soakRound) run(totals *soakCounts) {
 		end()
 		r.startProcesses()
 	}
+	liftStoreFault()
+	if r.backupFault.inject != nil {
+		r.logStep(r.backupFault.name)
+		r.backupFault.inject(r)
+	}
+	injected := time.Now()
 
-	primary = r.awaitRecovery()
+	primary = r.awaitRecovery(recoveryLimit, func(s *admin.Status) { s.Backups, s.BinlogArchive = nil, nil })
 	r.logStep("the cluster has recovered")
 	r.verify(primary)
+
+	primary = r.awaitBackupsHealed(injected)
+	r.logStep("the backups have recovered")
 	r.verifyArchive(primary)
 	r.restoreLimits(primary)
 }
@@ -186,8 +212,9 @@ func (r *soakRound) startProcesses() {
 	r.startStoppedPrograms()
 }
 
-// awaitRecovery waits until the cluster is writable, protected and ready for a failover, and returns its primary.
-func (r *soakRound) awaitRecovery() *lab.Node {
+// awaitRecovery waits until the cluster is writable, protected and ready for a failover, and returns its primary. ignore
+// removes from a status what need not have recovered.
+func (r *soakRound) awaitRecovery(limit time.Duration, ignore func(*admin.Status)) *lab.Node {
 	ctx, cancel := context.WithCancel(r.ctx)
 	var operator sync.WaitGroup
 	defer operator.Wait()
@@ -198,8 +225,8 @@ func (r *soakRound) awaitRecovery() *lab.Node {
 	const stableFor = 3 * time.Second
 	lastProblem := time.Now()
 	var problem string
-	must(r.t, lab.Poll(ctx, recoveryLimit, 500*time.Millisecond, "the cluster to recover", func(context.Context) (bool, string) {
-		if err := r.checkRecovered(); err != nil {
+	must(r.t, lab.Poll(ctx, limit, 500*time.Millisecond, "the cluster to recover", func(context.Context) (bool, string) {
+		if err := r.checkRecovered(ignore); err != nil {
 			lastProblem = time.Now()
 			problem = err.Error()
 		}

@@ -57,6 +57,7 @@ type storedSetup struct {
 	PoolMB    int               `json:"pool_mb"`
 	Set       map[string]string `json:"set"`     // configuration keys for all sidecars
 	Options   []string          `json:"options"` // extra my.cnf lines for all servers
+	TimeZone  string            `json:"time_zone,omitempty"`
 
 	Encrypted     bool `json:"encrypted,omitempty"`
 	LocalManifest bool `json:"local_manifest,omitempty"`

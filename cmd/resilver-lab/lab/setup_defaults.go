@@ -16,6 +16,7 @@ func withSetupPolicy(set map[string]string) map[string]string {
 		"policy.failover":               "auto",
 		"policy.semi_sync":              "auto",
 		"policy.switchover_on_shutdown": "true",
+		"quarantine.keep_last":          "false",
 	}
 	maps.Copy(all, set)
 	return all

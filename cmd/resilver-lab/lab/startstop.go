@@ -83,7 +83,7 @@ func (n *Node) launchServer(ctx context.Context, onExit func()) error {
 		if err := n.removeStaleSocket(); err != nil {
 			return err
 		}
-		return startDetached(n.wrapInNamespaces(mysqldArgv), nil, n.SuperviseLog(), "", onExit)
+		return startDetached(n.wrapInNamespaces(mysqldArgv), c.zoneEnv(), n.SuperviseLog(), "", onExit)
 	}
 
 	if n.PID(Supervisor) != 0 {
@@ -95,7 +95,15 @@ func (n *Node) launchServer(ctx context.Context, onExit func()) error {
 		return err
 	}
 	argv := append([]string{n.resilverBinary(), "supervise", "--config", n.Config, "--"}, mysqldArgv...)
-	return startDetached(n.wrapInNamespaces(argv), c.pathEnv(), n.SuperviseLog(), n.pidFile(Supervisor), onExit)
+	return startDetached(n.wrapInNamespaces(argv), append(c.pathEnv(), c.zoneEnv()...), n.SuperviseLog(), n.pidFile(Supervisor), onExit)
+}
+
+// zoneEnv returns the environment that gives a server [Options.TimeZone].
+func (c *Cluster) zoneEnv() []string {
+	if c.setup.TimeZone == "" {
+		return nil
+	}
+	return []string{"TZ=" + c.setup.TimeZone}
 }
 
 // startViaSupervisor asks the running supervisor to start a mysqld that was shut down. The supervisor counts a mysqld

@@ -36,6 +36,8 @@ type Options struct {
 	SidecarConfig map[string]string
 	// MysqldOptions has lines to append to every server's option file, such as "slave_parallel_threads=4".
 	MysqldOptions []string
+	// TimeZone, such as Europe/Berlin, is the system time zone of the servers. Sidecars and commands keep the host's.
+	TimeZone string
 	// DataMB is how many megabytes of rows every node starts with.
 	DataMB int
 	// PoolMB is the size of each server's buffer pool. The default is 128.
@@ -184,6 +186,7 @@ func newCluster(opts Options, server *Server, users systemUsers) *Cluster {
 			PoolMB:    opts.PoolMB,
 			Set:       opts.SidecarConfig,
 			Options:   opts.MysqldOptions,
+			TimeZone:  opts.TimeZone,
 			Arbiter:   opts.Arbiter,
 			LikeSetup: opts.SetupDefaults,
 

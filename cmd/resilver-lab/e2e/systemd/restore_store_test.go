@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,21 +17,32 @@ import (
 	"resilver/watchdog/admin"
 )
 
-// configureBackups adds the manual's keys on every data node, with a daily schedule at the time of day of due, and runs
-// the command install.
-func (r *recovery) configureBackups(install string, due time.Time) {
+// configureBackups runs the manual's command, with a daily schedule at the time of day of due.
+func (r *recovery) configureBackups(due time.Time) {
 	r.t.Helper()
-	keys := strings.Join(manualBlocks(r.t, backupsPage, "Set up nightly backups")[0], "\n")
-	keys = strings.Replace(keys, "0 2 * * *", due.UTC().Format("4 15 * * *"), 1)
+	r.setupByManual("Set up nightly backups", "0 2 * * *", due.UTC().Format("4 15 * * *"))
+}
 
+// setupByManual runs the setup command under a heading of docs/backups.md, with value in place of the argument example.
+func (r *recovery) setupByManual(heading, example, value string) {
+	r.t.Helper()
+	command := strings.TrimPrefix(manualBlocks(r.t, backupsPage, heading)[0][0], "bin/resilver ")
+	before, after, found := strings.Cut(strings.ReplaceAll(command, "'", ""), example)
+	if !found {
+		r.t.Fatalf("the command under %q lacks %q", heading, example)
+	}
+
+	pids := map[*machine]string{}
 	for _, m := range r.dataNodes() {
-		pid := m.show(r.engine.unit, "MainPID")
-		others, _, _ := strings.Cut(m.sh("cat "+configFile), "\nbackup:")
-		m.writeConfig(others + "\n" + keys)
-
-		r.enter(m, install)
+		pids[m] = m.show(r.engine.unit, "MainPID")
+	}
+	args := slices.Concat(strings.Fields(before), []string{value}, strings.Fields(after))
+	if out, err := r.command(r.t.Context(), args...).CombinedOutput(); err != nil {
+		r.t.Fatalf("resilver %s: %v\n%s", args, err, out)
+	}
+	for m, pid := range pids {
 		if m.show(r.engine.unit, "MainPID") != pid {
-			r.t.Errorf("install has restarted mysqld on %s", m.name)
+			r.t.Errorf("setup has restarted mysqld on %s", m.name)
 		}
 	}
 }
@@ -40,15 +52,13 @@ func (m *machine) writeConfig(text string) {
 	m.must(m.WriteFile(m.t.Context(), configFile, m.sh("stat --format %a "+configFile), text+"\n"))
 }
 
-// encryptBackups adds the manual's keys for age on a node, and returns the identity.
-func (r *recovery) encryptBackups(m *machine) string {
+// encryptBackups runs the manual's command for age, and returns the identity.
+func (r *recovery) encryptBackups() string {
 	r.t.Helper()
 	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // the kind that distributions' age-keygen makes
 	r.must(err)
 
-	keys := strings.Join(manualBlocks(r.t, backupsPage, "Encryption with age")[0], "\n")
-	m.writeConfig(m.sh("cat "+configFile) + "\n" + strings.Replace(keys, "age1...", identity.Recipient().String(), 1))
-	r.enter(m, manualCommand(r.t, backupsPage, "Create a key pair"))
+	r.setupByManual("Encryption with age", "age1...", identity.Recipient().String())
 	return identity.String()
 }
 
@@ -59,7 +69,7 @@ func (r *recovery) addIdentity(m *machine, identity string) {
 	config := m.sh("cat " + configFile)
 	place := func(file string) {
 		m.must(m.WriteFile(r.t.Context(), file, "600", identity+"\n"))
-		m.writeConfig(config + "\n  age: {identity_file: " + file + "}")
+		m.writeConfig(config + "\nbackup.age.identity_file: " + file)
 	}
 
 	place("/root/backup.key")
@@ -74,7 +84,7 @@ func (r *recovery) addIdentity(m *machine, identity string) {
 func (r *recovery) awaitScheduledBackup() string {
 	r.t.Helper()
 	const timeToInstall = 30 * time.Second
-	r.configureBackups(manualCommand(r.t, backupsPage, "Then run"), time.Now().Add(timeToInstall+time.Minute))
+	r.configureBackups(time.Now().Add(timeToInstall + time.Minute))
 
 	id := r.awaitBackupAfter("")
 	if !r.readManifest(id).Scheduled {

@@ -115,7 +115,7 @@ func (r *recovery) recoversDroppedDatabase() lastBackup {
 	orders = r.db1.sql(ordersDigest)
 	r.requireOrders(orders)
 
-	identity := r.encryptBackups(r.db2)
+	identity := r.encryptBackups()
 	r.enter(r.db2, manualCommand(r.t, restorePage, "- Take a new backup"))
 	id := r.awaitBackupAfter(scheduled)
 	if !r.readManifest(id).Archive.Encrypted {
@@ -133,7 +133,7 @@ func (r *recovery) recoversOntoFreshMachines(last lastBackup) {
 	before := r.storedFiles()
 
 	r.setUpCluster()
-	r.configureBackups(manualCommand(r.t, restorePage, "2. Add `backup.store`"), time.Now().Add(12*time.Hour))
+	r.configureBackups(time.Now().Add(12 * time.Hour))
 	r.addIdentity(r.db2, last.identity)
 	r.restoreCluster(last.id, "all the data that this cluster has now")
 	r.requireRestored(r.db2, last.orders)
