@@ -1,12 +1,9 @@
 package backup
 
 import (
-	"archive/tar"
-	"bufio"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash"
@@ -16,20 +13,13 @@ import (
 	"slices"
 	"time"
 
-	"filippo.io/age"
-	"github.com/klauspost/compress/zstd"
-
 	"resilver/healing/node/datadir"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-const (
-	// windowBytes is how far back zstd looks. It determines the memory of both compression and decompression.
-	windowBytes = 2 << 20
-	// cleanupTimeout limits the clean-up after a failure or a cancellation. Expire removes what remains.
-	cleanupTimeout = 10 * time.Second
-)
+// cleanupTimeout limits the clean-up after a failure or a cancellation. Expire removes what remains.
+const cleanupTimeout = 10 * time.Second
 
 // Save stores everything in dir as the backup m.ID. dir is an absolute path without symbolic links, and must not change
 // meanwhile. Save fills in m's version, sizes, files and archive, and Taken if it is zero. It puts the commands that
@@ -183,96 +173,6 @@ func (b *Backup) discard(ctx context.Context, failure error) bool {
 	// An archive that is there now may be another process's, so it is left to Expire.
 	objects, err := r.listDir(ctx, b.dir)
 	return err == nil && (objects.has(manifestName) || !objects.has(archiveName) && !objects.has(encryptedName))
-}
-
-// pack writes the archive of dir. Reading, the two halves of the compression, and the reader of out run concurrently.
-func (r *Repository) pack(ctx context.Context, out io.Writer, dir string, m Manifest, progress func(done, total int64)) error {
-	return r.compress(out, 2, func(w io.Writer) error { return writeTar(w, dir, m, newMeter(ctx, m.Bytes, progress)) })
-}
-
-// compress writes to out what write yields, compressed by this many goroutines, and encrypted if there are recipients.
-func (r *Repository) compress(out io.Writer, concurrency int, write func(io.Writer) error) error {
-	buffered := bufio.NewWriterSize(out, copyBytes)
-	var sink io.Writer = buffered
-	var encryptor io.WriteCloser
-	if r.Encrypts() {
-		var err error
-		if encryptor, err = age.Encrypt(buffered, r.recipients...); err != nil {
-			return fmt.Errorf("backup.age.recipients: %w", err)
-		}
-		sink = encryptor
-	}
-
-	compressor, err := zstd.NewWriter(sink, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes), zstd.WithEncoderConcurrency(concurrency))
-	if err != nil {
-		return err
-	}
-	if err := write(compressor); err != nil {
-		return err
-	}
-	if err := compressor.Close(); err != nil {
-		return err
-	}
-	if encryptor != nil {
-		if err := encryptor.Close(); err != nil {
-			return err
-		}
-	}
-	return buffered.Flush()
-}
-
-// writeTar writes the manifest and then the tree in dir, which must still have exactly the files of the manifest.
-func writeTar(out io.Writer, dir string, m Manifest, meter *meter) error {
-	manifest, err := json.MarshalIndent(m, "", "  ")
-	if err != nil {
-		return err
-	}
-	if len(manifest) > maxManifestBytes {
-		return fmt.Errorf("%s has too many files (%d)", dir, m.FileCount)
-	}
-
-	archive := tar.NewWriter(out)
-	taken := m.Taken.Truncate(time.Second)
-	if err := archive.WriteHeader(&tar.Header{Name: manifestName, Size: int64(len(manifest)), Mode: 0o600, ModTime: taken}); err != nil {
-		return err
-	}
-	if _, err := archive.Write(manifest); err != nil {
-		return err
-	}
-	if err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dataDir + "/", Mode: 0o700, ModTime: taken}); err != nil {
-		return err
-	}
-
-	expected := m.Files
-	changed := fmt.Errorf("%s changed while it was being saved", dir)
-	err = walk(meter.ctx, dir, func(e entry) error {
-		header := &tar.Header{Name: dataDir + "/" + e.path, Mode: int64(e.Mode & 0o777), ModTime: time.Unix(e.Mtim.Sec, 0)}
-		if e.IsDir() {
-			header.Typeflag, header.Name = tar.TypeDir, header.Name+"/"
-			return archive.WriteHeader(header)
-		}
-
-		if len(expected) == 0 || expected[0].Path != e.path || expected[0].Bytes != e.Size {
-			return changed
-		}
-		expected, header.Size = expected[1:], e.Size
-		if err := archive.WriteHeader(header); err != nil {
-			return err
-		}
-		return e.read(func(file io.Reader) error {
-			if err := meter.copy(archive, file, e.Size); err != nil {
-				return fmt.Errorf("%s: %w", e.path, err)
-			}
-			return nil
-		})
-	})
-	if err != nil {
-		return err
-	}
-	if len(expected) > 0 {
-		return changed
-	}
-	return archive.Close()
 }
 
 // hashingReader computes the size and the checksum of what is read through it.
