@@ -32,8 +32,10 @@ type Backup struct {
 	ArchiveBinlogs  bool          `yaml:"archive_binlogs"`
 	ArchiveInterval time.Duration `yaml:"archive_interval"`
 	TestSchedule    string        `yaml:"test_schedule"` // of restore tests; has an effect only with Store
-	S3              S3            `yaml:"s3"`
-	Age             Age           `yaml:"age"`
+	// CompressionThreads is how many cores compress or decompress a backup; see [Backup.Threads].
+	CompressionThreads int `yaml:"compression_threads"`
+	S3                 S3  `yaml:"s3"`
+	Age                Age `yaml:"age"`
 }
 
 // S3 configures the access to an s3:// store.
@@ -61,6 +63,18 @@ var (
 
 // minBackupWindow rejects values such as 6m, which means minutes and not months.
 const minBackupWindow = time.Hour
+
+// maxCompressionThreads limits the memory that a mistyped backup.compression_threads can claim.
+const maxCompressionThreads = 64
+
+// Threads returns how many threads compress or decompress a backup in a process that may use this many cores. The default
+// leaves half of them to mysqld, unless there are only two or three. It stops at four, which outrun most stores.
+func (b Backup) Threads(cores int) int {
+	if b.CompressionThreads > 0 {
+		return min(b.CompressionThreads, cores)
+	}
+	return min(max(cores/2, 2), 4, cores)
+}
 
 // Bucket splits an s3:// store into its bucket and its prefix, which has no slash at either end. isS3 is false for any
 // other store.
@@ -142,6 +156,9 @@ func (c *Config) checkBackup(k *checker) {
 	}
 	if b.ArchiveInterval < time.Second || b.ArchiveInterval > time.Hour {
 		k.report("backup.archive_interval", fmt.Sprintf("%v is out of range", b.ArchiveInterval), "use between 1s and 1h")
+	}
+	if b.CompressionThreads < 0 || b.CompressionThreads > maxCompressionThreads {
+		k.report("backup.compression_threads", fmt.Sprintf("%d is out of range", b.CompressionThreads), fmt.Sprintf("use between 1 and %d, or 0 for the default", maxCompressionThreads))
 	}
 
 	b.S3.check(k)

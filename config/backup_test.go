@@ -74,3 +74,13 @@ func TestBackupSectionMistakes(t *testing.T) {
 		}
 	}
 }
+
+func TestCompressionThreadsFollowTheCores(t *testing.T) {
+	for _, c := range []struct{ set, cores, want int }{
+		{0, 1, 1}, {0, 2, 2}, {0, 4, 2}, {0, 6, 3}, {0, 96, 4}, {1, 8, 1}, {16, 96, 16}, {16, 8, 8},
+	} {
+		if got := (Backup{CompressionThreads: c.set}).Threads(c.cores); got != c.want {
+			t.Errorf("compression_threads: %d on %d cores gives %d threads, want %d", c.set, c.cores, got, c.want)
+		}
+	}
+}

@@ -178,6 +178,7 @@ func TestProblemsHavePositions(t *testing.T) {
 		"errant":             {minimal + "policy: {errant: drop}\n", `f.yaml:2:18: policy.errant: "drop" is not a valid value; use one of refuse, archive`},
 		"method":             {minimal + "rebuild: {methods: [clone, rsync]}\n", `f.yaml:2:28: rebuild.methods[1]: "rsync" is not a valid value; use one of auto, clone, mariabackup, xtrabackup`},
 		"preserve":           {minimal + "rebuild: {preserve: [../x]}\n", `f.yaml:2:22: rebuild.preserve[0]: "../x" is not the name of a file in the datadir; use a file name without a directory; the wildcards * and ? are allowed`},
+		"compression":        {minimal + "backup: {compression_threads: -1}\n", "f.yaml:2:31: backup.compression_threads: -1 is out of range; use between 1 and 64, or 0 for the default"},
 		"tool threads":       {minimal + "rebuild: {mariabackup: {parallel: 0}}\n", "f.yaml:2:35: rebuild.mariabackup.parallel: 0 is not a valid thread count; use 1 to 64"},
 		"tool memory":        {minimal + "rebuild: {xtrabackup: {use_memory: 1MiB}}\n", "f.yaml:2:36: rebuild.xtrabackup.use_memory: 1MiB is too small; use 16MiB or more, or 0 to let resilver choose"},
 		"command":            {minimal + "mysql:\n  service: {kind: command, start: [/bin/a], stop: [/bin/b]}\n", "f.yaml:3:3: mysql.service.status: required if mysql.service.kind is command; use a list of the executable and its arguments (no shell is used)"},

@@ -133,6 +133,7 @@ backup:
   archive_binlogs: false        # true: also store every transaction, for point-in-time restores; needs schedule; set it on every data node
   archive_interval: 1m          # how often the primary stores its new transactions; each time adds two objects to the store
   test_schedule: "0 5 * * 0"    # when one replica restores from the store and reads the rest of it back, in the syntax of policy.drill; empty: never
+  compression_threads: 0        # cores that compress a backup and decompress it in a restore; 0: half of the cores, but at least 2 and at most 4
   s3:                           # only for an s3:// store
     endpoint: ""                # URL of the server, such as https://s3.example.com:9000; empty: Amazon S3
     region: ""                  # region of the bucket; empty: ask the server
