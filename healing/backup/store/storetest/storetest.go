@@ -1,5 +1,5 @@
-// Package storetest starts real stores: an S3 server, versitygw, on loopback, and a mount that can hang. Only tests
-// import it.
+// Package storetest starts real stores: an S3 server, versitygw, on loopback, a proxy that adds faults to it, and a mount
+// that can hang. Only tests import it.
 //
 // The first use builds the server, which takes about three CPU minutes; `make versitygw` does that in advance.
 package storetest
