@@ -192,18 +192,18 @@ func (s *hookedStore) Open(ctx context.Context, name string) (io.ReadCloser, err
 	return s.Store.Open(ctx, name)
 }
 
-func (s *hookedStore) List(ctx context.Context, prefix string) ([]store.Object, error) {
+func (s *hookedStore) List(ctx context.Context, r store.Range) ([]store.Object, error) {
 	if err := s.step(); err != nil {
 		return nil, err
 	}
-	return s.Store.List(ctx, prefix)
+	return s.Store.List(ctx, r)
 }
 
-func (s *hookedStore) Delete(ctx context.Context, name string) error {
+func (s *hookedStore) Delete(ctx context.Context, names ...string) error {
 	if err := s.step(); err != nil {
 		return err
 	}
-	return s.Store.Delete(ctx, name)
+	return s.Store.Delete(ctx, names...)
 }
 
 // atEachStep runs test with the steps 1, 2 and so on, until the hooked repository makes fewer operations than that.

@@ -165,7 +165,7 @@ func (c contents) has(name string) bool {
 
 // listDirs returns the contents of the store's directories that begin with prefix.
 func (r *Repository) listDirs(ctx context.Context, prefix string) (map[string]contents, error) {
-	objects, err := r.store.List(ctx, prefix)
+	objects, err := r.store.List(ctx, store.Range{Prefix: prefix})
 	dirs := map[string]contents{}
 	for _, object := range objects {
 		if dir, name, nested := strings.Cut(object.Name, "/"); nested {

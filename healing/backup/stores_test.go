@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/healing/backup/store"
 	"resilver/watchdog/state"
 )
 
@@ -85,7 +86,7 @@ func testRoundTrip(t *testing.T, f fixture) {
 		}
 	}
 
-	if objects, err := open(t, f.cfg).store.List(t.Context(), ""); len(objects) != 4 {
+	if objects, err := open(t, f.cfg).store.List(t.Context(), store.Range{}); len(objects) != 4 {
 		t.Errorf("the store has %v: %v", objects, err)
 	}
 	for name, content := range readTree(t, f.objects+"/age") {

@@ -171,11 +171,16 @@ type failingDeletes struct {
 	left int
 }
 
-func (s *failingDeletes) Delete(ctx context.Context, name string) error {
-	if s.left--; s.left < 0 {
-		return io.ErrClosedPipe
+func (s *failingDeletes) Delete(ctx context.Context, names ...string) error {
+	for _, name := range names {
+		if s.left--; s.left < 0 {
+			return io.ErrClosedPipe
+		}
+		if err := s.Store.Delete(ctx, name); err != nil {
+			return err
+		}
 	}
-	return s.Store.Delete(ctx, name)
+	return nil
 }
 
 func TestInterruptedExpiryLooksLikeNoDamage(t *testing.T) {

@@ -10,7 +10,9 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -171,50 +173,84 @@ func (d dirStore) Open(_ context.Context, name string) (object io.ReadCloser, er
 	return object, err
 }
 
-func (d dirStore) List(_ context.Context, prefix string) (objects []Object, err error) {
-	var list func(dir string) error
-	var denied error
-	list = func(dir string) error {
-		return d.inDir(dir, false, false, func(opened *os.File) error {
-			names, err := opened.Readdirnames(0)
-			if err != nil {
-				return err
-			}
-			for _, name := range names {
-				var stat unix.Stat_t
-				err := unix.Fstatat(fd(opened), name, &stat, unix.AT_SYMLINK_NOFOLLOW)
-				switch kind := stat.Mode & unix.S_IFMT; {
-				case err != nil:
-				case kind == unix.S_IFREG:
-					objects = append(objects, Object{Name: path.Join(dir, name), Size: stat.Size})
-				case kind == unix.S_IFDIR && dir == "." && isValidPart(name) && name != "lost+found":
-					if err = list(name); errors.Is(err, fs.ErrPermission) { // another user's directory
-						denied, err = err, nil
-					}
-				}
-				if err := ignoreMissing(err); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+func (d dirStore) List(ctx context.Context, r Range) ([]Object, error) {
+	if dir, _, nested := strings.Cut(r.Prefix, "/"); nested && isValidPart(dir) {
+		return d.listDir(dir, r)
 	}
 
-	if dir, _, nested := strings.Cut(prefix, "/"); nested && isValidPart(dir) {
-		err = ignoreMissing(list(dir))
-	} else if err = list("."); err == nil && len(objects) == 0 {
-		err = denied // the store must not look empty to a user who may not read it
+	dirs, err := d.Dirs(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return objects, err
+	var objects []Object
+	var denied error
+	for _, dir := range append(slices.DeleteFunc(dirs, func(dir string) bool { return !isValidPart(dir) || !strings.HasPrefix(dir, r.Prefix) }), ".") {
+		found, err := d.listDir(dir, r)
+		if errors.Is(err, fs.ErrPermission) { // another user's directory
+			denied = err
+		} else if err != nil {
+			return nil, err
+		}
+		objects = append(objects, found...)
+	}
+	if len(objects) == 0 {
+		return nil, denied // the store must not look empty to a user who may not read it
+	}
+	return objects, nil
 }
 
-func (d dirStore) Delete(_ context.Context, name string) error {
-	return ignoreMissing(d.inDir(path.Dir(name), false, true, func(dir *os.File) error {
-		if err := unix.Unlinkat(fd(dir), path.Base(name), 0); err != nil {
+// listDir returns the first regular files in dir that are in the range. It inspects no others, because that is slow on NFS.
+func (d dirStore) listDir(dir string, r Range) (objects []Object, _ error) {
+	err := d.inDir(dir, false, false, func(opened *os.File) error {
+		names, err := opened.Readdirnames(0)
+		if err != nil {
 			return err
 		}
-		return dir.Sync() // callers rely on the order of deletions
-	}))
+		names = slices.DeleteFunc(names, func(name string) bool { return !r.includes(path.Join(dir, name)) })
+		slices.Sort(names)
+		for _, name := range names {
+			var stat unix.Stat_t
+			if err := ignoreMissing(unix.Fstatat(fd(opened), name, &stat, unix.AT_SYMLINK_NOFOLLOW)); err != nil {
+				return err
+			}
+			if stat.Mode&unix.S_IFMT == unix.S_IFREG {
+				objects = append(objects, Object{Name: path.Join(dir, name), Size: stat.Size, Modified: time.Unix(stat.Mtim.Unix())})
+				if len(objects) == r.Limit {
+					break
+				}
+			}
+		}
+		return nil
+	})
+	return objects, ignoreMissing(err)
+}
+
+func (d dirStore) Dirs(context.Context) (dirs []string, _ error) {
+	err := d.inDir(".", false, false, func(root *os.File) error {
+		entries, err := root.ReadDir(0)
+		for _, entry := range entries {
+			if entry.IsDir() && entry.Name() != "lost+found" {
+				dirs = append(dirs, entry.Name())
+			}
+		}
+		return err
+	})
+	return dirs, err
+}
+
+func (d dirStore) Delete(_ context.Context, names ...string) error {
+	for _, name := range names {
+		err := ignoreMissing(d.inDir(path.Dir(name), false, true, func(dir *os.File) error {
+			if err := unix.Unlinkat(fd(dir), path.Base(name), 0); err != nil {
+				return err
+			}
+			return dir.Sync() // callers rely on the order of their calls
+		}))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d dirStore) DeleteUnfinished(_ context.Context, dir string) error {

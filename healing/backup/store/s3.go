@@ -92,20 +92,6 @@ func s3Credentials(cfg config.S3) (*credentials.Credentials, error) {
 
 func (s *s3Store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
 
-func (s *s3Store) List(ctx context.Context, prefix string) (objects []Object, _ error) {
-	for object := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
-		if object.Err != nil {
-			return nil, s3Error(object.Err)
-		}
-		objects = append(objects, Object{Name: strings.TrimPrefix(object.Key, s.prefix), Size: object.Size})
-	}
-	return objects, ctx.Err() // the iterator ends silently when it is cancelled
-}
-
-func (s *s3Store) Delete(ctx context.Context, name string) error {
-	return ignoreMissing(s3Error(s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})))
-}
-
 func (s *s3Store) DeleteUnfinished(ctx context.Context, dir string) error {
 	prefix := s.prefix + dir + "/"
 	// One page is enough: a directory has one upload for each killed process.
@@ -126,6 +112,12 @@ func (s *s3Store) DeleteUnfinished(ctx context.Context, dir string) error {
 	return nil
 }
 
+// refusal is an error that is also fs.ErrPermission.
+type refusal struct{ error }
+
+func (refusal) Is(target error) bool { return target == fs.ErrPermission }
+func (r refusal) Unwrap() error      { return r.error }
+
 // s3Error translates an error of the client into those of [Store], or adds the fix.
 func s3Error(err error) error {
 	switch response := minio.ToErrorResponse(err); {
@@ -135,8 +127,10 @@ func s3Error(err error) error {
 		return fs.ErrNotExist
 	case response.Code == minio.NoSuchBucket:
 		return errors.New("the bucket does not exist: create it, or correct backup.store")
-	case response.StatusCode == http.StatusForbidden:
-		return fmt.Errorf("the server refuses access (%s): check the credentials in backup.s3 and their permissions: %w", response.Code, err)
+	case response.Code == "InvalidObjectState":
+		return refusal{errors.New("the object is in cold storage: restore it with the provider's tools first")}
+	case response.StatusCode == http.StatusForbidden, strings.HasPrefix(response.Code, "KMS."):
+		return refusal{fmt.Errorf("the server refuses access (%s): check the credentials in backup.s3 and their permissions: %w", response.Code, err)}
 	case response.Code != "":
 		return fmt.Errorf("the server answers %s: %w", response.Code, err)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):

@@ -25,12 +25,15 @@ type Store interface {
 	// Create stores body under name, all or nothing. The error is fs.ErrExist if the name is taken. sizeHint is about
 	// the most that body can yield.
 	Create(ctx context.Context, name string, body io.Reader, sizeHint int64) error
-	// Open reads an object until ctx ends. The error is fs.ErrNotExist only if the store exists and lacks the object.
+	// Open reads an object until ctx ends. The error is fs.ErrNotExist only if the store exists and lacks the object, and
+	// fs.ErrPermission if the store refuses to deliver it.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
-	// List returns the complete objects whose names begin with prefix, sorted by name.
-	List(ctx context.Context, prefix string) ([]Object, error)
-	// Delete removes an object. A missing one is no error.
-	Delete(ctx context.Context, name string) error
+	// List returns the complete objects in a range, sorted by name.
+	List(ctx context.Context, r Range) ([]Object, error)
+	// Dirs returns the directories, sorted by name. Its cost does not depend on what they contain.
+	Dirs(ctx context.Context) ([]string, error)
+	// Delete removes objects, in any order. A missing one is no error.
+	Delete(ctx context.Context, names ...string) error
 	// DeleteUnfinished removes what killed calls of Create have left in the directory dir. Calls that are still writing
 	// there fail.
 	DeleteUnfinished(ctx context.Context, dir string) error
@@ -40,8 +43,21 @@ type Store interface {
 
 // Object describes a stored object.
 type Object struct {
-	Name string
-	Size int64
+	Name     string
+	Size     int64
+	Modified time.Time
+	IsCold   bool // it is in a storage class such as Glacier, which an operator must restore it from before it can be read
+}
+
+// Range selects objects by name. The zero Range selects all.
+type Range struct {
+	Prefix string
+	After  string // only later names
+	Limit  int    // only the first objects; 0: all
+}
+
+func (r Range) includes(name string) bool {
+	return name > r.After && strings.HasPrefix(name, r.Prefix) && isValidName(name)
 }
 
 // StallTimeout is how long an operation may make no progress before it fails.

@@ -52,7 +52,7 @@ func testContract(t *testing.T, s Store, unfinished func() int) {
 	run := func(name string, test func(t *testing.T)) {
 		t.Run(name, func(t *testing.T) {
 			test(t)
-			if objects, err := s.List(ctx, ""); len(objects) > 0 || err != nil || unfinished() > 0 {
+			if objects, err := s.List(ctx, Range{}); len(objects) > 0 || err != nil || unfinished() > 0 {
 				t.Errorf("%v and %d unfinished uploads remain: %v", objects, unfinished(), err)
 			}
 		})
@@ -74,10 +74,24 @@ func testContract(t *testing.T, s Store, unfinished func() int) {
 		for _, name := range names {
 			must(t, put(ctx, s, name, []byte("xy")))
 		}
-		for prefix, want := range map[string][]Object{"a/": {{"a/1", 2}, {"a/2", 2}}, "ab": {{"ab/1", 2}}, "t": {{"top", 2}}, "none/": nil} {
-			if got, err := s.List(ctx, prefix); err != nil || !slices.Equal(got, want) {
-				t.Errorf("%q lists %v: %v", prefix, got, err)
+		for r, want := range map[Range][]string{
+			{Prefix: "a/"}: {"a/1", "a/2"}, {Prefix: "ab"}: {"ab/1"}, {Prefix: "t"}: {"top"}, {Prefix: "none/"}: nil, {Prefix: "a/2"}: {"a/2"},
+			{Prefix: "a/", Limit: 1}: {"a/1"}, {Prefix: "a/", After: "a/1"}: {"a/2"}, {After: "a/1~", Limit: 2}: {"a/2", "ab/1"},
+		} {
+			got, err := s.List(ctx, r)
+			if err != nil || !slices.EqualFunc(got, want, func(o Object, name string) bool {
+				return o.Name == name && o.Size == 2 && time.Since(o.Modified).Abs() < time.Hour
+			}) {
+				t.Errorf("%+v lists %v: %v", r, got, err)
 			}
+		}
+		if dirs, err := s.Dirs(ctx); err != nil || !slices.Equal(dirs, []string{"a", "ab"}) {
+			t.Errorf("the directories are %v: %v", dirs, err)
+		}
+
+		must(t, s.Delete(ctx, "a/1", "a/missing", "ab/1"))
+		if got, err := s.List(ctx, Range{}); err != nil || len(got) != 2 {
+			t.Errorf("%v are left: %v", got, err)
 		}
 		for _, name := range slices.Concat(names, names) {
 			must(t, s.Delete(ctx, name))
@@ -147,7 +161,7 @@ func testContract(t *testing.T, s Store, unfinished func() int) {
 			go func() { result <- s.Create(ctx, dir+"/x", reader, 0) }()
 			writer.Write(random(minPartBytes+1, 0))
 		}
-		if objects, err := s.List(ctx, ""); len(objects) > 0 || err != nil || unfinished() != 2 {
+		if objects, err := s.List(ctx, Range{}); len(objects) > 0 || err != nil || unfinished() != 2 {
 			t.Errorf("%v and %d unfinished uploads: %v", objects, unfinished(), err)
 		}
 		time.Sleep(time.Second) // versitygw cannot abort an upload while it writes a part
@@ -184,7 +198,7 @@ func TestMissingDirIsNotCreated(t *testing.T) {
 	ctx, dir := t.Context(), t.TempDir()+"/unmounted"
 	s := Dir(dir)
 	_, readErr := get(ctx, s, "a/b")
-	_, listErr := s.List(ctx, "a/")
+	_, listErr := s.List(ctx, Range{Prefix: "a/"})
 	for _, err := range []error{put(ctx, s, "a/b", nil), readErr, listErr, s.Delete(ctx, "a/b")} {
 		if err == nil || errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "mount or create it") {
 			t.Errorf("got %v", err)
@@ -211,7 +225,7 @@ func TestDirFollowsNoLinks(t *testing.T) {
 			t.Errorf("%s was read or written", name)
 		}
 	}
-	if objects, err := s.List(ctx, ""); len(objects) > 0 || err != nil {
+	if objects, err := s.List(ctx, Range{}); len(objects) > 0 || err != nil {
 		t.Errorf("listed %v: %v", objects, err)
 	}
 	_, _, _ = s.Delete(ctx, "link/file"), s.Delete(ctx, "a/link"), s.DeleteUnfinished(ctx, "link")
@@ -228,8 +242,8 @@ type hungStore struct {
 
 func (h hungStore) String() string                                         { return "/hung" }
 func (h hungStore) Create(context.Context, string, io.Reader, int64) error { return <-h.end }
-func (h hungStore) List(context.Context, string) ([]Object, error)         { return nil, <-h.end }
-func (h hungStore) Delete(context.Context, string) error                   { return <-h.end }
+func (h hungStore) List(context.Context, Range) ([]Object, error)          { return nil, <-h.end }
+func (h hungStore) Delete(context.Context, ...string) error                { return <-h.end }
 func (h hungStore) Open(context.Context, string) (io.ReadCloser, error)    { return h, nil }
 func (h hungStore) Read([]byte) (int, error)                               { return 0, <-h.end }
 func (h hungStore) Close() error                                           { return <-h.end }
@@ -239,7 +253,7 @@ func TestHungStoreFails(t *testing.T) {
 		for name, operation := range map[string]func(context.Context, Store) error{
 			"create": func(ctx context.Context, s Store) error { return put(ctx, s, "a", nil) },
 			"read":   func(ctx context.Context, s Store) error { _, err := get(ctx, s, "a"); return err },
-			"list":   func(ctx context.Context, s Store) error { _, err := s.List(ctx, ""); return err },
+			"list":   func(ctx context.Context, s Store) error { _, err := s.List(ctx, Range{}); return err },
 			"delete": func(ctx context.Context, s Store) error { return s.Delete(ctx, "a") },
 		} {
 			synctest.Test(t, func(t *testing.T) {

@@ -95,23 +95,43 @@ func (w watched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return openObject{readerFunc(read), cancel}, nil
 }
 
-func (w watched) List(ctx context.Context, prefix string) ([]Object, error) {
+func (w watched) List(ctx context.Context, r Range) ([]Object, error) {
 	objects, err := stall.Call(ctx, "list "+w.String(), w.timeout, func(ctx context.Context, _ func()) ([]Object, error) {
-		return w.Store.List(ctx, prefix)
+		return w.Store.List(ctx, r)
 	})
 	if err != nil {
 		return nil, err
 	}
-	objects = slices.DeleteFunc(objects, func(o Object) bool { return !isValidName(o.Name) || !strings.HasPrefix(o.Name, prefix) })
 	slices.SortFunc(objects, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
+	if r.Limit > 0 {
+		objects = objects[:min(len(objects), r.Limit)]
+	}
 	return objects, nil
 }
 
-func (w watched) Delete(ctx context.Context, name string) error {
-	_, err := call(ctx, w, "delete", name, func(ctx context.Context, _ func()) (any, error) {
-		return nil, w.Store.Delete(ctx, name)
+func (w watched) Dirs(ctx context.Context) ([]string, error) {
+	dirs, err := stall.Call(ctx, "list "+w.String(), w.timeout, func(ctx context.Context, _ func()) ([]string, error) {
+		return w.Store.Dirs(ctx)
 	})
-	return err
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(dirs)
+	return slices.DeleteFunc(dirs, func(dir string) bool { return !isValidPart(dir) }), nil
+}
+
+func (w watched) Delete(ctx context.Context, names ...string) error {
+	for page := range slices.Chunk(names, PageObjects) {
+		// call refuses an invalid name.
+		named := page[max(0, slices.IndexFunc(page, func(name string) bool { return !isValidName(name) }))]
+		_, err := call(ctx, w, "delete", named, func(ctx context.Context, _ func()) (any, error) {
+			return nil, w.Store.Delete(ctx, page...)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (w watched) DeleteUnfinished(ctx context.Context, dir string) error {
