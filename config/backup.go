@@ -97,7 +97,6 @@ func parseBackupWindow(text string) (time.Duration, error) {
 
 // FormatKeep spells a value of backup.keep as an operator would.
 func FormatKeep(keep time.Duration) string {
-	const day = 24 * time.Hour
 	if keep%day == 0 {
 		return fmt.Sprintf("%dd", keep/day)
 	}

@@ -46,7 +46,7 @@ func TestBackupSectionMistakes(t *testing.T) {
 		`keep: "0"`:                       "a time window, not a number of backups",
 		"keep: 6m":                        "6m0s is too short",
 		"keep: -1d":                       "too short",
-		"keep: 2w":                        "use a duration such as 14d",
+		"keep: 2 months":                  "use a duration such as 14d",
 		"store: backups":                  "not a normalized absolute path",
 		"store: 's3://'":                  "bucket name is not valid",
 		"store: 's3://id:s3cret@bucket'":  "bucket name is not valid",

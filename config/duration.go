@@ -9,14 +9,17 @@ import (
 	"time"
 )
 
-const hoursPerDay = 24
+const day = 24 * time.Hour
 
-// withDays splits a duration such as -1d12h into its sign, its days and the rest.
-var withDays = regexp.MustCompile(`^([+-]?)([0-9.]+)d([0-9.].*)?$`)
+// durationTerm matches the first number of a duration, and its unit.
+var durationTerm = regexp.MustCompile(`^([0-9.]+) *(\pL+) *`)
 
-var errDuration = errors.New("not a duration")
+var (
+	errDuration       = errors.New("not a duration")
+	errCalendarPeriod = errors.New("months and years have no fixed length, so count in days or weeks")
+)
 
-// ParseDuration is time.ParseDuration with days of 24 hours, as in 7d or 1d12h.
+// ParseDuration is time.ParseDuration with days of 24 hours, weeks, and units as words: 1d12h, 2w, 30 days or 1 hour 30 min.
 func ParseDuration(text string) (time.Duration, error) {
 	if r, found := firstInvisible(text); found {
 		return 0, errors.New(describeInvisible(r))
@@ -29,32 +32,57 @@ func ParseDuration(text string) (time.Duration, error) {
 	if _, err := strconv.ParseFloat(text, 64); err == nil {
 		return 0, errors.New("a unit is missing")
 	}
-	return parseDays(text)
+	if rest, negative := strings.CutPrefix(text, "-"); negative {
+		d, err := sumTerms(rest)
+		return -d, err
+	}
+	return sumTerms(strings.TrimPrefix(text, "+"))
 }
 
-// parseDays parses a duration that begins with a number of days, such as 7d or -1.5d12h.
-func parseDays(text string) (time.Duration, error) {
-	match := withDays.FindStringSubmatch(text)
-	if match == nil {
-		return 0, errDuration
-	}
+// sumTerms parses a duration without a sign.
+func sumTerms(text string) (total time.Duration, _ error) {
+	for previous := int64(math.MaxInt64); ; {
+		term := durationTerm.FindStringSubmatch(text)
+		if term == nil {
+			return 0, errDuration
+		}
+		unit, factor, err := standardUnit(term[2])
+		if err != nil {
+			return 0, err
+		}
+		d, err := time.ParseDuration(term[1] + unit)
+		if err != nil || factor > 1 && factor >= previous { // 1d1d is a typing error
+			return 0, errDuration
+		}
+		if d > (math.MaxInt64-total)/time.Duration(factor) {
+			return 0, errors.New("the duration is too long")
+		}
 
-	// Reading the days as hours leaves fractions to the standard parser.
-	hours, err := time.ParseDuration(match[2] + "h")
-	if err != nil {
-		return 0, errDuration
+		total, previous = total+d*time.Duration(factor), factor
+		if text = text[len(term[0]):]; text == "" {
+			return total, nil
+		}
 	}
-	rest, err := time.ParseDuration("0s" + match[3])
-	if err != nil {
-		return 0, errDuration
-	}
-	if hours > (math.MaxInt64-rest)/hoursPerDay {
-		return 0, errors.New("the duration is too long")
-	}
+}
 
-	total := hours*hoursPerDay + rest
-	if match[1] == "-" {
-		return -total, nil
+// standardUnit returns a unit as a multiple of one that time.ParseDuration knows. It leaves unknown ones for that to refuse.
+func standardUnit(word string) (unit string, factor int64, _ error) {
+	if word == "M" { // a month in systemd and elsewhere
+		return "", 0, errCalendarPeriod
 	}
-	return total, nil
+	switch strings.ToLower(word) {
+	case "s", "sec", "secs", "second", "seconds":
+		return "s", 1, nil
+	case "m", "min", "mins", "minute", "minutes":
+		return "m", 1, nil
+	case "h", "hr", "hrs", "hour", "hours":
+		return "h", 1, nil
+	case "d", "day", "days":
+		return "h", 24, nil
+	case "w", "wk", "wks", "week", "weeks":
+		return "h", 7 * 24, nil
+	case "mo", "mon", "month", "months", "y", "yr", "yrs", "year", "years":
+		return "", 0, errCalendarPeriod
+	}
+	return word, 1, nil
 }

@@ -13,13 +13,14 @@ func TestParseDuration(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"0": 0, "0d": 0, "90s": 90 * time.Second, "7d": 168 * time.Hour,
 		"1d12h": 36 * time.Hour, "1.5d": 36 * time.Hour, "-1d12h": -36 * time.Hour,
+		"2w": 14 * day, "30 days": 30 * day, "1 week": 7 * day, "1 Week 2 Days 90 min": 9*day + 90*time.Minute, "1d500ms": day + time.Second/2,
 	} {
 		if got, err := ParseDuration(text); err != nil || got != want {
 			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
 		}
 	}
 
-	for _, text := range []string{"", "d", ".d", "7", "1d12", "1d0", "1d-1h", "1d1d", "1M", "106752d", "106751d24h", "7d\u00a0"} {
+	for _, text := range []string{"", "d", ".d", "7", "1d12", "1d0", "1d-1h", "1d1d", "1M", "3 months", "1y", "1 2 days", "5 m s", "2 weeks ago", "--1d", "15251w", "106752d", "106751d24h", "7d\u00a0"} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("%q was read as %v", text, got)
 		}

@@ -11,9 +11,6 @@ import (
 // minDrillInterval is the shortest time between two drills (test rebuilds) or backups, because each makes a full clone.
 const minDrillInterval = time.Hour
 
-// checkedOccurrences is how many occurrences of a schedule are checked against minDrillInterval.
-const checkedOccurrences = 100
-
 // DrillSchedule parses policy.drill, the schedule of test rebuilds, and returns nil if it is empty.
 func (p *Policy) DrillSchedule() (cron.Schedule, error) { return parseSchedule(p.Drill, "drills") }
 
@@ -25,41 +22,24 @@ func (b Backup) TestCronSchedule() (cron.Schedule, error) {
 	return parseSchedule(b.TestSchedule, "restore tests")
 }
 
-// parseSchedule accepts five cron fields or a word such as @weekly, in UTC unless CRON_TZ=ZONE precedes them. It
-// rejects a schedule that never matches, or that repeats within an hour. jobs names what is scheduled, for messages.
+// parseSchedule is [parseCron], but rejects a schedule that never matches, or that repeats within an hour. jobs names what
+// is scheduled, for messages.
 func parseSchedule(value, jobs string) (cron.Schedule, error) {
-	text := strings.TrimSpace(value)
-	if text == "" {
+	if strings.TrimSpace(value) == "" {
 		return nil, nil
 	}
-
-	if strings.HasPrefix(text, "@every") {
-		return nil, fmt.Errorf("%q is not supported, because the interval would reset whenever the sidecar restarts", text)
-	}
-	if !strings.HasPrefix(text, "CRON_TZ=") && !strings.HasPrefix(text, "TZ=") {
-		text = "CRON_TZ=UTC " + text
-	}
-	if _, fields, _ := strings.Cut(text, " "); strings.TrimSpace(fields) == "" { // the parser would panic
-		return nil, fmt.Errorf("%q is not a schedule: it has no fields after the time zone", value)
-	}
-	s, err := cron.ParseStandard(text)
+	s, err := parseCron(value)
 	if err != nil {
 		return nil, fmt.Errorf("%q is not a schedule: %w", value, err)
 	}
 
-	last := s.Next(time.Now())
-	if last.IsZero() {
+	// The time zone is left out, so that a schedule does not become invalid shortly before the clocks change.
+	first := s.fields.Next(time.Now().UTC().Truncate(time.Hour).Add(-time.Second))
+	if first.IsZero() {
 		return nil, fmt.Errorf("%q never matches a date", value)
 	}
-	for range checkedOccurrences {
-		next := s.Next(last)
-		if next.IsZero() {
-			break
-		}
-		if next.Sub(last) < minDrillInterval {
-			return nil, fmt.Errorf("%q repeats after %s; %s must be at least an hour apart, because each copies all the data", value, next.Sub(last), jobs)
-		}
-		last = next
+	if second := s.fields.Next(first); !second.IsZero() && second.Sub(first) < minDrillInterval {
+		return nil, fmt.Errorf("%q repeats after %s; %s must be at least an hour apart, because each copies all the data", value, second.Sub(first), jobs)
 	}
 	return s, nil
 }

@@ -157,8 +157,8 @@ func CheckShared(settings map[string]string) error {
 }
 
 // NormalizeShared parses the value of a cluster-wide setting, and returns it in the spelling in which it must be
-// stored. For example, 7d becomes 168h, 100M becomes 100MiB, and yes becomes true. Nodes on an older release read the
-// stored value too, and cannot parse the original spellings.
+// stored. For example, 7d becomes 168h, 100M becomes 100MiB, yes becomes true, and a schedule's Sunday becomes 0. Nodes
+// on an older release read the stored value too, and cannot parse the original spellings.
 func NormalizeShared(path, value string) (string, error) {
 	if r, found := firstInvisible(path + value); found {
 		return "", Problems{origin{}.invisibleProblem(path, r, position{})}
@@ -174,6 +174,11 @@ func NormalizeShared(path, value string) (string, error) {
 	switch parsed.Interface().(type) {
 	case time.Duration, Size, Space, bool:
 		return formatValue(parsed), nil
+	}
+	if path == "policy.drill" {
+		if s, err := parseCron(value); err == nil {
+			return s.portable, nil
+		}
 	}
 	return value, nil
 }
