@@ -20,12 +20,13 @@ const (
 var (
 	// clockPattern splits a text into what precedes the time of day, its hour, minute, second and AM or PM, and the rest.
 	clockPattern = regexp.MustCompile(`(?i)^(?:(.*?)(?:T|\s+))?(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,]\d+)?)?(?:\s*([ap]m)\b)?(.*)$`)
-	// echoPattern matches the output of [timeText], and captures its time in UTC.
-	echoPattern    = regexp.MustCompile(`^.+ \((.+ UTC)\)$`)
-	offsetPattern  = regexp.MustCompile(`(?i)^(?:UTC|GMT)?([+-])(\d\d?)(?::?([0-5]\d))?$`)
-	weekdayPattern = regexp.MustCompile(`(?i)^(mon|tue|wed|thu|fri|sat|sun)[a-z]*,? `)
-	yearPattern    = regexp.MustCompile(`^\d{4}$`)
-	unitPattern    = regexp.MustCompile(`(?i)\s*(?:(s)ec(?:ond)?|(m)in(?:ute)?|(h)(?:ou)?r|(d)ay)s?\b`)
+	// echoPattern splits the output of [timeText] into the local time, its zone and the time in UTC.
+	echoPattern    = regexp.MustCompile(`^(.+) (\S+) \((.+ UTC)\)$`)
+	unixPattern    = regexp.MustCompile(`^@\+?(\d+)(?:\.\d*)?$`)
+	halfPattern    = regexp.MustCompile(`(?i)^[ap]m$`)
+	weekdayPattern = regexp.MustCompile(`(?i)^(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,?$`)
+	// datePattern matches the words with which a date may begin.
+	datePattern = regexp.MustCompile(`(?i)^(?:\d.*|today|yesterday|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*)$`)
 
 	dateLayouts = []string{"2006-1-2", "2006/1/2", "Jan 2 2006", "2 Jan 2006", "January 2 2006", "2 January 2006"}
 
@@ -56,20 +57,20 @@ func parsePastTime(text string, now time.Time) (time.Time, error) {
 	return t.Truncate(time.Second), nil
 }
 
+// parseTime uses every word of text, or else returns an error.
 func parseTime(text string, now time.Time) (time.Time, error) {
 	if match := echoPattern.FindStringSubmatch(text); match != nil {
-		text = match[1]
+		return parseEcho(match[1], match[2], match[3], now)
 	}
-	if unix, found := strings.CutPrefix(text, "@"); found {
-		whole, _, _ := strings.Cut(unix, ".")
-		seconds, err := strconv.ParseInt(whole, 10, 36)
+	if strings.HasPrefix(text, "@") {
+		seconds, err := strconv.ParseInt(unixPattern.ReplaceAllString(text, "$1"), 10, 36)
 		if err != nil {
 			return now, errors.New("@ must be followed by a Unix time in seconds, such as @1798811234")
 		}
 		return time.Unix(seconds, 0).In(now.Location()), nil
 	}
 	if amount, found := strings.CutSuffix(strings.ToLower(text), " ago"); found {
-		age, err := config.ParseDuration(strings.ReplaceAll(unitPattern.ReplaceAllString(amount, "$1$2$3$4"), " ", ""))
+		age, err := config.ParseDuration(amount)
 		if err != nil {
 			return now, errNotATime
 		}
@@ -83,20 +84,79 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		}
 		return now, errNotATime
 	}
-	clock, err := parseClock(match[2], match[3], match[4], match[5])
+	typed := typedTime{date: match[1], hour: match[2], minute: match[3], second: match[4], half: match[5]}
+	if err := typed.addWords(strings.Fields(match[6])); err != nil {
+		return now, err
+	}
+	return typed.instant(now)
+}
+
+// parseEcho parses the output of [timeText]. An operator who pastes it may have edited only one of its two times.
+func parseEcho(local, zone, utc string, now time.Time) (time.Time, error) {
+	t, err := parseTime(utc, now)
 	if err != nil {
 		return now, err
 	}
 
-	date, zoneWords := match[1], strings.Fields(match[6])
-	if last := len(zoneWords) - 1; last >= 0 && yearPattern.MatchString(zoneWords[last]) { // as `date` prints it
-		date, zoneWords = date+" "+zoneWords[last], zoneWords[:last]
+	var zones []string
+	for _, hours := range abbreviationHours[strings.ToUpper(zone)] {
+		zones = append(zones, t.In(time.FixedZone("", int(hours*time.Hour.Seconds()))).Format("-07:00"))
 	}
-	zone, err := parseZone(zoneWords, now.Location())
+	for _, zone := range append(zones, zone) {
+		if same, err := parseTime(local+" "+zone, now); err == nil && same.Equal(t) {
+			return t, nil
+		}
+	}
+	return now, errors.New("the time in parentheses contradicts the one before it: give only one of them")
+}
+
+// typedTime holds the parts of a time. Only hour and minute are required.
+type typedTime struct {
+	date                       string
+	hour, minute, second, half string
+	zone, secondZone           string // as in +0100 CET
+}
+
+// addWords assigns each word that follows the time of day to a part.
+func (p *typedTime) addWords(words []string) error {
+	for _, word := range words {
+		switch {
+		case halfPattern.MatchString(word):
+			if p.half != "" && !strings.EqualFold(p.half, word) {
+				return errNotATime
+			}
+			if hour, _ := strconv.Atoi(p.hour); hour <= 12 || strings.EqualFold(word, "AM") { // PM adds nothing to 14:03
+				p.half = word
+			}
+		case weekdayPattern.MatchString(word):
+			p.date = word + " " + p.date
+		case datePattern.MatchString(word): // such as the year, where `date` prints it
+			p.date += " " + word
+		case p.zone == "":
+			p.zone = word
+		case p.secondZone == "" && offsetPattern.MatchString(p.zone):
+			p.secondZone = word
+		default:
+			return errNotATime
+		}
+	}
+	return nil
+}
+
+func (p *typedTime) instant(now time.Time) (time.Time, error) {
+	clock, err := parseClock(p.hour, p.minute, p.second, p.half)
 	if err != nil {
 		return now, err
 	}
-	return zone.find(date, clock, now)
+	zone, err := parseZone(p.zone, now.Location())
+	if err != nil {
+		return now, err
+	}
+	t, err := zone.find(p.date, clock, now)
+	if err == nil && p.secondZone != "" {
+		err = checkSecondZone(p.secondZone, t)
+	}
+	return t, err
 }
 
 // parseClock returns a time of day as the time since midnight. second and half, which is AM or PM, may be empty.
@@ -115,8 +175,21 @@ func parseClock(hour, minute, second, half string) (time.Duration, error) {
 	return t.Sub(time.Date(0, 1, 1, 0, 0, 0, 0, time.UTC)), nil
 }
 
-// parseDate returns the date as midnight in UTC. The empty text is today.
+// parseDate returns the date as midnight in UTC. The empty text is today. A day of the week may precede it, and must be right.
 func parseDate(text string, now time.Time) (time.Time, error) {
+	words := strings.Fields(strings.ReplaceAll(text, ",", " "))
+	if len(words) < 2 || !weekdayPattern.MatchString(words[0]) {
+		return parseBareDate(strings.Join(words, " "), now)
+	}
+
+	date, err := parseBareDate(strings.Join(words[1:], " "), now)
+	if err == nil && !strings.EqualFold(words[0][:3], date.Format("Mon")) {
+		err = fmt.Errorf("%s is a %s: correct the date, or omit %s", date.Format(time.DateOnly), date.Weekday(), words[0])
+	}
+	return date, err
+}
+
+func parseBareDate(text string, now time.Time) (time.Time, error) {
 	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, time.UTC)
 	switch strings.TrimSuffix(strings.ToLower(text), " at") {
 	case "", "today":
@@ -125,7 +198,6 @@ func parseDate(text string, now time.Time) (time.Time, error) {
 		return today.AddDate(0, 0, -1), nil
 	}
 
-	text = strings.ReplaceAll(weekdayPattern.ReplaceAllString(text, ""), ",", "")
 	for _, layout := range dateLayouts {
 		if date, err := time.Parse(layout, text); err == nil {
 			return date, nil
@@ -140,47 +212,6 @@ func parseDate(text string, now time.Time) (time.Time, error) {
 	return today, errNotATime
 }
 
-// typedZone is the zone of a typed time.
-type typedZone struct {
-	*time.Location
-	// abbreviation, if set, must be in effect in the Location at that time. It has no meaning elsewhere: CST is used in
-	// Chicago, Havana and Shanghai.
-	abbreviation string
-}
-
-// parseZone parses the words after the time of day.
-func parseZone(words []string, local *time.Location) (typedZone, error) {
-	if len(words) == 0 {
-		return typedZone{Location: local}, nil
-	}
-	word := words[0]
-	offset := offsetPattern.FindStringSubmatch(word)
-	switch {
-	case len(words) > 2, len(words) == 2 && offset == nil: // an abbreviation may follow an offset
-		return typedZone{}, errNotATime
-	case offset != nil:
-		hours, _ := strconv.Atoi(offset[2])
-		minutes, _ := strconv.Atoi(offset[3])
-		seconds := (hours*60 + minutes) * 60
-		if offset[1] == "-" {
-			seconds = -seconds
-		}
-		if hours > 14 {
-			return typedZone{}, fmt.Errorf("no zone has the offset %s", word)
-		}
-		return typedZone{Location: time.FixedZone("", seconds)}, nil
-	case slices.Contains([]string{"UTC", "GMT", "Z"}, strings.ToUpper(word)):
-		return typedZone{Location: time.UTC}, nil
-	case strings.Contains(word, "/"):
-		location, err := time.LoadLocation(word)
-		if err != nil {
-			return typedZone{}, fmt.Errorf("this host knows no zone %s: check its spelling and letter case, or give an offset such as +01:00", word)
-		}
-		return typedZone{Location: location}, nil
-	}
-	return typedZone{local, word}, nil
-}
-
 // find returns the instant at which the zone's clocks showed a date and a time of day. Without a date, it is the last such time.
 func (z typedZone) find(date string, clock time.Duration, now time.Time) (time.Time, error) {
 	day, err := parseDate(date, now.In(z.Location))
@@ -188,10 +219,10 @@ func (z typedZone) find(date string, clock time.Duration, now time.Time) (time.T
 		return now, err
 	}
 	shown := day.Add(clock)
-	instants := z.instants(shown)
+	instants := config.InstantsShowing(shown, z.Location)
 	if date == "" && len(instants) > 0 && instants[0].After(now) {
 		shown = shown.AddDate(0, 0, -1)
-		instants = z.instants(shown)
+		instants = config.InstantsShowing(shown, z.Location)
 	}
 	if len(instants) == 0 {
 		return now, fmt.Errorf("the clocks skipped %s for daylight saving time; give the time in UTC", shown.Format(time.DateTime))
@@ -211,16 +242,4 @@ func (z typedZone) find(date string, clock time.Duration, now time.Time) (time.T
 	const layout = time.DateTime + " -07:00"
 	return now, fmt.Errorf("that time occurred twice, because the clocks were set back: give %q for the first or %q for the second",
 		instants[0].Format(layout), instants[1].Format(layout))
-}
-
-// instants returns when the zone's clocks showed the same as those in UTC at shown, in ascending order.
-func (z typedZone) instants(shown time.Time) (instants []time.Time) {
-	for _, days := range []int{-1, 1} {
-		_, offset := shown.AddDate(0, 0, days).In(z.Location).Zone()
-		t := shown.Add(-time.Duration(offset) * time.Second).In(z.Location)
-		if _, actual := t.Zone(); actual == offset && !slices.ContainsFunc(instants, t.Equal) {
-			instants = append(instants, t)
-		}
-	}
-	return instants
 }
