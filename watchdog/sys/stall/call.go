@@ -30,7 +30,8 @@ func Call[T any](ctx context.Context, activity string, timeout time.Duration, wo
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		value, err = work(ctx, func() { timer.Reset(timeout) })
+		advance := func() { timer.Reset(timeout) }
+		value, err = work(OnAdvance(ctx, advance), advance)
 		done <- err
 	}()
 
@@ -52,4 +53,21 @@ func Call[T any](ctx context.Context, activity string, timeout time.Duration, wo
 		return value, fmt.Errorf("%s: %w: %w", activity, cause, err)
 	}
 	return value, fmt.Errorf("%s: %w", activity, err)
+}
+
+type advanceKey struct{}
+
+// Advance reports progress to every [Call] that ctx derives from. It is for code that cannot be given their functions.
+func Advance(ctx context.Context) {
+	if advance, ok := ctx.Value(advanceKey{}).(func()); ok {
+		advance()
+	}
+}
+
+// OnAdvance returns a context in which [Advance] also calls notice.
+func OnAdvance(ctx context.Context, notice func()) context.Context {
+	return context.WithValue(ctx, advanceKey{}, func() {
+		notice()
+		Advance(ctx)
+	})
 }
