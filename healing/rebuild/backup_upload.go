@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/backup"
+	"resilver/healing/backup/store"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -51,7 +52,7 @@ func (r *Rebuild) upload(ctx context.Context) error {
 	r.opts.Failpoint("keep.released")
 
 	defer r.opts.UseAllCores()()
-	saved, err := repo.Save(ctx, r.journal.Staged.Path, manifest, r.uploadReporter(ctx))
+	saved, err := repo.Save(store.OutlastOutages(ctx), r.journal.Staged.Path, manifest, r.uploadReporter(ctx))
 	if err != nil {
 		return err
 	}

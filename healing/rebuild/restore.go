@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"resilver/healing/backup"
+	"resilver/healing/backup/store"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
@@ -58,7 +59,7 @@ func (r *Rebuild) preflightRestore(ctx context.Context) error {
 
 // unpackBackup downloads the backup into the staging area, and verifies it.
 func (r *Rebuild) unpackBackup(ctx context.Context) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(store.OutlastOutages(ctx))
 	defer cancel(nil)
 	defer r.watchFreeSpace(ctx, cancel)()
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/backup"
+	"resilver/healing/backup/store"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/state"
@@ -56,7 +57,7 @@ func (r *Rebuild) releaseSegments() {
 // replay applies the archived transactions to the unpacked backup, and journals what the data has then.
 func (r *Rebuild) replay(ctx context.Context) error {
 	defer r.releaseSegments()
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(store.OutlastOutages(ctx))
 	defer cancel(nil)
 	defer r.watchFreeSpace(ctx, cancel)()
 

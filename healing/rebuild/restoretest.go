@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/healing/backup"
+	"resilver/healing/backup/store"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/model"
@@ -23,6 +24,7 @@ const readBackLimit = 4 * time.Hour
 
 // runRestoreTest runs a restore test. steps restore one backup.
 func (r *Rebuild) runRestoreTest(ctx context.Context, steps job) error {
+	ctx = store.OutlastOutages(ctx)
 	repo, err := backup.Open(r.opts.BackupConfig)
 	if err != nil {
 		return err

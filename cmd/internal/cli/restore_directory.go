@@ -18,6 +18,7 @@ import (
 	"resilver/config/size"
 	"resilver/healing/backup"
 	"resilver/healing/backup/restoredir"
+	"resilver/healing/backup/store"
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
 	"resilver/watchdog/series"
@@ -156,6 +157,7 @@ func describeManifest(m *backup.Manifest) string {
 
 // unpack makes the checks that need no download, and then unpacks the backup while it is held. replay may be nil.
 func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay restoredir.ReplayFunc) error {
+	ctx = store.OutlastOutages(ctx)
 	if err := r.target.Prepare(b); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"resilver/config"
 	"resilver/healing/backup"
 	"resilver/healing/backup/restoredir"
+	"resilver/healing/backup/store"
 	"resilver/healing/node/sandbox"
 	"resilver/watchdog/state"
 )
@@ -31,6 +32,7 @@ func (r *directoryRestore) restoreToTarget(ctx context.Context, cfg *config.Conf
 		return withDamagedArchiveHint(withIdentityHint(err))
 	}
 	r.sayPlan(plan)
+	ctx = store.OutlastOutages(ctx)
 
 	server, err := r.planServer(ctx, &plan.Backup.Manifest)
 	if err != nil {

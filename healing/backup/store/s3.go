@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -27,6 +28,10 @@ type s3Store struct {
 	client minio.Core
 	bucket string
 	prefix string // empty, or ending in a slash
+
+	credentials *credentials.Credentials
+	transport   *idleTransport
+	retryLimit  time.Duration // with OutlastOutages
 }
 
 func newS3(bucket, prefix string, cfg config.S3) (*s3Store, error) {
@@ -44,8 +49,8 @@ func newS3(bucket, prefix string, cfg config.S3) (*s3Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The default of a minute is too short for servers that copy all parts when an upload is completed.
-	transport.ResponseHeaderTimeout = StallTimeout * 4 / 5
+	transport.DialContext = dialer.DialContext
+	transport.ResponseHeaderTimeout = 0 // idleTransport sets the limit
 	if cfg.CAFile != "" {
 		pem, err := safefile.ReadConfigFile(cfg.CAFile)
 		if err != nil {
@@ -58,14 +63,15 @@ func newS3(bucket, prefix string, cfg config.S3) (*s3Store, error) {
 		transport.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 	}
 
-	client, err := minio.NewCore(endpoint.Host, &minio.Options{Creds: creds, Secure: secure, Region: cfg.Region, Transport: transport})
+	idle := &idleTransport{transport, idleTimeout}
+	client, err := minio.NewCore(endpoint.Host, &minio.Options{Creds: creds, Secure: secure, Region: cfg.Region, Transport: idle, MaxRetries: 1})
 	if err != nil {
 		return nil, err
 	}
 	if prefix != "" {
 		prefix += "/"
 	}
-	return &s3Store{client: *client, bucket: bucket, prefix: prefix}, nil
+	return &s3Store{client: *client, bucket: bucket, prefix: prefix, credentials: creds, transport: idle, retryLimit: StallTimeout}, nil
 }
 
 // s3Credentials returns the credentials of the configuration, or else those of the AWS environment variables or the AWS
@@ -95,7 +101,11 @@ func (s *s3Store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"
 func (s *s3Store) DeleteUnfinished(ctx context.Context, dir string) error {
 	prefix := s.prefix + dir + "/"
 	// One page is enough: a directory has one upload for each killed process.
-	found, err := s.client.ListMultipartUploads(ctx, s.bucket, prefix, "", "", "", 1000)
+	var found minio.ListMultipartUploadsResult
+	err := s.retry(ctx, func() (err error) {
+		found, err = s.client.ListMultipartUploads(ctx, s.bucket, prefix, "", "", "", 1000)
+		return err
+	})
 	if err != nil {
 		return s3Error(err)
 	}
@@ -104,9 +114,8 @@ func (s *s3Store) DeleteUnfinished(ctx context.Context, dir string) error {
 		if file, inDir := strings.CutPrefix(upload.Key, prefix); !inDir || !isValidPart(file) {
 			continue
 		}
-		err := s.client.AbortMultipartUpload(ctx, s.bucket, upload.Key, upload.UploadID)
-		if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
-			return s3Error(err)
+		if err := s.abort(ctx, upload.Key, upload.UploadID); err != nil {
+			return err
 		}
 	}
 	return nil

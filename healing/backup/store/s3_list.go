@@ -16,31 +16,53 @@ func (s *s3Store) List(ctx context.Context, r Range) (objects []Object, _ error)
 	if r.After != "" {
 		opts.StartAfter = s.prefix + r.After
 	}
-	for object := range s.client.ListObjectsIter(ctx, s.bucket, opts) {
-		if object.Err != nil {
-			return nil, s3Error(object.Err)
-		}
-		if name := strings.TrimPrefix(object.Key, s.prefix); r.includes(name) {
-			objects = append(objects, Object{Name: name, Size: object.Size, Modified: object.LastModified,
-				IsCold: object.StorageClass == "GLACIER" || object.StorageClass == "DEEP_ARCHIVE"})
-			if len(objects) == r.Limit {
-				break
+	// listRest returns nil if it has made progress, so that each page has its own time for retries.
+	complete := false
+	listRest := func() error {
+		start := opts.StartAfter
+		for object := range s.client.ListObjectsIter(ctx, s.bucket, opts) {
+			switch {
+			case object.Err != nil && opts.StartAfter > start:
+				return nil
+			case object.Err != nil:
+				return object.Err
+			case object.Key <= start:
+				continue
+			}
+			opts.StartAfter = object.Key
+			if name := strings.TrimPrefix(object.Key, s.prefix); r.includes(name) {
+				objects = append(objects, Object{Name: name, Size: object.Size, Modified: object.LastModified,
+					IsCold: object.StorageClass == "GLACIER" || object.StorageClass == "DEEP_ARCHIVE"})
+				if len(objects) == r.Limit {
+					break
+				}
 			}
 		}
+		complete = true
+		return ctx.Err() // the iterator ends silently when it is cancelled
 	}
-	return objects, ctx.Err() // the iterator ends silently when it is cancelled
+	for !complete {
+		if err := s.retry(ctx, listRest); err != nil {
+			return nil, s3Error(err)
+		}
+	}
+	return objects, nil
 }
 
 func (s *s3Store) Dirs(ctx context.Context) (dirs []string, _ error) {
-	for object := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix}) {
-		if object.Err != nil {
-			return nil, s3Error(object.Err)
+	err := s.retry(ctx, func() error {
+		dirs = nil
+		for object := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix}) {
+			if object.Err != nil {
+				return object.Err
+			}
+			if dir, isDir := strings.CutSuffix(strings.TrimPrefix(object.Key, s.prefix), "/"); isDir {
+				dirs = append(dirs, dir)
+			}
 		}
-		if dir, isDir := strings.CutSuffix(strings.TrimPrefix(object.Key, s.prefix), "/"); isDir {
-			dirs = append(dirs, dir)
-		}
-	}
-	return dirs, ctx.Err()
+		return ctx.Err()
+	})
+	return dirs, s3Error(err)
 }
 
 func (s *s3Store) Delete(ctx context.Context, names ...string) error {
@@ -49,7 +71,8 @@ func (s *s3Store) Delete(ctx context.Context, names ...string) error {
 		return nil
 	}
 	for _, name := range names {
-		if err := ignoreMissing(s3Error(s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{}))); err != nil {
+		err := s.retry(ctx, func() error { return s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{}) })
+		if err := ignoreMissing(s3Error(err)); err != nil {
 			return err
 		}
 	}

@@ -9,11 +9,10 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"net"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"resilver/config"
@@ -47,39 +46,30 @@ func TestS3(t *testing.T) {
 	}
 }
 
+// cutWriter fails after some bytes.
+type cutWriter struct {
+	http.ResponseWriter
+	left int
+}
+
+func (w *cutWriter) Write(p []byte) (int, error) {
+	if w.left -= len(p); w.left < 0 {
+		return 0, io.ErrShortWrite
+	}
+	return w.ResponseWriter.Write(p)
+}
+
 func TestS3DownloadResumes(t *testing.T) {
 	ctx, server := t.Context(), storetest.Start(t, storetest.Options{})
 	direct, data := open(t, server.Config("")), random(20<<20, 0)
 	must(t, put(ctx, direct, "a/b", data))
 
 	// The proxy closes each connection after 2 MiB.
-	proxy, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer proxy.Close()
-	var connections atomic.Int32
-	go func() {
-		for {
-			client, err := proxy.Accept()
-			if err != nil {
-				return
-			}
-			connections.Add(1)
-			go func() {
-				defer client.Close()
-				if upstream, err := net.Dial("tcp", server.Address); err == nil {
-					defer upstream.Close()
-					go io.Copy(upstream, client)
-					_, _ = io.CopyN(client, upstream, 2<<20)
-				}
-			}()
-		}
-	}()
-	cfg := server.Config("")
-	cfg.S3.Endpoint = "http://" + proxy.Addr().String()
-	s := open(t, cfg)
-
-	if got, err := get(ctx, s, "a/b"); err != nil || !bytes.Equal(got, data) || connections.Load() < 10 {
-		t.Fatalf("read %d bytes over %d connections: %v", len(got), connections.Load(), err)
+	proxy := server.Proxy()
+	proxy.SetHook(func(w http.ResponseWriter, r *storetest.Request) { r.Forward(&cutWriter{w, 2 << 20}) })
+	s := open(t, proxy.Config(""))
+	if got, err := get(ctx, s, "a/b"); err != nil || !bytes.Equal(got, data) || proxy.Total().Requests < 10 {
+		t.Fatalf("read %d bytes with %v: %v", len(got), proxy.Counts(), err)
 	}
 
 	// Neither another object of the same name nor a dead server may look like the rest of the object.

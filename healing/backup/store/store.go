@@ -4,6 +4,7 @@
 // Where to start:
 //   - store.go: the interface
 //   - dir.go, s3.go: the two backends
+//   - s3_retry.go: which errors are retried, and for how long
 //   - watched.go: the stall detection around both
 package store
 

@@ -272,10 +272,11 @@ func TestHungStoreFails(t *testing.T) {
 	}
 }
 
-func TestPartSize(t *testing.T) {
-	for hint, most := range map[int64]int64{-1: minPartBytes, 10 << 30: minPartBytes, 100 << 30: 11 << 20, 5 << 40: 560 << 20} {
-		if size := partSize(hint); size < minPartBytes || size > most || size*maxParts < hint {
-			t.Errorf("%d bytes get parts of %d", hint, size)
+func TestPartSizeAndMemory(t *testing.T) {
+	for hint, most := range map[int64]int64{-1: 30 << 20, 40 << 30: 30 << 20, 70 << 30: 32 << 20, 100e9: 44 << 20, 1e12: 410 << 20, 5e12: 2 << 30} {
+		size := partSize(hint + hint/100) // as Save calls it
+		if count := bufferCount(size); size < minPartBytes || size*maxParts < hint+hint/100 || count < 4 || size*int64(count) > most {
+			t.Errorf("%d bytes get %d buffers of %d", hint, count, size)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"resilver/watchdog/sys/stall"
@@ -54,6 +55,13 @@ func (w watched) Create(ctx context.Context, name string, body io.Reader, sizeHi
 func (w watched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	// The object outlives each single call, but a call that stalls ends it.
 	objectCtx, cancel := context.WithCancel(ctx)
+	// A read may wait for a buffer that is slowly being filled.
+	var advanceRead atomic.Pointer[func()]
+	objectCtx = stall.OnAdvance(objectCtx, func() {
+		if advance := advanceRead.Load(); advance != nil {
+			(*advance)()
+		}
+	})
 	object, err := call(ctx, w, "read", name, func(ctx context.Context, _ func()) (io.ReadCloser, error) {
 		defer context.AfterFunc(ctx, cancel)()
 		object, err := w.Store.Open(objectCtx, name)
@@ -77,7 +85,9 @@ func (w watched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 				buffer = make([]byte, 4*filled)
 			}
 			into := buffer
-			filled, failure = call(objectCtx, w, "read", name, func(ctx context.Context, _ func()) (int, error) {
+			filled, failure = call(objectCtx, w, "read", name, func(ctx context.Context, advance func()) (int, error) {
+				advanceRead.Store(&advance)
+				defer advanceRead.Store(nil)
 				defer context.AfterFunc(ctx, cancel)()
 				return object.Read(into)
 			})
