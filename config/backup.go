@@ -28,6 +28,9 @@ type Backup struct {
 	Store    string        `yaml:"store"`    // a directory, or s3://bucket/prefix; empty: none
 	Schedule string        `yaml:"schedule"` // see [Backup.CronSchedule]
 	Keep     time.Duration `yaml:"keep"`     // a time window
+	// KeepWeekly and KeepMonthly are the numbers of past calendar weeks and months of which one backup stays.
+	KeepWeekly  int `yaml:"keep_weekly"`
+	KeepMonthly int `yaml:"keep_monthly"`
 	// ArchiveBinlogs makes the primary store its transactions once per ArchiveInterval.
 	ArchiveBinlogs  bool          `yaml:"archive_binlogs"`
 	ArchiveInterval time.Duration `yaml:"archive_interval"`
@@ -75,6 +78,12 @@ func (b Backup) Threads(cores int) int {
 	}
 	return min(max(cores/2, 2), 4, cores)
 }
+
+// maxKeptPeriods is 100 years of months. A hold outlasts the setting, so a slip of the finger should not pass.
+const maxKeptPeriods = 1200
+
+// backupWindowExample completes "use ..." in the fix for backup.keep.
+const backupWindowExample = "a duration such as 14d; to keep one backup of each week or month, set backup.keep_weekly or backup.keep_monthly"
 
 // Bucket splits an s3:// store into its bucket and its prefix, which has no slash at either end. isS3 is false for any
 // other store.
@@ -145,7 +154,15 @@ func (c *Config) checkBackup(k *checker) {
 		k.report("backup.schedule", "scheduled backups need a store", "set backup.store to a directory that all nodes mount, or to s3://BUCKET/PREFIX")
 	}
 	if b.Keep < minBackupWindow {
-		k.report("backup.keep", fmt.Sprintf("%v is too short", b.Keep), "use at least 1h, such as 14d")
+		k.report("backup.keep", fmt.Sprintf("%v is too short", b.Keep), "the minimum is 1h, and m means minutes: use "+backupWindowExample)
+	}
+	for _, kept := range []struct {
+		key   string
+		count int
+	}{{"backup.keep_weekly", b.KeepWeekly}, {"backup.keep_monthly", b.KeepMonthly}} {
+		if kept.count < 0 || kept.count > maxKeptPeriods {
+			k.report(kept.key, fmt.Sprintf("%d is out of range", kept.count), fmt.Sprintf("use a count from 1 to %d, or 0 for none", maxKeptPeriods))
+		}
 	}
 	if b.ArchiveBinlogs && strings.TrimSpace(b.Schedule) == "" {
 		k.report("backup.archive_binlogs", "binary logs are replayed onto scheduled backups, and expire with them", "set backup.schedule, such as \"0 2 * * *\"")

@@ -49,7 +49,7 @@ func (d *decoder) decodeValue(n *yaml.Node, path string, v reflect.Value) {
 	switch p := v.Addr().Interface().(type) {
 	case *time.Duration:
 		if path == "backup.keep" {
-			decodeScalar(d, n, path, p, "a duration such as 14d", parseBackupWindow)
+			decodeScalar(d, n, path, p, backupWindowExample, parseBackupWindow)
 			return
 		}
 		decodeScalar(d, n, path, p, "a duration such as 90s or 7d", ParseDuration)

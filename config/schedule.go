@@ -17,9 +17,25 @@ func (p *Policy) DrillSchedule() (cron.Schedule, error) { return parseSchedule(p
 // CronSchedule parses backup.schedule, and returns nil if it is empty.
 func (b Backup) CronSchedule() (cron.Schedule, error) { return parseSchedule(b.Schedule, "backups") }
 
+// Zone returns the time zone of backup.schedule, in which its weeks and months begin. The default is UTC.
+func (b Backup) Zone() *time.Location {
+	if s, err := parseCron(b.Schedule); err == nil {
+		return s.zone
+	}
+	return time.UTC
+}
+
 // TestCronSchedule parses backup.test_schedule, and returns nil if it is empty.
 func (b Backup) TestCronSchedule() (cron.Schedule, error) {
 	return parseSchedule(b.TestSchedule, "restore tests")
+}
+
+// PortableSchedule returns a schedule in a spelling that 0.6 accepts too. It returns any other text unchanged.
+func PortableSchedule(text string) string {
+	if s, err := parseCron(text); err == nil {
+		return s.portable
+	}
+	return text
 }
 
 // parseSchedule is [parseCron], but rejects a schedule that never matches, or that repeats within an hour. jobs names what

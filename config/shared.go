@@ -176,9 +176,7 @@ func NormalizeShared(path, value string) (string, error) {
 		return formatValue(parsed), nil
 	}
 	if path == "policy.drill" {
-		if s, err := parseCron(value); err == nil {
-			return s.portable, nil
-		}
+		return PortableSchedule(value), nil
 	}
 	return value, nil
 }

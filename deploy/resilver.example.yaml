@@ -130,6 +130,8 @@ backup:
   store: ""                     # where scheduled backups go: an existing directory that all nodes mount, or s3://BUCKET/PREFIX
   schedule: ""                  # when one replica takes a backup, in the syntax of policy.drill, such as "0 2 * * *"; needs store; empty: never
   keep: 7d                      # a time window, not a count: older scheduled backups expire, except the newest of them; at least two always stay
+  keep_weekly: 0                # also keep the first good scheduled backup of this week and of this many past weeks
+  keep_monthly: 0               # also keep the first good scheduled backup of this month and of this many past months
   archive_binlogs: false        # true: also store every transaction, for point-in-time restores; needs schedule; set it on every data node
   archive_interval: 1m          # how often the primary stores its new transactions; each time adds two objects to the store
   test_schedule: "0 5 * * 0"    # when one replica restores from the store and reads the rest of it back, in the syntax of policy.drill; empty: never

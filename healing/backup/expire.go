@@ -19,7 +19,7 @@ const minBackups = 2
 //
 //   - the two newest, and the newest that [Judged.coversWindow], so that the whole window can be restored
 //   - the newest complete one with nothing against it, if none of those is
-//   - those with a hold
+//   - those with a hold, such as the weekly and monthly ones of [Repository.HoldPeriodic]
 //   - those dated after now, which do not count as the newest either
 //   - everything that it cannot parse, or that is not in the directory named after its ID
 //
@@ -50,7 +50,7 @@ func (r *Repository) Expire(ctx context.Context, clusterID string, keep time.Dur
 		isLastComplete := intact && judged.IsGood() && b.Incomplete == nil && !hasComplete
 
 		switch {
-		case !b.Scheduled || b.ClusterID != clusterID || b.Archive == nil || b.ID != b.dir || b.Taken.After(now):
+		case !b.mayExpire(clusterID, now):
 		case kept >= minBackups && windowCovered && !isLastComplete:
 			expired = append(expired, b)
 		case intact: // a backup that cannot be restored replaces none
@@ -70,6 +70,11 @@ func (r *Repository) Expire(ctx context.Context, clusterID string, keep time.Dur
 		}
 	}
 	return deletedIDs, errors.Join(err, r.removeLeftovers(ctx, dirs, clusterID, now))
+}
+
+// mayExpire reports whether the retention settings of this cluster apply to the backup.
+func (b *Backup) mayExpire(clusterID string, now time.Time) bool {
+	return b.Scheduled && b.ClusterID == clusterID && b.Archive != nil && b.ID == b.dir && !b.Taken.After(now)
 }
 
 // coversWindow reports whether the backup makes all older ones unnecessary for restoring the last period of keep. One with

@@ -1,11 +1,14 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -22,8 +25,13 @@ func (b *Backup) Hold(ctx context.Context, reason string) error {
 	}
 
 	sum := sha256.Sum256([]byte(reason))
-	name := fmt.Sprintf("%s/%s%x.json", b.dir, holdPrefix, sum[:6])
-	err := b.repo.createJSON(ctx, name, marker{Reason: reason})
+	return b.createHold(ctx, fmt.Sprintf("%s%x.json", holdPrefix, sum[:6]), marker{Reason: reason})
+}
+
+// createHold stores a hold under name in the backup's directory, unless it exists. If it returns nil, the backup stays.
+func (b *Backup) createHold(ctx context.Context, name string, hold marker) error {
+	name = b.dir + "/" + name
+	err := b.repo.createJSON(ctx, name, hold)
 	if err == nil || errors.Is(err, fs.ErrExist) {
 		if err = b.confirmHold(ctx); errors.Is(err, ErrNotFound) {
 			_ = b.repo.store.Delete(ctx, name) // it holds nothing
@@ -108,10 +116,37 @@ func (r *Repository) hasLiveMarker(ctx context.Context, dir, prefix string, now 
 	return false, err
 }
 
-// IsHeld reports whether a hold keeps the backup from expiring.
-func (b *Backup) IsHeld(ctx context.Context) (bool, error) {
+// Holds says what keeps a backup from expiring.
+type Holds struct {
+	// Held means that a restore or an operator holds it.
+	Held bool
+	// Periodic has the longest hold for each period, the one that ends last first.
+	Periodic []PeriodicHold
+}
+
+// Holds reads the backup's live holds.
+func (b *Backup) Holds(ctx context.Context, now time.Time) (holds Holds, _ error) {
 	if !b.Scheduled {
-		return false, nil
+		return holds, nil
 	}
-	return b.repo.hasLiveMarker(ctx, b.dir, holdPrefix, time.Now())
+	objects, err := b.repo.listDir(ctx, b.dir)
+	if err != nil {
+		return holds, err
+	}
+	markers, err := b.repo.readMarkers(ctx, b.dir, objects, holdPrefix)
+
+	longest := map[string]PeriodicHold{}
+	for name, m := range markers {
+		switch period := b.periodOf(name, m); {
+		case !m.liveAt(now):
+		case period == "":
+			holds.Held = true
+		case m.Expires.After(longest[period].Until.Time):
+			longest[period] = PeriodicHold{period, m.Expires}
+		}
+	}
+	holds.Periodic = slices.SortedFunc(maps.Values(longest), func(a, b PeriodicHold) int {
+		return cmp.Or(b.Until.Compare(a.Until.Time), cmp.Compare(a.Period, b.Period))
+	})
+	return holds, err
 }

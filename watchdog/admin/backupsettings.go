@@ -95,6 +95,7 @@ func backupKeys(all backupSettings) []backupKey {
 		schedule.harmful, schedule.effect = true, "backups stop when no replica with a schedule is left, as after a failover"
 	}
 
+	const largestCount = "the largest count decides for a shared store, but only while its node runs"
 	return []backupKey{store, {
 		name: "backup.s3.endpoint", flag: "--backup-s3-endpoint", among: storing.where(isS3), isDigest: true,
 		value:   func(s state.BackupSettings) string { return s.Endpoint },
@@ -103,6 +104,12 @@ func backupKeys(all backupSettings) []backupKey {
 		name: "backup.keep", flag: "--backup-keep", among: scheduled,
 		value:   func(s state.BackupSettings) string { return s.Keep },
 		harmful: scheduled.expireEachOther(), effect: "the shortest value decides which backups in a shared store are deleted",
+	}, {
+		name: "backup.keep_weekly", flag: "--backup-keep-weekly", among: storing,
+		value: func(s state.BackupSettings) string { return strconv.Itoa(s.Weekly) }, effect: largestCount,
+	}, {
+		name: "backup.keep_monthly", flag: "--backup-keep-monthly", among: storing,
+		value: func(s state.BackupSettings) string { return strconv.Itoa(s.Monthly) }, effect: largestCount,
 	}, {
 		name: "backup.age.recipients", flag: "--backup-recipient", among: storing, isDigest: true,
 		value:   func(s state.BackupSettings) string { return s.Recipients },

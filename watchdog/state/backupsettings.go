@@ -11,6 +11,8 @@ type BackupSettings struct {
 	Endpoint   string `json:"e,omitempty"` // set for every S3 store, and for no directory
 	Schedule   string `json:"c,omitempty"`
 	Keep       string `json:"k"` // a duration; never empty, so only a node that reports nothing has the zero value
+	Weekly     int    `json:"w,omitempty"`
+	Monthly    int    `json:"m,omitempty"`
 	Recipients string `json:"r,omitempty"`
 	Archive    bool   `json:"a,omitempty"`
 }

@@ -28,6 +28,7 @@ identity, and "tables" if a server needs a keyring to read the data. A backup
 that is HELD does not expire. One whose KIND says "incomplete" lacks the rows of
 some non-InnoDB tables. FAULTS are what is known against a backup: "drift" of
 its donor, "damaged", "test-failed", or "other-series" than this host's mysqld.
+KEPT says until when a backup stays as the weekly or monthly one.
 
 With backup.archive_binlogs, each timeline's restorable window follows: the
 period to which "resilver restore --time" can restore.`
@@ -74,6 +75,8 @@ type listedBackup struct {
 	AgeEncrypted    bool        `json:"age_encrypted"`
 	TablesEncrypted bool        `json:"tables_encrypted"`
 	Held            bool        `json:"held"`
+	// Kept says until when backup.keep_weekly and backup.keep_monthly keep the backup, the later time first.
+	Kept []backup.PeriodicHold `json:"kept,omitempty"`
 	// Incomplete lists the tables whose rows the backup lacks.
 	Incomplete *model.EngineTables `json:"incomplete,omitempty"`
 	// Faults are what is known against the backup.
@@ -110,8 +113,8 @@ func (a *app) printBackups(ctx context.Context, cfg *config.Config) error {
 	list := []listedBackup{}
 	for _, b := range restorable.Backups {
 		listed := listedBackupOf(b)
-		held, heldErr := b.IsHeld(ctx)
-		listed.Held, err = held, errors.Join(err, heldErr)
+		holds, holdsErr := b.Holds(ctx, time.Now())
+		listed.Held, listed.Kept, err = holds.Held, holds.Periodic, errors.Join(err, holdsErr)
 		listed.Window = windows.of(b.Backup)
 		list = append(list, listed)
 	}
@@ -124,7 +127,7 @@ func (a *app) printBackups(ctx context.Context, cfg *config.Config) error {
 		windows.print(a.Stdout)
 		return err
 	}
-	rows := [][]string{{"ID", "TAKEN", "AGE", "SIZE", "CLUSTER", "NODE", "SERVER", "KIND", "ENCRYPTED", "HELD", "FAULTS"}}
+	rows := [][]string{{"ID", "TAKEN", "AGE", "SIZE", "CLUSTER", "NODE", "SERVER", "KIND", "ENCRYPTED", "HELD", "FAULTS", "KEPT"}}
 	for _, listed := range list {
 		rows = append(rows, listed.row())
 	}
@@ -178,8 +181,12 @@ func (b *listedBackup) row() []string {
 	for _, f := range b.Faults {
 		faults = append(faults, string(f.Kind))
 	}
+	var kept []string
+	for _, hold := range b.Kept {
+		kept = append(kept, hold.Period+" until "+hold.Until.UTC().Format(time.DateOnly))
+	}
 	return []string{b.ID, takenText(b.Taken), takenAgoText(b.Taken), size.Text(b.Bytes), b.Cluster, b.Node,
-		serverVersionText(b.Flavor, b.ServerVersion), kind, encrypted, held, orDash(strings.Join(faults, ","))}
+		serverVersionText(b.Flavor, b.ServerVersion), kind, encrypted, held, orDash(strings.Join(faults, ",")), orDash(strings.Join(kept, ", "))}
 }
 
 func takenText(taken state.Stamp) string { return taken.UTC().Format("2006-01-02 15:04:05 UTC") }

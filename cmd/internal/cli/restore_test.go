@@ -101,7 +101,7 @@ func TestBackupListShowsEachBackup(t *testing.T) {
 	f.save(manual)
 
 	lines := strings.Split(f.run(0, "", "backup", "list"), "\n")
-	for i, want := range []string{"UTC 1h00m 8 B b db2 MySQL 8.4.3 manual tables no -", "UTC 2d02h 8 B a db2 MySQL 8.4.3 scheduled no yes -"} {
+	for i, want := range []string{"UTC 1h00m 8 B b db2 MySQL 8.4.3 manual tables no - -", "UTC 2d02h 8 B a db2 MySQL 8.4.3 scheduled no yes - -"} {
 		if got := strings.Join(strings.Fields(lines[i+1]), " "); !strings.HasSuffix(got, want) {
 			t.Errorf("line %q, want %q", got, want)
 		}
@@ -115,6 +115,23 @@ func TestBackupListShowsEachBackup(t *testing.T) {
 	f.run(1, f.dir+"/unmounted", "backup", "list", "--from", f.dir+"/unmounted")
 	f.run(2, "--s3-endpoint", "backup", "list", "--from", "ftp://127.0.0.1/x")
 	f.run(2, "without a bucket", "backup", "list", "--s3-endpoint", "127.0.0.1")
+}
+
+func TestBackupListSaysWhyABackupIsKept(t *testing.T) {
+	f := newRestoreFixture(t)
+	m := testManifest("first", "a", time.Hour)
+	m.ClusterID = "c1"
+	b := f.save(m)
+	f.must(b.Repository().HoldPeriodic(t.Context(), b.ClusterID, config.Backup{KeepWeekly: 1, KeepMonthly: 12}, time.Now()))
+	taken := b.Taken.UTC()
+	until := time.Date(taken.Year()+1, taken.Month()+1, 1, 0, 0, 0, 0, time.UTC)
+
+	f.run(0, "monthly until "+until.Format(time.DateOnly)+", weekly until ", "backup", "list")
+	var list []listedBackup
+	f.must(json.Unmarshal([]byte(f.run(0, `"kept"`, "backup", "list", "--json")), &list))
+	if got := list[0]; got.Held || len(got.Kept) != 2 || got.Kept[0].Period != "monthly" || !got.Kept[0].Until.Equal(until) {
+		t.Errorf("%+v", got)
+	}
 }
 
 func TestRestoreTakesThisClustersNewestBackup(t *testing.T) {

@@ -27,6 +27,7 @@ const (
 
 	storeKey       = "backup.store"
 	scheduleKey    = "backup.schedule"
+	keepKey        = "backup.keep"
 	archiveKey     = "backup.archive_binlogs"
 	recipientsKey  = "backup.age.recipients"
 	accessKeyIDKey = "backup.s3.access_key_id"
@@ -39,9 +40,15 @@ const (
 var backupTextFlags = []struct{ name, key, usage string }{
 	{"backup-store", storeKey, "`STORE` for the backups of all data nodes: a directory or s3://BUCKET/PREFIX; none turns backups off"},
 	{"backup-schedule", scheduleKey, "when to take a backup, as a `CRON` expression such as \"0 2 * * *\", or none"},
-	{"backup-keep", "backup.keep", "`DURATION` for which scheduled backups are kept, such as 14d (7d in a new cluster)"},
+	{"backup-keep", keepKey, "`DURATION` for which scheduled backups are kept, such as 14d (7d in a new cluster)"},
 	{"backup-s3-endpoint", "backup.s3.endpoint", "`URL` of the S3 server; none means Amazon S3"},
 	{"backup-s3-region", "backup.s3.region", "`REGION` of the bucket; none asks the server"},
+}
+
+// backupCountFlags are like backupTextFlags, for keys whose value is a number.
+var backupCountFlags = []struct{ name, key, usage string }{
+	{"backup-keep-weekly", "backup.keep_weekly", "also keep one backup of each of the last `N` weeks; 0 or none turns that off"},
+	{"backup-keep-monthly", "backup.keep_monthly", "also keep one backup of each of the last `N` months; 0 or none turns that off"},
 }
 
 // backupFlags are the flags of setup that configure the backups of all data nodes. An omitted flag changes nothing.
@@ -54,7 +61,7 @@ type backupFlags struct {
 
 func (b *backupFlags) register(c *cobra.Command) {
 	b.set = c.Flags()
-	for _, flag := range backupTextFlags {
+	for _, flag := range slices.Concat(backupTextFlags, backupCountFlags) {
 		b.set.String(flag.name, "", flag.usage)
 	}
 	b.set.StringVar(&b.credentialsFile, credentialsFlag, "",
@@ -112,6 +119,13 @@ func (b *backupFlags) read(caDir string) (bundle.Backup, error) {
 	if len(problems) > 0 {
 		return saved, inTermsOfFlags(problems[0])
 	}
+	// These spellings keep the nodes' files readable for 0.6.
+	if changes[keepKey] != "" {
+		settings.Keys[keepKey] = quote.YAML(config.FormatKeep(backup.Keep))
+	}
+	if backup.Schedule != "" {
+		settings.Keys[scheduleKey] = quote.YAML(config.PortableSchedule(backup.Schedule))
+	}
 	if !isS3 {
 		forgetS3(&settings)
 	}
@@ -135,6 +149,16 @@ func (b *backupFlags) changedKeys() (keys map[string]string, s3Secret string, er
 			keys[flag.key] = emptyYAML
 		default:
 			keys[flag.key] = quote.YAML(value)
+		}
+	}
+	for _, flag := range backupCountFlags {
+		value := strings.TrimSpace(b.set.Lookup(flag.name).Value.String())
+		switch count, err := strconv.Atoi(value); {
+		case value == "":
+		case err == nil, value == backupOff:
+			keys[flag.key] = strconv.Itoa(count)
+		default:
+			return nil, "", fmt.Errorf("--%s: %q is not a count. Fix: give a whole number without a unit, such as 12", flag.name, value)
 		}
 	}
 	if b.set.Changed("backup-archive") {
@@ -171,7 +195,7 @@ func (b *backupFlags) changedKeys() (keys map[string]string, s3Secret string, er
 func checkStoreFits(store string, isS3 bool, changes map[string]string) error {
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
 		switch value := changes[key]; {
-		case key == storeKey, value == emptyYAML && changes[storeKey] != "", value == "false" && changes[storeKey] != "":
+		case key == storeKey, slices.Contains([]string{emptyYAML, "false", "0"}, value) && changes[storeKey] != "":
 		case store == "":
 			return errors.New("setup has no backup store for this cluster, and does not read the nodes' own settings. Fix: add --backup-store with a directory or s3://BUCKET/PREFIX")
 		case strings.HasPrefix(key, "backup.s3.") && !isS3 && value != emptyYAML:
@@ -197,7 +221,7 @@ func forgetS3(settings *bundle.Backup) {
 // inTermsOfFlags returns a problem of the configuration with setup's flags in place of the keys.
 func inTermsOfFlags(problem config.Problem) error {
 	pairs := []string{recipientsKey, "--backup-recipient", archiveKey, "--backup-archive"}
-	for _, flag := range backupTextFlags {
+	for _, flag := range slices.Concat(backupCountFlags, backupTextFlags) { // backup.keep_weekly must be tried before backup.keep
 		pairs = append(pairs, flag.key, "--"+flag.name)
 	}
 	pairs = append(pairs, "backup.s3", "the --backup-s3 flags")

@@ -88,8 +88,8 @@ func TestSetupRemembersBackupSettings(t *testing.T) {
 	}
 
 	// A change reaches all data nodes, and keeps the settings that it does not name.
-	mustSetup(t, "--renew db1 --backup-archive --backup-keep 14d")
-	want = append(want, "archive_binlogs", "14d")
+	mustSetup(t, "--renew db1 --backup-archive --backup-keep 2w --backup-keep-weekly 5 --backup-keep-monthly 012")
+	want = append(want, "archive_binlogs", "14d", `backup.keep_weekly: "5"`, `backup.keep_monthly: "12"`)
 	requireBackupSettings(t, "db2", want...)
 	mustSetup(t, "--add db3=192.0.2.14")
 	requireBackupSettings(t, "db3", want...)
@@ -103,7 +103,7 @@ func TestSetupRemembersBackupSettings(t *testing.T) {
 	if text, _ := os.ReadFile("db1.bundle"); strings.Contains(string(text), "s3cret") {
 		t.Error("the bundle keeps the secret key of the former store")
 	}
-	mustSetup(t, "--renew --backup-store none")
+	mustSetup(t, "--renew --backup-store none --backup-keep-weekly none")
 }
 
 func TestSetupRefusesBackupSettings(t *testing.T) {
@@ -119,6 +119,9 @@ func TestSetupRefusesBackupSettings(t *testing.T) {
 		"--backup-store none --backup-archive":             "add --backup-store",
 		dir + "--backup-schedule nightly":                  "--backup-schedule: ",
 		dir + "--backup-archive":                           "set --backup-schedule",
+		dir + "--backup-keep 3months":                      "or --backup-keep-monthly",
+		dir + "--backup-keep-weekly 4w":                    "not a count",
+		dir + "--backup-keep-monthly=-1":                   "--backup-keep-monthly: -1 is out of range",
 		dir + "--backup-keep 7":                            "needs a unit",
 		dir + "--backup-recipient AGE-SECRET-KEY-1s3cret":  "this is a private key",
 		dir + "--backup-recipient none," + testRecipient:   "--backup-recipient: ",

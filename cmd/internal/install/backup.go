@@ -48,6 +48,13 @@ func (p *planner) adoptBackup(ctx context.Context) error {
 	return nil
 }
 
+// newBackupKeys maps the keys that 0.6 rejects to the flags of setup that set them.
+var newBackupKeys = map[string]string{
+	"backup.age.allow_plaintext": "--backup-recipient",
+	"backup.keep_weekly":         "--backup-keep-weekly",
+	"backup.keep_monthly":        "--backup-keep-monthly",
+}
+
 // adoptBackupKey sets one key to value, a line of YAML, unless the configuration already means that.
 func (p *planner) adoptBackupKey(ctx context.Context, key, value string) error {
 	var current, wanted any
@@ -57,13 +64,13 @@ func (p *planner) adoptBackupKey(ctx context.Context, key, value string) error {
 	if err := getKey(p.configText, key, &current); err != nil {
 		return err
 	}
-	isOff := slices.Contains([]string{`""`, "[]", "false"}, value) // the default of every key that can be turned off
+	isOff := slices.Contains([]string{`""`, "[]", "false", "0"}, value) // the default of every key that can be turned off
 	if reflect.DeepEqual(current, wanted) || current == nil && isOff {
 		return nil
 	}
 
-	if key == "backup.age.allow_plaintext" { // the only one of these keys that older releases reject
-		if err := p.refuseOlderPackage(ctx, "--backup-recipient", "backup settings"); err != nil {
+	if flag, isNew := newBackupKeys[key]; isNew {
+		if err := p.refuseOlderPackage(ctx, flag, "backup settings"); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package install
 import (
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -62,6 +63,17 @@ func TestInstallAdoptsBackupSettings(t *testing.T) {
 		}
 		if _, again := h.applyBackup(s3Settings(1)); again.restartSidecar {
 			t.Errorf("a repeated installation restarts the sidecar: %v", again.Changes)
+		}
+	}
+}
+
+func TestInstallAdoptsBackupCounts(t *testing.T) {
+	h := newWebhookHost(t, "db1")
+	for revision, months := range []int{12, 0} {
+		settings := s3Settings(revision + 1)
+		settings.Keys["backup.keep_weekly"], settings.Keys["backup.keep_monthly"] = "0", strconv.Itoa(months)
+		if got, _ := h.applyBackup(settings); got.KeepMonthly != months || strings.Contains(h.read(bundle.ConfigFile), "keep_weekly") {
+			t.Errorf("%+v from\n%s", got, h.read(bundle.ConfigFile))
 		}
 	}
 }

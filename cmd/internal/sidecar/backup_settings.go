@@ -33,6 +33,7 @@ func backupSettingsOf(cfg config.Backup) state.BackupSettings {
 	settings.Store = shortDigest(path.Clean(cfg.Store))
 	settings.Schedule = shortDigest(strings.Fields(cfg.Schedule)...)
 	settings.Recipients = shortDigest(slices.Compact(recipients)...)
+	settings.Weekly, settings.Monthly = cfg.KeepWeekly, cfg.KeepMonthly
 	settings.Archive = cfg.ArchiveBinlogs
 	if _, _, isS3 := cfg.Bucket(); isS3 {
 		settings.Endpoint = shortDigest(strings.ToLower(strings.TrimSuffix(cfg.S3.Endpoint, "/")))

@@ -36,6 +36,8 @@ func TestBackupSettingsAreCompared(t *testing.T) {
 		"another server":           {full, func(b *config.Backup) { b.S3.Endpoint = "https://127.0.0.1" }, "backup.s3.endpoint", true},
 		"no schedule":              {dir, func(b *config.Backup) { b.Schedule = "" }, "backup.schedule", true},
 		"a shorter window":         {dir, func(b *config.Backup) { b.Keep = 36 * time.Hour }, "backup.keep differs (7d on db1, db2; 36h on db3)", true},
+		"more weeks":               {dir, func(b *config.Backup) { b.KeepWeekly = 4 }, "backup.keep_weekly differs (0 on db1, db2; 4 on db3)", false},
+		"more months":              {dir, func(b *config.Backup) { b.KeepMonthly = 6 }, "backup.keep_monthly differs (0 on db1, db2; 6 on db3)", false},
 		"no recipients":            {full, func(b *config.Backup) { b.Age.Recipients = nil }, "backup.age.recipients", true},
 		"fewer recipients":         {full, func(b *config.Backup) { b.Age.Recipients = []string{"age1a"} }, "backup.age.recipients", true},
 		"no archive":               {full, func(b *config.Backup) { b.ArchiveBinlogs = false }, "backup.archive_binlogs differs (true on db1, db2; false on db3)", true},

@@ -25,6 +25,7 @@ const (
 	storeListInterval = 5 * time.Minute
 	storeListTimeout  = 2 * time.Minute
 	expireTimeout     = 30 * time.Minute
+	holdRetryInterval = time.Hour
 	storeTick         = 5 * time.Second
 )
 
@@ -35,10 +36,12 @@ type backupStoreState struct {
 	wake      chan struct{}
 
 	// The rest is used only by maintainBackupStore.
-	sentDrifts []model.Drift
-	listedAt   time.Time
-	listedFor  listingSubject
-	seen       string // the last backup that Raft named as the newest, and that a listing had
+	sentDrifts    []model.Drift
+	heldFor       string // the newest backup when holdPeriodicBackups last ran
+	holdNotBefore time.Time
+	listedAt      time.Time
+	listedFor     listingSubject
+	seen          string // the last backup that Raft named as the newest, and that a listing had
 }
 
 // wakeUp ends the current or the next wait of maintainBackupStore.
@@ -93,6 +96,7 @@ func (s *Sidecar) maintainBackupStore(ctx context.Context) error {
 			}
 		}
 
+		s.holdPeriodicBackups(ctx, cfg, cluster)
 		if cfg.Store != "" && own.expiryDue.Swap(false) {
 			err := s.expireBackups(ctx, cfg)
 			own.expiryErr.Store(&err)
@@ -120,6 +124,28 @@ func (s *Sidecar) reportDrift(ctx context.Context, cluster model.ConsensusState,
 	return err
 }
 
+// holdPeriodicBackups marks the weekly and monthly backups after each backup of any node. The node that takes and expires
+// the backups may lack the settings, or run 0.6.
+func (s *Sidecar) holdPeriodicBackups(ctx context.Context, cfg config.Backup, cluster model.ConsensusState) {
+	own, newest := &s.backupStore, cluster.Backups.NewestID()
+	if cfg.Store == "" || cfg.KeepWeekly+cfg.KeepMonthly == 0 || newest == own.heldFor || time.Now().Before(own.holdNotBefore) {
+		return
+	}
+	limited, cancel := context.WithTimeout(ctx, expireTimeout)
+	defer cancel()
+
+	repo, err := backup.Open(cfg)
+	if err == nil {
+		err = repo.HoldPeriodic(limited, cluster.ClusterID, cfg, time.Now())
+	}
+	if err == nil {
+		own.heldFor = newest
+	} else if ctx.Err() == nil {
+		own.holdNotBefore = time.Now().Add(holdRetryInterval)
+		s.opts.Logger.Warn("cannot mark the weekly and monthly backups in the store", "error", err)
+	}
+}
+
 func (s *Sidecar) expireBackups(ctx context.Context, cfg config.Backup) error {
 	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
 	defer cancel()
@@ -132,6 +158,9 @@ func (s *Sidecar) expireBackups(ctx context.Context, cfg config.Backup) error {
 		return err
 	}
 	clusterID := s.raft.State().ClusterID
+	if err := repo.HoldPeriodic(ctx, clusterID, cfg, time.Now()); err != nil {
+		return err
+	}
 	deleted, err := repo.Expire(ctx, clusterID, cfg.Keep, time.Now())
 	if len(deleted) > 0 {
 		s.opts.Logger.Info("deleted expired backups", "ids", deleted)

@@ -62,6 +62,38 @@ func scheduledBackup(t *testing.T, engine string) {
 	}
 }
 
+// TestWeeklyBackupOutlastsExpiryByRelease06 gives backup.keep_weekly only to the primary, which takes no backups. A replica
+// that runs 0.6 takes them, and expires the old ones.
+func TestWeeklyBackupOutlastsExpiryByRelease06(t *testing.T) {
+	c := upWithStore(t, lab.Options{Engine: "mariadb", Binary: buildRelease(t, "2d0ee6f2")}, t.TempDir(), nil)
+	db1, db2 := c.Node(1), c.Node(2)
+	requireResult(t, db2, 0, nil, "backup", "--follow")
+	repo, err := backup.Open(config.Backup{Store: c.store})
+	must(t, err)
+	manual, err := repo.List(t.Context())
+	must(t, err)
+	plantOldBackups(t, repo, "own", manual[0].ClusterID)
+
+	await := func(what string, done func(list string) bool) {
+		t.Helper()
+		must(t, lab.WaitFor(t.Context(), 3*time.Minute, what, func(ctx context.Context) (bool, string) {
+			list, said, code, err := db1.RunResilverOutput(ctx, "backup", "list")
+			return err == nil && code == 0 && done(list), list + said
+		}))
+	}
+	must(t, db1.SetConfig(map[string]string{"backup.keep_weekly": "3"}))
+	restartWithBinary(t, db1, binary)
+	await("two backups to be marked", func(list string) bool { return strings.Count(list, "weekly until") == 2 })
+
+	at := time.Now().UTC().Add(time.Minute + 10*time.Second)
+	must(t, db2.SetConfig(map[string]string{"backup.schedule": fmt.Sprintf("'%d %d * * *'", at.Minute(), at.Hour())}))
+	restartWithFailpoint(t, db2, "")
+	await("the unmarked backup to expire, and the new one to be marked", func(list string) bool {
+		return !strings.Contains(list, "own-30d") && strings.Count(list, "weekly until") == 3
+	})
+	requireOutput(t, db1, "own-20d", "backup", "list")
+}
+
 // awaitBackupStatus waits until the status of every running sidecar satisfies ok.
 func awaitBackupStatus(t *testing.T, c *lab.Cluster, what string, ok func(*admin.BackupStatus) bool) {
 	t.Helper()
