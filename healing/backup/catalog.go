@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"resilver/watchdog/gtidset"
@@ -15,6 +14,8 @@ import (
 type Catalog struct {
 	Backups []*Backup // newest first
 	Chains  []Chain   // oldest first
+	// Unreadable says which backups and timelines are left out because they cannot be read.
+	Unreadable []error
 }
 
 // Chain says which backups a timeline continues from, and where its last unbroken run of segments begins.
@@ -24,20 +25,21 @@ type Chain struct {
 	first    Segment   // the oldest after which none is missing or known to be bad
 	hole     error     // what is wrong with the segment before first; nil if that has only expired
 	until    state.Stamp
+	missing  []int // the segments that lack an object, in ascending order
 }
 
 // Catalog reads the catalog of one cluster, or of all if clusterID is empty.
 func (r *Repository) Catalog(ctx context.Context, clusterID string) (c Catalog, _ error) {
-	listed, err := r.readStore(ctx)
+	listed, err := r.readStore(ctx, clusterID)
 	if err != nil {
 		return c, err
 	}
 
 	c.Backups = slices.DeleteFunc(listed.backups, func(b *Backup) bool { return clusterID != "" && b.ClusterID != clusterID })
+	for _, u := range slices.Concat(listed.unreadableBackups, listed.unreadable) {
+		c.Unreadable = append(c.Unreadable, u.err)
+	}
 	for _, t := range listed.timelines {
-		if clusterID != "" && t.ClusterID != clusterID {
-			continue
-		}
 		chain, err := t.chain(ctx)
 		if err != nil {
 			return c, err
@@ -58,7 +60,10 @@ func (t *Timeline) Window(ctx context.Context, evidence model.BackupEvidence) (W
 
 func (t *Timeline) chain(ctx context.Context) (c Chain, err error) {
 	c = Chain{timeline: t, until: t.end()}
-	if c.first, c.hole, err = t.firstGapless(ctx); err == nil {
+	if c.missing, err = t.missingSegments(ctx); err != nil {
+		return c, err
+	}
+	if c.first, c.hole, err = t.firstGapless(ctx, c.missing); err == nil {
 		c.bases, err = t.bases(ctx)
 	}
 	return c, err
@@ -78,10 +83,10 @@ func (t *Timeline) bases(ctx context.Context) (bases []*Backup, _ error) {
 
 // firstGapless returns the oldest segment after which none is missing or known to be bad, and what is wrong with the one
 // before it. hole is nil if that has only expired.
-func (t *Timeline) firstGapless(ctx context.Context) (first Segment, hole, err error) {
+func (t *Timeline) firstGapless(ctx context.Context, missing []int) (first Segment, hole, err error) {
 	number := t.first
-	if len(t.missing) > 0 {
-		number = t.missing[len(t.missing)-1] + 1
+	if len(missing) > 0 {
+		number = missing[len(missing)-1] + 1
 		hole = t.missingError(number - 1)
 	}
 	for _, f := range t.findings {
@@ -91,7 +96,7 @@ func (t *Timeline) firstGapless(ctx context.Context) (first Segment, hole, err e
 	}
 
 	for ; number <= t.Last.Number; number++ {
-		if first, err = t.Segment(ctx, number); !errors.Is(err, ErrDamaged) {
+		if first, err = t.Segment(ctx, number); !isUnusable(err) {
 			return first, hole, err
 		}
 		hole = err
@@ -101,11 +106,23 @@ func (t *Timeline) firstGapless(ctx context.Context) (first Segment, hole, err e
 
 // continuesFrom reports whether one of [Timeline.Backups] is a point in the timeline. On MariaDB its GTIDs may only seem
 // so. Damage is left for the restore to report.
-func (t *Timeline) continuesFrom(ctx context.Context, b *Backup) (bool, error) {
+func (t *Timeline) continuesFrom(ctx context.Context, b *Backup) (continues bool, err error) {
+	type continuesKey struct{ timeline, backup string }
+	key, isCertain := continuesKey{t.dir(), b.dir}, true
+	if continues, found := recall[bool](t.repo.memory, key); found {
+		return continues, nil
+	}
+	defer func() {
+		if err == nil && isCertain { // later segments cannot change it
+			t.repo.memory.note(key, continues)
+		}
+	}()
+
 	executed, _ := b.executed()
 	holdsAt := func(isAtOrAfter, holds func(Segment) bool) (bool, error) {
 		s, err := t.firstSegmentWith(ctx, isAtOrAfter)
-		if errors.Is(err, ErrDamaged) {
+		if isUnusable(err) {
+			isCertain = false
 			return true, nil
 		}
 		return err == nil && holds(s), err

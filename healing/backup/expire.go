@@ -33,11 +33,12 @@ func (r *Repository) Expire(ctx context.Context, clusterID string, keep time.Dur
 		return nil, fmt.Errorf("no backup expires, because backup.keep is %s", keep)
 	}
 
-	dirs, err := r.listDirs(ctx, "")
+	listed, err := r.listDirs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	backups, err := r.loadAll(ctx, dirs)
+	dirs := listed.backups
+	backups, _, err := r.loadAll(ctx, dirs)
 	if err != nil {
 		return nil, err
 	}

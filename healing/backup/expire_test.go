@@ -214,7 +214,7 @@ func atEachStep(t *testing.T, test func(t *testing.T, h *history, hooked func(ho
 		synctest.Test(t, func(t *testing.T) {
 			h := newHistory(t, "8d 9d 10d")
 			test(t, h, func(hook func(int) error) *Repository {
-				return &Repository{store: &hookedStore{Store: h.store, before: func(count int) error {
+				return &Repository{memory: &memory{}, store: &hookedStore{Store: h.store, before: func(count int) error {
 					reached = reached || count == step
 					return hook(count - step)
 				}}}

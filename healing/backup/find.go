@@ -1,13 +1,10 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"path/filepath"
@@ -16,6 +13,7 @@ import (
 
 	"resilver/config"
 	"resilver/healing/backup/store"
+	"resilver/watchdog/model"
 	"resilver/watchdog/sys/stall"
 )
 
@@ -26,7 +24,6 @@ var (
 	ErrDamaged = errors.New("the backup is damaged")
 
 	errUnknownVersion = errors.New("this release cannot read the backup's format")
-	errUnparsable     = errors.New("not the expected JSON")
 )
 
 type notFoundError struct{}
@@ -40,11 +37,13 @@ type Backup struct {
 	repo *Repository
 	dir  string // its directory in the store: the ID, unless an operator has renamed or copied it
 
-	findings []finding
+	findings        []finding
+	isCold          bool       // its archive is in cold storage
+	newerUnreadable unreadable // the newest backup after it whose manifest the store refuses to deliver
 }
 
 // Location returns the backup's directory, such as /mnt/backups/ID or s3://bucket/prefix/ID.
-func (b *Backup) Location() string { return strings.TrimSuffix(b.repo.String(), "/") + "/" + b.dir }
+func (b *Backup) Location() string { return b.repo.location(b.dir) }
 
 // Repository returns the store or directory that holds the backup.
 func (b *Backup) Repository() *Repository { return b.repo }
@@ -140,67 +139,59 @@ func configured(cfg config.Backup) (repos []*Repository, err error) {
 }
 
 // List returns the backups of all clusters in the store, newest first. It leaves out those whose manifest it cannot
-// parse, and those whose archive is missing or has the wrong size.
+// read or parse, and those whose archive is missing or has the wrong size.
 func (r *Repository) List(ctx context.Context) ([]*Backup, error) {
-	dirs, err := r.listDirs(ctx, "")
+	dirs, err := r.listDirs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return r.listIn(ctx, dirs)
+	backups, _, err := r.listIn(ctx, dirs.backups)
+	return backups, err
 }
 
 // listIn is like [Repository.List], for directories that have already been listed.
-func (r *Repository) listIn(ctx context.Context, dirs map[string]contents) ([]*Backup, error) {
-	backups, err := r.loadAll(ctx, dirs)
-	return slices.DeleteFunc(backups, func(b *Backup) bool { return b.checkSize(dirs[b.dir]) != nil }), err
+func (r *Repository) listIn(ctx context.Context, dirs map[string]contents) ([]*Backup, []unreadable, error) {
+	backups, refused, err := r.loadAll(ctx, dirs)
+	return slices.DeleteFunc(backups, func(b *Backup) bool { return b.checkSize(dirs[b.dir]) != nil }), refused, err
 }
 
-// contents maps the names of the objects in a backup's directory to their sizes.
-type contents map[string]int64
-
-func (c contents) has(name string) bool {
-	_, found := c[name]
-	return found
+// unreadable is a directory of the store that is left out of a listing.
+type unreadable struct {
+	dir string
+	err error
 }
 
-// listDirs returns the contents of the store's directories that begin with prefix.
-func (r *Repository) listDirs(ctx context.Context, prefix string) (map[string]contents, error) {
-	objects, err := r.store.List(ctx, store.Range{Prefix: prefix})
-	dirs := map[string]contents{}
-	for _, object := range objects {
-		if dir, name, nested := strings.Cut(object.Name, "/"); nested {
-			if dirs[dir] == nil {
-				dirs[dir] = contents{}
+// loadAll returns the backups in dirs whose manifests are valid, newest first, and those whose manifests the store refuses
+// to deliver. If it refuses all, that is no fault of single objects, and so an error.
+func (r *Repository) loadAll(ctx context.Context, dirs map[string]contents) (backups []*Backup, refused []unreadable, _ error) {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(dirs)), func(dir string) bool { return !dirs[dir].has(manifestName) })
+	var denied error
+	for i, read := range readEach(names, func(dir string) (*Backup, error) { return r.loadListed(ctx, dir, dirs[dir]) }) {
+		switch err := read.err; {
+		case err == nil:
+			backups = append(backups, read.value)
+		case errors.Is(err, fs.ErrPermission):
+			refused = append(refused, unreadable{names[i], err})
+			if !dirs[names[i]][manifestName].IsCold {
+				denied = err
 			}
-			dirs[dir][name] = object.Size
+		case !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrDamaged) && !errors.Is(err, errUnknownVersion):
+			return nil, nil, err
 		}
 	}
-	return dirs, err
-}
+	if len(backups) == 0 && denied != nil {
+		return nil, nil, denied
+	}
 
-func (r *Repository) listDir(ctx context.Context, dir string) (contents, error) {
-	dirs, err := r.listDirs(ctx, dir+"/")
-	return dirs[dir], err
-}
-
-// loadAll returns the backups in dirs whose manifests are valid, newest first.
-func (r *Repository) loadAll(ctx context.Context, dirs map[string]contents) (backups []*Backup, _ error) {
-	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
-		if !dirs[dir].has(manifestName) {
-			continue
-		}
-		switch b, err := r.load(ctx, dir); {
-		case err == nil:
-			if b.findings, err = r.readFindings(ctx, dir, dirs[dir]); err != nil {
-				return nil, err
+	for _, b := range backups {
+		for _, u := range refused {
+			if began, isID := model.TimeOfID(u.dir); isID && began.After(b.Taken.Time) {
+				b.newerUnreadable = u
 			}
-			backups = append(backups, b)
-		case !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrDamaged) && !errors.Is(err, errUnknownVersion):
-			return nil, err
 		}
 	}
 	sortNewestFirst(backups)
-	return backups, nil
+	return backups, refused, nil
 }
 
 func sortNewestFirst(backups []*Backup) {
@@ -215,15 +206,37 @@ func (r *Repository) find(ctx context.Context, dir string) (*Backup, error) {
 	}
 	objects, err := r.listDir(ctx, dir)
 	if err == nil {
-		b.findings, err = r.readFindings(ctx, dir, objects)
+		err = b.inspect(ctx, objects)
 	}
 	return b, err
 }
 
-// load reads and checks the manifest in dir.
+// loadListed is like find, for a directory that has been listed.
+func (r *Repository) loadListed(ctx context.Context, dir string, objects contents) (*Backup, error) {
+	m, err := readOnce(r.memory, objects[manifestName], func() (Manifest, error) { return r.readOuterManifest(ctx, dir, false) })
+	b, err := r.backupOf(dir, m, err)
+	if err == nil {
+		err = b.inspect(ctx, objects)
+	}
+	return b, err
+}
+
+// inspect notes what the objects in the backup's directory say against it.
+func (b *Backup) inspect(ctx context.Context, objects contents) (err error) {
+	b.isCold = b.Archive != nil && objects[b.Archive.Name].IsCold
+	b.findings, err = b.repo.readFindings(ctx, objects)
+	return err
+}
+
+// load reads and checks the manifest in dir, without its list of files.
 func (r *Repository) load(ctx context.Context, dir string) (*Backup, error) {
-	b := &Backup{repo: r, dir: dir}
-	err := r.readJSON(ctx, dir+"/"+manifestName, maxManifestBytes, &b.Manifest)
+	m, err := r.readOuterManifest(ctx, dir, false)
+	return r.backupOf(dir, m, err)
+}
+
+// backupOf checks the outcome of reading the manifest in dir.
+func (r *Repository) backupOf(dir string, m Manifest, err error) (*Backup, error) {
+	b := &Backup{Manifest: m, repo: r, dir: dir}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("%w: %s has no %s", ErrNotFound, b.Location(), manifestName)
@@ -250,37 +263,10 @@ func (b *Backup) checkSize(objects contents) error {
 		return nil
 	case !objects.has(b.Archive.Name):
 		return damaged("%s is missing", b.Archive.Name)
-	case objects[b.Archive.Name] != b.Archive.Bytes:
-		return damaged("%s has %d bytes instead of %d", b.Archive.Name, objects[b.Archive.Name], b.Archive.Bytes)
+	case objects[b.Archive.Name].Size != b.Archive.Bytes:
+		return damaged("%s has %d bytes instead of %d", b.Archive.Name, objects[b.Archive.Name].Size, b.Archive.Bytes)
 	}
 	return nil
-}
-
-// readJSON decodes the object name into value. The error is errUnparsable if the object was read but is not valid.
-func (r *Repository) readJSON(ctx context.Context, name string, maxBytes int64, value any) error {
-	object, err := r.store.Open(ctx, name)
-	if err != nil {
-		return err
-	}
-	defer object.Close()
-
-	data, err := io.ReadAll(io.LimitReader(object, maxBytes))
-	if err != nil {
-		return err
-	}
-	if err := json.Unmarshal(data, value); err != nil {
-		return fmt.Errorf("%w: %w", errUnparsable, err)
-	}
-	return nil
-}
-
-// createJSON stores value as the new object name.
-func (r *Repository) createJSON(ctx context.Context, name string, value any) error {
-	data, err := json.MarshalIndent(value, "", "  ")
-	if err != nil {
-		return err
-	}
-	return r.store.Create(ctx, name, bytes.NewReader(append(data, '\n')), int64(len(data))+1)
 }
 
 // resolve returns path without symbolic links. Its mount may hang.

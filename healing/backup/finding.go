@@ -95,7 +95,7 @@ func RecordDrift(ctx context.Context, backups []*Backup, evidence model.BackupEv
 func RecordDamage(ctx context.Context, b *Backup, cause error) error {
 	const summary = "a restore found it damaged"
 	switch damage, inArchive := errors.AsType[archiveDamage](cause); {
-	case inArchive && damage.timeline != nil && !slices.Contains(damage.timeline.missing, damage.segment):
+	case inArchive && damage.timeline != nil && !damage.isMissing:
 		return damage.timeline.condemn(ctx, damage.segment, model.FaultDamaged, summary, "")
 	case !inArchive && errors.Is(cause, ErrDamaged) && b != nil && b.Archive != nil:
 		return b.condemn(ctx, model.FaultDamaged, summary, "")
@@ -150,16 +150,19 @@ func (r *Repository) unseal(sealed []byte) string {
 	return "the details are encrypted with age"
 }
 
-// readFindings returns the findings among the objects of dir, sorted by name. One that cannot be parsed still counts.
-func (r *Repository) readFindings(ctx context.Context, dir string, objects contents) (findings []finding, _ error) {
+// readFindings returns the findings among the objects of a directory, sorted by name. One that cannot be read still counts.
+func (r *Repository) readFindings(ctx context.Context, objects contents) (findings []finding, _ error) {
 	names := slices.DeleteFunc(slices.Collect(maps.Keys(objects)), func(name string) bool { return !strings.HasPrefix(name, findingPrefix) })
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		var f finding
-		switch err := r.readJSON(ctx, dir+"/"+name, maxMarkerBytes, &f); {
+		f, err := readOnce(r.memory, objects[name], func() (f finding, _ error) {
+			err := r.readJSON(ctx, objects[name].Name, maxMarkerBytes, &f)
+			return f, err
+		})
+		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
-		case errors.Is(err, errUnparsable), err == nil && f.Summary == "":
-			f = finding{Kind: model.FaultTestFailed, Summary: "something was found against it, but " + name + " is damaged"}
+		case errors.Is(err, errUnparsable), errors.Is(err, fs.ErrPermission), err == nil && f.Summary == "":
+			f = finding{Kind: model.FaultTestFailed, Summary: "something was found against it, but " + name + " cannot be read"}
 			// In a timeline, the name ends with the segment's number.
 			f.Segment, _ = strconv.Atoi(strings.TrimSuffix(name[strings.LastIndex(name, "-")+1:], ".json"))
 		case err != nil:

@@ -103,7 +103,7 @@ func (b *Backup) confirmHold(ctx context.Context) error {
 
 // hasLiveMarker reports whether dir has a live marker with this prefix.
 func (r *Repository) hasLiveMarker(ctx context.Context, dir, prefix string, now time.Time) (bool, error) {
-	objects, err := r.listDir(ctx, dir)
+	objects, err := r.listPrefix(ctx, dir, prefix)
 	if err != nil {
 		return false, err
 	}

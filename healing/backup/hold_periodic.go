@@ -55,11 +55,11 @@ func (r *Repository) HoldPeriodic(ctx context.Context, clusterID string, cfg con
 	if clusterID == "" || cfg.KeepWeekly <= 0 && cfg.KeepMonthly <= 0 {
 		return nil
 	}
-	dirs, err := r.listDirs(ctx, "")
+	dirs, err := r.listDirs(ctx)
 	if err != nil {
 		return err
 	}
-	backups, err := r.loadAll(ctx, dirs)
+	backups, _, err := r.loadAll(ctx, dirs.backups)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (r *Repository) HoldPeriodic(ctx context.Context, clusterID string, cfg con
 		for _, b := range slices.Backward(backups) {
 			if p.count(cfg) > 0 && b.mayExpire(clusterID, now) {
 				end := p.start(b.Taken.In(zone), 1+p.count(cfg))
-				byEnd[end] = append(byEnd[end], candidate{b.Judge(model.BackupEvidence{}), dirs[b.dir]})
+				byEnd[end] = append(byEnd[end], candidate{b.Judge(model.BackupEvidence{}), dirs.backups[b.dir]})
 			}
 		}
 		for _, end := range slices.SortedFunc(maps.Keys(byEnd), time.Time.Compare) {

@@ -178,7 +178,7 @@ func TestCrashWhileAHoldMoves(t *testing.T) {
 		must(t, c.HoldPeriodic(t.Context(), "c1", cfg, now))
 		must(t, c.backups["2027-01-01"].condemn(t.Context(), model.FaultDrift, "found by a test", ""))
 
-		crashing := &Repository{store: &hookedStore{Store: c.store, before: func(count int) error { return crashed(count - step) }}}
+		crashing := &Repository{memory: &memory{}, store: &hookedStore{Store: c.store, before: func(count int) error { return crashed(count - step) }}}
 		done = crashing.HoldPeriodic(t.Context(), "c1", cfg, now) == nil
 		c.maintain("2027-03-02", config.Backup{})
 		if left := listed(t, c.Repository); !strings.Contains(left, "2027-01-") {

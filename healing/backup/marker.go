@@ -45,7 +45,7 @@ func (r *Repository) createMarker(ctx context.Context, dir, prefix string, m mar
 }
 
 // readMarkers returns the markers among objects that have one of the prefixes, by their object names. One that cannot
-// be parsed or has just been replaced is returned as the zero marker, which is live and belongs to no cluster.
+// be read or has just been replaced is returned as the zero marker, which is live and belongs to no cluster.
 func (r *Repository) readMarkers(ctx context.Context, dir string, objects contents, prefixes ...string) (map[string]marker, error) {
 	markers := map[string]marker{}
 	for name := range objects {
@@ -55,7 +55,7 @@ func (r *Repository) readMarkers(ctx context.Context, dir string, objects conten
 			}
 			var m marker
 			err := r.readJSON(ctx, dir+"/"+name, maxMarkerBytes, &m)
-			if errors.Is(err, errUnparsable) || errors.Is(err, fs.ErrNotExist) {
+			if errors.Is(err, errUnparsable) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 				m = marker{}
 			} else if err != nil {
 				return nil, err

@@ -47,45 +47,49 @@ func (r *Repository) CheckStoreAllowsPlaintext(ctx context.Context, node, cluste
 	if !r.mayLeak() {
 		return nil
 	}
-	dirs, err := r.listDirs(ctx, "")
+	dirs, err := r.listDirs(ctx)
 	if err != nil {
 		return err
 	}
 	return r.checkPlaintextIn(ctx, dirs, node, clusterID)
 }
 
-// checkPlaintextIn is like [Repository.CheckStoreAllowsPlaintext], for directories that have already been listed. It
-// reads nothing from a store without encrypted backups.
-func (r *Repository) checkPlaintextIn(ctx context.Context, dirs map[string]contents, node, clusterID string) error {
+// checkPlaintextIn is like [Repository.CheckStoreAllowsPlaintext], for directories that have already been listed.
+func (r *Repository) checkPlaintextIn(ctx context.Context, dirs storeDirs, node, clusterID string) error {
 	if !r.mayLeak() {
 		return nil
 	}
 
-	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
-		if isTimelineOf(dir, clusterID) && dirs[dir].hasEncryptedSegment() {
-			return &PlaintextError{Node: node, Evidence: r.String() + " has encrypted binary logs of this cluster"}
-		}
-		if !dirs[dir].has(encryptedName) || !dirs[dir].has(manifestName) {
+	for _, dir := range slices.Sorted(maps.Keys(dirs.backups)) {
+		objects := dirs.backups[dir]
+		if !objects.has(encryptedName) || !objects.has(manifestName) {
 			continue
 		}
-
-		var owner struct {
-			ClusterID string `json:"cluster_id"`
-		}
-		switch err := r.readJSON(ctx, dir+"/"+manifestName, maxManifestBytes, &owner); {
-		case errors.Is(err, errUnparsable), errors.Is(err, fs.ErrNotExist):
+		switch m, err := readOnce(r.memory, objects[manifestName], func() (Manifest, error) { return r.readOuterManifest(ctx, dir, false) }); {
+		case errors.Is(err, errUnparsable), errors.Is(err, fs.ErrNotExist), objects[manifestName].IsCold && errors.Is(err, fs.ErrPermission):
+		case errors.Is(err, fs.ErrPermission):
+			return &PlaintextError{Node: node, Evidence: r.location(dir) + " is an encrypted backup that cannot be read and may be this cluster's"}
 		case err != nil:
 			return err
-		case owner.ClusterID == clusterID:
+		case m.ClusterID == clusterID:
 			return &PlaintextError{Node: node, Evidence: r.String() + " has encrypted backups of this cluster"}
 		}
 	}
-	return nil
-}
 
-func isTimelineOf(dir, clusterID string) bool {
-	number, found := strings.CutPrefix(dir, timelinePrefix+clusterID+"-")
-	return found && strings.Trim(number, "0123456789") == ""
+	for _, dir := range dirs.timelines {
+		if parseTimelineDir(dir).ClusterID != clusterID {
+			continue
+		}
+		// Encrypted segments between plain ones mean that an operator has already turned encryption off.
+		ends, err := r.listEnds(ctx, dir)
+		if err != nil {
+			return err
+		}
+		if ends.head.hasEncryptedSegment() || ends.tail.hasEncryptedSegment() {
+			return &PlaintextError{Node: node, Evidence: r.String() + " has encrypted binary logs of this cluster"}
+		}
+	}
+	return nil
 }
 
 func (c contents) hasEncryptedSegment() bool {

@@ -76,7 +76,10 @@ type replaySource struct {
 func (r *replaySource) Next(ctx context.Context, w io.Writer) (binlog.Piece, error) {
 	for r.next <= r.lastNeeded() {
 		piece, err := r.copySegment(ctx, w)
-		r.next++
+		if err == nil && r.previous.Transactions == 0 {
+			r.next, err = r.Timeline.idleAround(ctx, *r.previous, 1)
+		}
+		r.next = min(r.next, r.lastNeeded()) + 1
 		if err == nil && r.progress != nil {
 			r.progress(int64(r.next-r.firstSegment), int64(r.Segments()))
 		}

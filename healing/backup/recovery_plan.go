@@ -39,7 +39,7 @@ type RecoveryRequest struct {
 // reads the segment with the target, and so needs the age identity. The error is [ErrUnreachable], [ErrDamaged] or
 // [ErrIdentity] if the store is not at fault.
 func (r *Repository) PlanRecovery(ctx context.Context, req RecoveryRequest) (*Recovery, error) {
-	listed, err := r.readStore(ctx)
+	listed, err := r.readStore(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -109,24 +109,30 @@ func withoutReplay(b Judged) *Recovery {
 // bestRecovery returns the plan that reaches a point of the timeline with the least risk, and among equals from the newest
 // backup.
 func (t *Timeline) bestRecovery(ctx context.Context, point Point, req RecoveryRequest) (best *Recovery, failure error) {
-	bases, err := t.bases(ctx)
-	if err != nil {
-		return nil, err
-	}
-	bases = slices.DeleteFunc(bases, func(b *Backup) bool {
+	candidates := slices.DeleteFunc(t.Backups(), func(b *Backup) bool {
 		executed, _ := b.executed()
 		return !point.Executed.Reaches(executed)
 	})
-	if len(bases) == 0 {
-		return nil, fmt.Errorf("%w: no backup precedes it in its timeline; %s", ErrUnreachable, describeWindows(ctx, t.siblings))
-	}
-	slices.Reverse(bases)
+	slices.Reverse(candidates)
 
-	restorable := Judge(Catalog{Backups: bases}, req.Evidence)
-	for _, b := range restorable.Backups {
-		if req.Backup != "" && b.ID != req.Backup {
+	var restorable Restorable // the candidates so far from which the timeline continues
+	for _, candidate := range candidates {
+		isWanted := req.Backup == "" || candidate.ID == req.Backup
+		if !isWanted && len(restorable.Backups) > 0 {
 			continue
 		}
+		continues, err := t.continuesFrom(ctx, candidate)
+		if err != nil {
+			return nil, err
+		}
+		b := candidate.Judge(req.Evidence)
+		if continues {
+			restorable.Backups = append(restorable.Backups, b)
+		}
+		if !continues || !isWanted {
+			continue
+		}
+
 		rec := &Recovery{Backup: b, Timeline: t, Point: point}
 		if err := rec.findSegments(ctx); errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDamaged) {
 			failure = err
@@ -142,6 +148,9 @@ func (t *Timeline) bestRecovery(ctx context.Context, point Point, req RecoveryRe
 		}
 	}
 
+	if len(restorable.Backups) == 0 {
+		return nil, fmt.Errorf("%w: no backup precedes it in its timeline; %s", ErrUnreachable, describeWindows(ctx, t.siblings()))
+	}
 	if best != nil {
 		if passedOver := restorable.PassedOver(best.Backup); passedOver != "" && req.Backup == "" {
 			best.Warnings = append(best.Warnings, passedOver)
@@ -149,7 +158,7 @@ func (t *Timeline) bestRecovery(ctx context.Context, point Point, req RecoveryRe
 		return best, nil
 	}
 	return nil, cmp.Or(failure, fmt.Errorf("%w: backup %s already has later transactions, or ones that the archive lacks; use backup %s",
-		ErrUnreachable, req.Backup, bases[0].ID))
+		ErrUnreachable, req.Backup, restorable.Backups[0].ID))
 }
 
 // risk ranks plans. Each item outweighs all later ones together. A plan that is expected to fail remains the last resort,
@@ -176,10 +185,10 @@ func (rec *Recovery) findSegments(ctx context.Context) (err error) {
 		rec.firstSegment = rec.lastSegment.Number + 1
 		return nil
 	}
-	for _, number := range t.missing {
-		if rec.firstSegment <= number && number <= rec.lastNeeded() {
-			return t.missingError(number)
-		}
+	if missing, _, err := t.findMissing(ctx, rec.firstSegment, rec.lastNeeded(), 0); err != nil {
+		return err
+	} else if len(missing) > 0 {
+		return t.missingError(missing[0])
 	}
 	for _, f := range t.findings {
 		if rec.firstSegment <= f.Segment && f.Segment <= rec.lastNeeded() {
@@ -200,7 +209,7 @@ func (rec *Recovery) findSegments(ctx context.Context) (err error) {
 // FindTimeline returns the timeline that has the request's target. The error is [ErrUnreachable] if none or several have it,
 // and [ErrDamaged] if damage may hide it.
 func (r *Repository) FindTimeline(ctx context.Context, req RecoveryRequest) (*Timeline, error) {
-	listed, err := r.readStore(ctx)
+	listed, err := r.readStore(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -225,9 +234,9 @@ func (r *Repository) findTimeline(ctx context.Context, listed listing, req Recov
 	// The end of the archive is that of one cluster's last timeline.
 	if last := matching[len(matching)-1]; req.Target == (Target{}) {
 		matching = slices.DeleteFunc(matching, func(t *Timeline) bool { return t != last && t.ClusterID == last.ClusterID })
-		for _, dir := range unreadable {
-			if req.Backup == "" && strings.HasPrefix(dir, timelinePrefix+last.ClusterID+"-") && dir > last.dir() {
-				return nil, r.unreadableTimelineError(dir)
+		for _, u := range unreadable {
+			if info := parseTimelineDir(u.dir); req.Backup == "" && info.ClusterID == last.ClusterID && info.Number > last.Number {
+				return nil, u.err
 			}
 		}
 	}
@@ -239,7 +248,7 @@ func (r *Repository) findTimeline(ctx context.Context, listed listing, req Recov
 }
 
 // noTimelineError says why none of the timelines has the request's target.
-func (r *Repository) noTimelineError(ctx context.Context, req RecoveryRequest, timelines []*Timeline, unreadable []string) error {
+func (r *Repository) noTimelineError(ctx context.Context, req RecoveryRequest, timelines []*Timeline, unreadable []unreadable) error {
 	var err error
 	switch {
 	case len(timelines) > 0:
@@ -260,18 +269,14 @@ func (r *Repository) noTimelineError(ctx context.Context, req RecoveryRequest, t
 			err = errors.Join(err, errors.New(t.undescribedText()))
 		}
 	}
-	for _, dir := range unreadable {
-		err = errors.Join(err, r.unreadableTimelineError(dir))
+	for _, u := range unreadable {
+		err = errors.Join(err, u.err)
 	}
 	return err
 }
 
 func (t *Timeline) undescribedText() string {
 	return t.segmentName(t.Last.Number+1) + " has no description: it is being written, or that was deleted"
-}
-
-func (r *Repository) unreadableTimelineError(dir string) error {
-	return archiveDamage{error: fmt.Errorf("%s/%s/%s is missing, damaged or of a later release", strings.TrimSuffix(r.String(), "/"), dir, timelineName)}
 }
 
 // Has reports whether the target lies between the timeline's start and its end.

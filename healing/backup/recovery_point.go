@@ -116,7 +116,18 @@ func (t *Timeline) firstSegmentWith(ctx context.Context, isAtOrAfter func(Segmen
 	if err != nil {
 		return Segment{}, err
 	}
-	return t.Segment(ctx, number)
+	s, err := t.Segment(ctx, number)
+	if !isUnusable(err) || number <= t.first || number >= t.Last.Number {
+		return s, err
+	}
+
+	// A restore test passes over idle periods, so damage within one must not matter.
+	previous, previousErr := t.Segment(ctx, number-1)
+	next, nextErr := t.nextReadable(ctx, number+1)
+	if previousErr != nil || nextErr != nil || !previous.After.Equal(next.Before) {
+		return s, err
+	}
+	return Segment{Number: number, Before: next.Before, After: next.Before, From: previous.Until, Until: next.From}, nil
 }
 
 // cut reads a segment, and returns the point before the first transaction for which isExcluded holds, or else its end.

@@ -129,8 +129,8 @@ func TestDamageFailsOnlyTheRestoresThatNeedTheSegment(t *testing.T) {
 						damaged, other := path(number), path(map[bool]int{true: 2, false: 1}[number == 1])
 						whileDamaged(t, damaged, func() { damage(t, damaged, other) }, func() {
 							for _, r := range restores {
-								// The data of a segment without transactions is never read.
-								isUnread := kind == "data" && name != "missing" && (number == 3 || number == 4)
+								// Of the segments without transactions, only the first description is read.
+								isUnread := name != "missing" && (number == 4 || number == 3 && kind == "data")
 								if slices.Contains(r.needs, number) && !isUnread {
 									h.requireFails(r.req, h.segmentName(number), ErrDamaged, ErrUnreachable)
 								} else {
@@ -228,8 +228,10 @@ func TestReusedGTIDsNeedABackupToChooseTheTimeline(t *testing.T) {
 	h.requireFails(toTime(114).from("b1"), "timeline 1", ErrUnreachable)
 
 	must(t, os.Truncate(h.Location()+"/"+timelineName, 10))
+	h.requireRestores(RecoveryRequest{}, "b3", 5)
+	must(t, os.WriteFile(h.Location()+"/"+timelineName, []byte(`{"version": 2}`), 0o600))
 	for _, req := range []RecoveryRequest{{}, toTime(114)} {
-		h.requireFails(req, h.Location()+"/"+timelineName, ErrDamaged)
+		h.requireFails(req, h.Location()+": its "+timelineName, ErrDamaged)
 	}
 	old.requireRestores(toTime(17), "b1", 4)
 }

@@ -15,6 +15,7 @@ import (
 // Repository is a store of backups, with the keys to write and read them.
 type Repository struct {
 	store        store.Store
+	memory       *memory
 	recipients   []age.Recipient
 	identityFile string
 	// allowPlaintext is backup.age.allow_plaintext.
@@ -33,16 +34,20 @@ func Open(cfg config.Backup) (*Repository, error) {
 	if err != nil {
 		return nil, fmt.Errorf("backup.age.recipients: %w: run `resilver check-config`", err)
 	}
-	return &Repository{store: s, recipients: recipients, identityFile: cfg.Age.IdentityFile, allowPlaintext: cfg.Age.AllowPlaintext}, nil
+	return &Repository{store: s, memory: &memory{}, recipients: recipients, identityFile: cfg.Age.IdentityFile, allowPlaintext: cfg.Age.AllowPlaintext}, nil
 }
 
 // inDir returns the repository in a directory other than backup.store, for reading.
 func inDir(cfg config.Backup, dir string) *Repository {
-	return &Repository{store: store.Dir(dir), identityFile: cfg.Age.IdentityFile}
+	return &Repository{store: store.Dir(dir), memory: &memory{}, identityFile: cfg.Age.IdentityFile}
 }
 
 // String returns the store's path or s3:// URL.
 func (r *Repository) String() string { return r.store.String() }
+
+func (r *Repository) location(dir string) string {
+	return strings.TrimSuffix(r.String(), "/") + "/" + dir
+}
 
 // Encrypts reports whether what the repository stores is encrypted with age.
 func (r *Repository) Encrypts() bool { return len(r.recipients) > 0 }

@@ -83,6 +83,11 @@ func (b *Backup) faults(evidence model.BackupEvidence) (faults model.BackupFault
 		}
 	}
 
+	if b.isCold {
+		faults = append(faults, model.BackupFault{Kind: model.FaultCold, Text: "it is in cold storage, so " + b.Archive.Name +
+			" must be restored with the provider's tools before resilver can read it"})
+	}
+
 	own := series.Of(b.ServerVersion)
 	if b.ClusterID == evidence.ClusterID && own != 0 && len(evidence.Series) > 0 && !slices.Contains(evidence.Series, own) {
 		faults = append(faults, model.BackupFault{Kind: model.FaultOtherSeries, Text: fmt.Sprintf(
@@ -113,6 +118,9 @@ func (r Restorable) Best() (best Judged, ok bool) {
 
 // PassedOver says what is wrong with the newest backup, or returns "" if that is good or chosen.
 func (r Restorable) PassedOver(chosen Judged) string {
+	if u := chosen.newerUnreadable; u.err != nil {
+		return fmt.Sprintf("backup %s is newer, but cannot be read: %v", u.dir, u.err)
+	}
 	if newest := r.Backups[0]; newest.Backup != chosen.Backup && !newest.IsGood() {
 		return fmt.Sprintf("backup %s is newer, but %s", newest.ID, newest.Faults)
 	}

@@ -45,15 +45,16 @@ func (t *Test) restorable(ctx context.Context) (Restorable, error) {
 // Newest describes the first restore of a test: that of the best backup, to the end of the archive if that continues from
 // it. The error is [ErrIdentity] if a key is missing. If damage prevents a plan, the result has a replay without a target.
 func (t *Test) Newest(ctx context.Context) (model.BackupSummary, error) {
-	r, err := t.restorable(ctx)
+	backups, err := t.Repository.List(ctx)
 	if err != nil {
 		return model.BackupSummary{}, err
 	}
-	b, found := r.Best()
+	backups = slices.DeleteFunc(backups, func(b *Backup) bool { return b.ClusterID != t.Evidence.ClusterID })
+	b, found := Judge(Catalog{Backups: backups}, t.Evidence).Best()
 	if !found {
 		return model.BackupSummary{}, ErrNothingToTest
 	}
-	return t.plan(ctx, r, b)
+	return t.plan(ctx, b)
 }
 
 // Oldest is like [Test.Newest] for the oldest backup of the last window. found is false if there is none, or if a restore
@@ -67,16 +68,24 @@ func (t *Test) Oldest(ctx context.Context) (_ model.BackupSummary, found bool, _
 	if oldest == nil || t.hasRestored(oldest) {
 		return model.BackupSummary{}, false, nil
 	}
-	summary, err := t.plan(ctx, r, oldest.Judge(t.Evidence))
+	summary, err := t.plan(ctx, oldest.Judge(t.Evidence))
 	return summary, true, err
 }
 
-func (t *Test) plan(ctx context.Context, r Restorable, b Judged) (summary model.BackupSummary, err error) {
+func (t *Test) plan(ctx context.Context, b Judged) (summary model.BackupSummary, _ error) {
+	timeline, err := t.Repository.NewestTimeline(ctx, b.ClusterID)
+	continues := timeline != nil && slices.ContainsFunc(timeline.Backups(), func(other *Backup) bool { return other.dir == b.dir })
+	if continues {
+		continues, err = timeline.continuesFrom(ctx, b.Backup)
+	}
+	if err != nil {
+		return summary, err
+	}
+
 	readable := []error{b.CheckReadable(ctx)}
 	rec := withoutReplay(b)
-	if n := len(r.Windows); n > 0 && slices.Contains(r.Windows[n-1].chain.bases, b.Backup) {
+	if continues {
 		// The recipients may have changed since the backup.
-		timeline := r.Windows[n-1].Timeline
 		readable = append(readable, timeline.Read(ctx, timeline.Last, func(io.Reader) error { return nil }))
 		rec, err = t.Repository.PlanRecovery(ctx, RecoveryRequest{Backup: b.ID, Evidence: t.Evidence})
 	}
@@ -128,8 +137,10 @@ func (t *Test) Failed(ctx context.Context, rec *Recovery, rejected int, cause er
 	t.condemned = append(t.condemned, item.key)
 
 	// Reading an object back refutes damage, so only what a checksum shows may be recorded as such.
-	if errors.Is(cause, ErrDamaged) && errors.Is(item.check(), ErrDamaged) {
-		return item.condemn(model.FaultDamaged, "restore test "+t.ID+" found it damaged", "")
+	if errors.Is(cause, ErrDamaged) {
+		if _, err := item.check(); errors.Is(err, ErrDamaged) {
+			return item.condemn(model.FaultDamaged, "restore test "+t.ID+" found it damaged", "")
+		}
 	}
 	return item.condemn(model.FaultTestFailed, "restore test "+t.ID+" failed", cause.Error())
 }
@@ -148,20 +159,21 @@ func (t *Test) Close(ctx context.Context) (err error) {
 type storedItem struct {
 	key, dir string
 	damage   []finding
-	check    func() error // reads it, and verifies its checksums
-	condemn  func(kind model.FaultKind, summary, detail string) error
+	// check reads it, and verifies its checksums. The items after it, up to the key idleUntil, have nothing to verify.
+	check   func() (idleUntil string, _ error)
+	condemn func(kind model.FaultKind, summary, detail string) error
 }
 
 func (t *Test) backupItem(ctx context.Context, b *Backup, progress func(bytes int64)) storedItem {
 	return storedItem{key: b.dir, dir: b.dir, damage: damageAt(b.findings, 0),
-		check: func() error {
+		check: func() (string, error) {
 			if b.Archive == nil { // a backup from `resilver backup --to`, which is not meant for the store
-				return nil
+				return "", nil
 			}
 			if err := b.repo.checkStored(ctx, b.dir, b.Archive, progress); err != nil {
-				return fmt.Errorf("%s: %w", b.Location(), err)
+				return "", fmt.Errorf("%s: %w", b.Location(), err)
 			}
-			return nil
+			return "", nil
 		},
 		condemn: func(kind model.FaultKind, summary, detail string) error {
 			return b.condemn(ctx, kind, summary, detail)
@@ -171,7 +183,10 @@ func (t *Test) backupItem(ctx context.Context, b *Backup, progress func(bytes in
 
 func (t *Test) segmentItem(ctx context.Context, timeline *Timeline, number int, progress func(bytes int64)) storedItem {
 	return storedItem{key: timeline.segmentJSON(number), dir: timeline.dir(), damage: damageAt(timeline.findings, number),
-		check: func() error { return timeline.checkSegment(ctx, number, progress) },
+		check: func() (string, error) {
+			lastIdle, err := timeline.checkSegment(ctx, number, progress)
+			return timeline.segmentJSON(lastIdle), err
+		},
 		condemn: func(kind model.FaultKind, summary, detail string) error {
 			return timeline.condemn(ctx, number, kind, summary, detail)
 		},
@@ -195,19 +210,27 @@ func (t *Test) ReadBack(ctx context.Context, from string, limit time.Duration, p
 	start, _ := slices.BinarySearchFunc(items, from, func(item storedItem, key string) int { return strings.Compare(item.key, key) })
 
 	var damage []error
+	var checked, idleUntil string
 	deadline := time.Now().Add(limit)
 	for i, item := range slices.Concat(items[start:], items[:start]) {
 		if i > 0 && time.Now().After(deadline) {
 			next = item.key
 			break
 		}
-		switch err = item.check(); {
+		if item.key > checked && item.key <= idleUntil && len(item.damage) == 0 {
+			continue
+		}
+		checked = item.key
+		switch idleUntil, err = item.check(); {
 		case err == nil:
 			err = t.Repository.withdrawFindings(ctx, item.dir, item.damage, func(finding) bool { return true })
-		case errors.Is(err, fs.ErrNotExist), errors.Is(err, ErrDamaged) && len(item.damage) > 0: // the next listing shows what is gone
+		case errors.Is(err, fs.ErrNotExist), isUnusable(err) && len(item.damage) > 0: // the next listing shows what is gone
 			err = nil
 		case errors.Is(err, ErrDamaged):
 			damage, err = append(damage, err), item.condemn(model.FaultDamaged, "restore test "+t.ID+" found it damaged", "")
+		case errors.Is(err, fs.ErrPermission): // the restores have shown that this node may read others
+			damage = append(damage, archiveDamage{error: err})
+			err = item.condemn(model.FaultDamaged, "the store refused to deliver it to restore test "+t.ID, "")
 		}
 		if err != nil {
 			next = item.key
@@ -229,14 +252,14 @@ func (t *Test) unreadItems(ctx context.Context, progress func(bytes int64)) (ite
 	}
 
 	for _, b := range r.Backups {
-		if !t.hasRestored(b.Backup) {
+		if !t.hasRestored(b.Backup) && !b.isCold {
 			items = append(items, t.backupItem(ctx, b.Backup, progress))
 		}
 	}
 	for _, w := range r.Windows {
 		timeline := w.Timeline
 		for number := timeline.first; number <= timeline.Last.Number; number++ {
-			if !t.hasReplayed(timeline, number) && !slices.Contains(timeline.missing, number) {
+			if !t.hasReplayed(timeline, number) && !slices.Contains(w.chain.missing, number) {
 				items = append(items, t.segmentItem(ctx, timeline, number, progress))
 			}
 		}
@@ -247,16 +270,20 @@ func (t *Test) unreadItems(ctx context.Context, progress func(bytes int64)) (ite
 	return items, nil
 }
 
-// checkSegment verifies the checksums of a segment. The error is fs.ErrNotExist if it has expired meanwhile.
-func (t *Timeline) checkSegment(ctx context.Context, number int, progress func(bytes int64)) error {
+// checkSegment verifies the checksums of a segment. If that is empty, it returns the last of the empty ones that follow. The
+// error is fs.ErrNotExist if it has expired meanwhile.
+func (t *Timeline) checkSegment(ctx context.Context, number int, progress func(bytes int64)) (lastIdle int, _ error) {
 	s, err := t.readSegment(ctx, number)
 	if err != nil {
-		return err
+		return number, err
 	}
 	if err = t.repo.checkStored(ctx, t.dir(), s.Archive, progress); errors.Is(err, ErrDamaged) {
-		return t.damagedError(number, "%s does not match its checksum", s.Archive.Name)
+		return number, t.damagedError(number, "%s does not match its checksum", s.Archive.Name)
 	}
-	return err
+	if err != nil || s.Transactions > 0 {
+		return number, err
+	}
+	return t.idleAround(ctx, s, 1)
 }
 
 // checkStored reads an object as it is stored, and so without the age identity. The error is [ErrDamaged] if its checksum is

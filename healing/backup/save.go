@@ -36,11 +36,11 @@ func (r *Repository) Save(ctx context.Context, dir string, m Manifest, progress 
 	if err := r.describe(ctx, dir, &m); err != nil {
 		return nil, err
 	}
-	dirs, err := r.listDirs(ctx, "")
+	dirs, err := r.listDirs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if dirs[m.ID].has(manifestName) {
+	if dirs.backups[m.ID].has(manifestName) {
 		return nil, fmt.Errorf("%s/%s: %w", r, m.ID, fs.ErrExist)
 	}
 	if err := r.checkPlaintextIn(ctx, dirs, m.Node, m.ClusterID); err != nil {
@@ -48,7 +48,7 @@ func (r *Repository) Save(ctx context.Context, dir string, m Manifest, progress 
 	}
 	// Expire runs only after a success, which never comes if killed uploads have filled the store. It reports a failure
 	// of this clean-up when it tries again.
-	_ = r.removeLeftovers(ctx, dirs, m.ClusterID, time.Now())
+	_ = r.removeLeftovers(ctx, dirs.backups, m.ClusterID, time.Now())
 
 	claim, err := r.keepMarker(ctx, m.ID, uploadPrefix, marker{ClusterID: m.ClusterID, Reason: "upload by " + m.Node}, uploadLifetime)
 	if err != nil {

@@ -48,6 +48,8 @@ type Segment struct {
 	Archive         *Archive `json:"archive"`
 	// Checkpoint lets the primary verify that its binary log still has what it has archived.
 	Checkpoint *Checkpoint `json:"checkpoint,omitempty"`
+	// Origin lets the timeline outlive its timeline.json. 0.6 did not store it.
+	Origin *TimelineOrigin `json:"timeline,omitempty"`
 }
 
 // storedSegment is the content of a segment's description.
@@ -100,9 +102,7 @@ func (s *Segment) CommitTime(index int) time.Time {
 	return s.Until.Time
 }
 
-func (t *Timeline) segmentJSON(number int) string {
-	return fmt.Sprintf("%s/%0*d.json", t.dir(), segmentDigits, number)
-}
+func (t *Timeline) segmentJSON(number int) string { return segmentJSON(t.dir(), number) }
 
 // segmentName names a segment in messages.
 func (t *Timeline) segmentName(number int) string {
@@ -112,22 +112,23 @@ func (t *Timeline) segmentName(number int) string {
 // archiveDamage is an error in the binary log archive. It is also [ErrDamaged].
 type archiveDamage struct {
 	error
-	timeline *Timeline // nil if it is in no one segment
-	segment  int
+	timeline  *Timeline // nil if it is in no one segment
+	segment   int
+	isMissing bool // which a listing shows, so that it needs no finding
 }
 
 func (archiveDamage) Is(target error) bool { return target == ErrDamaged }
 
 func (t *Timeline) missingError(number int) error {
-	return archiveDamage{fmt.Errorf("%s is missing", t.segmentName(number)), t, number}
+	return archiveDamage{fmt.Errorf("%s is missing", t.segmentName(number)), t, number, true}
 }
 
 func (t *Timeline) damagedError(number int, format string, args ...any) error {
-	return archiveDamage{fmt.Errorf("%s is damaged: %s", t.segmentName(number), fmt.Sprintf(format, args...)), t, number}
+	return archiveDamage{fmt.Errorf("%s is damaged: %s", t.segmentName(number), fmt.Sprintf(format, args...)), t, number, false}
 }
 
 func (t *Timeline) findingError(f finding) error {
-	return archiveDamage{fmt.Errorf("%s: %s", t.segmentName(f.Segment), f.fault().Text), t, f.Segment}
+	return archiveDamage{fmt.Errorf("%s: %s", t.segmentName(f.Segment), f.fault().Text), t, f.Segment, false}
 }
 
 // Segment reads the description of a segment. The error is [ErrDamaged] if it is missing or invalid.
@@ -145,12 +146,16 @@ func (t *Timeline) readSegment(ctx context.Context, number int) (Segment, error)
 	if err != nil && !errors.Is(err, errUnparsable) {
 		return Segment{}, err
 	}
-	var stored storedSegment
-	if err != nil || json.Unmarshal(description, &stored) != nil || stored.Checksum != t.checksum(description, stored.Checksum) {
+	// The checksum comes first, because a stray file could decode to a huge value.
+	var stored struct {
+		Checksum string `json:"checksum"`
+	}
+	var s Segment
+	if err != nil || json.Unmarshal(description, &stored) != nil || stored.Checksum != t.checksum(description, stored.Checksum) ||
+		json.Unmarshal(description, &s) != nil {
 		return Segment{}, t.damagedError(number, "its description does not match its checksum")
 	}
 
-	s := stored.Segment
 	counted := 0
 	for _, commits := range s.Commits {
 		counted += commits.Count
@@ -185,10 +190,11 @@ func (t *Timeline) Refresh(ctx context.Context) error {
 }
 
 // Append stores the segment that follows Last. write yields its transactions as a binary log. Append fills in the number,
-// Before, From and Archive. The error is fs.ErrExist if another writer was first.
+// Before, From, Origin and Archive. The error is fs.ErrExist if another writer was first.
 func (t *Timeline) Append(ctx context.Context, s Segment, write func(io.Writer) error) (err error) {
 	r := t.repo
 	s.Number, s.Before, s.From = t.Last.Number+1, t.Last.After, t.Last.Until
+	s.Origin = &TimelineOrigin{Cluster: t.Cluster, Started: t.Started, History: t.History}
 
 	name := fmt.Sprintf("%0*d-%s%s", segmentDigits, s.Number, rand.Text()[:8], segmentSuffix)
 	if r.Encrypts() {
@@ -201,12 +207,8 @@ func (t *Timeline) Append(ctx context.Context, s Segment, write func(io.Writer) 
 		return err
 	}
 
-	description, err := json.Marshal(storedSegment{Segment: s})
-	if err != nil {
-		return err
-	}
 	// After any other error the description may exist. If not, the transactions stay until their number expires.
-	if err = r.createJSON(ctx, t.segmentJSON(s.Number), storedSegment{s, t.checksum(description, "")}); errors.Is(err, fs.ErrExist) {
+	if err = t.describe(ctx, s); errors.Is(err, fs.ErrExist) {
 		// A repeated request finds its own first attempt.
 		if stored, readErr := t.Segment(ctx, s.Number); readErr == nil && stored.Archive.Name != name {
 			_ = r.store.Delete(ctx, t.dir()+"/"+name)
@@ -216,6 +218,15 @@ func (t *Timeline) Append(ctx context.Context, s Segment, write func(io.Writer) 
 		t.Last = s
 	}
 	return err
+}
+
+// describe stores the description of a segment, which adds it to the timeline.
+func (t *Timeline) describe(ctx context.Context, s Segment) error {
+	description, err := json.Marshal(storedSegment{Segment: s})
+	if err != nil {
+		return err
+	}
+	return t.repo.createJSON(ctx, t.segmentJSON(s.Number), storedSegment{s, t.checksum(description, "")})
 }
 
 // RemoveUnfinished removes what killed uploads have left. Uploads that are still running fail.
@@ -257,54 +268,4 @@ func (t *Timeline) Read(ctx context.Context, s Segment, use func(log io.Reader) 
 		return fmt.Errorf("read %s: %w", t.segmentName(s.Number), err)
 	}
 	return nil
-}
-
-// search returns the number of the first segment for which isAtOrAfter holds, or Last.Number+1 if there is none. It must
-// hold for all later ones too, and may use only After and Until. The result may be a missing or damaged segment.
-func (t *Timeline) search(ctx context.Context, isAtOrAfter func(Segment) bool) (int, error) {
-	low, high := t.first, t.Last.Number+1
-	for low < high {
-		middle := (low + high) / 2
-
-		// Damage must not keep a restore from using the other segments. The next intact one says how the damaged ones end.
-		next := middle
-		segment, err := t.Segment(ctx, next)
-		for errors.Is(err, ErrDamaged) && next < t.Last.Number {
-			next++
-			segment, err = t.Segment(ctx, next)
-		}
-		if err != nil {
-			return 0, err
-		}
-		if next > middle {
-			segment = Segment{After: segment.Before, Until: segment.From}
-		}
-
-		if isAtOrAfter(segment) {
-			high = middle
-		} else {
-			low = middle + 1
-		}
-	}
-	return low, nil
-}
-
-// Segments calls visit for each segment that may have transactions from between two times, oldest first. It continues after
-// [ErrDamaged], and returns all such errors.
-func (t *Timeline) Segments(ctx context.Context, from, until time.Time, visit func(Segment) error) (damage error) {
-	// Commit times are rounded down, and may be a moment after Until.
-	number, err := t.search(ctx, func(s Segment) bool { return !s.Until.Before(from.Add(-time.Second)) })
-	for ; err == nil && number <= t.Last.Number; number++ {
-		var segment Segment
-		if segment, err = t.Segment(ctx, number); err == nil {
-			if segment.From.Truncate(time.Second).After(until) {
-				break
-			}
-			err = visit(segment)
-		}
-		if errors.Is(err, ErrDamaged) {
-			damage, err = errors.Join(damage, err), nil
-		}
-	}
-	return errors.Join(damage, err)
 }

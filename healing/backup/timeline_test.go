@@ -82,12 +82,13 @@ func TestWindowBeginsAfterAMissingSegment(t *testing.T) {
 	})
 }
 
-func TestSegmentsContinuesAfterDamage(t *testing.T) {
+func TestScanContinuesAfterDamage(t *testing.T) {
 	h := standardTimeline(t, newStore(t), false)
 	must(t, os.Remove(h.descriptionPath(6)))
 	var numbers []int
-	err := h.reload().Segments(t.Context(), at(51), at(65), func(s Segment) error { numbers = append(numbers, s.Number); return nil })
-	if !errors.Is(err, ErrDamaged) || !slices.Equal(numbers, []int{5, 7}) {
+	err := Scan(t.Context(), h.reload(), at(51), at(65), func(s Segment) (int, error) { return s.Number, nil },
+		func(_ Segment, number int) bool { numbers = append(numbers, number); return true })
+	if !errors.Is(err, ErrDamaged) || !slices.Equal(numbers, []int{7, 5}) {
 		t.Errorf("got %v, %v", numbers, err)
 	}
 }
@@ -189,9 +190,10 @@ func TestInterruptedExpiryLooksLikeNoDamage(t *testing.T) {
 	secondTimeline(t, r, true)
 
 	for _, c := range []struct{ windowStart, objects int }{{63, 7}, {81, 0}} {
-		for h.expire(&Repository{store: &failingDeletes{r.store, 1}}, c.windowStart) != nil {
-			if got := h.reload(); got.Damage != nil || len(got.missing) > 0 {
-				t.Fatalf("%+v", got)
+		for h.expire(&Repository{store: &failingDeletes{r.store, 1}, memory: &memory{}}, c.windowStart) != nil {
+			got := h.reload()
+			if missing, err := got.missingSegments(t.Context()); got.Damage != nil || len(missing) > 0 || err != nil {
+				t.Fatalf("%+v lacks %v: %v", got, missing, err)
 			}
 			if c.objects > 0 {
 				h.requireRestores(toTime(73), "b2", 12)

@@ -309,13 +309,20 @@ func (b *Backup) readDirectory(ctx context.Context, visit func(e entry, checksum
 		return err
 	}
 
+	full, err := b.repo.readOuterManifest(ctx, b.dir, true)
+	if errors.Is(err, errUnparsable) {
+		return damaged("%s: %w", manifestName, err)
+	} else if err != nil {
+		return err
+	}
+
 	unseen := map[string]int{}
 	list := sha256.New()
-	for i, file := range b.Files {
+	for i, file := range full.Files {
 		unseen[file.Path] = i
 		fmt.Fprintf(list, "%s  %s\n", file.SHA256, file.Path)
 	}
-	if len(b.Files) == 0 || fmt.Sprintf("%x", list.Sum(nil)) != b.FilesSHA256 {
+	if len(full.Files) == 0 || fmt.Sprintf("%x", list.Sum(nil)) != b.FilesSHA256 {
 		return damaged("the list of files in %s does not match its checksum", manifestName)
 	}
 
@@ -329,11 +336,11 @@ func (b *Backup) readDirectory(ctx context.Context, visit func(e entry, checksum
 		if !listed {
 			return damaged("%s is not in %s", e.path, manifestName)
 		}
-		if e.Size != b.Files[i].Bytes {
-			return damaged("%s has %d bytes instead of %d", e.path, e.Size, b.Files[i].Bytes)
+		if e.Size != full.Files[i].Bytes {
+			return damaged("%s has %d bytes instead of %d", e.path, e.Size, full.Files[i].Bytes)
 		}
 		delete(unseen, e.path)
-		return visit(e, b.Files[i].SHA256)
+		return visit(e, full.Files[i].SHA256)
 	})
 	if err != nil && (found || !errors.Is(err, fs.ErrNotExist)) {
 		return err

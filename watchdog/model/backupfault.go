@@ -18,6 +18,7 @@ const (
 	FaultDamaged     FaultKind = "damaged"      // it does not match its checksum
 	FaultHole        FaultKind = "hole"         // only of a segment: it follows a transaction that the archive lacks
 	FaultOtherSeries FaultKind = "other-series" // no replica runs its release series
+	FaultCold        FaultKind = "cold-storage" // a rule of the bucket has moved it to a storage class such as Glacier
 )
 
 // BackupFault is one reason not to rely on a backup.

@@ -27,8 +27,9 @@ SIZE is the space that a restore needs. ENCRYPTED is "age" if a restore needs an
 identity, and "tables" if a server needs a keyring to read the data. A backup
 that is HELD does not expire. One whose KIND says "incomplete" lacks the rows of
 some non-InnoDB tables. FAULTS are what is known against a backup: "drift" of
-its donor, "damaged", "test-failed", or "other-series" than this host's mysqld.
-KEPT says until when a backup stays as the weekly or monthly one.
+its donor, "damaged", "test-failed", in "cold-storage", or "other-series" than
+this host's mysqld. KEPT says until when a backup stays as the weekly or monthly
+one.
 
 With backup.archive_binlogs, each timeline's restorable window follows: the
 period to which "resilver restore --time" can restore.`
@@ -105,9 +106,12 @@ func (a *app) printBackups(ctx context.Context, cfg *config.Config) error {
 		return err
 	}
 
-	chains, chainsErr := listChains(ctx, cfg.Backup)
-	err = errors.Join(err, chainsErr)
-	restorable := backup.Judge(backup.Catalog{Backups: backups, Chains: chains}, localEvidence(cfg, backups))
+	catalog, catalogErr := readCatalog(ctx, cfg.Backup)
+	err = errors.Join(err, catalogErr)
+	for _, problem := range catalog.Unreadable {
+		safeFprintf(a.Stderr, "WARNING: not listed: %v\n", problem)
+	}
+	restorable := backup.Judge(backup.Catalog{Backups: backups, Chains: catalog.Chains}, localEvidence(cfg, backups))
 	windows := timelineWindows(restorable.Windows)
 
 	list := []listedBackup{}

@@ -22,17 +22,16 @@ type listedWindow struct {
 // timelineWindows has the restorable window of each timeline, oldest first.
 type timelineWindows []backup.Window
 
-// listChains returns the catalog's part about the binary log archive in backup.store.
-func listChains(ctx context.Context, cfg config.Backup) ([]backup.Chain, error) {
+// readCatalog returns the catalog of backup.store, which is empty if that is not set.
+func readCatalog(ctx context.Context, cfg config.Backup) (backup.Catalog, error) {
 	if cfg.Store == "" {
-		return nil, nil
+		return backup.Catalog{}, nil
 	}
 	repo, err := backup.Open(cfg)
 	if err != nil {
-		return nil, err
+		return backup.Catalog{}, err
 	}
-	catalog, err := repo.Catalog(ctx, "")
-	return catalog.Chains, err
+	return repo.Catalog(ctx, "")
 }
 
 // of returns the part of a window that a restore from this backup can reach, or nil if there is none.

@@ -16,7 +16,6 @@ import (
 	"resilver/config/quote"
 	"resilver/config/size"
 	"resilver/healing/backup"
-	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 )
@@ -27,10 +26,14 @@ the changed tables, and the keywords and objects of DDL, but never values. It
 needs no sidecar. --time takes the same times as "resilver restore".
 
 --match keeps the transactions whose description contains a text, in any letter
-case. Without --time, --gtid and --around, it searches the whole timeline.
+case. Without --time, --gtid and --around, it searches the timeline backwards,
+and prints each match at once. After --limit matches it prints only DDL, and it
+ends when it has found that many DDL statements. Interrupt it at any time.
 
-If there are more than --limit, the nearest are shown, and DDL takes priority
-over row changes. The ID of a backup selects that backup's timeline.`
+Otherwise, and in JSON, the list is oldest first. If there are more than --limit,
+the nearest are shown, and DDL takes priority over row changes.
+
+The ID of a backup selects that backup's timeline.`
 
 // transactionSearch is one run of `resilver backup transactions`.
 type transactionSearch struct {
@@ -49,16 +52,12 @@ type transactionSearch struct {
 
 // transactionsOutput is the JSON of `backup transactions`.
 type transactionsOutput struct {
-	Cluster      string              `json:"cluster"`
-	Timeline     int                 `json:"timeline"`
-	From         state.Stamp         `json:"from"`
-	Until        state.Stamp         `json:"until"`
-	Transactions []listedTransaction `json:"transactions"`
-	LeftOut      int                 `json:"left_out"`
-	LeftOutDDL   int                 `json:"left_out_ddl"`
-	// LargestLeftOut is set if that is more than twice as large as any that is listed. A mass DELETE may look like this.
-	LargestLeftOut *listedTransaction `json:"largest_left_out"`
-	RestoreCommand string             `json:"restore_command,omitempty"`
+	Cluster  string      `json:"cluster"`
+	Timeline int         `json:"timeline"`
+	From     state.Stamp `json:"from"`
+	Until    state.Stamp `json:"until"`
+	pickedTransactions
+	RestoreCommand string `json:"restore_command,omitempty"`
 }
 
 func (a *app) backupTransactionsCommand() *cobra.Command {
@@ -108,30 +107,50 @@ func (s *transactionSearch) run(ctx context.Context, cfg *config.Config, ref str
 	if err := s.findTimeline(ctx); err != nil {
 		return err
 	}
-	centre, err := s.findCentre(ctx)
-	if err != nil {
-		return err
-	}
-
 	t := s.timeline
 	from, until := t.Started.Truncate(time.Second), t.Last.Until.Add(time.Second).Truncate(time.Second)
 	if !s.wholeTimeline {
+		centre, err := s.findCentre(ctx)
+		if err != nil {
+			return err
+		}
 		from = slices.MaxFunc([]time.Time{from, centre.Add(-s.around)}, time.Time.Compare)
 		until = slices.MinFunc([]time.Time{until, centre.Add(s.around)}, time.Time.Compare)
 	}
-	picker, damage := s.scan(ctx, from, until)
+	out := transactionsOutput{Cluster: t.Cluster, Timeline: t.Number, From: state.StampOf(from),
+		Until: state.StampOf(slices.MinFunc([]time.Time{until, t.Last.Until.Truncate(time.Second)}, time.Time.Compare))}
+	if !s.wantsJSON() {
+		s.printPeriod(out)
+	}
+
+	picker := &transactionPicker{limit: s.limit}
+	printer := &matchPrinter{transactionSearch: s, progress: s.newProgressLine()}
+	printsAtOnce, endedEarly := s.wholeTimeline && !s.wantsJSON(), false
+	damage := s.scan(ctx, from, until, printer.progress, func(listed listedTransaction) (more bool) {
+		if picker.add(listed); printsAtOnce {
+			printer.add(listed)
+		}
+		if endedEarly = s.wholeTimeline && picker.totalDDL == s.limit; endedEarly { // no older one would be shown
+			out.From = listed.Committed
+		}
+		return !endedEarly
+	})
 	if damage != nil && (!errors.Is(damage, backup.ErrDamaged) || ctx.Err() != nil) {
+		if len(printer.shown) > 0 {
+			s.printRestoreCommand(s.restoreCommand(printer.shown), printer.shown[0])
+		}
 		return damage
 	}
 
-	out := picker.pick()
-	out.Cluster, out.Timeline = t.Cluster, t.Number
-	out.From, out.Until = state.StampOf(from), state.StampOf(slices.MinFunc([]time.Time{until, t.Last.Until.Truncate(time.Second)}, time.Time.Compare))
-	out.RestoreCommand = s.restoreCommand(ctx, out.Transactions)
+	out.pickedTransactions = picker.pick()
+	if printsAtOnce {
+		out.Transactions, out.LeftOut, out.LeftOutDDL = printer.shown, printer.hidden, 0
+	}
+	out.RestoreCommand = s.restoreCommand(out.Transactions)
 	if s.wantsJSON() {
 		return errors.Join(damage, t.Damage, s.printJSON(out))
 	}
-	s.print(ctx, out)
+	s.print(out, endedEarly)
 	return errors.Join(damage, t.Damage)
 }
 
@@ -168,44 +187,46 @@ func (s *transactionSearch) findCentre(ctx context.Context) (time.Time, error) {
 	return s.timeline.Last.Until.Time, nil // the scan reports errors
 }
 
-// scan passes the matching transactions of a period to a picker.
-func (s *transactionSearch) scan(ctx context.Context, from, until time.Time) (*transactionPicker, error) {
-	picker := &transactionPicker{limit: s.limit}
-	progress := s.newProgressLine()
+// scan passes the matching transactions of a period to take, newest first, until that returns false.
+func (s *transactionSearch) scan(ctx context.Context, from, until time.Time, progress *progressLine, take func(listedTransaction) (more bool)) error {
 	defer progress.end()
+	match := strings.ToLower(s.match)
 
-	match, reached := strings.ToLower(s.match), false
-	err := s.timeline.Segments(ctx, from, until, func(segment backup.Segment) error {
-		progress.show("Reading the archive at "+segment.Until.In(zoneOf(s.target)).Format(zonedLayout), false)
-		if segment.Transactions == 0 {
-			return nil
-		}
+	read := func(segment backup.Segment) (matches []listedTransaction, _ error) {
 		var list []binlog.Listed
 		err := s.timeline.Read(ctx, segment, func(log io.Reader) (err error) {
 			list, err = binlog.List(log)
 			return err
 		})
-		if err != nil {
-			return err
-		}
 
+		reached := !s.target.Before.IsZero() && segment.Before.Contains(s.target.Before)
 		for i, t := range list {
 			committed := segment.CommitTime(i)
 			isTarget := t.GTID == s.target.Before
 			reached = reached || isTarget || !s.target.Time.IsZero() && !committed.Before(s.target.Time)
 			if !committed.Before(from) && !committed.After(until) && strings.Contains(strings.ToLower(strings.Join(t.Descriptions, ", ")), match) {
-				picker.add(listedTransaction{GTID: t.GTID.String(), Committed: state.StampOf(committed), Bytes: t.Bytes,
+				matches = append(matches, listedTransaction{GTID: t.GTID.String(), Committed: state.StampOf(committed), Bytes: t.Bytes,
 					Descriptions: t.Descriptions, DDL: t.DDL, isTarget: isTarget, afterCentre: reached})
 			}
 		}
-		return nil
+		return matches, err
+	}
+
+	return backup.Scan(ctx, s.timeline, from, until, read, func(segment backup.Segment, matches []listedTransaction) bool {
+		for _, t := range slices.Backward(matches) {
+			if !take(t) {
+				return false
+			}
+		}
+		percent := min(100, max(0, 100*until.Sub(segment.From.Time).Seconds()/max(1, until.Sub(from).Seconds())))
+		progress.show(fmt.Sprintf("Searched back to %s (%.0f%%)", segment.From.In(zoneOf(s.target)).Format(zonedLayout), percent), false)
+		return true
 	})
-	return picker, err
 }
 
 // restoreCommand returns the command that restores to just before one of the listed transactions. It has the word GTID
 // unless it is clear which.
-func (s *transactionSearch) restoreCommand(ctx context.Context, list []listedTransaction) string {
+func (s *transactionSearch) restoreCommand(list []listedTransaction) string {
 	if len(list) == 0 {
 		return ""
 	}
@@ -215,7 +236,7 @@ func (s *transactionSearch) restoreCommand(ctx context.Context, list []listedTra
 	}
 
 	words := []string{"resilver", "restore"}
-	if id := s.selectingBackup(ctx, list); id != "" {
+	if id := s.selectingBackup(list); id != "" {
 		words = append(words, id)
 	}
 	words = append(words, "--to", "/var/tmp/restore", "--serve")
@@ -232,10 +253,9 @@ func (s *transactionSearch) restoreCommand(ctx context.Context, list []listedTra
 }
 
 // selectingBackup returns the ID of a backup that precedes the list, if a restore needs that to find the timeline.
-func (s *transactionSearch) selectingBackup(ctx context.Context, list []listedTransaction) (id string) {
-	timelines, _ := s.repo.Timelines(ctx) // without the ID, the restore asks for one
-	isAmbiguous := slices.ContainsFunc(timelines, func(other *backup.Timeline) bool {
-		return other.Location() != s.timeline.Location() && cmp.Or(s.request.Cluster, other.Cluster) == other.Cluster &&
+func (s *transactionSearch) selectingBackup(list []listedTransaction) (id string) {
+	isAmbiguous := slices.ContainsFunc(s.timeline.Neighbours(), func(other *backup.Timeline) bool {
+		return cmp.Or(s.request.Cluster, other.Cluster) == other.Cluster &&
 			slices.ContainsFunc(list, func(t listedTransaction) bool { return other.Has(t.target()) })
 	})
 	if !isAmbiguous && s.request.Backup == "" {
@@ -249,7 +269,7 @@ func (s *transactionSearch) selectingBackup(ctx context.Context, list []listedTr
 	return id
 }
 
-func (s *transactionSearch) print(ctx context.Context, out transactionsOutput) {
+func (s *transactionSearch) printPeriod(out transactionsOutput) {
 	t, zone := s.timeline, zoneOf(s.target)
 	if !s.target.Time.IsZero() {
 		s.printf("Around %s\n", timeText(s.target.Time))
@@ -258,10 +278,14 @@ func (s *transactionSearch) print(ctx context.Context, out transactionsOutput) {
 	if t.Last.Until.Sub(out.Until.Time) < time.Second {
 		s.printf("The timeline ends there, %s ago.\n", takenAgoText(t.Last.Until))
 	}
+}
 
+// print prints all that follows the period, except for the matches that a [matchPrinter] has printed.
+func (s *transactionSearch) print(out transactionsOutput, endedEarly bool) {
+	t, zone := s.timeline, zoneOf(s.target)
 	if len(out.Transactions) == 0 {
 		s.printf("%s\n", s.nothingFoundText())
-	} else {
+	} else if !s.wholeTimeline {
 		s.printf("\n")
 		printTable(s.Stdout, s.rows(out))
 	}
@@ -269,22 +293,29 @@ func (s *transactionSearch) print(ctx context.Context, out transactionsOutput) {
 		s.printf("\nNot shown: %s, %d of them DDL. Use --match, a more exact --time, or a higher --limit.\n",
 			state.TransactionCount(int64(out.LeftOut)), out.LeftOutDDL)
 	}
-	if l := out.LargestLeftOut; l != nil {
+	if l := out.LargestLeftOut; l != nil && !slices.ContainsFunc(out.Transactions, func(t listedTransaction) bool { return t.GTID == l.GTID }) {
 		s.printf("The largest of them is %s of %s, %s: %s\n", l.GTID, l.Committed.In(zone).Format(zonedLayout), size.Text(l.Bytes), s.describe(*l))
 	}
-	if s.wholeTimeline && t.Number > 1 {
+	if endedEarly {
+		s.printf("\nThe search has ended at --limit. Transactions before %s were not searched.\n", out.From.In(zone).Format(zonedLayout))
+	} else if s.wholeTimeline && t.Number > 1 {
 		s.printf("Earlier timelines were not searched. To search one, add the ID of one of its backups from `resilver backup list`.\n")
 	}
-	if out.RestoreCommand == "" {
-		return
+	if len(out.Transactions) > 0 {
+		s.printRestoreCommand(out.RestoreCommand, out.Transactions[0])
 	}
+}
 
-	if window, err := t.Window(ctx, model.BackupEvidence{}); err == nil && window.Oldest() == nil {
+// printRestoreCommand prints the command, and warns if no backup precedes the oldest transaction of the list. It does not look
+// for the restorable window, which takes a listing of the whole timeline.
+func (s *transactionSearch) printRestoreCommand(command string, oldest listedTransaction) {
+	switch backups := s.timeline.Backups(); {
+	case len(backups) == 0:
 		s.printf("\nThis timeline has no restorable window; see `resilver backup list`.\n")
-	} else if err == nil && out.Transactions[0].Committed.Before(window.From.Truncate(time.Second)) {
-		s.printf("\nThe restorable window begins only at %s.\n", timeText(window.From.In(zone)))
+	case oldest.Committed.Before(backups[0].Taken.Truncate(time.Second)):
+		s.printf("\nThe restorable window begins only at %s.\n", timeText(backups[0].Taken.In(zoneOf(s.target))))
 	}
-	s.printf("\nTo get the data as it was just before a transaction:\n  %s\n", out.RestoreCommand)
+	s.printf("\nTo get the data as it was just before a transaction:\n  %s\n", command)
 }
 
 func (s *transactionSearch) nothingFoundText() string {

@@ -28,12 +28,21 @@ func (t listedTransaction) target() backup.Target {
 	return backup.Target{Before: gtid}
 }
 
+// pickedTransactions is the choice of a transactionPicker.
+type pickedTransactions struct {
+	Transactions []listedTransaction `json:"transactions"`
+	LeftOut      int                 `json:"left_out"`
+	LeftOutDDL   int                 `json:"left_out_ddl"`
+	// LargestLeftOut is set if that is more than twice as large as any that is listed. A mass DELETE may look like this.
+	LargestLeftOut *listedTransaction `json:"largest_left_out"`
+}
+
 // transactionPicker chooses which of a period's transactions to show. Its memory does not grow with their number.
 type transactionPicker struct {
 	limit int
 
 	total, totalDDL int
-	centre          int // the index of the first transaction after the centre
+	afterCentre     int // how many of them
 	// candidates has the nearest transactions on each side of the centre, separately for DDL and others.
 	candidates map[candidateKind][]listedTransaction
 	largest    listedTransaction
@@ -41,10 +50,10 @@ type transactionPicker struct {
 
 type candidateKind struct{ ddl, afterCentre bool }
 
-// add takes the next transaction.
+// add takes the transaction that precedes all that it has.
 func (p *transactionPicker) add(t listedTransaction) {
-	t.index = p.total
 	p.total++
+	t.index = -p.total // until pick knows their number
 	if t.DDL {
 		p.totalDDL++
 	}
@@ -57,8 +66,8 @@ func (p *transactionPicker) add(t listedTransaction) {
 	}
 	kind := candidateKind{t.DDL, t.afterCentre}
 	switch list := p.candidates[kind]; {
-	case !t.afterCentre:
-		p.centre = p.total
+	case t.afterCentre:
+		p.afterCentre = p.total
 		p.candidates[kind] = append(list[max(0, len(list)+1-p.limit):], t)
 	case len(list) < p.limit:
 		p.candidates[kind] = append(list, t)
@@ -67,11 +76,15 @@ func (p *transactionPicker) add(t listedTransaction) {
 
 // pick returns the transactions to show in their order, and counts the others. It prefers the target, then DDL, and then
 // the nearest.
-func (p *transactionPicker) pick() transactionsOutput {
+func (p *transactionPicker) pick() pickedTransactions {
 	list := []listedTransaction{}
 	for _, candidates := range p.candidates {
 		list = append(list, candidates...)
 	}
+	for i := range list {
+		list[i].index += p.total
+	}
+	centre := p.total - p.afterCentre // the index of the first transaction after it
 	priority := func(t listedTransaction) int {
 		switch {
 		case t.isTarget:
@@ -81,14 +94,14 @@ func (p *transactionPicker) pick() transactionsOutput {
 		}
 		return 2
 	}
-	distance := func(t listedTransaction) int { return max(t.index-p.centre, p.centre-1-t.index) }
+	distance := func(t listedTransaction) int { return max(t.index-centre, centre-1-t.index) }
 	slices.SortFunc(list, func(a, b listedTransaction) int {
 		return cmp.Or(priority(a)-priority(b), distance(a)-distance(b), b.index-a.index)
 	})
 	list = list[:min(len(list), p.limit)]
 	slices.SortFunc(list, func(a, b listedTransaction) int { return a.index - b.index })
 
-	out := transactionsOutput{Transactions: list, LeftOut: p.total - len(list), LeftOutDDL: p.totalDDL}
+	out := pickedTransactions{Transactions: list, LeftOut: p.total - len(list), LeftOutDDL: p.totalDDL}
 	var largestShown int64
 	for _, t := range list {
 		if t.DDL {

@@ -65,6 +65,16 @@ func (p *progressLine) showBytes(done, total int64) {
 	p.show(line, done >= total)
 }
 
+// erase clears the terminal's line, so that other output can take its place.
+func (p *progressLine) erase() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.drawn {
+		redrawLine(p.out, "")
+	}
+	p.drawn = false
+}
+
 // end finishes the terminal's line. Later updates are ignored; a read that has hung may still cause one.
 func (p *progressLine) end() {
 	p.mu.Lock()

@@ -148,7 +148,7 @@ func TestBackupTransactionsFindsTheMistake(t *testing.T) {
 
 func TestPickerKeepsDDLOfABusyCluster(t *testing.T) {
 	p := transactionPicker{limit: 6}
-	for i := range 10_000 {
+	for i := 9_999; i >= 0; i-- {
 		listed := listedTransaction{Bytes: 100, DDL: i == 3 || i == 9000, afterCentre: i >= 5000}
 		if i == 77 {
 			listed.Bytes = 1 << 20
@@ -161,7 +161,7 @@ func TestPickerKeepsDDLOfABusyCluster(t *testing.T) {
 	for _, listed := range out.Transactions {
 		indexes = append(indexes, listed.index)
 	}
-	if fmt.Sprint(indexes) != "[3 4998 4999 5000 5001 9000]" || out.LeftOut != 9994 || out.LeftOutDDL != 0 || out.LargestLeftOut.index != 77 {
+	if fmt.Sprint(indexes) != "[3 4998 4999 5000 5001 9000]" || out.LeftOut != 9994 || out.LeftOutDDL != 0 || out.LargestLeftOut.Bytes != 1<<20 {
 		t.Errorf("got %v, %+v", indexes, out)
 	}
 }

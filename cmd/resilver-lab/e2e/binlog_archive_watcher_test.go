@@ -180,15 +180,22 @@ func (w *archiveWatcher) restorePoints(t *testing.T) (points []restorePoint) {
 	}
 
 	following := map[string]gtidset.GTID{} // by position
-	must(t, timeline.Segments(t.Context(), from, time.Now(), func(s backup.Segment) error {
-		var seen gtidset.Builder
-		return timeline.Read(t.Context(), s, func(log io.Reader) error {
+	read := func(s backup.Segment) (gtids []gtidset.GTID, _ error) {
+		err := timeline.Read(t.Context(), s, func(log io.Reader) error {
 			return binlog.Filter(io.Discard, log, func(gtid gtidset.GTID) bool {
-				following[s.Before.Union(seen.Set()).Position().String()] = gtid
-				seen.Add(gtid)
+				gtids = append(gtids, gtid)
 				return false
 			})
 		})
+		return gtids, err
+	}
+	must(t, backup.Scan(t.Context(), timeline, from, time.Now(), read, func(s backup.Segment, gtids []gtidset.GTID) bool {
+		var seen gtidset.Builder
+		for _, gtid := range gtids {
+			following[s.Before.Union(seen.Set()).Position().String()] = gtid
+			seen.Add(gtid)
+		}
+		return true
 	}))
 
 	w.mu.Lock()

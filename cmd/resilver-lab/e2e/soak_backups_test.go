@@ -129,13 +129,16 @@ func (r *soakRound) deleteBackups(backups ...*backup.Backup) {
 	}
 }
 
-// segmentInWindow returns the path of the transactions of a segment that follows one of the window's backups.
+// segmentInWindow returns the path of the transactions of a segment in the window that has some.
 func (r *soakRound) segmentInWindow() string {
 	w := r.window()
 	var paths []string
-	must(r.t, w.Timeline.Segments(r.ctx, pickOne(r.random, w.Bases).Taken.Time, time.Now(), func(s backup.Segment) error {
-		paths = append(paths, filepath.Join(w.Timeline.Location(), s.Archive.Name))
-		return nil
+	pathOf := func(s backup.Segment) (string, error) {
+		return filepath.Join(w.Timeline.Location(), s.Archive.Name), nil
+	}
+	must(r.t, backup.Scan(r.ctx, w.Timeline, w.Oldest().Taken.Time, time.Now(), pathOf, func(_ backup.Segment, path string) bool {
+		paths = append(paths, path)
+		return true
 	}))
 	return pickOne(r.random, paths)
 }

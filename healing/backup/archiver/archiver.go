@@ -3,10 +3,8 @@ package archiver
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"reflect"
-	"slices"
 	"sync"
 	"time"
 
@@ -65,7 +63,7 @@ type Archiver struct {
 
 	// The rest is used only by the goroutine that archives.
 	nextRound time.Time
-	settings  string // from which repo was opened
+	session   backup.Session
 	repo      *backup.Repository
 	timeline  *backup.Timeline // the current one; nil if the store has none, or has not been listed
 	listedAt  time.Time
@@ -196,13 +194,12 @@ func (a *Archiver) observe(ctx context.Context) state.Observation {
 
 // open makes a.repo the configured store. It fails if that would hold an encrypted cluster's rows in plain text.
 func (a *Archiver) open(ctx context.Context, cfg config.Backup, self state.Observation) error {
-	// A new repository has a new S3 client, and so rereads its credentials.
-	if settings := fmt.Sprint(cfg.Store, cfg.S3, cfg.Age); settings != a.settings {
-		repo, err := backup.Open(cfg)
-		if err != nil {
-			return err
-		}
-		a.settings, a.repo, a.timeline, a.listedAt = settings, repo, nil, time.Time{}
+	repo, err := a.session.Open(cfg)
+	if err != nil {
+		return err
+	}
+	if repo != a.repo {
+		a.repo, a.timeline, a.listedAt = repo, nil, time.Time{}
 	}
 	if a.repo.Encrypts() {
 		return nil
@@ -243,15 +240,13 @@ func (a *Archiver) loadedKeyStore(ctx context.Context, self state.Observation) (
 
 // list makes a.timeline this cluster's newest timeline in the store.
 func (a *Archiver) list(ctx context.Context, clusterID string) error {
-	timelines, err := a.repo.Timelines(ctx)
+	timeline, err := a.repo.NewestTimeline(ctx, clusterID)
 	if err != nil {
 		return err
 	}
-
-	a.timeline, a.listedAt = nil, time.Now()
-	timelines = slices.DeleteFunc(timelines, func(t *backup.Timeline) bool { return t.ClusterID != clusterID })
-	if len(timelines) > 0 {
-		a.timeline = slices.MaxFunc(timelines, func(a, b *backup.Timeline) int { return a.Number - b.Number })
+	a.timeline, a.listedAt = timeline, time.Now()
+	if timeline == nil {
+		return nil
 	}
-	return nil
+	return timeline.ReplaceLostInfo(ctx)
 }

@@ -300,9 +300,11 @@ func (c *testCluster) requireArchive(timelines int, want ...string) (committed [
 
 	var got []string
 	last := all[len(all)-1]
-	must(c.t, last.Segments(c.t.Context(), time.Time{}, time.Now(), func(s backup.Segment) error {
+	for number := 1; number <= last.Last.Number; number++ {
+		s, err := last.Segment(c.t.Context(), number)
+		must(c.t, err)
 		first := len(got)
-		err := last.Read(c.t.Context(), s, func(log io.Reader) error {
+		err = last.Read(c.t.Context(), s, func(log io.Reader) error {
 			return binlog.Filter(io.Discard, log, func(gtid gtidset.GTID) bool {
 				committed = append(committed, s.CommitTime(len(got)-first))
 				got = append(got, gtid.String())
@@ -312,8 +314,8 @@ func (c *testCluster) requireArchive(timelines int, want ...string) (committed [
 		if len(got)-first != s.Transactions {
 			err = errors.Join(err, fmt.Errorf("segment %d claims %d transactions", s.Number, s.Transactions))
 		}
-		return err
-	}))
+		must(c.t, err)
+	}
 	if !slices.Equal(got, want) {
 		c.t.Fatalf("the archive has %v, want %v: %+v", got, want, c.report())
 	}

@@ -37,7 +37,7 @@ func (a *Archiver) refusePlaintext(ctx context.Context) error {
 
 	err := a.repo.CheckStoreAllowsPlaintext(ctx, a.opts.Node, cluster.ClusterID)
 	if _, refused := errors.AsType[*backup.PlaintextError](err); err != nil && !refused {
-		a.settings = "" // the store's credentials may have changed
+		a.session.Reconnect() // the store's credentials may have changed
 		return fmt.Errorf("%w. Fix: run `resilver doctor` on %s", err, a.opts.Node)
 	}
 	if err == nil {

@@ -183,7 +183,7 @@ func (r *round) findBackup(ctx context.Context, id string) error {
 
 // storeError makes the next round open the store again, in case its credentials have changed.
 func (r *round) storeError(err error) error {
-	r.settings = ""
+	r.session.Reconnect()
 	return fmt.Errorf("%w. Fix: run `resilver doctor` on %s", err, r.opts.Node)
 }
 

@@ -1,0 +1,131 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"time"
+)
+
+// isUnusable reports whether an error concerns only the one object that was read.
+func isUnusable(err error) bool {
+	return errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrPermission)
+}
+
+// nextReadable returns the first segment from number on whose description can be read.
+func (t *Timeline) nextReadable(ctx context.Context, number int) (Segment, error) {
+	for ; ; number++ {
+		if segment, err := t.Segment(ctx, number); !isUnusable(err) || number >= t.Last.Number {
+			return segment, err
+		}
+	}
+}
+
+// search returns the number of the first segment for which isAtOrAfter holds, or Last.Number+1 if there is none. It must
+// hold for all later ones too, and may use only After and Until. The result may be a missing or damaged segment.
+func (t *Timeline) search(ctx context.Context, isAtOrAfter func(Segment) bool) (int, error) {
+	return t.searchBetween(ctx, t.first, t.Last.Number+1, isAtOrAfter)
+}
+
+// searchBetween is like search, if the result is known to be from low to high.
+func (t *Timeline) searchBetween(ctx context.Context, low, high int, isAtOrAfter func(Segment) bool) (int, error) {
+	for low < high {
+		middle := (low + high) / 2
+		holds, err := t.holdsAt(ctx, middle, isAtOrAfter)
+		switch {
+		case err != nil:
+			return 0, err
+		case holds:
+			high = middle
+		default:
+			low = middle + 1
+		}
+	}
+	return low, nil
+}
+
+func (t *Timeline) holdsAt(ctx context.Context, number int, isAtOrAfter func(Segment) bool) (bool, error) {
+	// Damage must not keep a restore from using the other segments. The next intact one says how the damaged ones end.
+	segment, err := t.nextReadable(ctx, number)
+	if segment.Number > number {
+		segment = Segment{After: segment.Before, Until: segment.From}
+	}
+	return err == nil && isAtOrAfter(segment), err
+}
+
+// idleAround returns how far the period without transactions extends in which a segment lies: its last segment if direction
+// is 1, and its first if it is -1. An idle cluster stores an empty segment every minute, and this reads only the logarithm of
+// their number. s is empty.
+func (t *Timeline) idleAround(ctx context.Context, s Segment, direction int) (int, error) {
+	// It first holds for the segment with the next transaction, or with the previous one.
+	isAtOrAfter := func(other Segment) bool { return other.After.Equal(s.After) == (direction < 0) }
+
+	low, high := t.first, t.Last.Number+1
+	for step := direction; s.Number+step >= low && s.Number+step < high; step *= 2 {
+		holds, err := t.holdsAt(ctx, s.Number+step, isAtOrAfter)
+		if err != nil {
+			return 0, err
+		}
+		if holds {
+			high = s.Number + step
+		} else {
+			low = s.Number + step + 1
+		}
+	}
+	if direction > 0 {
+		low = max(low, s.Number+1)
+	} else {
+		high = min(high, s.Number)
+	}
+
+	busy, err := t.searchBetween(ctx, low, high, isAtOrAfter)
+	if direction < 0 {
+		return min(s.Number, busy+1), err
+	}
+	return busy - 1, err
+}
+
+// Scan reads the segments of a timeline that have transactions, and may have some from between two times. It calls read for
+// several at once, and then visit for each result, newest first, until that returns false. It continues after a segment
+// that is damaged or that the store refuses to deliver, and returns all such errors as [ErrDamaged].
+func Scan[T any](ctx context.Context, t *Timeline, from, until time.Time, read func(Segment) (T, error), visit func(Segment, T) bool) (damage error) {
+	// Commit times are rounded down, and may be a moment after Until.
+	isTooOld := func(s Segment) bool { return s.Until.Before(from.Add(-time.Second)) }
+	newest, err := t.Last.Number, error(nil)
+	if until.Before(t.Last.Until.Time) {
+		newest, err = t.search(ctx, func(s Segment) bool { return s.Until.Truncate(time.Second).After(until) })
+	}
+
+	type scanned struct {
+		Segment
+		result T
+	}
+	for newest = min(newest, t.Last.Number); err == nil && newest >= t.first; {
+		var numbers []int
+		for ; newest >= t.first && len(numbers) < parallelReads; newest-- {
+			numbers = append(numbers, newest)
+		}
+		batch := readEach(numbers, func(number int) (s scanned, err error) {
+			if s.Segment, err = t.Segment(ctx, number); err == nil && s.Transactions > 0 && !isTooOld(s.Segment) {
+				s.result, err = read(s.Segment)
+			}
+			return s, err
+		})
+
+		for _, o := range batch {
+			switch s := o.value; {
+			case isUnusable(o.err):
+				damage = errors.Join(damage, archiveDamage{error: o.err})
+			case o.err != nil:
+				return errors.Join(damage, o.err)
+			case isTooOld(s.Segment), s.Transactions > 0 && !visit(s.Segment, s.result):
+				return damage
+			}
+		}
+		if oldest := batch[len(batch)-1]; oldest.err == nil && oldest.value.Transactions == 0 {
+			newest, err = t.idleAround(ctx, oldest.value.Segment, -1)
+			newest--
+		}
+	}
+	return errors.Join(damage, err)
+}
