@@ -58,7 +58,7 @@ func (s *Sidecar) checkPlaintext(ctx context.Context, cfg config.Backup) error {
 	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
 	defer cancel()
 
-	repo, err := backup.Open(cfg)
+	repo, err := s.backupStore.session.Reopen(cfg)
 	if err != nil {
 		return err
 	}

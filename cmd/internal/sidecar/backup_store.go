@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -34,6 +35,7 @@ type backupStoreState struct {
 	expiryDue atomic.Bool // a scheduled backup of this node has succeeded
 	expiryErr atomic.Pointer[error]
 	wake      chan struct{}
+	session   backup.Session // for all routine requests but the archiver's
 
 	// The rest is used only by maintainBackupStore.
 	sentDrifts    []model.Drift
@@ -41,7 +43,7 @@ type backupStoreState struct {
 	holdNotBefore time.Time
 	listedAt      time.Time
 	listedFor     listingSubject
-	seen          string // the last backup that Raft named as the newest, and that a listing had
+	seen          string // the last backup that Raft named as the newest, and that was in this node's store
 }
 
 // wakeUp ends the current or the next wait of maintainBackupStore.
@@ -89,9 +91,13 @@ func (s *Sidecar) maintainBackupStore(ctx context.Context) error {
 		}
 
 		subject := listingSubject{cluster.Backups.NewestID(), s.backupEvidence()}
+		if periodic && !watchesStore(s.cfg.Node.Name, cfg, cluster) {
+			own.listedAt, periodic = time.Now(), false
+		}
 		if (periodic || !reflect.DeepEqual(subject, own.listedFor)) && s.raft.CatchUp(ctx) {
 			own.listedAt, own.listedFor = time.Now(), subject
 			if err := s.judgeBackups(ctx, cfg); err != nil && ctx.Err() == nil {
+				own.session.Reconnect()
 				s.opts.Logger.Warn("cannot check the backups in the store", "error", err)
 			}
 		}
@@ -106,6 +112,13 @@ func (s *Sidecar) maintainBackupStore(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// watchesStore reports whether the node self lists its store regularly, and not only when Raft says something new about the
+// backups. A bucket is the same for all nodes and charges for requests, so only the primary does. A directory may be local.
+func watchesStore(self string, cfg config.Backup, cluster model.ConsensusState) bool {
+	_, _, isS3 := cfg.Bucket()
+	return !isS3 || cluster.Primary != nil && cluster.Primary.Node == self
 }
 
 // reportDrift records in Raft when this node's data may have differed from the primary's. A leader of an older release
@@ -150,7 +163,7 @@ func (s *Sidecar) expireBackups(ctx context.Context, cfg config.Backup) error {
 	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
 	defer cancel()
 
-	repo, err := backup.Open(cfg)
+	repo, err := s.backupStore.session.Reopen(cfg)
 	if err != nil {
 		return err
 	}
@@ -175,7 +188,7 @@ func (s *Sidecar) judgeBackups(ctx context.Context, cfg config.Backup) error {
 	defer cancel()
 
 	cluster, evidence := s.raft.State(), s.backupEvidence()
-	listed, err := listStore(ctx, cfg)
+	listed, err := s.listStore(ctx, cfg)
 	if err != nil {
 		return err
 	}
@@ -190,7 +203,7 @@ func (s *Sidecar) judgeBackups(ctx context.Context, cfg config.Backup) error {
 	}
 
 	recorded := cluster.Backups.NewestID()
-	if slices.ContainsFunc(listed, func(b *backup.Backup) bool { return b.ID == recorded }) {
+	if slices.ContainsFunc(listed, func(b *backup.Backup) bool { return b.ID == recorded }) || isInBucket(cluster.Backups.Newest, cfg) {
 		s.backupStore.seen = recorded
 	}
 	if !replacesNewestBackup(found, cluster, s.cfg.Node.Name, s.backupStore.seen) {
@@ -199,12 +212,18 @@ func (s *Sidecar) judgeBackups(ctx context.Context, cfg config.Backup) error {
 	return errors.Join(driftErr, s.raft.UpdateBackups(ctx, model.BackupUpdate{Found: &model.FoundBackup{Newest: found, Replaces: recorded}}))
 }
 
+// isInBucket reports whether cfg names the bucket and prefix in which a backup was stored. b may be nil.
+func isInBucket(b *model.StoredBackup, cfg config.Backup) bool {
+	_, _, isS3 := cfg.Bucket()
+	return isS3 && b != nil && b.Location == strings.TrimSuffix(cfg.Store, "/")+"/"+b.ID
+}
+
 // listStore returns the backups in backup.store. It has none if it is not set, or is a directory that does not exist.
-func listStore(ctx context.Context, cfg config.Backup) ([]*backup.Backup, error) {
+func (s *Sidecar) listStore(ctx context.Context, cfg config.Backup) ([]*backup.Backup, error) {
 	if cfg.Store == "" {
 		return nil, nil
 	}
-	repo, err := backup.Open(cfg)
+	repo, err := s.backupStore.session.Open(cfg)
 	if err != nil {
 		return nil, err
 	}

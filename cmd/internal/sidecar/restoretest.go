@@ -80,7 +80,7 @@ func (s *Sidecar) restoreTestRequest(ctx context.Context) (policy.RebuildRequest
 	if evidence.ClusterID == "" { // the sidecar has only just started
 		return policy.RebuildRequest{}, model.ErrNoQuorum
 	}
-	summary, err := planRestoreTest(ctx, s.currentConfig().Backup, evidence)
+	summary, err := s.planRestoreTest(ctx, s.currentConfig().Backup, evidence)
 	if errors.Is(err, backup.ErrIdentity) {
 		for inner := errors.Unwrap(err); errors.Unwrap(inner) != nil; inner = errors.Unwrap(err) {
 			err = inner // which object was read is of no interest
@@ -91,8 +91,8 @@ func (s *Sidecar) restoreTestRequest(ctx context.Context) (policy.RebuildRequest
 	return policy.RebuildRequest{Kind: state.KindRestoreTest, Manual: true, Restore: &summary}, err
 }
 
-func planRestoreTest(ctx context.Context, cfg config.Backup, evidence model.BackupEvidence) (model.BackupSummary, error) {
-	repo, err := backup.Open(cfg)
+func (s *Sidecar) planRestoreTest(ctx context.Context, cfg config.Backup, evidence model.BackupEvidence) (model.BackupSummary, error) {
+	repo, err := s.backupStore.session.Reopen(cfg)
 	if err != nil {
 		return model.BackupSummary{}, err
 	}
