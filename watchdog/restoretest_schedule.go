@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	// testRetryInterval separates a node's tries while a test is due. Each lists the store.
+	// testRetryInterval separates a node's first tries while a test is due. Each reads from the store, so the tries
+	// become rarer the longer a blocker lasts, down to one per keyCheckInterval.
 	testRetryInterval = time.Minute
-	// keyCheckInterval is how soon the status shows that a node's key files have changed. Each check lists the store.
-	keyCheckInterval = time.Hour
+	// keyCheckInterval is how soon the status shows that a node's key files have changed. Each check reads from the store.
+	keyCheckInterval = 6 * time.Hour
 	// missingKeys identifies the blocker of a node that lacks the age identity or the keyring.
 	missingKeys = "keys"
 )
@@ -41,6 +42,7 @@ type TestScheduler struct {
 	Update  func(context.Context, model.BackupUpdate) error
 
 	notBefore     time.Time // of this node's next try
+	blockedSince  time.Time // the first of the tries that have all found a blocker
 	keysCheckedAt time.Time
 	keysCheckedOn keyCheckSubject
 	blockedBy     string // identifies the blocker that was last published, whose text may change at every try
@@ -76,7 +78,7 @@ func (s *TestScheduler) tick(ctx context.Context, now time.Time) error {
 		due = earliest(due, test.Time.Time) // the next test shows whether what is left can be restored
 	}
 	if cron != entry.Cron || !due.Equal(entry.Due.Time) {
-		s.blockedBy, s.keysCheckedAt = "", time.Time{}
+		s.blockedBy, s.blockedSince, s.keysCheckedAt = "", time.Time{}, time.Time{}
 		return s.Update(ctx, model.BackupUpdate{TestSchedule: &model.TestSchedule{Cron: cron, Due: state.StampOf(due)}})
 	}
 
@@ -106,7 +108,10 @@ func (s *TestScheduler) tick(ctx context.Context, now time.Time) error {
 		return nil
 	}
 
-	s.notBefore = now.Add(testRetryInterval + rand.N(testRetryInterval/4))
+	if entry.Blocker == "" || s.blockedSince.IsZero() {
+		s.blockedSince = now
+	}
+	s.notBefore = now.Add(min(testRetryInterval+now.Sub(s.blockedSince)/10, keyCheckInterval) + rand.N(testRetryInterval/4))
 	return s.try(ctx, entry)
 }
 
