@@ -76,8 +76,8 @@ func TestWeeklyBackupOutlastsExpiryByRelease06(t *testing.T) {
 
 	await := func(what string, done func(list string) bool) {
 		t.Helper()
-		must(t, lab.WaitFor(t.Context(), 3*time.Minute, what, func(ctx context.Context) (bool, string) {
-			list, said, code, err := db1.RunResilverOutput(ctx, "backup", "list")
+		must(t, lab.WaitFor(t.Context(), 150*time.Second, what, func(ctx context.Context) (bool, string) {
+			list, said, code, err := db1.RunResilverOutput(ctx, "backup", "list", "--from", c.store)
 			return err == nil && code == 0 && done(list), list + said
 		}))
 	}
@@ -91,7 +91,7 @@ func TestWeeklyBackupOutlastsExpiryByRelease06(t *testing.T) {
 	await("the unmarked backup to expire, and the new one to be marked", func(list string) bool {
 		return !strings.Contains(list, "own-30d") && strings.Count(list, "weekly until") == 3
 	})
-	requireOutput(t, db1, "own-20d", "backup", "list")
+	requireOutput(t, db1, "own-20d", "backup", "list", "--from", c.store)
 }
 
 // awaitBackupStatus waits until the status of every running sidecar satisfies ok.
