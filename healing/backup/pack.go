@@ -3,6 +3,7 @@ package backup
 import (
 	"archive/tar"
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,19 +11,15 @@ import (
 	"time"
 
 	"filippo.io/age"
-	"github.com/klauspost/compress/zstd"
 )
 
-// windowBytes is how far back zstd looks. It determines the memory of both compression and decompression.
-const windowBytes = 2 << 20
-
-// pack writes the archive of dir. Reading, the two halves of the compression, and the reader of out run concurrently.
+// pack writes the archive of dir. Reading, compression, encryption and the reader of out run concurrently.
 func (r *Repository) pack(ctx context.Context, out io.Writer, dir string, m Manifest, progress func(done, total int64)) error {
-	return r.compress(out, 2, func(w io.Writer) error { return writeTar(w, dir, m, newMeter(ctx, m.Bytes, progress)) })
+	return r.compress(out, r.threads(), func(w io.Writer) error { return writeTar(w, dir, m, newMeter(ctx, m.Bytes, progress)) })
 }
 
-// compress writes to out what write yields, compressed by this many goroutines, and encrypted if there are recipients.
-func (r *Repository) compress(out io.Writer, concurrency int, write func(io.Writer) error) error {
+// compress writes to out what write yields, compressed by this many threads, and encrypted if there are recipients.
+func (r *Repository) compress(out io.Writer, threads int, write func(io.Writer) error) error {
 	buffered := bufio.NewWriterSize(out, copyBytes)
 	var sink io.Writer = buffered
 	var encryptor io.WriteCloser
@@ -34,14 +31,11 @@ func (r *Repository) compress(out io.Writer, concurrency int, write func(io.Writ
 		sink = encryptor
 	}
 
-	compressor, err := zstd.NewWriter(sink, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes), zstd.WithEncoderConcurrency(concurrency))
+	compressor, err := newFrameWriter(sink, threads)
 	if err != nil {
 		return err
 	}
-	if err := write(compressor); err != nil {
-		return err
-	}
-	if err := compressor.Close(); err != nil {
+	if err := cmp.Or(write(compressor), compressor.Close()); err != nil {
 		return err
 	}
 	if encryptor != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"runtime"
 	"strings"
 
 	"filippo.io/age"
@@ -20,6 +21,8 @@ type Repository struct {
 	identityFile string
 	// allowPlaintext is backup.age.allow_plaintext.
 	allowPlaintext bool
+	// compressionThreads is backup.compression_threads.
+	compressionThreads int
 }
 
 // Open returns the repository in backup.store, without accessing the store. The error is [store.ErrNotConfigured] if
@@ -34,12 +37,12 @@ func Open(cfg config.Backup) (*Repository, error) {
 	if err != nil {
 		return nil, fmt.Errorf("backup.age.recipients: %w: run `resilver check-config`", err)
 	}
-	return &Repository{store: s, memory: &memory{}, recipients: recipients, identityFile: cfg.Age.IdentityFile, allowPlaintext: cfg.Age.AllowPlaintext}, nil
+	return &Repository{store: s, memory: &memory{}, recipients: recipients, identityFile: cfg.Age.IdentityFile, allowPlaintext: cfg.Age.AllowPlaintext, compressionThreads: cfg.CompressionThreads}, nil
 }
 
 // inDir returns the repository in a directory other than backup.store, for reading.
 func inDir(cfg config.Backup, dir string) *Repository {
-	return &Repository{store: store.Dir(dir), memory: &memory{}, identityFile: cfg.Age.IdentityFile}
+	return &Repository{store: store.Dir(dir), memory: &memory{}, identityFile: cfg.Age.IdentityFile, compressionThreads: cfg.CompressionThreads}
 }
 
 // String returns the store's path or s3:// URL.
@@ -47,6 +50,12 @@ func (r *Repository) String() string { return r.store.String() }
 
 func (r *Repository) location(dir string) string {
 	return strings.TrimSuffix(r.String(), "/") + "/" + dir
+}
+
+// threads returns how many threads compress or decompress a backup. The sidecar gives itself more than one core only for
+// such work, so the number is not known when the repository is opened.
+func (r *Repository) threads() int {
+	return config.Backup{CompressionThreads: r.compressionThreads}.Threads(runtime.GOMAXPROCS(0))
 }
 
 // Encrypts reports whether what the repository stores is encrypted with age.

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -295,7 +294,7 @@ func (r *Repository) checkStored(ctx context.Context, dir string, archive *Archi
 	}
 	defer object.Close()
 
-	stored := &hashingReader{from: object, sum: sha256.New()}
+	stored := newHashingReader(object)
 	for err == nil {
 		var n int64
 		if n, err = io.CopyN(io.Discard, stored, copyBytes); progress != nil {

@@ -2,11 +2,8 @@ package backup
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"io/fs"
 	"path"
@@ -146,7 +143,7 @@ func (r *Repository) createArchive(ctx context.Context, dir, name string, sizeHi
 		writer.CloseWithError(write(writeCtx, writer))
 	}()
 
-	stored := &hashingReader{from: reader, sum: sha256.New()}
+	stored := newHashingReader(reader)
 	if err := r.store.Create(ctx, dir+"/"+name, stored, sizeHint); err != nil {
 		cancel()
 		reader.CloseWithError(err)
@@ -174,23 +171,3 @@ func (b *Backup) discard(ctx context.Context, failure error) bool {
 	objects, err := r.listDir(ctx, b.dir)
 	return err == nil && (objects.has(manifestName) || !objects.has(archiveName) && !objects.has(encryptedName))
 }
-
-// hashingReader computes the size and the checksum of what is read through it.
-type hashingReader struct {
-	from  io.Reader
-	sum   hash.Hash
-	bytes int64
-	err   error // of from, other than io.EOF
-}
-
-func (h *hashingReader) Read(p []byte) (int, error) {
-	n, err := h.from.Read(p)
-	h.sum.Write(p[:n])
-	h.bytes += int64(n)
-	if err != nil && err != io.EOF {
-		h.err = err
-	}
-	return n, err
-}
-
-func (h *hashingReader) checksum() string { return hex.EncodeToString(h.sum.Sum(nil)) }

@@ -166,7 +166,7 @@ func (r *Repository) readArchive(ctx context.Context, dir string, archive *Archi
 	}
 	defer object.Close()
 
-	stored := &hashingReader{from: object, sum: sha256.New()}
+	stored := newHashingReader(object)
 	var compressed io.Reader = stored
 	if archive.Encrypted {
 		compressed, err = r.decrypt(stored)
@@ -209,11 +209,12 @@ func (r *Repository) decrypt(encrypted io.Reader) (io.Reader, error) {
 	return plain, nil
 }
 
-// extractArchive unpacks the archive. The decoder's goroutines download, hash, decrypt and decompress while this one
-// writes.
+// extractArchive unpacks the archive. One goroutine downloads and decrypts, one hashes, and the threads decompress, while
+// this one writes. The single frame of an archive from release 0.6 is decompressed as a stream.
 func (b *Backup) extractArchive(tree *treeWriter, meter *meter) (full Manifest, err error) {
 	err = b.readArchive(meter.ctx, func(compressed io.Reader, stored *hashingReader) error {
-		decoder, err := zstd.NewReader(compressed, zstd.WithDecoderConcurrency(4), zstd.WithDecoderLowmem(false), zstd.WithDecoderMaxWindow(maxWindowBytes))
+		decoder, err := zstd.NewReader(compressed, zstd.WithDecoderConcurrency(max(b.repo.threads(), 2)), // 1 would do everything in this goroutine
+			zstd.WithDecodeFramesConcurrently(frameBytes), zstd.WithDecoderLowmem(false), zstd.WithDecoderMaxWindow(maxWindowBytes))
 		if err != nil {
 			return err
 		}
@@ -288,7 +289,7 @@ func (b *Backup) copyDirectory(tree *treeWriter, meter *meter) error {
 			return tree.mkdir(e.path)
 		}
 		return e.read(func(source io.Reader) error {
-			hashed := &hashingReader{from: source, sum: sha256.New()}
+			hashed := newHashingReader(source)
 			err := tree.create(e.path, e.Mode, e.IsSparse(), func(file io.Writer) error { return meter.copy(file, hashed, e.Size) })
 			if err == nil && hashed.checksum() != checksum {
 				return damaged("the SHA-256 of %s is %s instead of %s", e.path, hashed.checksum(), checksum)
