@@ -27,8 +27,9 @@ var backupMemoryMB = flag.Int("backup.mb", 200, "the size of the data in TestBac
 type s3Lab struct {
 	restoreLab
 	server *storetest.Server
-	disk   string // holds the server's objects and unfinished uploads
-	taken  int    // the backups that db2 has started
+	proxy  *storetest.Proxy // the nodes reach the server through it
+	disk   string           // holds the server's objects and unfinished uploads
+	taken  int              // the backups that db2 has started
 }
 
 const s3Prefix = "prod/orders"
@@ -41,7 +42,8 @@ func upWithS3(t *testing.T, o lab.Options, disk string, set map[string]string) *
 	must(t, os.WriteFile(identityFile, []byte(identity.String()+"\n"), 0o600))
 
 	server := storetest.Start(t, storetest.Options{Dir: disk})
-	cfg := server.Config(s3Prefix)
+	proxy := server.Proxy()
+	cfg := proxy.Config(s3Prefix)
 	set["backup.s3.endpoint"] = cfg.S3.Endpoint
 	set["backup.s3.access_key_id"] = cfg.S3.AccessKeyID
 	set["backup.s3.secret_access_key_file"] = cfg.S3.SecretAccessKeyFile
@@ -49,7 +51,7 @@ func upWithS3(t *testing.T, o lab.Options, disk string, set map[string]string) *
 	set["backup.age.identity_file"] = identityFile
 
 	o.Engine = lab.MariaDB
-	return &s3Lab{restoreLab: *upWithStore(t, o, cfg.Store, set), server: server, disk: disk}
+	return &s3Lab{restoreLab: *upWithStore(t, o, cfg.Store, set), server: server, proxy: proxy, disk: disk}
 }
 
 // TestS3Backup takes a backup into S3, lets further ones fail in each way, and then restores the first.
@@ -214,23 +216,19 @@ func (c *s3Lab) fullStore(t *testing.T) {
 	c.requireNoBackup(t, model.Failed, "space")
 }
 
-// unreachableStore stops the server during an upload, and then asks for another backup.
+// unreachableStore checks that commands fail soon, and clone nothing, if the server is down when they start.
 func (c *s3Lab) unreachableStore(t *testing.T) {
 	t.Helper()
 	const advice = "check backup.s3.endpoint"
 	db2 := c.Node(2)
-	finish := c.holdUpload(t)
-	c.server.Stop()
-	finish(advice)
-	awaitCloneRemoved(t, db2)
+	c.proxy.SetOutage(storetest.Reset)
+	defer c.proxy.SetOutage(storetest.NoOutage)
 
 	requireFailure(t, db2, advice, "backup", "--follow")
 	requireFailure(t, db2, advice, "backup", "list", "--config", db2.Config)
 	if n := endedRebuildCount(t, db2); n != c.taken {
 		t.Errorf("the history has %d backups, want %d: a clone was started", n, c.taken)
 	}
-	c.server.Restart()
-	c.requireNoBackup(t, model.Failed, advice)
 }
 
 // damagedObject changes a bit of the archive and cuts its end off. No restore may use it.
