@@ -119,7 +119,7 @@ promtool:
 demo: build ## watch a real cluster heal itself, under 3 minutes; ENGINE=mariadb SERVER=11.8 selects the server
 	bin/resilver-lab demo --engine $(ENGINE) --server '$(SERVER)'
 
-bench_parts   = copy scale warm repair rejoin scan tables switch commit backup archive
+bench_parts   = copy scale warm repair rejoin scan tables switch commit backup transfer archive
 bench_results = cmd/resilver-lab/bench/results
 PARTS ?= $(bench_parts)
 
@@ -133,6 +133,7 @@ sizes_tables = --tables 10000
 sizes_switch = --small 200MB --pool 256MB --soak 3s
 sizes_commit = --small 20MB --pool 256MB --soak 3s --rounds 9
 sizes_backup = --data 2GiB
+sizes_transfer = --engine mariadb --data 800MB --pool 256MB --rounds 2
 sizes_archive = --small 20MB --pool 256MB --transactions 60000 --soak 4s --rounds 6
 
 .PHONY: percona
@@ -143,9 +144,13 @@ percona:
 haproxy:
 	$(call need,command -v haproxy,haproxy,switchover is also measured through HAProxy)
 
+.PHONY: rclone
+rclone:
+	$(call need,command -v rclone,rclone,transfers to and from S3 are benchmarked against rclone)
+
 # docs/performance.md shows the latest stored result of every part, including those that were not rerun.
 .PHONY: bench
-bench: build $(if $(filter scan tables,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) $(if $(filter backup archive,$(PARTS)),archivers) ## benchmark both engines and write docs/performance.md, about two hours on an idle machine; PARTS=repair selects a part
+bench: build $(if $(filter scan tables,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) $(if $(filter backup archive,$(PARTS)),archivers) $(if $(filter transfer,$(PARTS)),rclone versitygw) ## benchmark both engines and write docs/performance.md, about two hours on an idle machine; PARTS=repair selects a part
 	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && go run ./cmd/resilver-lab/bench/record bin/$(part).json $(bench_results)/$(part).json &&) true
 	bin/resilver-lab bench $(foreach part,$(bench_parts),--from $(bench_results)/$(part).json) --markdown docs/performance.md
 

@@ -40,7 +40,8 @@ const benchPartsHelp = "run only one part: " +
 	bench.PartTables + " (many small tables), " +
 	bench.PartSwitch + " (switchover and failover), " +
 	bench.PartCommit + " (semi-sync), " +
-	bench.PartBackup + " (backup and restore) or " +
+	bench.PartBackup + " (backup and restore), " +
+	bench.PartTransfer + " (S3 uploads and downloads) or " +
 	bench.PartArchive + " (the binary log archive)"
 
 func benchCmd() *cobra.Command {

@@ -14,6 +14,7 @@
 //   - part_switch.go: switchover, compared with a restart of the primary
 //   - part_commit.go: commits with managed semi-sync, compared with manually configured semi-sync and with none
 //   - part_backup.go: backup and restore, compared with the engine's own tool piped through zstd
+//   - part_transfer.go: upload to S3 and restore from it over a slow network, compared with rclone
 //   - part_archive.go: the cost of the binary log archive, and its replay compared with mysqlbinlog (replay.go)
 //
 // All parts start their labs with testbed.go and time their rounds with rounds.go. They measure healing by resilver
@@ -85,17 +86,18 @@ func (o *Options) dataSizes() []int { return []int{o.SmallMB, o.DataMB} }
 
 // The names of the benchmark's parts. Each part produces its own Result.
 const (
-	PartCopy    = "copy"
-	PartScale   = "scale"
-	PartWarmUp  = "warm"
-	PartRepair  = "repair"
-	PartRejoin  = "rejoin"
-	PartScan    = "scan"
-	PartTables  = "tables"
-	PartSwitch  = "switch"
-	PartCommit  = "commit"
-	PartBackup  = "backup"
-	PartArchive = "archive"
+	PartCopy     = "copy"
+	PartScale    = "scale"
+	PartWarmUp   = "warm"
+	PartRepair   = "repair"
+	PartRejoin   = "rejoin"
+	PartScan     = "scan"
+	PartTables   = "tables"
+	PartSwitch   = "switch"
+	PartCommit   = "commit"
+	PartBackup   = "backup"
+	PartTransfer = "transfer"
+	PartArchive  = "archive"
 )
 
 // part defines one benchmark that can be run separately.
@@ -184,6 +186,13 @@ var parts = []part{
 		pageRows: backupPageRows,
 		goals:    backupGoals,
 		run:      (*bench).runBackupPart,
+	},
+	{
+		name:     PartTransfer,
+		figures:  transferFigures,
+		pageRows: transferPageRows,
+		goals:    transferGoals,
+		run:      (*bench).runTransferPart,
 	},
 	{
 		name:     PartArchive,

@@ -61,7 +61,7 @@ type Count struct {
 	ResponseBytes int64 // of the bodies
 }
 
-// Proxy starts a proxy in front of the server, which must not use TLS, and stops it at the end of the test.
+// Proxy starts a proxy in front of the server, which must not use TLS, and which stops it when it is closed.
 func (s *Server) Proxy() *Proxy {
 	upstream := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64, ReadBufferSize: 64 << 10, WriteBufferSize: 64 << 10}
 	p := &Proxy{server: s, counts: map[string]Count{}, forward: &httputil.ReverseProxy{
@@ -79,7 +79,7 @@ func (s *Server) Proxy() *Proxy {
 	front.Start()
 	p.Address = front.Listener.Addr().String()
 
-	s.t.Cleanup(func() {
+	s.proxies = append(s.proxies, func() {
 		stop()
 		front.CloseClientConnections()
 		front.Close()

@@ -1,13 +1,15 @@
 // Package storetest starts real stores: an S3 server, versitygw, on loopback, a proxy that adds faults to it, and a mount
-// that can hang. Only tests import it.
+// that can hang. Only tests and benchmarks import it.
 //
 // The first use builds the server, which takes about three CPU minutes; `make versitygw` does that in advance.
 package storetest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -42,9 +44,10 @@ type Server struct {
 	SecretKey     string
 	SecretKeyFile string
 
-	t    testing.TB
-	opts Options
-	stop func()
+	t       testing.TB // nil after Launch
+	proxies []func()   // stop them
+	opts    Options
+	stop    func()
 	// metadata replaces extended attributes, in which ext4 has room for only about 750 parts of an object.
 	metadata string
 }
@@ -68,21 +71,37 @@ var binary = sync.OnceValues(func() (string, error) {
 // Start starts a server with an empty bucket, and stops it at the end of the test.
 func Start(t testing.TB, opts Options) *Server {
 	t.Helper()
-	if opts.Dir == "" {
-		opts.Dir = t.TempDir()
-	}
-	s := &Server{Address: testport.Address(t), AccessKeyID: "resilver", SecretKey: rand.Text(), SecretKeyFile: t.TempDir() + "/s3.key",
-		t: t, opts: opts, stop: func() {}, metadata: t.TempDir()}
-	if err := renameio.WriteFile(s.SecretKeyFile, []byte(s.SecretKey+"\n"), 0o600); err != nil {
+	s, err := Launch(t.TempDir(), opts)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(s.Path(""), 0o700); err != nil {
-		t.Fatal(err)
-	}
-
-	t.Cleanup(s.Stop)
-	s.Restart()
+	s.t = t
+	t.Cleanup(s.Close)
 	return s
+}
+
+// Launch is Start outside a test. The server keeps its files in the empty directory work, and runs until Close.
+func Launch(work string, opts Options) (*Server, error) {
+	port, err := testport.Reserve()
+	if err != nil {
+		return nil, err
+	}
+	opts.Dir = cmp.Or(opts.Dir, work+"/objects")
+	s := &Server{Address: fmt.Sprint("127.0.0.1:", port), AccessKeyID: "resilver", SecretKey: rand.Text(), SecretKeyFile: work + "/s3.key",
+		opts: opts, stop: func() {}, metadata: work + "/metadata"}
+	err = errors.Join(renameio.WriteFile(s.SecretKeyFile, []byte(s.SecretKey+"\n"), 0o600), os.MkdirAll(s.Path(""), 0o700), os.Mkdir(s.metadata, 0o700))
+	if err != nil {
+		return nil, err
+	}
+	return s, s.start()
+}
+
+// Close stops the server and its proxies.
+func (s *Server) Close() {
+	for _, stop := range s.proxies {
+		stop()
+	}
+	s.Stop()
 }
 
 // Config returns the configuration of the store under prefix in the bucket.
@@ -107,9 +126,15 @@ func (s *Server) Stop() { s.stop() }
 func (s *Server) Restart() {
 	s.t.Helper()
 	s.Stop()
+	if err := s.start(); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *Server) start() error {
 	path, err := binary()
 	if err != nil {
-		s.t.Fatalf("build versitygw: %v", err)
+		return fmt.Errorf("build versitygw: %w", err)
 	}
 
 	var output bytes.Buffer
@@ -130,12 +155,12 @@ func (s *Server) Restart() {
 		}
 	}()
 	if err := <-started; err != nil {
-		s.t.Fatal(err)
+		return err
 	}
 	s.stop = func() {
 		_ = server.Process.Kill()
 		<-exited
-		if s.t.Failed() {
+		if s.t != nil && s.t.Failed() {
 			s.t.Logf("versitygw: %s", &output)
 		}
 	}
@@ -143,8 +168,9 @@ func (s *Server) Restart() {
 	for ; running.Err() == nil; time.Sleep(20 * time.Millisecond) {
 		if conn, err := new(net.Dialer).DialContext(running, "tcp", s.Address); err == nil {
 			_ = conn.Close()
-			return
+			return nil
 		}
 	}
-	s.t.Fatal("versitygw did not start")
+	s.Stop()
+	return fmt.Errorf("versitygw did not start: %s", &output)
 }
